@@ -3,9 +3,6 @@
 mod list;
 mod options;
 
-use std::sync::mpsc::{self, RecvTimeoutError};
-use std::time::Duration;
-
 use anyhow::{Context, Result};
 use clap::error::ErrorKind;
 use clap::{ArgMatches, Args, Command, FromArgMatches, arg};
@@ -17,7 +14,6 @@ use testkit::real::control::{ControlClient, DEFAULT_ADDRESS};
 const LIST: &str = "list";
 const ROLES: &str = "A node is named by its id or by its current role: controller, \
     leader:TOPIC[:PARTITION] or coordinator:GROUP.";
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Options of `action`. Its subcommands come from the table of actions.
 #[derive(Debug)]
@@ -104,26 +100,12 @@ pub fn with_progress(
     action: &Action,
     request: impl FnOnce() -> Result<Value>,
 ) -> Result<Value> {
-    let (running, finished) = mpsc::channel::<()>();
     let (client, line) = (client.clone(), action.to_string());
-    std::thread::spawn(move || {
-        let (mut pause, mut reported) = (Progress::REPORT_AFTER, String::new());
-        while finished.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
-            pause = PROGRESS_INTERVAL;
-            let all = client.get("/actions").ok().and_then(|it| serde_json::from_value(it).ok());
-            let all: Vec<Progress> = all.unwrap_or_default();
-            let Some(own) = all.into_iter().rfind(|it| it.action == line) else { continue };
-            let what = own.waiting_for.unwrap_or_else(|| format!("{line} to complete"));
-            if what != reported {
-                let state = own.last_state.map(|state| format!("; last state: {state}"));
-                eprintln!("highwater: waiting for {what}{}", state.unwrap_or_default());
-                reported = what;
-            }
-        }
+    let _reporter = crate::progress::report(move || {
+        let all: Vec<Progress> = serde_json::from_value(client.get("/actions").ok()?).ok()?;
+        all.into_iter().rfind(|it| it.action == line)
     });
-    let response = request();
-    drop(running);
-    response
+    request()
 }
 
 /// Keys and values are quoted and escaped, so that they cannot control the terminal.
@@ -193,7 +175,9 @@ mod tests {
             let expected = Action::from_parts(name, arguments).unwrap();
             assert_eq!(parsed.action().unwrap(), Some(expected), "{line}");
         }
-        for line in ["kill", "kill 1 --node 2", "cut 1 2 --one-way --both-ways", "set-config t a"] {
+        for line in
+            ["kill", "cut 1", "kill 1 --node 2", "cut 1 2 --one-way --both-ways", "set-config t a"]
+        {
             assert!(command().try_get_matches_from(line.split(' ')).is_err(), "{line}");
         }
     }

@@ -1,6 +1,5 @@
 //! The options of `health` and `check` that say how to reach a cluster.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
@@ -9,14 +8,17 @@ use clap::Args;
 use kafka_tools::bootstrap_addresses;
 use testkit::client::{ClientSecurity, ClientTls};
 
-const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
-
 /// Addresses and credentials.
 #[derive(Debug, Args)]
 pub struct ConnectionArguments {
-    /// Broker addresses (default: `bootstrap.servers` of --command-config, or 127.0.0.1:9092)
-    #[arg(long, visible_alias = "bootstrap-server", value_name = "HOST:PORT,...")]
-    bootstrap: Option<String>,
+    /// Broker addresses
+    #[arg(
+        long,
+        visible_alias = "bootstrap-server",
+        value_name = "HOST:PORT,...",
+        default_value = "127.0.0.1:9092"
+    )]
+    bootstrap: String,
     /// Connect with TLS, trusting the CA certificates in this PEM file.
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
@@ -34,16 +36,15 @@ impl ConnectionArguments {
     /// # Errors
     /// An address is invalid, or a file is unreadable or invalid.
     pub fn read(&self) -> Result<(Vec<String>, ClientSecurity)> {
-        let (mut settings, mut security) = (BTreeMap::new(), ClientSecurity::default());
+        let mut security = ClientSecurity::default();
         if let Some(path) = &self.command_config {
             let option = || format!("--command-config {}", path.display());
-            settings = properties::read_file(path).with_context(option)?;
+            let settings = properties::read_file(path).with_context(option)?;
             security = ClientSecurity::from_properties(&settings).with_context(option)?;
         }
         if let Some(ca) = &self.ca {
             security.tls = Some(ClientTls::from_files(ca, self.certificate.as_deref())?);
         }
-        let list = self.bootstrap.as_ref().or(settings.get("bootstrap.servers"));
-        Ok((bootstrap_addresses(list.map_or(DEFAULT_BOOTSTRAP, |list| list.trim()))?, security))
+        Ok((bootstrap_addresses(self.bootstrap.trim())?, security))
     }
 }

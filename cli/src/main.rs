@@ -20,6 +20,7 @@ mod history_file;
 mod lab;
 mod lesson;
 mod logging;
+mod progress;
 mod run_files;
 mod scenario;
 mod serve;

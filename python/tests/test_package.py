@@ -98,9 +98,7 @@ def test_topics_and_waits(highwater: Cluster) -> None:
         highwater.wait("t", leader=3, timeout_ms=50)
     with pytest.raises(ControlError, match="leader"):
         highwater.wait("t", leader=None, high_watermark=0, timeout_ms=50)
-    with pytest.raises(HighwaterError, match="not_leader=None"):
-        highwater.wait("t", not_leader=None, high_watermark=0)
-    highwater.wait("t", high_watermark=0, node=None, timeout_ms=None)
+    highwater.wait("t", high_watermark=0, isr=None, node=None, timeout_ms=None)
     with pytest.raises(ControlError, match="Produce"):
         highwater.client_fault("disconnect", api="Prodcue")
     fault = highwater.client_fault("disconnect", api="Produce")

@@ -1,5 +1,6 @@
 //! Runs a scenario's script, checks its assertions and writes the transcript.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use anyhow::{Result, bail};
@@ -72,8 +73,8 @@ pub struct Runner<'a> {
     watched: Vec<Watched>,
     /// The value of each Produce request whose response the script has not read.
     pub(crate) pending_writes: Vec<(PendingRequest, String)>,
-    /// Whether compaction removes acknowledged records, so that they cannot be counted.
-    pub(crate) is_compacted: bool,
+    /// The topics in which compaction removes acknowledged records, so that losses are unknown.
+    pub(crate) compacted: BTreeSet<String>,
     text: String,
     pub(crate) events: Vec<EventSummary>,
 }
@@ -132,7 +133,7 @@ impl<'a> Runner<'a> {
             columns,
             watched: Vec::new(),
             pending_writes: Vec::new(),
-            is_compacted: false,
+            compacted: BTreeSet::new(),
             text: String::new(),
             events: Vec::new(),
         };

@@ -21,6 +21,10 @@ pub(super) fn command(spec: &'static ActionSpec) -> Command {
         }
         let bare = value(leak(name.to_uppercase()), argument).conflicts_with(name);
         let bare = if argument.is_required { bare.required_unless_present(name) } else { bare };
+        // Optional ones come together, so that an empty shell variable cannot widen a fault.
+        let others = spec.arguments.iter().filter(|it| it.is_positional && it.name != name);
+        let required = others.filter(|it| !it.is_required && !argument.is_required);
+        let bare = required.fold(bare, |bare, it| bare.requires(leak(it.name.to_uppercase())));
         command = command.arg(bare).arg(option.hide(true));
     }
     command.args(spec.switches.iter().map(|switch| {

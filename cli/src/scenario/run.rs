@@ -12,14 +12,15 @@ use clap::Args;
 use replication::bugs::HistoricalBug;
 use scenarios::Failure;
 use scenarios::file::{RunOptions, UserCommand};
-use testkit::harness::Harness;
+use testkit::harness::{Harness, Host};
 use testkit::history::Recorder;
-use testkit::model::BackendKind;
+use testkit::model::{BackendKind, Progress};
 use testkit::real::Cluster;
 
 use super::junit::{self, Case, Verdict, count};
 use super::select::{Readiness, Runnable, Selected, has_yaml_extension, select};
 use crate::bugs::BugArgument;
+use crate::progress;
 use crate::run_files::RunFiles;
 use crate::signals;
 use crate::sim::DURABILITY_UNCHECKED;
@@ -291,7 +292,7 @@ fn run_one(
             let mut backend = Harness::real(&runnable.cluster(), builder)?;
             backend.record_history(history.clone());
             let options = options(backend.host().bootstrap());
-            let result = runnable.run(&mut backend, &options, listener);
+            let result = run_in_real_time(runnable, &mut backend, &options, omissions, listener);
             plan.files.write(&history, |file| {
                 let text = backend.trace_file().map(std::fs::read_to_string).transpose()?;
                 // The nodes are still running, so the last line may be incomplete.
@@ -305,7 +306,7 @@ fn run_one(
             let cluster = backend.host();
             let brokers = cluster.responsive().into_iter().map(|node| cluster.address(node));
             let options = options(brokers.collect::<Vec<_>>().join(","));
-            let result = runnable.run(&mut backend, &options, listener);
+            let result = run_in_real_time(runnable, &mut backend, &options, omissions, listener);
             plan.files.write(&history, |_| Ok(()))?;
             result
         }
@@ -321,6 +322,26 @@ fn run_one(
             result
         }
     }
+}
+
+fn run_in_real_time(
+    runnable: &Runnable,
+    cluster: &mut Harness<impl Host>,
+    options: &RunOptions<'_>,
+    omissions: &mut Vec<String>,
+    listener: &mut dyn FnMut(&str),
+) -> Result<()> {
+    let engine = cluster.engine().clone();
+    let is_slow_by_design = |it: &Progress| it.action.starts_with("sleep");
+    let _reporter =
+        progress::report(move || engine.in_progress().pop().filter(|it| !is_slow_by_design(it)));
+    runnable.run(cluster, options, listener)?;
+    // Only the simulator can tell a permitted loss from a violation.
+    if !cluster.tally().is_ok_and(|tally| tally.lost == 0) {
+        omissions
+            .push(format!("{DURABILITY_UNCHECKED}; add `expect` with `lost: []` to require it"));
+    }
+    Ok(())
 }
 
 /// Turns SIGINT and SIGTERM into a failure of the current step, so that destructors run.

@@ -123,14 +123,18 @@ fn health_and_check_take_the_options_of_the_tools() {
     let _permit = permit::shared();
     let secured = Secured::start(&[]);
     let address = secured.address(1);
-    let properties = format!(
-        "bootstrap.servers={address}\nsecurity.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n\
-         sasl.jaas.config=PlainLoginModule required username=\"alice\" password=\"alice-secret\";"
+    let properties = String::from(
+        "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n\
+         sasl.jaas.config=PlainLoginModule required username=\"alice\" password=\"alice-secret\";",
     );
     let run = |command: &str| run_on(&properties, &format!("{command} --command-config FILE"));
-    assert_prints(run("check --seconds 0"), 0, "but there are no partitions to check");
+    assert_prints(
+        run(&format!("check --seconds 0 --bootstrap-server {address}")),
+        0,
+        "but there are no partitions to check",
+    );
     let seen = format!("{address} sees 1 live broker\n");
-    assert_prints(run("health"), 0, &seen);
+    assert_prints(run(&format!("health --bootstrap {address}")), 0, &seen);
     let twice = run(&format!("health --bootstrap-server {address},CLIENT://{address}"));
     assert_prints(twice, 0, &seen.repeat(2));
     let down = format!("127.0.0.1:{}", free_port_range(1).expect("a port"));
@@ -218,6 +222,33 @@ fn a_lost_acks_all_write_fails_a_scenario() {
     assert_prints(run_on(&file("acks: all"), "sim --seeds 1 --scenario FILE"), 1, violation);
     assert_prints(run_on(&file("acks: all"), "scenario run FILE"), 1, "records: not counted, bec");
     assert_prints(run_on(&file("acks: 1"), "scenario run FILE"), 0, "1 acknowledged, 1 lost");
+
+    // The stale leader acknowledges an offset that the new leader has committed.
+    let stale = "{version: 1, title: t, bugs: [acked-by-append-alone], cluster: {preset: fast},
+        topics: {t: {replicas: [[1, 2, 3]]}, u: {replicas: [[2]]}},
+        steps: [produce: {topic: u, producer: p, values: [z]}, isolate: 1, wait: {topic: t, not_leader: 1},
+                produce: {topic: t, acks: 1, values: [b]}, sleep: 300,
+                produce: {topic: t, node: 1, producer: p, values: [a]}]}";
+    assert_prints(run_on(stale, "scenario run FILE"), 1, violation);
+}
+
+#[test]
+fn losses_are_counted_except_in_compacted_topics() {
+    let _permit = permit::heavy();
+    let file = "{version: 1, title: t, topics: {t: {replicas: [[1, 2, 3]]}, c: {replicas: [[1]]}},
+        steps: [set-config: {topic: c, config: {cleanup.policy: compact, segment.ms: 100, min.cleanable.dirty.ratio: 0}},
+                produce: {topic: c, key: k, values: [a, b]}, compact: {topic: c, offset: 0},
+                produce: {topic: t, values: [a, b]}, lose-records: {topic: t, count: 1}]}";
+    let count = "1 lost, 0 duplicated; losses in compacted topics are not counted: c\n";
+    assert_prints(run_on(file, "scenario run FILE"), 0, count);
+}
+
+#[test]
+fn a_run_on_real_nodes_that_loses_records_reports_what_it_did_not_check() {
+    let _permit = permit::shared();
+    let file = "{version: 1, title: t, cluster: {preset: fast}, topics: {t: {replicas: [[1]]}},
+        steps: [produce: {topic: t, values: [a]}, power-loss: 1, start: 1, wait: {topic: t, leader: 1}]}";
+    assert_prints(run_on(file, "scenario run FILE --real"), 0, "not checked: the durability");
 }
 
 #[test]

@@ -218,6 +218,8 @@ fn a_long_wait_on_real_nodes_reports_what_it_waits_for() {
     let _permit = permit::shared();
     let project = Project::new(&[("a.yaml", &with_steps("- wait: {topic: t, log_end: 5}"))]);
     let mut run = Process::spawn(&mut project.command("scenario run a.yaml --real", None));
-    run.wait_for_output("   waiting for t: log_end 5; last state: log_end of node 1: expected 5");
+    run.wait_for_output(
+        "highwater: waiting for t: log_end 5; last state: log_end of node 1: expected 5",
+    );
     assert_eq!(run.stop(Signal::INT).code(), Some(130));
 }

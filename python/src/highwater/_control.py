@@ -141,14 +141,12 @@ class Control:
     def wait(self, topic: str | None = None, **condition: object) -> None:
         """Waits for a condition such as `leader=2`, `isr=[1, 2]` or `high_watermark=5`.
 
-        `leader=None` and `controller=None` wait until there is none. No other expectation can be
-        `None`. After `timeout_ms`, the error reports the last observed state.
+        `leader=None` and `controller=None` wait until there is none. Any other `None` is
+        ignored. After `timeout_ms`, the error reports the last observed state.
         """
-        for key in [key for key, value in condition.items() if value is None]:
-            if key in ("leader", "controller"):
+        for key in ("leader", "controller"):
+            if condition.get(key, 0) is None:
                 condition[key] = "none"
-            elif key not in ("partition", "node", "timeout_ms"):
-                raise HighwaterError(f"cannot wait for {key}=None; give it a value, or omit it")
         self._perform("wait", topic=topic, **condition)
 
     def client_fault(

@@ -1,13 +1,14 @@
 //! Runs a file's steps, and the user's command next to them.
 
+use std::collections::BTreeMap;
 use std::process::ExitStatus;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use testkit::harness::{Harness, Host};
-use testkit::model::action::CreateTopic;
-use testkit::model::{Action, BackendKind, Condition, ErrorKind, NodeId, Outcome, Progress};
+use testkit::model::action::{CreateTopic, Text};
+use testkit::model::{Action, BackendKind, Condition, ErrorKind, NodeId, Outcome};
 
 use super::answer::{Checker, Evidence};
 use super::command::{POLL_INTERVAL, Running, describe, stopped_cleanly};
@@ -128,6 +129,7 @@ impl ScenarioFile {
             running: None,
             ahead: &steps,
             watched: 0,
+            default_policy: self.cluster.config.get("log.cleanup.policy"),
             mark: 0,
             checker: Checker::default(),
             results: Results::default(),
@@ -164,6 +166,8 @@ struct Session<'s, 'r> {
     /// The current step and those after it.
     ahead: &'s [&'s Step],
     watched: usize,
+    /// The cluster's `log.cleanup.policy`.
+    default_policy: Option<&'s Text>,
     /// The position in the event stream of the last `mark` step.
     mark: usize,
     checker: Checker,
@@ -185,6 +189,9 @@ impl Session<'_, '_> {
                 self.sleep(Duration::from_millis(*ms))
             }
             StepAction::Cluster(action) => {
+                if let Action::SetConfig(set) = action {
+                    self.on_config(&set.topic, &set.config);
+                }
                 let outcome = self.runner.perform(action, note)?;
                 self.checker.on_outcome(action, &outcome);
                 self.results.record(step, &outcome);
@@ -245,9 +252,15 @@ impl Session<'_, '_> {
         text.lines().try_for_each(|line| self.runner.report(&format!("# {line}"), ()))
     }
 
+    fn on_config(&mut self, topic: &str, config: &BTreeMap<String, Text>) {
+        let policy = config.get("cleanup.policy").or(self.default_policy);
+        if policy.is_some_and(|policy| policy.0.contains("compact")) {
+            self.runner.compacted.insert(topic.to_owned());
+        }
+    }
+
     fn watch(&mut self, topic: &CreateTopic) {
-        let policy = topic.config.get("cleanup.policy");
-        self.runner.is_compacted |= policy.is_some_and(|policy| policy.0.contains("compact"));
+        self.on_config(&topic.topic, &topic.config);
         for partition in partitions_of(topic).take(MAX_WATCHED - self.watched) {
             self.runner.watch(&topic.topic, partition);
             self.watched += 1;
@@ -290,7 +303,7 @@ impl Session<'_, '_> {
 
     fn wait(&mut self, condition: &Condition, note: Option<&str>) -> Result<Outcome> {
         let timeout = condition.timeout_ms.map_or(WAIT_TIMEOUT, Duration::from_millis);
-        let (start, mut is_announced) = (Instant::now(), false);
+        let start = Instant::now();
         let slice = WAIT_SLICE.min(timeout);
         let mut shortened = condition.clone();
         shortened.timeout_ms = Some(slice.as_millis() as u64);
@@ -307,10 +320,6 @@ impl Session<'_, '_> {
                     let state = state.unwrap_or(&error.message);
                     let what = format!("waiting for {condition}; last state: {state}");
                     ensure!(start.elapsed() < timeout, "timed out after {timeout:?} {what}");
-                    if start.elapsed() >= Progress::REPORT_AFTER && !is_announced {
-                        self.runner.line(&format!("   {what}"));
-                        is_announced = true;
-                    }
                     self.check_health()?;
                 }
             }

@@ -2,7 +2,7 @@
 //! acknowledged (INV-I2). The simulated producers report their own.
 
 use bytes::Bytes;
-use protocol::records::Batches;
+use protocol::records::BatchView;
 use protocol::{NodeId, Offset, RequestBody, ResponseBody, TopicIdPartition, Uuid};
 use testkit_client::read_batches;
 
@@ -12,6 +12,7 @@ use super::world::Simulation;
 /// One partition's batch in an `acks=all` request.
 #[derive(Debug)]
 pub(super) struct Write {
+    node: NodeId,
     partition: TopicIdPartition,
     batch: Bytes,
 }
@@ -33,7 +34,11 @@ impl Simulation {
                 .iter()
                 .map(|it| it.id())
                 .find(|id| is_named(id, (&topic.name, topic.topic_id), data.index))?;
-            Some(Write { partition: partition.clone(), batch: data.records.as_ref()?.read().ok()? })
+            Some(Write {
+                node: to,
+                partition: partition.clone(),
+                batch: data.records.as_ref()?.read().ok()?,
+            })
         })
         .collect()
     }
@@ -54,19 +59,25 @@ impl Simulation {
         }
     }
 
-    fn check_write(&mut self, Write { partition, batch }: &Write, base: Offset) {
-        let mut records = Vec::new();
-        let is_current =
-            self.cluster.topic_id(&partition.topic_partition.topic) == Some(partition.topic_id);
-        // A repeated sequence number gets the offset of the first batch, whose values may differ.
-        let first = Batches::new(batch.clone()).next().and_then(Result::ok);
-        let may_repeat = first.is_some_and(|it| it.view().header().producer_id().get() >= 0)
-            && base < self.checker.true_high_watermark(partition);
-        if is_current && !may_repeat && read_batches(batch.clone(), 0, &mut records).is_ok() {
-            let values: Vec<Bytes> =
-                records.into_iter().map(|it| it.value.unwrap_or_default().into()).collect();
-            self.checker.on_acked(partition, base, &values);
+    fn check_write(&mut self, Write { node, partition, batch }: &Write, base: Offset) {
+        let mut sent = Vec::new();
+        if self.cluster.topic_id(&partition.topic_partition.topic) != Some(partition.topic_id)
+            || read_batches(batch.clone(), 0, &mut sent).is_err()
+        {
+            return;
         }
+        // A repeated sequence number acknowledges the first batch, whose values may differ.
+        let header = BatchView::parse(batch).ok().map(|view| *view.header());
+        let first = header.filter(|it| it.producer_id().get() >= 0).and_then(|header| {
+            let stamp = ((header.producer_id(), header.producer_epoch()), header.base_sequence());
+            let mut log = self.checker.batches(*node, partition).iter().rev();
+            log.find(|it| it.base == base && (it.producer, it.base_sequence) == stamp)
+        });
+        let values: Vec<Bytes> = match first.filter(|it| it.records.len() == sent.len()) {
+            Some(first) => first.records.iter().map(|it| it.value().1).collect(),
+            None => sent.into_iter().map(|it| it.value.unwrap_or_default().into()).collect(),
+        };
+        self.checker.on_acked(partition, base, &values);
     }
 }
 

@@ -43,7 +43,9 @@ impl Runner<'_> {
     /// shift the times in a user's transcripts.
     pub(crate) fn create_topic_of(&mut self, scenario: &Scenario) -> Result<()> {
         self.watch(TOPIC, 0);
-        self.is_compacted = scenario.configs.contains(&("cleanup.policy", "compact"));
+        if scenario.configs.contains(&("cleanup.policy", "compact")) {
+            self.compacted.insert(TOPIC.to_owned());
+        }
         self.backend().create_topic(TOPIC, scenario.replicas, scenario.configs)?;
         self.step(&format!("create a topic with replicas {:?}", scenario.replicas))
     }

@@ -17,7 +17,7 @@ mod table;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use protocol::{NodeId, Offset, ProducerId};
+use protocol::{LeaderEpoch, NodeId, Offset, ProducerId};
 
 use super::partition::{PartitionTracker, record_at};
 use super::{
@@ -38,8 +38,8 @@ pub(super) struct Compaction {
     expired: BTreeSet<Offset>,
     /// The logs of replicas that are down, as last seen.
     down: BTreeMap<NodeId, Vec<BatchEntry>>,
-    /// The offset of each key's last expired tombstone, even if an unclean election has lost it.
-    deleted: BTreeMap<Option<Bytes>, Offset>,
+    /// The epoch and offset of each key's expired tombstones, even if an unclean election lost them.
+    deleted: BTreeMap<Option<Bytes>, BTreeSet<(LeaderEpoch, Offset)>>,
 }
 
 impl Compaction {
@@ -164,8 +164,10 @@ impl Compaction {
                 let is_expired = record.value.is_none()
                     && batch.delete_horizon.is_some_and(|at| at <= change.wall_clock_ms);
                 if is_expired {
-                    let last = self.deleted.entry(record.key.clone()).or_insert(record.offset);
-                    *last = record.offset.max(*last);
+                    self.deleted
+                        .entry(record.key.clone())
+                        .or_default()
+                        .insert((batch.epoch, record.offset));
                 }
                 if self.is_replaced_below(record, end) {
                     continue;
@@ -198,10 +200,11 @@ impl Compaction {
     ) -> Option<String> {
         for (here, there) in [(one, other), (other, one)] {
             // With unclean elections, a replica can have compacted another history than the committed one.
-            let has_successor = |record: &RecordEntry| {
+            let has_successor = |epoch: LeaderEpoch, record: &RecordEntry| {
+                let mut tombstones = self.deleted.get(&record.key).into_iter().flatten();
                 let mut records = there.iter().flat_map(|batch| &batch.records);
                 records.any(|later| later.offset > record.offset && later.key == record.key)
-                    || self.deleted.get(&record.key).is_some_and(|last| *last >= record.offset)
+                    || tombstones.any(|later| later.0 >= epoch && later.1 >= record.offset)
             };
             for batch in here.iter().take_while(|batch| batch.base < end) {
                 let at = there.partition_point(|candidate| candidate.base < batch.base);
@@ -212,7 +215,7 @@ impl Compaction {
                 let missing = batch.records.iter().find(|record| {
                     !(same.is_some_and(|found| found.records.contains(record))
                         || self.may_lack(record)
-                        || (model.unclean_elections && has_successor(record)))
+                        || (model.unclean_elections && has_successor(batch.epoch, record)))
                 });
                 if let Some(missing) = missing {
                     return Some(format!("one has {missing:?}, the other has {same:?}"));
