@@ -161,6 +161,7 @@ fn historical_bugs_fail_the_scenarios_that_demonstrate_their_rules() {
         (HistoricalBug::WatermarkUnderMinIsr, "high-watermark/below-min-isr"),
         (HistoricalBug::WatermarkFromCommittedIsr, "isr/ineligible-replica"),
         (HistoricalBug::FencedReplicaJoins, "isr/ineligible-replica"),
+        (HistoricalBug::FencedReplicaJoins, "quorum/lost-majority"),
         (HistoricalBug::UncleanElectionWhenDisabled, "elections/unclean-disabled"),
         (HistoricalBug::UncleanReplicaStaysEligible, "elections/last-known-leader"),
         (HistoricalBug::WatermarkWaitsForNextFetch, "fetch/lagging-follower"),

@@ -24,6 +24,8 @@ steps:
     note: the isolated controller no longer reports itself as active
   - create-topic: {topic: made, replicas: [[$new]], node: $new}
     note: the majority still commits metadata changes
+  - sleep: 5000
+    note: the successor fences the isolated node's broker
   - heal
   - wait: {topic: t, isr: [1, 2, 3]}
   - wait: {node: $old, controller: any}
