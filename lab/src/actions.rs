@@ -84,7 +84,7 @@ pub(crate) fn describe(recording: &Recording, action: &Action) -> Option<String>
         Action::Wait(_) | Action::Expect(_) | Action::Sleep(_) | Action::ReadReplica(_) => {
             return None;
         }
-        Action::AwaitProduce | Action::AwaitPoll => return None,
+        Action::AwaitProduce | Action::AwaitPoll | Action::AwaitConsume => return None,
         Action::Kill(target) => format!("Crash {}", node(target)),
         Action::Stop(target) => format!("Shut down {}", node(target)),
         Action::Start(target) => format!("Start {}", node(target)),

@@ -56,6 +56,19 @@ fn an_export_passes_and_ends_in_the_same_state() {
 }
 
 #[test]
+fn a_named_result_is_exported_as_its_value() {
+    let text = "{version: 1, title: t, topics: {t: {replicas: [[2, 3]]}}, \
+                steps: [{kill: 'leader:t', as: old}, sleep: 100, start: $old]}";
+    let mut page = Page::open(json!({ "text": text }));
+    page.pass_ms(500);
+    let exported = page.call("export", json!({}));
+    assert!(
+        exported["text"].as_str().is_some_and(|text| text.contains("- start: 2\n")),
+        "{exported}"
+    );
+}
+
+#[test]
 fn an_export_expects_the_errors_and_violations_of_its_run() {
     let mut page = Page::default_run();
     page.go("vary", json!({ "change": { "bug": "watermark-under-min-isr", "on": true } }));
