@@ -88,9 +88,23 @@ fn transcript(scenario: &Scenario, backend: &mut Harness<impl Host>) -> Result<V
         },
     };
     let lines = text.lines().skip(1).filter(|line| !line.contains(" | ") && !line.ends_with('='));
-    let mut lines: Vec<String> = lines.map(str::to_owned).collect();
+    let mut lines: Vec<String> = lines.map(without_variable_values).collect();
+    if scenario.full_name().starts_with("quorum/") {
+        // The steps and the final state depend on which controller won the first election.
+        lines.retain(|line| !line.starts_with("-- ") && !line.starts_with("   now node"));
+        return Ok(lines);
+    }
     lines.push(final_state(backend).unwrap_or_else(|error| format!("not read: {error:#}")));
     Ok(lines)
+}
+
+/// Replaces a fetch's duration and a topic id, which differ between any two runs.
+fn without_variable_values(line: &str) -> String {
+    let words: Vec<&str> = line.split(' ').collect();
+    let is_variable =
+        |at: usize| words.get(at + 1) == Some(&"ms;") || words[..at].last() == Some(&"topic_id");
+    Vec::from_iter((0..words.len()).map(|at| if is_variable(at) { "_" } else { words[at] }))
+        .join(" ")
 }
 
 /// Describes the partition and its committed records, and enters that read in the history.
@@ -102,7 +116,10 @@ fn final_state(backend: &mut Harness<impl Host>) -> Result<String> {
     let records = read.records.iter().flatten().filter(|record| Some(record.offset) < committed);
     let (offsets, values): (Vec<i64>, Vec<&str>) =
         records.map(|record| (record.offset, record.value.as_deref().unwrap_or_default())).unzip();
-    backend.perform(&Action::Expect(Condition::on("t", 0).values(&values)))?;
+    // The history checker would take deleted records for lost.
+    if it.replica(it.leader).and_then(|leader| leader.log_start) == Some(0) {
+        backend.perform(&Action::Expect(Condition::on("t", 0).values(&values)))?;
+    }
     Ok(format!(
         "leader {} e{} ISR {:?}: {values:?} at {offsets:?}",
         it.leader, it.leader_epoch, it.isr
