@@ -172,7 +172,7 @@ fn live_kafka_denies_the_same_clients() {
     for is_kafka in [false, true] {
         let node = node_for_clients(is_kafka);
         let mut java = kafka::java();
-        java.arg(workspace_root().join("testkit/clients/AclDenials.java")).arg(node.address(1));
+        java.arg(workspace_root().join("cli/tests/programs/AclDenials.java")).arg(node.address(1));
         run_client(java);
         if is_kafka {
             run_client(script("acl_denials.py", &node.address(1), &[]));

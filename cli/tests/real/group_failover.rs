@@ -132,7 +132,7 @@ impl CommitStream {
     }
 }
 
-/// librdkafka group members, run by `testkit/clients/group_confluent.py`.
+/// librdkafka group members, run by `cli/tests/programs/group_confluent.py`.
 struct Members(Process);
 
 impl Members {

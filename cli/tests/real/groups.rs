@@ -1,5 +1,5 @@
 //! Consumer groups with third-party clients: eager, cooperative, static and KIP-848 members join,
-//! leave and are killed. The steps and their checks are in `testkit/clients/group_story.py`.
+//! leave and are killed. The steps and their checks are in `cli/tests/programs/group_story.py`.
 
 use crate::support::clients::{run_client, script};
 use crate::support::{Presets, cluster, permit};

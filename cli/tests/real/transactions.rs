@@ -1,6 +1,6 @@
 //! Transactions with librdkafka and Kafka's Java client (KIP-98, KIP-447, KIP-890). The client
 //! programs verify what consumers see. Only the Java client runs during broker failures;
-//! `testkit/clients/transactions_confluent.py` explains why.
+//! `cli/tests/programs/transactions_confluent.py` explains why.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
@@ -22,7 +22,7 @@ const JAVA: &str = "transactions-java";
 fn java(bootstrap: &str, arguments: &[&str]) -> Command {
     let mut command = kafka::java();
     command.arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=error");
-    command.arg(workspace_root().join("testkit/clients/Transactions.java"));
+    command.arg(workspace_root().join("cli/tests/programs/Transactions.java"));
     command.args([bootstrap, JAVA]).args(arguments);
     command
 }

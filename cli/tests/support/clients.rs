@@ -1,4 +1,4 @@
-//! Runs third-party Kafka clients: kcat and the scripts in `testkit/clients`.
+//! Runs third-party Kafka clients: kcat and the scripts in `cli/tests/programs`.
 
 use std::process::Command;
 
@@ -20,7 +20,7 @@ pub fn script(name: &str, bootstrap: &str, arguments: &[&str]) -> Command {
     let mut command = Command::new(if installed.exists() { installed } else { "python3".into() });
     command
         .env("NODE_PATH", root.join("target/node-clients/node_modules"))
-        .arg(root.join("testkit/clients").join(name))
+        .arg(root.join("cli/tests/programs").join(name))
         .args([bootstrap, &name.trim_end_matches(".py").replace('_', "-")])
         .args(arguments);
     command

@@ -19,7 +19,7 @@ fn python(nodes: &Secured, protocol: &str) -> Command {
 
 fn java(nodes: &Secured, protocol: &str) -> Command {
     let mut command = kafka::java();
-    command.arg(workspace_root().join("testkit/clients/SaslLogins.java"));
+    command.arg(workspace_root().join("cli/tests/programs/SaslLogins.java"));
     command.args([&nodes.address(1), protocol, &nodes.certificates.text("ours.pem")]);
     command
 }
