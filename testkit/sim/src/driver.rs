@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use protocol::{NodeId, ResponseBody};
+use protocol::{NodeId, RequestBody, ResponseBody, Uuid};
 use storage::DynDisk;
 use testkit_client::{CLIENT_ID, INTERNAL_CLIENT_ID};
-use testkit_model::action::Plane as ModelPlane;
+use testkit_model::action::Plane;
 use testkit_model::driver::{
-    LinkEffect, LinkFault, NodeFiles, NodeOperation, Pending, Process, Request,
+    LinkEffect, LinkFault, NodeFiles, NodeOperation, Pending, Process, Request, TraceEvent,
 };
 use testkit_model::snapshot::State;
 use testkit_model::{
@@ -18,7 +18,7 @@ use testkit_model::{
 };
 
 use super::disk::CrashKind;
-use super::network::{HoldId, Kind, MessageClass, Pattern, Plane, RpcResponse};
+use super::network::{HoldId, Kind, MessageClass, Pattern, RpcResponse};
 use super::node::log_dir;
 use super::world::Simulation;
 
@@ -39,9 +39,9 @@ impl Simulation {
     /// ```
     /// use testkit_model::action::CreateTopic;
     /// use testkit_model::{Action, Condition};
-    /// use testkit_sim::{SimConfig, Simulation};
+    /// use testkit_sim::SimSetup;
     ///
-    /// let mut cluster = Simulation::new(SimConfig::new(7))?;
+    /// let mut cluster = SimSetup::new(7).start()?;
     /// cluster.wait_until_all_live()?;
     /// cluster.perform(&CreateTopic::new("orders").into())?;
     /// cluster.perform(&Action::produce("orders", &["a", "b"]))?;
@@ -65,6 +65,40 @@ impl Simulation {
     pub fn driver(&mut self) -> impl Driver + '_ {
         SimDriver(self)
     }
+
+    /// [`Driver::hits`], through a shared reference.
+    #[doc(hidden)]
+    pub fn fault_hits(&self, id: u64) -> Option<u64> {
+        let Some((_, handles)) = self.actions.links.get(&id) else {
+            return self.client_fault(id).map(|fault| fault.hits);
+        };
+        Some(handles.iter().map(|hold| self.network.held(*hold) as u64).sum())
+    }
+
+    /// Like the `hold` action, but `None` also matches clients. Returns the fault's id.
+    #[doc(hidden)]
+    pub fn hold_with_clients(
+        &mut self,
+        message: MessageType,
+        from: Option<i32>,
+        to: Option<i32>,
+    ) -> u64 {
+        self.add_hold(kind_of(message), message, from, to)
+    }
+
+    fn add_hold(
+        &mut self,
+        kind: Kind,
+        message: MessageType,
+        from: Option<i32>,
+        to: Option<i32>,
+    ) -> u64 {
+        let fault = LinkFault { effect: LinkEffect::Hold(message), from, to, plane: None };
+        let hold = self.hold(kind, from.map(NodeId), to.map(NodeId));
+        let id = self.next_fault_id();
+        self.actions.links.insert(id, (fault, vec![hold]));
+        id
+    }
 }
 
 struct SimDriver<'a>(&'a mut Simulation);
@@ -86,7 +120,7 @@ impl SimDriver<'_> {
 
     fn block(&mut self, fault: &LinkFault) {
         for (from, to) in self.links(fault).into_iter().filter(|(from, to)| from != to) {
-            self.0.block_one_way(from, to, plane_of(fault));
+            self.0.block_one_way(from, to, fault.plane);
         }
     }
 
@@ -97,7 +131,7 @@ impl SimDriver<'_> {
         let blocked: Vec<_> = others.flat_map(|other| self.links(other)).collect();
         for (from, to) in self.links(fault) {
             if from != to && !blocked.contains(&(from, to)) {
-                self.0.network.unblock(from, to, plane_of(fault));
+                self.0.network.unblock(from, to, fault.plane);
                 let up = |why| replication::trace::Event::LinkChanged { from, to, up: true, why };
                 self.0.emit_fault(from, up);
             }
@@ -105,16 +139,8 @@ impl SimDriver<'_> {
     }
 }
 
-fn plane_of(fault: &LinkFault) -> Plane {
-    match fault.plane {
-        None => Plane::All,
-        Some(ModelPlane::Data) => Plane::Data,
-        Some(_) => Plane::Control,
-    }
-}
-
 fn kind_of(message: MessageType) -> Kind {
-    let is_data = message.plane() == Some(ModelPlane::Data);
+    let is_data = message.plane() == Some(Plane::Data);
     match message {
         MessageType::Request(key) if is_data => Kind::Request(key),
         MessageType::Request(key) => Kind::Call(key),
@@ -196,8 +222,42 @@ impl Driver for SimDriver<'_> {
         sent.is_some_and(|sent| self.0.raw_responses.contains_key(&sent.rpc))
     }
 
+    fn disconnect(&mut self, pending: Pending) -> Result<()> {
+        self.0.hang_up(pending.downcast_ref::<InFlight>().context("not a simulated request")?.rpc);
+        Ok(())
+    }
+
+    fn call_controller(&mut self, version: i16, body: RequestBody) -> Result<ResponseBody> {
+        self.0.call_controller(version, body)
+    }
+
+    fn delayed_fetches(&mut self, node: i32) -> Option<usize> {
+        self.0.waiting_fetches(NodeId(node))
+    }
+
+    fn broker_epoch(&mut self, node: i32) -> Option<i64> {
+        self.0.cluster().broker(NodeId(node)).map(|broker| broker.epoch.get())
+    }
+
+    fn partition_epoch(&mut self, topic: &str, partition: i32) -> Option<i32> {
+        self.0.partition_image(topic, partition).map(|image| image.partition_epoch.get())
+    }
+
+    fn directory_id(&mut self, node: i32) -> Option<Uuid> {
+        self.0.nodes.get(&NodeId(node)).map(|node| node.directory_id())
+    }
+
+    fn trace_events(&mut self, from: usize) -> Vec<TraceEvent> {
+        let entries = self.0.events_since(from).into_iter();
+        entries.map(|it| TraceEvent::new(it.at.monotonic.0, it.node.get(), it.event)).collect()
+    }
+
+    fn check_invariants(&mut self) -> Result<()> {
+        self.0.check_everything()
+    }
+
     fn files(&mut self, node: i32) -> Result<NodeFiles> {
-        let log_dirs = (0..self.0.settings().log_dirs).map(log_dir).collect();
+        let log_dirs = (0..self.0.setup().cluster.log_dirs).map(log_dir).collect();
         Ok(NodeFiles { disk: DynDisk::new(self.0.node(NodeId(node)).disk.clone()), log_dirs })
     }
 
@@ -215,7 +275,7 @@ impl Driver for SimDriver<'_> {
             NodeOperation::PowerLoss => simulation.power_loss(id),
             NodeOperation::Wipe => simulation.wipe(id),
             NodeOperation::FailDisk(index) => {
-                let count = simulation.settings().log_dirs;
+                let count = simulation.setup().cluster.log_dirs;
                 if index >= count {
                     let message = format!(
                         "index {index} is out of range: node {node} has {count} log directories"
@@ -238,7 +298,7 @@ impl Driver for SimDriver<'_> {
             match fault.effect {
                 LinkEffect::Cut => {}
                 LinkEffect::Slow { latency, .. } => {
-                    let pattern = Pattern { sort: MessageClass::On(plane_of(&fault)), from, to };
+                    let pattern = Pattern { class: MessageClass::On(fault.plane), from, to };
                     handles.push(self.0.network.add_latency(pattern, latency));
                 }
                 // Dropped messages are held, and discarded when the fault is removed.
@@ -255,15 +315,16 @@ impl Driver for SimDriver<'_> {
         Ok(id)
     }
 
+    fn hold_votes(&mut self, from: Option<i32>, to: Option<i32>) -> Result<u64> {
+        Ok(self.0.add_hold(Kind::Vote, MessageType::Raft, from, to))
+    }
+
     fn add_client_fault(&mut self, fault: &ClientFault) -> Result<u64> {
         self.0.inject_client_fault(fault)
     }
 
     fn hits(&mut self, id: u64) -> Option<u64> {
-        let Some((_, handles)) = self.0.actions.links.get(&id) else {
-            return self.0.client_fault(id).map(|fault| fault.hits);
-        };
-        Some(handles.iter().map(|hold| self.0.network.held(*hold) as u64).sum())
+        self.0.fault_hits(id)
     }
 
     fn remove_fault(&mut self, id: u64, lost: bool) -> Result<()> {
