@@ -5,7 +5,7 @@ use std::io::{BufReader, Write};
 use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
-use testkit::history::{Action, History, Operation, Phase, check, line};
+use testkit::history::{Action, History, Operation, Phase, line};
 
 /// Maximum violations to print; the rest are only counted.
 const MAX_VIOLATIONS: usize = 20;
@@ -23,7 +23,7 @@ pub fn check_file(path: &Path, out: &mut dyn Write) -> Result<()> {
     let (operations, skipped) = (&history.operations, history.describe_skipped());
     let contents = skipped.as_ref().map_or("is empty".into(), |lines| format!("has only {lines}"));
     ensure!(!operations.is_empty(), "{shown} {contents}: there are no operations to check");
-    let report = check(operations);
+    let report = history.check();
     for broken in report.broken.iter().take(MAX_VIOLATIONS) {
         writeln!(out, "VIOLATION {broken}")?;
         for index in &broken.lines {
@@ -57,6 +57,14 @@ pub fn check_file(path: &Path, out: &mut dyn Write) -> Result<()> {
         writeln!(
             out,
             "a final read of {partition:?} failed, and was not checked for lost records"
+        )?;
+    }
+    let unchecked: Vec<_> = history.unchecked_rules().iter().map(|it| format!("`{it}`")).collect();
+    if !unchecked.is_empty() {
+        writeln!(
+            out,
+            "not checked, because skipped lines may have written or read records: {}, and gaps between polls",
+            unchecked.join(", ")
         )?;
     }
     match (report.broken.len(), skipped) {

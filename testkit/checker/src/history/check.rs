@@ -154,11 +154,16 @@ struct Position {
 
 /// Checks a history against every [`Rule`].
 pub fn check(operations: &[Operation]) -> Report {
-    let transactions = Transactions::of(operations);
+    check_with(operations, false)
+}
+
+/// If `is_partial`, clients may have written or read records in operations that are not listed.
+pub(super) fn check_with(operations: &[Operation], is_partial: bool) -> Report {
+    let transactions = Transactions::of(operations, is_partial);
     let (committed, aborted) = transactions.ended();
     let broken = transactions.ended_twice().collect();
     let mut report = Report { broken, committed, aborted, ..Report::default() };
-    for partition in by_partition(operations, &transactions).values() {
+    for partition in by_partition(operations, &transactions, is_partial).values() {
         partition.check(&mut report);
     }
     report
@@ -167,6 +172,7 @@ pub fn check(operations: &[Operation]) -> Report {
 fn by_partition<'a>(
     operations: &'a [Operation],
     transactions: &'a Transactions<'a>,
+    is_partial: bool,
 ) -> BTreeMap<&'a str, Partition<'a>> {
     let mut partitions: BTreeMap<&str, Partition<'_>> = BTreeMap::new();
     let mut open: BTreeMap<u64, &Operation> = BTreeMap::new();
@@ -212,7 +218,11 @@ fn by_partition<'a>(
                     partition.polls.push(Poll {
                         invoked,
                         line: operation.index,
-                        covers_from: position.next,
+                        covers_from: if is_partial {
+                            position.next.max(*from)
+                        } else {
+                            position.next
+                        },
                         after: position.last,
                         records,
                         read_committed: *read_committed,

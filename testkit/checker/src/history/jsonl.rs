@@ -7,7 +7,8 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 
-use super::{Action, Operation, Phase, RecordName};
+use super::check::check_with;
+use super::{Action, Operation, Phase, RecordName, Report, Rule};
 use crate::json_lines;
 
 /// One line of a history. Field order determines key order in the output.
@@ -46,6 +47,13 @@ struct Function {
     f: String,
 }
 
+/// Whether a line with an unknown `f` may have written or read records. One that belongs to no
+/// client process or has no value, such as an injected fault, has not.
+fn may_have_records(text: &str) -> bool {
+    let line: Value = serde_json::from_str(text).unwrap_or_default();
+    line["process"].is_number() && !line["value"].is_null() && line["value"] != json!([])
+}
+
 const FORMAT_HELP: &str = "expected one JSON object with the key `f` on each line (convert a trace \
                            with `highwater trace --to history`)";
 /// The values of `f` that can be checked.
@@ -59,6 +67,8 @@ pub struct History {
     pub operations: Vec<Operation>,
     /// The number of other lines, by their `f`.
     pub skipped: BTreeMap<String, u64>,
+    /// Whether a skipped line may have written or read records.
+    is_partial: bool,
 }
 
 /// Records returned by a poll, by partition.
@@ -142,8 +152,23 @@ impl History {
     /// # Errors
     /// Reports the number of the first line that is malformed or out of sequence.
     pub fn read(from: impl BufRead) -> Result<Self> {
-        let mut skipped = BTreeMap::new();
-        Ok(Self { operations: read_lines(from, &mut skipped)?, skipped })
+        read_lines(from)
+    }
+
+    /// Like [`super::check`], but reports nothing that a skipped line could explain.
+    pub fn check(&self) -> Report {
+        let mut report = check_with(&self.operations, self.is_partial);
+        report.broken.retain(|broken| !self.unchecked_rules().contains(&broken.rule));
+        report
+    }
+
+    /// The rules that [`Self::check`] leaves out, because they depend on knowing every send.
+    pub fn unchecked_rules(&self) -> &'static [Rule] {
+        if self.is_partial {
+            &[Rule::Unsent, Rule::OneOffsetPerRecord, Rule::Uncommitted]
+        } else {
+            &[]
+        }
     }
 
     /// Describes the skipped lines, as in "2 lines of type `txn`", if there are any.
@@ -167,9 +192,10 @@ pub fn read_history(from: impl BufRead) -> Result<Vec<Operation>> {
     Ok(History::read(from)?.operations)
 }
 
-fn read_lines(from: impl BufRead, skipped: &mut BTreeMap<String, u64>) -> Result<Vec<Operation>> {
-    let mut operations = Vec::new();
-    let mut open: BTreeMap<u64, String> = BTreeMap::new();
+fn read_lines(from: impl BufRead) -> Result<History> {
+    let History { mut operations, mut skipped, mut is_partial } = History::default();
+    // The position in `operations` of each process's pending invocation.
+    let mut open: BTreeMap<u64, usize> = BTreeMap::new();
     let mut retired = BTreeSet::new();
     for line in json_lines::lines(from, |start| start.starts_with(b"{")) {
         let line = line?;
@@ -181,28 +207,33 @@ fn read_lines(from: impl BufRead, skipped: &mut BTreeMap<String, u64>) -> Result
         let Function { f } = function.with_context(invalid)?;
         if !FUNCTIONS.contains(&f.as_str()) {
             *skipped.entry(f).or_default() += 1;
+            is_partial = is_partial || may_have_records(text);
             continue;
         }
-        let operation = parse(text).with_context(invalid)?;
+        let mut operation = parse(text).with_context(invalid)?;
         let process = operation.process;
-        let what = operation.act.to_string();
         if operation.phase == Phase::Invoke {
             ensure!(
                 !retired.contains(&process),
                 "line {number}: process {process} is reused after an info result"
             );
-            let before = open.insert(process, what);
+            let before = open.insert(process, operations.len());
             ensure!(
                 before.is_none(),
                 "line {number}: process {process} already has a pending operation"
             );
         } else {
-            let invoked = open.remove(&process);
+            let invoked = open.remove(&process).map(|at| &operations[at].act);
             ensure!(
-                invoked == Some(what),
+                invoked.map(Action::to_string) == Some(operation.act.to_string()),
                 "line {number}: process {process} has no matching invocation{}",
                 if skipped.is_empty() { "" } else { "; an earlier line has an unknown `f`" }
             );
+            if let Some(Action::Poll { is_final: true, .. }) = invoked
+                && let Action::Poll { is_final, .. } = &mut operation.act
+            {
+                *is_final = true;
+            }
             if operation.phase == Phase::Info {
                 retired.insert(process);
             }
@@ -215,7 +246,7 @@ fn read_lines(from: impl BufRead, skipped: &mut BTreeMap<String, u64>) -> Result
         );
         operations.push(operation);
     }
-    Ok(operations)
+    Ok(History { operations, skipped, is_partial })
 }
 
 fn parse(text: &str) -> Result<Operation> {
@@ -224,6 +255,10 @@ fn parse(text: &str) -> Result<Operation> {
     let (phase, _) = *found.with_context(|| {
         format!("unknown type {}; expected invoke, ok, fail or info", fields.r#type)
     })?;
+    ensure!(
+        matches!(fields.f.as_str(), "commit" | "abort") || !fields.partition.is_empty(),
+        "missing field `partition`"
+    );
     let act = match fields.f.as_str() {
         "send" => Action::Send {
             acks: fields.acks.unwrap_or(-1),
@@ -245,10 +280,6 @@ fn parse(text: &str) -> Result<Operation> {
             commit: fields.f == "commit",
         },
     };
-    ensure!(
-        matches!(act, Action::End { .. }) || !fields.partition.is_empty(),
-        "missing field `partition`"
-    );
     Ok(Operation {
         index: fields.index,
         time: fields.time,

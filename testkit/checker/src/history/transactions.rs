@@ -45,11 +45,13 @@ pub(super) struct Transactions<'a> {
     sends: BTreeMap<(&'a str, &'a RecordName), Vec<Send<'a>>>,
     /// The send that was acknowledged at each offset.
     acked: BTreeMap<LocatedRecord<'a>, Send<'a>>,
+    /// Whether the history may lack some sends.
+    is_partial: bool,
 }
 
 impl<'a> Transactions<'a> {
-    pub(super) fn of(operations: &'a [Operation]) -> Self {
-        let mut all = Self::default();
+    pub(super) fn of(operations: &'a [Operation], is_partial: bool) -> Self {
+        let mut all = Self { is_partial, ..Self::default() };
         for operation in operations {
             all.apply(operation);
         }
@@ -131,6 +133,9 @@ impl<'a> Transactions<'a> {
     }
 
     pub(super) fn visibility(&self, record: LocatedRecord<'a>) -> Visibility<'a> {
+        if self.is_partial && !self.acked.contains_key(&record) {
+            return Visibility::MaybeAborted;
+        }
         if self.sends(record).iter().all(|(transaction, _)| transaction.is_none()) {
             return Visibility::NonTransactional;
         }
