@@ -90,6 +90,9 @@ pub fn run(arguments: &ActionArguments) -> Result<()> {
     if let Some(warning) = &outcome.warning {
         eprintln!("highwater: warning: {warning}");
     }
+    if matches!(action, Action::LoseRecords(_)) {
+        println!("{}", outcome.summary);
+    }
     print!("{}", format_outcome(&outcome));
     Ok(())
 }

@@ -54,7 +54,7 @@ pub fn run(arguments: &CheckArguments) -> Result<()> {
     let watcher = Watcher::new(&addresses.join(","), arguments.topics.iter().cloned());
     let mut watcher = watcher.with_security(security);
     let (mut violations, mut last_status) = (BTreeSet::new(), None::<Instant>);
-    let mut last = watcher.poll()?;
+    let mut last = watcher.poll().map_err(|error| arguments.connection.explain(error))?;
     let mut unreachable_since = None;
     loop {
         for violation in new_violations(&last, &mut violations) {

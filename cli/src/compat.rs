@@ -43,7 +43,8 @@ fn format_response(response: &Value) -> Option<String> {
         return Some(format!("faults removed: {count}\n"));
     }
     if ended.is_object() {
-        return Some(format!("removed fault {}\n", fault_line(ended)));
+        let faults = response["others"].as_array().into_iter().flatten().chain([ended]);
+        return Some(faults.map(|it| ["removed fault ", &fault_line(it), "\n"].concat()).collect());
     }
     let node = response["node"].as_i64()?;
     Some(match (&response["state"], &response["taken_away"], &response["given_back"]) {

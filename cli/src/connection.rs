@@ -2,11 +2,12 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Error, Result, anyhow};
 use broker::config::properties;
 use clap::Args;
 use kafka_tools::bootstrap_addresses;
 use testkit::client::{ClientSecurity, ClientTls};
+use testkit::real::error_chain;
 
 /// Addresses and credentials.
 #[derive(Debug, Args)]
@@ -46,5 +47,14 @@ impl ConnectionArguments {
             security.tls = Some(ClientTls::from_files(ca, self.certificate.as_deref())?);
         }
         Ok((bootstrap_addresses(self.bootstrap.trim())?, security))
+    }
+
+    /// Adds the option that takes the SASL settings to an error that names them.
+    pub fn explain(&self, error: Error) -> Error {
+        let text = error_chain(&*error);
+        if self.command_config.is_some() || !text.contains("requires SASL") {
+            return error;
+        }
+        anyhow!("{text}; put these settings in a file, and pass it with --command-config FILE")
     }
 }

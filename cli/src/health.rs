@@ -32,7 +32,11 @@ pub struct HealthArguments {
 pub fn run(arguments: &HealthArguments) -> Result<()> {
     let (addresses, security) = arguments.connection.read()?;
     let check = |address: &String| check_broker(address, &security, arguments.brokers).err();
-    let errors: Vec<_> = addresses.iter().filter_map(check).map(|it| error_chain(&*it)).collect();
+    let errors: Vec<_> = addresses
+        .iter()
+        .filter_map(check)
+        .map(|it| error_chain(&*arguments.connection.explain(it)))
+        .collect();
     ensure!(errors.is_empty(), "{}", errors.join("\nhighwater: "));
     Ok(())
 }

@@ -9,7 +9,7 @@ use scenarios::file::{MAX_FILE_BYTES, RunOptions, ScenarioFile, printable};
 use scenarios::{Scenario, TRANSCRIPT_SEED, lesson, unsupported_on_real};
 use testkit::HistoricalBug;
 use testkit::harness::{Harness, Host};
-use testkit::model::{BackendKind, ClusterSetup};
+use testkit::model::{BackendKind, ClusterSetup, did_you_mean};
 use testkit::sim::Simulation;
 use testkit::sim::bugs::enable;
 
@@ -179,7 +179,7 @@ pub(super) fn select(
                 true,
             )]);
         }
-        let group = group?;
+        let group = group.map_err(|error| suggest_lesson(&name).unwrap_or(error))?;
         ensure!(!has_command, "a command needs a scenario file, but {name:?} is built in");
         let is_named = scenarios::find(&name).is_ok();
         return Ok(group.into_iter().map(|it| built_in(it, backend, is_named)).collect());
@@ -191,6 +191,16 @@ pub(super) fn select(
     find_files(argument, &mut paths)?;
     ensure!(!paths.is_empty(), "{argument:?} contains no .yaml or .yml files");
     Ok(paths.iter().map(|path| file(path, backend, has_command, false)).collect())
+}
+
+/// Returns the error for an unknown name that is closer to a lesson than to any scenario or subject.
+fn suggest_lesson(name: &str) -> Option<anyhow::Error> {
+    let lessons = lesson::list().iter().map(|lesson| lesson.name);
+    let others = scenarios::list().iter().flat_map(|it| it.full_name().split('/'));
+    let others: Vec<&str> = others.collect();
+    let similar = did_you_mean(name, lessons.chain(others.iter().copied()))?;
+    let error = || anyhow!("unknown scenario {name:?}; did you mean lesson/{similar}?");
+    (!others.contains(&similar)).then(error)
 }
 
 fn built_in(scenario: &Scenario, backend: BackendKind, is_named: bool) -> Selected {

@@ -4,9 +4,11 @@ use std::fs;
 use std::process::{Command, Stdio};
 
 use anyhow::Result;
+use serde_json::{Value, json};
 use testkit::model::Action;
 use testkit::real::free_port_range;
 
+use super::control_api::up_with;
 use crate::support::process::{Process, highwater, text};
 use crate::support::secured::{Secured, Setup};
 use crate::support::{BINARY, cluster, permit};
@@ -76,6 +78,96 @@ fn a_history_verdict_names_the_lines_that_were_not_checked() {
     assert_prints(run_on(&trace, "trace FILE --to history"), 0, "skipped 2 lines of type `txn`");
 }
 
+/// Checks a history of partition `t-0`. Each operation is its `f`, and the other keys of its two lines.
+fn check_history(operations: &[(&str, Value, Value)]) -> (i32, String) {
+    let mut history = String::new();
+    for (at, (f, invoke, ok)) in operations.iter().enumerate() {
+        for (index, phase, keys) in [(2 * at, "invoke", invoke), (2 * at + 1, "ok", ok)] {
+            let mut line = json!({ "index": index, "time": 0, "process": 0, "type": phase, "f": f, "partition": "t-0" });
+            line.as_object_mut().expect("a map").extend(keys.as_object().expect("a map").clone());
+            history += &format!("{line}\n");
+        }
+    }
+    run_on(&history, "check --history FILE")
+}
+
+fn write(f: &'static str, offset: i64, value: &str) -> (&'static str, Value, Value) {
+    let send = |what| json!({ "value": [["send", "t-0", what]] });
+    (f, send(json!(value)), send(json!([offset, value])))
+}
+
+fn read(from: i64, records: &[(i64, &str)]) -> (&'static str, Value, Value) {
+    let poll = |value| json!({ "from": from, "value": value });
+    ("poll", poll(json!([["poll"]])), poll(json!([["poll", { "t-0": records }]])))
+}
+
+#[test]
+fn skipped_lines_cause_no_false_violations_and_hide_no_loss() {
+    let (txn, seen) = (write("txn", 0, "a"), read(0, &[(0, "a")]));
+    let unchecked = "may have written or read records: `not sent`, `one record at two offsets`";
+    assert_prints(check_history(&[txn.clone(), seen.clone()]), 0, unchecked);
+    let fault = ("kill", json!({}), json!({}));
+    assert_prints(check_history(&[fault, seen.clone()]), 1, "VIOLATION not sent");
+
+    // The skipped write may have been aborted.
+    let mut last = read(0, &[]);
+    (last.2["final"], last.2["read_committed"]) = (json!(true), json!(true));
+    assert_prints(check_history(&[txn.clone(), seen.clone(), last.clone()]), 0, unchecked);
+    let (b, c) = (write("send", 1, "b"), write("send", 2, "c"));
+    assert_prints(check_history(&[txn.clone(), b.clone(), last]), 1, "VIOLATION lost");
+
+    // A skipped line reads `b`.
+    let (_, invoke, ok) = read(1, &[(1, "b")]);
+    let history = [txn, b, c, seen, ("txn", invoke, ok), read(2, &[(2, "c")])];
+    assert_prints(check_history(&history), 0, "gaps between polls");
+}
+
+#[test]
+fn either_line_of_a_poll_marks_it_as_final() {
+    let (mut early, mut late) = (read(0, &[]), read(0, &[]));
+    assert_prints(check_history(&[write("send", 0, "a"), early.clone()]), 0, "never read");
+    (early.1["final"], late.2["final"]) = (json!(true), json!(true));
+    for last in [early, late] {
+        assert_prints(check_history(&[write("send", 0, "a"), last]), 1, "VIOLATION lost");
+    }
+}
+
+#[test]
+fn a_history_line_without_a_partition_names_the_missing_key() {
+    for mut operation in [write("send", 0, "a"), read(0, &[(0, "a")])] {
+        operation.2["partition"] = Value::Null;
+        assert_prints(check_history(&[operation]), 1, "missing field `partition`");
+    }
+}
+
+#[test]
+fn a_suggestion_fits_what_was_written() {
+    let suggested = |name| run(&["scenario", "run", name]);
+    assert_prints(suggested("pull-replicaton"), 1, "did you mean lesson/pull-replication?");
+    assert_prints(suggested("zombie"), 1, "did you mean brokers/zombie-leader?");
+    for (value, help) in [("x", "`release: {name: VALUE}`"), ("3", "`release: {id: VALUE}`")] {
+        let file = format!("{{version: 1, title: t, steps: [release: {value}]}}");
+        assert_prints(run_on(&file, "scenario run FILE"), 1, help);
+    }
+}
+
+#[test]
+fn an_action_prints_everything_that_it_removed() {
+    let _permit = permit::shared();
+    let up = up_with(&["--preset", "fast"]);
+    let run = |line: &str| up.stdout(&line.split(' ').collect::<Vec<_>>());
+    run("fault cut 1 2 --name x --both-ways");
+    let removed = run("fault release x");
+    let faults: Vec<_> = removed.lines().filter_map(|line| line.split(':').next()).collect();
+    assert_eq!(faults, ["removed fault 1", "removed fault 2"], "{removed}");
+    run("action create-topic t --replicas 1,2,3");
+    run("action produce t a b");
+    let lost = run("action lose-records t 1");
+    assert!(lost.starts_with("t-0 lost 1 record from offset 1;"), "{lost}");
+    assert!(lost.ends_with("\n1\t0\tnull\t\"b\"\n"), "{lost}");
+    up.process.interrupt();
+}
+
 #[test]
 fn a_trace_without_events_is_an_error_in_every_format() {
     for format in ["html", "table", "mermaid"] {
@@ -123,6 +215,9 @@ fn health_and_check_take_the_options_of_the_tools() {
     let _permit = permit::shared();
     let secured = Secured::start(&[]);
     let address = secured.address(1);
+    for command in ["check", "health"] {
+        assert_prints(run(&[command, "--bootstrap", &address]), 1, "with --command-config FILE");
+    }
     let properties = String::from(
         "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n\
          sasl.jaas.config=PlainLoginModule required username=\"alice\" password=\"alice-secret\";",

@@ -26,7 +26,7 @@ pub(super) fn convert(
         return None;
     }
     let (definition, schema) = (reference(schema), resolve(schema));
-    let kind = list(&schema["type"]).first().unwrap_or(&schema["type"]).as_str();
+    let kind = type_of(schema);
     match (&node.kind, kind) {
         (Kind::Map(_) | Kind::Null, Some("object")) => convert_map(node, schema, name, report),
         (Kind::List(items), Some("array")) => {
@@ -154,7 +154,7 @@ fn check_typography(node: &Node, report: &mut Report) -> bool {
 }
 
 pub(super) fn wrong_type(node: &Node, schema: &Value, name: &str, report: &mut Report) {
-    let kind = list(&schema["type"]).first().unwrap_or(&schema["type"]).as_str();
+    let kind = type_of(schema);
     let (expected, help) = match kind {
         Some("object")
             if schema["properties"].is_null() && schema["additionalProperties"] == false =>
@@ -162,8 +162,13 @@ pub(super) fn wrong_type(node: &Node, schema: &Value, name: &str, report: &mut R
             ("no arguments", format!("write `- {name}`"))
         }
         Some("object") => {
-            let first = schema["properties"].as_object().and_then(|all| all.keys().next());
-            let key = schema["required"][0].as_str().or(first.map(String::as_str));
+            // A key that takes a number does not fit a word, as in `release: x`.
+            let is_word = node.text().is_some_and(|text| number(text).is_err());
+            let mut keys = schema["properties"].as_object().into_iter().flatten();
+            let first = keys.find(|(_, it)| {
+                !is_word || !matches!(type_of(it), Some("integer" | "number" | "boolean"))
+            });
+            let key = schema["required"][0].as_str().or(first.map(|(key, _)| key.as_str()));
             ("a map", format!("write `{name}: {{{}: VALUE}}`", key.unwrap_or("KEY")))
         }
         Some("array") if schema["items"]["type"] == "array" => {
@@ -190,6 +195,11 @@ pub(super) fn wrong_type(node: &Node, schema: &Value, name: &str, report: &mut R
     let message = format!("expected {expected} for {}, found {}", quoted(name), node.describe());
     let help = node.text().and_then(typography_help).map_or(help, String::from);
     report.add(node.position, message, help);
+}
+
+/// The type of a value. That of an optional value is listed before `null`.
+fn type_of(schema: &Value) -> Option<&str> {
+    list(&schema["type"]).first().unwrap_or(&schema["type"]).as_str()
 }
 
 fn names(schema: &Value) -> Vec<&str> {

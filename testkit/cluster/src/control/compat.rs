@@ -115,16 +115,16 @@ fn client_fault(api: &Api, request: &ApiRequest) -> ApiResult {
     json(&fault.ok_or_else(|| ApiError::conflict("another request has removed the fault"))?)
 }
 
-/// A name can stand for both directions of a link. The response is the last one.
+/// A name can stand for both directions of a link. `ended` is the last one.
 fn release(api: &Api, request: &ApiRequest) -> ApiResult {
     let action = request.named_action()?;
     action.validate()?;
     let Action::Release(release) = &action else { unreachable!("the path names the action") };
     let name = release.name.clone().or(release.id.map(|id| id.to_string())).unwrap_or_default();
-    let faults = api.engine.fault_ids(&name)?.into_iter().map(|id| api.fault(FaultId(id)));
-    let ended = faults.reduce(|earlier, later| later.or(earlier)).transpose()?;
+    let ids = api.engine.fault_ids(&name)?.into_iter();
+    let mut others: Vec<_> = ids.filter_map(|id| api.fault(FaultId(id)).ok()).collect();
     api.perform(&action)?;
-    json(&ended.map(|ended| ReleaseResponse { ended }))
+    json(&others.pop().map(|ended| ReleaseResponse { ended, others }))
 }
 
 fn fail_disk(api: &Api, request: &ApiRequest) -> ApiResult {

@@ -135,7 +135,7 @@ fn remove(api: &Api, request: &ApiRequest) -> ApiResult {
         Some(RemovedFault::Client(fault)) => (*fault).into(),
         None => return Err(unknown_fault(id)),
     };
-    json(&ReleaseResponse { ended })
+    json(&ReleaseResponse { ended, others: Vec::new() })
 }
 
 fn in_progress(api: &Api, _: &ApiRequest) -> ApiResult {

@@ -19,6 +19,9 @@ pub(super) struct ProgressList(pub Vec<Progress>);
 #[schema(as = Ended)]
 pub(super) struct ReleaseResponse {
     pub ended: AnyFault,
+    /// The other faults that were removed, if a name stands for both directions of a link.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub others: Vec<AnyFault>,
 }
 
 #[derive(Serialize, ToSchema)]
