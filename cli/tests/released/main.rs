@@ -4,6 +4,8 @@
 //! The released binaries wrote the fixtures in `testdata/released`. The signatures of the Rust API
 //! are pinned by `tools/released-api`.
 
+#![allow(deprecated, reason = "these are the tests of `compat`")]
+
 mod files;
 mod heal;
 mod interface;

@@ -14,7 +14,8 @@ topics:
 steps:
   - wait: {topic: t, leader: 1}
   - produce: {topic: t, acks: all, values: [m0]}
-  - wait: {controller: any}
+  - campaign: 1
+  - wait: {controller: 1}
     as: old
   - cut: {from: $old, plane: control}
   - wait: {min_controller_epoch: $old.controller_epoch+1}
@@ -25,7 +26,8 @@ steps:
   - create-topic: {topic: made, replicas: [[$new]], node: $new}
     note: the majority still commits metadata changes
   - sleep: 5000
-    note: the successor fences the isolated node's broker
+  - wait: {topic: t, leader: 2, isr: [2, 3]}
+    note: the successor has fenced the isolated node's broker
   - heal
   - wait: {topic: t, isr: [1, 2, 3]}
   - wait: {node: $old, controller: any}

@@ -22,6 +22,8 @@ steps:
   - delete-topic: {topic: t}
   - wait: {node: 1, metadata_topics: []}
   - wait: {node: 2, metadata_topics: []}
+  - wait: {topic: t, node: 1, has_log: false}
+  - wait: {topic: t, node: 2, has_log: false}
   - create-topic: {topic: t, replicas: [[1, 2, 3]]}
   - wait: {topic: t, leader: 1}
   - produce: {topic: t, acks: 1, values: [new0, new1], offset: 0}

@@ -39,6 +39,7 @@ pub(super) struct Scope {
     /// The partition count of each topic.
     topics: BTreeMap<String, i64>,
     first_topic: Option<String>,
+    deleted_topics: Vec<String>,
     faults: Vec<String>,
     /// The names that steps have given their results.
     pub(super) results: Vec<String>,
@@ -114,7 +115,11 @@ impl Scope {
             ("delete-topic", Some(topic)) if !is_conditional => {
                 self.check_partition(topic.name(), topic, 0, topic, report);
                 self.topics.remove(topic.name());
+                self.deleted_topics.push(topic.name().to_owned());
             }
+            (_, Some(topic))
+                if arguments.get("has_log").is_some()
+                    && self.deleted_topics.iter().any(|it| it == topic.name()) => {}
             ("reset", _) if !is_conditional => self.topics.clear(),
             ("campaign", _) => {
                 self.check_controller(arguments.get("node").unwrap_or(arguments), report)

@@ -299,7 +299,7 @@ mod tests {
         client.post("/faults/stop", &serde_json::json!({ "node": 1 }))?;
 
         // Without a controller, a controlled shutdown cannot finish before the timeout is checked.
-        cluster.lock().freeze(crate::plan::FIRST_CONTROLLER_ID)?;
+        cluster.lock().perform(&testkit_model::Action::freeze(crate::plan::FIRST_CONTROLLER_ID))?;
         let action = client.post("/actions", &serde_json::json!({ "stop": 2 }));
         let error = format!("{:#}", action.expect_err("the cluster's timeout applies"));
         assert!(error.contains("did not stop within 0ns"), "{error}");

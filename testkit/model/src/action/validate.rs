@@ -327,9 +327,10 @@ impl Produce {
             "`values` has {bytes} bytes; the limit is {MAX_VALUE_BYTES}"
         );
         require!(
-            self.acks != Acks::None || (self.error.is_none() && self.offset.is_none()),
+            self.acks != Acks::None
+                || (self.error.is_none() && self.offset.is_none() && self.current_leader.is_none()),
             "acks",
-            "with acks 0 there is no response; omit `error` and `offset`"
+            "with acks 0 there is no response; omit `error`, `offset` and `current_leader`"
         );
         let can_wait = self.acks != Acks::None || !self.pending;
         require!(can_wait, "pending", "with acks 0 there is no response; omit `pending`");

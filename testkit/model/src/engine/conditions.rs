@@ -181,7 +181,14 @@ impl Run<'_> {
         result.nodes("live", &condition.live, &live);
         let Some(topic) = &condition.topic else { return Ok(result) };
         match partition(&snapshot, topic, condition.partition) {
-            Err(missing) => result.mismatches.push(missing),
+            Err(missing) => match condition.node.as_ref().filter(|_| is_only_on_log(condition)) {
+                // The log of a deleted topic outlives its metadata.
+                Some(target) => {
+                    let node = self.resolve(target)?;
+                    self.check_log_exists(condition, topic, node, &mut result)?;
+                }
+                None => result.mismatches.push(missing),
+            },
             Ok(seen) => {
                 check_partition(condition, &snapshot, seen, is_wait, &mut result);
                 if is_wait && condition.isr.is_some() && result.mismatches.is_empty() {
@@ -264,6 +271,24 @@ impl Run<'_> {
         Ok(())
     }
 
+    fn check_log_exists(
+        &mut self,
+        condition: &Condition,
+        topic: &str,
+        node: NodeId,
+        result: &mut Evaluation,
+    ) -> Result<()> {
+        if let Some(expected) = condition.has_log {
+            let field = format!("has_log of node {node}");
+            match ReplicaFiles::find(&self.driver.files(node)?, topic, condition.partition) {
+                Ok(found) if found.is_some() == expected => {}
+                Ok(_) => result.mismatch(&field, expected, !expected),
+                Err(error) => result.mismatch(&field, expected, format!("unknown: {error:#}")),
+            }
+        }
+        Ok(())
+    }
+
     fn check_replica(
         &mut self,
         condition: &Condition,
@@ -286,14 +311,7 @@ impl Run<'_> {
         result.node = Some(node);
         let replica = seen.replica(node).cloned().unwrap_or_default();
         check_reported(condition, node, &replica, result);
-        if let Some(expected) = condition.has_log {
-            let field = format!("has_log of node {node}");
-            match ReplicaFiles::find(&self.driver.files(node)?, topic, seen.partition) {
-                Ok(found) if found.is_some() == expected => {}
-                Ok(_) => result.mismatch(&field, expected, !expected),
-                Err(error) => result.mismatch(&field, expected, format!("unknown: {error:#}")),
-            }
-        }
+        self.check_log_exists(condition, topic, node, result)?;
         let Some(expected) = &condition.values else { return Ok(()) };
         let field = format!("values of node {node}");
         let log = self.read_log(node, topic, seen.partition, log_start(seen, node))?;
@@ -345,6 +363,14 @@ impl Run<'_> {
         }
         Ok(())
     }
+}
+
+/// Whether `has_log` is the only expectation.
+fn is_only_on_log(condition: &Condition) -> bool {
+    let Condition { topic, partition, node, has_log, timeout_ms, .. } = condition.clone();
+    has_log.is_some()
+        && *condition
+            == Condition { topic, partition, node, has_log, timeout_ms, ..Condition::default() }
 }
 
 /// Checks the fields that the controller decides.
