@@ -1,9 +1,9 @@
 //! Defines a scripted scenario, and runs one on each backend.
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use testkit::backend::{Capability, ClusterRequirements};
 use testkit::harness::{Harness, Host};
-use testkit::model::ClusterSetup;
+use testkit::model::{BackendKind, ClusterSetup};
 use testkit::real::Cluster;
 use testkit::sim::{SimSetup, Simulation};
 
@@ -102,7 +102,7 @@ impl Scenario {
         cluster: &mut Harness<impl Host>,
         listener: &mut dyn FnMut(&str),
     ) -> Result<Transcript> {
-        self.check_demands(cluster, false)?;
+        self.check_demands(cluster.name(), |capability| offers(cluster.kind(), capability))?;
         Runner::run(self, cluster, false, listener)
     }
 
@@ -116,8 +116,28 @@ impl Scenario {
         cluster: &mut Harness<impl Host>,
         listener: &mut dyn FnMut(&str),
     ) -> Result<Transcript> {
-        self.check_demands(cluster, true)?;
+        if let Some(capability) = self.demands.first() {
+            bail!("{} requires {capability}", self.name);
+        }
         Runner::run(self, cluster, true, listener)
+    }
+
+    pub(crate) fn check_demands(
+        &self,
+        backend: &str,
+        is_offered: impl Fn(Capability) -> bool,
+    ) -> Result<()> {
+        let Some(missing) = self.demands.iter().find(|it| !is_offered(**it)) else { return Ok(()) };
+        bail!("{} requires {missing}, which the {backend} backend does not support", self.name)
+    }
+}
+
+fn offers(backend: BackendKind, capability: Capability) -> bool {
+    use Capability::{Connections, Cut, FailDisk, Hold, LosePower};
+    match capability {
+        Connections => backend != BackendKind::Simulated,
+        Cut | Hold | FailDisk | LosePower => backend != BackendKind::Kafka,
+        _ => backend == BackendKind::Simulated,
     }
 }
 

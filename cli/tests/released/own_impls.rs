@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use anyhow::Result;
 use protocol::messages::metadata_response::MetadataResponsePartition;
-use protocol::{RequestBody, ResponseBody};
+use protocol::{RequestBody, ResponseBody, Uuid};
 use scenarios::{Runner, Scenario, find, run, run_simulated};
 use testkit::backend::{
     Backend, BackendEvent, Between, CONSUMER, Capability, FetchParams, Hold, Message, Node,
     PartitionView, PendingRequest, Process, RealBackend, ReplicaView, SimBackend, Written,
 };
 use testkit::client::{Client, ReadRecord};
+use testkit::model::Action;
 use testkit::real::{Cluster, NodeState, RealCluster};
 
 /// Implements a trait's `&self` and `&mut self` methods by calling those of the first field.
@@ -30,6 +31,46 @@ macro_rules! forward {
     };
 }
 
+/// Forwards the required methods of `Backend`, except `name` and `kill`.
+macro_rules! forward_required {
+    () => {
+        forward! { Backend ref:
+            can(capability: Capability) -> bool;
+            nodes() -> Vec<Node>;
+            process(node: Node) -> Process;
+            held(hold: Hold) -> usize;
+            broker_epoch(node: Node) -> Option<i64>;
+        }
+        forward! { Backend mut:
+            create_topic(topic: &str, replicas: &[Node], configs: &[(&str, &str)]) -> Result<()>;
+            produce_to(node: Node, topic: &str, acks: i16, values: &[String], timeout: Duration)
+                -> Result<Written>;
+            read_all(topic: &str) -> Result<Vec<(i64, String)>>;
+            read_replica(node: Node, topic: &str) -> Result<Vec<(i64, String)>>;
+            start(node: Node) -> Result<()>;
+            stop(node: Node) -> Result<()>;
+            freeze(node: Node) -> Result<()>;
+            thaw(node: Node) -> Result<()>;
+            cut(node: Node, others: &[Node], between: Between) -> Result<()>;
+            heal() -> Result<()>;
+            hold(what: Message, from: Option<Node>, to: Option<Node>) -> Result<Hold>;
+            release(hold: Hold, lost: bool) -> Result<()>;
+            fail_directory(node: Node, topic: &str) -> Result<()>;
+            mend_disk(node: Node) -> Result<()>;
+            send(node: Node, version: i16, request: RequestBody) -> Result<PendingRequest>;
+            hang_up(sent: PendingRequest) -> Result<()>;
+            answer(sent: PendingRequest) -> Result<ResponseBody>;
+            pass(time: Duration) -> Result<()>;
+            pass_heartbeats() -> Result<()>;
+            partition(topic: &str) -> Result<PartitionView>;
+            replica(node: Node, topic: &str) -> Result<ReplicaView>;
+            wait(what: &str, reached: &mut dyn FnMut(&mut dyn Backend) -> bool) -> Result<()>;
+            events() -> Vec<BackendEvent>;
+            check() -> Result<()>;
+        }
+    };
+}
+
 /// Has only the required methods, so no actions and no snapshots. Lists the nodes that it killed.
 struct OwnBackend(SimBackend, Vec<Node>);
 
@@ -43,39 +84,28 @@ impl Backend for OwnBackend {
         self.0.kill(node)
     }
 
+    forward_required!();
+}
+
+/// Also has the optional methods that the scenarios in [`NEED_OPTIONAL_METHODS`] always needed.
+struct FullBackend(SimBackend);
+
+impl Backend for FullBackend {
+    fn name(&self) -> &'static str {
+        "full"
+    }
+
+    forward_required!();
     forward! { Backend ref:
-        can(capability: Capability) -> bool;
-        nodes() -> Vec<Node>;
-        process(node: Node) -> Process;
-        held(hold: Hold) -> usize;
-        broker_epoch(node: Node) -> Option<i64>;
+        directory_id(node: Node) -> Option<Uuid>;
+        partition_epoch(topic: &str) -> Option<i32>;
+        waiting_fetches(node: Node) -> Option<usize>;
+        exact_time() -> Option<Duration>;
     }
     forward! { Backend mut:
-        create_topic(topic: &str, replicas: &[Node], configs: &[(&str, &str)]) -> Result<()>;
-        produce_to(node: Node, topic: &str, acks: i16, values: &[String], timeout: Duration)
-            -> Result<Written>;
-        read_all(topic: &str) -> Result<Vec<(i64, String)>>;
-        read_replica(node: Node, topic: &str) -> Result<Vec<(i64, String)>>;
-        start(node: Node) -> Result<()>;
-        stop(node: Node) -> Result<()>;
-        freeze(node: Node) -> Result<()>;
-        thaw(node: Node) -> Result<()>;
-        cut(node: Node, others: &[Node], between: Between) -> Result<()>;
-        heal() -> Result<()>;
-        hold(what: Message, from: Option<Node>, to: Option<Node>) -> Result<Hold>;
-        release(hold: Hold, lost: bool) -> Result<()>;
-        fail_directory(node: Node, topic: &str) -> Result<()>;
-        mend_disk(node: Node) -> Result<()>;
-        send(node: Node, version: i16, request: RequestBody) -> Result<PendingRequest>;
-        hang_up(sent: PendingRequest) -> Result<()>;
-        answer(sent: PendingRequest) -> Result<ResponseBody>;
-        pass(time: Duration) -> Result<()>;
-        pass_heartbeats() -> Result<()>;
-        partition(topic: &str) -> Result<PartitionView>;
-        replica(node: Node, topic: &str) -> Result<ReplicaView>;
-        wait(what: &str, reached: &mut dyn FnMut(&mut dyn Backend) -> bool) -> Result<()>;
-        events() -> Vec<BackendEvent>;
-        check() -> Result<()>;
+        kill(node: Node) -> Result<()>;
+        lose_power(node: Node) -> Result<()>;
+        ask_controller(version: i16, request: RequestBody) -> Result<ResponseBody>;
     }
 }
 
@@ -154,6 +184,64 @@ fn own_cluster_without_a_driver_runs_a_script() -> Result<()> {
     let text = run(&scenario, &mut RealBackend::on(OwnCluster(cluster)), &mut |_| {})?.text;
     assert!(text.contains("(own)") && text.contains("leader e0 HW 2 LEO 2 {1,2}"), "{text}");
     assert!(text.contains("| down\n") && text.ends_with("result: PASSED\n"), "{text}");
+    Ok(())
+}
+
+/// With [`NEED_OPTIONAL_METHODS`], the scenarios that were released as scripts without actions.
+const RELEASED_SCRIPTS: &str = "T09 H07 E01 E04 S01 S04 F04 F07 P05 I01 X01 X02 X03 X05 \
+    fetch/leader-dies-under-parked-fetch fetch/truncation-during-sendfile \
+    T13 T13-abort T13-commit T13-later-abort Q02 Q03 Q04 Q05 Q07";
+const NEED_OPTIONAL_METHODS: &str = "H11 H13 Q01 Q06";
+
+/// Runs each scenario on a backend of its own, and reports all failures.
+fn assert_all_pass<B: Backend>(names: &str, start: impl Fn(&Scenario) -> Result<B>) -> Result<()> {
+    let mut failures = Vec::new();
+    for name in names.split_whitespace() {
+        let scenario = find(name)?;
+        let result = run(scenario, &mut start(scenario)?, &mut |_| {});
+        failures.extend(result.err().map(|error| format!("{name}: {error:#}")));
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
+    Ok(())
+}
+
+#[test]
+fn released_scripts_run_on_a_backend_with_only_the_required_methods() -> Result<()> {
+    assert_all_pass(RELEASED_SCRIPTS, |it| {
+        Ok(OwnBackend(SimBackend::start(it.needs, 1)?, Vec::new()))
+    })
+}
+
+#[test]
+fn released_scripts_run_on_a_backend_with_optional_methods_but_no_actions() -> Result<()> {
+    let names = format!("{NEED_OPTIONAL_METHODS} {RELEASED_SCRIPTS}");
+    assert_all_pass(&names, |it| Ok(FullBackend(SimBackend::start(it.needs, 1)?)))
+}
+
+#[test]
+fn campaigns_run_on_an_own_backend_whichever_controller_is_active() -> Result<()> {
+    (2..6).try_for_each(|seed| {
+        assert_all_pass("Q03 Q04 Q07", |it| {
+            Ok(OwnBackend(SimBackend::start(it.needs, seed)?, Vec::new()))
+        })
+    })
+}
+
+fn own_cluster(scenario: &Scenario) -> Result<RealBackend<OwnCluster>> {
+    let builder = Cluster::builder().setup(&scenario.cluster()).in_one_process();
+    Ok(RealBackend::on(OwnCluster(builder.start()?)))
+}
+
+#[test]
+fn released_scripts_run_on_a_cluster_without_a_driver() -> Result<()> {
+    assert_all_pass("E01 P05", own_cluster)
+}
+
+#[test]
+fn the_default_perform_still_fails() -> Result<()> {
+    let mut own = OwnBackend(SimBackend::start(find("E01")?.needs, 1)?, Vec::new());
+    let error = own.perform(&Action::kill(1)).expect_err("the backend has no actions");
+    assert_eq!(error.message, "the own backend does not support actions");
     Ok(())
 }
 

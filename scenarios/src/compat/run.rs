@@ -1,12 +1,11 @@
 //! Runs scenarios on the released [`Backend`] trait, which a user may implement.
 
-use anyhow::{Result, bail};
-use testkit::backend::{Backend, backend_ref, harness_over};
-use testkit::harness::{Harness, Host};
+use anyhow::Result;
+use testkit::backend::{Backend, Capability, harness_over};
 
 use crate::file::{RunOptions, ScenarioFile};
 use crate::runner::TOPIC;
-use crate::{Scenario, Transcript};
+use crate::{Runner, Scenario, Transcript};
 
 /// [`Scenario::run_on`] for a [`Backend`].
 pub fn run(
@@ -14,7 +13,26 @@ pub fn run(
     backend: &mut dyn Backend,
     listener: &mut dyn FnMut(&str),
 ) -> Result<Transcript> {
-    scenario.run_on(&mut harness_over(backend, TOPIC), listener)
+    scenario.check_demands(backend.name(), |it| backend.can(it) || is_new_demand(scenario, it))?;
+    let is_portable = lacks_optional_steps(scenario, backend);
+    Runner::run(scenario, &mut harness_over(backend, TOPIC), is_portable, listener)
+}
+
+/// Whether a built-in scenario was released without this demand, which a [`Backend`] does not need.
+fn is_new_demand(scenario: &Scenario, capability: Capability) -> bool {
+    matches!(
+        (scenario.name, capability),
+        ("Q03" | "Q04", Capability::Hold) | ("Q07" | "X02", Capability::ExactMoments)
+    )
+}
+
+/// Whether the backend cannot run the steps that a built-in scenario omits on Apache Kafka.
+fn lacks_optional_steps(scenario: &Scenario, backend: &dyn Backend) -> bool {
+    match scenario.name {
+        "P05" | "fetch/leader-dies-under-parked-fetch" => backend.waiting_fetches(1).is_none(),
+        "H07" => !backend.can(Capability::Hold),
+        _ => false,
+    }
 }
 
 /// [`Scenario::run_portable_on`] for a [`Backend`].
@@ -44,24 +62,5 @@ impl ScenarioFile {
         listener: &mut dyn FnMut(&str),
     ) -> Result<Transcript> {
         self.run_on(&mut harness_over(backend, TOPIC), options, listener)
-    }
-}
-
-impl Scenario {
-    /// Checks the released field [`Scenario::demands`]. A portable run offers no capability.
-    pub(crate) fn check_demands(
-        &self,
-        cluster: &mut Harness<impl Host>,
-        is_portable: bool,
-    ) -> Result<()> {
-        let (name, backend) = (self.name, backend_ref(&cluster));
-        match self.demands.iter().find(|capability| is_portable || !backend.can(**capability)) {
-            Some(capability) if is_portable => bail!("{name} requires {capability}"),
-            Some(capability) => {
-                let backend = backend.name();
-                bail!("{name} requires {capability}, which the {backend} backend does not support")
-            }
-            None => Ok(()),
-        }
     }
 }

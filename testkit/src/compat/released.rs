@@ -6,17 +6,27 @@ use std::collections::BTreeMap;
 use anyhow::{Result, bail};
 
 use super::backend::{Backend, Node, PartitionView, Process, ReplicaView};
-use crate::model::Driver;
+use crate::model::{Action, Driver, Engine, Error, Outcome, Tally};
 use crate::sim::Simulation;
 
 /// The supertrait of [`Host`](crate::harness::Host). A bare driver has none of these operations.
 pub trait Released {
-    /// A user's own [`Backend`], which performs actions and reports events itself.
+    /// A user's own [`Backend`], which reports events itself.
     fn own_backend(&mut self) -> Option<&mut dyn Backend> {
         None
     }
 
     fn own_backend_ref(&self) -> Option<&dyn Backend> {
+        None
+    }
+
+    /// Performs an action on a user's own [`Backend`], with `engine` if it has no actions.
+    fn own_perform(&mut self, _: &Engine, _: &Action) -> Option<Result<Outcome, Error>> {
+        None
+    }
+
+    /// Counts the records that [`Released::own_perform`] produced.
+    fn own_tally(&mut self, _: &Engine) -> Option<Result<Tally, Error>> {
         None
     }
 

@@ -155,8 +155,8 @@ impl<H: Host + ?Sized> Harness<H> {
     /// # Errors
     /// See [`model::ErrorKind`].
     pub fn perform(&mut self, action: &Action) -> Result<Outcome, model::Error> {
-        if let Some(backend) = self.host.own_backend() {
-            return backend.perform(action);
+        if let Some(result) = self.host.own_perform(&self.engine, action) {
+            return result;
         }
         if let Action::CreateTopic(create) = action {
             self.formatter.on_topic(&create.topic);
@@ -170,8 +170,8 @@ impl<H: Host + ?Sized> Harness<H> {
     /// # Errors
     /// The cluster's state cannot be read.
     pub fn tally(&mut self) -> Result<Tally, model::Error> {
-        match self.host.own_backend() {
-            Some(backend) => backend.tally(),
+        match self.host.own_tally(&self.engine) {
+            Some(result) => result,
             None => host::drive(&mut self.host, |driver| self.engine.tally(driver)),
         }
     }

@@ -1,22 +1,46 @@
 //! Lets a [`Harness`] run on any [`Backend`], which may be a user's own, and the reverse.
 
-use std::time::{Duration, Instant};
+mod faults;
+mod observe;
 
-use anyhow::{Context, Result, bail};
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+use anyhow::{Context, Result};
 use protocol::{RequestBody, ResponseBody, Uuid};
 
-use super::{Backend, Hold, Message, Node, PendingRequest, Process, TIMESTAMP_MS};
+use self::faults::Faults;
+use self::observe::Wanted;
+use super::{
+    Backend, Capability, Message, Node, PendingRequest, Process, TIMESTAMP_MS, no_actions,
+};
 use crate::compat::Released;
 use crate::harness::{Harness, Host};
 use crate::metrics::MetricsPage;
-use crate::model::driver::{self, NodeOperation, Pending, Request};
-use crate::model::snapshot::{self, Partition, Replica, State, Topic};
-use crate::model::{BackendKind, Driver, Engine, Role, Snapshot};
+use crate::model::action::Acks;
+use crate::model::driver::{self, LinkFault, NodeFiles, NodeOperation, Pending, Request};
+use crate::model::snapshot::State;
+use crate::model::{
+    Action, BackendKind, Condition, Driver, Engine, Error, ErrorKind, Outcome, Snapshot, Tally,
+};
 use crate::sim::Simulation;
 
-/// Wraps a backend. If it takes no snapshots, they are made up of its replicas of `topic`.
+/// Long enough for a broker to give up on a lost heartbeat and send another.
+const HEARTBEAT_RECOVERY: Duration = Duration::from_secs(3);
+
+/// Wraps a backend. If it has no actions, the harness's engine performs them through the backend's
+/// other methods, and snapshots start out with its replicas of `topic`.
 pub fn harness_over<'a>(backend: &'a mut dyn Backend, topic: &'a str) -> Harness<impl Host + 'a> {
-    Harness::new(OwnBackend { backend, topic, start: Instant::now() })
+    Harness::new(OwnBackend {
+        backend,
+        topics: BTreeSet::from([topic.to_owned()]),
+        start: Instant::now(),
+        passed: Duration::ZERO,
+        faults: Faults::default(),
+        disturbed: Vec::new(),
+        wanted: None,
+        has_used_engine: false,
+    })
 }
 
 /// The backend that [`harness_over`] wrapped, or else the adapter.
@@ -37,8 +61,17 @@ pub fn backend_ref<'a>(harness: &'a &mut Harness<impl Host + ?Sized>) -> &'a dyn
 
 struct OwnBackend<'a> {
     backend: &'a mut dyn Backend,
-    topic: &'a str,
+    /// The topics that the cluster has or had.
+    topics: BTreeSet<String>,
     start: Instant,
+    /// The total of [`Backend::pass`], which is the clock of a simulation without `exact_time`.
+    passed: Duration,
+    faults: Faults,
+    /// The nodes that the engine operated on, in order.
+    disturbed: Vec<Node>,
+    /// Set while the engine is at work.
+    wanted: Option<Wanted>,
+    has_used_engine: bool,
 }
 
 impl Released for OwnBackend<'_> {
@@ -52,6 +85,24 @@ impl Released for OwnBackend<'_> {
 
     fn own_backend_ref(&self) -> Option<&dyn Backend> {
         Some(&*self.backend)
+    }
+
+    fn own_perform(&mut self, engine: &Engine, action: &Action) -> Option<Result<Outcome, Error>> {
+        Some(match self.backend.perform(action) {
+            Err(error) if error == no_actions(self.backend.name()) => match action {
+                Action::Campaign(_) => self.campaign(engine, action),
+                _ => self.perform(engine, action),
+            },
+            result => result,
+        })
+    }
+
+    fn own_tally(&mut self, engine: &Engine) -> Option<Result<Tally, Error>> {
+        Some(if self.has_used_engine {
+            self.with_engine(Wanted::by_tally(), |driver| engine.tally(driver))
+        } else {
+            self.backend.tally()
+        })
     }
 }
 
@@ -77,49 +128,91 @@ fn request_of(pending: &Pending) -> Result<PendingRequest> {
     pending.downcast_ref().copied().context("not a request of this backend")
 }
 
+fn unsupported(backend: &dyn Backend, what: &str) -> Error {
+    let message = format!(
+        "the {} backend does not support {what}; implement `Backend::perform`",
+        backend.name()
+    );
+    Error::new(ErrorKind::Unsupported, message)
+}
+
 impl OwnBackend<'_> {
-    fn snapshot_of_replicas(&mut self) -> Snapshot {
-        let (mut snapshot, mut topic, mut partition) =
-            (Snapshot::default(), Topic::default(), Partition::default());
-        for process in self.processes() {
-            let (mut node, mut replica) = (snapshot::Node::default(), Replica::default());
-            (node.id, node.state, replica.node) = (process.id, process.state, process.id);
-            snapshot.nodes.push(node);
-            if process.state == State::Running
-                && let Ok(view) = self.backend.replica(process.id, self.topic)
-            {
-                replica.role = Some(if view.leads { Role::Leader } else { Role::Follower });
-                (replica.leader_epoch, replica.isr) = (Some(view.leader_epoch), Some(view.isr));
-                (replica.high_watermark, replica.log_end) =
-                    (Some(view.high_watermark), Some(view.log_end));
-                partition.replicas.push(replica);
+    fn perform(&mut self, engine: &Engine, action: &Action) -> Result<Outcome, Error> {
+        self.with_engine(Wanted::by(action), |driver| engine.perform(driver, action))
+    }
+
+    /// The network partitions that force the election also block heartbeats, so a broker may be
+    /// fenced. Afterwards this restores the ISRs and leaders, unless other faults explain a change.
+    fn campaign(&mut self, engine: &Engine, action: &Action) -> Result<Outcome, Error> {
+        let topics = self.topics.clone().into_iter();
+        let before = topics.filter_map(|it| Some((self.backend.partition(&it).ok()?, it)));
+        let before: Vec<_> = before.filter(|(view, _)| view.leader >= 0).collect();
+        let outcome = self.perform(engine, action)?;
+        if self.faults.is_empty() && self.processes().iter().all(|it| it.state == State::Running) {
+            self.sleep(HEARTBEAT_RECOVERY)?;
+            for (view, topic) in before {
+                self.perform(engine, &Action::Wait(Condition::on(&topic, 0).isr(&view.isr)))?;
+                self.perform(engine, &Action::move_leader(&topic, 0, Some(view.leader)))?;
             }
         }
-        (topic.name, topic.partitions) = (self.topic.to_owned(), vec![partition]);
-        snapshot.topics.push(topic);
-        snapshot
+        Ok(outcome)
+    }
+
+    fn with_engine<T>(&mut self, wanted: Wanted, call: impl FnOnce(&mut dyn Driver) -> T) -> T {
+        (self.wanted, self.has_used_engine) = (Some(wanted), true);
+        let result = call(self);
+        self.wanted = None;
+        result
     }
 }
 
-/// The primitives that a script calls itself. The backend performs the actions.
 impl Driver for OwnBackend<'_> {
+    /// A backend with a name of its own counts as the kind that its capabilities resemble.
     fn kind(&self) -> BackendKind {
-        self.backend.name().parse().unwrap_or(BackendKind::Real)
+        use Capability::{Cut, ExactMoments, FailDisk, Hold, LosePower};
+        let can = |capability| self.backend.can(capability);
+        match self.backend.name().parse() {
+            Ok(kind) => kind,
+            Err(_) if can(ExactMoments) => BackendKind::Simulated,
+            Err(_) if [Cut, Hold, FailDisk, LosePower].into_iter().any(can) => BackendKind::Real,
+            Err(_) => BackendKind::Kafka,
+        }
+    }
+
+    fn check(&mut self, action: &Action) -> Result<(), Error> {
+        let what = match action {
+            Action::Cut(cut) if cut.both_ways == Some(false) => "one-way network partitions",
+            Action::Produce(produce) if produce.acks == Acks::None => "produce with acks 0",
+            Action::LoseRecords(_) => "lose-records",
+            Action::Wait(it) | Action::Expect(it) if it.elr.is_some() => "conditions on the ELR",
+            _ => return Ok(()),
+        };
+        Err(unsupported(self.backend, what))
     }
 
     fn now(&self) -> Duration {
-        self.backend.exact_time().unwrap_or_else(|| self.start.elapsed())
+        let is_simulated = self.kind() == BackendKind::Simulated;
+        let estimate = if is_simulated { self.passed } else { self.start.elapsed() };
+        self.backend.exact_time().unwrap_or(estimate)
     }
 
     fn wall_clock_ms(&self) -> i64 {
-        TIMESTAMP_MS
+        match self.kind() {
+            BackendKind::Simulated => TIMESTAMP_MS + self.now().as_millis() as i64,
+            _ => UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64,
+        }
     }
 
     fn sleep(&mut self, duration: Duration) -> Result<()> {
+        self.passed += duration;
         self.backend.pass(duration)
     }
 
-    fn advance(&mut self, _waited: Duration) -> Result<()> {
+    fn advance(&mut self, waited: Duration) -> Result<()> {
+        if self.backend.exact_time().is_none() {
+            let (least, most) = (Duration::from_millis(2), Duration::from_millis(50));
+            return self.sleep((waited / 16).clamp(least, most));
+        }
         let mut has_advanced = false;
         self.backend.wait("the next event", &mut |_| std::mem::replace(&mut has_advanced, true))
     }
@@ -137,7 +230,7 @@ impl Driver for OwnBackend<'_> {
     }
 
     fn snapshot(&mut self, internal: bool) -> Result<Snapshot> {
-        Ok(self.backend.snapshot(internal).unwrap_or_else(|_| self.snapshot_of_replicas()))
+        Ok(self.backend.snapshot(internal).unwrap_or_else(|_| self.assemble_snapshot()))
     }
 
     fn send(&mut self, request: Request) -> Result<Pending> {
@@ -180,15 +273,41 @@ impl Driver for OwnBackend<'_> {
         self.backend.check()
     }
 
+    fn files(&mut self, node: Node) -> Result<NodeFiles> {
+        self.copy_logs(node)
+    }
+
     fn operate(&mut self, node: Node, operation: NodeOperation) -> Result<()> {
-        bail!("cannot apply {operation:?} to b{node} through a Backend; perform the action instead")
+        self.disturbed.push(node);
+        match operation {
+            NodeOperation::Kill => self.backend.kill(node),
+            NodeOperation::Stop => self.backend.stop(node),
+            NodeOperation::Start => self.backend.start(node),
+            NodeOperation::Freeze => self.backend.freeze(node),
+            NodeOperation::Thaw => self.backend.thaw(node),
+            NodeOperation::PowerLoss => self.backend.lose_power(node),
+            NodeOperation::RepairDisk => self.backend.mend_disk(node),
+            _ => Err(unsupported(self.backend, "this disk fault").into()),
+        }
+    }
+
+    fn add_link_fault(&mut self, fault: LinkFault) -> Result<u64> {
+        self.faults.add(self.backend, fault)
     }
 
     fn hold_votes(&mut self, from: Option<Node>, to: Option<Node>) -> Result<u64> {
-        Ok(self.backend.hold(Message::Vote, from, to)?.0)
+        Ok(self.faults.add_hold(self.backend.hold(Message::Vote, from, to)?))
     }
 
     fn hits(&mut self, id: u64) -> Option<u64> {
-        Some(self.backend.held(Hold(id)) as u64)
+        self.faults.hits(self.backend, id)
+    }
+
+    fn remove_fault(&mut self, id: u64, lost: bool) -> Result<()> {
+        self.faults.remove(self.backend, id, lost)
+    }
+
+    fn heal(&mut self) -> Result<usize> {
+        self.faults.heal(self.backend)
     }
 }
