@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use replication::bugs::HistoricalBug;
 use scenarios::Failure;
-use scenarios::file::{RunOptions, UserCommand};
+use scenarios::file::{RunOptions, StepAction, UserCommand};
 use testkit::harness::{Harness, Host};
 use testkit::history::Recorder;
 use testkit::model::{BackendKind, Progress};
@@ -244,6 +244,7 @@ fn first_line(text: &str) -> &str {
 fn run_case(plan: &Plan, label: &str, runnable: &Runnable, listener: &mut dyn FnMut(&str)) -> Case {
     let (start, mut transcript) = (Instant::now(), String::new());
     let mut omissions = Vec::from_iter(skipped_steps(runnable, plan.backend));
+    omissions.extend(unawaited_steps(runnable, plan.backend));
     let result = run_one(plan, runnable, &mut omissions, &mut |line| {
         listener(line);
         transcript.extend([line, "\n"]);
@@ -270,6 +271,26 @@ fn skipped_steps(runnable: &Runnable, backend: BackendKind) -> Option<String> {
     let (line, others) = (skipped.next()?.line(), skipped.count());
     let others = if others > 0 { format!(" and {others} more") } else { String::new() };
     Some(format!("not run: the step on line {line}{others}, because of `only`"))
+}
+
+/// Describes the pending steps of a user's file whose responses no later step checks.
+fn unawaited_steps(runnable: &Runnable, backend: BackendKind) -> Vec<String> {
+    let Runnable::File(file) = runnable else { return Vec::new() };
+    let mut pending: Vec<(&str, usize)> = Vec::new();
+    for step in file.steps.iter().filter(|step| step.runs_on(backend)) {
+        let StepAction::Cluster(action) = &step.action else { continue };
+        if serde_json::json!(action)[action.name()]["pending"] == true {
+            pending.push((action.name(), step.line()));
+        } else if let Some(awaited) = action.name().strip_prefix("await-")
+            && let Some(oldest) = pending.iter().position(|(name, _)| *name == awaited)
+        {
+            pending.remove(oldest);
+        }
+    }
+    let describe = |(name, line)| {
+        format!("not checked: the response to line {line}, because no `await-{name}` follows")
+    };
+    pending.into_iter().map(describe).collect()
 }
 
 /// Adds what the run did not check to `omissions`.

@@ -328,6 +328,18 @@ fn a_lost_acks_all_write_fails_a_scenario() {
 }
 
 #[test]
+fn a_response_that_no_step_awaits_is_reported_as_unchecked() {
+    let _permit = permit::heavy();
+    let file = "{version: 1, title: t, topics: {t: {replicas: [[1]]}}, steps: [
+        produce: {topic: t, values: [a], pending: true},
+        produce: {topic: t, values: [b], pending: true, offset: 99},
+        await-produce]}";
+    let (status, printed) = run_on(file, "scenario run FILE");
+    assert!(status == 0 && printed.contains("not checked: the response to line 3,"), "{printed}");
+    assert!(!printed.contains("line 2"), "{printed}");
+}
+
+#[test]
 fn losses_are_counted_except_in_compacted_topics() {
     let _permit = permit::heavy();
     let file = "{version: 1, title: t, topics: {t: {replicas: [[1, 2, 3]]}, c: {replicas: [[1]]}},
