@@ -73,9 +73,9 @@ fn responses_isr_changes_and_configs_are_traced() -> Result<()> {
     let timed_out = "t-0: produce at offset 2 with acks=-1 completed, error REQUEST_TIMED_OUT";
     assert_eq!(texts(&simulation, from, "ProduceAnswered"), [timed_out]);
     simulation.run_for(Duration::from_millis(100))?;
-    let answered = texts(&simulation, from, "AlterPartitionAnswered");
+    let responses = texts(&simulation, from, "AlterPartitionAnswered");
     let expected = "t-0: AlterPartition [1,2] from 1 completed, error NONE";
-    assert!(answered.len() == 1 && answered[0].starts_with(expected), "{answered:?}");
+    assert!(responses.len() == 1 && responses[0].starts_with(expected), "{responses:?}");
     Ok(())
 }
 

@@ -29,8 +29,11 @@ pub(super) struct InFlight {
     node: NodeId,
     topic_id: Option<Uuid>,
     from: i64,
-    pending: Pending,
+    pending: Sent,
 }
+
+/// A Fetch request, with its number if the observer knows it.
+type Sent = (Pending, Option<u64>);
 
 /// Appends the data records at or after `from`, and returns the offset after the last batch.
 pub(super) fn decode(
@@ -129,7 +132,7 @@ impl Run<'_> {
         node: NodeId,
         topic_id: Option<Uuid>,
         offset: i64,
-    ) -> Result<Pending> {
+    ) -> Result<Sent> {
         let version = consume.version.unwrap_or(FETCH_BY_NAME);
         let mut request = fetch_request(&consume.topic, consume.partition, offset);
         request.rack_id = consume.rack.clone().unwrap_or_default();
@@ -147,11 +150,22 @@ impl Run<'_> {
         topic.partitions[0].current_leader_epoch = consume.leader_epoch.unwrap_or(-1);
         topic.partitions[0].last_fetched_epoch = consume.last_epoch.unwrap_or(-1);
         let (body, timeout) = (request.into(), REQUEST_TIMEOUT);
-        Ok(self.driver.send(Request { node, is_client: true, version, body, timeout })?)
+        // Other reads are reported as a whole. Each of these has its own last stable offset.
+        let number = (consume.read_committed && consume.replica.is_none()).then(|| {
+            let number = self.engine.next_request_number();
+            self.observer.on_pending_request(self.driver.now(), number, &body);
+            number
+        });
+        Ok((self.driver.send(Request { node, is_client: true, version, body, timeout })?, number))
     }
 
-    fn receive_fetch(&mut self, pending: Pending) -> anyhow::Result<FetchResponse> {
-        Ok(self.driver.receive(pending)?.context("the broker sent no response")?.try_into()?)
+    fn receive_fetch(&mut self, (pending, number): Sent) -> anyhow::Result<FetchResponse> {
+        let response =
+            self.driver.receive(pending).and_then(|it| it.context("the broker sent no response"));
+        if let Some(number) = number {
+            self.observer.on_pending_response(self.driver.now(), number, &response);
+        }
+        Ok(response?.try_into()?)
     }
 
     fn complete_consume(&mut self, sent: InFlight) -> Result<Outcome> {

@@ -80,7 +80,7 @@ struct Injected {
     damaged: BTreeSet<NodeId>,
     /// Nodes whose disk has failed or been full since they were started.
     bad_disks: BTreeSet<NodeId>,
-    /// The number of `produce` actions with `pending` so far.
+    /// The number of requests that the observer has been given as pending.
     pending_sent: u64,
     /// Nodes that were wiped.
     wiped: BTreeSet<NodeId>,
@@ -163,6 +163,12 @@ impl Engine {
     /// Locks the ledger of produced records.
     pub fn ledger(&self) -> MutexGuard<'_, Ledger> {
         lock(&self.ledger)
+    }
+
+    fn next_request_number(&self) -> u64 {
+        let mut injected = self.injected();
+        injected.pending_sent += 1;
+        injected.pending_sent - 1
     }
 
     fn injected(&self) -> MutexGuard<'_, Injected> {

@@ -180,9 +180,9 @@ impl Run<'_> {
         let request = self.produce_request(produce, node)?;
         let (start, timeout) = (self.driver.now(), request.timeout);
         self.engine.ledger().sent(topic, *partition, &values, produce.acks == Acks::None);
-        let number = self.engine.injected().pending_sent;
+        let mut number = 0;
         if produce.pending {
-            self.engine.injected().pending_sent += 1;
+            number = self.engine.next_request_number();
             self.observer.on_pending_request(start, number, &request.body);
         } else {
             self.observer.on_request(start, &request.body);
