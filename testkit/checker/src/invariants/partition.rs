@@ -125,7 +125,7 @@ impl PartitionTracker {
         }
         if change.cleaned {
             replica.batches.clear();
-            replica.transactions = LogTransactions::default();
+            replica.transactions.clear_batches();
             replica.matched = facts.log_start;
         }
         change.appended.iter().for_each(|batch| replica.transactions.on_batch(batch));

@@ -259,6 +259,11 @@ impl LogTransactions {
         transactions
     }
 
+    /// Forgets the batches before a compacted log is read again. Committed markers stay committed.
+    pub(super) fn clear_batches(&mut self) {
+        *self = Self { committed_below: self.committed_below, ..Self::default() };
+    }
+
     /// Records that the high watermark regressed from `offset`, which is valid on a follower.
     pub(super) fn were_committed_below(&mut self, offset: Offset) {
         self.committed_below = self.committed_below.max(offset);

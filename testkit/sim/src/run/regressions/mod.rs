@@ -78,6 +78,13 @@ fn compaction_may_replace_a_record_with_its_late_duplicate() {
     assert_passes(&scripts::late_duplicate_with_compaction(), &plan);
 }
 
+/// A former leader's high watermark falls back onto a committed marker, and it then compacts (INV-X3).
+#[test]
+fn compaction_does_not_uncommit_a_marker_above_a_lowered_high_watermark() {
+    let plan = RunPlan { transactions: 2, cleaning: true, ..RunPlan::default() };
+    assert_passes(&plan.script(1324), &plan);
+}
+
 /// Replication cannot preserve records that only one disk ever had.
 #[test]
 fn bit_flip_spares_a_leader_that_could_commit_alone() {
