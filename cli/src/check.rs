@@ -104,18 +104,28 @@ pub fn run(arguments: &CheckArguments) -> Result<()> {
 /// standard error and sending them to `lab`.
 pub fn spawn_background(bootstrap: String, lab: Option<Sender<Violation>>) {
     std::thread::spawn(move || {
-        let (mut watcher, mut reported) = (Watcher::new(&bootstrap, []), BTreeSet::new());
-        loop {
-            // Errors are expected during shutdown and before the first topic exists.
-            for violation in new_violations(&watcher.poll().unwrap_or_default(), &mut reported) {
-                eprintln!("highwater: VIOLATION {violation}");
-                if let Some(lab) = &lab {
-                    let _ = lab.send(violation);
-                }
+        let mut watcher = Watcher::new(&bootstrap, []);
+        let mut delay = Duration::ZERO;
+        let polls = std::iter::repeat_with(|| {
+            std::thread::sleep(std::mem::replace(&mut delay, BACKGROUND_INTERVAL));
+            watcher.poll()
+        });
+        for violation in distinct_violations(polls) {
+            eprintln!("highwater: VIOLATION {violation}");
+            if let Some(lab) = &lab {
+                let _ = lab.send(violation);
             }
-            std::thread::sleep(BACKGROUND_INTERVAL);
         }
     });
+}
+
+/// Yields each violation when a poll first finds it.
+fn distinct_violations(
+    polls: impl Iterator<Item = Result<PollReport>>,
+) -> impl Iterator<Item = Violation> {
+    let mut reported = BTreeSet::new();
+    // Errors are expected during shutdown and before the first topic exists.
+    polls.flatten().flat_map(move |report| new_violations(&report, &mut reported))
 }
 
 /// The violations that have not been reported yet. Every poll finds a lasting one again.
@@ -140,4 +150,31 @@ fn status(report: &PollReport, watcher: &Watcher) -> String {
         text.push_str(&format!("\n  not checked in {first}{more}: {what}"));
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn up_reports_a_lasting_violation_once_even_across_a_failed_poll() {
+        let [first, second] = ["t-0", "t-1"].map(|partition| Violation {
+            invariant: "I1",
+            what: format!("{partition}: the replicas differ"),
+        });
+        let poll = |found: &[&Violation]| {
+            let violations = found.iter().copied().cloned().collect();
+            Ok(PollReport { violations, ..PollReport::default() })
+        };
+        let polls = [
+            poll(&[&first]),
+            poll(&[&first]),
+            Err(anyhow::anyhow!("no broker responds")),
+            poll(&[]),
+            poll(&[&first, &second]),
+            poll(&[&second]),
+        ];
+        let reported: Vec<Violation> = distinct_violations(polls.into_iter()).collect();
+        assert_eq!(reported, [first, second]);
+    }
 }
