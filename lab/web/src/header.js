@@ -91,7 +91,6 @@ export function headerView() {
       !lesson && !can("follow") && run.title,
       !lesson && !can("follow") && run.description && ` · ${run.description}`,
     ),
-    run.ignored && h("p.run-title", { title: run.ignored }, run.ignored),
     state.panes.length === 1 && run.bugs.map((bug) => badge(`Bug: ${bug}`, "danger", "danger")),
     state.lesson &&
       !lesson &&

@@ -24,7 +24,7 @@ let announced = "";
 
 function draw() {
   if (state.panes.length === 0) return render(root, [splash()]);
-  const { lesson, frame } = activePane().shown;
+  const { run, lesson, frame } = activePane().shown;
   /** @param {string} text */
   const timeless = (text) => text.replace(/[\d.]+ m?s\b/g, "");
   if (timeless(frame.explanation.text) !== timeless(announced)) announced = frame.explanation.text;
@@ -37,6 +37,8 @@ function draw() {
         icon("danger"),
         "The lab server does not respond. Check that highwater is still running. Retrying…",
       ),
+    run.ignored &&
+      h("aside.ignored.waiting", { "aria-label": "Ignored keys", tabindex: 0 }, run.ignored),
     h(
       "main.workspace",
       {

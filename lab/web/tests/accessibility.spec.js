@@ -122,3 +122,21 @@ for (const [width, height] of [
     });
   });
 }
+
+test("ignored keys are readable on a desktop and on a phone", async ({ lab, page, simulator }) => {
+  const config = "{max.connections: 5, connections.max.idle.ms: 60000}";
+  await lab.openPaused(simulator);
+  await lab.openFile(
+    "a.yaml",
+    `{version: 1, title: t, cluster: {config: ${config}}, steps: [heal]}`,
+  );
+  const notice = page.getByText(/ignored by the simulated backend: .*max\.connections/);
+  for (const width of [1280, 390]) {
+    await page.setViewportSize({ width, height: 720 });
+    await expect(notice).toBeVisible();
+    await expect(notice).toBeInViewport({ ratio: 1 });
+    const isClipped = (it) => it.scrollWidth > it.clientWidth || it.scrollHeight > it.clientHeight;
+    expect(await notice.evaluate(isClipped)).toBe(false);
+  }
+  await expectAccessible(page);
+});
