@@ -159,6 +159,16 @@ steps: [{produce: {topic: t, values: [a]}}, {wipe: 1}]
 }
 
 #[test]
+fn own_isr_is_the_replicas_view_and_not_the_controllers() -> Result<()> {
+    let text = scenarios::source("truncation/epoch-mismatch")?;
+    let text = text.replace("own_isr: [1, 2, 3]\n", "own_isr: [1, 3]\n");
+    let error = run(&text, 1).err().context("b2 cannot know that it has left the ISR")?;
+    let message = "own_isr of node 2: expected [1, 3], actual [1, 2, 3]";
+    assert!(error.root_cause().to_string().contains(message), "{error:?}");
+    Ok(())
+}
+
+#[test]
 fn every_expected_response_is_checked() -> Result<()> {
     let text = sample("requests.yaml")?;
     for (right, wrong, message) in [

@@ -57,6 +57,7 @@ steps:
       pending: true
       leader_epoch: $new.leader_epoch
       last_epoch: $old.leader_epoch
+      high_watermark: 2
       values: [m1]
   - wait: {node: 2, delayed_fetches: 2}
     note: the consumer's fetch is parked on b2
@@ -68,5 +69,5 @@ steps:
     note: the next record completes the fetch on the new leader, without a divergence
   - start: 1
   - wait: {topic: t, isr: [1, 2, 3]}
-  - expect: {topic: t, node: 1, values: [m0, m1]}
+  - expect: {topic: t, node: 1, log_end: 2, values: [m0, m1]}
     note: b1 has both records

@@ -47,5 +47,6 @@ steps:
   - produce: {topic: t, values: [first], producer: q, sequence: 0, offset: 8}
     note: the sequence wraps around to 0
     only: [real, kafka]
-  - consume: {topic: t, offset: 7, values: [last, first]}
+  - consume: {topic: t, values: [a, b, c, d, e, f, g, last, first]}
+    note: each record still appears exactly once
     only: [real, kafka]

@@ -33,5 +33,5 @@ steps:
   - wait: {node: $old, controller: any}
   - expect: {controller: $new, controller_epoch: $new.controller_epoch}
     note: the previous controller rejoins without causing an election
-  - consume: {topic: t, values: [m0]}
+  - consume: {topic: t, high_watermark: 1, values: [m0]}
     note: no records are lost

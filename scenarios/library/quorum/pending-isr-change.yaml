@@ -5,7 +5,8 @@ description: |
   the outcome, so its high watermark waits for both the old and the proposed ISR until a retry to
   the next controller succeeds. Origin: KIP-497.
 
-  The request is held until the controller, which has no replica, has crashed.
+  b1 is first fenced and rejoins, so it makes the request in a later leader epoch. The request is
+  held until the controller, which has no replica, has crashed.
 aliases: [Q07]
 rules: [Q07, H03, H04, H13]
 only: [simulated]
@@ -18,6 +19,15 @@ topics:
 steps:
   - wait: {topic: t, leader: 1}
   - produce: {topic: t, acks: all, values: [m0]}
+  - hold: {name: heartbeats, message: BrokerHeartbeat, from: 1}
+  - wait: {topic: t, leader: 2}
+  - wait: {topic: t, node: 1, role: follower}
+  - sleep: 1000
+  - expect: {topic: t, isr: [2, 3], live: [2, 3, 4, 5]}
+    note: b1 has caught up, but stays out of the ISR while it is fenced
+  - release: {name: heartbeats}
+  - wait: {topic: t, isr: [1, 2, 3]}
+  - elect: {topic: t}
   - campaign: 4
     as: old
   - wait: {topic: t, leader: 1, isr: [1, 2, 3]}
@@ -35,5 +45,5 @@ steps:
   - wait: {topic: t, node: 1, high_watermark: 2}
   - heal
   - wait: {topic: t, isr: [1, 2, 3]}
-  - consume: {topic: t, values: [m0, m1]}
+  - consume: {topic: t, high_watermark: 2, values: [m0, m1]}
     note: no records are lost

@@ -20,8 +20,12 @@ steps:
   - sleep: 6000
   - expect: {controller: 1, controller_epoch: $old.controller_epoch}
     note: leader and epoch are unchanged during the network partition
+  - expect: {node: 1, controller: 1, controller_epoch: $old.controller_epoch}
+    note: the active controller reports the same
   - heal
   - wait: {topic: t, isr: [1, 2, 3]}
   - sleep: 2000
   - expect: {controller: 1, controller_epoch: $old.controller_epoch}
     note: leader and epoch are unchanged after the network heals
+  - expect: {node: 1, controller: 1, controller_epoch: $old.controller_epoch}
+    note: the active controller reports the same

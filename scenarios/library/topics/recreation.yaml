@@ -29,7 +29,7 @@ steps:
   - produce: {topic: t, acks: 1, values: [new0, new1], offset: 0}
   - start: 3
   - wait: {topic: t, isr: [1, 2, 3]}
-  - expect: {topic: t, node: 3, values: [new0, new1]}
+  - expect: {topic: t, node: 3, log_end: 2, values: [new0, new1]}
     note: b3 has only the new topic's records
   - consume: {topic: t, version: 13, topic_id: $old.topic_id, error: UNKNOWN_TOPIC_ID}
     note: the recreated topic has a different id, and the old one is unknown

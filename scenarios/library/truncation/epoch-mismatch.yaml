@@ -17,7 +17,7 @@ topics:
 steps:
   - wait: {topic: t, leader: 2}
   - produce: {topic: t, acks: all, values: [m0]}
-  - expect: {topic: t, node: 2, role: leader, high_watermark: 1, log_end: 1}
+  - expect: {topic: t, node: 2, role: leader, own_isr: [1, 2, 3], high_watermark: 1, log_end: 1}
     as: old
   - cut: {from: 2, plane: control}
   - wait: {topic: t, leader: 3}
@@ -43,11 +43,12 @@ steps:
       topic: t
       node: 2
       role: leader
+      own_isr: [1, 2, 3]
       leader_epoch: $old.leader_epoch
       high_watermark: 1
       log_end: 1
     note: b2's replica is unchanged
   - heal
   - wait: {topic: t, isr: [1, 2, 3]}
-  - consume: {topic: t, values: [m0]}
+  - consume: {topic: t, high_watermark: 1, values: [m0]}
     note: no records are lost

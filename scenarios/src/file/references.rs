@@ -19,10 +19,11 @@ use super::{MAX_PARTITIONS, MAX_TOTAL_MS};
 /// Topics that the cluster creates when a client needs them.
 const INTERNAL_TOPICS: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
 /// The arguments that hold broker ids, possibly in nested lists.
-const BROKER_ARGUMENTS: [&str; 9] = [
+const BROKER_ARGUMENTS: [&str; 10] = [
     "replica",
     "replicas",
     "isr",
+    "own_isr",
     "elr",
     "last_known",
     "metadata_brokers",

@@ -19,8 +19,8 @@ use super::{EventStep, LessonStep, Step, StepAction};
 const FIELDS: [&str; 5] = ["node", "offset", "leader_epoch", "controller_epoch", TOPIC_ID];
 const TOPIC_ID: &str = "topic_id";
 /// The arguments that hold nodes or offsets, other than by their type or suffix.
-const ARGUMENTS: &str = "node to not_leader replica replicas isr elr last_known live redirect \
-    metadata_brokers before log_start log_end high_watermark aborted";
+const ARGUMENTS: &str = "node to not_leader replica replicas isr own_isr elr last_known live \
+    redirect metadata_brokers before log_start log_end high_watermark aborted";
 const FIRST_PLACEHOLDER: usize = 101;
 pub(super) const NAME_PATTERN: &str = "[a-z][a-z0-9_]*";
 

@@ -62,9 +62,9 @@ arguments! {
         /// Partition index. The default is 0.
         #[serde(default)]
         pub partition: i32,
-        /// The replica that `role`, `has_log`, `leader_epoch`, the offsets and `values` refer to.
-        /// The default is the leader. Without `topic`, the node whose own view `controller`, its
-        /// epochs and the metadata conditions refer to.
+        /// The replica that `role`, `own_isr`, `has_log`, `leader_epoch`, the offsets and `values`
+        /// refer to. The default is the leader. Without `topic`, the node whose own view
+        /// `controller`, its epochs and the metadata conditions refer to.
         pub node: Option<Target>,
         /// The leader according to the controller: a node id, `any` or `none`. A wait also requires
         /// it to be serving.
@@ -84,6 +84,8 @@ arguments! {
         pub has_log: Option<bool>,
         /// The replica's own role: `leader`, `follower` or `offline`.
         pub role: Option<Role>,
+        /// The ISR according to the replica, in any order. It can lag behind the controller's.
+        pub own_isr: Option<Vec<NodeId>>,
         /// The replica's log start offset.
         pub log_start: Option<i64>,
         /// The replica's log end offset.

@@ -254,7 +254,7 @@ actions! {
         /// `read-replica` does.
         Wait(Condition) = "wait" where Condition::validate,
             positional(&["topic"]), argument_not_on("fault", Kafka),
-            argument_not_on("delayed_fetches", Kafka);
+            argument_not_on("delayed_fetches", Kafka), argument_not_on("own_isr", Kafka);
         /// Fails unless a condition holds.
         ///
         /// A replica learns of a change a moment after the controller or its leader. Replica state
@@ -263,7 +263,7 @@ actions! {
         /// `timeout_ms` overrides them.
         Expect(Condition) = "expect" where Condition::validate,
             positional(&["topic"]), argument_not_on("fault", Kafka),
-            argument_not_on("delayed_fetches", Kafka);
+            argument_not_on("delayed_fetches", Kafka), argument_not_on("own_isr", Kafka);
     }
     "The whole cluster" {
         /// Lets the cluster run for this many milliseconds.

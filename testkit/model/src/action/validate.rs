@@ -361,6 +361,7 @@ impl Condition {
     pub(crate) fn is_on_replica(&self) -> bool {
         let offsets = [self.log_start, self.log_end, self.high_watermark, self.last_stable_offset];
         self.role.is_some()
+            || self.own_isr.is_some()
             || offsets.iter().any(Option::is_some)
             || self.values.is_some()
             || self.has_log.is_some()

@@ -125,6 +125,7 @@ impl Run<'_> {
         // A node that does not exist would never satisfy the condition.
         let lists = [
             &condition.isr,
+            &condition.own_isr,
             &condition.elr,
             &condition.last_known,
             &condition.live,
@@ -433,6 +434,13 @@ fn check_reported(condition: &Condition, node: NodeId, replica: &Replica, result
     if let Some(role) = condition.role.filter(|_| condition.role != replica.role) {
         let actual = replica.role.map_or("unknown".to_owned(), role_name);
         result.mismatch(&format!("role of node {node}"), role_name(role), actual);
+    }
+    if let Some(expected) = &condition.own_isr {
+        let field = format!("own_isr of node {node}");
+        match &replica.isr {
+            Some(actual) => result.nodes(&field, &condition.own_isr, actual),
+            None => result.mismatch(&field, list(expected), "unknown"),
+        }
     }
     let epoch = condition.leader_epoch.filter(|_| condition.node.is_some());
     for (field, expected, actual) in [
