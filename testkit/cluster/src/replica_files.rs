@@ -6,10 +6,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use protocol::records::BatchViews;
 use serde::Serialize;
+use storage::{RealDisk, checkpoint};
 
 use crate::{Cluster, NodeId, Supervisor};
-
-const EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 
 /// An entry of a leader epoch checkpoint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
@@ -49,20 +48,10 @@ impl Cluster {
     /// The node has no such replica.
     pub fn epochs(&self, node: NodeId, topic: &str, partition: i32) -> Result<Vec<EpochStart>> {
         let (_, dir) = self.find_replica(node, topic, partition)?;
-        let file = dir.join(EPOCH_CHECKPOINT);
-        let text = match fs::read_to_string(&file) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
-            text => text.with_context(|| format!("cannot read {}", file.display()))?,
-        };
-        // A version and a count come first.
-        let lines = text.lines().skip(2);
-        let entry = |line: &str| {
-            let (epoch, start) = line.split_once(' ')?;
-            Some(EpochStart { epoch: epoch.parse().ok()?, start: start.trim().parse().ok()? })
-        };
-        let entries =
-            lines.map(|line| entry(line).with_context(|| format!("invalid epoch entry {line:?}")));
-        let mut epochs: Vec<EpochStart> = entries.collect::<Result<_>>()?;
+        let entries = checkpoint::read_leader_epochs(&RealDisk, &dir)?.into_iter();
+        let mut epochs: Vec<EpochStart> = entries
+            .map(|(epoch, start)| EpochStart { epoch: epoch.get(), start: start.get() })
+            .collect();
         for segment in segment_files(&dir)? {
             for batch in BatchViews::new(&fs::read(segment)?).map_while(Result::ok) {
                 let epoch = batch.partition_leader_epoch().get();

@@ -21,7 +21,7 @@ macro_rules! node_operations {
 
 #[doc(hidden)]
 impl Cluster {
-    fn operate(&mut self, node: NodeId, operation: NodeOperation) -> Result<()> {
+    pub(super) fn operate(&mut self, node: NodeId, operation: NodeOperation) -> Result<()> {
         self.supervisor.begin(node, operation)?(self.plan.spec.timeout)
     }
 

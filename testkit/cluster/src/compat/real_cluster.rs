@@ -102,37 +102,36 @@ pub trait RealCluster: Debug {
     }
 }
 
+/// Forwards to the inherent methods that both kinds of cluster have.
+macro_rules! shared_methods {
+    ($($method:ident $operation:ident),*) => {
+        fn nodes(&self) -> Vec<NodeId> {
+            Self::nodes(self)
+        }
+
+        fn state(&self, node: NodeId) -> NodeState {
+            Self::state(self, node)
+        }
+
+        fn address(&self, node: NodeId) -> String {
+            Self::address(self, node)
+        }
+
+        fn client(&self, node: NodeId) -> Result<Client> {
+            Self::client(self, node)
+        }
+
+        $(fn $method(&mut self, node: NodeId) -> Result<()> {
+            self.operate(node, NodeOperation::$operation)
+        })*
+    };
+}
+
 impl RealCluster for Cluster {
+    shared_methods!(start Start, kill Kill, stop Stop, freeze Freeze, thaw Thaw);
+
     fn kind(&self) -> &'static str {
         "real"
-    }
-
-    fn nodes(&self) -> Vec<NodeId> {
-        Cluster::nodes(self)
-    }
-
-    fn state(&self, node: NodeId) -> NodeState {
-        Cluster::state(self, node)
-    }
-
-    fn start(&mut self, node: NodeId) -> Result<()> {
-        Cluster::start(self, node)
-    }
-
-    fn kill(&mut self, node: NodeId) -> Result<()> {
-        Cluster::kill(self, node)
-    }
-
-    fn stop(&mut self, node: NodeId) -> Result<()> {
-        Cluster::stop(self, node)
-    }
-
-    fn freeze(&mut self, node: NodeId) -> Result<()> {
-        Cluster::freeze(self, node)
-    }
-
-    fn thaw(&mut self, node: NodeId) -> Result<()> {
-        Cluster::thaw(self, node)
     }
 
     fn ours(&self) -> Option<&Cluster> {
@@ -141,14 +140,6 @@ impl RealCluster for Cluster {
 
     fn ours_mut(&mut self) -> Option<&mut Cluster> {
         Some(self)
-    }
-
-    fn address(&self, node: NodeId) -> String {
-        Cluster::address(self, node)
-    }
-
-    fn client(&self, node: NodeId) -> Result<Client> {
-        Cluster::client(self, node)
     }
 
     fn create_topic(
@@ -174,44 +165,10 @@ impl RealCluster for Cluster {
 }
 
 impl RealCluster for KafkaCluster {
+    shared_methods!(start Start, kill Kill, stop Stop, freeze Freeze, thaw Thaw);
+
     fn kind(&self) -> &'static str {
         "kafka"
-    }
-
-    fn nodes(&self) -> Vec<NodeId> {
-        KafkaCluster::nodes(self)
-    }
-
-    fn state(&self, node: NodeId) -> NodeState {
-        KafkaCluster::state(self, node)
-    }
-
-    fn start(&mut self, node: NodeId) -> Result<()> {
-        self.operate(node, NodeOperation::Start)
-    }
-
-    fn kill(&mut self, node: NodeId) -> Result<()> {
-        self.operate(node, NodeOperation::Kill)
-    }
-
-    fn stop(&mut self, node: NodeId) -> Result<()> {
-        self.operate(node, NodeOperation::Stop)
-    }
-
-    fn freeze(&mut self, node: NodeId) -> Result<()> {
-        self.operate(node, NodeOperation::Freeze)
-    }
-
-    fn thaw(&mut self, node: NodeId) -> Result<()> {
-        self.operate(node, NodeOperation::Thaw)
-    }
-
-    fn address(&self, node: NodeId) -> String {
-        KafkaCluster::address(self, node)
-    }
-
-    fn client(&self, node: NodeId) -> Result<Client> {
-        KafkaCluster::client(self, node)
     }
 
     fn create_topic(
