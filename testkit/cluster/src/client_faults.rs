@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use testkit_model::{ActiveClientFault, ClientFault, ClientFaultTable, Error, ErrorKind};
 
 use crate::agent::Agents;
-use crate::{Cluster, Fault, FaultId, Faults, NodeId};
+use crate::{ActiveLinkFault, Cluster, FaultId, Faults, NodeId};
 
 /// Time allowed for a broker to return its metadata.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
@@ -64,7 +64,7 @@ impl ClientFaults {
 
 /// A fault that is no longer active.
 pub(crate) enum RemovedFault {
-    Network(Fault),
+    Network(ActiveLinkFault),
     Client(Box<ActiveClientFault>),
 }
 
@@ -75,13 +75,12 @@ impl Faults {
         if let Some(fault) = self.client.remove(id.0)? {
             return Ok(Some(RemovedFault::Client(Box::new(fault))));
         }
-        let fault = if discard { self.end_and_discard(id) } else { self.end(id) };
-        Ok(fault.map(RemovedFault::Network))
+        Ok(self.remove(id, discard).map(RemovedFault::Network))
     }
 
     /// Removes all network and client faults, and returns their number.
     pub(crate) fn remove_all(&self) -> Result<usize> {
-        Ok(self.heal(|_| true) + self.client.clear()?)
+        Ok(self.remove_if(|_| true) + self.client.clear()?)
     }
 }
 

@@ -48,7 +48,7 @@ impl Cluster {
     /// # Errors
     /// The node does not exist.
     pub fn settings(&self, node: NodeId) -> Result<&BTreeMap<String, String>> {
-        Ok(&self.supervisor.spec(node)?.settings)
+        Ok(&self.supervisor.launch_of(node)?.settings)
     }
 
     /// The node's client port.

@@ -12,15 +12,15 @@ use storage::faults::FaultDir;
 use storage::{RealDisk, checkpoint};
 use testkit_model::snapshot::Node;
 
-use crate::{MAX_LATENCY, NodeId, NodeSpec, Supervisor};
+use crate::{MAX_LATENCY, NodeId, NodeLaunch, Supervisor};
 
 /// Extension of a log directory during an injected failure. It persists in data directories.
 const FAILED_DIR_EXTENSION: &str = "taken-away";
 
-impl NodeSpec {
+impl NodeLaunch {
     /// Enables disk faults. Those of an earlier run end, and existing files count as synced.
     pub(crate) fn enable_disk_faults(&mut self) -> Result<()> {
-        let dir = FaultDir::new(self.folder.join("disk-faults"));
+        let dir = FaultDir::new(self.dir.join("disk-faults"));
         let reset = dir.repair().and_then(|_| dir.mark_all_synced());
         reset.with_context(|| format!("cannot write to {}", dir.path().display()))?;
         self.settings.insert(FAULT_DIR_KEY.to_owned(), dir.path().display().to_string());
@@ -44,7 +44,7 @@ impl NodeSpec {
 
 impl Supervisor {
     fn fault_dir(&self, node: NodeId) -> Result<FaultDir> {
-        let dir = self.spec(node)?.fault_dir();
+        let dir = self.launch_of(node)?.fault_dir();
         dir.context("this disk fault requires a cluster built with `with_faults(true)`")
     }
 
@@ -55,7 +55,7 @@ impl Supervisor {
     /// Ends a node's slow and full disk faults, and returns how many of the two were active.
     pub(crate) fn end_io_faults(&mut self, node: NodeId) -> Result<usize> {
         self.slow_disks.remove(&node);
-        Ok(self.spec(node)?.fault_dir().map_or(Ok(0), |dir| dir.repair())?)
+        Ok(self.launch_of(node)?.fault_dir().map_or(Ok(0), |dir| dir.repair())?)
     }
 
     /// Adds a node's slow and full disk faults to its description.
@@ -67,7 +67,7 @@ impl Supervisor {
 
     /// Whether an injected disk fault can explain an exit of the node.
     pub(crate) fn has_fatal_disk_fault(&self, node: NodeId) -> Result<bool> {
-        let is_full = self.spec(node)?.fault_dir().map_or(Ok(false), |dir| dir.is_full())?;
+        let is_full = self.launch_of(node)?.fault_dir().map_or(Ok(false), |dir| dir.is_full())?;
         Ok(is_full || self.log_dirs(node)?.iter().any(|dir| Self::is_disk_failed(dir)))
     }
 
@@ -124,7 +124,7 @@ impl Supervisor {
     /// the contents at its last sync.
     pub(crate) fn power_loss(&mut self, node: NodeId) -> Result<()> {
         let faults = self.fault_dir(node)?;
-        let dirs = self.spec(node)?.data_dirs()?;
+        let dirs = self.launch_of(node)?.data_dirs()?;
         self.kill_if_running(node)?;
         let dirs: Vec<PathBuf> = dirs.iter().map(|dir| Self::files_of(dir)).collect();
         let discarded = faults.discard_unsynced(&dirs);
@@ -135,10 +135,10 @@ impl Supervisor {
     /// down, ends its disk faults, and deletes its logs and its metadata log. Changes nothing if
     /// the node is configured with a directory that holds someone else's files.
     pub(crate) fn wipe(&mut self, node: NodeId) -> Result<()> {
-        let spec = self.spec(node)?;
+        let spec = self.launch_of(node)?;
         let (dirs, faults) = (spec.data_dirs()?, spec.fault_dir());
         for dir in &dirs {
-            check_owner(&Self::files_of(dir), node, &spec.folder)?;
+            check_owner(&Self::files_of(dir), node, &spec.dir)?;
         }
         self.kill_if_running(node)?;
         self.repair_disk(node)?;

@@ -8,16 +8,12 @@ use parking_lot::Mutex;
 use protocol::{ApiKey, ResponseBody};
 use storage::{DynDisk, RealDisk};
 use testkit_client::Client;
-use testkit_model::driver::{
-    LinkEffect, LinkFault, NodeFiles, NodeOperation, Pending, Process, Request,
-};
+use testkit_model::driver::{LinkFault, NodeFiles, NodeOperation, Pending, Process, Request};
 use testkit_model::{
     Action, BackendKind, ClientFault, Driver, Engine, Error, ErrorKind, Outcome, Snapshot,
 };
 
-use crate::{
-    Cluster, FaultId, FaultKind, Faults, KafkaCluster, LinkFilter, NodeId, NodeState, Supervisor,
-};
+use crate::{Cluster, FaultId, Faults, KafkaCluster, LinkFilter, NodeId, NodeState, Supervisor};
 
 /// A sleep checks this often whether the cluster is shutting down.
 const SLEEP_SLICE: Duration = Duration::from_millis(50);
@@ -271,16 +267,8 @@ impl Driver for ClusterDriver<'_> {
     }
 
     fn add_link_fault(&mut self, fault: LinkFault) -> Result<u64> {
-        let kind = match fault.effect {
-            LinkEffect::Cut => FaultKind::Cut,
-            LinkEffect::Slow { latency, bytes_per_second } => {
-                FaultKind::Slow { latency, bytes_per_second }
-            }
-            LinkEffect::Hold(message) => FaultKind::Hold(message.into()),
-            LinkEffect::Drop(message) => FaultKind::Drop(message.into()),
-        };
-        let LinkFault { from, to, plane, .. } = fault;
-        Ok(self.faults()?.add(LinkFilter { from, to, plane }, kind)?.0)
+        let LinkFault { effect, from, to, plane } = fault;
+        Ok(self.faults()?.inject(LinkFilter { from, to, plane }, effect)?.0)
     }
 
     fn add_client_fault(&mut self, fault: &ClientFault) -> Result<u64> {
@@ -288,7 +276,7 @@ impl Driver for ClusterDriver<'_> {
     }
 
     fn hits(&mut self, id: u64) -> Option<u64> {
-        let network = self.faults().ok()?.get(FaultId(id)).map(|fault| fault.met);
+        let network = self.faults().ok()?.find(FaultId(id)).map(|fault| fault.hits);
         network.or_else(|| self.with(|cluster| cluster.client_fault(id)).map(|fault| fault.hits))
     }
 

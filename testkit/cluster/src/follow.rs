@@ -8,12 +8,12 @@ use std::time::Duration;
 use anyhow::Result;
 use broker::host::agent::{PARTITION, PartitionReport, PartitionRequest, TRACE, TraceBatch};
 use parking_lot::Mutex;
-use testkit_model::driver::{LinkEffect, LinkFault};
+use testkit_model::driver::LinkFault;
 use testkit_model::{Action, Engine, Error, Outcome, Snapshot};
 
 use crate::agent::Agents;
 use crate::driver::ClusterDriver;
-use crate::{Cluster, FaultKind, Faults, LinkFilter, NodeId};
+use crate::{Cluster, Faults, LinkFilter, NodeId};
 
 /// Time after which a node's report is left out.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -72,17 +72,9 @@ impl SharedCluster {
 
     /// The active network faults, with their ids.
     pub fn link_faults(&self) -> Vec<(u64, LinkFault)> {
-        let faults = self.faults.list().into_iter().map(|fault| {
-            let effect = match fault.harm {
-                FaultKind::Cut => LinkEffect::Cut,
-                FaultKind::Slow { latency, bytes_per_second } => {
-                    LinkEffect::Slow { latency, bytes_per_second }
-                }
-                FaultKind::Hold(message) => LinkEffect::Hold(message.message_type()),
-                FaultKind::Drop(message) => LinkEffect::Drop(message.message_type()),
-            };
-            let LinkFilter { from, to, plane } = fault.way;
-            (fault.id.0, LinkFault { effect, from, to, plane })
+        let faults = self.faults.active().into_iter().map(|fault| {
+            let LinkFilter { from, to, plane } = fault.filter;
+            (fault.id.0, LinkFault { effect: fault.effect, from, to, plane })
         });
         faults.collect()
     }

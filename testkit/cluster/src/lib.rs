@@ -3,7 +3,7 @@
 //! Tests start with [`Cluster::builder`], and continue with [`Cluster::perform`] and
 //! [`Cluster::wait`]. The parts underneath are shared with `highwater up`:
 //!
-//! - [`ClusterSpec`] describes a cluster and resolves to one [`NodeSpec`] per node.
+//! - [`ClusterSpec`] describes a cluster and resolves to one [`NodeLaunch`] per node.
 //! - [`Supervisor`] runs the nodes, in child processes, in this one or on other hosts, and injects
 //!   node and disk faults.
 //! - [`Proxy`] sits between the nodes and injects network faults. [`Mesh`] routes them through it.
@@ -63,14 +63,12 @@ pub use mesh::Mesh;
 pub use namespaces::NetworkNamespaces;
 pub use ports::{free_port_range, free_ports};
 pub use process::{NodeProcess, find_binary};
-pub use proxy::{
-    Fault, FaultId, FaultKind, Faults, LinkFilter, LinkTls, MAX_LATENCY, Message, Proxy,
-};
+pub use proxy::{ActiveLinkFault, FaultId, Faults, LinkFilter, LinkTls, MAX_LATENCY, Proxy};
 pub use recorded::RecordedClient;
 pub use replica_files::EpochStart;
 pub use sessions::{FetchSessions, FollowerSession};
 pub use spec::{ClusterSpec, Quorum, RunMode};
-pub use supervisor::{Hosting, NodeSpec, NodeState, Supervisor};
+pub use supervisor::{Hosting, NodeLaunch, NodeState, Supervisor};
 pub use testkit_model::action::Plane;
 pub use thread::NodeThread;
 

@@ -19,7 +19,7 @@ use crate::sessions::METRICS_LISTENER;
 use crate::spec::Settings;
 use crate::stored_topology::StoredTopology;
 use crate::{
-    Cluster, ClusterSpec, Hosting, Mesh, NetworkNamespaces, NodeId, NodeSpec, Quorum, RunMode,
+    Cluster, ClusterSpec, Hosting, Mesh, NetworkNamespaces, NodeId, NodeLaunch, Quorum, RunMode,
     Supervisor, find_binary,
 };
 
@@ -253,7 +253,7 @@ impl Plan {
         for (id, settings) in settings {
             let mut command = self.namespaces.as_ref().map_or(Vec::new(), |net| net.command(id));
             command.extend_from_slice(&self.spec.wrapper);
-            let mut spec = NodeSpec { settings, folder: self.node_dir(id), command };
+            let mut spec = NodeLaunch { settings, dir: self.node_dir(id), command };
             if self.spec.fault_proxy {
                 spec.enable_disk_faults()?;
             }
@@ -262,9 +262,11 @@ impl Plan {
         let mut supervisor = match &self.spec.mode {
             RunMode::Processes(binary) => {
                 let binary = binary.clone().map_or_else(find_binary, Ok)?;
-                Supervisor::new(Hosting::Processes(binary), cluster_id, specs)
+                Supervisor::with_nodes(Hosting::Processes(binary), cluster_id, specs)
             }
-            RunMode::RuntimePerNode => Supervisor::new(Hosting::OneProcess, cluster_id, specs),
+            RunMode::RuntimePerNode => {
+                Supervisor::with_nodes(Hosting::OneProcess, cluster_id, specs)
+            }
             RunMode::SharedRuntime => Supervisor::on_shared_runtime(cluster_id, specs)?,
         };
         if self.spec.fault_proxy {

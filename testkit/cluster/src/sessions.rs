@@ -36,7 +36,7 @@ impl Cluster {
     /// # Errors
     /// The cluster was built without [`super::ClusterBuilder::with_metrics`], or the scrape fails.
     pub fn metrics(&self, node: NodeId) -> Result<MetricsPage> {
-        let settings = &self.supervisor.spec(node)?.settings;
+        let settings = &self.supervisor.launch_of(node)?.settings;
         let address = settings.get(METRICS_LISTENER);
         MetricsPage::scrape(address.context("this cluster was built without `with_metrics(true)`")?)
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::net::IpAddr;
 use std::path::PathBuf;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -36,20 +36,21 @@ pub enum Hosting {
 
 /// Everything needed to start one node.
 #[derive(Clone, Default)]
-pub struct NodeSpec {
+#[non_exhaustive]
+pub struct NodeLaunch {
     /// The node's complete configuration.
     pub settings: BTreeMap<String, String>,
     /// The directory for a child process's `server.properties` and `output` files.
-    pub folder: PathBuf,
+    pub dir: PathBuf,
     /// A wrapper command for a child process, such as `ip netns exec NAME`. Usually empty.
     pub command: Vec<String>,
 }
 
-impl std::fmt::Debug for NodeSpec {
+impl std::fmt::Debug for NodeLaunch {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("NodeSpec")
+        f.debug_struct("NodeLaunch")
             .field("settings", &broker::config::Redacted(&self.settings))
-            .field("folder", &self.folder)
+            .field("dir", &self.dir)
             .field("command", &self.command)
             .finish()
     }
@@ -124,7 +125,10 @@ pub struct Supervisor {
     pub(crate) remote: Option<RemoteServer>,
     hosting: Hosting,
     cluster_id: Option<String>,
-    specs: BTreeMap<NodeId, NodeSpec>,
+    pub(crate) specs: BTreeMap<NodeId, NodeLaunch>,
+    /// A copy of `specs` for the released `Supervisor::spec`, which returns a reference.
+    #[allow(deprecated)]
+    pub(crate) released_specs: OnceLock<BTreeMap<NodeId, crate::NodeSpec>>,
     running: BTreeMap<NodeId, Running>,
     /// Nodes that exited unexpectedly, with the error if they ran in this process.
     failed: BTreeMap<NodeId, Option<String>>,
@@ -144,16 +148,17 @@ impl Supervisor {
     ///
     /// Without a `cluster_id`, each node reads the id from its log directory or derives it from its
     /// configured voters. Only an empty child process asks the controllers first.
-    pub fn new(
+    pub fn with_nodes(
         hosting: Hosting,
         cluster_id: Option<String>,
-        specs: BTreeMap<NodeId, NodeSpec>,
+        specs: BTreeMap<NodeId, NodeLaunch>,
     ) -> Self {
         Self {
             remote: None,
             hosting,
             cluster_id,
             specs,
+            released_specs: OnceLock::new(),
             running: BTreeMap::new(),
             failed: BTreeMap::new(),
             unreported: BTreeSet::new(),
@@ -185,10 +190,10 @@ impl Supervisor {
 
     pub(crate) fn on_shared_runtime(
         cluster_id: Option<String>,
-        specs: BTreeMap<NodeId, NodeSpec>,
+        specs: BTreeMap<NodeId, NodeLaunch>,
     ) -> Result<Self> {
         let shared_runtime = Some(Runtime::new()?);
-        Ok(Self { shared_runtime, ..Self::new(Hosting::OneProcess, cluster_id, specs) })
+        Ok(Self { shared_runtime, ..Self::with_nodes(Hosting::OneProcess, cluster_id, specs) })
     }
 
     /// The ids of all nodes, running or not.
@@ -201,11 +206,11 @@ impl Supervisor {
         &self.hosting
     }
 
-    /// A node's specification.
+    /// What a node is started with.
     ///
     /// # Errors
     /// The node does not exist.
-    pub fn spec(&self, node: NodeId) -> Result<&NodeSpec> {
+    pub fn launch_of(&self, node: NodeId) -> Result<&NodeLaunch> {
         let unknown =
             || format!("no node {node} in this cluster; its nodes are {:?}", self.nodes());
         self.specs.get(&node).with_context(unknown)
@@ -263,7 +268,7 @@ impl Supervisor {
         if let Some(error) = self.failure(node) {
             return format!("{error}\n");
         }
-        let file = self.specs.get(&node).map(|spec| spec.folder.join(OUTPUT_FILE));
+        let file = self.specs.get(&node).map(|spec| spec.dir.join(OUTPUT_FILE));
         file.and_then(|file| std::fs::read_to_string(file).ok()).unwrap_or_default()
     }
 
@@ -294,7 +299,7 @@ impl Supervisor {
     /// # Errors
     /// The node is already running or cannot be started.
     pub fn start(&mut self, node: NodeId) -> Result<()> {
-        let spec = self.spec(node)?;
+        let spec = self.launch_of(node)?;
         ensure!(!self.running.contains_key(&node), "node {node} is already running");
         let link = self.agents().map(|agents| agents.admit(node)).unwrap_or_default();
         let running = match &self.hosting {
@@ -302,7 +307,7 @@ impl Supervisor {
                 &spec.command,
                 binary,
                 &write_properties(spec)?,
-                &spec.folder.join(OUTPUT_FILE),
+                &spec.dir.join(OUTPUT_FILE),
                 self.specs.len(),
                 &environment(self.cluster_id.as_deref(), link),
             )?),
@@ -332,7 +337,9 @@ impl Supervisor {
             Running::Thread(mut thread) => {
                 // The node must be unable to respond before its delayed syncs fail.
                 thread.shut_down_runtime();
-                self.spec(node)?.fault_dir().map_or(Ok(()), |dir| dir.abort_delayed_syncs())?;
+                self.launch_of(node)?
+                    .fault_dir()
+                    .map_or(Ok(()), |dir| dir.abort_delayed_syncs())?;
                 thread.kill()
             }
             task @ Running::Task(_) => {
@@ -351,7 +358,7 @@ impl Supervisor {
     }
 
     fn begin_stop(&mut self, node: NodeId) -> Result<Completion> {
-        let output = self.spec(node)?.folder.join(OUTPUT_FILE);
+        let output = self.launch_of(node)?.dir.join(OUTPUT_FILE);
         let (running, alive) = (self.take(node)?, Arc::new(()));
         self.stopping.insert(node, Arc::downgrade(&alive));
         Ok(Box::new(move |timeout| {
@@ -494,12 +501,12 @@ impl Supervisor {
     }
 
     fn find(&mut self, node: NodeId) -> Result<&mut Running> {
-        self.spec(node)?;
+        self.launch_of(node)?;
         self.running.get_mut(&node).with_context(|| format!("node {node} is not running"))
     }
 
     fn take(&mut self, node: NodeId) -> Result<Running> {
-        self.spec(node)?;
+        self.launch_of(node)?;
         self.note_frozen(node, false);
         self.running.remove(&node).with_context(|| format!("node {node} is not running"))
     }
@@ -509,7 +516,7 @@ impl Supervisor {
     /// # Errors
     /// The node does not exist.
     pub fn log_dirs(&self, node: NodeId) -> Result<Vec<PathBuf>> {
-        let settings = &self.spec(node)?.settings;
+        let settings = &self.launch_of(node)?.settings;
         let dirs = settings.get("log.dirs").or(settings.get("log.dir")).map_or("", String::as_str);
         Ok(dirs.split(',').map(|dir| PathBuf::from(dir.trim())).collect())
     }
@@ -532,15 +539,15 @@ fn environment(cluster_id: Option<&str>, link: Settings) -> Vec<(String, String)
     link.chain(cluster_id.map(|id| (CLUSTER_ID.to_owned(), id.to_owned()))).collect()
 }
 
-fn write_properties(spec: &NodeSpec) -> Result<PathBuf> {
-    std::fs::create_dir_all(&spec.folder)
-        .with_context(|| format!("cannot create {}", spec.folder.display()))?;
+fn write_properties(spec: &NodeLaunch) -> Result<PathBuf> {
+    std::fs::create_dir_all(&spec.dir)
+        .with_context(|| format!("cannot create {}", spec.dir.display()))?;
     let mut text = String::new();
     for (key, value) in &spec.settings {
         let value = value.replace('\\', "\\\\").replace('\n', "\\n").replace('\r', "\\r");
         writeln!(text, "{key}={value}")?;
     }
-    let properties = spec.folder.join("server.properties");
+    let properties = spec.dir.join("server.properties");
     std::fs::write(&properties, text)?;
     Ok(properties)
 }

@@ -118,7 +118,7 @@ fn held_fetch_responses_stall_the_follower_high_watermark_h09() {
         .wait(Condition::on(TOPIC, 0).node(2).high_watermark(3))
         .expect("replication over a slow link");
     cluster.perform(&Action::Heal).expect("healed");
-    assert!(cluster.faults().expect("faults").list().is_empty());
+    assert!(cluster.faults().expect("faults").active().is_empty());
 }
 
 #[test]
@@ -148,7 +148,8 @@ fn hold_and_drop_controller_responses(cluster: &mut Cluster) {
     produce(cluster, 1, 1);
     cluster.wait(Condition::fault_hits(held, 1)).expect("the leader requests an ISR shrink");
     cluster.wait(Condition::on(TOPIC, 0).isr(&[1, 2])).expect("the controller commits the shrink");
-    let before = cluster.faults().expect("faults").get(FaultId(lost)).expect("an active fault").met;
+    let before =
+        cluster.faults().expect("faults").find(FaultId(lost)).expect("an active fault").hits;
     cluster.wait(Condition::fault_hits(lost, before + 5)).expect("heartbeats continue");
     assert_eq!(live_at(cluster, 1).expect("metadata"), [1, 2, 3], "node 2 is not fenced");
     cluster.perform(&Action::release(held)).expect("released");

@@ -6,7 +6,8 @@ use testkit::client::{
     Client, CoordinatorType, Mechanism, add_partitions_to_txn_request, create_topic_request,
     end_txn_request, find_coordinator_request, init_producer_id_request,
 };
-use testkit::real::{FaultKind, LinkFilter, Message, partitions_of};
+use testkit::model::driver::LinkEffect;
+use testkit::real::{LinkFilter, partitions_of};
 
 use crate::support::secured::{Secured, Setup, login};
 use crate::support::topics::produce;
@@ -98,11 +99,11 @@ fn fault_proxy_classifies_the_messages_of_sasl_links() {
     create_topic(&nodes);
     let faults = nodes.mesh.as_ref().expect("a proxy").faults();
     for name in ["Fetch", "BrokerHeartbeat"] {
-        let hold = FaultKind::Hold(name.parse::<Message>().expect("a message"));
+        let hold = LinkEffect::Hold(name.parse().expect("a message"));
         let filter = LinkFilter { from: Some(2), to: None, plane: None };
-        let id = faults.add(filter, hold).expect("a fault");
-        retry(name, || faults.get(id).filter(|fault| fault.held > 0).context("nothing is held"));
-        faults.end(id);
+        let id = faults.inject(filter, hold).expect("a fault");
+        retry(name, || faults.find(id).filter(|fault| fault.held > 0).context("nothing is held"));
+        faults.remove(id, false);
     }
     replicate(&nodes);
 }

@@ -1,6 +1,8 @@
 //! Hidden aliases and adapters that keep released names working.
 
 mod faults;
+mod node_spec;
+mod proxy;
 mod real_cluster;
 mod views;
 mod waits;
@@ -12,21 +14,22 @@ use std::time::Duration;
 use anyhow::Result;
 
 use crate::spec::Settings;
-use crate::{
-    Cluster, ClusterBuilder, ClusterView, Fault, FaultId, Faults, Mesh, NodeId, NodeState,
-    Supervisor,
-};
+use crate::{Cluster, ClusterBuilder, ClusterView, FaultId, Mesh, NodeId, NodeState, Supervisor};
 
 pub(crate) mod root {
+    #[doc(hidden)]
+    pub use super::node_spec::NodeSpec;
+    #[doc(hidden)]
+    pub use super::proxy::{Fault, FaultKind, FaultKind as Harm, Message};
     #[doc(hidden)]
     pub use super::real_cluster::RealCluster;
     #[doc(hidden)]
     pub use super::views::{ClusterView, PartitionView, ReplicaView, snapshot};
     #[doc(hidden)]
     pub use crate::{
-        FaultKind as Harm, LinkFilter as Way, MAX_LATENCY as LONGEST_LATENCY,
-        NetworkNamespaces as Links, RealCluster as OnSockets, Supervisor as Crew,
-        free_port_range as free_row, snapshot as look,
+        LinkFilter as Way, MAX_LATENCY as LONGEST_LATENCY, NetworkNamespaces as Links,
+        RealCluster as OnSockets, Supervisor as Crew, free_port_range as free_row,
+        snapshot as look,
     };
 }
 
@@ -84,13 +87,6 @@ impl Supervisor {
 impl NodeState {
     pub fn word(self) -> &'static str {
         self.as_str()
-    }
-}
-
-#[doc(hidden)]
-impl Faults {
-    pub fn end_and_lose(&self, id: FaultId) -> Option<Fault> {
-        self.end_and_discard(id)
     }
 }
 

@@ -164,7 +164,7 @@ impl Api {
     }
 
     pub fn fault(&self, id: FaultId) -> Result<AnyFault, ApiError> {
-        let network = self.faults.get(id).map(AnyFault::from);
+        let network = self.faults.find(id).map(AnyFault::from);
         let fault = network.or_else(|| self.faults.client.table.get(id.0).map(AnyFault::from));
         fault.ok_or_else(|| unknown_fault(id))
     }

@@ -5,10 +5,12 @@
 
 use parking_lot::Mutex;
 use serde::Serialize;
+use testkit_model::driver::LinkEffect;
 use testkit_model::{ActiveClientFault, ClientFault, Progress, Snapshot};
 use utoipa::ToSchema;
 
-use crate::{Cluster, Fault, FaultKind, Faults, Hosting, Plane};
+use crate::proxy::message_name;
+use crate::{ActiveLinkFault, Cluster, Faults, Hosting, Plane};
 
 /// The actions in progress, oldest first.
 #[derive(Serialize, ToSchema)]
@@ -38,7 +40,7 @@ pub(super) struct FaultList(pub Vec<AnyFault>);
 impl FaultList {
     /// The active network and client faults.
     pub fn all(faults: &Faults) -> Self {
-        let mut all = Self(faults.list().into_iter().map(AnyFault::from).collect());
+        let mut all = Self(faults.active().into_iter().map(AnyFault::from).collect());
         all.0.extend(faults.client.table.list().into_iter().map(AnyFault::from));
         all.0.sort_by_key(|fault| match fault {
             AnyFault::Network(fault) => fault.id,
@@ -56,8 +58,8 @@ pub(super) enum AnyFault {
     Client(ClientFaultInfo),
 }
 
-impl From<Fault> for AnyFault {
-    fn from(fault: Fault) -> Self {
+impl From<ActiveLinkFault> for AnyFault {
+    fn from(fault: ActiveLinkFault) -> Self {
         Self::Network(fault.into())
     }
 }
@@ -149,24 +151,24 @@ pub(super) struct FaultInfo {
     bytes_per_second: Option<Option<u64>>,
 }
 
-impl From<Fault> for FaultInfo {
-    fn from(fault: Fault) -> Self {
-        let (kind, message, slow) = match fault.harm {
-            FaultKind::Cut => (Kind::Cut, None, None),
-            FaultKind::Slow { latency, bytes_per_second } => {
+impl From<ActiveLinkFault> for FaultInfo {
+    fn from(fault: ActiveLinkFault) -> Self {
+        let (kind, message, slow) = match fault.effect {
+            LinkEffect::Cut => (Kind::Cut, None, None),
+            LinkEffect::Slow { latency, bytes_per_second } => {
                 (Kind::Slow, None, Some((latency, bytes_per_second)))
             }
-            FaultKind::Hold(message) => (Kind::Hold, Some(message), None),
-            FaultKind::Drop(message) => (Kind::Drop, Some(message), None),
+            LinkEffect::Hold(message) => (Kind::Hold, Some(message), None),
+            LinkEffect::Drop(message) => (Kind::Drop, Some(message), None),
         };
         Self {
             id: fault.id.0,
-            from: fault.way.from,
-            to: fault.way.to,
-            plane: fault.way.plane,
-            message: message.map(|message| message.to_string()),
+            from: fault.filter.from,
+            to: fault.filter.to,
+            plane: fault.filter.plane,
+            message: message.map(message_name),
             held: matches!(kind, Kind::Hold).then_some(fault.held),
-            matched: message.map(|_| fault.met),
+            matched: message.map(|_| fault.hits),
             latency_ms: slow.map(|(latency, _)| latency.as_millis() as u64),
             bytes_per_second: slow.map(|(_, limit)| limit),
             kind,

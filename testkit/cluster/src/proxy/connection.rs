@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use testkit_model::MessageType;
 use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
@@ -22,7 +23,6 @@ use tokio::time::Instant;
 use super::faults::{HeldVerdict, Verdict};
 use super::http2::{self, Streams};
 use super::kafka::{self, InFlight};
-use super::message::Message;
 use super::queue::{FrameQueue, Item, Next};
 use super::registry::FaultRegistry;
 use super::tls::{LinkTls, Reader, Stream, Writer};
@@ -71,7 +71,7 @@ pub(super) struct Frame {
     pub(super) role: FrameRole,
     pub(super) stream: u32,
     /// The message type, or `None` if hold and drop faults cannot match it.
-    pub(super) name: Option<Message>,
+    pub(super) name: Option<MessageType>,
     /// Whether this is the first frame of a message.
     pub(super) begins: bool,
     /// Bytes charged to the sender's flow-control window.
@@ -258,7 +258,10 @@ impl Connection {
             due: Instant::now() + latency,
             held,
             counts,
-            is_streaming: matches!(frame.name, Some(Message::Raft | Message::MetadataStream)),
+            is_streaming: matches!(
+                frame.name,
+                Some(MessageType::Raft | MessageType::MetadataStream)
+            ),
             window: frame.window,
         };
         match verdict {

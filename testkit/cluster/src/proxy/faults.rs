@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use super::message::Message;
+use testkit_model::MessageType;
+use testkit_model::driver::LinkEffect;
+
 use crate::{NodeId, Plane};
 
 /// Selects traffic by sender, receiver and plane. A field that is `None` matches everything.
@@ -54,41 +56,6 @@ impl fmt::Display for LinkFilter {
     }
 }
 
-/// The effect of a network fault.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum FaultKind {
-    /// A network partition: traffic stops without an error at either end.
-    Cut,
-    /// Delays traffic.
-    Slow {
-        /// Added latency.
-        latency: Duration,
-        /// Optional bandwidth limit per connection.
-        bytes_per_second: Option<u64>,
-    },
-    /// Queues messages of one type until the fault is removed.
-    Hold(Message),
-    /// Drops messages of one type.
-    Drop(Message),
-}
-
-impl fmt::Display for FaultKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            FaultKind::Cut => f.write_str("cut"),
-            FaultKind::Slow { latency, bytes_per_second } => {
-                write!(f, "slow by {latency:?}")?;
-                match bytes_per_second {
-                    Some(limit) => write!(f, ", {limit} bytes/s"),
-                    None => Ok(()),
-                }
-            }
-            FaultKind::Hold(message) => write!(f, "hold {message}"),
-            FaultKind::Drop(message) => write!(f, "drop {message}"),
-        }
-    }
-}
-
 /// Identifies a fault. A proxy never reuses an id.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct FaultId(pub u64);
@@ -101,17 +68,18 @@ impl fmt::Display for FaultId {
 
 /// An active network fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Fault {
+#[non_exhaustive]
+pub struct ActiveLinkFault {
     /// The fault's id.
     pub id: FaultId,
     /// The affected links.
-    pub way: LinkFilter,
+    pub filter: LinkFilter,
     /// The fault's effect.
-    pub harm: FaultKind,
+    pub effect: LinkEffect,
     /// Number of messages currently held.
     pub held: u64,
     /// Total number of messages held or dropped.
-    pub met: u64,
+    pub hits: u64,
 }
 
 /// The decision for a newly received message.
@@ -133,7 +101,7 @@ pub(super) enum HeldVerdict {
 /// The active faults, in order of creation.
 #[derive(Debug, Default)]
 pub(super) struct FaultTable {
-    faults: BTreeMap<FaultId, Fault>,
+    faults: BTreeMap<FaultId, ActiveLinkFault>,
     /// Removed holds whose messages must be discarded.
     discarded: BTreeSet<FaultId>,
     last_id: u64,
@@ -145,14 +113,14 @@ impl FaultTable {
         FaultId(self.last_id)
     }
 
-    pub(super) fn add(&mut self, filter: LinkFilter, kind: FaultKind) -> FaultId {
+    pub(super) fn add(&mut self, filter: LinkFilter, effect: LinkEffect) -> FaultId {
         let id = self.next_id();
-        self.faults.insert(id, Fault { id, way: filter, harm: kind, held: 0, met: 0 });
+        self.faults.insert(id, ActiveLinkFault { id, filter, effect, held: 0, hits: 0 });
         id
     }
 
     /// Removes and returns a fault.
-    pub(super) fn end(&mut self, id: FaultId, discard_held: bool) -> Option<Fault> {
+    pub(super) fn end(&mut self, id: FaultId, discard_held: bool) -> Option<ActiveLinkFault> {
         let fault = self.faults.remove(&id)?;
         if discard_held {
             self.discarded.insert(id);
@@ -160,11 +128,11 @@ impl FaultTable {
         Some(fault)
     }
 
-    pub(super) fn list(&self) -> Vec<Fault> {
+    pub(super) fn list(&self) -> Vec<ActiveLinkFault> {
         self.faults.values().copied().collect()
     }
 
-    pub(super) fn get(&self, id: FaultId) -> Option<Fault> {
+    pub(super) fn get(&self, id: FaultId) -> Option<ActiveLinkFault> {
         self.faults.get(&id).copied()
     }
 
@@ -174,19 +142,19 @@ impl FaultTable {
         from: Option<NodeId>,
         to: Option<NodeId>,
         plane: Plane,
-        message: Message,
+        message: MessageType,
         counts: bool,
     ) -> Verdict {
-        let matches = |fault: &&mut Fault| {
-            matches!(fault.harm, FaultKind::Hold(kind) | FaultKind::Drop(kind) if kind == message)
-                && fault.way.matches(from, to, plane)
+        let matches = |fault: &&mut ActiveLinkFault| {
+            matches!(fault.effect, LinkEffect::Hold(kind) | LinkEffect::Drop(kind) if kind == message)
+                && fault.filter.matches(from, to, plane)
         };
         let Some(fault) = self.faults.values_mut().find(matches) else {
             return Verdict::Forward;
         };
-        fault.met += u64::from(counts);
-        match fault.harm {
-            FaultKind::Hold(_) => {
+        fault.hits += u64::from(counts);
+        match fault.effect {
+            LinkEffect::Hold(_) => {
                 fault.held += u64::from(counts);
                 Verdict::Hold(fault.id)
             }
@@ -213,8 +181,9 @@ impl FaultTable {
 
     pub(super) fn is_cut(&self, from: Option<NodeId>, to: Option<NodeId>, plane: Plane) -> bool {
         let mut faults = self.faults.values();
-        faults
-            .any(|fault| fault.harm == FaultKind::Cut && fault.way.matches_remote(from, to, plane))
+        faults.any(|fault| {
+            fault.effect == LinkEffect::Cut && fault.filter.matches_remote(from, to, plane)
+        })
     }
 
     /// The highest latency and lowest bandwidth limit among the matching faults.
@@ -225,9 +194,9 @@ impl FaultTable {
         plane: Plane,
     ) -> (Duration, Option<u64>) {
         let mut slowdown = (Duration::ZERO, None::<u64>);
-        let matches = |fault: &&Fault| fault.way.matches_remote(from, to, plane);
+        let matches = |fault: &&ActiveLinkFault| fault.filter.matches_remote(from, to, plane);
         for fault in self.faults.values().filter(matches) {
-            if let FaultKind::Slow { latency, bytes_per_second } = fault.harm {
+            if let LinkEffect::Slow { latency, bytes_per_second } = fault.effect {
                 let rates = [slowdown.1, bytes_per_second];
                 slowdown = (slowdown.0.max(latency), rates.into_iter().flatten().min());
             }
@@ -242,25 +211,25 @@ mod tests {
 
     use super::*;
 
-    const FETCH: Message = Message::Request(ApiKey::Fetch);
+    const FETCH: MessageType = MessageType::Request(ApiKey::Fetch);
 
     #[test]
     fn a_fault_matches_only_its_link_and_message_type() {
         let mut table = FaultTable::default();
-        let id = table.add(LinkFilter::between(2, 1).on(Plane::Data), FaultKind::Hold(FETCH));
+        let id = table.add(LinkFilter::between(2, 1).on(Plane::Data), LinkEffect::Hold(FETCH));
         let mut verdict =
             |from, to, plane, message| table.on_message(from, to, plane, message, true);
         assert_eq!(verdict(Some(2), Some(1), Plane::Data, FETCH), Verdict::Hold(id));
         assert_eq!(verdict(Some(1), Some(2), Plane::Data, FETCH), Verdict::Forward);
         assert_eq!(verdict(None, Some(1), Plane::Data, FETCH), Verdict::Forward);
         assert_eq!(verdict(Some(2), Some(1), Plane::Control, FETCH), Verdict::Forward);
-        let response = Message::Answer(ApiKey::Fetch);
+        let response = MessageType::Response(ApiKey::Fetch);
         assert_eq!(verdict(Some(2), Some(1), Plane::Data, response), Verdict::Forward);
-        assert_eq!(table.get(id).map(|fault| (fault.held, fault.met)), Some((1, 1)));
+        assert_eq!(table.get(id).map(|fault| (fault.held, fault.hits)), Some((1, 1)));
         assert_eq!(table.held_verdict(id), HeldVerdict::Wait);
         table.end(id, false);
         assert_eq!(table.held_verdict(id), HeldVerdict::Deliver);
-        let id = table.add(LinkFilter::default(), FaultKind::Hold(FETCH));
+        let id = table.add(LinkFilter::default(), LinkEffect::Hold(FETCH));
         table.end(id, true);
         assert_eq!(table.held_verdict(id), HeldVerdict::Discard);
     }
@@ -268,13 +237,13 @@ mod tests {
     #[test]
     fn partitions_are_directional_and_the_worst_slowdown_applies() {
         let mut table = FaultTable::default();
-        table.add(LinkFilter::between(1, 2), FaultKind::Cut);
+        table.add(LinkFilter::between(1, 2), LinkEffect::Cut);
         assert!(table.is_cut(Some(1), Some(2), Plane::Control));
         assert!(!table.is_cut(Some(2), Some(1), Plane::Control));
-        table.add(LinkFilter { from: Some(4), ..LinkFilter::default() }, FaultKind::Cut);
+        table.add(LinkFilter { from: Some(4), ..LinkFilter::default() }, LinkEffect::Cut);
         assert!(table.is_cut(Some(4), Some(1), Plane::Data));
         assert!(!table.is_cut(Some(4), Some(4), Plane::Control), "a node and its own controller");
-        let slow = |latency, bytes_per_second| FaultKind::Slow {
+        let slow = |latency, bytes_per_second| LinkEffect::Slow {
             latency: Duration::from_millis(latency),
             bytes_per_second,
         };

@@ -15,10 +15,10 @@ use std::io;
 
 use bytes::Bytes;
 use protocol::ApiKey;
+use testkit_model::MessageType;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 use super::connection::{Connection, Direction, Frame, FrameRole};
-use super::message::Message;
 
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const HEADER_BYTES: usize = 9;
@@ -183,8 +183,8 @@ fn classify(bytes: Bytes, direction: Direction, streams: &mut Streams) -> Frame 
                 None => None,
             };
             let name = match rpc_kind {
-                Some(RpcKind::Call(key)) => key.map(Message::Request),
-                Some(RpcKind::Raft) => Some(Message::Raft),
+                Some(RpcKind::Call(key)) => key.map(MessageType::Request),
+                Some(RpcKind::Raft) => Some(MessageType::Raft),
                 _ => None,
             };
             let is_streaming = matches!(rpc_kind, Some(RpcKind::Raft | RpcKind::Metadata));
@@ -201,14 +201,14 @@ fn classify(bytes: Bytes, direction: Direction, streams: &mut Streams) -> Frame 
             match known {
                 Some(StreamState { rpc_kind: RpcKind::Call(key), response_started }) => frame(
                     FrameRole::Data,
-                    key.map(Message::Answer),
+                    key.map(MessageType::Response),
                     !response_started,
                     window,
                     bytes,
                 ),
                 _ if kind == HEADERS => frame(FrameRole::Headers, None, false, window, bytes),
                 Some(StreamState { rpc_kind: RpcKind::Metadata, .. }) => {
-                    frame(FrameRole::Data, Some(Message::MetadataStream), true, window, bytes)
+                    frame(FrameRole::Data, Some(MessageType::MetadataStream), true, window, bytes)
                 }
                 _ => frame(FrameRole::Data, None, false, window, bytes),
             }
@@ -346,12 +346,12 @@ mod tests {
         let mut streams = Streams::new();
         let key = ApiKey::BrokerHeartbeat.to_i16() as u8;
         let first = classify(data(1, &grpc(&call(key)), 0), Direction::Up, &mut streams);
-        assert_eq!(first.name, Some(Message::Request(ApiKey::BrokerHeartbeat)));
+        assert_eq!(first.name, Some(MessageType::Request(ApiKey::BrokerHeartbeat)));
         assert!(first.begins && first.window > 0);
         let second = classify(data(1, &[1, 2, 3], 0), Direction::Up, &mut streams);
         assert_eq!((second.name, second.begins), (first.name, false));
         let response = classify(data(1, &[0; 9], 0), Direction::Down, &mut streams);
-        assert_eq!(response.name, Some(Message::Answer(ApiKey::BrokerHeartbeat)));
+        assert_eq!(response.name, Some(MessageType::Response(ApiKey::BrokerHeartbeat)));
         let padded = [&[2], &grpc(&call(key))[..], &[0, 0]].concat();
         let third = classify(data(3, &padded, PADDED), Direction::Up, &mut streams);
         assert_eq!(third.name, first.name);
@@ -374,7 +374,7 @@ mod tests {
         for bytes in [header(7, END_HEADERS), data(7, b"x", 0), header(7, END_HEADERS | END_STREAM)]
         {
             let frame = classify(bytes, Direction::Down, &mut streams);
-            assert_eq!((frame.name, frame.stream), (Some(Message::Answer(key)), 7));
+            assert_eq!((frame.name, frame.stream), (Some(MessageType::Response(key)), 7));
             assert_eq!(frame.role, FrameRole::Data, "it can be held");
             response.push((frame.begins, frame.window));
         }

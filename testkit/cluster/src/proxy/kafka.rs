@@ -8,10 +8,10 @@ use std::io;
 use bytes::Bytes;
 use protocol::frame::{RequestStart, SIZE_PREFIX_BYTES, check_frame_size};
 use protocol::{ApiKey, RequestBody};
+use testkit_model::MessageType;
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncRead, AsyncReadExt};
 
 use super::connection::{Connection, Direction, Frame, FrameRole};
-use super::message::Message;
 use crate::NodeId;
 use crate::sessions::FollowerSession;
 
@@ -116,20 +116,20 @@ fn read_i16(bytes: &[u8], at: usize) -> Option<i16> {
     Some(i16::from_be_bytes(bytes.get(at..at + 2)?.try_into().ok()?))
 }
 
-fn classify_request(frame: &[u8], in_flight: &mut InFlight) -> Option<Message> {
+fn classify_request(frame: &[u8], in_flight: &mut InFlight) -> Option<MessageType> {
     let key = ApiKey::from_i16(read_i16(frame, SIZE_PREFIX_BYTES)?)?;
     let correlation_id = read_i32(frame, SIZE_PREFIX_BYTES + 4)?;
     if in_flight.len() == MAX_IN_FLIGHT {
         in_flight.pop_front();
     }
     in_flight.push_back((correlation_id, key));
-    Some(Message::Request(key))
+    Some(MessageType::Request(key))
 }
 
-fn classify_response(frame: &[u8], in_flight: &mut InFlight) -> Option<Message> {
+fn classify_response(frame: &[u8], in_flight: &mut InFlight) -> Option<MessageType> {
     let correlation_id = read_i32(frame, SIZE_PREFIX_BYTES)?;
     let at = in_flight.iter().position(|(id, _)| *id == correlation_id)?;
-    in_flight.remove(at).map(|(_, key)| Message::Answer(key))
+    in_flight.remove(at).map(|(_, key)| MessageType::Response(key))
 }
 
 /// The session id and epoch of a Fetch request.
@@ -173,11 +173,11 @@ mod tests {
         }
         let mut in_flight = InFlight::new();
         let message = classify_request(&fetch(None), &mut in_flight);
-        assert_eq!(message, Some(Message::Request(ApiKey::Fetch)));
+        assert_eq!(message, Some(MessageType::Request(ApiKey::Fetch)));
         let response = [0, 0, 0, 4, 0, 0, 0, 7];
         assert_eq!(
             classify_response(&response, &mut in_flight),
-            Some(Message::Answer(ApiKey::Fetch))
+            Some(MessageType::Response(ApiKey::Fetch))
         );
         assert_eq!(classify_response(&response, &mut in_flight), None, "one response per request");
     }

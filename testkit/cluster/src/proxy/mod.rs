@@ -27,6 +27,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use testkit_model::MessageType;
+use testkit_model::action::Plane;
+use testkit_model::driver::LinkEffect;
 use tokio::io::BufReader;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
@@ -40,9 +43,8 @@ use super::client_faults::ClientFaults;
 use super::sessions::FollowerSession;
 use super::thread::listen_on;
 
-pub use faults::{Fault, FaultId, FaultKind, LinkFilter};
-pub use message::Message;
-use testkit_model::action::Plane;
+pub use faults::{ActiveLinkFault, FaultId, LinkFilter};
+pub(crate) use message::message_name;
 pub use tls::LinkTls;
 
 /// Limit per listener. Further connections are closed immediately.
@@ -208,35 +210,37 @@ impl Faults {
     ///
     /// # Errors
     /// The fault drops part of a stream, exceeds [`MAX_LATENCY`], or can never match a message.
-    pub fn add(&self, filter: LinkFilter, kind: FaultKind) -> Result<FaultId> {
-        match kind {
-            FaultKind::Drop(message @ (Message::Raft | Message::MetadataStream)) => {
-                bail!("{message} is a stream and cannot be dropped; hold it or cut the link")
+    pub fn inject(&self, filter: LinkFilter, effect: LinkEffect) -> Result<FaultId> {
+        match effect {
+            LinkEffect::Drop(message @ (MessageType::Raft | MessageType::MetadataStream)) => {
+                let name = message_name(message);
+                bail!("{name} is a stream and cannot be dropped; hold it or cut the link")
             }
-            FaultKind::Cut | FaultKind::Slow { .. }
+            LinkEffect::Cut | LinkEffect::Slow { .. }
                 if filter.from.is_some() && filter.from == filter.to =>
             {
                 bail!("{filter} is not a link; specify two different nodes")
             }
-            FaultKind::Slow { latency, bytes_per_second } => {
+            LinkEffect::Slow { latency, bytes_per_second } => {
                 ensure!(latency <= MAX_LATENCY, "latency {latency:?} exceeds {MAX_LATENCY:?}");
                 ensure!(bytes_per_second != Some(0), "bandwidth cannot be 0; cut the link instead");
             }
-            FaultKind::Hold(message) | FaultKind::Drop(message) => {
-                let Some(plane) = message.message_type().plane() else {
+            LinkEffect::Hold(message) | LinkEffect::Drop(message) => {
+                let name = message_name(message);
+                let Some(plane) = message.plane() else {
                     bail!(
-                        "nodes never send {message} to each other, and clients bypass the proxy; \
+                        "nodes never send {name} to each other, and clients bypass the proxy; \
                          use a client fault to affect a client's requests"
                     );
                 };
                 ensure!(
                     filter.plane.is_none_or(|requested| requested == plane),
-                    "{message} is sent on the {plane} plane only"
+                    "{name} is sent on the {plane} plane only"
                 );
             }
-            FaultKind::Cut => {}
+            LinkEffect::Cut => {}
         }
-        Ok(self.registry.change(|table| table.add(filter, kind)))
+        Ok(self.registry.change(|table| table.add(filter, effect)))
     }
 
     /// Allocates an id for a client fault.
@@ -247,7 +251,7 @@ impl Faults {
     /// Partitions two nodes from each other.
     ///
     /// # Errors
-    /// See [`Faults::add`].
+    /// See [`Faults::inject`].
     pub fn cut_both_ways(
         &self,
         one: NodeId,
@@ -256,26 +260,21 @@ impl Faults {
     ) -> Result<[FaultId; 2]> {
         let filter = |from, to| LinkFilter { from: Some(from), to: Some(to), plane };
         Ok([
-            self.add(filter(one, other), FaultKind::Cut)?,
-            self.add(filter(other, one), FaultKind::Cut)?,
+            self.inject(filter(one, other), LinkEffect::Cut)?,
+            self.inject(filter(other, one), LinkEffect::Cut)?,
         ])
     }
 
-    /// Removes and returns a fault. Held messages are delivered in order.
-    pub fn end(&self, id: FaultId) -> Option<Fault> {
-        self.registry.change(|table| table.end(id, false))
-    }
-
-    /// Removes and returns a fault. Held messages are discarded.
-    pub fn end_and_discard(&self, id: FaultId) -> Option<Fault> {
-        self.registry.change(|table| table.end(id, true))
+    /// Removes and returns a fault. Held messages are delivered in order, unless `discard` is set.
+    pub fn remove(&self, id: FaultId, discard: bool) -> Option<ActiveLinkFault> {
+        self.registry.change(|table| table.end(id, discard))
     }
 
     /// Removes the faults that match `predicate` and returns their number. Held messages are
     /// delivered.
-    pub fn heal(&self, predicate: impl Fn(&Fault) -> bool) -> usize {
+    pub fn remove_if(&self, predicate: impl Fn(&ActiveLinkFault) -> bool) -> usize {
         self.registry.change(|table| {
-            let ended: Vec<Fault> = table.list().into_iter().filter(predicate).collect();
+            let ended: Vec<ActiveLinkFault> = table.list().into_iter().filter(predicate).collect();
             for fault in &ended {
                 table.end(fault.id, false);
             }
@@ -284,12 +283,12 @@ impl Faults {
     }
 
     /// The active faults, oldest first.
-    pub fn list(&self) -> Vec<Fault> {
+    pub fn active(&self) -> Vec<ActiveLinkFault> {
         self.registry.with(|table| table.list())
     }
 
     /// The fault with this id, if it is active.
-    pub fn get(&self, id: FaultId) -> Option<Fault> {
+    pub fn find(&self, id: FaultId) -> Option<ActiveLinkFault> {
         self.registry.with(|table| table.get(id))
     }
 

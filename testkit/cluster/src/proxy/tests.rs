@@ -10,7 +10,7 @@ use protocol::{ApiKey, RequestBody};
 
 use super::*;
 
-const FETCH: Message = Message::Request(ApiKey::Fetch);
+const FETCH: MessageType = MessageType::Request(ApiKey::Fetch);
 const DATA_FROM_2: LinkFilter = LinkFilter { from: Some(2), to: Some(1), plane: Some(Plane::Data) };
 /// Limit for expected events. Absence of data is checked only for `SILENCE`.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -62,7 +62,7 @@ impl Fixture {
     fn until(&self, reached: impl Fn(&Faults) -> bool) {
         let deadline = std::time::Instant::now() + TIMEOUT;
         while !reached(self.faults()) {
-            assert!(std::time::Instant::now() < deadline, "{:?}", self.faults().list());
+            assert!(std::time::Instant::now() < deadline, "{:?}", self.faults().active());
             std::thread::sleep(Duration::from_millis(1));
         }
     }
@@ -104,28 +104,28 @@ fn frames_and_eof_are_forwarded_unchanged() {
 #[test]
 fn held_requests_are_delivered_in_order() {
     let fixture = Fixture::new();
-    let hold = fixture.faults().add(DATA_FROM_2, FaultKind::Hold(FETCH)).expect("a fault");
+    let hold = fixture.faults().inject(DATA_FROM_2, LinkEffect::Hold(FETCH)).expect("a fault");
     let mut follower = fixture.follower();
     follower.write_all(&[fetch(1), fetch(2)].concat()).expect("sent");
     let mut broker = fixture.accepted();
-    fixture.until(|faults| faults.get(hold).is_some_and(|fault| fault.held == 2));
+    fixture.until(|faults| faults.find(hold).is_some_and(|fault| fault.held == 2));
     assert!(is_silent(&mut broker));
-    let ended = fixture.faults().end(hold).expect("an active fault");
-    assert_eq!((ended.held, ended.met), (2, 2));
+    let ended = fixture.faults().remove(hold, false).expect("an active fault");
+    assert_eq!((ended.held, ended.hits), (2, 2));
     expect(&mut broker, &[fetch(1), fetch(2)].concat());
 }
 
 #[test]
 fn a_held_request_is_delivered_after_its_sender_disconnects() {
     let fixture = Fixture::new();
-    let hold = fixture.faults().add(DATA_FROM_2, FaultKind::Hold(FETCH)).expect("a fault");
+    let hold = fixture.faults().inject(DATA_FROM_2, LinkEffect::Hold(FETCH)).expect("a fault");
     let mut follower = fixture.follower();
     follower.write_all(&fetch(1)).expect("sent");
     let mut broker = fixture.accepted();
-    fixture.until(|faults| faults.get(hold).is_some_and(|fault| fault.held == 1));
+    fixture.until(|faults| faults.find(hold).is_some_and(|fault| fault.held == 1));
     drop(follower);
     assert!(is_silent(&mut broker));
-    fixture.faults().end(hold);
+    fixture.faults().remove(hold, false);
     expect(&mut broker, &fetch(1));
     assert!(has_ended(&mut broker));
 }
@@ -133,34 +133,34 @@ fn a_held_request_is_delivered_after_its_sender_disconnects() {
 #[test]
 fn a_dropped_frame_closes_both_ends() {
     let fixture = Fixture::new();
-    let hold = fixture.faults().add(DATA_FROM_2, FaultKind::Hold(FETCH)).expect("a fault");
+    let hold = fixture.faults().inject(DATA_FROM_2, LinkEffect::Hold(FETCH)).expect("a fault");
     let mut follower = fixture.follower();
     follower.write_all(&fetch(1)).expect("sent");
     let mut broker = fixture.accepted();
-    fixture.until(|faults| faults.get(hold).is_some_and(|fault| fault.held == 1));
-    fixture.faults().end_and_discard(hold);
+    fixture.until(|faults| faults.find(hold).is_some_and(|fault| fault.held == 1));
+    fixture.faults().remove(hold, true);
     assert!(has_ended(&mut follower) && has_ended(&mut broker));
-    let drop = fixture.faults().add(DATA_FROM_2, FaultKind::Drop(FETCH)).expect("a fault");
+    let drop = fixture.faults().inject(DATA_FROM_2, LinkEffect::Drop(FETCH)).expect("a fault");
     let mut follower = fixture.follower();
     follower.write_all(&fetch(2)).expect("sent");
     assert!(has_ended(&mut follower));
-    assert_eq!(fixture.faults().get(drop).map(|fault| fault.met), Some(1));
+    assert_eq!(fixture.faults().find(drop).map(|fault| fault.hits), Some(1));
 }
 
 #[test]
 fn a_response_is_matched_by_the_api_of_its_request() {
     let fixture = Fixture::new();
     let filter = LinkFilter { from: Some(1), to: Some(2), plane: None };
-    let message = Message::Answer(ApiKey::Fetch);
-    let hold = fixture.faults().add(filter, FaultKind::Hold(message)).expect("a fault");
+    let message = MessageType::Response(ApiKey::Fetch);
+    let hold = fixture.faults().inject(filter, LinkEffect::Hold(message)).expect("a fault");
     let mut follower = fixture.follower();
     follower.write_all(&fetch(1)).expect("sent");
     let mut broker = fixture.accepted();
     expect(&mut broker, &fetch(1));
     broker.write_all(&response(1)).expect("sent");
-    fixture.until(|faults| faults.get(hold).is_some_and(|fault| fault.held == 1));
+    fixture.until(|faults| faults.find(hold).is_some_and(|fault| fault.held == 1));
     assert!(is_silent(&mut follower));
-    fixture.faults().end(hold);
+    fixture.faults().remove(hold, false);
     expect(&mut follower, &response(1));
 }
 
@@ -171,7 +171,7 @@ fn a_one_way_partition_delays_data_and_new_connections_until_healed() {
     follower.write_all(&fetch(1)).expect("sent");
     let mut broker = fixture.accepted();
     expect(&mut broker, &fetch(1));
-    let cut = fixture.faults().add(LinkFilter::between(1, 2), FaultKind::Cut).expect("a fault");
+    let cut = fixture.faults().inject(LinkFilter::between(1, 2), LinkEffect::Cut).expect("a fault");
     broker.write_all(&response(1)).expect("sent");
     assert!(is_silent(&mut follower));
     follower.write_all(&fetch(2)).expect("sent");
@@ -182,7 +182,7 @@ fn a_one_way_partition_delays_data_and_new_connections_until_healed() {
     std::thread::sleep(SILENCE);
     assert!(fixture.broker.accept().is_err(), "no connection reaches the broker");
     fixture.broker.set_nonblocking(false).expect("a socket");
-    fixture.faults().end(cut);
+    fixture.faults().remove(cut, false);
     expect(&mut follower, &response(1));
     expect(&mut fixture.accepted(), &fetch(3));
 }
@@ -196,7 +196,7 @@ fn a_connection_abandoned_during_a_partition_never_reaches_the_target() {
     fixture.until(|faults| faults.connections().len() == 1);
     drop(follower);
     fixture.until(|faults| faults.connections().is_empty());
-    assert_eq!(fixture.faults().heal(|fault| fault.harm == FaultKind::Cut), 2);
+    assert_eq!(fixture.faults().remove_if(|fault| fault.effect == LinkEffect::Cut), 2);
     let mut follower = fixture.follower();
     follower.write_all(&fetch(2)).expect("sent");
     expect(&mut fixture.accepted(), &fetch(2));
@@ -206,8 +206,8 @@ fn a_connection_abandoned_during_a_partition_never_reaches_the_target() {
 fn a_slow_link_enforces_latency_and_bandwidth() {
     let fixture = Fixture::new();
     let latency = Duration::from_millis(80);
-    let kind = FaultKind::Slow { latency, bytes_per_second: Some(fetch(1).len() as u64 * 10) };
-    fixture.faults().add(DATA_FROM_2, kind).expect("a fault");
+    let effect = LinkEffect::Slow { latency, bytes_per_second: Some(fetch(1).len() as u64 * 10) };
+    fixture.faults().inject(DATA_FROM_2, effect).expect("a fault");
     let mut follower = fixture.follower();
     let begun = std::time::Instant::now();
     follower.write_all(&[fetch(1), fetch(2)].concat()).expect("sent");
@@ -239,16 +239,16 @@ fn invalid_frames_and_unreachable_targets_close_the_connection() {
 #[test]
 fn unsupported_faults_are_rejected_with_a_reason() {
     let proxy = Proxy::start().expect("a proxy");
-    let refused = |filter: LinkFilter, kind| {
-        proxy.faults().add(filter, kind).expect_err("an unsupported fault").to_string()
+    let refused = |filter: LinkFilter, effect| {
+        proxy.faults().inject(filter, effect).expect_err("an unsupported fault").to_string()
     };
-    assert!(refused(LinkFilter::default(), FaultKind::Drop(Message::Raft)).contains("raft"));
-    let kind = FaultKind::Slow { latency: Duration::from_secs(61), bytes_per_second: None };
-    assert!(refused(LinkFilter::default(), kind).contains("60s"));
-    assert!(refused(LinkFilter::between(1, 1), FaultKind::Cut).contains("two different nodes"));
-    let kind = FaultKind::Hold(Message::Request(ApiKey::AlterPartition));
-    assert!(refused(LinkFilter::default().on(Plane::Data), kind).contains("control plane only"));
-    let kind = FaultKind::Drop(Message::Request(ApiKey::Produce));
-    assert!(refused(LinkFilter::default(), kind).contains("clients bypass the proxy"));
-    assert!(proxy.faults().list().is_empty());
+    assert!(refused(LinkFilter::default(), LinkEffect::Drop(MessageType::Raft)).contains("raft"));
+    let effect = LinkEffect::Slow { latency: Duration::from_secs(61), bytes_per_second: None };
+    assert!(refused(LinkFilter::default(), effect).contains("60s"));
+    assert!(refused(LinkFilter::between(1, 1), LinkEffect::Cut).contains("two different nodes"));
+    let effect = LinkEffect::Hold(MessageType::Request(ApiKey::AlterPartition));
+    assert!(refused(LinkFilter::default().on(Plane::Data), effect).contains("control plane only"));
+    let effect = LinkEffect::Drop(MessageType::Request(ApiKey::Produce));
+    assert!(refused(LinkFilter::default(), effect).contains("clients bypass the proxy"));
+    assert!(proxy.faults().active().is_empty());
 }

@@ -28,7 +28,7 @@ use crate::plan::{NodeLayout, Plan};
 use crate::proxy::ACCEPT_BACKOFF;
 use crate::supervisor::STOP_TIMEOUT;
 use crate::thread::{listen_on, single_worker_runtime};
-use crate::{Cluster, Hosting, Mesh, NodeId, NodeSpec, NodeState, Proxy, Supervisor};
+use crate::{Cluster, Hosting, Mesh, NodeId, NodeLaunch, NodeState, Proxy, Supervisor};
 
 /// A connected host that is silent for this long counts as frozen, as after `docker pause`.
 const SILENCE: Duration = Duration::from_secs(2);
@@ -90,9 +90,9 @@ impl Plan {
             format!("--remote {address}: cannot listen there (example: 0.0.0.0:9081)")
         })?;
         let address = listener.local_addr()?;
-        let spec = |node| NodeSpec { settings: self.settings(node), ..NodeSpec::default() };
+        let spec = |node| NodeLaunch { settings: self.settings(node), ..NodeLaunch::default() };
         let specs = self.nodes.iter().map(|node| (node.id, spec(node))).collect();
-        let mut supervisor = Supervisor::new(Hosting::OneProcess, None, specs);
+        let mut supervisor = Supervisor::with_nodes(Hosting::OneProcess, None, specs);
         supervisor.enable_agents(address.ip())?;
         let proxy = Arc::new(Proxy::start_on(address.ip())?);
         let nodes = RemoteNodes(Arc::new(Shared {
