@@ -15,6 +15,7 @@ const HEARTBEAT_NOTE: &str = "note: Heartbeat here means BrokerHeartbeat, from b
     black-hole --api Heartbeat (or --api ConsumerGroupHeartbeat)";
 
 /// Runs `highwater fault`.
+#[cfg_attr(clippy, deprecated = "use `action::run`")]
 pub fn fault(arguments: &ActionArguments) -> Result<()> {
     let is_released = |name| !arguments.is_json() && RELEASED.split(' ').any(|it| it == name);
     let Some(action) = arguments.action()?.filter(|action| is_released(action.name())) else {

@@ -107,6 +107,7 @@ fn run() -> anyhow::Result<()> {
         Some(Command::Health(arguments)) => health::run(&arguments),
         Some(Command::Check(arguments)) => check::run(&arguments),
         Some(Command::Describe(arguments)) => describe::run(&arguments),
+        #[allow(deprecated, reason = "the alias keeps its released output")]
         Some(Command::Fault(arguments)) => compat::fault(&arguments),
         Some(Command::Action(arguments)) => action::run(&arguments),
         Some(Command::Trace(arguments)) => trace::run(&arguments),

@@ -72,8 +72,8 @@ fn heading(topic: &str, partition: &Partition) -> String {
         text += &format!(", ELR {{{}}}", nodes(&partition.elr));
     }
     let leader = partition.replica(partition.leader);
-    let held_back = leader.filter(|it| it.last_stable_offset < it.high_watermark);
-    if let Some(offset) = held_back.and_then(|leader| leader.last_stable_offset) {
+    let with_open_transaction = leader.filter(|it| it.last_stable_offset < it.high_watermark);
+    if let Some(offset) = with_open_transaction.and_then(|leader| leader.last_stable_offset) {
         text += &format!(", last stable offset {offset}");
     }
     text

@@ -18,6 +18,7 @@ mod aborted;
 #[cfg(feature = "host")]
 mod authentication;
 #[cfg(feature = "host")]
+#[cfg_attr(clippy, deprecated = "use the method that it calls")]
 mod compat;
 #[cfg(feature = "host")]
 mod connection;
