@@ -2,9 +2,11 @@
 
 use serde::Serialize;
 use serde_json::{Value, json};
+#[allow(deprecated)]
+use testkit::Bug;
+use testkit::HistoricalBug;
 use testkit::model::action::CreateTopic;
 use testkit::model::{Action, ClusterSetup};
-use testkit::{Bug, HistoricalBug};
 
 use super::VERSION;
 use super::mistake::printable;
@@ -34,6 +36,7 @@ pub struct Draft {
     pub historical_bugs: Vec<HistoricalBug>,
     /// More of them, as the released type.
     #[doc(hidden)]
+    #[allow(deprecated)]
     pub bugs: Vec<Bug>,
     /// Whether the run violates an invariant.
     pub expect_violation: bool,
@@ -54,6 +57,7 @@ impl Draft {
     /// Returns the file's text, with one line per topic and step. It is not checked against the
     /// format's limits; [`super::ScenarioFile::parse`] does that.
     pub fn to_yaml(&self) -> String {
+        #[allow(deprecated)]
         let released = self.bugs.iter().map(|bug| bug.name());
         let bugs: Vec<&str> =
             released.chain(self.historical_bugs.iter().map(|bug| bug.name())).collect();

@@ -1,7 +1,9 @@
 //! Historical bugs, and variants: runs of one file that differ in their bugs or in some steps.
 
 use serde::Deserialize;
-use testkit::{Bug, HistoricalBug};
+#[allow(deprecated)]
+use testkit::Bug;
+use testkit::HistoricalBug;
 use utoipa::ToSchema;
 
 use super::mistake::{Report, quoted, suggest};
@@ -33,6 +35,7 @@ pub struct Variant {
 
 /// Like [`HistoricalBug::named`], for the released type.
 #[doc(hidden)]
+#[allow(deprecated)]
 pub fn bug_named(name: &str) -> Option<Bug> {
     HistoricalBug::named(name).and_then(Bug::of)
 }
@@ -44,6 +47,7 @@ impl ScenarioFile {
     }
 
     /// Gives the nodes a bug, or takes it from them.
+    #[allow(deprecated)]
     pub fn set_bug(&mut self, bug: HistoricalBug, is_on: bool) {
         self.bugs.retain(|known| bug != (*known).into());
         self.later_bugs.retain(|known| bug != *known);

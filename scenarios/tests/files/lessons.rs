@@ -5,6 +5,7 @@ use std::fs;
 use anyhow::{Context, Result};
 use scenarios::file::{Draft, Panel, Playback, RunOptions, ScenarioFile};
 use scenarios::lesson::{self, Lesson, Page, PageKind};
+#[allow(deprecated)]
 use testkit::Bug;
 use testkit::harness::Harness;
 use testkit::model::{Action, BackendKind, ClusterSetup};
@@ -259,6 +260,7 @@ fn written_files_parse_back_to_the_same_actions() -> Result<()> {
 }
 
 #[test]
+#[allow(deprecated)]
 fn any_text_survives_the_writer() -> Result<()> {
     let values = [
         "",
