@@ -1,6 +1,7 @@
 //! Reads and writes histories as JSON Lines. `docs/reference/history-format.md` defines the format.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
 use std::io::{self, BufRead, Write};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -194,8 +195,8 @@ pub fn read_history(from: impl BufRead) -> Result<Vec<Operation>> {
 
 fn read_lines(from: impl BufRead) -> Result<History> {
     let History { mut operations, mut skipped, mut is_partial } = History::default();
-    // The position in `operations` of each process's pending invocation.
-    let mut open: BTreeMap<u64, usize> = BTreeMap::new();
+    // The position in `operations` of each process's pending invocation, and its `acks`.
+    let mut open: BTreeMap<u64, (usize, Option<i16>)> = BTreeMap::new();
     let mut retired = BTreeSet::new();
     for line in json_lines::lines(from, |start| start.starts_with(b"{")) {
         let line = line?;
@@ -210,30 +211,28 @@ fn read_lines(from: impl BufRead) -> Result<History> {
             is_partial = is_partial || may_have_records(text);
             continue;
         }
-        let mut operation = parse(text).with_context(invalid)?;
+        let (mut operation, acks) = parse(text).with_context(invalid)?;
         let process = operation.process;
         if operation.phase == Phase::Invoke {
             ensure!(
                 !retired.contains(&process),
                 "line {number}: process {process} is reused after an info result"
             );
-            let before = open.insert(process, operations.len());
+            let before = open.insert(process, (operations.len(), acks));
             ensure!(
                 before.is_none(),
                 "line {number}: process {process} already has a pending operation"
             );
         } else {
-            let invoked = open.remove(&process).map(|at| &operations[at].act);
-            ensure!(
-                invoked.map(Action::to_string) == Some(operation.act.to_string()),
-                "line {number}: process {process} has no matching invocation{}",
-                if skipped.is_empty() { "" } else { "; an earlier line has an unknown `f`" }
-            );
-            if let Some(Action::Poll { is_final: true, .. }) = invoked
-                && let Action::Poll { is_final, .. } = &mut operation.act
-            {
-                *is_final = true;
-            }
+            let is_own = |(at, _): &(usize, _)| operations[*at].act.to_string() == f;
+            let Some((at, invoked_acks)) = open.remove(&process).filter(is_own) else {
+                bail!(
+                    "line {number}: process {process} has no matching invocation{}",
+                    if skipped.is_empty() { "" } else { "; an earlier line has an unknown `f`" }
+                );
+            };
+            share_settings(&mut operations[at].act, &mut operation.act, [invoked_acks, acks])
+                .with_context(invalid)?;
             if operation.phase == Phase::Info {
                 retired.insert(process);
             }
@@ -249,7 +248,44 @@ fn read_lines(from: impl BufRead) -> Result<History> {
     Ok(History { operations, skipped, is_partial })
 }
 
-fn parse(text: &str) -> Result<Operation> {
+/// Applies the settings that only one line of an operation states. `stated_acks` is each line's key.
+fn share_settings(
+    invoked: &mut Action,
+    completed: &mut Action,
+    stated_acks: [Option<i16>; 2],
+) -> Result<()> {
+    match (invoked, completed) {
+        (
+            Action::Send { acks: first_acks, transaction: first, .. },
+            Action::Send { acks, transaction, .. },
+        ) => {
+            *acks = agreed("acks", stated_acks)?.unwrap_or(*acks);
+            *transaction = agreed("transaction", [first.take(), transaction.take()])?;
+            (*first_acks, *first) = (*acks, transaction.clone());
+        }
+        (
+            Action::Poll { is_final: was_final, read_committed: was_read_committed, .. },
+            Action::Poll { is_final, read_committed, .. },
+        ) => {
+            *is_final |= *was_final;
+            *read_committed |= *was_read_committed;
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+fn agreed<T: PartialEq + Debug>(key: &str, stated: [Option<T>; 2]) -> Result<Option<T>> {
+    match stated {
+        [Some(invoked), Some(completed)] if invoked != completed => {
+            bail!("`{key}` is {completed:?}, but {invoked:?} in the invocation; make them equal")
+        }
+        [invoked, completed] => Ok(completed.or(invoked)),
+    }
+}
+
+/// Also returns `acks` as the line states it, without the default.
+fn parse(text: &str) -> Result<(Operation, Option<i16>)> {
     let fields: JsonLine = serde_json::from_str(text)?;
     let found = PHASES.iter().find(|(_, name)| *name == fields.r#type);
     let (phase, _) = *found.with_context(|| {
@@ -280,7 +316,7 @@ fn parse(text: &str) -> Result<Operation> {
             commit: fields.f == "commit",
         },
     };
-    Ok(Operation {
+    let operation = Operation {
         index: fields.index,
         time: fields.time,
         process: fields.process,
@@ -289,7 +325,8 @@ fn parse(text: &str) -> Result<Operation> {
         partition: fields.partition,
         act,
         error: fields.error,
-    })
+    };
+    Ok((operation, fields.acks))
 }
 
 fn sent(partition: &str, value: &Value, phase: Phase) -> Result<Vec<(Option<i64>, RecordName)>> {

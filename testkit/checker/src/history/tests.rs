@@ -1,5 +1,6 @@
 //! Tests each history rule, its exemptions, and the JSON Lines format.
 
+mod settings;
 mod transactions;
 
 use std::time::Duration;
