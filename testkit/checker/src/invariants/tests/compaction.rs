@@ -178,6 +178,40 @@ fn i1_excuses_a_removed_record_only_while_the_replica_has_its_lost_successor() {
     assert_violated(&checker, "I1");
 }
 
+/// Whether INV-I1 is violated after the old leader has compacted `old` down to its record `kept`,
+/// and an unclean leader has replaced everything after that record.
+fn diverges_after_unclean_election(old: &[BatchEntry], kept: usize) -> bool {
+    let mut checker = Checker::new(FaultModel { unclean_elections: true, lossy_crashes: false });
+    checker.on_replica(LEADER, &partition(), compacted(leader(3, 3)), appended(old));
+    let change = cleaned(&old[kept..=kept], HORIZON);
+    checker.on_replica(LEADER, &partition(), compacted(follower(3, 3)), change);
+    let in_epoch_2 = |offset| BatchEntry { epoch: LeaderEpoch(2), ..record(offset, "c", "c") };
+    let mut new = old[..=kept].to_vec();
+    new.extend((kept as i64 + 1..4).map(in_epoch_2));
+    let elected = ReplicaFacts { leader: FOLLOWER, leader_epoch: LeaderEpoch(2), ..leader(4, 4) };
+    checker.on_replica(FOLLOWER, &partition(), compacted(elected), appended(&new));
+    checker.check_logs();
+    checker.violations().iter().any(|found| found.what.contains("but diverge below it"))
+}
+
+/// No log has the tombstone any longer: one expired it, and the other never received it.
+#[test]
+fn i1_excuses_a_record_deleted_by_an_expired_tombstone_that_an_unclean_election_lost() {
+    let old = [record(0, "a", "a0"), record(1, "b", "b1"), tombstone(2, "a", Some(HORIZON))];
+    assert!(!diverges_after_unclean_election(&old, 1));
+}
+
+#[test]
+fn i1_detects_a_missing_record_that_the_expired_tombstone_did_not_delete() {
+    let (a, b) = (|offset| record(offset, "a", "a"), |offset| record(offset, "b", "b"));
+    let of_another_key = [a(0), b(1), tombstone(2, "z", Some(HORIZON))];
+    assert!(diverges_after_unclean_election(&of_another_key, 1));
+    let not_expired = [a(0), b(1), tombstone(2, "a", Some(HORIZON + 1))];
+    assert!(diverges_after_unclean_election(&not_expired, 1));
+    let before_the_record = [tombstone(0, "a", Some(HORIZON)), a(1), b(2)];
+    assert!(diverges_after_unclean_election(&before_the_record, 2));
+}
+
 /// A new leader can lower a follower's high watermark while its cleaner is running.
 #[test]
 fn compaction_may_finish_after_the_high_watermark_went_back() {
