@@ -26,6 +26,7 @@ mod markers;
 mod metadata;
 mod offsets;
 mod outbox;
+mod read_error;
 mod request_trace;
 #[cfg(test)]
 mod tests;

@@ -1,12 +1,10 @@
 //! Offsets by time and by epoch: ListOffsets (F07, H02) and OffsetForLeaderEpoch (E01, E02).
 
 use protocol::{ErrorCode, LeaderEpoch, Offset, TopicPartition, Uuid};
-use replication::PartitionError;
 use replication::partition::FetchIsolation;
-use storage::LogError;
 
 use super::ReplicaManager;
-use super::append::log_error_code;
+use super::read_error::ReadError;
 use crate::core::partition::Replica;
 
 /// The special timestamps of ListOffsets.
@@ -78,23 +76,6 @@ pub struct EpochEndResult {
     pub end_offset: Offset,
 }
 
-enum QueryError {
-    Refused(PartitionError),
-    Log(LogError),
-}
-
-impl From<PartitionError> for QueryError {
-    fn from(error: PartitionError) -> Self {
-        QueryError::Refused(error)
-    }
-}
-
-impl From<LogError> for QueryError {
-    fn from(error: LogError) -> Self {
-        QueryError::Log(error)
-    }
-}
-
 impl ReplicaManager {
     /// The log end offset of a local partition.
     pub fn log_end_offset(&self, partition: &TopicPartition) -> Option<Offset> {
@@ -110,16 +91,13 @@ impl ReplicaManager {
             Err(missing) => return OffsetResult::refused(missing.code()),
         };
         let found = find_offset(&partition.lock(), query);
-        match found {
-            Ok(result) => result,
-            Err(QueryError::Refused(error)) => OffsetResult::refused(error.code()),
-            Err(QueryError::Log(error)) => {
-                if error.is_file_error() {
-                    self.on_storage_failure(&partition, &error);
-                }
-                OffsetResult::refused(log_error_code(&error))
+        found.unwrap_or_else(|error| {
+            let result = OffsetResult::refused(error.code());
+            if let Some(failure) = error.into_storage_failure() {
+                self.on_storage_failure(&partition, &failure);
             }
-        }
+            result
+        })
     }
 
     /// Resolves one OffsetForLeaderEpoch query. Only the leader serves it.
@@ -154,7 +132,7 @@ impl ReplicaManager {
     }
 }
 
-fn find_offset(replica: &Replica, query: &OffsetQuery) -> Result<OffsetResult, QueryError> {
+fn find_offset(replica: &Replica, query: &OffsetQuery) -> Result<OffsetResult, ReadError> {
     replica
         .state
         .check_current_leader_epoch(query.current_leader_epoch, !query.from_any_replica)?;
@@ -184,7 +162,7 @@ fn admit(
     replica: &Replica,
     query: &OffsetQuery,
     found: Option<storage::TimestampAndOffset>,
-) -> Result<OffsetResult, QueryError> {
+) -> Result<OffsetResult, ReadError> {
     let facts = replica.facts();
     let offset = found.as_ref().map(|found| found.offset);
     let admitted = replica.state.admit_found_offset(offset, query.isolation, &facts)?;

@@ -11,13 +11,13 @@ use replication::fetch_session::{
 use replication::partition::{FetchIsolation, FetchReader, LogFacts};
 use replication::time::Now;
 use replication::trace::{Event, Why};
-use replication::{FollowerFetch, LogOffsetMetadata, PartitionError, removal};
+use replication::{FollowerFetch, LogOffsetMetadata, removal};
 use storage::LogError;
 
 use super::types::{FetchParams, FetchResult, error_result};
 use crate::core::metadata_cache::MetadataCache;
 use crate::core::partition::{DeferredEffects, Partition, Replica, Task};
-use crate::core::replica_manager::append::log_error_code;
+use crate::core::replica_manager::read_error::ReadError;
 use crate::core::replica_manager::{LookupError, ReplicaManager};
 
 /// The inputs for reading one partition.
@@ -121,11 +121,9 @@ impl ReplicaManager {
         let mut replica = partition.lock();
         let mut read = match self.read_locked(replica.untracked(), partition, request) {
             Ok(read) => read,
-            Err(ReadError::Refused(error)) => return refused(error.code()),
-            Err(ReadError::Failed(error)) => return refused(error),
-            Err(ReadError::Log(error)) => {
-                let read = refused(log_error_code(&error));
-                return PartitionRead { failure: error.is_file_error().then_some(error), ..read };
+            Err(error) => {
+                let read = refused(error.code());
+                return PartitionRead { failure: error.into_storage_failure(), ..read };
             }
         };
         // Follower progress affects other fetches only if it advances the high watermark.
@@ -208,7 +206,7 @@ impl ReplicaManager {
         let is_readable = fetch.fetch_offset < bound.offset;
         if fetch.max_bytes < 0 && is_readable {
             // Matches Kafka, whose segment read rejects a negative size.
-            return Err(ReadError::Failed(ErrorCode::UnknownServerError));
+            return Err(ReadError::Refused(ErrorCode::UnknownServerError));
         }
         if data.first_batch_incomplete {
             // Omit a batch that does not fit; a later fetch will return it (F01).
@@ -334,24 +332,6 @@ impl ReplicaManager {
             &racks,
             request.now.monotonic,
         )
-    }
-}
-
-enum ReadError {
-    Refused(PartitionError),
-    Failed(ErrorCode),
-    Log(LogError),
-}
-
-impl From<PartitionError> for ReadError {
-    fn from(error: PartitionError) -> Self {
-        ReadError::Refused(error)
-    }
-}
-
-impl From<LogError> for ReadError {
-    fn from(error: LogError) -> Self {
-        ReadError::Log(error)
     }
 }
 
