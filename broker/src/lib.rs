@@ -23,7 +23,14 @@
 //! it the crate builds for `wasm32-unknown-unknown`.
 
 pub mod assembly;
+// Only this workspace is compiled by its own Clippy run, so users see no deprecation.
+#[cfg_attr(clippy, deprecated = "use the successor that this adapter calls")]
 mod compat;
+// The test runner would call deprecated functions if these tests were inside `compat`.
+#[cfg(test)]
+#[allow(deprecated)]
+#[path = "compat/core/tests.rs"]
+mod compat_tests;
 pub mod config;
 pub mod core;
 pub mod counting;

@@ -15,6 +15,7 @@ use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use crate::compat::host::open_files::*;
 
 /// One eighth of the limit, up to this many descriptors, is reserved for files.

@@ -1,4 +1,9 @@
 //! Released names of renamed items. They keep working but are hidden from the documentation.
+#![allow(missing_docs)]
+
+pub(crate) mod node;
+#[cfg(feature = "host")]
+pub(crate) mod rpc;
 
 use std::sync::{Arc, OnceLock};
 
@@ -13,21 +18,12 @@ pub(crate) mod handshake {
     pub use crate::handshake::{ReportedFailures as Told, explain_error as explained};
 }
 
-pub(crate) mod node {
-    pub use crate::node::is_handled_by_node as is_answered_by_node;
-}
-
 pub(crate) mod quorum {
     pub use crate::quorum::is_granted_vote as gives_vote;
 }
 
 pub(crate) mod quota {
     pub use crate::image::quota::QuotaKey as Counted;
-}
-
-#[cfg(feature = "host")]
-pub(crate) mod rpc {
-    pub use crate::rpc::host::HANDOVER_TIMEOUT as HANDOVER_PATIENCE;
 }
 
 #[cfg(feature = "host")]

@@ -23,6 +23,8 @@
 #[cfg(feature = "host")]
 pub mod client;
 mod collections;
+// Only this workspace is compiled by its own Clippy run, so users see no deprecation.
+#[cfg_attr(clippy, deprecated = "use the successor that this adapter calls")]
 mod compat;
 pub mod config;
 mod control_proto;

@@ -39,9 +39,10 @@ use crate::voters::VoterEndpoint;
 use crate::{error_responses, events};
 use voter_changes::Joining;
 
-pub use sink::{CollectedEffects, MetadataRead, NodeSink, NodeStatus, Reply, ReplyToken};
+pub use sink::{CallOutcome, EffectSink, MetadataRead, NodeStatus, ReplyToken};
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use crate::compat::node::*;
 
 /// Limit on responses awaiting commit. Bounds memory on a leader that cannot commit.
@@ -132,8 +133,8 @@ struct Observer {
     at: Instant,
 }
 
-/// The controller state machine. Call [`ControllerNode::drain`] after each input, or small batch of
-/// inputs, to perform the resulting I/O.
+/// The controller state machine. Call [`ControllerNode::drain_into`] after each input, or small
+/// batch of inputs, to perform the resulting I/O.
 pub struct ControllerNode<S: QuorumStorage> {
     quorum: QuorumNode<S>,
     config: NodeConfig,
@@ -143,7 +144,7 @@ pub struct ControllerNode<S: QuorumStorage> {
     /// Last offset included in the working state.
     working_index: u64,
     pending: VecDeque<PendingResponse>,
-    replies: Vec<(ReplyToken, Reply)>,
+    replies: Vec<(ReplyToken, CallOutcome)>,
     /// The events of released responses. `None` if the host wants no events.
     events: Option<Vec<Event>>,
     observers: BTreeMap<NodeId, Observer>,
@@ -230,7 +231,7 @@ impl<S: QuorumStorage> ControllerNode<S> {
         }
     }
 
-    /// Handles a request. A later [`ControllerNode::drain`] emits the reply with `token`.
+    /// Handles a request. A later [`ControllerNode::drain_into`] emits the reply with `token`.
     pub fn on_request(
         &mut self,
         context: &RequestContext,
@@ -244,7 +245,7 @@ impl<S: QuorumStorage> ControllerNode<S> {
             return;
         }
         if self.pending.len() >= MAX_PENDING {
-            self.replies.push((token, Reply::Failed(ErrorCode::RequestTimedOut)));
+            self.replies.push((token, CallOutcome::Failed(ErrorCode::RequestTimedOut)));
             return;
         }
         if self.state().is_some_and(|state| !state.admits(context, body.api_key(), now)) {
@@ -266,7 +267,7 @@ impl<S: QuorumStorage> ControllerNode<S> {
             return;
         }
         if !is_served(body.api_key()) {
-            let rejection = Reply::Failed(ErrorCode::UnsupportedVersion);
+            let rejection = CallOutcome::Failed(ErrorCode::UnsupportedVersion);
             self.replies.push((token, rejection));
             return;
         }
@@ -281,7 +282,7 @@ impl<S: QuorumStorage> ControllerNode<S> {
                 self.park(token, decision.response, !decision.records.is_empty());
                 self.pending.back_mut().expect("the response is pending").events = events;
             }
-            Err(error) => self.replies.push((token, Reply::Failed(error))),
+            Err(error) => self.replies.push((token, CallOutcome::Failed(error))),
         }
     }
 
@@ -323,7 +324,7 @@ impl<S: QuorumStorage> ControllerNode<S> {
     ///
     /// # Errors
     /// Fatal: the storage or image may be inconsistent, so the controller must stop.
-    pub fn drain(&mut self, now: Now, sink: &mut dyn NodeSink) -> Result<(), NodeError> {
+    pub fn drain_into(&mut self, now: Now, sink: &mut dyn EffectSink) -> Result<(), NodeError> {
         loop {
             let update = self.quorum.drain(now, &mut |to, message| sink.send(to, message))?;
             for committed in update.committed {
@@ -360,7 +361,7 @@ impl<S: QuorumStorage> ControllerNode<S> {
             sink.events(None, true, events);
         }
         for (token, reply) in self.replies.drain(..) {
-            sink.reply(token, reply);
+            sink.respond(token, reply);
         }
         Ok(())
     }
@@ -369,7 +370,7 @@ impl<S: QuorumStorage> ControllerNode<S> {
         &mut self,
         entry: &LogEntry,
         now: Now,
-        sink: &mut dyn NodeSink,
+        sink: &mut dyn EffectSink,
     ) -> Result<(), NodeError> {
         let offset = entry.index;
         let records =
@@ -406,7 +407,7 @@ impl<S: QuorumStorage> ControllerNode<S> {
     fn apply_snapshot(
         &mut self,
         snapshot: &QuorumSnapshot,
-        sink: &mut dyn NodeSink,
+        sink: &mut dyn EffectSink,
     ) -> Result<(), NodeError> {
         // Only followers receive snapshots, and the outcome of pending proposals is unknown.
         self.fail_pending();
@@ -428,8 +429,8 @@ impl<S: QuorumStorage> ControllerNode<S> {
             if let Some(events) = self.events.as_mut().filter(|_| may_respond) {
                 events.extend(pending.events);
             }
-            let reply =
-                if may_respond { Reply::Answer(pending.response) } else { self.not_controller() };
+            let response = may_respond.then_some(pending.response);
+            let reply = response.map_or_else(|| self.not_controller(), CallOutcome::Response);
             self.replies.push((pending.token, reply));
         }
     }
@@ -454,10 +455,10 @@ impl<S: QuorumStorage> ControllerNode<S> {
         }
     }
 
-    fn not_controller(&self) -> Reply {
+    fn not_controller(&self) -> CallOutcome {
         let status = self.quorum.status();
         let leader = status.leader.filter(|_| status.role != QuorumRole::Leader);
-        Reply::NotController { leader, epoch: status.epoch }
+        CallOutcome::NotController { leader, epoch: status.epoch }
     }
 
     /// Activates the controller once the leader's whole log is committed and applied, and returns

@@ -10,20 +10,21 @@
 //! The host holds one lock per shard and makes these calls under it:
 //!
 //! 1. **Loading.** Pass every record of the partition to [`Shard::replay`], then call
-//!    [`Shard::on_loaded`] to start the members' session timers.
-//! 2. **Inputs.** [`Shard::on_request`], [`Shard::on_tick`] and [`Shard::on_topics_changed`] return
-//!    an [`Output`]. Append each [`Write`] as one batch, in order, before the next input. Report
-//!    the result with [`Shard::on_written`] or [`Shard::on_write_failed`]. Both return another
-//!    [`Output`], whose writes queue behind the outstanding ones.
+//!    [`Shard::handle_loaded`] to start the members' session timers.
+//! 2. **Inputs.** [`Shard::handle_request`], [`Shard::handle_tick`] and
+//!    [`Shard::handle_topics_changed`] return a [`ShardOutput`]. Append each [`Write`] as one
+//!    batch, in order, before the next input. Report the result with [`Shard::handle_written`] or
+//!    [`Shard::handle_write_failed`]. Both return another [`ShardOutput`], whose writes queue
+//!    behind the outstanding ones.
 //! 3. **Responses.** Send a response once the high watermark passes [`Response::seen`], or
 //!    immediately if that is `None`. Clients therefore never observe an offset commit or a
 //!    generation that a failover could roll back.
-//! 4. **Timers.** Call [`Shard::on_tick`] at [`Shard::next_deadline`].
-//! 5. **Leadership loss.** [`Shard::on_unloaded`] fails the requests pending inside the shard. Use
-//!    [`fail_response`] to turn responses awaiting the high watermark into `NOT_COORDINATOR`.
+//! 4. **Timers.** Call [`Shard::handle_tick`] at [`Shard::next_deadline`].
+//! 5. **Leadership loss.** [`Shard::handle_unloaded`] fails the requests pending inside the shard.
+//!    Use [`fail_response`] to turn responses awaiting the high watermark into `NOT_COORDINATOR`.
 //!
-//! Persisted state changes only in `replay` and `on_written`. Soft state (timers, pending joins,
-//! the generation being formed) can change on any input and is lost on failover.
+//! Persisted state changes only in `replay` and `handle_written`. Soft state (timers, pending
+//! joins, the generation being formed) can change on any input and is lost on failover.
 //!
 //! # Example
 //!
@@ -51,7 +52,7 @@
 //!
 //! let now = Now { monotonic: Instant(Default::default()), wall_clock_ms: 1_700_000_000_000 };
 //! let mut shard = Shard::new(ShardConfig::default(), 1);
-//! assert!(shard.on_loaded(&Orders, now).is_empty());
+//! assert!(shard.handle_loaded(&Orders, now).is_empty());
 //!
 //! let partitions =
 //!     vec![OffsetCommitRequestPartition { committed_offset: 42, ..Default::default() }];
@@ -59,20 +60,22 @@
 //!     vec![OffsetCommitRequestTopic { name: "orders".into(), partitions, ..Default::default() }];
 //! let request = OffsetCommitRequest { group_id: "billing".into(), topics, ..Default::default() };
 //! let caller = Caller { client_id: "example".into(), client_host: "/127.0.0.1".into() };
-//! let mut output = shard.on_request(Token(1), &caller, 8, request.into(), &Orders, now);
-//! assert!(output.answers.is_empty());
+//! let mut output = shard.handle_request(Token(1), &caller, 8, request.into(), &Orders, now);
+//! assert!(output.responses.is_empty());
 //!
 //! // The host appends the write to `__consumer_offsets`, here at offset 0.
 //! let write = output.writes.remove(0);
-//! let output = shard.on_written(write, Offset(0), now.wall_clock_ms, &Orders, now);
+//! let output = shard.handle_written(write, Offset(0), now.wall_clock_ms, &Orders, now);
 //! assert_eq!(shard.committed_offsets("orders", 0), [("billing".to_owned(), 42)]);
 //!
 //! // It sends the response when the high watermark has passed that offset.
-//! assert_eq!(output.answers[0].seen, Some(Offset(0)));
+//! assert_eq!(output.responses[0].seen, Some(Offset(0)));
 //! ```
 
 mod assignor;
 mod classic;
+// Only this workspace is compiled by its own Clippy run, so users see no deprecation.
+#[cfg_attr(clippy, deprecated = "use the successor that this adapter calls")]
 mod compat;
 mod consumer;
 mod group;
@@ -84,9 +87,10 @@ mod shard;
 pub mod transactions;
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use compat::root::*;
 pub use record::{Record, RecordError};
 pub use shard::{
-    Caller, MigrationPolicy, Output, Response, Shard, ShardConfig, Token, Topics, Write,
+    Caller, MigrationPolicy, Response, Shard, ShardConfig, ShardOutput, Token, Topics, Write,
     append_error, fail_response, reject_request, validate_request,
 };

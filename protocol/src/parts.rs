@@ -28,6 +28,14 @@ pub trait FileRegion: Debug + Send + Sync {
 
     /// The directory that held the file when the region was created, if any. Used to attribute a
     /// read error to a log directory.
+    fn dir(&self) -> Option<&Path> {
+        #[allow(deprecated)]
+        self.folder()
+    }
+
+    /// The released name of [`FileRegion::dir`]. A trait's method cannot live in another module.
+    #[doc(hidden)]
+    #[cfg_attr(clippy, deprecated = "use `dir`")]
     fn folder(&self) -> Option<&Path> {
         None
     }

@@ -11,6 +11,7 @@ use std::cell::Cell;
 use std::marker::PhantomData;
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use crate::compat::bugs::*;
 
 /// A deliberately incorrect variant of a replication rule.
@@ -267,8 +268,8 @@ impl Drop for SimulationScope {
 /// Puts exactly these bugs into effect on this thread, for tests that call a state machine without
 /// the simulator. Starting a real node on the thread turns them off.
 #[cfg(feature = "historical-bugs")]
-pub fn set(bugs: &[Bug]) {
-    select(bugs);
+pub fn activate(bugs: &[HistoricalBug]) {
+    enable(bugs);
     ON.set(SELECTED.get());
 }
 
@@ -309,10 +310,10 @@ mod tests {
     #[test]
     #[cfg(feature = "historical-bugs")]
     fn only_the_bugs_that_were_set_are_on() {
-        set(&[Bug::ALL[0], Bug::ALL[15]]);
-        let on: Vec<Bug> = Bug::ALL.into_iter().filter(|bug| is_active(*bug)).collect();
-        assert_eq!(on, [Bug::ALL[0], Bug::ALL[15]]);
-        set(&[]);
-        assert!(!Bug::ALL.into_iter().any(is_active));
+        activate(&[HistoricalBug::ALL[0], HistoricalBug::ALL[15]]);
+        let on: Vec<_> = HistoricalBug::ALL.iter().copied().filter(|bug| is_active(*bug)).collect();
+        assert_eq!(on, [HistoricalBug::ALL[0], HistoricalBug::ALL[15]]);
+        activate(&[]);
+        assert!(!HistoricalBug::ALL.iter().copied().any(is_active));
     }
 }

@@ -12,6 +12,8 @@ mod bug;
 pub(crate) mod delayed_fetch;
 
 pub(crate) mod bugs {
+    #[cfg(feature = "historical-bugs")]
+    pub use super::bug::set;
     pub use super::bug::{Bug, select};
 
     #[cfg(feature = "historical-bugs")]

@@ -11,6 +11,7 @@ use crate::log_offset::LogOffsetMetadata;
 use crate::trace::FetchCompletion;
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use crate::compat::delayed_fetch::*;
 
 /// The current read limit of a partition at the fetch's isolation level.

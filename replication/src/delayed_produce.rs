@@ -18,6 +18,7 @@ use protocol::{ErrorCode, Offset};
 use crate::{AckStatus, PartitionError};
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use crate::compat::delayed_produce::*;
 
 /// The completion state of one partition of a delayed request.

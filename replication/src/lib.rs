@@ -133,6 +133,8 @@
 //! data it could lose. Invalid input from a peer never panics; it returns a [`PartitionError`].
 
 pub mod bugs;
+// Only this workspace is compiled by its own Clippy run, so users see no deprecation.
+#[cfg_attr(clippy, deprecated = "use the successor that this adapter calls")]
 mod compat;
 pub mod delayed_fetch;
 pub mod delayed_produce;
@@ -171,4 +173,5 @@ pub use replica_state::{FollowerFetch, ReplicaState};
 pub use time::{Instant, Now};
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use crate::compat::partition::*;

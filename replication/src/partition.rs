@@ -22,6 +22,7 @@ pub use admission::{AckStatus, FetchIsolation, FetchReader};
 pub use effects::{Effects, HighWatermarkMove, Wake};
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use crate::compat::partition::*;
 
 use crate::high_watermark::{effective_min_isr, from_checkpoint};

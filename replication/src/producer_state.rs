@@ -21,6 +21,7 @@ pub use snapshot::SnapshotError;
 pub use validation::ProducerStateError;
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use crate::compat::producer_state::*;
 
 use crate::bugs::{self, HistoricalBug};

@@ -30,6 +30,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use crate::compat::purgatory::*;
 
 const SHARDS: usize = 64;

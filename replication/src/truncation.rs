@@ -18,6 +18,7 @@ use crate::bugs::{self, HistoricalBug};
 use crate::epoch_cache::{EpochEndOffset, LeaderEpochCache};
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use crate::compat::truncation::*;
 
 /// A fetcher's position in one partition.

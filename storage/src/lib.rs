@@ -11,6 +11,8 @@
 mod batches;
 pub mod checkpoint;
 pub mod cleaner;
+// Only this workspace is compiled by its own Clippy run, so users see no deprecation.
+#[cfg_attr(clippy, deprecated = "use the successor that this adapter calls")]
 mod compat;
 mod config;
 mod dir_checkpoints;
@@ -56,4 +58,5 @@ pub use slice::LogSlice;
 pub use txn_index::AbortedTransaction;
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use compat::*;

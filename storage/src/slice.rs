@@ -43,7 +43,11 @@ impl<F: DiskFile> FileRegion for LogSlice<F> {
         self.file.as_std().map(|file| (file, self.position))
     }
 
-    fn folder(&self) -> Option<&Path> {
+    fn dir(&self) -> Option<&Path> {
         Some(&self.dir)
+    }
+
+    fn folder(&self) -> Option<&Path> {
+        self.dir()
     }
 }

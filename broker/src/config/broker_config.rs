@@ -202,7 +202,7 @@ pub struct BrokerConfig {
     pub transactions: TransactionSettings,
     /// Sockets.
     pub network: NetworkSettings,
-    /// Observability: metrics, the request log and the trace file.
+    /// Read it with [`BrokerConfig::observability`].
     pub seeing: ObservabilityConfig,
     /// `highwater.kernel.tls.enable`: whether listeners use kernel TLS when it is available.
     pub kernel_tls: bool,
@@ -232,7 +232,7 @@ impl fmt::Debug for BrokerConfig {
             .field("groups", &self.groups)
             .field("transactions", &self.transactions)
             .field("network", &self.network)
-            .field("seeing", &self.seeing)
+            .field("observability", self.observability())
             .field("kernel_tls", &self.kernel_tls)
             .field("network_threads", &self.network_threads)
             .field("io_threads", &self.io_threads)
@@ -275,6 +275,11 @@ impl BrokerConfig {
             io_threads: reader.size("num.io.threads"),
             properties,
         }
+    }
+
+    /// Metrics, the request log and the trace file.
+    pub fn observability(&self) -> &ObservabilityConfig {
+        &self.seeing
     }
 
     /// `queued.max.request.bytes`, or `None` for no limit.

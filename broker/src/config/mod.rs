@@ -87,6 +87,7 @@ pub use tls::client_tls_settings;
 pub(crate) use tls::reload_tls_settings;
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use crate::compat::config::*;
 
 #[cfg(all(test, feature = "host"))]

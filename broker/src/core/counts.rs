@@ -12,6 +12,7 @@ use protocol::ErrorCode;
 use crate::counting::Counter;
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use crate::compat::core::count_names::*;
 
 macro_rules! topic_counters {

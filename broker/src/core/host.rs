@@ -10,6 +10,7 @@ use replication::time::{Instant, Now};
 use replication::trace::TraceSink;
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use crate::compat::core::host_names::*;
 
 /// The host's clocks.

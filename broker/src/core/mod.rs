@@ -69,6 +69,7 @@ use replica_manager::{DelayedRequest, ReplicaManager};
 use scheduler::Scheduler;
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use crate::compat::core::root_names::*;
 
 /// Broker settings used in request handling.

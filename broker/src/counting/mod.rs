@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 #[cfg(feature = "host")]
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use crate::compat::host::counting::*;
 #[cfg(feature = "host")]
 pub use histogram::{Histogram, Snapshot};

@@ -48,6 +48,7 @@ use protocol::{ApiKey, RequestBody, ResponseBody};
 #[doc(hidden)]
 pub use self::client_faults::FilterScope;
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use crate::compat::core::reply::handle;
 use crate::core::reply::{Outcome, Responder};
 use crate::core::{Broker, CallContext};

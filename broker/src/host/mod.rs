@@ -58,4 +58,5 @@ pub use options::NodeOptions;
 pub use users::write_bootstrap_credentials;
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use crate::compat::host::NodeFailure;

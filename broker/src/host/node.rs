@@ -22,6 +22,7 @@ use super::observability::{Endpoint, Observability};
 use super::options::NodeOptions;
 use super::quorum::ControllerStart;
 use super::security::NodeSecurity;
+#[allow(deprecated)]
 use crate::compat::host::CoreHandle;
 use crate::config::BrokerConfig;
 use crate::core::Broker;
@@ -35,6 +36,7 @@ pub struct Node {
     broker: ManuallyDrop<Option<RunningBroker>>,
     controller: ManuallyDrop<Option<ControllerHost>>,
     /// Empty unless the released `Node::core` was called.
+    #[allow(deprecated)]
     pub(crate) core_handle: CoreHandle,
     observability: Arc<Observability>,
     metrics: Option<Endpoint>,
@@ -154,6 +156,7 @@ impl Node {
             Ok(Node {
                 broker: ManuallyDrop::new(broker),
                 controller: ManuallyDrop::new(controller),
+                #[allow(deprecated)]
                 core_handle: CoreHandle::default(),
                 observability,
                 metrics,
@@ -198,7 +201,7 @@ impl Node {
         Box::pin(async move {
             if let Some(broker) = self.broker.take() {
                 broker.stop().await;
-                self.core_handle = CoreHandle::default();
+                drop(std::mem::take(&mut self.core_handle));
             }
             self.observability.flush().await;
         })

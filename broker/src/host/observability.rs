@@ -47,7 +47,7 @@ impl Observability {
         cluster_id: &str,
         clock: MonotonicClock,
     ) -> Result<Arc<Self>, StartError> {
-        let settings = &config.seeing;
+        let settings = config.observability();
         let open = |key, path: Option<&Path>| {
             LineLog::open(path).map_err(|source| {
                 let path = path.unwrap_or("stderr".as_ref()).to_owned();
@@ -95,7 +95,7 @@ impl Observability {
         &self,
         config: &BrokerConfig,
     ) -> Result<Option<TcpListener>, StartError> {
-        let Some(address) = &config.seeing.metrics_listener else {
+        let Some(address) = &config.observability().metrics_listener else {
             return Ok(None);
         };
         let bound = http::bind(&address.host, address.port).await;
@@ -143,8 +143,9 @@ impl Observability {
             let exporter = exporter.clone();
             Box::pin(async move { exporter.page().await })
         });
-        let hosts =
-            AllowedHosts::new(config.seeing.metrics_listener.iter().map(|it| it.host.clone()));
+        let hosts = AllowedHosts::new(
+            config.observability().metrics_listener.iter().map(|it| it.host.clone()),
+        );
         tracing::info!("metrics at http://{address}/metrics");
         Some(Endpoint {
             address,

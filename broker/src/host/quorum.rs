@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use controller::client::ControllerClientConfig;
 use controller::quorum::WriteHook;
-use controller::rpc::{ControllerHost, HANDOVER_TIMEOUT, HostConfig, MonotonicClock};
+use controller::rpc::{ControllerHost, ControllerHostConfig, MonotonicClock};
 use protocol::{NodeId, Uuid};
 use rand::RngCore;
 use storage::METADATA_DIR;
@@ -43,18 +43,14 @@ impl ControllerStart<'_> {
         let seed = rand::rng().next_u64();
         let node = assembly::controller_config(config, cluster_id, self.directory_id, seed)
             .map_err(|error| StartError::Properties(error.to_string()))?;
-        let host = HostConfig {
-            cluster_id: cluster_id.to_owned(),
-            address: if node.quorum.is_dynamic { own_address(config) } else { String::new() },
-            node,
-            folder: config.log.metadata_dir.join(METADATA_DIR),
-            peers: peers(config),
-            clock: self.clock,
-            security: security.control.clone(),
-            handover_patience: HANDOVER_TIMEOUT,
-        };
+        let address = if node.quorum.is_dynamic { own_address(config) } else { String::new() };
+        let dir = config.log.metadata_dir.join(METADATA_DIR);
+        let mut host = ControllerHostConfig::new(cluster_id.to_owned(), node, dir, self.clock);
+        host.address = address;
+        host.peers = peers(config);
+        host.security = security.control.clone();
         let trace = options.trace.clone();
-        Ok(ControllerHost::start_with_hook(host, listener, trace, self.write_hook).await?)
+        Ok(ControllerHost::spawn(host, listener, trace, self.write_hook).await?)
     }
 }
 

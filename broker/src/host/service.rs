@@ -102,7 +102,7 @@ impl RequestService for CoreService {
         tracing::error!(%error, "cannot read a log segment while sending a fetch response");
         let (core, region) = (Arc::clone(&self.0), Arc::clone(region));
         tokio::task::spawn_blocking(move || {
-            if let (Err(error), Some(dir)) = (region.read(), region.folder()) {
+            if let (Err(error), Some(dir)) = (region.read(), region.dir()) {
                 core.replicas.on_read_error(dir, &error);
             }
         });

@@ -41,4 +41,5 @@ pub use trace_counts::{CountedTrace, TraceCounters, TraceRole};
 pub use trace_file::TraceFile;
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use crate::compat::host::metrics::*;

@@ -86,6 +86,7 @@ async fn relative_log_dirs_are_described_and_named_by_their_absolute_paths() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[allow(deprecated)]
 async fn the_released_handle_serves_requests_and_metrics() {
     use std::sync::Arc;
 

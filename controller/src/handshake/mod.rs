@@ -18,4 +18,5 @@ pub use reported::ReportedFailures;
 pub(crate) use transport::Transport;
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use crate::compat::handshake::*;

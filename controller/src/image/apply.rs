@@ -158,6 +158,7 @@ impl ClusterImage {
 
     fn apply_client_quota(&mut self, record: &records::ClientQuota, delta: &mut ImageDelta) {
         let entity = QuotaEntity::from_record(record);
+        #[allow(deprecated)]
         self.released.quotas.take();
         update(&mut self.quotas, &entity, |quotas| {
             match record.value {

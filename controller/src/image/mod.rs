@@ -28,6 +28,7 @@ use protocol::types::{LeaderEpoch, NodeId, Offset, ProducerId, TopicId};
 
 use self::security::UserCredentials;
 use crate::collections::SharedMap;
+#[allow(deprecated)]
 use crate::compat::ReleasedMaps;
 use crate::config::ConfigResource;
 use crate::voters::VoterSet;
@@ -63,6 +64,7 @@ pub struct ClusterImage {
     quota_limits: SharedMap<String, QuotaLimits>,
     pub(crate) acls: Arc<AclSet>,
     pub(crate) credentials: SharedMap<String, UserCredentials>,
+    #[allow(deprecated)]
     pub(crate) released: ReleasedMaps,
     pub(crate) next_producer_id: ProducerId,
     pub(crate) voters: Arc<VoterSet>,
@@ -109,6 +111,7 @@ impl Default for ClusterImage {
             quota_limits: SharedMap::default(),
             acls: Arc::default(),
             credentials: SharedMap::default(),
+            #[allow(deprecated)]
             released: ReleasedMaps::default(),
             next_producer_id: ProducerId(0),
             voters: Arc::default(),

@@ -26,6 +26,7 @@ use crate::collections::{SharedMap, update};
 use crate::records;
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use crate::compat::quota::*;
 
 /// One component of a quota entity.

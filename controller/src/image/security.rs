@@ -107,6 +107,7 @@ impl ClusterImage {
     ) -> Result<(), ApplyError> {
         let mechanism =
             ScramMechanism::from_code(code(record.mechanism)).ok_or(ApplyError::UnknownKind)?;
+        #[allow(deprecated)]
         self.released.credentials.take();
         update(&mut self.credentials, &record.user, |credentials| {
             match record.keys.clone() {

@@ -18,9 +18,10 @@ pub struct ReplyToken(pub u64);
 /// The outcome of a request. Responses are by far the most common case, so they are not boxed.
 #[allow(clippy::large_enum_variant)]
 #[derive(Clone, Debug, PartialEq)]
-pub enum Reply {
+#[non_exhaustive]
+pub enum CallOutcome {
     /// The response. All state it depends on is committed.
-    Answer(ResponseBody),
+    Response(ResponseBody),
     /// The request was not handled here, or its commit is unconfirmed. Retry on `leader`.
     NotController {
         /// The current leader, if known.
@@ -32,8 +33,8 @@ pub enum Reply {
     Failed(ErrorCode),
 }
 
-/// Receives the effects of [`super::ControllerNode::drain`].
-pub trait NodeSink {
+/// Receives the effects of [`super::ControllerNode::drain_into`].
+pub trait EffectSink {
     /// Sends a Raft message. Delivery may fail, but should preserve order per peer.
     fn send(&mut self, to: NodeId, message: Bytes);
 
@@ -41,7 +42,7 @@ pub trait NodeSink {
     fn voters(&mut self, _voters: &VoterSet) {}
 
     /// Delivers the reply to a request, exactly once.
-    fn reply(&mut self, token: ReplyToken, reply: Reply);
+    fn respond(&mut self, token: ReplyToken, reply: CallOutcome);
 
     /// Called once per batch, in offset order, after it is committed and applied locally.
     fn committed(&mut self, offset: Offset, epoch: LeaderEpoch, records: &[MetadataRecord]);
@@ -51,7 +52,7 @@ pub trait NodeSink {
     /// multi-process cluster can emit each event once (rarely twice, during a leader change).
     fn events(&mut self, _offset: Option<Offset>, _leads: bool, _events: Vec<Event>) {}
 
-    /// Whether to compute events for [`NodeSink::events`].
+    /// Whether to compute events for [`EffectSink::events`].
     fn wants_events(&self) -> bool {
         false
     }
@@ -94,36 +95,4 @@ pub enum MetadataRead {
     },
     /// Encoded `MetadataBatch` entries. Empty if the reader is caught up.
     Batches(Vec<LogEntry>),
-}
-
-/// A [`NodeSink`] that records effects in order, for single-threaded hosts and tests.
-#[derive(Debug, Default)]
-pub struct CollectedEffects {
-    /// Messages to other controllers.
-    pub messages: Vec<(NodeId, Bytes)>,
-    /// Replies.
-    pub replies: Vec<(ReplyToken, Reply)>,
-    /// Committed batches.
-    pub batches: Vec<(Offset, LeaderEpoch, Vec<MetadataRecord>)>,
-    /// Whether a snapshot replaced the image.
-    pub was_replaced: bool,
-}
-
-impl NodeSink for CollectedEffects {
-    fn send(&mut self, to: NodeId, message: Bytes) {
-        self.messages.push((to, message));
-    }
-
-    fn reply(&mut self, token: ReplyToken, reply: Reply) {
-        self.replies.push((token, reply));
-    }
-
-    fn committed(&mut self, offset: Offset, epoch: LeaderEpoch, records: &[MetadataRecord]) {
-        self.batches.push((offset, epoch, records.to_vec()));
-    }
-
-    fn replaced(&mut self, _image: &ClusterImage) {
-        self.batches.clear();
-        self.was_replaced = true;
-    }
 }

@@ -9,7 +9,7 @@ use protocol::messages::UnregisterControllerResponse;
 use protocol::types::NodeId;
 use replication::time::Now;
 
-use super::{ControllerNode, Reply, ReplyToken};
+use super::{CallOutcome, ControllerNode, ReplyToken};
 use crate::quorum::QuorumStorage;
 use crate::records::FormerVoter;
 
@@ -38,7 +38,7 @@ impl<S: QuorumStorage> ControllerNode<S> {
         };
         match self.propose(&records, now) {
             Ok(()) => self.park(token, response.into(), !records.is_empty()),
-            Err(error) => self.replies.push((token, Reply::Failed(error))),
+            Err(error) => self.replies.push((token, CallOutcome::Failed(error))),
         }
     }
 }

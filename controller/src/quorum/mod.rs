@@ -40,6 +40,7 @@ pub use timing::QuorumConfig;
 use protocol::types::NodeId;
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use crate::compat::quorum::*;
 
 /// A quorum error. All variants except [`QuorumError::BadMessage`] are fatal: a member must not

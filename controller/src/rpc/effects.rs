@@ -11,20 +11,20 @@ use tokio::sync::oneshot;
 use super::clock::MonotonicClock;
 use super::peers::Peers;
 use crate::image::ClusterImage;
-use crate::node::{NodeSink, Reply, ReplyToken};
+use crate::node::{CallOutcome, EffectSink, ReplyToken};
 use crate::records::MetadataRecord;
 use crate::voters::VoterSet;
 
 /// The sink of a controller that runs on its own thread.
 pub(super) struct Effects {
     pub(super) peers: Peers,
-    pub(super) waiting: BTreeMap<u64, oneshot::Sender<Reply>>,
+    pub(super) waiting: BTreeMap<u64, oneshot::Sender<CallOutcome>>,
     pub(super) node: NodeId,
     pub(super) clock: MonotonicClock,
     pub(super) trace: Arc<dyn TraceSink>,
 }
 
-impl NodeSink for Effects {
+impl EffectSink for Effects {
     fn send(&mut self, to: NodeId, message: Bytes) {
         self.peers.send(to, message);
     }
@@ -33,7 +33,7 @@ impl NodeSink for Effects {
         self.peers.update_voters(voters);
     }
 
-    fn reply(&mut self, token: ReplyToken, reply: Reply) {
+    fn respond(&mut self, token: ReplyToken, reply: CallOutcome) {
         if let Some(waiting) = self.waiting.remove(&token.0) {
             // The caller may have timed out.
             let _ = waiting.send(reply);

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use protocol::messages::RequestBody;
 use protocol::types::{NodeId, Offset};
 use replication::time::{Instant, Now};
-use replication::trace::{NoTrace, TraceSink};
+use replication::trace::TraceSink;
 use tokio::sync::{oneshot, watch};
 
 use super::authorization::CallerPolicy;
@@ -23,7 +23,7 @@ use super::{WaitLog, server};
 use crate::gate::Gate;
 use crate::image::ClusterImage;
 use crate::node::{
-    ControllerNode, MetadataRead, NodeConfig, NodeError, NodeStatus, Reply, ReplyToken,
+    CallOutcome, ControllerNode, MetadataRead, NodeConfig, NodeError, NodeStatus, ReplyToken,
 };
 use crate::quorum::{
     FileQuorumStorage, HOW_TO_CHANGE_VOTERS, QuorumError, QuorumRole, QuorumWait, WriteHook,
@@ -33,6 +33,7 @@ use crate::state::RequestContext;
 use crate::tasks::TaskGroup;
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use crate::compat::rpc::*;
 
 /// Input queue capacity. When it is full, Raft messages are dropped and calls are rejected.
@@ -44,13 +45,14 @@ pub const HANDOVER_TIMEOUT: Duration = Duration::from_millis(1000);
 
 /// Configuration of a [`ControllerHost`].
 #[derive(Clone, Debug)]
-pub struct HostConfig {
+#[non_exhaustive]
+pub struct ControllerHostConfig {
     /// The cluster id. Nodes with another id get `INCONSISTENT_CLUSTER_ID`.
     pub cluster_id: String,
     /// Configuration of the controller node.
     pub node: NodeConfig,
     /// Directory for the metadata log and snapshots.
-    pub folder: PathBuf,
+    pub dir: PathBuf,
     /// Addresses of the configured voters, as `host:port`.
     pub peers: BTreeMap<NodeId, String>,
     /// The `host:port` advertised to peers in a dynamic quorum. Empty in a static quorum.
@@ -60,7 +62,23 @@ pub struct HostConfig {
     /// TLS for inbound and outbound connections.
     pub security: ControlSecurity,
     /// How long shutdown waits for a leadership transfer; normally [`HANDOVER_TIMEOUT`].
-    pub handover_patience: Duration,
+    pub handover_timeout: Duration,
+}
+
+impl ControllerHostConfig {
+    /// A controller with no peers and no TLS.
+    pub fn new(cluster_id: String, node: NodeConfig, dir: PathBuf, clock: MonotonicClock) -> Self {
+        Self {
+            cluster_id,
+            node,
+            dir,
+            peers: BTreeMap::new(),
+            address: String::new(),
+            clock,
+            security: ControlSecurity::default(),
+            handover_timeout: HANDOVER_TIMEOUT,
+        }
+    }
 }
 
 /// A controller failed to start or stopped unexpectedly.
@@ -99,7 +117,7 @@ pub(crate) enum Input {
         context: RequestContext,
         api_version: i16,
         body: Box<RequestBody>,
-        reply: oneshot::Sender<Reply>,
+        reply: oneshot::Sender<CallOutcome>,
     },
     Read {
         from: Offset,
@@ -155,12 +173,12 @@ impl ControllerHandle {
     ///
     /// # Errors
     /// If the controller is overloaded or has stopped.
-    pub async fn call(
+    pub async fn request(
         &self,
         context: RequestContext,
         api_version: i16,
         body: RequestBody,
-    ) -> Result<Reply, CallFailure> {
+    ) -> Result<CallOutcome, CallFailure> {
         let (reply, receiver) = oneshot::channel();
         self.send(Input::Call { context, api_version, body: Box::new(body), reply })?;
         receiver.await.map_err(|_| CallFailure::Stopped)
@@ -236,36 +254,14 @@ pub struct ControllerHost {
 }
 
 impl ControllerHost {
-    /// Opens the storage, starts the controller and serves it on `listener`.
+    /// Opens the storage, starts the controller and serves it on `listener`. The controller emits
+    /// metadata changes to `trace` while it leads, and calls `hook` before each write to the
+    /// storage.
     ///
     /// # Errors
     /// When the storage is unusable or the thread cannot be started.
-    pub async fn start(
-        config: HostConfig,
-        listener: tokio::net::TcpListener,
-    ) -> Result<Self, HostError> {
-        Self::start_traced(config, listener, Arc::new(NoTrace)).await
-    }
-
-    /// Like [`ControllerHost::start`], and emits metadata changes to `trace` while this controller
-    /// is the leader.
-    ///
-    /// # Errors
-    /// See [`ControllerHost::start`].
-    pub async fn start_traced(
-        config: HostConfig,
-        listener: tokio::net::TcpListener,
-        trace: Arc<dyn TraceSink>,
-    ) -> Result<Self, HostError> {
-        Self::start_with_hook(config, listener, trace, WriteHook::default()).await
-    }
-
-    /// Like [`ControllerHost::start_traced`], and calls `hook` before each write to the storage.
-    ///
-    /// # Errors
-    /// See [`ControllerHost::start`].
-    pub async fn start_with_hook(
-        config: HostConfig,
+    pub async fn spawn(
+        config: ControllerHostConfig,
         listener: tokio::net::TcpListener,
         trace: Arc<dyn TraceSink>,
         hook: WriteHook,
@@ -349,7 +345,7 @@ type Started = Result<(watch::Receiver<NodeStatus>, watch::Receiver<QuorumView>)
 
 fn run_thread(
     tasks: &TaskGroup,
-    (config, hook, policy): (HostConfig, WriteHook, Option<Arc<CallerPolicy>>),
+    (config, hook, policy): (ControllerHostConfig, WriteHook, Option<Arc<CallerPolicy>>),
     trace: Arc<dyn TraceSink>,
     feedback: SyncSender<Input>,
     queue: &Receiver<Input>,
@@ -357,7 +353,7 @@ fn run_thread(
     end: oneshot::Sender<Result<(), HostError>>,
 ) {
     let clock = config.clock;
-    let open_storage = || FileQuorumStorage::open(&config.folder);
+    let open_storage = || FileQuorumStorage::open(&config.dir);
     let storage = tasks.gate().map_or_else(|| Ok(open_storage()), |gate| gate.run(open_storage));
     let Ok(storage) = storage else { return };
     let storage = storage.map_err(NodeError::from);
@@ -398,7 +394,7 @@ fn run_thread(
         },
         next_token: 0,
         stopping: None,
-        handover_timeout: config.handover_patience,
+        handover_timeout: config.handover_timeout,
     };
     thread.publish(clock.now());
     if started.send(Ok((status_receiver, view_receiver))).is_err() {
@@ -420,14 +416,14 @@ fn run_thread(
 
 /// Restores the controller, and returns whether its configured voters have yet to be recorded.
 fn restore(
-    config: &HostConfig,
+    config: &ControllerHostConfig,
     storage: FileQuorumStorage,
 ) -> Result<(ControllerNode<FileQuorumStorage>, bool), NodeError> {
     let mut node = ControllerNode::new(config.node.clone(), storage, config.clock.now())?;
-    node.set_bootstrap_credentials(super::initial_users::credentials(&config.folder)?);
+    node.set_bootstrap_credentials(super::initial_users::credentials(&config.dir)?);
     let voters = &node.quorum().config().voters;
     let must_record = node.quorum().voter_set().is_empty()
-        && !check_voters(&config.folder, voters)?
+        && !check_voters(&config.dir, voters)?
         && !voters.is_empty();
     Ok((node, must_record))
 }
@@ -478,7 +474,7 @@ impl Thread {
                 now.monotonic < stopping.deadline
                     && self.node.resign(&stopping.unreachable, now).is_some()
             });
-            self.node.drain(now, &mut self.effects)?;
+            self.node.drain_into(now, &mut self.effects)?;
             let drained = self.clock.now();
             self.node.on_drained(drained.monotonic.since(now.monotonic), drained);
             // Only a leader confirms the list. Recording it sooner would make a typo permanent.

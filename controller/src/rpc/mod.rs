@@ -20,14 +20,15 @@ mod wait_log;
 
 pub use discovery::Discovery;
 pub use host::{
-    CallFailure, ControllerHandle, ControllerHost, HANDOVER_TIMEOUT, HostConfig, HostError,
-    MonotonicClock,
+    CallFailure, ControllerHandle, ControllerHost, ControllerHostConfig, HANDOVER_TIMEOUT,
+    HostError, MonotonicClock,
 };
 pub use initial_users::{read_initial_users, write_initial_users};
 pub use tls::ControlSecurity;
 pub use wait_log::WaitLog;
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use crate::compat::rpc::*;
 
 /// The generated messages, server and client of `proto/control.proto`.

@@ -25,7 +25,7 @@ use super::proto::{
 use super::{
     FRAME_PAYLOAD_BYTES, MAX_GRPC_MESSAGE_BYTES, MAX_RAFT_MESSAGE_BYTES, METADATA_STATUS_INTERVAL,
 };
-use crate::node::{MetadataRead, NodeStatus, Reply};
+use crate::node::{CallOutcome, MetadataRead, NodeStatus};
 use crate::quorum::list_voters;
 use crate::state::RequestContext;
 use crate::tasks::TaskGroup;
@@ -176,7 +176,7 @@ impl Control for Service {
             }
         };
         let context = request_context(request.context.unwrap_or_default());
-        let reply = self.handle.call(context, version, body).await;
+        let reply = self.handle.request(context, version, body).await;
         Ok(Response::new(self.call_response(version, reply)))
     }
 
@@ -215,17 +215,17 @@ impl Service {
         }
     }
 
-    fn call_response(&self, version: i16, reply: Result<Reply, CallFailure>) -> CallResponse {
+    fn call_response(&self, version: i16, reply: Result<CallOutcome, CallFailure>) -> CallResponse {
         match reply {
-            Ok(Reply::Answer(body)) => self.success_response(version, &body),
-            Ok(Reply::NotController { leader, epoch }) => CallResponse {
+            Ok(CallOutcome::Response(body)) => self.success_response(version, &body),
+            Ok(CallOutcome::NotController { leader, epoch }) => CallResponse {
                 error_code: i32::from(ErrorCode::NotController.code()),
                 error_message: "not the active controller".to_owned(),
                 leader_id: leader.map_or(-1, NodeId::get),
                 leader_epoch: epoch,
                 body: Bytes::new(),
             },
-            Ok(Reply::Failed(code)) => {
+            Ok(CallOutcome::Failed(code)) => {
                 self.error_response(code, "the controller rejected the request".to_owned())
             }
             Err(error @ CallFailure::Overloaded) => {

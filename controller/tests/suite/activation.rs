@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use controller::node::{CollectedEffects, ControllerNode, NodeConfig};
+use controller::node::{ControllerNode, NodeConfig};
 use controller::quorum::{MemoryQuorumStorage, QuorumConfig};
 use controller::state::ControllerConfig;
 use protocol::NodeId;
 use replication::time::{Instant, Now};
+
+use crate::effects::RecordedEffects;
 
 #[test]
 fn leadership_transfer_before_activation_completes() {
@@ -22,8 +24,8 @@ fn leadership_transfer_before_activation_completes() {
         if at == 0 {
             nodes[0].resign(&BTreeSet::new(), now);
         }
-        let mut effects = CollectedEffects::default();
-        nodes[at].drain(now, &mut effects).expect("storage works");
+        let mut effects = RecordedEffects::default();
+        nodes[at].drain_into(now, &mut effects).expect("storage works");
         for (_, message) in effects.messages {
             nodes[1 - at].on_raft_message(message, now).expect("a valid message");
         }

@@ -10,8 +10,8 @@ use controller::client::{
     CallError, ControllerClient, ControllerClientConfig, MetadataStream, MetadataUpdate,
 };
 use controller::node::{ControllerEndpoint, NodeConfig};
-use controller::quorum::QuorumConfig;
-use controller::rpc::{ControlSecurity, ControllerHost, HostConfig, MonotonicClock};
+use controller::quorum::{QuorumConfig, WriteHook};
+use controller::rpc::{ControlSecurity, ControllerHost, ControllerHostConfig, MonotonicClock};
 use controller::state::ControllerConfig;
 use controller::voters::VoterEndpoint;
 use protocol::messages::{BrokerRegistrationRequest, FetchRequest};
@@ -30,7 +30,7 @@ struct Cluster {
     addresses: BTreeMap<NodeId, String>,
 }
 
-fn config(id: NodeId, cluster: &Cluster) -> HostConfig {
+fn config(id: NodeId, cluster: &Cluster) -> ControllerHostConfig {
     let mut quorum = QuorumConfig::new(id, cluster.addresses.keys().copied().collect());
     quorum.election_timeout = Duration::from_millis(300);
     quorum.fetch_timeout = Duration::from_millis(600);
@@ -38,16 +38,20 @@ fn config(id: NodeId, cluster: &Cluster) -> HostConfig {
     let mut node = NodeConfig::new(quorum, ControllerConfig::new(CLUSTER, id, 1));
     node.snapshot_batches = 20;
     node.kept_batches = 5;
-    HostConfig {
-        cluster_id: CLUSTER.to_owned(),
-        node,
-        folder: cluster.dirs[&id].path().join("__cluster_metadata-0"),
-        peers: cluster.addresses.clone(),
-        address: String::new(),
-        clock: MonotonicClock::start(),
-        security: ControlSecurity::default(),
-        handover_patience: TIMEOUT * 10,
-    }
+    let dir = cluster.dirs[&id].path().join("__cluster_metadata-0");
+    let mut config =
+        ControllerHostConfig::new(CLUSTER.to_owned(), node, dir, MonotonicClock::start());
+    config.peers = cluster.addresses.clone();
+    config.handover_timeout = TIMEOUT * 10;
+    config
+}
+
+async fn start_untraced(
+    config: ControllerHostConfig,
+    listener: tokio::net::TcpListener,
+) -> ControllerHost {
+    let trace = Arc::new(replication::trace::NoTrace);
+    ControllerHost::spawn(config, listener, trace, WriteHook::default()).await.expect("starts")
 }
 
 /// Trace events from all controllers, in order.
@@ -76,8 +80,13 @@ async fn start_traced(count: i32, trace: Arc<dyn TraceSink>) -> Cluster {
         listeners.push((id, listener));
     }
     for (id, listener) in listeners {
-        let started =
-            ControllerHost::start_traced(config(id, &cluster), listener, trace.clone()).await;
+        let started = ControllerHost::spawn(
+            config(id, &cluster),
+            listener,
+            trace.clone(),
+            WriteHook::default(),
+        )
+        .await;
         cluster.hosts.insert(id, started.expect("starts"));
     }
     cluster
@@ -92,7 +101,7 @@ impl Cluster {
 
     async fn restart(&mut self, id: NodeId) {
         let listener = TcpListener::bind(&self.addresses[&id]).await.expect("the port is free");
-        let host = ControllerHost::start(config(id, self), listener).await.expect("starts");
+        let host = start_untraced(config(id, self), listener).await;
         self.hosts.insert(id, host);
     }
 
@@ -204,7 +213,7 @@ async fn restart_on_new_port(cluster: &mut Cluster, id: NodeId) {
         ControllerEndpoint { node_id: *id, endpoint }
     };
     config.node.endpoints = cluster.addresses.iter().map(endpoint).collect();
-    cluster.hosts.insert(id, ControllerHost::start(config, listener).await.expect("starts"));
+    cluster.hosts.insert(id, start_untraced(config, listener).await);
 }
 
 /// The voters record keeps the original addresses.

@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use controller::node::{
-    CollectedEffects, ControllerEndpoint, ControllerNode, MetadataRead, NodeConfig, Reply,
-    ReplyToken,
+    CallOutcome, ControllerEndpoint, ControllerNode, MetadataRead, NodeConfig, ReplyToken,
 };
 use controller::quorum::{MemoryQuorumStorage, QuorumConfig, QuorumStorage};
 use controller::records::MetadataSnapshot;
@@ -23,12 +22,14 @@ use protocol::messages::{
 use protocol::{ErrorCode, NodeId, Offset, Uuid};
 use replication::time::{Instant, Now};
 
+use crate::effects::RecordedEffects;
+
 const CLUSTER: &str = "node-test";
 
 struct Controllers {
     nodes: BTreeMap<NodeId, ControllerNode<MemoryQuorumStorage>>,
     in_transit: VecDeque<(NodeId, NodeId, Bytes)>,
-    replies: BTreeMap<u64, Reply>,
+    replies: BTreeMap<u64, CallOutcome>,
     partitioned: Vec<NodeId>,
     now: Instant,
     tokens: u64,
@@ -68,8 +69,8 @@ impl Controllers {
 
     fn drain(&mut self, id: NodeId) {
         let now = self.clocks();
-        let mut effects = CollectedEffects::default();
-        self.nodes.get_mut(&id).expect("runs").drain(now, &mut effects).expect("no failure");
+        let mut effects = RecordedEffects::default();
+        self.nodes.get_mut(&id).expect("runs").drain_into(now, &mut effects).expect("no failure");
         self.in_transit.extend(effects.messages.into_iter().map(|(to, message)| (id, to, message)));
         for (token, reply) in effects.replies {
             assert!(self.replies.insert(token.0, reply).is_none(), "one reply per request");
@@ -129,7 +130,7 @@ impl Controllers {
     fn response(&mut self, token: u64) -> ResponseBody {
         assert!(self.run_until(|all| all.replies.contains_key(&token)), "a reply");
         match self.replies.remove(&token) {
-            Some(Reply::Answer(body)) => body,
+            Some(CallOutcome::Response(body)) => body,
             other => panic!("expected a response: {other:?}"),
         }
     }
@@ -204,9 +205,9 @@ fn partitioned_leader_returns_not_controller() {
     }
     // The lease has expired, even if the leader has not resigned yet (Q03).
     let read = all.send(old, 4, registration(7));
-    assert!(matches!(all.replies.get(&read), Some(Reply::NotController { .. })));
+    assert!(matches!(all.replies.get(&read), Some(CallOutcome::NotController { .. })));
     assert!(all.run_until(|all| all.replies.contains_key(&decided)));
-    assert!(matches!(all.replies.get(&decided), Some(Reply::NotController { .. })));
+    assert!(matches!(all.replies.get(&decided), Some(CallOutcome::NotController { .. })));
     // The new leader starts from committed state, which lacks the lost registration.
     let follows =
         |all: &Controllers| all.nodes.iter().any(|(id, node)| *id != old && node.is_active());
@@ -227,7 +228,7 @@ fn follower_redirects_to_leader() {
     let leader = all.become_active();
     let follower = *all.nodes.keys().find(|id| **id != leader).expect("another");
     let token = all.send(follower, 4, registration(7));
-    let Some(Reply::NotController { leader: named, .. }) = all.replies.get(&token) else {
+    let Some(CallOutcome::NotController { leader: named, .. }) = all.replies.get(&token) else {
         panic!("{:?}", all.replies)
     };
     assert_eq!(*named, Some(leader));
@@ -281,14 +282,14 @@ fn a_controller_restarts_from_its_snapshot_and_log() {
     let now = |ms| Now { monotonic: Instant(Duration::from_millis(ms)), wall_clock_ms: 0 };
     let storage = MemoryQuorumStorage::default();
     let mut node = ControllerNode::new(config.clone(), storage, now(0)).expect("starts");
-    let mut effects = CollectedEffects::default();
+    let mut effects = RecordedEffects::default();
     node.on_tick(now(1));
-    node.drain(now(1), &mut effects).expect("works");
+    node.drain_into(now(1), &mut effects).expect("works");
     assert!(node.is_active(), "a single controller is active at once");
     for broker in 0..35 {
         let body = registration(broker).into();
         node.on_request(&RequestContext::default(), 4, &body, ReplyToken(broker as u64), now(2));
-        node.drain(now(2), &mut effects).expect("works");
+        node.drain_into(now(2), &mut effects).expect("works");
     }
     assert_eq!(effects.replies.len(), 35);
     let image = node.image().clone();
@@ -296,7 +297,7 @@ fn a_controller_restarts_from_its_snapshot_and_log() {
     assert!(storage.snapshot_position().0 >= 30 && storage.first_index() > 20);
     let mut node = ControllerNode::new(config, storage, now(0)).expect("starts again");
     node.on_tick(now(1));
-    node.drain(now(1), &mut CollectedEffects::default()).expect("works");
+    node.drain_into(now(1), &mut RecordedEffects::default()).expect("works");
     assert!(node.image().brokers().eq(image.brokers()), "nothing is lost");
     assert!(node.is_active());
     let old = node.read_metadata(Offset(3), 100).expect("readable");

@@ -3,7 +3,7 @@
 use protocol::Offset;
 use replication::time::Now;
 
-use super::{Output, ShardConfig, Timers, Token, Topics};
+use super::{ShardConfig, ShardOutput, Timers, Token, Topics};
 use crate::random::Random;
 
 /// The identity of the requesting client.
@@ -39,7 +39,7 @@ pub(crate) struct Context<'a> {
     /// The shard's timers.
     pub timers: &'a mut Timers,
     /// Collects writes and responses.
-    pub output: &'a mut Output,
+    pub output: &'a mut ShardOutput,
     /// The shard's last written offset. Responses about multiple or missing groups wait for it to
     /// commit.
     pub written: Option<Offset>,

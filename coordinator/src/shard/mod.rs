@@ -24,7 +24,7 @@ pub(crate) use context::{Call, Context};
 use downgrades::Downgrades;
 pub use failure::{append_error, fail_response, reject_request};
 pub(crate) use output::Continuation;
-pub use output::{Output, Response, Token, Write};
+pub use output::{Response, ShardOutput, Token, Write};
 pub(crate) use timers::{TimerKey, Timers};
 pub use topics::Topics;
 pub use validation::validate_request;
@@ -108,7 +108,7 @@ impl Shard {
     }
 
     /// Applies the transaction marker at `offset`, during loading or right after its append.
-    pub fn on_marker(&mut self, producer: ProducerId, commit: bool, offset: Offset) {
+    pub fn handle_marker(&mut self, producer: ProducerId, commit: bool, offset: Offset) {
         self.written = Some(offset);
         for id in self.offsets.end_transaction(&mut self.groups, producer, commit) {
             if let Some(group) = self.groups.get_mut(&*id) {
@@ -128,7 +128,7 @@ impl Shard {
     }
 
     /// Finishes loading and restarts all member sessions.
-    pub fn on_loaded(&mut self, topics: &dyn Topics, now: Now) -> Output {
+    pub fn handle_loaded(&mut self, topics: &dyn Topics, now: Now) -> ShardOutput {
         self.is_loaded = true;
         self.offsets.record_seen_topics(topics);
         let unfinished = self.downgrades.finish();
@@ -143,7 +143,7 @@ impl Shard {
     /// Fails all pending requests with `NOT_COORDINATOR` when the shard is unloaded. The shard must
     /// not be used afterwards.
     #[must_use]
-    pub fn on_unloaded(&mut self) -> Vec<Response> {
+    pub fn handle_unloaded(&mut self) -> Vec<Response> {
         self.timers.clear();
         classic::on_unloaded(&mut self.groups)
     }
@@ -156,7 +156,7 @@ impl Shard {
     /// # Panics
     ///
     /// If the request belongs to any other API.
-    pub fn on_request(
+    pub fn handle_request(
         &mut self,
         token: Token,
         caller: &Caller,
@@ -164,7 +164,7 @@ impl Shard {
         request: RequestBody,
         topics: &dyn Topics,
         now: Now,
-    ) -> Output {
+    ) -> ShardOutput {
         let call = Call { token, caller, version };
         self.with_scope(topics, now, |groups, offsets, context| {
             dispatch(groups, offsets, context, call, request);
@@ -172,14 +172,14 @@ impl Shard {
     }
 
     /// Applies a write that was appended at `base_offset` but is not yet committed.
-    pub fn on_written(
+    pub fn handle_written(
         &mut self,
         write: Write,
         base_offset: Offset,
         timestamp_ms: i64,
         topics: &dyn Topics,
         now: Now,
-    ) -> Output {
+    ) -> ShardOutput {
         for (at, record) in (0..).zip(&write.records) {
             match write.producer {
                 None => self.replay(record, base_offset + at, timestamp_ms),
@@ -201,13 +201,13 @@ impl Shard {
     }
 
     /// Handles an append that failed with `error` and wrote no records.
-    pub fn on_write_failed(
+    pub fn handle_write_failed(
         &mut self,
         write: Write,
         error: ErrorCode,
         topics: &dyn Topics,
         now: Now,
-    ) -> Output {
+    ) -> ShardOutput {
         let error = append_error(error);
         self.with_scope(topics, now, |groups, _, context| {
             match write.then {
@@ -228,7 +228,7 @@ impl Shard {
     }
 
     /// Fires all due session, rebalance and offset expiration timers.
-    pub fn on_tick(&mut self, topics: &dyn Topics, now: Now) -> Output {
+    pub fn handle_tick(&mut self, topics: &dyn Topics, now: Now) -> ShardOutput {
         let min = Duration::from_millis(1);
         let expiry_interval = self.config.offsets_retention_check_interval.max(min);
         self.with_scope(topics, now, |groups, offsets, context| {
@@ -247,14 +247,14 @@ impl Shard {
         })
     }
 
-    /// When [`Shard::on_tick`] must be called next.
+    /// When [`Shard::handle_tick`] must be called next.
     pub fn next_deadline(&self) -> Option<Instant> {
         self.timers.next()
     }
 
     /// Handles a topic metadata change by deleting the offsets of deleted topics. Consumer groups
     /// detect the change on their next heartbeat.
-    pub fn on_topics_changed(&mut self, topics: &dyn Topics, now: Now) -> Output {
+    pub fn handle_topics_changed(&mut self, topics: &dyn Topics, now: Now) -> ShardOutput {
         self.with_scope(topics, now, |_, offsets, context| {
             offsets::on_topics_changed(offsets, context);
         })
@@ -271,8 +271,8 @@ impl Shard {
         topics: &dyn Topics,
         now: Now,
         work: impl FnOnce(&mut Groups, &mut Offsets, &mut Context<'_>),
-    ) -> Output {
-        let mut output = Output::default();
+    ) -> ShardOutput {
+        let mut output = ShardOutput::default();
         let mut context = Context {
             config: &self.config,
             topics,

@@ -24,8 +24,8 @@ pub struct Response {
     pub seen: Option<Offset>,
 }
 
-/// Records to append as one batch. The host passes the write back to [`crate::Shard::on_written`]
-/// or [`crate::Shard::on_write_failed`].
+/// Records to append as one batch. The host passes the write back to
+/// [`crate::Shard::handle_written`] or [`crate::Shard::handle_write_failed`].
 #[derive(Debug)]
 #[must_use = "dropping a write leaves its requests without a response"]
 pub struct Write {
@@ -54,17 +54,18 @@ pub(crate) enum Continuation {
 /// Effects for the host to apply, writes first.
 #[derive(Debug, Default)]
 #[must_use = "dropping an output loses its writes and responses"]
-pub struct Output {
+#[non_exhaustive]
+pub struct ShardOutput {
     /// Batches to append, in this order.
     pub writes: Vec<Write>,
     /// Responses that need no further append.
-    pub answers: Vec<Response>,
+    pub responses: Vec<Response>,
 }
 
-impl Output {
+impl ShardOutput {
     /// Whether there is nothing to do.
     pub fn is_empty(&self) -> bool {
-        self.writes.is_empty() && self.answers.is_empty()
+        self.writes.is_empty() && self.responses.is_empty()
     }
 
     /// Responds immediately.
@@ -79,7 +80,7 @@ impl Output {
         response: impl Into<ResponseBody>,
         seen: Option<Offset>,
     ) {
-        self.answers.push(Response { token, response: response.into(), seen });
+        self.responses.push(Response { token, response: response.into(), seen });
     }
 
     /// Appends records, then responds.

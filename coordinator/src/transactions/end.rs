@@ -11,8 +11,8 @@ use replication::time::Now;
 
 use super::transaction::{Transaction, TransactionState, next_epoch};
 use super::{
-    Entry, PendingProducerId, ProducerIdAndEpoch, TransactionShard, TxnOutput, TxnRequest,
-    TxnResponse,
+    Entry, PendingProducerId, ProducerIdAndEpoch, TransactionShard, TxnRequest, TxnResponse,
+    TxnShardOutput,
 };
 use crate::shard::Token;
 
@@ -34,7 +34,7 @@ impl TransactionShard {
         request: TxnRequest,
         allocated: Option<ProducerId>,
         now: Now,
-        output: &mut TxnOutput,
+        output: &mut TxnShardOutput,
     ) {
         let TxnRequest::End { producer, commit, raises_epoch } = request else { return };
         let action = match self.entries.get(id) {
@@ -45,15 +45,17 @@ impl TransactionShard {
         };
         let Some(current) = self.entries.get(id).map(|entry| &entry.current) else {
             let error = if let EndAction::Reject(error) = action { error } else { return };
-            return output.answers.push((token, TxnResponse::producer(error)));
+            return output.responses.push((token, TxnResponse::producer(error)));
         };
         match action {
-            EndAction::Reject(error) => output.answers.push((token, TxnResponse::producer(error))),
-            EndAction::Repeated => output.answers.push((token, response_for(current))),
+            EndAction::Reject(error) => {
+                output.responses.push((token, TxnResponse::producer(error)))
+            }
+            EndAction::Repeated => output.responses.push((token, response_for(current))),
             EndAction::Prepare
                 if raises_epoch && current.is_epoch_exhausted() && allocated.is_none() =>
             {
-                output.wants_id.push(PendingProducerId { token, id: id.to_owned(), request });
+                output.id_requests.push(PendingProducerId { token, id: id.to_owned(), request });
             }
             EndAction::Prepare => {
                 let next_id = match allocated {

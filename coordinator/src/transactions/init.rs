@@ -10,8 +10,8 @@ use replication::time::Now;
 
 use super::transaction::{Transaction, TransactionState, next_epoch};
 use super::{
-    Entry, PendingProducerId, ProducerIdAndEpoch, TransactionShard, TxnOutput, TxnRequest,
-    TxnResponse,
+    Entry, PendingProducerId, ProducerIdAndEpoch, TransactionShard, TxnRequest, TxnResponse,
+    TxnShardOutput,
 };
 use crate::shard::Token;
 
@@ -33,16 +33,16 @@ impl TransactionShard {
         request: TxnRequest,
         allocated: Option<ProducerId>,
         now: Now,
-        output: &mut TxnOutput,
+        output: &mut TxnShardOutput,
     ) {
         let TxnRequest::Init { expected, timeout_ms } = request else { return };
         if id.is_empty() {
             let response = TxnResponse::producer(ErrorCode::InvalidRequest);
-            return output.answers.push((token, response));
+            return output.responses.push((token, response));
         }
         if timeout_ms <= 0 || timeout_ms > self.config.max_timeout_ms {
             let response = TxnResponse::producer(ErrorCode::InvalidTransactionTimeout);
-            return output.answers.push((token, response));
+            return output.responses.push((token, response));
         }
         let now_ms = now.wall_clock_ms;
         if let (None, Some(allocated)) = (self.entries.get(id), allocated) {
@@ -54,10 +54,10 @@ impl TransactionShard {
             Some(entry) => step(entry, expected, timeout_ms, allocated, now_ms),
         };
         match step {
-            Step::Reject(error) => output.answers.push((token, TxnResponse::producer(error))),
+            Step::Reject(error) => output.responses.push((token, TxnResponse::producer(error))),
             Step::NeedsId => {
                 let request = TxnRequest::Init { expected, timeout_ms };
-                output.wants_id.push(PendingProducerId { token, id: id.to_owned(), request });
+                output.id_requests.push(PendingProducerId { token, id: id.to_owned(), request });
             }
             Step::Fence => {
                 let Some(entry) = self.entries.get(id) else { return };

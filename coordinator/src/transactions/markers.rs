@@ -7,7 +7,7 @@ use protocol::{ProducerEpoch, ProducerId};
 use replication::time::Now;
 
 use super::transaction::{TransactionState, TxnPartition};
-use super::{TransactionShard, TxnOutput};
+use super::{TransactionShard, TxnShardOutput};
 
 /// A marker to be written by the leader of its partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -49,7 +49,7 @@ pub(super) struct Markers {
 
 impl TransactionShard {
     /// Starts sending markers once the prepare record is committed.
-    pub(super) fn begin_markers(&mut self, id: &str, now: Now, output: &mut TxnOutput) {
+    pub(super) fn begin_markers(&mut self, id: &str, now: Now, output: &mut TxnShardOutput) {
         if let Some(entry) = self.entries.get_mut(id) {
             let remaining = entry.current.partitions.clone();
             entry.markers = Some(Markers { unsent: remaining.clone(), remaining });
@@ -58,7 +58,7 @@ impl TransactionShard {
     }
 
     /// Sends unsent markers, or writes the completion record if none remain.
-    pub(super) fn advance_markers(&mut self, id: &str, now: Now, output: &mut TxnOutput) {
+    pub(super) fn advance_markers(&mut self, id: &str, now: Now, output: &mut TxnShardOutput) {
         let Some(entry) = self.entries.get_mut(id) else { return };
         let Some(markers) = &mut entry.markers else { return };
         let current = &entry.current;
@@ -80,8 +80,13 @@ impl TransactionShard {
     }
 
     /// Handles the result of sending a marker.
-    pub fn on_marker(&mut self, marker: &Marker, outcome: MarkerOutcome, now: Now) -> TxnOutput {
-        let mut output = TxnOutput::default();
+    pub fn handle_marker(
+        &mut self,
+        marker: &Marker,
+        outcome: MarkerOutcome,
+        now: Now,
+    ) -> TxnShardOutput {
+        let mut output = TxnShardOutput::default();
         let Some(entry) = self.entries.get_mut(&marker.id) else { return output };
         let is_current = entry.current.producer_id == marker.producer_id
             && entry.current.producer_epoch == marker.producer_epoch;

@@ -7,17 +7,17 @@
 //! The host holds one lock per shard and makes these calls under it:
 //!
 //! 1. **Loading.** Pass every record to [`TransactionShard::replay`], then call
-//!    [`TransactionShard::on_loaded`] to resume prepared transactions.
-//! 2. **Inputs** return a [`TxnOutput`]. Append each [`TxnWrite`] as one batch. Call
-//!    [`TransactionShard::on_committed`] when the high watermark passes it, or
-//!    [`TransactionShard::on_write_failed`] if it is not in the log. While the outcome is unknown,
-//!    requests for that id get `CONCURRENT_TRANSACTIONS`, so no decision rests on state that may be
-//!    lost.
+//!    [`TransactionShard::handle_loaded`] to resume prepared transactions.
+//! 2. **Inputs** return a [`TxnShardOutput`]. Append each [`TxnWrite`] as one batch. Call
+//!    [`TransactionShard::handle_committed`] when the high watermark passes it, or
+//!    [`TransactionShard::handle_write_failed`] if it is not in the log. While the outcome is
+//!    unknown, requests for that id get `CONCURRENT_TRANSACTIONS`, so no decision rests on state
+//!    that may be lost.
 //! 3. **Markers.** Send each marker once to its partition leader and report the result with
-//!    [`TransactionShard::on_marker`].
+//!    [`TransactionShard::handle_marker`].
 //! 4. **Producer ids.** Allocate one for each [`PendingProducerId`] and call
-//!    [`TransactionShard::on_producer_id`].
-//! 5. **Timers.** Call [`TransactionShard::on_tick`] at [`TransactionShard::next_deadline`].
+//!    [`TransactionShard::handle_producer_id`].
+//! 5. **Timers.** Call [`TransactionShard::handle_tick`] at [`TransactionShard::next_deadline`].
 //! 6. **Leadership loss.** Drop the shard and fail pending requests with `NOT_COORDINATOR`.
 //!
 //! Invariants: a transactional id has at most one write in flight, and every later leader completes
@@ -45,6 +45,7 @@ pub use markers::{Marker, MarkerOutcome};
 pub use transaction::{Transaction, TransactionState, TxnPartition};
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use crate::compat::transactions::*;
 use crate::record::RecordError;
 use crate::shard::{Token, append_error};
@@ -217,15 +218,16 @@ impl TxnWrite {
 /// Effects for the host to apply.
 #[derive(Debug, Default)]
 #[must_use = "dropping an output loses its writes, markers and responses"]
-pub struct TxnOutput {
+#[non_exhaustive]
+pub struct TxnShardOutput {
     /// Records to append, each as a batch of its own.
     pub writes: Vec<TxnWrite>,
     /// Responses to send immediately.
-    pub answers: Vec<(Token, TxnResponse)>,
+    pub responses: Vec<(Token, TxnResponse)>,
     /// Markers to send.
     pub markers: Vec<Marker>,
     /// Requests that need a producer id.
-    pub wants_id: Vec<PendingProducerId>,
+    pub id_requests: Vec<PendingProducerId>,
 }
 
 /// The in-memory state of a transactional id.
@@ -300,12 +302,12 @@ impl TransactionShard {
     }
 
     /// Finishes loading and resumes prepared transactions. All replayed records must be committed.
-    pub fn on_loaded(&mut self, now: Now) -> TxnOutput {
+    pub fn handle_loaded(&mut self, now: Now) -> TxnShardOutput {
         self.next_abort = Some(now.monotonic + self.config.abort_interval);
         self.next_expiry = Some(now.monotonic + self.config.expiry_interval);
         let prepared = self.entries.iter().filter(|(_, found)| found.current.state.is_prepared());
         let prepared: Vec<String> = prepared.map(|(id, _)| id.clone()).collect();
-        let mut output = TxnOutput::default();
+        let mut output = TxnShardOutput::default();
         for id in prepared {
             self.begin_markers(&id, now, &mut output);
         }
@@ -313,14 +315,14 @@ impl TransactionShard {
     }
 
     /// Handles a request for the transactional id `id`.
-    pub fn on_request(
+    pub fn handle_request(
         &mut self,
         token: Token,
         id: &str,
         request: TxnRequest,
         now: Now,
-    ) -> TxnOutput {
-        let mut output = TxnOutput::default();
+    ) -> TxnShardOutput {
+        let mut output = TxnShardOutput::default();
         match request {
             request @ TxnRequest::Init { .. } => {
                 self.init(token, id, request, None, now, &mut output);
@@ -338,7 +340,7 @@ impl TransactionShard {
             }
             TxnRequest::Verify { producer, partitions } => {
                 let response = self.verify(id, producer, &partitions);
-                output.answers.push((token, response));
+                output.responses.push((token, response));
             }
             request @ TxnRequest::End { .. } => {
                 self.end(token, id, request, None, now, &mut output);
@@ -348,17 +350,17 @@ impl TransactionShard {
     }
 
     /// Resumes a request with the result of producer id allocation.
-    pub fn on_producer_id(
+    pub fn handle_producer_id(
         &mut self,
         pending: PendingProducerId,
         allocated: Result<ProducerId, ErrorCode>,
         now: Now,
-    ) -> TxnOutput {
-        let mut output = TxnOutput::default();
+    ) -> TxnShardOutput {
+        let mut output = TxnShardOutput::default();
         let PendingProducerId { token, id, request } = pending;
         match (allocated, request) {
             (Err(error), request) => {
-                output.answers.push((token, TxnResponse::reject(&request, error)));
+                output.responses.push((token, TxnResponse::reject(&request, error)));
             }
             (Ok(allocated), request @ TxnRequest::Init { .. }) => {
                 self.init(token, &id, request, Some(allocated), now, &mut output);
@@ -371,8 +373,8 @@ impl TransactionShard {
     }
 
     /// Applies a write whose record is committed.
-    pub fn on_committed(&mut self, write: TxnWrite, now: Now) -> TxnOutput {
-        let mut output = TxnOutput { answers: write.responses, ..TxnOutput::default() };
+    pub fn handle_committed(&mut self, write: TxnWrite, now: Now) -> TxnShardOutput {
+        let mut output = TxnShardOutput { responses: write.responses, ..TxnShardOutput::default() };
         let Some(next) = write.next else {
             self.entries.remove(&write.id);
             return output;
@@ -387,12 +389,12 @@ impl TransactionShard {
     }
 
     /// Handles an append that failed with `error` and wrote nothing.
-    pub fn on_write_failed(
+    pub fn handle_write_failed(
         &mut self,
         mut write: TxnWrite,
         error: ErrorCode,
         now: Now,
-    ) -> TxnOutput {
+    ) -> TxnShardOutput {
         let responses = write.fail_responses(append_error(error));
         if let Some(entry) = self.entries.get_mut(&write.id) {
             entry.is_writing = false;
@@ -403,12 +405,12 @@ impl TransactionShard {
                 self.entries.remove(&write.id);
             }
         }
-        TxnOutput { answers: responses, ..TxnOutput::default() }
+        TxnShardOutput { responses, ..TxnShardOutput::default() }
     }
 
     /// Runs due retries, transaction timeouts and transactional id expiration.
-    pub fn on_tick(&mut self, now: Now) -> TxnOutput {
-        let mut output = TxnOutput::default();
+    pub fn handle_tick(&mut self, now: Now) -> TxnShardOutput {
+        let mut output = TxnShardOutput::default();
         let is_due = |at: &Instant| *at <= now.monotonic;
         let due = self.retries.iter().filter(|(_, at)| is_due(at));
         let due: Vec<String> = due.map(|(id, _)| id.clone()).collect();
@@ -427,14 +429,14 @@ impl TransactionShard {
         output
     }
 
-    /// When [`TransactionShard::on_tick`] must be called next.
+    /// When [`TransactionShard::handle_tick`] must be called next.
     pub fn next_deadline(&self) -> Option<Instant> {
         let retry = self.retries.values().min().copied();
         retry.into_iter().chain(self.next_abort).chain(self.next_expiry).min()
     }
 
     /// Aborts transactions that exceeded their timeout and fences their producers.
-    fn abort_timed_out(&mut self, now: Now, output: &mut TxnOutput) {
+    fn abort_timed_out(&mut self, now: Now, output: &mut TxnShardOutput) {
         for (id, entry) in &mut self.entries {
             let current = &entry.current;
             let deadline = current.start_ms.saturating_add(i64::from(current.timeout_ms));
@@ -449,7 +451,7 @@ impl TransactionShard {
     }
 
     /// Deletes idle transactional ids, spreading a large backlog over several ticks.
-    fn expire(&mut self, now: Now, output: &mut TxnOutput) {
+    fn expire(&mut self, now: Now, output: &mut TxnShardOutput) {
         let expiration = i64::try_from(self.config.id_expiration.as_millis()).unwrap_or(i64::MAX);
         for (id, entry) in &mut self.entries {
             if output.writes.len() >= MAX_EXPIRED_PER_TICK {
@@ -471,7 +473,7 @@ impl TransactionShard {
         id: &str,
         next: Transaction,
         response: Option<(Token, TxnResponse)>,
-        output: &mut TxnOutput,
+        output: &mut TxnShardOutput,
     ) {
         if let Some(entry) = self.entries.get_mut(id) {
             entry.is_writing = true;

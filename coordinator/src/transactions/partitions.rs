@@ -5,7 +5,7 @@ use protocol::ErrorCode;
 use replication::time::Now;
 
 use super::transaction::{TransactionState, TxnPartition};
-use super::{ProducerIdAndEpoch, TransactionShard, TxnOutput, TxnResponse};
+use super::{ProducerIdAndEpoch, TransactionShard, TxnResponse, TxnShardOutput};
 use crate::shard::Token;
 
 impl TransactionShard {
@@ -18,10 +18,10 @@ impl TransactionShard {
         partitions: Vec<TxnPartition>,
         raises_epoch: bool,
         now: Now,
-        output: &mut TxnOutput,
+        output: &mut TxnShardOutput,
     ) {
         if let Err(error) = self.check_add(id, producer) {
-            return output.answers.push((token, TxnResponse::all(&partitions, error)));
+            return output.responses.push((token, TxnResponse::all(&partitions, error)));
         }
         let response = TxnResponse::all(&partitions, ErrorCode::None);
         let Some(entry) = self.entries.get(id) else { return };
@@ -29,7 +29,7 @@ impl TransactionShard {
         let is_known = current.state == TransactionState::Ongoing
             && partitions.iter().all(|at| current.partitions.contains(at));
         if is_known {
-            return output.answers.push((token, response));
+            return output.responses.push((token, response));
         }
         let next = current.with_partitions(&partitions, raises_epoch, now.wall_clock_ms);
         self.write(id, next, Some((token, response)), output);

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use coordinator::{
-    Caller, Output, Record, Response, Shard, ShardConfig, Token, Topics, Write, fail_response,
+    Caller, Record, Response, Shard, ShardConfig, ShardOutput, Token, Topics, Write, fail_response,
 };
 use protocol::{ErrorCode, Offset, Request, RequestBody, ResponseBody, Uuid};
 use replication::time::{Instant, Now};
@@ -113,7 +113,7 @@ impl Harness {
             seed: 1,
             next_token: 0,
         };
-        let output = harness.shard.on_loaded(&harness.topics, harness.now());
+        let output = harness.shard.handle_loaded(&harness.topics, harness.now());
         harness.apply_output(output);
         harness
     }
@@ -147,7 +147,7 @@ impl Harness {
             Caller { client_id: client_id.to_owned(), client_host: "/127.0.0.1".to_owned() };
         let now = self.now();
         let output =
-            self.shard.on_request(Token(token), &caller, version, request, &self.topics, now);
+            self.shard.handle_request(Token(token), &caller, version, request, &self.topics, now);
         self.apply_output(output);
         token
     }
@@ -174,25 +174,25 @@ impl Harness {
                 break;
             }
             self.clock = self.clock.max(at);
-            let output = self.shard.on_tick(&self.topics, self.now());
+            let output = self.shard.handle_tick(&self.topics, self.now());
             self.apply_output(output);
         }
         self.clock = end;
     }
 
     pub fn topics_changed(&mut self) {
-        let output = self.shard.on_topics_changed(&self.topics, self.now());
+        let output = self.shard.handle_topics_changed(&self.topics, self.now());
         self.apply_output(output);
     }
 
     /// Applies an output according to the host contract.
-    pub fn apply_output(&mut self, output: Output) {
+    pub fn apply_output(&mut self, output: ShardOutput) {
         let mut writes: VecDeque<Write> = VecDeque::new();
         let mut next = Some(output);
         loop {
             if let Some(output) = next.take() {
                 writes.extend(output.writes);
-                for outgoing in output.answers {
+                for outgoing in output.responses {
                     self.deliver(outgoing);
                 }
             }
@@ -201,14 +201,14 @@ impl Harness {
         }
     }
 
-    fn append(&mut self, write: Write) -> Output {
+    fn append(&mut self, write: Write) -> ShardOutput {
         assert!(!write.records.is_empty(), "a write without records");
         let now = self.now();
         let groups: Vec<String> =
             write.records.iter().map(|record| record.group().to_owned()).collect();
         if let Some(error) = self.failures.pop_front().flatten() {
             self.unwritten.extend(groups);
-            return self.shard.on_write_failed(write, error, &self.topics, now);
+            return self.shard.handle_write_failed(write, error, &self.topics, now);
         }
         let base = Offset(i64::try_from(self.log.len()).expect("a log length that fits in i64"));
         self.batches.push(write.records.len());
@@ -221,7 +221,7 @@ impl Harness {
             }
             self.log.push((read, now.wall_clock_ms));
         }
-        self.shard.on_written(write, base, now.wall_clock_ms, &self.topics, now)
+        self.shard.handle_written(write, base, now.wall_clock_ms, &self.topics, now)
     }
 
     fn deliver(&mut self, outgoing: Response) {
@@ -246,12 +246,12 @@ impl Harness {
 
     /// Rebuilds the shard from the log, as a new leader would.
     pub fn reload(&mut self) {
-        for outgoing in self.shard.on_unloaded() {
+        for outgoing in self.shard.handle_unloaded() {
             self.deliver(outgoing);
         }
         self.seed += 1;
         self.shard = replayed(&self.log, self.config.clone(), self.seed);
-        let output = self.shard.on_loaded(&self.topics, self.now());
+        let output = self.shard.handle_loaded(&self.topics, self.now());
         self.apply_output(output);
     }
 

@@ -61,7 +61,7 @@ fn offset(harness: &mut Harness, require_stable: bool) -> Result<i64, i16> {
 
 fn end(harness: &mut Harness, producer: i64, commit: bool) {
     let at = Offset(i64::try_from(harness.log.len()).unwrap());
-    harness.shard.on_marker(ProducerId(producer), commit, at);
+    harness.shard.handle_marker(ProducerId(producer), commit, at);
 }
 
 #[test]
@@ -120,9 +120,9 @@ fn replay_restores_transactional_offsets() {
         assert!(matches!(record, Record::OffsetCommit(..)));
         shard.replay_transactional(ProducerId(5 + at), record, Offset(at));
     }
-    shard.on_marker(ProducerId(6), false, Offset(2));
-    shard.on_marker(ProducerId(5), true, Offset(3));
-    let output = shard.on_loaded(&harness.topics, harness.now());
+    shard.handle_marker(ProducerId(6), false, Offset(2));
+    shard.handle_marker(ProducerId(5), true, Offset(3));
+    let output = shard.handle_loaded(&harness.topics, harness.now());
     harness.shard = shard;
     harness.apply_output(output);
     assert_eq!(offset(&mut harness, true), Ok(70));

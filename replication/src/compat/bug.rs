@@ -71,3 +71,9 @@ impl From<Bug> for HistoricalBug {
 pub fn select(bugs: &[Bug]) {
     enable(&bugs.iter().copied().map(Bug::successor).collect::<Vec<_>>());
 }
+
+/// See [`crate::bugs::activate`].
+#[cfg(feature = "historical-bugs")]
+pub fn set(bugs: &[Bug]) {
+    crate::bugs::activate(&bugs.iter().copied().map(Bug::successor).collect::<Vec<_>>());
+}

@@ -1,6 +1,7 @@
 //! Arithmetic of producer sequence numbers: 31 bits, so 0 follows 2147483647 (rule X01).
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use crate::compat::sequence::*;
 
 /// The sequence of a non-idempotent batch, or of a producer that has not written yet.

@@ -1,4 +1,5 @@
 //! The adapters that keep released paths working.
+#![allow(deprecated)]
 
 use protocol::{ErrorCode, LeaderEpoch, Offset};
 use replication::LogOffsetMetadata;

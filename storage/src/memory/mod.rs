@@ -31,6 +31,7 @@ pub use file::SimFile;
 pub use io_faults::{IoFaultKind, IoOperation, OneShotFault, crc_protected_positions};
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use crate::compat::io_fault::IoFault;
 pub use random::SimRandom;
 

@@ -8,10 +8,11 @@ use broker::config::BrokerConfig;
 use broker::host::{Node, NodeOptions};
 use protocol::messages::FetchRequest;
 use protocol::{ErrorCode, NodeId};
-use replication::bugs::{self, Bug};
+use replication::bugs::{self, HistoricalBug};
 use testkit::client::{Client, fetch_partition, fetch_request, new_topic_request};
+use testkit::model::ClusterSetup;
 use testkit::real::free_ports;
-use testkit::sim::{SimConfig, Simulation};
+use testkit::sim::{SimSetup, Simulation};
 
 const TOPIC: &str = "orders";
 
@@ -60,12 +61,12 @@ async fn start_node(dir: &std::path::Path) -> Result<Node> {
 #[tokio::test(flavor = "current_thread")]
 async fn a_real_node_has_no_bug_on_the_thread_of_a_simulation_that_has_one() -> Result<()> {
     let dir = tempfile::tempdir()?;
-    bugs::set(&Bug::ALL);
+    bugs::activate(HistoricalBug::ALL);
     let node = start_node(dir.path()).await?;
-    assert!(!Bug::ALL.into_iter().any(bugs::is_active));
+    assert!(!HistoricalBug::ALL.iter().copied().any(bugs::is_active));
 
-    let config = SimConfig { nodes: 1, bugs: vec![Bug::NoEpochFencing], ..SimConfig::new(1) };
-    let mut simulation = Simulation::new(config)?;
+    let setup = SimSetup::of(ClusterSetup::with_brokers(1), 1);
+    let mut simulation = setup.with_bugs(&[HistoricalBug::NoEpochFencing]).start()?;
     simulation.wait_until_all_live()?;
     simulation.create_topic(TOPIC, &[&[1]], &[])?;
     simulation.wait_for_leader(TOPIC, 0, None)?;

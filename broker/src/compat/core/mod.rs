@@ -9,8 +9,6 @@ pub mod groups;
 mod partition;
 pub mod replicas;
 pub(crate) mod reply;
-#[cfg(test)]
-mod tests;
 pub mod transactions;
 
 use replication::time::Instant;

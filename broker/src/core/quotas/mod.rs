@@ -38,6 +38,7 @@ use super::host::ClientIdentity;
 use sensors::Sensors;
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use crate::compat::core::quota_names::*;
 
 /// The resource that a quota limits.

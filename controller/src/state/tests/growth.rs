@@ -152,6 +152,7 @@ fn config_changes_are_flat() {
 #[test]
 fn released_getters_follow_changes_and_leave_earlier_images() {
     let mut cluster = Cluster::of(&[1]);
+    #[allow(deprecated)]
     let counts = |image: &ClusterImage| (image.quotas().len(), image.scram_credentials().len());
     assert_eq!(counts(&cluster.follower), (0, 0));
     let earlier = cluster.follower.clone();

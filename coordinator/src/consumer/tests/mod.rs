@@ -15,7 +15,7 @@ use replication::time::{Instant, Now};
 
 use super::group::ConsumerGroup;
 use crate::record::Record;
-use crate::shard::{Caller, Output, Response, Shard, ShardConfig, Token, Topics};
+use crate::shard::{Caller, Response, Shard, ShardConfig, ShardOutput, Token, Topics};
 
 /// The number of property test cases: `PROPTEST_CASES` if set, otherwise `default`.
 pub(super) fn cases(default: u32) -> u32 {
@@ -91,7 +91,7 @@ impl Host {
     pub(super) fn new(config: ShardConfig, cluster: Cluster) -> Host {
         let now = Now { monotonic: Instant::ZERO, wall_clock_ms: 1_700_000_000_000 };
         let mut shard = Shard::new(config.clone(), 1);
-        assert!(shard.on_loaded(&cluster, now).is_empty());
+        assert!(shard.handle_loaded(&cluster, now).is_empty());
         Host {
             shard,
             config,
@@ -114,8 +114,14 @@ impl Host {
         let caller = Caller { client_id: "probe".to_owned(), client_host: "/127.0.0.1".to_owned() };
         let token = Token(self.next_token);
         self.next_token += 1;
-        let output =
-            self.shard.on_request(token, &caller, version, request.into(), &self.cluster, self.now);
+        let output = self.shard.handle_request(
+            token,
+            &caller,
+            version,
+            request.into(),
+            &self.cluster,
+            self.now,
+        );
         self.perform(output);
         (token, self.responses.remove(&token))
     }
@@ -130,7 +136,7 @@ impl Host {
         let end = self.now.monotonic + time;
         while let Some(at) = self.shard.next_deadline().filter(|at| *at <= end) {
             self.set_clock(at.max(self.now.monotonic));
-            let output = self.shard.on_tick(&self.cluster, self.now);
+            let output = self.shard.handle_tick(&self.cluster, self.now);
             self.perform(output);
         }
         self.set_clock(end);
@@ -143,22 +149,22 @@ impl Host {
             i64::try_from(passed.as_millis()).expect("a duration that fits in i64");
     }
 
-    fn perform(&mut self, output: Output) {
+    fn perform(&mut self, output: ShardOutput) {
         let mut outputs = std::collections::VecDeque::from([output]);
         while let Some(output) = outputs.pop_front() {
             for write in output.writes {
                 assert!(!write.records.is_empty());
                 outputs.push_back(if std::mem::take(&mut self.fail_next) {
                     let error = ErrorCode::NotEnoughReplicas;
-                    self.shard.on_write_failed(write, error, &self.cluster, self.now)
+                    self.shard.handle_write_failed(write, error, &self.cluster, self.now)
                 } else {
                     let base = Offset(self.log.len() as i64);
                     self.log.extend(write.records.iter().cloned());
                     let ms = self.now.wall_clock_ms;
-                    self.shard.on_written(write, base, ms, &self.cluster, self.now)
+                    self.shard.handle_written(write, base, ms, &self.cluster, self.now)
                 });
             }
-            for Response { token, response, seen } in output.answers {
+            for Response { token, response, seen } in output.responses {
                 assert!(seen.is_none_or(|seen| seen.0 < self.log.len() as i64));
                 assert!(self.responses.insert(token, response).is_none(), "duplicate response");
             }
@@ -167,10 +173,11 @@ impl Host {
 
     /// Simulates a failover: reloads the log and loses all soft state.
     pub(super) fn reload(&mut self) {
-        self.responses.extend(self.shard.on_unloaded().into_iter().map(|a| (a.token, a.response)));
+        self.responses
+            .extend(self.shard.handle_unloaded().into_iter().map(|a| (a.token, a.response)));
         self.loads += 1;
         self.shard = loaded(&self.config, self.loads, &self.log);
-        let output = self.shard.on_loaded(&self.cluster, self.now);
+        let output = self.shard.handle_loaded(&self.cluster, self.now);
         self.perform(output);
     }
 

@@ -46,23 +46,24 @@ impl Host {
         }
     }
 
-    pub(super) fn apply_output(&mut self, output: TxnOutput) {
-        self.responses.extend(output.answers);
+    pub(super) fn apply_output(&mut self, output: TxnShardOutput) {
+        self.responses.extend(output.responses);
         self.sent.extend(output.markers.iter().cloned());
         self.markers.extend(output.markers);
         for write in output.writes {
             if self.rejects_appends {
                 let more =
-                    self.shard.on_write_failed(write, ErrorCode::NotEnoughReplicas, self.now);
+                    self.shard.handle_write_failed(write, ErrorCode::NotEnoughReplicas, self.now);
                 self.apply_output(more);
                 continue;
             }
             self.log.push(write.encode().unwrap());
             self.open.push(write);
         }
-        for pending in output.wants_id {
+        for pending in output.id_requests {
             self.next_id += 1;
-            let more = self.shard.on_producer_id(pending, Ok(ProducerId(self.next_id)), self.now);
+            let more =
+                self.shard.handle_producer_id(pending, Ok(ProducerId(self.next_id)), self.now);
             self.apply_output(more);
         }
     }
@@ -71,7 +72,7 @@ impl Host {
     pub(super) fn commit(&mut self) {
         while !self.open.is_empty() {
             let write = self.open.remove(0);
-            let output = self.shard.on_committed(write, self.now);
+            let output = self.shard.handle_committed(write, self.now);
             self.apply_output(output);
         }
     }
@@ -79,7 +80,7 @@ impl Host {
     /// Completes every in-flight marker with `outcome`.
     pub(super) fn end_markers(&mut self, outcome: MarkerOutcome) {
         for marker in std::mem::take(&mut self.markers) {
-            let output = self.shard.on_marker(&marker, outcome, self.now);
+            let output = self.shard.handle_marker(&marker, outcome, self.now);
             self.apply_output(output);
         }
     }
@@ -99,14 +100,14 @@ impl Host {
         for (key, value) in self.log.clone() {
             self.shard.replay(key, value).unwrap();
         }
-        let output = self.shard.on_loaded(self.now);
+        let output = self.shard.handle_loaded(self.now);
         self.apply_output(output);
     }
 
     pub(super) fn wait(&mut self, time: Duration) {
         self.now.monotonic = self.now.monotonic + time;
         self.now.wall_clock_ms += i64::try_from(time.as_millis()).unwrap();
-        let output = self.shard.on_tick(self.now);
+        let output = self.shard.handle_tick(self.now);
         self.apply_output(output);
     }
 
@@ -114,7 +115,7 @@ impl Host {
     pub(super) fn send(&mut self, id: &str, request: TxnRequest) -> Token {
         let token = Token(self.next_token);
         self.next_token += 1;
-        let output = self.shard.on_request(token, id, request, self.now);
+        let output = self.shard.handle_request(token, id, request, self.now);
         self.apply_output(output);
         token
     }

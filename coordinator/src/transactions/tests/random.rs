@@ -40,7 +40,7 @@ type Outcomes = BTreeMap<(ProducerId, ProducerEpoch), bool>;
 
 fn run(steps: &[Step], raises_epoch: bool) {
     let mut host = Host::new();
-    let output = host.shard.on_loaded(host.now);
+    let output = host.shard.handle_loaded(host.now);
     host.apply_output(output);
     let mut known = producer(-1, -1);
     let mut newest = BTreeMap::new();

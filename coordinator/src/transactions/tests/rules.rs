@@ -102,7 +102,7 @@ fn init_aborts_an_open_transaction_and_must_be_retried() {
 #[test]
 fn timed_out_transaction_is_aborted_and_its_producer_fenced() {
     let mut host = Host::new();
-    let output = host.shard.on_loaded(host.now);
+    let output = host.shard.handle_loaded(host.now);
     host.apply_output(output);
     let current = host.started();
     host.add(current, &[0]);
@@ -119,7 +119,7 @@ fn timed_out_transaction_is_aborted_and_its_producer_fenced() {
 #[test]
 fn idle_transactional_id_expires_after_a_week() {
     let mut host = Host::new();
-    let output = host.shard.on_loaded(host.now);
+    let output = host.shard.handle_loaded(host.now);
     host.apply_output(output);
     host.started();
     host.wait(Duration::from_secs(7 * 24 * 3600));
@@ -339,11 +339,11 @@ fn expiration_backlog_is_spread_over_ticks() {
     for at in 0..MAX_EXPIRED_PER_TICK + 5 {
         let token = Token(1_000_000 + at as u64);
         let request = TxnRequest::Init { expected: None, timeout_ms: 1 };
-        let output = host.shard.on_request(token, &format!("{at}"), request, host.now);
+        let output = host.shard.handle_request(token, &format!("{at}"), request, host.now);
         host.apply_output(output);
     }
     host.commit();
-    let output = host.shard.on_loaded(host.now);
+    let output = host.shard.handle_loaded(host.now);
     host.apply_output(output);
     host.wait(Duration::from_secs(8 * 24 * 3600));
     assert_eq!(host.open.len(), MAX_EXPIRED_PER_TICK);

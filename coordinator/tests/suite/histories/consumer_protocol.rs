@@ -334,7 +334,7 @@ impl History {
     fn compare_with_log(&mut self) {
         let (topics, now) = (&self.harness.topics, self.harness.now());
         let mut other = replayed(&self.harness.log, self.harness.config.clone(), 0);
-        let _ = other.on_loaded(topics, now);
+        let _ = other.handle_loaded(topics, now);
         let describe = |shard: &mut Shard| {
             let group_ids = vec![GROUP.to_owned()];
             let group = ConsumerGroupDescribeRequest { group_ids, ..Default::default() };

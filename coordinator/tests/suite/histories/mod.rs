@@ -385,7 +385,7 @@ impl History {
     /// rebalancing.
     fn compare_with_log(&mut self) {
         let mut other = replayed(&self.harness.log, self.harness.config.clone(), 0);
-        let _ = other.on_loaded(&self.harness.topics, self.harness.now());
+        let _ = other.handle_loaded(&self.harness.topics, self.harness.now());
         for group in GROUPS {
             let (topics, now) = (&self.harness.topics, self.harness.now());
             let describe = |shard: &mut Shard| {
@@ -447,9 +447,9 @@ fn query(
     request: RequestBody,
 ) -> ResponseBody {
     let caller = Caller { client_id: "model".into(), client_host: "/127.0.0.1".into() };
-    let output = shard.on_request(Token(u64::MAX), &caller, version, request, topics, now);
+    let output = shard.handle_request(Token(u64::MAX), &caller, version, request, topics, now);
     assert!(output.writes.is_empty());
-    output.answers.into_iter().next().expect("a response").response
+    output.responses.into_iter().next().expect("a response").response
 }
 
 fn run(steps: Vec<Step>) {

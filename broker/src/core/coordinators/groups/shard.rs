@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use coordinator::{
-    Caller, Output, Record, Response, Token, Write, append_error, fail_response, reject_request,
+    Caller, Record, Response, ShardOutput, Token, Write, append_error, fail_response,
+    reject_request,
 };
 use protocol::messages::HeartbeatResponse;
 use protocol::records::{BatchBuilder, Codec, ProducerStamp};
@@ -79,8 +80,14 @@ impl GroupShard {
         }
         let token = context.next_token();
         self.pending.insert(token, (version, reply));
-        let output =
-            self.machine.on_request(token, caller, version, request, context.metadata, context.now);
+        let output = self.machine.handle_request(
+            token,
+            caller,
+            version,
+            request,
+            context.metadata,
+            context.now,
+        );
         self.apply(output, context);
         // A request schedules regex resolution as a timer that is due at once. Run it while the
         // member's permissions are known; a later tick would match every topic.
@@ -91,7 +98,7 @@ impl GroupShard {
 
     fn run_due_timers(&mut self, context: &mut Context<'_, Self>) {
         if self.next_deadline().is_some_and(|at| at <= context.now.monotonic) {
-            let output = self.machine.on_tick(context.metadata, context.now);
+            let output = self.machine.handle_tick(context.metadata, context.now);
             self.apply(output, context);
         }
     }
@@ -110,7 +117,7 @@ impl GroupShard {
         match context.append(&marker.batch) {
             Err(error) => context.respond(reply, marker_response(error)),
             Ok(offset) => {
-                self.machine.on_marker(marker.ending.producer.0, marker.commit, offset);
+                self.machine.handle_marker(marker.ending.producer.0, marker.commit, offset);
                 let (token, response) = (context.next_token(), marker_response(ErrorCode::None));
                 context.await_commit(
                     offset,
@@ -124,23 +131,25 @@ impl GroupShard {
     /// Called when topics or partitions have been created or deleted.
     pub(super) fn on_topics_changed(&mut self, context: &mut Context<'_, Self>) {
         if context.check_active().is_ok() {
-            let output = self.machine.on_topics_changed(context.metadata, context.now);
+            let output = self.machine.handle_topics_changed(context.metadata, context.now);
             self.apply(output, context);
         }
     }
 
     /// Appends the writes in order and feeds each result back into the state machine.
-    fn apply(&mut self, output: Output, context: &mut Context<'_, Self>) {
+    fn apply(&mut self, output: ShardOutput, context: &mut Context<'_, Self>) {
         let (topics, now) = (context.metadata, context.now);
         let mut writes = VecDeque::from(output.writes);
-        self.respond(output.answers, context);
+        self.respond(output.responses, context);
         while let Some(write) = writes.pop_front() {
             let more = match context.write(encode(&write, self.compression, now)) {
-                Ok(base) => self.machine.on_written(write, base, now.wall_clock_ms, topics, now),
-                Err(error) => self.machine.on_write_failed(write, error, topics, now),
+                Ok(base) => {
+                    self.machine.handle_written(write, base, now.wall_clock_ms, topics, now)
+                }
+                Err(error) => self.machine.handle_write_failed(write, error, topics, now),
             };
             writes.extend(more.writes);
-            self.respond(more.answers, context);
+            self.respond(more.responses, context);
         }
     }
 
@@ -179,7 +188,7 @@ impl Shard for GroupShard {
     fn replay(&mut self, entry: LogEntry) -> Result<(), String> {
         match entry {
             LogEntry::Marker { offset, producer, commit } => {
-                self.machine.on_marker(producer, commit, offset);
+                self.machine.handle_marker(producer, commit, offset);
             }
             LogEntry::Record { offset, timestamp_ms, key, value, transaction } => {
                 let record = Record::decode(key, value).map_err(|error| error.to_string())?;
@@ -195,7 +204,7 @@ impl Shard for GroupShard {
     }
 
     fn on_loaded(&mut self, context: &mut Context<'_, Self>) {
-        let output = self.machine.on_loaded(context.metadata, context.now);
+        let output = self.machine.handle_loaded(context.metadata, context.now);
         self.apply(output, context);
     }
 
@@ -214,7 +223,7 @@ impl Shard for GroupShard {
     }
 
     fn on_unloaded(&mut self, items: Vec<DelayedResponse>, context: &mut Context<'_, Self>) {
-        for Response { token, response, .. } in self.machine.on_unloaded() {
+        for Response { token, response, .. } in self.machine.handle_unloaded() {
             if let Some((_, reply)) = self.pending.remove(&token) {
                 context.respond(reply, response);
             }

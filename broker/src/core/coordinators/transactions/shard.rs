@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use coordinator::Token;
 use coordinator::transactions::{
-    Marker, MarkerOutcome, PendingProducerId, TransactionConfig, TransactionShard, TxnOutput,
-    TxnRequest, TxnResponse, TxnWrite,
+    Marker, MarkerOutcome, PendingProducerId, TransactionConfig, TransactionShard, TxnRequest,
+    TxnResponse, TxnShardOutput, TxnWrite,
 };
 use protocol::records::BatchBuilder;
 use protocol::{ErrorCode, Offset, ProducerId};
@@ -52,7 +52,7 @@ impl TxnShard {
         let token = context.next_token();
         self.pending.insert(token, reply);
         self.machine.set_version(*context.metadata);
-        let output = self.machine.on_request(token, id, request, context.now);
+        let output = self.machine.handle_request(token, id, request, context.now);
         self.apply([output].into(), context);
     }
 
@@ -65,7 +65,7 @@ impl TxnShard {
     ) {
         // The client needs a response even if leadership was lost in the meantime.
         let result = context.check_active().and(result);
-        let output = self.machine.on_producer_id(request, result, context.now);
+        let output = self.machine.handle_producer_id(request, result, context.now);
         self.apply([output].into(), context);
     }
 
@@ -78,9 +78,9 @@ impl TxnShard {
         if context.check_active().is_err() {
             return;
         }
-        let mut all = TxnOutput::default();
+        let mut all = TxnShardOutput::default();
         for (marker, outcome) in outcomes {
-            let output = self.machine.on_marker(marker, *outcome, context.now);
+            let output = self.machine.handle_marker(marker, *outcome, context.now);
             all.writes.extend(output.writes);
             all.markers.extend(output.markers);
         }
@@ -88,18 +88,18 @@ impl TxnShard {
     }
 
     /// Appends the writes in order and feeds failures back into the state machine.
-    fn apply(&mut self, mut outputs: VecDeque<TxnOutput>, context: &mut Context<'_, Self>) {
+    fn apply(&mut self, mut outputs: VecDeque<TxnShardOutput>, context: &mut Context<'_, Self>) {
         let now = context.now;
         while let Some(output) = outputs.pop_front() {
-            self.respond(output.answers, context);
+            self.respond(output.responses, context);
             context.effects().markers.extend(output.markers);
-            context.effects().id_requests.extend(output.wants_id);
+            context.effects().id_requests.extend(output.id_requests);
             for write in output.writes {
                 match context.write(encode(&write, now)) {
                     // Every write has its own offset, so no token is needed to order them.
                     Ok(base) => context.await_commit(base, Token(0), write),
                     Err(error) => {
-                        outputs.push_back(self.machine.on_write_failed(write, error, now))
+                        outputs.push_back(self.machine.handle_write_failed(write, error, now))
                     }
                 }
             }
@@ -142,7 +142,7 @@ impl Shard for TxnShard {
     }
 
     fn on_loaded(&mut self, context: &mut Context<'_, Self>) {
-        let output = self.machine.on_loaded(context.now);
+        let output = self.machine.handle_loaded(context.now);
         self.apply([output].into(), context);
     }
 
@@ -150,7 +150,7 @@ impl Shard for TxnShard {
         let mut outputs = VecDeque::new();
         if self.next_deadline().is_some_and(|at| at <= context.now.monotonic) {
             self.machine.set_version(*context.metadata);
-            outputs.push_back(self.machine.on_tick(context.now));
+            outputs.push_back(self.machine.handle_tick(context.now));
         }
         context.expire(|mut write, context| {
             self.respond(write.fail_responses(ErrorCode::CoordinatorNotAvailable), context);
@@ -160,8 +160,10 @@ impl Shard for TxnShard {
     }
 
     fn on_committed(&mut self, items: Vec<TxnWrite>, context: &mut Context<'_, Self>) {
-        let outputs =
-            items.into_iter().map(|write| self.machine.on_committed(write, context.now)).collect();
+        let outputs = items
+            .into_iter()
+            .map(|write| self.machine.handle_committed(write, context.now))
+            .collect();
         self.apply(outputs, context);
     }
 
