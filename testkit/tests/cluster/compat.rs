@@ -5,8 +5,13 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use testkit::model::{Action, ErrorKind};
-use testkit::real::{Cluster, EpochStart, FetchSessions, FollowerSession, NodeState};
+use protocol::ApiKey;
+use testkit::model::driver::LinkEffect;
+use testkit::model::{Action, ErrorKind, MessageType};
+use testkit::real::{
+    Cluster, EpochStart, Fault, FaultKind, FetchSessions, FollowerSession, Hosting, LinkFilter,
+    Message, NodeSpec, NodeState, Proxy, Supervisor,
+};
 
 use crate::faults::{TOPIC, fast_failover, produce};
 
@@ -85,5 +90,25 @@ fn create_topic_sends_no_fetch_request() -> Result<()> {
     assert_eq!(fetches(&cluster)?, 0.0);
     cluster.snapshot(false);
     assert!(fetches(&cluster)? > 0.0);
+    Ok(())
+}
+
+#[test]
+fn released_faults_and_node_specs_convert_to_their_successors_and_back() -> Result<()> {
+    let proxy = Proxy::start()?;
+    let (faults, way) = (proxy.faults(), LinkFilter::between(1, 2));
+    let harm = FaultKind::Hold(Message::Answer(ApiKey::Fetch));
+    assert_eq!(harm.to_string(), "hold answer:Fetch");
+    let id = faults.add(way, harm)?;
+    let effect = LinkEffect::Hold(MessageType::Response(ApiKey::Fetch));
+    assert_eq!(faults.find(id).map(|it| (it.filter, it.effect)), Some((way, effect)));
+    assert_eq!(faults.end(id), Some(Fault { id, way, harm, held: 0, met: 0 }));
+    assert!(faults.active().is_empty());
+
+    let spec = NodeSpec { folder: "node1".into(), ..NodeSpec::default() };
+    let supervisor = Supervisor::new(Hosting::OneProcess, None, [(1, spec.clone())].into());
+    assert_eq!(supervisor.launch_of(1)?.dir, spec.folder);
+    assert_eq!(supervisor.spec(1)?.folder, spec.folder);
+    assert!(supervisor.spec(2).is_err());
     Ok(())
 }
