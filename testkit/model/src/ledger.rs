@@ -19,12 +19,19 @@ pub struct Tally {
     pub lost: usize,
     /// Surplus copies of produced values in the leader's log.
     pub duplicated: usize,
+    /// Acknowledged records that are missing where compaction may have removed them. They may also
+    /// have been lost, but `lost` does not include them.
+    pub uncounted: usize,
 }
 
 impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { acknowledged, lost, duplicated } = self;
-        write!(f, "{acknowledged} acknowledged, {lost} lost, {duplicated} duplicated")
+        let Self { acknowledged, lost, duplicated, uncounted } = self;
+        write!(f, "{acknowledged} acknowledged, {lost} lost, {duplicated} duplicated")?;
+        match uncounted {
+            0 => Ok(()),
+            _ => write!(f, "; not counted: {uncounted} that compaction may have removed"),
+        }
     }
 }
 
@@ -34,6 +41,17 @@ struct Produced {
     acknowledged: BTreeSet<(i64, String)>,
     /// For each value that was sent, the number of copies that the producer expects in the log.
     expected: BTreeMap<String, usize>,
+    /// Whether any record was part of a transaction.
+    is_transactional: bool,
+}
+
+impl Produced {
+    /// Whether compaction could explain that `log` has no record at `offset`. It keeps offsets, and
+    /// removes a log's last record only if a transaction marker follows.
+    fn is_gap(&self, offset: i64, log: &[Record]) -> bool {
+        let found = log.binary_search_by_key(&offset, |record| record.offset);
+        found.is_err_and(|next| next < log.len() || self.is_transactional)
+    }
 }
 
 /// The records that were produced to each partition.
@@ -42,6 +60,8 @@ pub struct Ledger {
     partitions: BTreeMap<(String, i32), Produced>,
     /// The number of acknowledged records in topics that were deleted.
     deleted: usize,
+    /// The topics that are or were compacted. Their gaps outlast a change of the policy.
+    compacted: BTreeSet<String>,
     /// What repeated checks of a partition have established so far.
     audits: BTreeMap<(String, i32), Audit>,
 }
@@ -77,12 +97,27 @@ impl Ledger {
         }
     }
 
+    pub(crate) fn mark_transactional(&mut self, topic: &str, partition: i32) {
+        self.entry(topic, partition).is_transactional = true;
+    }
+
+    pub(crate) fn mark_compacted(&mut self, topic: &str) {
+        self.compacted.insert(topic.to_owned());
+    }
+
+    /// Whether a topic is known to have been compacted at any time. If the engine did not configure
+    /// it so, it finds out when a check meets a gap in the log.
+    pub fn is_compacted(&self, topic: &str) -> bool {
+        self.compacted.contains(topic)
+    }
+
     /// Forgets a topic that was deleted.
     pub fn forget(&mut self, topic: &str) {
         let of_topic = self.partitions.iter().filter(|((name, _), _)| name == topic);
         self.deleted += of_topic.map(|(_, produced)| produced.acknowledged.len()).sum::<usize>();
         self.partitions.retain(|(name, _), _| name != topic);
         self.audits.retain(|(name, _), _| name != topic);
+        self.compacted.remove(topic);
     }
 
     /// The counts of deleted topics, whose records were acknowledged but are not lost.
@@ -96,12 +131,22 @@ impl Ledger {
     }
 
     /// The acknowledged values that `log` lacks. Records below `log_start` were deleted, not lost.
+    /// Those that compaction may have removed from a [compacted](Self::is_compacted) topic are omitted.
     pub fn lost(&self, topic: &str, partition: i32, log_start: i64, log: &[Record]) -> Vec<String> {
-        let acknowledged = self.get(topic, partition).into_iter().flat_map(|it| &it.acknowledged);
-        acknowledged
-            .filter(|record| is_lost(record, log_start, log))
+        let Some(produced) = self.get(topic, partition) else { return Vec::new() };
+        let is_compacted = self.is_compacted(topic);
+        let missing = produced.acknowledged.iter().filter(|record| is_lost(record, log_start, log));
+        missing
+            .filter(|(offset, _)| !(is_compacted && produced.is_gap(*offset, log)))
             .map(|(_, value)| value.clone())
             .collect()
+    }
+
+    /// The number of acknowledged records from `log_start` on whose absence compaction could explain.
+    pub(crate) fn gaps(&self, of: (&str, i32), log_start: i64, log: &[Record]) -> usize {
+        let Some(produced) = self.get(of.0, of.1) else { return 0 };
+        let offsets = produced.acknowledged.iter().map(|(offset, _)| *offset);
+        offsets.filter(|offset| *offset >= log_start && produced.is_gap(*offset, log)).count()
     }
 
     /// The surplus copies in `log`: those of a value beyond the first, and beyond the number of
@@ -128,6 +173,9 @@ impl Ledger {
         tally.acknowledged += produced.acknowledged.len();
         tally.lost += self.lost(of.0, of.1, log_start, log).len();
         tally.duplicated += duplicated.len();
+        if self.is_compacted(of.0) {
+            tally.uncounted += self.gaps(of, log_start, log);
+        }
     }
 }
 
@@ -161,6 +209,22 @@ mod tests {
         assert_eq!(ledger.lost("t", 0, 2, &[]), ["c"]);
         ledger.forget("t");
         assert!(ledger.lost("t", 0, 0, &[]).is_empty());
+    }
+
+    #[test]
+    fn compaction_explains_a_gap_but_not_a_replaced_record_or_a_missing_tail() {
+        let mut ledger = Ledger::default();
+        ledger.acknowledged("t", 0, 0, &strings(&["gap", "replaced", "kept", "tail"]));
+        let log = &log(&["gap", "other", "kept"])[1..];
+        assert_eq!(ledger.lost("t", 0, 0, log), ["gap", "replaced", "tail"]);
+        ledger.mark_compacted("t");
+        assert_eq!(ledger.lost("t", 0, 0, log), ["replaced", "tail"]);
+        ledger.mark_transactional("t", 0);
+        let mut tally = Tally::default();
+        ledger.count(&mut tally, ("t", 0), 0, log);
+        assert_eq!((tally.lost, tally.uncounted), (1, 2));
+        ledger.forget("t");
+        assert!(!ledger.is_compacted("t"));
     }
 
     #[test]

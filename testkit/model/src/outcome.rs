@@ -61,7 +61,8 @@ pub struct Outcome {
     /// The records that were read or lost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub records: Option<Vec<Record>>,
-    /// Why the records that were read are not the whole file: the log ends in a torn write.
+    /// What the result leaves out: a torn write at the end of a log, or records that compaction may
+    /// have removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
     /// The Fetch request of a `poll`.

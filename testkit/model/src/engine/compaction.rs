@@ -1,12 +1,15 @@
-//! `compact`: makes a partition's leader clean its log up to a chosen record.
+//! Finds out which topics are compacted, and makes a leader clean its log for `compact`.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use protocol::ResponseBody;
 use protocol::messages::FetchResponse;
 use protocol::records::BatchViews;
 use testkit_client::{error_name, fetch_partition, fetch_request};
 
 use super::state::timed_out;
+use super::topics::describe_configs_request;
 use super::{Run, outcome};
 use crate::action::{Compact, FETCH_BY_NAME, Produce, Text};
 use crate::error::Result;
@@ -16,7 +19,39 @@ use crate::{NodeId, Outcome};
 const FILLER: &str = "filler";
 const FILLER_INTERVAL: Duration = Duration::from_millis(250);
 
+const CLEANUP_POLICY: &str = "cleanup.policy";
+
+fn compacts(policy: &str) -> bool {
+    policy.split(',').any(|it| it.trim() == "compact")
+}
+
 impl Run<'_> {
+    /// Updates the ledger after a topic has been given `config`.
+    pub(super) fn note_cleanup_policy(&self, topic: &str, config: &BTreeMap<String, Text>) {
+        if config.get(CLEANUP_POLICY).is_some_and(|policy| compacts(&policy.0)) {
+            self.engine.ledger().mark_compacted(topic);
+        }
+    }
+
+    /// Requests the policy that a topic has from a default or from another client, and returns
+    /// whether that changed the ledger. The request takes simulated time, so it is reserved for logs
+    /// that have a gap.
+    pub(super) fn discover_compaction(&mut self, topic: &str) -> Result<bool> {
+        if self.engine.ledger().is_compacted(topic) {
+            return Ok(false);
+        }
+        let request = describe_configs_request(topic, vec![CLEANUP_POLICY.to_owned()]);
+        let Ok(ResponseBody::DescribeConfigs(response)) = self.call_any(None, 4, request)? else {
+            return Ok(false);
+        };
+        let mut configs = response.results.iter().flat_map(|result| &result.configs);
+        let is_compacted = configs.any(|config| config.value.as_deref().is_some_and(compacts));
+        if is_compacted {
+            self.engine.ledger().mark_compacted(topic);
+        }
+        Ok(is_compacted)
+    }
+
     /// The cleaner skips the active segment, and only an append rolls it.
     pub(super) fn compact(&mut self, compact: &Compact) -> Result<Outcome> {
         let Compact { topic, partition, offset } = compact;
@@ -30,6 +65,7 @@ impl Run<'_> {
             let written = self.produce(&filler)?;
             let leader = written.node.unwrap_or(-1);
             if !self.has_record(leader, compact)? {
+                self.discover_compaction(topic)?;
                 let summary = format!("node {leader} has removed the record at offset {offset}");
                 return Ok(Outcome {
                     node: written.node,

@@ -8,9 +8,10 @@ use super::topics::log_start;
 use super::{Run, outcome};
 use crate::action::Text;
 use crate::error::{Error, ErrorKind, Result};
+use crate::ledger::Findings;
 use crate::log_files::ReplicaFiles;
 use crate::snapshot::{Partition, Replica, State};
-use crate::text::{list, quote};
+use crate::text::{count, list, quote};
 use crate::{BackendKind, Condition, NodeId, Outcome, Record, Snapshot, Target, Who};
 
 /// The result of evaluating a condition once.
@@ -26,6 +27,8 @@ struct Evaluation {
     controller_epoch: Option<i32>,
     /// The committed records, if they were read.
     consumed: Option<Vec<Record>>,
+    /// What could not be checked.
+    warning: Option<String>,
 }
 
 impl Evaluation {
@@ -155,8 +158,14 @@ impl Run<'_> {
             if let Some((topic, records)) = condition.topic.as_ref().zip(evaluation.consumed) {
                 self.observer.on_read(self.driver.now(), topic, condition.partition, &records);
             }
-            let Evaluation { node, leader_epoch, controller_epoch, .. } = evaluation;
-            Outcome { node, leader_epoch, controller_epoch, ..outcome("as expected".to_owned()) }
+            let Evaluation { node, leader_epoch, controller_epoch, warning, .. } = evaluation;
+            Outcome {
+                node,
+                leader_epoch,
+                controller_epoch,
+                warning,
+                ..outcome("as expected".to_owned())
+            }
         }))
     }
 
@@ -347,10 +356,23 @@ impl Run<'_> {
             return Ok(());
         }
         let (index, from) = (seen.partition, log_start(seen, seen.leader));
-        let findings = match serving(snapshot, seen) {
+        let mut findings = match serving(snapshot, seen) {
             Ok(()) => self.audit_log(seen.leader, topic, index, from)?,
             Err(_) => Err("no leader is serving".to_owned()),
         };
+        if findings.as_ref().is_ok_and(|it| !it.gaps.is_empty())
+            && self.discover_compaction(topic)?
+        {
+            findings = self.audit_log(seen.leader, topic, index, from)?;
+        }
+        if let Ok(found) = &mut findings
+            && self.engine.ledger().is_compacted(topic)
+        {
+            let unchecked = allow_for_compaction(condition, found);
+            result.warning = unchecked.map(|what| {
+                format!("not checked in {topic}-{index}: {what} that compaction may have removed")
+            });
+        }
         for (field, expected) in [("lost", &condition.lost), ("duplicated", &condition.duplicated)]
         {
             let Some(expected) = expected else { continue };
@@ -364,6 +386,21 @@ impl Run<'_> {
         }
         Ok(())
     }
+}
+
+/// A gap in a compacted log may or may not be a loss, so `lost` may list its value or omit it.
+/// Returns what that leaves unchecked.
+fn allow_for_compaction(condition: &Condition, found: &mut Findings) -> Option<String> {
+    let mut unchecked = Vec::new();
+    if let Some(expected) = condition.lost.as_ref().filter(|_| !found.gaps.is_empty()) {
+        let listed = expected.iter().map(|value| &value.0).filter(|it| found.gaps.contains(it));
+        found.lost.extend(listed.cloned());
+        unchecked.push(count(found.gaps.len(), "acknowledged record"));
+    }
+    if condition.duplicated.is_some() {
+        unchecked.push("duplicates".to_owned());
+    }
+    (!unchecked.is_empty()).then(|| unchecked.join(" and "))
 }
 
 /// Whether `has_log` is the only expectation.

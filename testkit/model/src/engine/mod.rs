@@ -11,7 +11,7 @@
 //! | `poll`, `transactions` | consumers and transactional producers that keep state |
 //! | `metadata` | what brokers report to clients, for conditions |
 //! | `leaders` | `move-leader` and `lose-records` |
-//! | `quorum`, `compaction` | `campaign` and `compact` |
+//! | `quorum`, `compaction` | `campaign` and `compact`, and which topics are compacted |
 //! | `conditions` | `wait` and `expect` |
 //! | `progress` | what each action in progress is waiting for |
 
@@ -158,6 +158,17 @@ impl Engine {
     /// Whether `await-produce` is known to complete without waiting.
     pub fn has_produce_response(&self, driver: &mut dyn Driver) -> bool {
         self.injected().pending.front().is_some_and(|sent| sent.has_response(driver))
+    }
+
+    /// Each action that completes a pending request, with the number of requests that await it. It
+    /// completes the oldest first.
+    pub fn pending_requests(&self) -> Vec<(Action, usize)> {
+        let injected = self.injected();
+        vec![
+            (Action::AwaitProduce, injected.pending.len()),
+            (Action::AwaitConsume, injected.pending_consumes.len()),
+            (Action::AwaitPoll, usize::from(injected.consumers.has_pending())),
+        ]
     }
 
     /// Locks the ledger of produced records.

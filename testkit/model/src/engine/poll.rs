@@ -64,6 +64,10 @@ struct InFlight {
 }
 
 impl Consumers {
+    pub(super) fn has_pending(&self) -> bool {
+        self.pending.is_some()
+    }
+
     fn of(&mut self, poll: &Poll) -> &mut Consumer {
         self.known.entry((poll.consumer.clone(), poll.topic.clone())).or_default()
     }

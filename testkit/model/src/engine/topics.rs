@@ -108,6 +108,7 @@ impl Run<'_> {
         }
         self.engine.ledger().forget(topic);
         self.on_config(&create.config);
+        self.note_cleanup_policy(topic, &create.config);
         self.wait_for(&format!("the leaders of {topic}"), &|snapshot| {
             (0..partitions).try_for_each(|it| serving(snapshot, partition(snapshot, topic, it)?))
         })?;
@@ -142,15 +143,9 @@ impl Run<'_> {
             let ResponseBody::IncrementalAlterConfigs(response) = body else { return None };
             response.responses.first().map(|it| (it.error_code, it.error_message.clone()))
         })?;
+        self.note_cleanup_policy(topic, &set.config);
         let keys: Vec<String> = set.config.keys().cloned().collect();
-        let resource = DescribeConfigsResource {
-            resource_type: TOPIC_RESOURCE,
-            resource_name: topic.into(),
-            configuration_keys: Some(keys.clone()),
-            ..Default::default()
-        };
-        let describe = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
-        self.await_brokers(4, describe.into(), &|body| {
+        self.await_brokers(4, describe_configs_request(topic, keys.clone()), &|body| {
             let ResponseBody::DescribeConfigs(response) = body else { return false };
             response.results.iter().flat_map(|result| &result.configs).all(|config| {
                 let values = config.value.as_ref().zip(set.config.get(&config.name));
@@ -180,6 +175,9 @@ impl Run<'_> {
         let request = self.produce_request(produce, node)?;
         let (start, timeout) = (self.driver.now(), request.timeout);
         self.engine.ledger().sent(topic, *partition, &values, produce.acks == Acks::None);
+        if produce.transaction.is_some() {
+            self.engine.ledger().mark_transactional(topic, *partition);
+        }
         let mut number = 0;
         if produce.pending {
             number = self.engine.next_request_number();
@@ -373,16 +371,32 @@ impl Run<'_> {
             for node in brokers.iter().filter(|node| leader.is_none_or(|it| it == **node)) {
                 let from = known.map_or(0, |partition| log_start(partition, *node));
                 let Ok(log) = self.read_log(*node, &topic, index, from)? else { continue };
-                let from = log.first().map_or(from, |first| first.offset);
+                if self.engine.ledger().gaps((&topic, index), from, &log) > 0 {
+                    self.discover_compaction(&topic)?;
+                }
+                // A node that is down reports no log start, and a compacted log can start with a gap.
+                let is_compacted = self.engine.ledger().is_compacted(&topic);
+                let from = log.first().filter(|_| !is_compacted).map_or(from, |first| first.offset);
                 let mut candidate = tally;
                 self.engine.ledger().count(&mut candidate, (&topic, index), from, &log);
-                best = best.filter(|best| best.lost <= candidate.lost).or(Some(candidate));
+                let missing = |tally: &Tally| (tally.lost, tally.uncounted);
+                best = best.filter(|best| missing(best) <= missing(&candidate)).or(Some(candidate));
             }
             let unknown = || Error::wrong_state(format!("no log of {topic}-{index} is readable"));
             tally = best.ok_or_else(unknown)?;
         }
         Ok(tally)
     }
+}
+
+pub(super) fn describe_configs_request(topic: &str, keys: Vec<String>) -> RequestBody {
+    let resource = DescribeConfigsResource {
+        resource_type: TOPIC_RESOURCE,
+        resource_name: topic.into(),
+        configuration_keys: Some(keys),
+        ..Default::default()
+    };
+    DescribeConfigsRequest { resources: vec![resource], ..Default::default() }.into()
 }
 
 /// The controller would reject an unknown key too, but without a suggestion.

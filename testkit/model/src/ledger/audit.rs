@@ -30,6 +30,8 @@ pub(super) struct Audit {
 pub(crate) struct Findings {
     pub(crate) lost: Vec<String>,
     pub(crate) duplicated: Vec<String>,
+    /// The missing values that compaction could explain. `lost` omits them if the topic is compacted.
+    pub(crate) gaps: Vec<String>,
     /// The number of records that this check decoded or looked up.
     #[cfg(test)]
     examined: usize,
@@ -65,8 +67,15 @@ impl Ledger {
         audit.log.extend(records);
         audit.unconfirmed.retain(|record| is_lost(record, log_start, &audit.log));
         audit.suspects.retain(|value| audit.copies[value] > allowed_copies(produced, value));
+        let is_gap = |offset| produced.is_some_and(|it| it.is_gap(offset, &audit.log));
+        let values = |is_wanted: &dyn Fn(i64) -> bool| -> Vec<String> {
+            let wanted = audit.unconfirmed.iter().filter(|(offset, _)| is_wanted(*offset));
+            wanted.map(|(_, value)| value.clone()).collect()
+        };
+        let is_compacted = self.is_compacted(topic);
         let findings = Findings {
-            lost: audit.unconfirmed.iter().map(|(_, value)| value.clone()).collect(),
+            lost: values(&|offset| !(is_compacted && is_gap(offset))),
+            gaps: values(&is_gap),
             duplicated: audit.suspects.iter().cloned().collect(),
             #[cfg(test)]
             examined,
