@@ -23,13 +23,12 @@ use clap::Args;
 use replication::bugs::HistoricalBug;
 use scenarios::file::RunOptions;
 use testkit::model::BackendKind;
-use testkit::sim::{Coverage, RandomRun, Recording, RunFailure, RunPlan, Shrunk};
+use testkit::sim::{Coverage, RandomRun, Recording, RunFailure, Shrunk, SimPlan};
 
 use crate::output;
 use crate::run_files::RunFiles;
 use crate::scenario::{Runnable, select_one, shell_word};
 use plan::PlanArguments;
-pub use summary::DURABILITY_UNCHECKED;
 use summary::{Outcome, Summary};
 
 /// Number of runs when neither `--seeds` nor `--until-failure` is given.
@@ -73,35 +72,25 @@ pub struct SimArguments {
 /// The workload to run for each seed.
 enum Workload {
     /// A randomized run, restricted to the events in `only` unless that is empty.
-    Run {
-        plan: RunPlan,
-        bugs: Vec<HistoricalBug>,
-        only: BTreeSet<u32>,
-        recording: Option<Recording>,
-    },
+    Run { plan: SimPlan, only: BTreeSet<u32>, recording: Option<Recording> },
     /// A scripted scenario.
     Scenario { scenario: Runnable, bugs: Vec<HistoricalBug> },
 }
 
 impl Workload {
-    fn random_run<'a>(
-        plan: &'a RunPlan,
-        bugs: &[HistoricalBug],
-        only: &BTreeSet<u32>,
-        seed: u64,
-    ) -> RandomRun<'a> {
+    fn random_run<'a>(plan: &'a SimPlan, only: &BTreeSet<u32>, seed: u64) -> RandomRun<'a> {
         let mut script = plan.script(seed);
         if !only.is_empty() {
             script.events.retain(|event| only.contains(&event.number));
         }
-        RandomRun::new(script, plan).with_bugs(bugs)
+        RandomRun::new(script, plan)
     }
 
     fn run_seed(&self, seed: u64) -> Outcome {
         let mut coverage = Coverage::default();
         let failure = match self {
-            Workload::Run { plan, bugs, only, recording } => {
-                let run = Self::random_run(plan, bugs, only, seed);
+            Workload::Run { plan, only, recording } => {
+                let run = Self::random_run(plan, only, seed);
                 run.play_measured(recording.as_ref(), &mut coverage).err()
             }
             Workload::Scenario { scenario, bugs } => {
@@ -113,9 +102,9 @@ impl Workload {
 
     fn shrink_seed(&self, seed: u64, budget: usize) -> Option<Shrunk> {
         match self {
-            Workload::Run { plan, bugs, only, .. } if budget > 0 && !output::is_reader_gone() => {
+            Workload::Run { plan, only, .. } if budget > 0 && !output::is_reader_gone() => {
                 eprintln!("shrinking seed {seed}");
-                Self::random_run(plan, bugs, only, seed).shrink(budget)
+                Self::random_run(plan, only, seed).shrink(budget)
             }
             _ => None,
         }
@@ -132,11 +121,7 @@ fn run_scenario(
         for run in scenario.runs() {
             let mut backend = run.start_simulated(Some(seed), bugs)?;
             let result = run.run(&mut backend, &RunOptions::default(), &mut |_| {});
-            let coverage = backend.host().coverage();
-            total.simulated += coverage.simulated;
-            total.steps += coverage.steps;
-            total.records += coverage.records;
-            total.allows_data_loss |= coverage.allows_data_loss;
+            total.merge(backend.host().coverage());
             result?;
         }
         Ok(())
@@ -157,8 +142,7 @@ pub fn run(arguments: &SimArguments) -> Result<()> {
         None => thread::available_parallelism().map_or(1, usize::from),
     };
     ensure!(jobs > 0, "--jobs must be at least 1");
-    let plan = arguments.plan.plan();
-    let bugs = arguments.plan.bug.bugs()?;
+    let mut plan = arguments.plan.plan()?;
     let only: BTreeSet<u32> = arguments.only_events.iter().copied().collect();
     ensure!(
         only.is_empty() || arguments.seed.is_some(),
@@ -183,8 +167,9 @@ pub fn run(arguments: &SimArguments) -> Result<()> {
     let recording = Recording::default();
     let workload = match &arguments.scenario {
         Some(name) => {
+            let bugs = std::mem::take(&mut plan.bugs);
             ensure!(
-                plan == RunPlan::default(),
+                plan == SimPlan::default(),
                 "--scenario defines its own faults and clients; remove those options (--bug is allowed)"
             );
             let scenario = select_one(name)?;
@@ -196,8 +181,7 @@ pub fn run(arguments: &SimArguments) -> Result<()> {
             Workload::Scenario { scenario, bugs }
         }
         None => Workload::Run {
-            plan,
-            bugs,
+            plan: plan.clone(),
             only,
             recording: files.any_requested().then(|| recording.clone()),
         },
@@ -211,14 +195,14 @@ pub fn run(arguments: &SimArguments) -> Result<()> {
                 arguments.plan.bug.to_command_line()
             )
         }
-        None => arguments.plan.command(seed, &arguments.only_events),
+        None => plan.command(seed, &arguments.only_events),
     };
     let summary = run_all(arguments, jobs, &workload, &reproduce);
     files.write(&recording.history, |file| recording.trace.write_lines(file))?;
     summary.finish(&reproduce, &|seed| {
         let shrunk = workload.shrink_seed(seed, arguments.shrink_runs)?;
         let numbers: Vec<u32> = shrunk.script.events.iter().map(|event| event.number).collect();
-        let command = arguments.plan.command(seed, &numbers);
+        let command = plan.command(seed, &numbers);
         Some((shrunk, command))
     })
 }
@@ -272,7 +256,7 @@ fn run_all(
 
 #[cfg(test)]
 mod tests {
-    use scenarios::{Scenario, find};
+    use scenarios::catalog::find;
 
     use super::*;
 
@@ -284,13 +268,8 @@ mod tests {
         };
         let Outcome { coverage, failure, .. } = workload.run_seed(5);
         assert!(coverage.records > 0 && failure.is_none());
-        let broken = Scenario {
-            script: |runner| {
-                runner.until_leader(1)?;
-                runner.assert("always false", false)
-            },
-            ..*find("H01").expect("H01 exists")
-        };
+        let mut broken = find("H01").expect("H01 exists").clone();
+        broken.script = |runner| runner.assert("always false", false);
         let failure = run_scenario(&Runnable::BuiltIn(broken), &[], 1, &mut Coverage::default())
             .expect_err("the assertion is false");
         assert!(failure.what.contains("assertion failed: always false"), "{}", failure.what);

@@ -1,10 +1,10 @@
-//! Parses `sim` options into a [`RunPlan`]. [`RunPlan::command`] is the inverse.
+//! Parses `sim` options into a [`SimPlan`]. [`SimPlan::command`] is the inverse.
 
 use std::time::Duration;
 
 use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser};
-use testkit::sim::{FaultPattern, Faults, NAME_ALIASES, RunPlan};
+use testkit::sim::{FaultPattern, Faults, NAME_ALIASES, SimPlan};
 
 use crate::bugs::BugArgument;
 
@@ -33,7 +33,7 @@ pub struct PlanArguments {
     #[arg(long, value_name = "N", default_value_t = 0)]
     interval_ms: u32,
     /// Number of partitions, up to 1000; those after the first three are mostly idle.
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(i32).range(1..=i64::from(RunPlan::MAX_PARTITIONS)))]
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(i32).range(1..=i64::from(SimPlan::MAX_PARTITIONS)))]
     partitions: i32,
     /// The topic's min.insync.replicas; 0 picks a random value.
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = clap::value_parser!(i32).range(0..=3))]
@@ -82,41 +82,34 @@ fn name_parser(names: impl IntoIterator<Item = &'static str>) -> PossibleValuesP
 }
 
 impl PlanArguments {
-    /// Builds the plan, without the bugs.
-    pub fn plan(&self) -> RunPlan {
+    /// Builds the plan. Fails if a bug is unknown.
+    pub fn plan(&self) -> anyhow::Result<SimPlan> {
         let has = |names: &[String], name: &str| {
             names.is_empty() || names.iter().any(|it| preferred_name(it) == preferred_name(name))
         };
         let losses = FaultPattern::DISK_LOSSES.into_iter();
-        RunPlan {
-            duration: Duration::from_secs(self.duration),
-            patience: Duration::from_secs(self.timeout),
-            faults: Faults::named(|name| has(&self.faults, name)),
-            themes: FaultPattern::ALL
-                .into_iter()
-                .filter(|pattern| has(&self.patterns, pattern.name()))
-                .chain(losses.filter(|loss| has(&self.faults, loss.name())))
-                .collect(),
-            pause: Duration::from_millis(self.pause_ms.into()),
-            interval: Duration::from_millis(self.interval_ms.into()),
-            partitions: self.partitions,
-            min_isr: self.min_isr,
-            members: self.classic_members.into(),
-            subscribers: self.consumer_members.into(),
-            transactions: self.transactions.into(),
-            late_ends: self.late_end_txn,
-            cleaning: self.compaction,
-            racks: self.racks,
-            unclean: self.unclean,
-            ..RunPlan::default()
-        }
-    }
-
-    /// The command that repeats the run of `seed`, restricted to `only_events` unless that is empty.
-    pub fn command(&self, seed: u64, only_events: &[u32]) -> String {
-        let command = self.plan().command(seed, only_events);
-        let (options, events) = command.split_at(self.plan().command(seed, &[]).len());
-        format!("{options}{}{events}", self.bug.to_command_line())
+        let mut plan = SimPlan::default();
+        plan.duration = Duration::from_secs(self.duration);
+        plan.recovery_timeout = Duration::from_secs(self.timeout);
+        plan.faults = Faults::named(|name| has(&self.faults, name));
+        plan.patterns = FaultPattern::ALL
+            .into_iter()
+            .filter(|pattern| has(&self.patterns, pattern.name()))
+            .chain(losses.filter(|loss| has(&self.faults, loss.name())))
+            .collect();
+        plan.pause = Duration::from_millis(self.pause_ms.into());
+        plan.interval = Duration::from_millis(self.interval_ms.into());
+        plan.partitions = self.partitions;
+        plan.min_isr = self.min_isr;
+        plan.members = self.classic_members.into();
+        plan.kip848_members = self.consumer_members.into();
+        plan.transactions = self.transactions.into();
+        plan.late_ends = self.late_end_txn;
+        plan.cleaning = self.compaction;
+        plan.racks = self.racks;
+        plan.unclean = self.unclean;
+        plan.bugs = self.bug.bugs()?;
+        Ok(plan)
     }
 }
 
@@ -126,28 +119,24 @@ mod tests {
 
     use super::*;
 
-    fn plan_of(options: &str) -> RunPlan {
-        arguments(options).plan()
-    }
-
-    fn arguments(options: &str) -> PlanArguments {
+    fn plan_of(options: &str) -> SimPlan {
         let command = PlanArguments::augment_args(Command::new("sim").no_binary_name(true));
         let matches = command.try_get_matches_from(options.split_whitespace()).expect("options");
-        PlanArguments::from_arg_matches(&matches).expect("options")
+        PlanArguments::from_arg_matches(&matches).expect("options").plan().expect("a plan")
     }
 
     #[test]
     fn defaults_match_the_simulator() {
-        assert_eq!(plan_of(""), RunPlan::default());
+        assert_eq!(plan_of(""), SimPlan::default());
         assert_eq!(plan_of("").command(7, &[]), "highwater sim --seed 7");
     }
 
     #[test]
     fn disk_losses_are_selected_as_faults() {
         let options = "--faults crashes,restored-disks --patterns none";
-        assert_eq!(plan_of(options).themes, [FaultPattern::RestoredDisk]);
+        assert_eq!(plan_of(options).patterns, [FaultPattern::RestoredDisk]);
         assert_eq!(plan_of(options).command(7, &[]), format!("highwater sim --seed 7 {options}"));
-        assert_eq!(plan_of("--faults crashes").themes, FaultPattern::ALL);
+        assert_eq!(plan_of("--faults crashes").patterns, FaultPattern::ALL);
     }
 
     #[test]
@@ -171,7 +160,7 @@ mod tests {
             "--consumer-members 2 --transactions 4 --late-end-txn --compaction --racks --bug no-epoch-fencing",
         ] {
             let command = format!("highwater sim --seed 8 {options} --only-events 1,12");
-            assert_eq!(arguments(options).command(8, &[1, 12]), command);
+            assert_eq!(plan_of(options).command(8, &[1, 12]), command);
         }
     }
 }

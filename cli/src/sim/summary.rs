@@ -2,13 +2,11 @@
 
 use std::fs;
 use std::io::Write;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Result, bail};
+use scenarios::file::DURABILITY_UNCHECKED;
 use testkit::sim::{Coverage, RunFailure, Shrunk};
-
-/// What a verdict leaves out if [`Coverage::allows_data_loss`].
-pub const DURABILITY_UNCHECKED: &str = "not checked: the durability of committed records";
 
 /// The result of one seed.
 pub struct Outcome {
@@ -23,9 +21,7 @@ pub struct Summary {
     pub runs: u64,
     /// The runs that allowed data loss.
     lossy_runs: u64,
-    simulated: Duration,
-    steps: u64,
-    records: u64,
+    total: Coverage,
     pub failed: Vec<(u64, RunFailure)>,
 }
 
@@ -35,9 +31,7 @@ impl Summary {
             started: Instant::now(),
             runs: 0,
             lossy_runs: 0,
-            simulated: Duration::ZERO,
-            steps: 0,
-            records: 0,
+            total: Coverage::default(),
             failed: Vec::new(),
         }
     }
@@ -47,9 +41,7 @@ impl Summary {
         let Outcome { seed, coverage, failure } = outcome;
         self.runs += 1;
         self.lossy_runs += u64::from(coverage.allows_data_loss);
-        self.simulated += coverage.simulated;
-        self.steps += coverage.steps;
-        self.records += coverage.records;
+        self.total.merge(coverage);
         if let Some(failure) = failure {
             eprintln!("seed {seed} FAILED: {}\n  reproduce: {reproduce}", failure.what);
             self.failed.push((seed, failure));
@@ -59,7 +51,7 @@ impl Summary {
     /// Formats a progress line.
     pub fn line(&self) -> String {
         let seconds = self.started.elapsed().as_secs_f64().max(0.001);
-        let simulated = self.simulated.as_secs_f64();
+        let simulated = self.total.simulated.as_secs_f64();
         let cpu = cpu_seconds().map_or(String::new(), |cpu| {
             format!(", {:.0} simulated seconds per CPU second", simulated / cpu.max(0.001))
         });
@@ -68,8 +60,8 @@ impl Summary {
              {:.1} seeds per second{cpu}",
             self.runs,
             self.failed.len(),
-            self.steps,
-            self.records,
+            self.total.steps,
+            self.total.records,
             self.runs as f64 / seconds,
         )
     }
@@ -89,6 +81,9 @@ impl Summary {
                 "{DURABILITY_UNCHECKED}, in {} runs that allowed data loss",
                 self.lossy_runs
             )?;
+        }
+        if let Some(line) = self.total.unchecked_writes_notice() {
+            writeln!(out, "{line}")?;
         }
         self.failed.sort_by_key(|(seed, _)| *seed);
         let Some((first, failure)) = self.failed.first() else {

@@ -23,7 +23,7 @@ use scenarios::file::ScenarioFile;
 use scenarios::lesson;
 use testkit::model::action::Consume;
 use testkit::model::{Action, BackendKind};
-use testkit::sim::{self, RunPlan};
+use testkit::sim::{self, SimPlan};
 
 use crate::actions::acks_name;
 use crate::error::{Error, Kind, Result};
@@ -324,7 +324,7 @@ fn relaxed(entry: &Entry) -> Option<Entry> {
 
 /// Runs the random faults of a seed. Returns the number of trace events and a hash of the trace.
 pub(crate) fn digest(seed: u64) -> (usize, String) {
-    let (plan, recording) = (RunPlan::default(), sim::Recording::default());
+    let (plan, recording) = (SimPlan::default(), sim::Recording::default());
     let report = sim::RandomRun::new(plan.script(seed), &plan).play(Some(&recording));
     let mut lines = report.map_or(0, |report| report.fingerprint).to_le_bytes().to_vec();
     recording.trace.write_lines(&mut lines).expect("writing to memory succeeds");

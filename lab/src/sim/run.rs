@@ -84,7 +84,7 @@ impl Run {
         let recording = Arc::new(Mutex::new(Recording::with_messages()));
         let tap = SharedTap(Arc::new(Mutex::new(Tap::new(recording.clone()))));
         tap.0.lock().work_limit = REQUEST_WORK;
-        simulation.set_probe(Box::new(tap.clone()));
+        simulation.attach_probe(Box::new(tap.clone()));
         simulation.continue_after_violations();
         simulation.wait_until_all_live()?;
         tap.0.lock().record(&simulation, true);

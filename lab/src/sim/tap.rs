@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 use broker::core::details::{PartitionDetails, RecordKind, RecordView};
-use controller::node::Reply;
+use controller::node::CallOutcome;
 use parking_lot::Mutex;
 use protocol::{ErrorCode, NodeId, Offset, TopicPartition};
 use replication::time::Instant;
@@ -13,7 +13,7 @@ use replication::trace::{Event, FetchCompletion};
 use testkit::invariants::TxnPart;
 use testkit::model::Snapshot;
 use testkit::model::snapshot::LogDir;
-use testkit::sim::{Envelope, Payload, Probe, RpcResponse, Simulation};
+use testkit::sim::{MessageBody, RpcOutcome, SimMessage, SimProbe, Simulation};
 
 use super::wire::{Decoder, failed};
 use super::{MAX_RUN_US, micros};
@@ -67,8 +67,8 @@ pub(super) struct Tap {
 #[derive(Clone, Debug)]
 pub(super) struct SharedTap(pub(super) Arc<Mutex<Tap>>);
 
-impl Probe for SharedTap {
-    fn on_send(&mut self, simulation: &Simulation, message: &Envelope) {
+impl SimProbe for SharedTap {
+    fn on_send(&mut self, simulation: &Simulation, message: &SimMessage) {
         self.0.lock().on_send(simulation, message);
     }
 
@@ -82,7 +82,7 @@ impl Probe for SharedTap {
         }
     }
 
-    fn on_arrival_known(&mut self, message: &Envelope, at: Instant) {
+    fn on_arrival_known(&mut self, message: &SimMessage, at: Instant) {
         self.0.lock().on_arrival_known(message, micros(at));
     }
 
@@ -112,10 +112,10 @@ fn snapshot(simulation: &Simulation) -> Snapshot {
     snapshot
 }
 
-fn key_of(message: &Envelope) -> Option<MessageKey> {
+fn key_of(message: &SimMessage) -> Option<MessageKey> {
     match message.payload {
-        Payload::Request(rpc, _) => Some((rpc, false)),
-        Payload::Answer(rpc, _) => Some((rpc, true)),
+        MessageBody::Request(rpc, _) => Some((rpc, false)),
+        MessageBody::Response(rpc, _) => Some((rpc, true)),
         _ => None,
     }
 }
@@ -250,9 +250,9 @@ impl Tap {
         }
     }
 
-    fn on_send(&mut self, simulation: &Simulation, envelope: &Envelope) {
+    fn on_send(&mut self, simulation: &Simulation, envelope: &SimMessage) {
         self.sending = None;
-        if matches!(envelope.payload, Payload::Raft(_)) {
+        if matches!(envelope.payload, MessageBody::Raft(_)) {
             return;
         }
         // A response acknowledges an append of the same step, which must be recorded first.
@@ -260,7 +260,7 @@ impl Tap {
         let (recording, now_us) = (self.recording.clone(), micros(simulation.now()));
         let mut recording = recording.lock();
         match &envelope.payload {
-            Payload::Request(rpc, request) => {
+            MessageBody::Request(rpc, request) => {
                 let decoder = Decoder { simulation, recording: &recording, now_us };
                 let Some(mut message) = decoder.request(envelope.from, envelope.to, request) else {
                     return;
@@ -276,18 +276,18 @@ impl Tap {
                     self.requests.pop_first();
                 }
             }
-            Payload::Answer(rpc, response) => {
+            MessageBody::Response(rpc, response) => {
                 let Some(request) = self.end_request(&mut recording, *rpc, now_us) else { return };
                 let id = self.on_response(simulation, &mut recording, &request, response);
                 self.sending = id.map(|id| ((*rpc, true), id));
             }
-            Payload::Close(rpc) => {
+            MessageBody::Close(rpc) => {
                 let request = self.end_request(&mut recording, *rpc, now_us);
                 if let Some(request) = request.filter(|request| request.api == Api::Produce) {
                     recording.message(failed(&request, ErrorCode::RequestTimedOut, now_us));
                 }
             }
-            Payload::Raft(_) => {}
+            _ => {}
         }
     }
 
@@ -305,16 +305,16 @@ impl Tap {
         simulation: &Simulation,
         recording: &mut Recording,
         request: &Message,
-        response: &RpcResponse,
+        response: &RpcOutcome,
     ) -> Option<u64> {
         let (now_us, server) = (micros(simulation.now()), request.to.node()?);
         let sender = request.from.node().unwrap_or(-1);
         match (request.api, response) {
-            (Api::BrokerHeartbeat, RpcResponse::Call(Reply::Answer(_))) => {
+            (Api::BrokerHeartbeat, RpcOutcome::Call(CallOutcome::Response(_))) => {
                 let timeout_us = simulation.config().liveness.session_timeout.as_micros() as u64;
                 recording.heartbeat(now_us, sender, now_us.saturating_add(timeout_us));
             }
-            (Api::Produce, RpcResponse::Silent) => {
+            (Api::Produce, RpcOutcome::Silent) => {
                 let written = self.pending_writes.remove(&server);
                 let part = Part::ProduceResponse { error: 0, acks: Some(0), written };
                 for (index, ..) in &request.parts {
@@ -330,7 +330,7 @@ impl Tap {
         Some(recording.message(message))
     }
 
-    fn on_arrival_known(&mut self, envelope: &Envelope, at_us: u64) {
+    fn on_arrival_known(&mut self, envelope: &SimMessage, at_us: u64) {
         let Some(key) = key_of(envelope) else { return };
         let sending = self.sending.take_if(|(sending, _)| *sending == key).map(|(_, id)| id);
         let Some(id) = sending.or_else(|| self.held.remove(&key)) else { return };

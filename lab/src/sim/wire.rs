@@ -1,11 +1,11 @@
 //! Decodes the simulator's requests and responses into recorded messages.
 
-use controller::node::{MetadataRead, Reply};
+use controller::node::{CallOutcome, MetadataRead};
 use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::records::BatchViews;
 use protocol::{ErrorCode, Records, RequestBody, ResponseBody, TopicPartition, Uuid};
 use replication::trace::FetchInfo;
-use testkit::sim::{Address, RpcRequest, RpcResponse, Simulation};
+use testkit::sim::{Address, RpcOutcome, RpcRequest, Simulation};
 
 use crate::recording::Recording;
 use crate::recording::messages::{Api, Client, Endpoint, Fetched, Message, Part};
@@ -128,23 +128,23 @@ impl Decoder<'_> {
     }
 
     /// Returns `None` for a response that the lab does not show.
-    pub(super) fn response(&self, request: &Message, response: &RpcResponse) -> Option<Message> {
+    pub(super) fn response(&self, request: &Message, response: &RpcOutcome) -> Option<Message> {
         let mut message = request.response(self.now_us);
         match response {
-            RpcResponse::Read { read: MetadataRead::Batches(batches), .. } => {
+            RpcOutcome::Read { read: MetadataRead::Batches(batches), .. } => {
                 return (!batches.is_empty()).then_some(message);
             }
-            RpcResponse::Read { .. } => {}
+            RpcOutcome::Read { .. } => {}
             _ if matches!(request.api, Api::Metadata | Api::BrokerHeartbeat) => return None,
-            RpcResponse::Silent => return None,
-            RpcResponse::Broken => {
+            RpcOutcome::Silent => return None,
+            RpcOutcome::Broken => {
                 message = failed(request, ErrorCode::NetworkException, self.now_us);
                 message.failure = Some("Connection closed");
             }
-            RpcResponse::Kafka(ResponseBody::Fetch(fetch)) => {
+            RpcOutcome::Kafka(ResponseBody::Fetch(fetch)) => {
                 self.fetch_response(&mut message, request, fetch)
             }
-            RpcResponse::Kafka(ResponseBody::Produce(produce)) => {
+            RpcOutcome::Kafka(ResponseBody::Produce(produce)) => {
                 let results = produce.responses.iter().flat_map(|it| &it.partition_responses);
                 for (result, (index, part, _)) in results.zip(&request.parts) {
                     let Part::ProduceRequest { acks, records } = *part else { continue };
@@ -157,7 +157,7 @@ impl Decoder<'_> {
                     ));
                 }
             }
-            RpcResponse::Call(Reply::Answer(ResponseBody::AlterPartition(alter))) => {
+            RpcOutcome::Call(CallOutcome::Response(ResponseBody::AlterPartition(alter))) => {
                 let mut results = alter.topics.iter().flat_map(|topic| &topic.partitions);
                 for (index, part, _) in &request.parts {
                     let Part::AlterPartition { isr, .. } = part else { continue };
@@ -169,7 +169,7 @@ impl Decoder<'_> {
                     ));
                 }
             }
-            RpcResponse::Kafka(_) | RpcResponse::Call(_) => {}
+            _ => {}
         }
         Some(message)
     }

@@ -1,11 +1,36 @@
 //! Hidden aliases that keep released names working.
 
+#![allow(deprecated)]
+
 use std::time::Duration;
 
 use crate::history::{Phase, Recorder};
 
 pub(crate) mod history {
     pub use crate::history::{Action as Act, Anomaly as Broken};
+}
+
+pub(crate) mod invariants {
+    use crate::invariants::TransactionEvent;
+
+    /// The released form of [`TransactionEvent`].
+    #[derive(Clone, PartialEq, Eq, Debug)]
+    #[allow(missing_docs)]
+    pub enum TxnEvent {
+        Writes(Vec<bytes::Bytes>),
+        Asks { commit: bool },
+        Told { commit: bool },
+    }
+
+    impl From<TxnEvent> for TransactionEvent {
+        fn from(event: TxnEvent) -> Self {
+            match event {
+                TxnEvent::Writes(values) => Self::Writes(values),
+                TxnEvent::Asks { commit } => Self::EndRequested { commit },
+                TxnEvent::Told { commit } => Self::EndAcknowledged { commit },
+            }
+        }
+    }
 }
 
 pub(crate) mod online {

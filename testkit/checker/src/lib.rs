@@ -5,6 +5,8 @@
 //! - [`online`] polls a running cluster through the Kafka protocol.
 //! - [`trace`] renders trace files as HTML or Mermaid diagrams.
 
+// Only this workspace is compiled by its own Clippy run, so users see no deprecation.
+#[cfg_attr(clippy, deprecated = "kept for released callers")]
 mod compat;
 pub mod history;
 pub mod invariants;

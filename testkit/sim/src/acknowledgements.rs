@@ -1,12 +1,13 @@
 //! Checks that the `acks=all` writes of actions and scripts are committed when they are
-//! acknowledged (INV-I2). The simulated producers report their own.
+//! acknowledged (INV-I2). The simulated producers report their own. A write that cannot be
+//! checked is counted in [`crate::Coverage::unchecked_writes`].
 
 use bytes::Bytes;
 use protocol::records::BatchView;
 use protocol::{NodeId, Offset, RequestBody, ResponseBody, TopicIdPartition, Uuid};
 use testkit_client::read_batches;
 
-use super::network::RpcResponse;
+use super::network::RpcOutcome;
 use super::world::Simulation;
 
 /// One partition's batch in an `acks=all` request.
@@ -18,18 +19,19 @@ pub(super) struct Write {
 }
 
 impl Simulation {
-    /// The writes in a request. Topic names are resolved as the broker does, since its metadata may
-    /// still have an earlier topic of that name.
-    pub(super) fn durable_writes(&self, to: NodeId, request: &RequestBody) -> Vec<Write> {
-        let process = self.nodes.get(&to).and_then(|node| node.running());
-        let (RequestBody::Produce(produce), Some(process)) = (request, process) else {
-            return Vec::new();
+    /// The writes in a request, if it is an `acks=all` Produce. Topic names are resolved as the broker
+    /// does, since its metadata may still have an earlier topic of that name.
+    pub(super) fn durable_writes(&self, to: NodeId, request: &RequestBody) -> Option<Vec<Write>> {
+        let produce = match request {
+            RequestBody::Produce(produce) if produce.acks == -1 => produce,
+            _ => return None,
         };
-        let online = process.broker.replicas.online_partitions();
-        let topics = produce.topic_data.iter().filter(|_| produce.acks == -1);
+        let process = self.nodes.get(&to).and_then(|node| node.running());
+        let online = process.map(|it| it.broker.replicas.online_partitions()).unwrap_or_default();
+        let topics = produce.topic_data.iter();
         let sent =
             topics.flat_map(|topic| topic.partition_data.iter().map(move |data| (topic, data)));
-        sent.filter_map(|(topic, data)| {
+        let writes = sent.filter_map(|(topic, data)| {
             let partition = online
                 .iter()
                 .map(|it| it.id())
@@ -37,23 +39,25 @@ impl Simulation {
             Some(Write {
                 node: to,
                 partition: partition.clone(),
-                batch: data.records.as_ref()?.read().ok()?,
+                batch: data.records.as_ref().and_then(|it| it.read().ok()).unwrap_or_default(),
             })
-        })
-        .collect()
+        });
+        Some(writes.collect())
     }
 
     /// Checks the response to the request `rpc`.
-    pub(super) fn check_acknowledgements(&mut self, rpc: u64, response: &RpcResponse) {
-        let writes = self.observer.durable_writes.remove(&rpc).unwrap_or_default();
-        let RpcResponse::Kafka(ResponseBody::Produce(response)) = response else { return };
+    pub(super) fn check_acknowledgements(&mut self, rpc: u64, response: &RpcOutcome) {
+        let Some(writes) = self.observer.durable_writes.remove(&rpc) else { return };
+        let RpcOutcome::Kafka(ResponseBody::Produce(response)) = response else { return };
         for topic in &response.responses {
             for result in topic.partition_responses.iter().filter(|it| it.error_code == 0) {
                 let is_own = |it: &&Write| {
                     is_named(&it.partition, (&topic.name, topic.topic_id), result.index)
                 };
-                if let Some(write) = writes.iter().find(is_own) {
-                    self.check_write(write, Offset(result.base_offset));
+                match writes.iter().find(is_own) {
+                    Some(write) => self.check_write(write, Offset(result.base_offset)),
+                    // The broker opened the partition while the request was in transit.
+                    None => self.observer.unchecked_writes += 1,
                 }
             }
         }
@@ -61,9 +65,15 @@ impl Simulation {
 
     fn check_write(&mut self, Write { node, partition, batch }: &Write, base: Offset) {
         let mut sent = Vec::new();
-        if self.cluster.topic_id(&partition.topic_partition.topic) != Some(partition.topic_id)
-            || read_batches(batch.clone(), 0, &mut sent).is_err()
-        {
+        let read = read_batches(batch.clone(), 0, &mut sent);
+        if read.is_err() || sent.is_empty() {
+            let cause =
+                read.err().map_or("it has no complete record".into(), |it| format!("{it:#}"));
+            return self.checker.on_unreadable_acked(partition, base, &cause);
+        }
+        // The checker does not follow the log of a deleted topic to its end.
+        if self.cluster.topic_id(&partition.topic_partition.topic) != Some(partition.topic_id) {
+            self.observer.unchecked_writes += 1;
             return;
         }
         // A repeated sequence number acknowledges the first batch, whose values may differ.
@@ -85,4 +95,62 @@ impl Simulation {
 fn is_named(id: &TopicIdPartition, (name, topic_id): (&str, Uuid), index: i32) -> bool {
     id.topic_partition.partition == index
         && (id.topic_id == topic_id || *id.topic_partition.topic == *name)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use anyhow::Result;
+    use protocol::ApiKey;
+    use testkit_client::{batch_of, delete_topics_request, produce_request};
+
+    use super::*;
+    use crate::{HoldId, MessageKind, SimSetup};
+
+    /// A cluster that has committed an `acks=all` write, the write's RPC, and the hold on its response.
+    fn with_held_acknowledgement() -> Result<(Simulation, u64, HoldId)> {
+        let mut simulation = SimSetup::new(1).start()?;
+        simulation.wait_until_all_live()?;
+        simulation.create_topic("t", &[&[1]], &[])?;
+        let hold = simulation.hold(MessageKind::Response(ApiKey::Produce), None, None);
+        let request = produce_request("t", 0, -1, batch_of(&[b"a"])?, Duration::from_secs(1));
+        let rpc = simulation.send(NodeId(1), 12, request);
+        simulation
+            .run_until("the response", Duration::from_secs(1), |it| it.network.held(hold) == 1)?;
+        Ok((simulation, rpc, hold))
+    }
+
+    #[test]
+    fn an_unreadable_acknowledged_batch_is_a_violation() -> Result<()> {
+        let whole = batch_of(&[b"a"])?;
+        let mut corrupt = whole.to_vec();
+        corrupt[whole.len() - 2] ^= 1;
+        for batch in [corrupt.into(), whole.slice(..whole.len() - 1), Bytes::new()] {
+            let (mut simulation, rpc, hold) = with_held_acknowledgement()?;
+            // The broker rejects such a batch, so it replaces one that was accepted.
+            simulation.observer.durable_writes.get_mut(&rpc).unwrap()[0].batch = batch;
+            simulation.continue_after_violations();
+            simulation.release(hold);
+            simulation.wait_for_response(rpc)?;
+            let [found] = simulation.violations() else { panic!("{:?}", simulation.violations()) };
+            assert!(found.invariant == "I2" && found.what.contains("unreadable"), "{found}");
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn a_write_is_unchecked_only_if_its_topic_is_deleted() -> Result<()> {
+        for is_deleted in [false, true] {
+            let (mut simulation, rpc, hold) = with_held_acknowledgement()?;
+            if is_deleted {
+                simulation.call(NodeId(1), 5, delete_topics_request(&["t"]))?;
+            }
+            simulation.release(hold);
+            simulation.wait_for_response(rpc)?;
+            assert_eq!(simulation.coverage().unchecked_writes, u64::from(is_deleted));
+            assert_eq!(simulation.coverage().unchecked_writes_notice().is_some(), is_deleted);
+        }
+        Ok(())
+    }
 }

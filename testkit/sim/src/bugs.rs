@@ -3,4 +3,5 @@
 pub use replication::bugs::enable;
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use crate::compat::bugs::*;

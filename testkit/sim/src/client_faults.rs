@@ -11,7 +11,7 @@ use protocol::{NodeId, RequestBody};
 use replication::time::Instant;
 use testkit_model::{ActiveClientFault, ClientFault, ClientFaultTable};
 
-use super::network::{Address, Delivery, Envelope};
+use super::network::{Address, Delivery, SimMessage};
 use super::settle::Woken;
 use super::world::Simulation;
 
@@ -164,7 +164,7 @@ impl Simulation {
         Some(*until).filter(|until| *until > self.now())
     }
 
-    pub(super) fn deliver_after_mute(&mut self, rpc: u64, envelope: Envelope) {
+    pub(super) fn deliver_after_mute(&mut self, rpc: u64, envelope: SimMessage) {
         if let Some(until) = self.muted_until(rpc) {
             self.schedule_delivery(Delivery::Arrives(until, envelope));
         }

@@ -20,17 +20,17 @@ use protocol::messages::MetadataResponse;
 use protocol::{LeaderEpoch, NodeId, Offset, RequestBody, ResponseBody, TopicIdPartition};
 use replication::time::{Instant, Now};
 use testkit_checker::invariants::{
-    Checker, GroupEvent, ReadCheck, SendOutcome, SendRecord, TxnEvent, TxnName,
+    Checker, GroupEvent, ReadCheck, SendOutcome, SendRecord, TransactionEvent, TxnName,
 };
 use testkit_client::metadata_request;
 
 pub use consumer::{ConsumerSettings, SimConsumer};
 pub use kip848_member::{Kip848MemberSettings, SimKip848Member};
 pub use member::{EmbeddedProtocol, MemberSettings, SimMember};
-pub use producer::{ProducerSettings, SimProducer};
+pub use producer::{ProducerConfig, SimProducer};
 pub use transactional_producer::{SimTransactionalProducer, TransactionalProducerSettings};
 
-use super::network::{Address, RpcRequest, RpcResponse};
+use super::network::{Address, RpcOutcome, RpcRequest};
 use super::world::{Purpose, Simulation, WorldEvent};
 
 /// Client id of the individual requests sent by scenarios and tests.
@@ -66,7 +66,7 @@ pub(super) enum Effect {
     /// A group membership or offset event.
     Group(GroupEvent),
     /// A transaction event.
-    Transaction(TxnName, TxnEvent),
+    Transaction(TxnName, TransactionEvent),
     /// The partitions a member currently owns. A successful response from the group's coordinator
     /// extends ownership until `sent_at + lease`.
     Holds { partitions: Vec<i32>, responder: Option<NodeId>, sent_at: Instant, lease: Duration },
@@ -232,7 +232,7 @@ impl LeaderView {
 
 impl Simulation {
     /// Starts a producer and returns its client id.
-    pub fn add_producer(&mut self, partition: TopicIdPartition, settings: ProducerSettings) -> u32 {
+    pub fn start_producer(&mut self, partition: TopicIdPartition, settings: ProducerConfig) -> u32 {
         let id = self.clients.len() as u32 + 1;
         let view = LeaderView::new(partition, &self.node_ids, id as usize);
         self.clients.insert(id, Client::Producer(SimProducer::new(id, view, settings)));
@@ -420,13 +420,13 @@ impl Simulation {
         self.apply_client_effects(id, effects);
     }
 
-    pub(super) fn deliver_to_client(&mut self, id: u32, reply: RpcResponse) {
+    pub(super) fn deliver_to_client(&mut self, id: u32, reply: RpcOutcome) {
         let now = self.client_now();
         let Some(client) = self.clients.get_mut(&id) else {
             return;
         };
         let body = match reply {
-            RpcResponse::Kafka(body) => Some(body),
+            RpcOutcome::Kafka(body) => Some(body),
             _ => None,
         };
         let kind = recording::ResponseKind::of(body.as_ref());

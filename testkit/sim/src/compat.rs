@@ -1,29 +1,44 @@
 //! Hidden aliases that keep released names working.
 
+#![allow(deprecated)]
+
 mod config;
+mod messages;
 mod network;
+mod producer;
 mod runs;
+#[cfg(test)]
+mod tests;
 
 use anyhow::Result;
 use protocol::{NodeId, RequestBody, ResponseBody, TopicIdPartition};
 
-use crate::network::{Envelope, Network};
+use crate::network::Network;
 use crate::{
-    HoldId, Kip848MemberSettings, RpcResponse, SimKip848Member, SimTransactionalProducer,
-    Simulation, TransactionalProducerSettings,
+    HoldId, Kip848MemberSettings, SimKip848Member, SimTransactionalProducer, Simulation,
+    TransactionalProducerSettings,
 };
 
 pub(crate) use config::SettingsCache;
+use messages::{Envelope, RpcResponse};
 use network::Plane;
+
+/// The type of the released field `RunningNode::core`.
+pub(crate) type Core = broker::core::BrokerCore<crate::disk::SimDisk>;
 
 pub(crate) mod root {
     pub use super::config::{NodeSettings, SimConfig};
+    pub use super::messages::{
+        Delivery, Delivery as Fate, Envelope, Kind, Payload, Probe, RpcResponse,
+        RpcResponse as RpcAnswer,
+    };
     pub use super::network::{MessageClass, MessageClass as Sort, Pattern, Plane};
-    pub use super::runs::{play, play_and_record, shrink};
+    pub use super::producer::ProducerSettings;
+    pub use super::runs::{RunPlan, play, play_and_record, shrink};
     pub use crate::{
-        Delivery as Fate, EmbeddedProtocol as Language, FaultPattern as Theme,
-        Kip848MemberSettings as SubscriberSettings, RpcResponse as RpcAnswer,
-        SimKip848Member as SimSubscriber, SimTransactionalProducer as SimTransactor,
+        EmbeddedProtocol as Language, FaultPattern as Theme,
+        Kip848MemberSettings as SubscriberSettings, SimKip848Member as SimSubscriber,
+        SimTransactionalProducer as SimTransactor,
         TransactionalProducerSettings as TransactorSettings,
     };
 }

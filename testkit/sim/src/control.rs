@@ -12,7 +12,7 @@ use testkit_model::action::Plane;
 
 use super::clients::RAW_CLIENT;
 use super::disk::CrashKind;
-use super::network::{Address, HoldId, Kind, Payload, RpcRequest, RpcResponse};
+use super::network::{Address, HoldId, MessageBody, MessageKind, RpcOutcome, RpcRequest};
 use super::settle::Woken;
 use super::world::{NodeEvent, Purpose, Simulation};
 
@@ -146,7 +146,7 @@ impl Simulation {
         process.broker_wake = Instant(Duration::MAX);
         process.broker.shut_down();
         for rpc in served {
-            self.respond(rpc, RpcResponse::Broken);
+            self.respond(rpc, RpcOutcome::Broken);
         }
         self.forget_replicas(id);
         Ok(())
@@ -193,7 +193,7 @@ impl Simulation {
         let served: Vec<u64> =
             self.rpcs.iter().filter(|(_, rpc)| rpc.to == id).map(|(rpc, _)| *rpc).collect();
         for rpc in served {
-            self.respond(rpc, RpcResponse::Broken);
+            self.respond(rpc, RpcOutcome::Broken);
         }
         Ok(())
     }
@@ -281,14 +281,19 @@ impl Simulation {
     }
 
     /// Holds matching messages until [`Simulation::release`]. `None` matches any endpoint.
-    pub fn hold(&mut self, kind: Kind, from: Option<NodeId>, to: Option<NodeId>) -> HoldId {
+    pub fn hold(
+        &mut self,
+        kind: impl Into<MessageKind>,
+        from: Option<NodeId>,
+        to: Option<NodeId>,
+    ) -> HoldId {
         self.network.hold(kind, from, to)
     }
 
     /// Removes a hold and delivers its messages.
     pub fn release(&mut self, hold: HoldId) {
         let now = self.now();
-        for delivery in self.network.release(now, hold) {
+        for delivery in self.network.release_held(now, hold) {
             self.schedule_delivery(delivery);
         }
     }
@@ -313,7 +318,7 @@ impl Simulation {
         let writes = self.durable_writes(to, &body);
         let (from, request) = (Address::Client(RAW_CLIENT), RpcRequest::Kafka { version, body });
         let rpc = self.send_rpc(from, to, request, Purpose::Client, REQUEST_TIMEOUT);
-        self.observer.durable_writes.insert(rpc, writes);
+        self.observer.durable_writes.extend(writes.map(|writes| (rpc, writes)));
         rpc
     }
 
@@ -324,7 +329,7 @@ impl Simulation {
     }
 
     /// Takes the response to a request, if it has arrived.
-    pub fn try_response(&mut self, rpc: u64) -> Option<RpcResponse> {
+    pub fn take_response(&mut self, rpc: u64) -> Option<RpcOutcome> {
         self.raw_responses.remove(&rpc)
     }
 
@@ -337,7 +342,7 @@ impl Simulation {
             simulation.raw_responses.contains_key(&rpc)
         })?;
         match self.raw_responses.remove(&rpc) {
-            Some(RpcResponse::Kafka(body)) => Ok(body),
+            Some(RpcOutcome::Kafka(body)) => Ok(body),
             other => bail!("expected a response, got {other:?}"),
         }
     }
@@ -373,7 +378,7 @@ impl Simulation {
             simulation.raw_responses.contains_key(&rpc)
         })?;
         match self.raw_responses.remove(&rpc) {
-            Some(RpcResponse::Call(controller::node::Reply::Answer(body))) => Ok(body),
+            Some(RpcOutcome::Call(controller::node::CallOutcome::Response(body))) => Ok(body),
             other => bail!("expected a response, got {other:?}"),
         }
     }
@@ -402,12 +407,14 @@ impl Simulation {
     }
 }
 
-impl Payload {
+impl MessageBody {
     /// The id of the RPC this payload belongs to.
     pub fn rpc(&self) -> Option<u64> {
         match self {
-            Payload::Raft(_) => None,
-            Payload::Request(id, _) | Payload::Answer(id, _) | Payload::Close(id) => Some(*id),
+            MessageBody::Raft(_) => None,
+            MessageBody::Request(id, _) | MessageBody::Response(id, _) | MessageBody::Close(id) => {
+                Some(*id)
+            }
         }
     }
 }

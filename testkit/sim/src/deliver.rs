@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Result;
 use broker::core::CallContext;
 use broker::core::host::CallError;
-use controller::node::{MetadataRead, Reply, ReplyToken};
+use controller::node::{CallOutcome, MetadataRead, ReplyToken};
 use controller::records::{MetadataSnapshot, decode_batch};
 use controller::state::RequestContext;
 use controller::{ClusterImage, ImageDelta};
@@ -14,7 +14,7 @@ use fetcher::FetcherResponse;
 use protocol::{ErrorCode, LeaderEpoch, NodeId, Offset, RequestBody, ResponseBody};
 
 use super::links::{Action, Connection};
-use super::network::{Address, Envelope, Payload, RpcRequest, RpcResponse};
+use super::network::{Address, MessageBody, RpcOutcome, RpcRequest, SimMessage};
 use super::node::{LISTENER, ParkedRead, RunningNode};
 use super::settle::Woken;
 use super::world::{NodeEvent, Purpose, Rpc, Simulation, WorldEvent};
@@ -58,7 +58,7 @@ impl Simulation {
             NodeEvent::Timer => return Ok(()),
             NodeEvent::Message(envelope) => {
                 let is_running = self.nodes[&id].running.is_some();
-                let any_incarnation = matches!(envelope.payload, Payload::Raft(_));
+                let any_incarnation = matches!(envelope.payload, MessageBody::Raft(_));
                 if !is_running || (!is_current && !any_incarnation) {
                     self.refuse(envelope);
                     return Ok(());
@@ -72,26 +72,26 @@ impl Simulation {
     }
 
     /// Resets the connection of a request whose target process is gone.
-    fn refuse(&mut self, envelope: Envelope) {
-        if let Payload::Request(rpc, _) = envelope.payload {
-            self.respond(rpc, RpcResponse::Broken);
+    fn refuse(&mut self, envelope: SimMessage) {
+        if let MessageBody::Request(rpc, _) = envelope.payload {
+            self.respond(rpc, RpcOutcome::Broken);
         }
     }
 
-    fn on_message(&mut self, id: NodeId, envelope: Envelope) -> Result<()> {
+    fn on_message(&mut self, id: NodeId, envelope: SimMessage) -> Result<()> {
         match envelope.payload {
-            Payload::Raft(bytes) => {
+            MessageBody::Raft(bytes) => {
                 let now = self.nodes[&id].clock.read();
                 if let Some(process) = self.process(id) {
                     process.controller.on_raft_message(bytes, now)?;
                 }
             }
-            Payload::Request(_, request) if self.is_too_late(envelope.from, &request) => {}
-            Payload::Request(rpc, _) if self.muted_until(rpc).is_some() => {
+            MessageBody::Request(_, request) if self.is_too_late(envelope.from, &request) => {}
+            MessageBody::Request(rpc, _) if self.muted_until(rpc).is_some() => {
                 self.deliver_after_mute(rpc, envelope);
             }
-            Payload::Request(rpc, request) => self.on_request(id, envelope.from, rpc, request),
-            Payload::Answer(rpc, response) => {
+            MessageBody::Request(rpc, request) => self.on_request(id, envelope.from, rpc, request),
+            MessageBody::Response(rpc, response) => {
                 let in_flight = self.rpcs.get(&rpc).copied();
                 let incarnation = self.nodes[&id].incarnation;
                 if let Some(in_flight) = in_flight
@@ -102,7 +102,7 @@ impl Simulation {
                     self.on_response(id, rpc, in_flight, response)?;
                 }
             }
-            Payload::Close(rpc) => {
+            MessageBody::Close(rpc) => {
                 if let Some(process) = self.process(id) {
                     process.connections.gone(rpc);
                     process.parked_reads.retain(|read| read.rpc != rpc);
@@ -134,7 +134,7 @@ impl Simulation {
         };
         match request {
             RpcRequest::Kafka { .. } if process.closed_by.is_some() || !is_broker => {
-                self.respond(rpc, RpcResponse::Broken);
+                self.respond(rpc, RpcOutcome::Broken);
             }
             RpcRequest::Kafka { version, body } => {
                 process.connections.opened(rpc);
@@ -184,7 +184,7 @@ impl Simulation {
         id: NodeId,
         rpc: u64,
         in_flight: Rpc,
-        response: RpcResponse,
+        response: RpcOutcome,
     ) -> Result<()> {
         match in_flight.purpose {
             Purpose::Fetcher(key) => {
@@ -199,7 +199,7 @@ impl Simulation {
                 let reply = self.process(id).and_then(|process| process.peer_calls.remove(&rpc));
                 if let Some(reply) = reply {
                     reply(match response {
-                        RpcResponse::Kafka(body) => Ok(body),
+                        RpcOutcome::Kafka(body) => Ok(body),
                         _ => Err(CallError::TimedOut),
                     });
                 }
@@ -215,7 +215,7 @@ impl Simulation {
         id: NodeId,
         rpc: u64,
         key: fetcher::FetcherKey,
-        response: RpcResponse,
+        response: RpcOutcome,
     ) {
         let now = self.now();
         let Some(process) = self.process(id) else {
@@ -231,8 +231,8 @@ impl Simulation {
             };
             slot.request = None;
             let response = match response {
-                RpcResponse::Kafka(ResponseBody::Fetch(fetch)) => FetcherResponse::Fetch(fetch),
-                RpcResponse::Kafka(ResponseBody::ListOffsets(list)) => {
+                RpcOutcome::Kafka(ResponseBody::Fetch(fetch)) => FetcherResponse::Fetch(fetch),
+                RpcOutcome::Kafka(ResponseBody::ListOffsets(list)) => {
                     FetcherResponse::ListOffsets(list)
                 }
                 _ => return slot.core.on_request_failed(&*access, now),
@@ -246,32 +246,32 @@ impl Simulation {
         id: NodeId,
         call: u64,
         target: NodeId,
-        response: RpcResponse,
+        response: RpcOutcome,
     ) {
         let again = self.after(self.config().quorum.retry_backoff);
         let Some(process) = self.process(id) else {
             return;
         };
         match response {
-            RpcResponse::Call(Reply::Answer(body)) => {
+            RpcOutcome::Call(CallOutcome::Response(body)) => {
                 if let Some(pending) = process.calls.remove(&call) {
                     (pending.reply)(Ok(body));
                 }
                 return;
             }
-            RpcResponse::Call(Reply::Failed(code)) if code != ErrorCode::RequestTimedOut => {
+            RpcOutcome::Call(CallOutcome::Failed(code)) if code != ErrorCode::RequestTimedOut => {
                 if let Some(pending) = process.calls.remove(&call) {
                     (pending.reply)(Err(CallError::Failed(code.kafka_name().to_owned())));
                 }
                 return;
             }
-            RpcResponse::Call(Reply::NotController { leader, epoch }) => {
+            RpcOutcome::Call(CallOutcome::NotController { leader, epoch }) => {
                 process.route.move_on(target);
                 if let Some(leader) = leader {
                     process.route.learn(leader, epoch);
                 }
             }
-            RpcResponse::Call(Reply::Failed(_)) => {}
+            RpcOutcome::Call(_) => {}
             _ => process.route.move_on(target),
         }
         process.call_queue.push((again, call));
@@ -281,14 +281,14 @@ impl Simulation {
         &mut self,
         id: NodeId,
         target: NodeId,
-        response: RpcResponse,
+        response: RpcOutcome,
     ) -> Result<()> {
         let (now, backoff) = (self.now(), self.config().quorum.retry_backoff);
         let Some(process) = self.process(id) else {
             return Ok(());
         };
         process.reading = None;
-        let RpcResponse::Read { read, high_watermark } = response else {
+        let RpcOutcome::Read { read, high_watermark } = response else {
             process.route.move_on(target);
             process.read_again_at = now + backoff;
             return Ok(());

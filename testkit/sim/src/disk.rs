@@ -4,4 +4,5 @@ pub(crate) use storage::memory::crc_protected_positions;
 pub use storage::memory::{CrashKind, IoFaultKind, IoOperation, OneShotFault, SimDisk, SimFile};
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use crate::compat::disk::*;

@@ -18,7 +18,7 @@ use testkit_model::{
 };
 
 use super::disk::CrashKind;
-use super::network::{HoldId, Kind, MessageClass, Pattern, RpcResponse};
+use super::network::{HoldId, MessageClass, MessageKind, Pattern, RpcOutcome};
 use super::node::log_dir;
 use super::world::Simulation;
 
@@ -88,7 +88,7 @@ impl Simulation {
 
     fn add_hold(
         &mut self,
-        kind: Kind,
+        kind: MessageKind,
         message: MessageType,
         from: Option<i32>,
         to: Option<i32>,
@@ -139,15 +139,15 @@ impl SimDriver<'_> {
     }
 }
 
-fn kind_of(message: MessageType) -> Kind {
+fn kind_of(message: MessageType) -> MessageKind {
     let is_data = message.plane() == Some(Plane::Data);
     match message {
-        MessageType::Request(key) if is_data => Kind::Request(key),
-        MessageType::Request(key) => Kind::Call(key),
-        MessageType::Response(key) if is_data => Kind::Response(key),
-        MessageType::Response(key) => Kind::CallAnswer(key),
-        MessageType::MetadataStream => Kind::MetadataAnswer,
-        MessageType::Raft => Kind::Raft,
+        MessageType::Request(key) if is_data => MessageKind::Request(key),
+        MessageType::Request(key) => MessageKind::Call(key),
+        MessageType::Response(key) if is_data => MessageKind::Response(key),
+        MessageType::Response(key) => MessageKind::CallResponse(key),
+        MessageType::MetadataStream => MessageKind::MetadataResponse,
+        MessageType::Raft => MessageKind::Raft,
     }
 }
 
@@ -206,9 +206,9 @@ impl Driver for SimDriver<'_> {
         if !has_arrived(self.0) {
             self.0.run_to(self.0.after(timeout), has_arrived)?;
         }
-        match self.0.try_response(rpc) {
-            Some(RpcResponse::Kafka(body)) => Ok(Some(body)),
-            Some(RpcResponse::Silent) => Ok(None),
+        match self.0.take_response(rpc) {
+            Some(RpcOutcome::Kafka(body)) => Ok(Some(body)),
+            Some(RpcOutcome::Silent) => Ok(None),
             Some(_) => bail!("the connection closed"),
             None => {
                 self.0.hang_up(rpc);
@@ -316,7 +316,7 @@ impl Driver for SimDriver<'_> {
     }
 
     fn hold_votes(&mut self, from: Option<i32>, to: Option<i32>) -> Result<u64> {
-        Ok(self.0.add_hold(Kind::Vote, MessageType::Raft, from, to))
+        Ok(self.0.add_hold(MessageKind::Vote, MessageType::Raft, from, to))
     }
 
     fn add_client_fault(&mut self, fault: &ClientFault) -> Result<u64> {

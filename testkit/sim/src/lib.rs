@@ -4,7 +4,7 @@
 //! disks and a simulated network. Invariants are checked after every step, and the same seed
 //! reproduces the same run.
 //!
-//! Drive a [`Simulation`] directly, or generate random faults from a [`RunPlan`]:
+//! Drive a [`Simulation`] directly, or generate random faults from a [`SimPlan`]:
 //!
 //! ```
 //! use testkit_sim::disk::CrashKind;
@@ -41,6 +41,8 @@ pub mod bugs;
 mod client_faults;
 mod clients;
 mod clock;
+// Only this workspace is compiled by its own Clippy run, so users see no deprecation.
+#[cfg_attr(clippy, deprecated = "kept for released callers")]
 mod compat;
 mod control;
 mod deliver;
@@ -68,23 +70,24 @@ mod volumes;
 mod world;
 
 pub use clients::{
-    ConsumerSettings, EmbeddedProtocol, Kip848MemberSettings, MemberSettings, ProducerSettings,
+    ConsumerSettings, EmbeddedProtocol, Kip848MemberSettings, MemberSettings, ProducerConfig,
     SimConsumer, SimKip848Member, SimMember, SimProducer, SimTransactionalProducer,
     TransactionalProducerSettings,
 };
 pub use clock::{SimClock, VirtualTime};
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use compat::root::*;
 pub use links::{SimTrace, TraceEntry};
 pub use network::{
-    Address, Delivery, Envelope, HoldId, Kind, NetworkConfig, Payload, RpcRequest, RpcResponse,
+    Address, HoldId, MessageBody, MessageKind, NetworkConfig, RpcOutcome, RpcRequest, SimMessage,
 };
 pub use node::{CLUSTER_ID, LISTENER, RunningNode, SimNode, log_dir};
-pub use probe::Probe;
+pub use probe::SimProbe;
 pub use quorum_storage::SimQuorumStorage;
 pub use run::{
-    Event, FaultPattern, Faults, NAME_ALIASES, RandomRun, Recording, RunFailure, RunPlan,
-    RunReport, Script, Shrunk,
+    Event, FaultPattern, Faults, NAME_ALIASES, RandomRun, Recording, RunFailure, RunReport, Script,
+    Shrunk, SimPlan,
 };
 pub use setup::SimSetup;
 pub use trace_lines::write_trace_lines;

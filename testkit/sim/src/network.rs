@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use broker::core::host::ClientIdentity;
 use bytes::Bytes;
-use controller::node::{MetadataRead, Reply};
+use controller::node::{CallOutcome, MetadataRead};
 use controller::quorum::is_granted_vote;
 use protocol::{ApiKey, NodeId, Offset, RequestBody, ResponseBody};
 use replication::time::Instant;
@@ -35,20 +35,21 @@ impl fmt::Display for Address {
 
 /// A message type, as matched by network faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Kind {
+#[non_exhaustive]
+pub enum MessageKind {
     /// A Raft message between controllers.
     Raft,
     /// Matches the Raft messages that grant a vote (Q01). The messages themselves have
-    /// [`Kind::Raft`].
+    /// [`MessageKind::Raft`].
     Vote,
     /// A request to a controller.
     Call(ApiKey),
     /// A controller's response.
-    CallAnswer(ApiKey),
+    CallResponse(ApiKey),
     /// A broker's request for committed metadata.
     MetadataRead,
     /// The response to a metadata read.
-    MetadataAnswer,
+    MetadataResponse,
     /// A request to a broker.
     Request(ApiKey),
     /// A broker's response.
@@ -57,16 +58,16 @@ pub enum Kind {
     Close,
 }
 
-impl Kind {
+impl MessageKind {
     fn is_control(self) -> bool {
         matches!(
             self,
-            Kind::Raft
-                | Kind::Vote
-                | Kind::Call(_)
-                | Kind::CallAnswer(_)
-                | Kind::MetadataRead
-                | Kind::MetadataAnswer
+            MessageKind::Raft
+                | MessageKind::Vote
+                | MessageKind::Call(_)
+                | MessageKind::CallResponse(_)
+                | MessageKind::MetadataRead
+                | MessageKind::MetadataResponse
         )
     }
 
@@ -76,18 +77,18 @@ impl Kind {
     }
 }
 
-impl fmt::Display for Kind {
+impl fmt::Display for MessageKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Kind::Raft => f.write_str("raft messages"),
-            Kind::Vote => f.write_str("votes"),
-            Kind::Call(api) => write!(f, "{api:?} requests to the controller"),
-            Kind::CallAnswer(api) => write!(f, "{api:?} responses from the controller"),
-            Kind::MetadataRead => f.write_str("metadata reads"),
-            Kind::MetadataAnswer => f.write_str("metadata responses"),
-            Kind::Request(api) => write!(f, "{api:?} requests"),
-            Kind::Response(api) => write!(f, "{api:?} responses"),
-            Kind::Close => f.write_str("connection closes"),
+            MessageKind::Raft => f.write_str("raft messages"),
+            MessageKind::Vote => f.write_str("votes"),
+            MessageKind::Call(api) => write!(f, "{api:?} requests to the controller"),
+            MessageKind::CallResponse(api) => write!(f, "{api:?} responses from the controller"),
+            MessageKind::MetadataRead => f.write_str("metadata reads"),
+            MessageKind::MetadataResponse => f.write_str("metadata responses"),
+            MessageKind::Request(api) => write!(f, "{api:?} requests"),
+            MessageKind::Response(api) => write!(f, "{api:?} responses"),
+            MessageKind::Close => f.write_str("connection closes"),
         }
     }
 }
@@ -120,27 +121,28 @@ pub enum RpcRequest {
 
 impl RpcRequest {
     /// The message type that faults match on.
-    pub fn kind(&self) -> Kind {
+    pub(crate) fn request_kind(&self) -> MessageKind {
         match self {
-            RpcRequest::Kafka { body, .. } => Kind::Request(body.api_key()),
-            RpcRequest::Call { body, .. } => Kind::Call(body.api_key()),
-            RpcRequest::Read { .. } => Kind::MetadataRead,
+            RpcRequest::Kafka { body, .. } => MessageKind::Request(body.api_key()),
+            RpcRequest::Call { body, .. } => MessageKind::Call(body.api_key()),
+            RpcRequest::Read { .. } => MessageKind::MetadataRead,
         }
     }
 
     /// The message type of this request's response.
-    pub fn response_kind(&self) -> Kind {
+    pub(crate) fn response_kind(&self) -> MessageKind {
         match self {
-            RpcRequest::Kafka { body, .. } => Kind::Response(body.api_key()),
-            RpcRequest::Call { body, .. } => Kind::CallAnswer(body.api_key()),
-            RpcRequest::Read { .. } => Kind::MetadataAnswer,
+            RpcRequest::Kafka { body, .. } => MessageKind::Response(body.api_key()),
+            RpcRequest::Call { body, .. } => MessageKind::CallResponse(body.api_key()),
+            RpcRequest::Read { .. } => MessageKind::MetadataResponse,
         }
     }
 }
 
 /// The result of an RPC.
 #[derive(Clone, Debug)]
-pub enum RpcResponse {
+#[non_exhaustive]
+pub enum RpcOutcome {
     /// A broker's response.
     Kafka(ResponseBody),
     /// The broker sends no response (acks=0).
@@ -148,7 +150,7 @@ pub enum RpcResponse {
     /// The connection was closed or refused, or the request timed out.
     Broken,
     /// A controller's response.
-    Call(Reply),
+    Call(CallOutcome),
     /// Committed metadata and the controller's high watermark.
     Read {
         /// The batches or snapshot to apply.
@@ -160,28 +162,30 @@ pub enum RpcResponse {
 
 /// The content of a message.
 #[derive(Clone, Debug)]
-pub enum Payload {
+#[non_exhaustive]
+pub enum MessageBody {
     /// A Raft message between controllers.
     Raft(Bytes),
     /// A request and its RPC id.
     Request(u64, RpcRequest),
     /// The response to the RPC with this id.
-    Answer(u64, RpcResponse),
+    Response(u64, RpcOutcome),
     /// The caller abandoned the RPC with this id.
     Close(u64),
 }
 
 /// A message in transit.
 #[derive(Clone, Debug)]
-pub struct Envelope {
+#[non_exhaustive]
+pub struct SimMessage {
     /// The sender.
     pub from: Address,
     /// The receiver.
     pub to: Address,
     /// The message type that faults match on.
-    pub kind: Kind,
+    pub kind: MessageKind,
     /// The content.
-    pub payload: Payload,
+    pub payload: MessageBody,
 }
 
 /// Selects messages by class, sender and receiver.
@@ -198,7 +202,7 @@ pub(crate) struct Pattern {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum MessageClass {
     /// Messages of one type.
-    Of(Kind),
+    Of(MessageKind),
     /// All messages on a plane, or on both.
     On(Option<Plane>),
 }
@@ -213,13 +217,13 @@ impl MessageClass {
 }
 
 impl Pattern {
-    fn matches(&self, envelope: &Envelope) -> bool {
+    fn matches(&self, envelope: &SimMessage) -> bool {
         let is = |wanted: Option<NodeId>, address: Address| {
             wanted.is_none_or(|id| address == Address::Node(id))
         };
         let is_class = match self.class {
-            MessageClass::Of(Kind::Vote) => {
-                matches!(&envelope.payload, Payload::Raft(bytes) if is_granted_vote(bytes))
+            MessageClass::Of(MessageKind::Vote) => {
+                matches!(&envelope.payload, MessageBody::Raft(bytes) if is_granted_vote(bytes))
             }
             MessageClass::Of(kind) => kind == envelope.kind,
             MessageClass::On(plane) => envelope.kind.is_on(plane),
@@ -245,7 +249,7 @@ struct Hold {
     pattern: Pattern,
     /// Maximum number of messages to hold. Later ones pass through.
     limit: usize,
-    messages: VecDeque<Envelope>,
+    messages: VecDeque<SimMessage>,
 }
 
 /// Adds a latency of `by`, or a random one up to it, to matching messages.
@@ -276,9 +280,9 @@ pub struct NetworkConfig {
 
 /// The outcome of sending a message.
 #[derive(Debug)]
-pub enum Delivery {
+pub(crate) enum Delivery {
     /// The message arrives at this time.
-    Arrives(Instant, Envelope),
+    Arrives(Instant, SimMessage),
     /// The message is dropped.
     Lost,
     /// The message is held until released.
@@ -315,7 +319,7 @@ impl Network {
     }
 
     /// Decides whether and when a message sent at `now` arrives.
-    pub fn send(&mut self, now: Instant, envelope: Envelope) -> Delivery {
+    pub(crate) fn route(&mut self, now: Instant, envelope: SimMessage) -> Delivery {
         for watch in self.watches.values_mut() {
             watch.seen |= watch.pattern.matches(&envelope);
         }
@@ -327,9 +331,9 @@ impl Network {
         self.pass(now, envelope)
     }
 
-    fn pass(&mut self, now: Instant, envelope: Envelope) -> Delivery {
+    fn pass(&mut self, now: Instant, envelope: SimMessage) -> Delivery {
         let is_local = envelope.from == envelope.to;
-        if !is_local && self.is_blocked(&envelope) {
+        if !is_local && self.blocks(&envelope) {
             return Delivery::Lost;
         }
         let between_nodes =
@@ -358,19 +362,19 @@ impl Network {
         let link = (envelope.from, envelope.to, envelope.kind.is_control());
         let earliest = self.last.get(&link).copied().unwrap_or(Instant::ZERO);
         // Each RPC has its own connection. Only Raft messages share an ordered stream.
-        let at = if envelope.kind == Kind::Raft {
+        let at = if envelope.kind == MessageKind::Raft {
             (now + latency).max(earliest + Duration::from_micros(1))
         } else {
             now + latency
         };
-        if envelope.kind == Kind::Raft {
+        if envelope.kind == MessageKind::Raft {
             self.last.insert(link, at);
         }
         Delivery::Arrives(at, envelope)
     }
 
     /// Whether a network partition currently blocks this message.
-    pub fn is_blocked(&self, envelope: &Envelope) -> bool {
+    pub(crate) fn blocks(&self, envelope: &SimMessage) -> bool {
         let (Address::Node(from), Address::Node(to)) = (envelope.from, envelope.to) else {
             return false;
         };
@@ -429,8 +433,13 @@ impl Network {
     }
 
     /// Holds all messages of one type. `None` matches any endpoint.
-    pub fn hold(&mut self, kind: Kind, from: Option<NodeId>, to: Option<NodeId>) -> HoldId {
-        self.hold_matching(Pattern { class: MessageClass::Of(kind), from, to }, usize::MAX)
+    pub fn hold(
+        &mut self,
+        kind: impl Into<MessageKind>,
+        from: Option<NodeId>,
+        to: Option<NodeId>,
+    ) -> HoldId {
+        self.hold_matching(Pattern { class: MessageClass::Of(kind.into()), from, to }, usize::MAX)
     }
 
     /// Holds the next `limit` matching messages.
@@ -488,7 +497,7 @@ impl Network {
     }
 
     /// Removes a hold and sends its messages in order, returning the outcome of each.
-    pub fn release(&mut self, now: Instant, id: HoldId) -> Vec<Delivery> {
+    pub(crate) fn release_held(&mut self, now: Instant, id: HoldId) -> Vec<Delivery> {
         let Some(hold) = self.holds.remove(&id) else {
             return Vec::new();
         };
@@ -507,7 +516,7 @@ impl Network {
 }
 
 impl Hold {
-    fn takes(&self, envelope: &Envelope) -> bool {
+    fn takes(&self, envelope: &SimMessage) -> bool {
         self.messages.len() < self.limit && self.pattern.matches(envelope)
     }
 }

@@ -9,12 +9,12 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use broker::assembly;
 use broker::config::BrokerConfig;
+use broker::core::Broker;
 use broker::core::host::{ClientIdentity, ControllerReply, Host, NoCertificates};
 use broker::core::log_manager::{OpenReplicas, open_dirs};
-use broker::core::{Broker, BrokerCore};
 use bytes::Bytes;
 use controller::ClusterImage;
-use controller::node::{ControllerNode, NodeSink, Reply, ReplyToken};
+use controller::node::{CallOutcome, ControllerNode, EffectSink, ReplyToken};
 use controller::records::MetadataRecord;
 use protocol::{LeaderEpoch, NodeId, Offset, RequestBody, Uuid};
 use replication::time::{Instant, Now};
@@ -25,7 +25,7 @@ use super::clock::SimClock;
 use super::disk::{CrashKind, SimDisk};
 use super::disk_jobs::DiskJobs;
 use super::links::{Connections, Outbox, SimFetchers, SimTrace};
-use super::network::{Address, Envelope, Kind};
+use super::network::{Address, MessageKind, SimMessage};
 use super::quorum_storage::SimQuorumStorage;
 use super::setup::SimSetup;
 
@@ -89,7 +89,9 @@ pub struct RunningNode {
     pub broker: Arc<Broker>,
     /// The same broker behind its released, disk-generic type.
     #[doc(hidden)]
-    pub core: Arc<BrokerCore<SimDisk>>,
+    #[cfg_attr(clippy, deprecated = "use `broker`")]
+    #[allow(deprecated)]
+    pub core: Arc<crate::compat::Core>,
     /// The controller.
     pub controller: ControllerNode<SimQuorumStorage>,
     /// The replica fetchers.
@@ -245,7 +247,8 @@ impl SimNode {
         let controller = self.open_controller(setup, now)?;
         self.running = Some(RunningNode {
             life,
-            core: BrokerCore::wrap(broker.clone()),
+            #[allow(deprecated)]
+            core: crate::compat::Core::wrap(broker.clone()),
             broker,
             controller,
             fetchers,
@@ -319,18 +322,18 @@ impl SimNode {
 #[derive(Default)]
 pub(super) struct ControllerEffects {
     pub(super) messages: Vec<(NodeId, Bytes)>,
-    pub(super) replies: Vec<(ReplyToken, Reply)>,
+    pub(super) replies: Vec<(ReplyToken, CallOutcome)>,
     pub(super) committed: Vec<(Offset, LeaderEpoch, Vec<MetadataRecord>)>,
     /// Trace events by batch offset. `None` holds those not derived from a batch.
     pub(super) events: BTreeMap<Option<Offset>, Vec<Event>>,
 }
 
-impl NodeSink for ControllerEffects {
+impl EffectSink for ControllerEffects {
     fn send(&mut self, to: NodeId, message: Bytes) {
         self.messages.push((to, message));
     }
 
-    fn reply(&mut self, token: ReplyToken, reply: Reply) {
+    fn respond(&mut self, token: ReplyToken, reply: CallOutcome) {
         self.replies.push((token, reply));
     }
 
@@ -349,12 +352,12 @@ impl NodeSink for ControllerEffects {
     }
 }
 
-pub(super) fn raft_envelope(from: NodeId, to: NodeId, message: Bytes) -> Envelope {
-    Envelope {
+pub(super) fn raft_envelope(from: NodeId, to: NodeId, message: Bytes) -> SimMessage {
+    SimMessage {
         from: Address::Node(from),
         to: Address::Node(to),
-        kind: Kind::Raft,
-        payload: super::network::Payload::Raft(message),
+        kind: MessageKind::Raft,
+        payload: super::network::MessageBody::Raft(message),
     }
 }
 

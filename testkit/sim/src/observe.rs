@@ -51,6 +51,8 @@ pub(super) struct Observer {
     pub(super) awaits_unclean_election: bool,
     /// The `acks=all` writes in each individual request that is in flight.
     pub(super) durable_writes: BTreeMap<u64, Vec<super::acknowledgements::Write>>,
+    /// See [`crate::Coverage::unchecked_writes`].
+    pub(super) unchecked_writes: u64,
 }
 
 impl Simulation {

@@ -4,20 +4,20 @@ use anyhow::Result;
 use replication::time::Instant;
 use testkit_model::driver::LinkFault;
 
-use super::network::{Delivery, Envelope};
+use super::network::{Delivery, SimMessage};
 use super::world::Simulation;
 
 /// Watches a [`Simulation`].
-pub trait Probe: Send {
-    /// A message is being sent. [`Probe::on_arrival_known`] or [`Probe::on_held`] follows, unless it
+pub trait SimProbe: Send {
+    /// A message is being sent. [`SimProbe::on_arrival_known`] or [`SimProbe::on_held`] follows, unless it
     /// is lost.
-    fn on_send(&mut self, simulation: &Simulation, message: &Envelope);
+    fn on_send(&mut self, simulation: &Simulation, message: &SimMessage);
 
     /// The message that was sent last is held by a fault.
     fn on_held(&mut self);
 
     /// A message that was sent or released will arrive at `at`.
-    fn on_arrival_known(&mut self, message: &Envelope, at: Instant);
+    fn on_arrival_known(&mut self, message: &SimMessage, at: Instant);
 
     /// A step has completed.
     ///
@@ -28,7 +28,7 @@ pub trait Probe: Send {
 
 impl Simulation {
     /// Replaces the probe.
-    pub fn set_probe(&mut self, probe: Box<dyn Probe>) {
+    pub fn attach_probe(&mut self, probe: Box<dyn SimProbe>) {
         self.probe = Some(probe);
     }
 
@@ -37,7 +37,7 @@ impl Simulation {
         self.actions.links.iter().map(|(id, (fault, _))| (*id, *fault)).collect()
     }
 
-    pub(super) fn probe_send(&mut self, message: &Envelope) {
+    pub(super) fn probe_send(&mut self, message: &SimMessage) {
         if let Some(mut probe) = self.probe.take() {
             probe.on_send(self, message);
             self.probe = Some(probe);

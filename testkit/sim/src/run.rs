@@ -1,7 +1,7 @@
 //! Random runs: client workloads under injected faults. At the end all faults are cleared, and the
 //! cluster must recover (INV-L1) without losing acknowledged records (INV-I15).
 //!
-//! `generate` turns a seed and a [`RunPlan`] into a [`Script`] of numbered events. `perform`
+//! `generate` turns a seed and a [`SimPlan`] into a [`Script`] of numbered events. `perform`
 //! executes the script or any subset of it, and `shrink` minimizes a failing one.
 
 mod churn;
@@ -25,7 +25,6 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use protocol::{NodeId, Offset};
-use replication::bugs::HistoricalBug;
 use replication::time::Instant;
 use testkit_checker::history::Recorder;
 
@@ -39,7 +38,7 @@ use super::world::Simulation;
 pub use event::Event;
 pub use generate::{FaultPattern, Script};
 pub use options::NAME_ALIASES;
-pub use plan::{Faults, RunPlan};
+pub use plan::{Faults, SimPlan};
 pub use shrink::{RunFailure, Shrunk};
 
 /// Summary of a successful run.
@@ -71,7 +70,7 @@ pub struct Recording {
 /// A run in progress.
 struct Run<'a> {
     simulation: Simulation,
-    plan: &'a RunPlan,
+    plan: &'a SimPlan,
     fault_log: Vec<String>,
     /// Scheduled repairs, by due time.
     undos: BTreeMap<(Instant, u64), perform::Undo>,
@@ -105,14 +104,15 @@ const TOPIC: &str = "t";
 /// Minimum time between the last event and the clearing of all faults.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 
-/// A script, the plan that it was generated from, and the historical bugs that the nodes have.
+/// A script and the plan that it was generated from.
 ///
 /// ```
 /// use std::time::Duration;
 ///
-/// use testkit_sim::{RandomRun, RunPlan};
+/// use testkit_sim::{RandomRun, SimPlan};
 ///
-/// let plan = RunPlan { duration: Duration::from_secs(1), ..RunPlan::default() };
+/// let mut plan = SimPlan::default();
+/// plan.duration = Duration::from_secs(1);
 /// assert!(RandomRun::new(plan.script(7), &plan).play(None).is_ok());
 /// ```
 #[derive(Clone, Debug)]
@@ -120,34 +120,25 @@ const SETTLE_TIME: Duration = Duration::from_secs(2);
 pub struct RandomRun<'a> {
     /// The cluster settings and events.
     pub script: Script,
-    /// The fault model and the duration.
-    pub plan: &'a RunPlan,
-    /// The plan's bugs, and any that it cannot name.
-    pub bugs: Vec<HistoricalBug>,
+    /// The fault model, the duration and the historical bugs.
+    pub plan: &'a SimPlan,
 }
 
-impl Simulation {
+impl SimPlan {
     /// Generates and executes the run for `seed`.
     ///
     /// # Errors
     /// If an invariant is violated or the cluster does not recover. The error includes the seed,
     /// the injected faults and the last trace events.
-    pub fn random(seed: u64, plan: &RunPlan) -> Result<RunReport> {
-        RandomRun::new(plan.script(seed), plan).execute(None)
+    pub fn run(&self, seed: u64) -> Result<RunReport> {
+        RandomRun::new(self.script(seed), self).execute(None)
     }
 }
 
 impl<'a> RandomRun<'a> {
-    /// A run with the plan's bugs.
-    pub fn new(script: Script, plan: &'a RunPlan) -> Self {
-        Self { script, plan, bugs: plan.bugs.iter().map(|bug| (*bug).into()).collect() }
-    }
-
-    /// Gives the nodes these bugs too.
-    #[must_use]
-    pub fn with_bugs(mut self, bugs: &[HistoricalBug]) -> Self {
-        self.bugs.extend(bugs);
-        self
+    /// Pairs a script, which may have been edited, with its plan.
+    pub fn new(script: Script, plan: &'a SimPlan) -> Self {
+        Self { script, plan }
     }
 
     pub(crate) fn execute(&self, recording: Option<&Recording>) -> Result<RunReport> {
@@ -157,7 +148,7 @@ impl<'a> RandomRun<'a> {
     fn measure(&self, recording: Option<&Recording>, coverage: &mut Coverage) -> Result<RunReport> {
         let (script, plan) = (&self.script, self.plan);
         let mut setup = SimSetup::new(script.seed)
-            .with_bugs(&self.bugs)
+            .with_bugs(&plan.bugs)
             .set("min.insync.replicas", script.min_isr)
             .set("unclean.leader.election.enable", plan.unclean);
         for (key, value) in &script.properties {
@@ -266,7 +257,7 @@ impl Run<'_> {
 
     fn finish(&mut self) -> Result<RunReport> {
         self.simulation.run_for(Duration::from_millis(500))?;
-        let timeout = self.plan.patience;
+        let timeout = self.plan.recovery_timeout;
         self.simulation.run_until(
             "all groups to stabilize",
             timeout,
@@ -312,7 +303,7 @@ impl Run<'_> {
 
     /// Checks that the consumers read every committed record (INV-I15).
     fn consumers_reach_the_end(&mut self) -> Result<()> {
-        let timeout = self.plan.patience;
+        let timeout = self.plan.recovery_timeout;
         let consumers = [&self.consumers[..], &self.committed_consumers].concat();
         self.simulation.run_until("consumers to reach the log end", timeout, |simulation| {
             consumers.iter().all(|(index, consumer)| {

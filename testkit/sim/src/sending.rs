@@ -3,13 +3,13 @@
 use broker::core::replica_manager::ReplicaManager;
 use protocol::{Records, ResponseBody};
 
-use super::network::RpcResponse;
+use super::network::RpcOutcome;
 
 /// Replaces file slices with their bytes. A read error closes the connection and takes the log
 /// directory offline.
-pub(super) fn as_sent(body: ResponseBody, replicas: &ReplicaManager) -> RpcResponse {
+pub(super) fn as_sent(body: ResponseBody, replicas: &ReplicaManager) -> RpcOutcome {
     let ResponseBody::Fetch(mut fetch) = body else {
-        return RpcResponse::Kafka(body);
+        return RpcOutcome::Kafka(body);
     };
     for partition in fetch.responses.iter_mut().flat_map(|topic| &mut topic.partitions) {
         let Some(Records::File(region)) = &partition.records else {
@@ -18,12 +18,12 @@ pub(super) fn as_sent(body: ResponseBody, replicas: &ReplicaManager) -> RpcRespo
         match region.read() {
             Ok(bytes) => partition.records = Some(Records::Bytes(bytes)),
             Err(error) => {
-                if let Some(dir) = region.folder() {
+                if let Some(dir) = region.dir() {
                     replicas.on_read_error(dir, &error);
                 }
-                return RpcResponse::Broken;
+                return RpcOutcome::Broken;
             }
         }
     }
-    RpcResponse::Kafka(ResponseBody::Fetch(fetch))
+    RpcOutcome::Kafka(ResponseBody::Fetch(fetch))
 }

@@ -18,7 +18,7 @@ use replication::time::Instant;
 
 use super::deliver::READ_WAIT;
 use super::links::Action;
-use super::network::{Address, Payload, RpcRequest, RpcResponse};
+use super::network::{Address, MessageBody, RpcOutcome, RpcRequest};
 use super::node::{ControllerEffects, PendingCall, raft_envelope};
 use super::sending::as_sent;
 use super::world::{Purpose, SPIN_LIMIT, Simulation};
@@ -37,13 +37,15 @@ pub(super) struct Woken {
 impl Woken {
     pub(super) const BOTH: Woken = Woken { controller: true, broker: true };
 
-    pub(super) fn by(payload: &Payload) -> Woken {
+    pub(super) fn by(payload: &MessageBody) -> Woken {
         match payload {
-            Payload::Request(_, RpcRequest::Kafka { .. }) | Payload::Answer(..) => {
+            MessageBody::Request(_, RpcRequest::Kafka { .. }) | MessageBody::Response(..) => {
                 Woken { controller: false, broker: true }
             }
-            Payload::Request(..) | Payload::Raft(_) => Woken { controller: true, broker: false },
-            Payload::Close(_) => Woken::BOTH,
+            MessageBody::Request(..) | MessageBody::Raft(_) => {
+                Woken { controller: true, broker: false }
+            }
+            MessageBody::Close(_) => Woken::BOTH,
         }
     }
 }
@@ -111,7 +113,7 @@ impl Simulation {
             return Ok(());
         };
         let mut effects = ControllerEffects::default();
-        let drained = process.controller.drain(now, &mut effects);
+        let drained = process.controller.drain_into(now, &mut effects);
         if drained.is_err() && self.nodes[&id].quorum_storage.is_full() {
             // Like the real host, exit if the metadata log cannot be written.
             return self.crash(id, crate::disk::CrashKind::KeepPageCache);
@@ -142,7 +144,7 @@ impl Simulation {
             self.transmit(raft_envelope(id, to, message));
         }
         for (rpc, reply) in replies {
-            self.respond(rpc, RpcResponse::Call(reply));
+            self.respond(rpc, RpcOutcome::Call(reply));
         }
         Ok(())
     }
@@ -228,8 +230,8 @@ impl Simulation {
                         Outcome::Throttled(Some(body), _) => {
                             as_sent(body, &process.broker.replicas)
                         }
-                        Outcome::Throttled(None, _) | Outcome::NoResponse => RpcResponse::Silent,
-                        _ => RpcResponse::Broken,
+                        Outcome::Throttled(None, _) | Outcome::NoResponse => RpcOutcome::Silent,
+                        _ => RpcOutcome::Broken,
                     };
                     self.respond(rpc, response);
                 }
@@ -352,7 +354,7 @@ impl Simulation {
         if !status.is_voter {
             // As on the real host, a non-voter rejects readers so that they try another controller.
             for read in std::mem::take(&mut process.parked_reads) {
-                self.respond(read.rpc, RpcResponse::Broken);
+                self.respond(read.rpc, RpcOutcome::Broken);
             }
             return Ok(());
         }
@@ -367,7 +369,7 @@ impl Simulation {
             } else {
                 MetadataRead::Batches(Vec::new())
             };
-            responses.push((read.rpc, RpcResponse::Read { read: found, high_watermark }));
+            responses.push((read.rpc, RpcOutcome::Read { read: found, high_watermark }));
         }
         for (rpc, response) in responses {
             self.respond(rpc, response);

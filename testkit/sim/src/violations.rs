@@ -18,6 +18,28 @@ pub struct Coverage {
     pub records: u64,
     /// Whether the run gave up committed records, so that the invariants about them were dropped.
     pub allows_data_loss: bool,
+    /// Acknowledged `acks=all` batches that were not compared with the committed log, because their
+    /// topic was created or deleted while the request was in flight.
+    pub unchecked_writes: u64,
+}
+
+impl Coverage {
+    /// Adds what another run covered.
+    pub fn merge(&mut self, other: Coverage) {
+        self.simulated += other.simulated;
+        self.steps += other.steps;
+        self.records += other.records;
+        self.allows_data_loss |= other.allows_data_loss;
+        self.unchecked_writes += other.unchecked_writes;
+    }
+
+    /// The line that a verdict needs if there are [`Coverage::unchecked_writes`].
+    pub fn unchecked_writes_notice(&self) -> Option<String> {
+        let count = self.unchecked_writes;
+        let writes = if count == 1 { "write" } else { "writes" };
+        let target = "a topic that was being created or deleted";
+        (count > 0).then(|| format!("not checked: {count} acknowledged {writes} to {target}"))
+    }
 }
 
 impl Simulation {
@@ -32,6 +54,7 @@ impl Simulation {
             steps: self.steps(),
             records: ids.map(|id| self.checker.true_high_watermark(&id).get().unsigned_abs()).sum(),
             allows_data_loss: self.checker.model().unclean_elections,
+            unchecked_writes: self.observer.unchecked_writes,
         }
     }
 

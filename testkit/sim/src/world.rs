@@ -19,7 +19,7 @@ use super::clients::{Client, RAW_CLIENT};
 use super::clock::{SimClock, VirtualTime};
 use super::links::{SimTrace, TraceEntry};
 use super::network::{
-    Address, Delivery, Envelope, Kind, Network, Payload, RpcRequest, RpcResponse,
+    Address, Delivery, MessageBody, MessageKind, Network, RpcOutcome, RpcRequest, SimMessage,
 };
 use super::node::SimNode;
 use super::observe::Observer;
@@ -37,7 +37,7 @@ const LOGS_EVERY: u64 = 500;
 #[derive(Clone, Debug)]
 pub enum NodeEvent {
     /// A message arrives.
-    Message(Envelope),
+    Message(SimMessage),
     /// The node's timer fires.
     Timer,
 }
@@ -47,7 +47,7 @@ pub(super) enum WorldEvent {
     /// An input to one incarnation of a node.
     Node { node: NodeId, life: u32, event: NodeEvent },
     /// A message arrives at a client.
-    Client { client: u32, payload: Payload },
+    Client { client: u32, payload: MessageBody },
     /// A client wakes up.
     ClientTimer { client: u32 },
     /// An RPC's timeout expires.
@@ -70,7 +70,7 @@ pub(super) struct Rpc {
     pub(super) from: Address,
     pub(super) from_incarnation: u32,
     pub(super) to: NodeId,
-    pub(super) response_kind: Kind,
+    pub(super) response_kind: MessageKind,
     pub(super) purpose: Purpose,
 }
 
@@ -78,6 +78,7 @@ pub(super) struct Rpc {
 pub struct Simulation {
     pub(super) setup: SimSetup,
     /// What the released `settings` method returns, once it has been called.
+    #[allow(deprecated)]
     pub(super) released: crate::compat::SettingsCache,
     pub(super) time: VirtualTime,
     /// Events are boxed because they are as large as the largest message, and the map moves its
@@ -94,7 +95,7 @@ pub struct Simulation {
     /// The client history, if one is being recorded.
     pub(super) history: Option<Recorder>,
     /// Responses to individual requests that have not been taken yet.
-    pub(super) raw_responses: BTreeMap<u64, RpcResponse>,
+    pub(super) raw_responses: BTreeMap<u64, RpcOutcome>,
     pub(super) trace: SimTrace,
     /// The latest metadata applied by any controller.
     pub(super) cluster: ClusterImage,
@@ -105,7 +106,7 @@ pub struct Simulation {
     pub(super) faults: SimRandom,
     pub(super) client_faults: super::client_faults::SimClientFaults,
     pub(super) actions: super::driver::ActionState,
-    pub(super) probe: Option<Box<dyn super::probe::Probe>>,
+    pub(super) probe: Option<Box<dyn super::probe::SimProbe>>,
     steps: u64,
     /// Steps taken in the current virtual second.
     this_second: usize,
@@ -417,9 +418,9 @@ impl Simulation {
     }
 
     /// Sends a message at the current time.
-    pub(super) fn transmit(&mut self, envelope: Envelope) {
+    pub(super) fn transmit(&mut self, envelope: SimMessage) {
         self.probe_send(&envelope);
-        let delivery = self.network.send(self.now(), envelope);
+        let delivery = self.network.route(self.now(), envelope);
         self.schedule_delivery(delivery);
     }
 
@@ -462,24 +463,27 @@ impl Simulation {
         };
         self.rpcs.insert(id, rpc);
         self.schedule(self.now() + timeout, WorldEvent::RpcTimeout(id));
-        let kind = request.kind();
-        let payload = Payload::Request(id, request);
-        self.transmit(Envelope { from, to: Address::Node(to), kind, payload });
+        let kind = request.request_kind();
+        let payload = MessageBody::Request(id, request);
+        self.transmit(SimMessage { from, to: Address::Node(to), kind, payload });
         id
     }
 
     /// Sends a response, unless the caller has abandoned the RPC.
-    pub(super) fn respond(&mut self, id: u64, response: RpcResponse) {
+    pub(super) fn respond(&mut self, id: u64, response: RpcOutcome) {
         let Some(rpc) = self.rpcs.get(&id).copied() else {
             return;
         };
-        let kind =
-            if matches!(response, RpcResponse::Broken) { Kind::Close } else { rpc.response_kind };
-        self.transmit(Envelope {
+        let kind = if matches!(response, RpcOutcome::Broken) {
+            MessageKind::Close
+        } else {
+            rpc.response_kind
+        };
+        self.transmit(SimMessage {
             from: Address::Node(rpc.to),
             to: rpc.from,
             kind,
-            payload: Payload::Answer(id, response),
+            payload: MessageBody::Response(id, response),
         });
     }
 
@@ -487,7 +491,12 @@ impl Simulation {
     pub(super) fn abandon(&mut self, id: u64) {
         if let Some(rpc) = self.rpcs.remove(&id) {
             let (from, to) = (rpc.from, Address::Node(rpc.to));
-            self.transmit(Envelope { from, to, kind: Kind::Close, payload: Payload::Close(id) });
+            self.transmit(SimMessage {
+                from,
+                to,
+                kind: MessageKind::Close,
+                payload: MessageBody::Close(id),
+            });
         }
     }
 
@@ -496,11 +505,16 @@ impl Simulation {
             return Ok(());
         };
         let (from, to) = (rpc.from, Address::Node(rpc.to));
-        self.transmit(Envelope { from, to, kind: Kind::Close, payload: Payload::Close(id) });
-        let payload = Payload::Answer(id, RpcResponse::Broken);
+        self.transmit(SimMessage {
+            from,
+            to,
+            kind: MessageKind::Close,
+            payload: MessageBody::Close(id),
+        });
+        let payload = MessageBody::Response(id, RpcOutcome::Broken);
         match from {
             Address::Node(node) => {
-                let envelope = Envelope { from: to, to: from, kind: Kind::Close, payload };
+                let envelope = SimMessage { from: to, to: from, kind: MessageKind::Close, payload };
                 self.on_node_event(node, rpc.from_incarnation, NodeEvent::Message(envelope))
             }
             Address::Client(client) => {
@@ -510,8 +524,8 @@ impl Simulation {
         }
     }
 
-    fn on_client_message(&mut self, client: u32, payload: Payload) {
-        let Payload::Answer(id, response) = payload else {
+    fn on_client_message(&mut self, client: u32, payload: MessageBody) {
+        let MessageBody::Response(id, response) = payload else {
             return;
         };
         if self.rpcs.remove(&id).is_none() {
@@ -526,14 +540,14 @@ impl Simulation {
     }
 }
 
-fn kind_word(envelope: &Envelope) -> u64 {
+fn kind_word(envelope: &SimMessage) -> u64 {
     let address = |address: Address| match address {
         Address::Node(id) => u64::from(id.get().unsigned_abs()),
         Address::Client(id) => 1000 + u64::from(id),
     };
     let size = match &envelope.payload {
-        Payload::Raft(bytes) => bytes.len() as u64,
-        Payload::Request(id, _) | Payload::Answer(id, _) | Payload::Close(id) => *id,
+        MessageBody::Raft(bytes) => bytes.len() as u64,
+        MessageBody::Request(id, _) | MessageBody::Response(id, _) | MessageBody::Close(id) => *id,
     };
     address(envelope.from) << 40 | address(envelope.to) << 20 | size
 }

@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use anyhow::Result;
 use protocol::{NodeId, Offset};
-use testkit::sim::{ConsumerSettings, ProducerSettings, SimSetup, Simulation};
+use testkit::sim::{ConsumerSettings, ProducerConfig, SimSetup, Simulation};
 
 fn written_and_read(seed: u64) -> Result<Simulation> {
     let mut simulation = SimSetup::new(seed).start()?;
     simulation.wait_until_all_live()?;
     simulation.create_topic("t", &[&[1, 2, 3]], &[])?;
     let partition = simulation.partition_id("t", 0)?;
-    let settings = ProducerSettings { batches: 20, ..ProducerSettings::default() };
-    let producer = simulation.add_producer(partition.clone(), settings);
+    let settings = with!(ProducerConfig::default(), batches = 20);
+    let producer = simulation.start_producer(partition.clone(), settings);
     let consumer = simulation.add_consumer(partition, ConsumerSettings::default());
     simulation.run_until("20 batches written and read", Duration::from_secs(20), |simulation| {
         simulation.producer(producer).is_some_and(|producer| producer.is_done())

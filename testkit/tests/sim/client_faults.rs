@@ -7,7 +7,7 @@ use protocol::{ErrorCode, NodeId, ResponseBody};
 use testkit::client::{INTERNAL_CLIENT_ID, metadata_request};
 use testkit::model::{Action, ClientFault, Condition, Target};
 use testkit::sim::disk::CrashKind;
-use testkit::sim::{RpcResponse, Simulation};
+use testkit::sim::{RpcOutcome, Simulation};
 
 use crate::support::{TOPIC, cluster, healthy, isr, offsets, produce, produced, send, write};
 
@@ -72,11 +72,11 @@ fn a_black_hole_spares_replication_and_actions_and_ends_with_its_removal() -> Re
     simulation.wait_for_response(internal)?;
     let held = send(&mut simulation, 1, -1, &["a"])?;
     simulation.run_for(Duration::from_secs(8))?;
-    assert!(simulation.try_response(held).is_none());
+    assert!(simulation.take_response(held).is_none());
     assert_eq!((hits(&simulation, id), isr(&simulation)), (Some(1), vec![1, 2, 3]));
     simulation.perform(&Action::Heal)?;
     simulation.run_for(Duration::from_millis(10))?;
-    assert!(matches!(simulation.try_response(held), Some(RpcResponse::Broken)));
+    assert!(matches!(simulation.take_response(held), Some(RpcOutcome::Broken)));
     assert_eq!(produce(&mut simulation, 1, -1, &["b"])?, (0, 0));
     Ok(())
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use protocol::{NodeId, Offset};
 use testkit::model::action::Plane;
 use testkit::sim::disk::CrashKind;
-use testkit::sim::{ConsumerSettings, ProducerSettings, SimSetup, Simulation};
+use testkit::sim::{ConsumerSettings, ProducerConfig, SimSetup, Simulation};
 
 use crate::groups;
 use crate::support::{TOPIC, healthy, truncations, until};
@@ -39,14 +39,14 @@ fn cluster(config: SimSetup) -> Result<Simulation> {
 /// Adds a producer with few distinct keys and a tailing consumer.
 fn add_clients(simulation: &mut Simulation, batches: u64) -> Result<[u32; 2]> {
     let partition = simulation.partition_id(TOPIC, 0)?;
-    let settings = ProducerSettings {
-        records: 2,
-        keys: 5,
-        tombstone_one_in: 5,
-        batches,
-        ..ProducerSettings::default()
-    };
-    let producer = simulation.add_producer(partition.clone(), settings);
+    let settings = with!(
+        ProducerConfig::default(),
+        records = 2,
+        keys = 5,
+        tombstone_one_in = 5,
+        batches = batches
+    );
+    let producer = simulation.start_producer(partition.clone(), settings);
     Ok([producer, simulation.add_consumer(partition, ConsumerSettings::default())])
 }
 
@@ -161,14 +161,9 @@ fn follower_truncates_during_compaction() -> Result<()> {
         let partition = simulation.partition_id(TOPIC, 0)?;
         wait_for_cleanings(&mut simulation, 2)?;
         simulation.isolate(NodeId(1), None);
-        let unreplicated = ProducerSettings {
-            acks: 1,
-            idempotent: false,
-            keys: 5,
-            batches: 20,
-            ..ProducerSettings::default()
-        };
-        simulation.add_producer(partition, unreplicated);
+        let unreplicated =
+            with!(ProducerConfig::default(), acks = 1, idempotent = false, keys = 5, batches = 20);
+        simulation.start_producer(partition, unreplicated);
         simulation.wait_for_leader(TOPIC, 0, Some(NodeId(1)))?;
         simulation.run_for(Duration::from_millis(200 + 100 * seed))?;
         let from = simulation.event_count();
@@ -192,9 +187,14 @@ fn an_epoch_replicated_after_compaction_still_truncates_the_old_leader() -> Resu
     let [first, second, third] = [1, 2, 3].map(NodeId);
     let mut simulation = cluster(eager(3).set("min.insync.replicas", 1))?;
     let write = |simulation: &mut Simulation, acks, batches| {
-        let settings =
-            ProducerSettings { acks, idempotent: false, keys: 2, batches, ..Default::default() };
-        let producer = simulation.add_producer(simulation.partition_id(TOPIC, 0)?, settings);
+        let settings = with!(
+            ProducerConfig::default(),
+            acks = acks,
+            idempotent = false,
+            keys = 2,
+            batches = batches
+        );
+        let producer = simulation.start_producer(simulation.partition_id(TOPIC, 0)?, settings);
         until(simulation, "all written", |simulation| {
             simulation.producer(producer).is_some_and(|producer| producer.is_done())
         })

@@ -10,7 +10,7 @@ use protocol::messages::alter_partition_request::{BrokerState, PartitionData, To
 use protocol::{NodeId, ResponseBody};
 use replication::trace::Event;
 use testkit::sim::disk::CrashKind;
-use testkit::sim::{Kind, Simulation};
+use testkit::sim::{MessageKind, Simulation};
 
 use crate::support::*;
 
@@ -22,7 +22,7 @@ fn leader_epoch(simulation: &Simulation) -> i32 {
 fn c02_a_restarted_broker_stays_fenced_until_it_has_read_its_own_registration() -> Result<()> {
     let mut simulation = cluster(3, &[1, 2, 3], &[], &[])?;
     simulation.crash(NodeId(3), CrashKind::KeepPageCache)?;
-    let hold = simulation.hold(Kind::MetadataAnswer, None, Some(NodeId(3)));
+    let hold = simulation.hold(MessageKind::MetadataResponse, None, Some(NodeId(3)));
     simulation.start(NodeId(3))?;
     until(&mut simulation, "b3 is registered", |simulation| {
         let process = simulation.node(NodeId(3)).running().expect("a running node");
@@ -122,7 +122,8 @@ fn c07_a_reassignment_ends_when_the_new_replicas_are_in_the_isr() -> Result<()> 
     let mut simulation = cluster(5, &[1, 2, 3], &[], &[("min.insync.replicas", "2")])?;
     write(&mut simulation, 1, -1, 5)?;
     let before = leader_epoch(&simulation);
-    let hold = simulation.hold(Kind::Request(protocol::ApiKey::Fetch), Some(NodeId(5)), None);
+    let hold =
+        simulation.hold(MessageKind::Request(protocol::ApiKey::Fetch), Some(NodeId(5)), None);
     assert_eq!(reassign(&mut simulation, &[3, 4, 5])?, 0);
     until(&mut simulation, "b4 joins", |simulation| isr(simulation) == [1, 2, 3, 4])?;
     assert_eq!(leader_epoch(&simulation), before, "adding replicas bumps no leader epoch");

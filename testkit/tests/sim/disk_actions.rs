@@ -55,7 +55,7 @@ fn a_slow_disk_delays_a_synced_write_until_it_is_repaired() -> Result<()> {
     simulation.slow_disk(ONE, Duration::from_secs(60))?;
     let sent = send(&mut simulation, 1, 1, &["a"])?;
     simulation.run_for(Duration::from_secs(1))?;
-    assert!(simulation.try_response(sent).is_none());
+    assert!(simulation.take_response(sent).is_none());
     let deadline = simulation.after(Duration::from_millis(100));
     simulation.repair_disk(ONE)?;
     assert_eq!(produced(&mut simulation, sent)?, (0, 0));

@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use protocol::{ApiKey, NodeId};
 use replication::trace::{Event, Why};
 use testkit::sim::disk::CrashKind;
-use testkit::sim::{Kind, Simulation};
+use testkit::sim::{MessageKind, Simulation};
 
 use crate::support::{TOPIC, cluster, until, write};
 
@@ -41,7 +41,7 @@ fn next_election(simulation: &mut Simulation) -> Result<(NodeId, Why)> {
 /// incarnation yet.
 #[test]
 fn a_broker_that_is_stopped_again_before_it_has_joined_stays_eligible() -> Result<()> {
-    for missing in [Kind::MetadataRead, Kind::Call(ApiKey::BrokerRegistration)] {
+    for missing in [MessageKind::MetadataRead, MessageKind::Call(ApiKey::BrokerRegistration)] {
         let mut simulation = without_a_leader()?;
         let held = simulation.hold(missing, Some(ELIGIBLE), None);
         simulation.start(ELIGIBLE)?;

@@ -1,9 +1,9 @@
 //! Client histories of random runs pass the history checker, and recording does not affect a run.
 
 use testkit::history::{Action, Phase, Recorder, Report, Rule, check, read_history, write_history};
-use testkit::sim::{FaultPattern, Faults, RandomRun, Recording, RunFailure, RunPlan, RunReport};
+use testkit::sim::{FaultPattern, Faults, RandomRun, Recording, RunFailure, RunReport, SimPlan};
 
-fn recorded(seed: u64, plan: &RunPlan) -> (Recorder, Report) {
+fn recorded(seed: u64, plan: &SimPlan) -> (Recorder, Report) {
     let recording = Recording::default();
     RandomRun::new(plan.script(seed), plan).play(Some(&recording)).expect("the run passes");
     let report = check(&recording.history.operations());
@@ -14,7 +14,7 @@ fn recorded(seed: u64, plan: &RunPlan) -> (Recorder, Report) {
 fn random_runs_produce_valid_histories() {
     let mut runs_with_commits = 0;
     for seed in 0..4 {
-        let plan = RunPlan { partitions: 2, transactions: 2, ..RunPlan::default() };
+        let plan = with!(SimPlan::default(), partitions = 2, transactions = 2);
         let (recorder, report) = recorded(seed, &plan);
         assert_eq!(report.broken, [], "seed {seed}");
         assert!(report.acknowledged > 5 && report.polls > 10, "seed {seed}: {report:?}");
@@ -30,8 +30,8 @@ fn random_runs_produce_valid_histories() {
 
 #[test]
 fn histories_are_valid_across_disk_losses() {
-    let themes = FaultPattern::DISK_LOSSES.to_vec();
-    let plan = RunPlan { faults: Faults::NONE, themes, ..RunPlan::default() };
+    let patterns = FaultPattern::DISK_LOSSES.to_vec();
+    let plan = with!(SimPlan::default(), faults = Faults::NONE, patterns = patterns);
     for seed in 0..3 {
         let (_, report) = recorded(seed, &plan);
         assert_eq!(report.broken, [], "seed {seed}");
@@ -41,7 +41,7 @@ fn histories_are_valid_across_disk_losses() {
 
 #[test]
 fn recording_does_not_change_the_run() {
-    let plan = RunPlan::default();
+    let plan = SimPlan::default();
     let (first, _) = recorded(7, &plan);
     let (second, _) = recorded(7, &plan);
     assert_eq!(first.operations(), second.operations());
@@ -54,7 +54,7 @@ fn recording_does_not_change_the_run() {
 
 #[test]
 fn checker_detects_records_removed_from_the_final_read_or_a_poll() {
-    let (recorder, _) = recorded(1, &RunPlan::default());
+    let (recorder, _) = recorded(1, &SimPlan::default());
     let mut operations = recorder.operations();
     let last = operations.iter_mut().rev().find_map(|operation| match &mut operation.act {
         Action::Poll { records, is_final: true, .. } if operation.phase == Phase::Ok => {

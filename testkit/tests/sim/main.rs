@@ -1,5 +1,15 @@
 //! Tests on simulated clusters: replication rules, coordinators, historical bugs and random runs.
 
+/// Struct update syntax for `#[non_exhaustive]` types: `with!(base, field = value, ...)`.
+macro_rules! with {
+    ($base:expr $(, $field:ident = $value:expr)* $(,)?) => {{
+        #[allow(unused_mut)]
+        let mut changed = $base;
+        $(changed.$field = $value;)*
+        changed
+    }};
+}
+
 mod actions;
 mod basics;
 mod bugs;

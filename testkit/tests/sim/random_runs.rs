@@ -3,28 +3,28 @@
 //! Every plan has a short default sweep and an ignored `long_sweep`. `HIGHWATER_SEEDS=from..to`
 //! overrides the seeds of both.
 
-use testkit::sim::{FaultPattern, Faults, RunPlan, Simulation};
+use testkit::sim::{FaultPattern, Faults, SimPlan};
 
 use crate::support::seeds_from_env;
 
-fn sweep(seed_count: u64, plan: &RunPlan) {
+fn sweep(seed_count: u64, plan: &SimPlan) {
     let mut failures = Vec::new();
     for seed in seeds_from_env().unwrap_or(0..seed_count) {
-        if let Err(error) = Simulation::random(seed, plan) {
+        if let Err(error) = plan.run(seed) {
             failures.push(format!("{}\n{error:?}", plan.command(seed, &[])));
         }
     }
     assert!(failures.is_empty(), "{} runs failed; the first:\n{}", failures.len(), failures[0]);
 }
 
-/// Each entry is `name(short seed count, long seed count) { RunPlan fields }`.
+/// Each entry is `name(short seed count, long seed count) { SimPlan fields }`.
 macro_rules! sweeps {
     ($($name:ident($short:literal, $long:literal) { $($field:ident: $value:expr),* })*) => {$(
         mod $name {
             use super::*;
 
-            fn plan() -> RunPlan {
-                RunPlan { $($field: $value,)* ..RunPlan::default() }
+            fn plan() -> SimPlan {
+                with!(SimPlan::default() $(, $field = $value)*)
             }
 
             #[test]
@@ -47,10 +47,10 @@ sweeps! {
     unclean_elections_with_compaction(2, 30) { unclean: true, cleaning: true }
     three_partitions(8, 60) { partitions: 3, faults: Faults { lossy_crashes: false, ..Faults::ALL } }
     idle_partitions(3, 30) { partitions: 12 }
-    disk_losses(15, 300) { faults: Faults::NONE, themes: FaultPattern::DISK_LOSSES.to_vec(), members: 1 }
+    disk_losses(15, 300) { faults: Faults::NONE, patterns: FaultPattern::DISK_LOSSES.to_vec(), members: 1 }
     classic_group(10, 100) { partitions: 3, members: 3 }
-    mixed_protocol_group(5, 25) { partitions: 3, members: 1, subscribers: 2 }
-    kip848_group_with_compaction(3, 15) { subscribers: 3, cleaning: true }
+    mixed_protocol_group(5, 25) { partitions: 3, members: 1, kip848_members: 2 }
+    kip848_group_with_compaction(3, 15) { kip848_members: 3, cleaning: true }
     classic_group_with_compaction(5, 40) { members: 2, cleaning: true }
     follower_fetching(15, 150) { racks: true }
     follower_fetching_with_unclean_elections(5, 50) { racks: true, unclean: true }
@@ -95,7 +95,7 @@ fn every_kind_of_fault_is_injected() {
         "elect",
     ];
     for seed in 0..60 {
-        let report = Simulation::random(seed, &RunPlan::default()).expect("the run passes");
+        let report = SimPlan::default().run(seed).expect("the run passes");
         missing.retain(|fault| !report.faults.iter().any(|line| line.contains(fault)));
         if missing.is_empty() {
             return;
@@ -106,20 +106,20 @@ fn every_kind_of_fault_is_injected() {
 
 #[test]
 fn every_invariant_applies_until_an_unclean_election_occurs() {
-    let plan = RunPlan {
-        unclean: true,
-        faults: Faults::NONE,
-        themes: Vec::new(),
-        bugs: vec![replication::bugs::Bug::AckedByAppendAlone],
-        ..RunPlan::default()
-    };
-    let error = Simulation::random(0, &plan).expect_err("a write is acknowledged too early");
+    let plan = with!(
+        SimPlan::default(),
+        unclean = true,
+        faults = Faults::NONE,
+        patterns = Vec::new(),
+        bugs = vec![replication::bugs::HistoricalBug::AckedByAppendAlone]
+    );
+    let error = plan.run(0).expect_err("a write is acknowledged too early");
     assert!(format!("{error:#}").contains("INV-I2"), "{error:#}");
 }
 
 #[test]
 fn reads_and_writes_are_corrupted_during_compaction_too() {
-    let plan = RunPlan { cleaning: true, ..RunPlan::default() };
+    let plan = with!(SimPlan::default(), cleaning = true);
     let mut scripts = (0..100).map(|seed| format!("{:?}", plan.script(seed).events));
     assert!(scripts.any(|events| events.contains("FlipsABit")));
 }

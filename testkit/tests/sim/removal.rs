@@ -18,7 +18,7 @@ use testkit::client::{
 use testkit::invariants::Violation;
 use testkit::model::action::Plane;
 use testkit::sim::disk::CrashKind;
-use testkit::sim::{Kind, SimSetup, Simulation};
+use testkit::sim::{MessageKind, SimSetup, Simulation};
 
 use crate::support::{TOPIC, cluster_of, events, healthy, reassign, until};
 
@@ -292,7 +292,7 @@ fn t13_an_interrupted_discard_leaves_a_prefix_of_the_log() -> Result<()> {
         }
         simulation.stop_and_wait(THIRD)?;
         delete_and_expire(&mut simulation, 1)?;
-        let fetches = simulation.hold(Kind::Response(ApiKey::Fetch), None, Some(THIRD));
+        let fetches = simulation.hold(MessageKind::Response(ApiKey::Fetch), None, Some(THIRD));
         simulation.start(THIRD)?;
         simulation.run_for(Duration::from_millis(200))?;
         simulation.node(THIRD).disk.fail_after(changes);

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use protocol::{ApiKey, NodeId};
 use testkit::sim::disk::{CrashKind, IoFaultKind, IoOperation, OneShotFault};
 use testkit::sim::{
-    ConsumerSettings, Kind, SimSetup, SimTransactionalProducer, Simulation,
+    ConsumerSettings, MessageKind, SimSetup, SimTransactionalProducer, Simulation,
     TransactionalProducerSettings, log_dir,
 };
 
@@ -60,7 +60,7 @@ fn commit_survives_a_coordinator_crash() -> Result<()> {
     let partition = simulation.partition_id(TOPIC, 0)?;
     let once =
         TransactionalProducerSettings { transactions: 1, aborts_one_in: 0, ..Default::default() };
-    let markers = simulation.hold(Kind::Request(ApiKey::WriteTxnMarkers), None, None);
+    let markers = simulation.hold(MessageKind::Request(ApiKey::WriteTxnMarkers), None, None);
     let producer = simulation.add_transactional_producer(vec![partition.clone()], once);
     until(&mut simulation, "the commit", |simulation| ended(simulation, producer) == (1, 0))?;
     let node = coordinator(&simulation).context("no transaction coordinator")?;

@@ -9,7 +9,7 @@ use testkit::client::delete_records_request;
 use testkit::harness::CONSUMER;
 use testkit::model::action::Plane;
 use testkit::sim::disk::CrashKind;
-use testkit::sim::{ConsumerSettings, Kind, Simulation};
+use testkit::sim::{ConsumerSettings, MessageKind, Simulation};
 
 use crate::support::*;
 
@@ -213,7 +213,7 @@ fn t10_response_from_an_earlier_epoch_of_the_same_leader_is_dropped() -> Result<
     simulation.create_topic("other", &[&[1, 2]], &[])?;
     write(&mut simulation, 1, -1, 2)?;
     healthy(&mut simulation)?;
-    let responses = Kind::Response(ApiKey::Fetch);
+    let responses = MessageKind::Response(ApiKey::Fetch);
     let late = simulation.hold(responses, Some(NodeId(1)), Some(NodeId(2)));
     write(&mut simulation, 1, 1, 2)?;
     until(&mut simulation, "a held response", |simulation| simulation.network.held(late) > 0)?;

@@ -9,12 +9,12 @@ use replication::trace::Event;
 use testkit::harness::CONSUMER;
 use testkit::model::action::Plane;
 use testkit::sim::disk::CrashKind;
-use testkit::sim::{Kind, Simulation};
+use testkit::sim::{MessageKind, Simulation};
 
 use crate::support::*;
 
-const FETCHES: Kind = Kind::Request(ApiKey::Fetch);
-const ALTER: Kind = Kind::Call(ApiKey::AlterPartition);
+const FETCHES: MessageKind = MessageKind::Request(ApiKey::Fetch);
+const ALTER: MessageKind = MessageKind::Call(ApiKey::AlterPartition);
 
 fn effective(simulation: &Simulation, node: i32) -> (Vec<i32>, Vec<i32>, bool) {
     let facts = simulation.replica(NodeId(node), TOPIC, 0).expect("a replica");
@@ -141,7 +141,7 @@ fn h05_follower_joins_only_after_reaching_the_leader_epoch_start() -> Result<()>
     simulation.crash(NodeId(1), CrashKind::KeepPageCache)?;
     simulation.network.discard(alter);
     let responses =
-        simulation.hold(Kind::Response(ApiKey::Fetch), Some(NodeId(2)), Some(NodeId(3)));
+        simulation.hold(MessageKind::Response(ApiKey::Fetch), Some(NodeId(2)), Some(NodeId(3)));
     let from = simulation.event_count();
     assert_eq!(simulation.wait_for_leader(TOPIC, 0, Some(NodeId(1)))?, NodeId(2));
     until(&mut simulation, "b3 fetches from b2", |simulation| {

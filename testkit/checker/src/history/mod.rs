@@ -14,6 +14,7 @@ mod transactions;
 use std::fmt;
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use crate::compat::history::*;
 pub use check::{Anomaly, Report, Rule, check};
 pub use jsonl::{History, line, read_history, write_history};

@@ -62,6 +62,9 @@ use protocol::{
     TopicIdPartition,
 };
 
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::compat::invariants::*;
 use clients::ClientTracker;
 pub use clients::{ReadCheck, SendOutcome, SendRecord};
 use cluster::ClusterTracker;
@@ -70,7 +73,7 @@ pub use groups::GroupEvent;
 use groups::GroupTracker;
 use partition::PartitionTracker;
 use transactions::TransactionTracker;
-pub use transactions::{TxnEvent, TxnName, TxnPart};
+pub use transactions::{TransactionEvent, TxnName, TxnPart};
 
 /// The faults that a run may inject, which determine the invariants that apply.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -278,9 +281,9 @@ impl Checker {
     }
 
     /// Checks an event from a transactional producer (INV-X2).
-    pub fn on_transaction(&mut self, name: TxnName, event: TxnEvent) {
+    pub fn on_transaction(&mut self, name: TxnName, event: impl Into<TransactionEvent>) {
         let mut found = Vec::new();
-        self.transactions.on_event(name, event, &mut found);
+        self.transactions.on_event(name, event.into(), &mut found);
         if !self.model.unclean_elections {
             self.add("transactions", found);
         }
@@ -355,6 +358,13 @@ impl Checker {
         let mut found = Vec::new();
         tracker.on_acked(self.model, base, values, &mut found);
         self.add(&partition.topic_partition.to_string(), found);
+    }
+
+    /// Reports an acknowledged batch whose records cannot be read, which the leader should have
+    /// rejected (INV-I2).
+    pub fn on_unreadable_acked(&mut self, partition: &TopicIdPartition, base: Offset, cause: &str) {
+        let what = format!("an unreadable batch was acknowledged with acks=all at {base}: {cause}");
+        self.add(&partition.topic_partition.to_string(), vec![violation("I2", what)]);
     }
 
     /// Checks a fetch response received by a consumer (INV-I6, INV-I7, INV-I15).

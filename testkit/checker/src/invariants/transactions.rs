@@ -35,16 +35,17 @@ pub type TxnName = (u32, u64);
 
 /// An event observed by a transactional producer.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum TxnEvent {
+#[non_exhaustive]
+pub enum TransactionEvent {
     /// The producer is about to write these values, each unique in the run.
     Writes(Vec<Bytes>),
     /// The producer is about to request this outcome, and never requests the opposite.
-    Asks {
+    EndRequested {
         /// True to commit, false to abort.
         commit: bool,
     },
     /// The coordinator acknowledged this outcome.
-    Told {
+    EndAcknowledged {
         /// True if committed, false if aborted.
         commit: bool,
     },
@@ -71,14 +72,19 @@ fn end(commits: bool) -> &'static str {
 }
 
 impl TransactionTracker {
-    pub(super) fn on_event(&mut self, name: TxnName, event: TxnEvent, found: &mut Vec<Violation>) {
+    pub(super) fn on_event(
+        &mut self,
+        name: TxnName,
+        event: TransactionEvent,
+        found: &mut Vec<Violation>,
+    ) {
         let known = self.known.entry(name).or_default();
         match event {
-            TxnEvent::Writes(values) => {
+            TransactionEvent::Writes(values) => {
                 self.names.extend(values.into_iter().map(|value| (value, name)));
             }
-            TxnEvent::Asks { commit } => known.requested = Some(commit),
-            TxnEvent::Told { commit } => {
+            TransactionEvent::EndRequested { commit } => known.requested = Some(commit),
+            TransactionEvent::EndAcknowledged { commit } => {
                 known.reported = Some(commit);
                 if let Some(other) = known.found.filter(|found| *found != commit) {
                     let what = format!(

@@ -18,6 +18,7 @@ mod checker;
 mod watcher;
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use crate::compat::online::*;
 pub use checker::{OnlineChecker, SeenBatch, SeenRead, TopicPolicy, WatchedPartition};
 #[cfg(feature = "host")]

@@ -23,14 +23,15 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 /// Configuration of a [`SimProducer`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct ProducerSettings {
+#[non_exhaustive]
+pub struct ProducerConfig {
     /// 0, 1 or -1 (all).
     pub acks: i16,
     /// `enable.idempotence`. An idempotent producer retries indefinitely.
     pub idempotent: bool,
     /// Obtain a new producer id when the sequence no longer matches the log, as after an unclean
     /// election. The abandoned batch has an unknown outcome.
-    pub may_begin_anew: bool,
+    pub resets_producer_id: bool,
     /// Retries per batch without idempotence.
     pub retries: u32,
     /// Records per batch.
@@ -47,12 +48,12 @@ pub struct ProducerSettings {
     pub timeout: Duration,
 }
 
-impl Default for ProducerSettings {
+impl Default for ProducerConfig {
     fn default() -> Self {
         Self {
             acks: -1,
             idempotent: true,
-            may_begin_anew: false,
+            resets_producer_id: false,
             retries: 0,
             records: 1,
             keys: 0,
@@ -87,7 +88,7 @@ enum InFlight {
 pub struct SimProducer {
     id: u32,
     view: LeaderView,
-    settings: ProducerSettings,
+    settings: ProducerConfig,
     producer_id: Option<(ProducerId, ProducerEpoch)>,
     sequence: i32,
     sent: u64,
@@ -99,7 +100,7 @@ pub struct SimProducer {
 }
 
 impl SimProducer {
-    pub(super) fn new(id: u32, view: LeaderView, settings: ProducerSettings) -> Self {
+    pub(super) fn new(id: u32, view: LeaderView, settings: ProducerConfig) -> Self {
         Self {
             id,
             any_node: id as usize,
@@ -211,7 +212,7 @@ impl SimProducer {
         let records =
             builder.build().unwrap_or_else(|error| panic!("cannot build a test batch: {error}"));
         let partition = &self.view.partition.topic_partition;
-        let ProducerSettings { acks, timeout, .. } = self.settings;
+        let ProducerConfig { acks, timeout, .. } = self.settings;
         let request =
             produce_request(&partition.topic, partition.partition, acks, records, timeout);
         self.in_flight = InFlight::Produce;
@@ -280,7 +281,7 @@ impl SimProducer {
                 | ErrorCode::UnknownProducerId
                 | ErrorCode::InvalidProducerEpoch
         );
-        if self.settings.may_begin_anew && is_sequence_invalid {
+        if self.settings.resets_producer_id && is_sequence_invalid {
             self.producer_id = None;
             self.sequence = 0;
             return self.end(SendOutcome::Unknown);

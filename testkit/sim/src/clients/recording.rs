@@ -11,7 +11,7 @@ use super::{Client, Effect, SimConsumer, Simulation};
 
 use anyhow::{Context, Result, bail, ensure};
 use testkit_checker::history::{Action, Phase, RecordName, Recorder, name_of};
-use testkit_checker::invariants::{SendOutcome, SendRecord, TxnEvent, TxnName};
+use testkit_checker::invariants::{SendOutcome, SendRecord, TransactionEvent, TxnName};
 use testkit_client::{fetch_partition, fetch_request, read_records};
 
 /// Client name used for the final read.
@@ -125,10 +125,10 @@ impl Simulation {
                         history.end(at, &client, phase, act, error);
                     }
                 }
-                Effect::Transaction(name, TxnEvent::Asks { commit }) => {
+                Effect::Transaction(name, TransactionEvent::EndRequested { commit }) => {
                     history.begin(at, &client, "", end(*name, *commit));
                 }
-                Effect::Transaction(name, TxnEvent::Told { commit }) => {
+                Effect::Transaction(name, TransactionEvent::EndAcknowledged { commit }) => {
                     history.end(at, &client, Phase::Ok, end(*name, *commit), None);
                 }
                 _ => {}

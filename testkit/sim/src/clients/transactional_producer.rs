@@ -20,7 +20,7 @@ use protocol::{
 };
 use replication::time::Now;
 use testkit_checker::history::Action;
-use testkit_checker::invariants::{SendOutcome, SendRecord, TxnEvent};
+use testkit_checker::invariants::{SendOutcome, SendRecord, TransactionEvent};
 use testkit_client::CoordinatorType;
 
 use super::recording::transaction_name;
@@ -224,7 +224,7 @@ impl SimTransactionalProducer {
         self.advance(now)
     }
 
-    fn event(&self, event: TxnEvent) -> Vec<Effect> {
+    fn event(&self, event: TransactionEvent) -> Vec<Effect> {
         let name = self.open.as_ref().map(|open| (self.client, open.number));
         name.map(|name| Effect::Transaction(name, event)).into_iter().collect()
     }
@@ -278,7 +278,7 @@ impl SimTransactionalProducer {
         let values: Vec<Bytes> = (0..self.settings.records).map(value).collect();
         let partition = ((number + at) % partitions) as usize;
         open.batch = Some(Batch { partition, values: values.clone(), attempts: 0 });
-        let mut effects = self.event(TxnEvent::Writes(values));
+        let mut effects = self.event(TransactionEvent::Writes(values));
         effects.extend(self.advance(now));
         effects
     }
@@ -310,7 +310,7 @@ impl SimTransactionalProducer {
             (InFlight::End, Some(Open { end: Some((commit, is_sent)), .. })) => {
                 let (commit, first) = (*commit, !std::mem::replace(is_sent, true));
                 if first {
-                    effects = self.event(TxnEvent::Asks { commit });
+                    effects = self.event(TransactionEvent::EndRequested { commit });
                 }
                 end(self.caller(), commit)
             }
@@ -436,7 +436,7 @@ impl SimTransactionalProducer {
         match ErrorCode::from_code(response.error_code) {
             ErrorCode::None => {
                 let commit = self.open.as_ref().and_then(|open| open.end).is_some_and(|end| end.0);
-                let mut effects = self.event(TxnEvent::Told { commit });
+                let mut effects = self.event(TransactionEvent::EndAcknowledged { commit });
                 self.open = None;
                 self.committed += u64::from(commit);
                 self.aborted += u64::from(!commit);

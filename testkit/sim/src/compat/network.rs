@@ -5,7 +5,8 @@ use std::time::Duration;
 use protocol::NodeId;
 use testkit_model::action;
 
-use crate::network::{self, HoldId, Kind, Network};
+use super::messages::Kind;
+use crate::network::{self, HoldId, Network};
 
 /// The traffic that a network partition affects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -51,7 +52,7 @@ pub struct Pattern {
 impl Pattern {
     fn convert(self) -> network::Pattern {
         let class = match self.sort {
-            MessageClass::Of(kind) => network::MessageClass::Of(kind),
+            MessageClass::Of(kind) => network::MessageClass::Of(kind.into()),
             MessageClass::On(plane) => network::MessageClass::On(plane.into()),
         };
         network::Pattern { class, from: self.from, to: self.to }
@@ -70,12 +71,5 @@ impl Network {
 
     pub fn watch(&mut self, pattern: Pattern) -> HoldId {
         self.watch_for(pattern.convert())
-    }
-}
-
-#[doc(hidden)]
-impl network::RpcRequest {
-    pub fn answer_kind(&self) -> Kind {
-        self.response_kind()
     }
 }

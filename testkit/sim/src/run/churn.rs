@@ -13,7 +13,7 @@ const INTERVAL: Duration = Duration::from_millis(100);
 impl Run<'_> {
     pub(super) fn add_classic(&mut self) {
         // The coordinator can only upgrade a group whose payloads it can parse.
-        let language = if self.plan.subscribers > 0 {
+        let language = if self.plan.kip848_members > 0 {
             EmbeddedProtocol::Consumer
         } else {
             EmbeddedProtocol::Opaque

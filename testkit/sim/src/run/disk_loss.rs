@@ -16,7 +16,7 @@ use protocol::{NodeId, Offset};
 
 use super::event::{Action, Event, Target};
 use super::perform::Undo;
-use super::{FaultPattern, Run, RunPlan, TOPIC};
+use super::{FaultPattern, Run, SimPlan, TOPIC};
 use crate::disk::CrashKind;
 use crate::node::log_dir;
 use crate::random::SimRandom;
@@ -70,7 +70,7 @@ fn millis(random: &mut SimRandom, from: u64, to: u64) -> Duration {
     Duration::from_millis(random.between(from, to))
 }
 
-impl RunPlan {
+impl SimPlan {
     /// Adds wiped, restored and stalled disks to a run's events. Each occurs in one run out of four,
     /// or in every run if no other fault is enabled.
     pub(super) fn add_disk_losses(
@@ -83,7 +83,7 @@ impl RunPlan {
         let mut actions = Vec::new();
         for (pattern, salt) in [(FaultPattern::WipedDisk, 1), (FaultPattern::RestoredDisk, 2)] {
             let random = &mut SimRandom::new(seed ^ 0xd15c_1055 ^ (salt << 40));
-            if self.themes.contains(&pattern) && random.one_in(rarity) {
+            if self.patterns.contains(&pattern) && random.one_in(rarity) {
                 self.draw_losses(pattern, random, &mut actions);
             }
         }

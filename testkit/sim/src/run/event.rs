@@ -9,9 +9,9 @@ use testkit_model::action::Plane;
 
 use super::disk_loss::DiskLoss;
 use super::io_faults::describe;
-use crate::clients::{ConsumerSettings, ProducerSettings, TransactionalProducerSettings};
+use crate::clients::{ConsumerSettings, ProducerConfig, TransactionalProducerSettings};
 use crate::disk::{IoFaultKind, IoOperation, OneShotFault};
-use crate::network::{Kind, MessageClass};
+use crate::network::{MessageClass, MessageKind};
 
 /// A scheduled action in a [`Script`](crate::Script).
 #[derive(Clone, Debug)]
@@ -100,17 +100,17 @@ impl fmt::Display for MessageFilter {
 }
 
 /// The message types that random runs hold and delay.
-pub(super) const KINDS: [Kind; 10] = [
-    Kind::Call(ApiKey::AlterPartition),
-    Kind::CallAnswer(ApiKey::AlterPartition),
-    Kind::Call(ApiKey::BrokerHeartbeat),
-    Kind::CallAnswer(ApiKey::BrokerHeartbeat),
-    Kind::Request(ApiKey::Fetch),
-    Kind::Response(ApiKey::Fetch),
-    Kind::Response(ApiKey::Produce),
-    Kind::MetadataRead,
-    Kind::MetadataAnswer,
-    Kind::Raft,
+pub(super) const KINDS: [MessageKind; 10] = [
+    MessageKind::Call(ApiKey::AlterPartition),
+    MessageKind::CallResponse(ApiKey::AlterPartition),
+    MessageKind::Call(ApiKey::BrokerHeartbeat),
+    MessageKind::CallResponse(ApiKey::BrokerHeartbeat),
+    MessageKind::Request(ApiKey::Fetch),
+    MessageKind::Response(ApiKey::Fetch),
+    MessageKind::Response(ApiKey::Produce),
+    MessageKind::MetadataRead,
+    MessageKind::MetadataResponse,
+    MessageKind::Raft,
 ];
 
 /// A fault or client action. A fault is repaired after `lasts`, and a node restarts after `down`.
@@ -162,7 +162,7 @@ pub(crate) enum Action {
     /// Perform `then` as soon as a matching message is sent.
     When { messages: MessageFilter, then: Box<Action> },
     /// Start a producer.
-    Produce { partition: i32, settings: ProducerSettings },
+    Produce { partition: i32, settings: ProducerConfig },
     /// Start a consumer.
     Consume { partition: i32, settings: ConsumerSettings },
     /// Add a classic member to the group.

@@ -10,9 +10,9 @@ use protocol::{ApiKey, NodeId};
 use testkit_model::action::Plane;
 
 use super::event::{Action, Event, KINDS, MessageFilter, Target};
-use super::plan::{Faults, RunPlan};
-use crate::clients::{ConsumerSettings, ProducerSettings};
-use crate::network::{Kind, MessageClass};
+use super::plan::{Faults, SimPlan};
+use crate::clients::{ConsumerSettings, ProducerConfig};
+use crate::network::{MessageClass, MessageKind};
 use crate::random::SimRandom;
 
 mod patterns;
@@ -36,7 +36,7 @@ pub struct Script {
     pub events: Vec<Event>,
 }
 
-impl RunPlan {
+impl SimPlan {
     /// Generates the script for `seed`.
     pub fn script(&self, seed: u64) -> Script {
         let mut random = SimRandom::new(seed ^ 0x5eed_5eed);
@@ -51,7 +51,7 @@ impl RunPlan {
             plan: self,
             interval: interval.unwrap_or(Duration::from_millis(drawn)),
             kinds: FaultKind::of(self.faults, self.cleaning),
-            patterns: self.patterns().collect(),
+            patterns: self.patterns_without_disk_losses().collect(),
             random,
             events: Vec::new(),
         };
@@ -70,9 +70,8 @@ impl RunPlan {
         Script { seed, min_isr, latency_max, snapshots, properties, events }
     }
 
-    /// The enabled patterns, without the disk losses.
-    pub(super) fn patterns(&self) -> impl Iterator<Item = FaultPattern> {
-        self.themes.iter().copied().filter(|pattern| !FaultPattern::DISK_LOSSES.contains(pattern))
+    pub(super) fn patterns_without_disk_losses(&self) -> impl Iterator<Item = FaultPattern> {
+        self.patterns.iter().copied().filter(|pattern| !FaultPattern::DISK_LOSSES.contains(pattern))
     }
 }
 
@@ -141,7 +140,7 @@ impl FaultKind {
 
 /// State of script generation.
 struct Generator<'a> {
-    plan: &'a RunPlan,
+    plan: &'a SimPlan,
     random: SimRandom,
     /// Delay between a producer's batches.
     interval: Duration,
@@ -186,22 +185,22 @@ impl Generator<'_> {
             let keys =
                 if self.plan.cleaning { *self.random.choose(&[8, 64]).unwrap_or(&8) } else { 0 };
             let interval = self.interval;
-            let all = ProducerSettings {
+            let all = ProducerConfig {
                 records: 2,
                 keys,
                 tombstone_one_in: 4,
-                may_begin_anew: self.plan.unclean,
+                resets_producer_id: self.plan.unclean,
                 interval,
-                ..ProducerSettings::default()
+                ..ProducerConfig::default()
             };
             self.add(Duration::ZERO, Action::Produce { partition, settings: all });
-            let one = ProducerSettings {
+            let one = ProducerConfig {
                 acks: *self.random.choose(&[1, -1, 0]).unwrap_or(&1),
                 idempotent: false,
                 keys,
                 retries: self.random.below(3) as u32,
                 interval,
-                ..ProducerSettings::default()
+                ..ProducerConfig::default()
             };
             self.add(Duration::ZERO, Action::Produce { partition, settings: one });
             let settings = ConsumerSettings::default();
@@ -215,7 +214,7 @@ impl Generator<'_> {
         for _ in 0..self.plan.members {
             self.add(Duration::ZERO, Action::JoinClassic);
         }
-        for at in 0..self.plan.subscribers {
+        for at in 0..self.plan.kip848_members {
             let revocation = self.millis(0, 400);
             self.add(Duration::ZERO, Action::JoinKip848 { is_static: at == 0, revocation });
         }
@@ -229,7 +228,7 @@ impl Generator<'_> {
             if at >= self.plan.duration {
                 return;
             }
-            if self.plan.subscribers > 0 && self.random.one_in(3) {
+            if self.plan.kip848_members > 0 && self.random.one_in(3) {
                 let churn = Action::Churn {
                     which: self.random.below(64),
                     hangs: self.random.one_in(3),
@@ -290,7 +289,7 @@ impl Generator<'_> {
     }
 
     fn messages(&mut self) -> MessageFilter {
-        let kind = *self.random.choose(&KINDS).unwrap_or(&Kind::Raft);
+        let kind = *self.random.choose(&KINDS).unwrap_or(&MessageKind::Raft);
         let target = self.target();
         let (from, to) =
             if self.random.one_in(2) { (Some(target), None) } else { (None, Some(target)) };
@@ -368,11 +367,11 @@ impl Generator<'_> {
 }
 
 /// A filter for one message type.
-fn of(kind: Kind, from: Option<Target>, to: Option<Target>) -> MessageFilter {
+fn of(kind: MessageKind, from: Option<Target>, to: Option<Target>) -> MessageFilter {
     MessageFilter { class: MessageClass::Of(kind), from, to }
 }
 
-const FETCHES: Kind = Kind::Request(ApiKey::Fetch);
-const FETCHED: Kind = Kind::Response(ApiKey::Fetch);
-const ALTER: Kind = Kind::Call(ApiKey::AlterPartition);
-const ALTERED: Kind = Kind::CallAnswer(ApiKey::AlterPartition);
+const FETCHES: MessageKind = MessageKind::Request(ApiKey::Fetch);
+const FETCHED: MessageKind = MessageKind::Response(ApiKey::Fetch);
+const ALTER: MessageKind = MessageKind::Call(ApiKey::AlterPartition);
+const ALTERED: MessageKind = MessageKind::CallResponse(ApiKey::AlterPartition);

@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::event::{Action, Event};
-use super::plan::RunPlan;
-use crate::clients::{ConsumerSettings, ProducerSettings};
+use super::plan::SimPlan;
+use crate::clients::{ConsumerSettings, ProducerConfig};
 use crate::random::SimRandom;
 
 /// The most of these partitions that get clients.
 const WRITTEN_PARTITIONS: usize = 5;
 
-impl RunPlan {
+impl SimPlan {
     /// Adds a slow producer and a consumer for a few of the idle partitions.
     pub(super) fn add_occasional_writes(&self, seed: u64, events: &mut Vec<Event>) {
         let (first, end) = (self.busy_partitions() as u64, self.all_partitions() as u64);
@@ -24,11 +24,11 @@ impl RunPlan {
             (0..WRITTEN_PARTITIONS).map(|_| random.between(first, end) as i32).collect();
         let mut actions = Vec::new();
         for partition in written {
-            let settings = ProducerSettings {
+            let settings = ProducerConfig {
                 keys: if self.cleaning { 8 } else { 0 },
-                may_begin_anew: self.unclean,
+                resets_producer_id: self.unclean,
                 interval: Duration::from_millis(random.between(600, 4000)),
-                ..ProducerSettings::default()
+                ..ProducerConfig::default()
             };
             let start = Duration::from_millis(random.below(self.duration.as_millis() as u64 + 1));
             actions.push((start, Action::Produce { partition, settings }));
@@ -48,11 +48,11 @@ mod tests {
 
     #[test]
     fn idle_partitions_receive_records() {
-        let plan = |partitions| RunPlan {
+        let plan = |partitions| SimPlan {
             partitions,
             faults: Faults::NONE,
-            themes: Vec::new(),
-            ..RunPlan::default()
+            patterns: Vec::new(),
+            ..SimPlan::default()
         };
         let (few, many) = (plan(3), plan(20));
         let known = few.script(1).events.len() as u32;

@@ -19,7 +19,7 @@ use protocol::NodeId;
 
 use super::event::{Action, Event, Target};
 use super::perform::Undo;
-use super::plan::RunPlan;
+use super::plan::SimPlan;
 use super::{Run, TOPIC};
 use crate::disk::{IoFaultKind, IoOperation, OneShotFault};
 use crate::node::log_dir;
@@ -34,7 +34,7 @@ const CALLS: [IoOperation; 6] = [
     IoOperation::Rename,
 ];
 
-impl RunPlan {
+impl SimPlan {
     /// Adds I/O faults to a run's events.
     pub(super) fn add_io_faults(&self, seed: u64, events: &mut Vec<Event>) {
         let mut random = SimRandom::new(seed ^ 0xd15c_ca11);

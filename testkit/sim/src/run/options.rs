@@ -1,7 +1,7 @@
 //! Converts a plan to `highwater sim` options, so that a failure report can include the command
 //! that reproduces it.
 
-use super::{FaultPattern, Faults, RunPlan};
+use super::{FaultPattern, Faults, SimPlan};
 
 /// Preferred command-line spellings of faults and fault patterns, each paired with the name that
 /// [`Faults::names`] or [`FaultPattern::name`] returns. `highwater sim` accepts both.
@@ -77,11 +77,11 @@ impl FaultPattern {
     }
 }
 
-impl RunPlan {
+impl SimPlan {
     /// The command that reproduces the run for `seed`, restricted to `only_events` unless that is
     /// empty. Options with default values are omitted.
     pub fn command(&self, seed: u64, only_events: &[u32]) -> String {
-        let defaults = RunPlan::default().options();
+        let defaults = SimPlan::default().options();
         let mut words = vec![format!("highwater sim --seed {seed}")];
         words.extend(self.options().into_iter().filter(|option| !defaults.contains(option)));
         if !only_events.is_empty() {
@@ -96,20 +96,23 @@ impl RunPlan {
             let names: Vec<&str> = names.into_iter().map(preferred_name).collect();
             if names.is_empty() { "none".into() } else { names.join(",") }
         };
-        let losses = FaultPattern::DISK_LOSSES.into_iter().filter(|it| self.themes.contains(it));
+        let losses = FaultPattern::DISK_LOSSES.into_iter().filter(|it| self.patterns.contains(it));
         let mut faults = self.faults.names();
         faults.extend(losses.map(FaultPattern::name));
         let mut options = vec![
             format!("--duration {}", self.duration.as_secs()),
-            format!("--timeout {}", self.patience.as_secs()),
+            format!("--timeout {}", self.recovery_timeout.as_secs()),
             format!("--faults {}", list(faults)),
-            format!("--patterns {}", list(self.patterns().map(FaultPattern::name).collect())),
+            format!(
+                "--patterns {}",
+                list(self.patterns_without_disk_losses().map(FaultPattern::name).collect())
+            ),
             format!("--pause-ms {}", self.pause.as_millis()),
             format!("--interval-ms {}", self.interval.as_millis()),
             format!("--partitions {}", self.partitions),
             format!("--min-isr {}", self.min_isr),
             format!("--classic-members {}", self.members),
-            format!("--consumer-members {}", self.subscribers),
+            format!("--consumer-members {}", self.kip848_members),
             format!("--transactions {}", self.transactions),
         ];
         for (flag, is_set) in [

@@ -214,7 +214,7 @@ impl Run<'_> {
             }
             Action::Produce { partition, settings } => {
                 let partition = self.simulation.partition_id(TOPIC, *partition)?;
-                self.simulation.add_producer(partition, *settings);
+                self.simulation.start_producer(partition, *settings);
                 Ok(())
             }
             Action::Consume { partition, settings } => {

@@ -90,7 +90,8 @@ impl Faults {
 
 /// The workload and faults from which random runs are generated.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct RunPlan {
+#[non_exhaustive]
+pub struct SimPlan {
     /// Length of the fault injection phase, in virtual time.
     pub duration: Duration,
     /// Mean interval between opportunities to inject a fault.
@@ -98,14 +99,14 @@ pub struct RunPlan {
     /// The enabled individual faults.
     pub faults: Faults,
     /// The enabled fault patterns, including wiped and restored disks.
-    pub themes: Vec<FaultPattern>,
+    pub patterns: Vec<FaultPattern>,
     /// Delay between a producer's batches; zero picks one at random.
     pub interval: Duration,
-    /// The topic's partition count, from 1 to [`RunPlan::MAX_PARTITIONS`]. The first three are busy,
+    /// The topic's partition count, from 1 to [`SimPlan::MAX_PARTITIONS`]. The first three are busy,
     /// and the others are mostly idle.
     pub partitions: i32,
-    /// Timeout for each stage of recovery after the faults are cleared, in virtual time.
-    pub patience: Duration,
+    /// Timeout for each phase of recovery after the faults are cleared, in virtual time.
+    pub recovery_timeout: Duration,
     /// `min.insync.replicas`; 0 picks 1 or 2 at random.
     pub min_isr: i32,
     /// Whether unclean elections are allowed.
@@ -114,7 +115,7 @@ pub struct RunPlan {
     pub members: usize,
     /// Number of KIP-848 members in the same group. If nonzero, members of both protocols join and
     /// leave during the run.
-    pub subscribers: usize,
+    pub kip848_members: usize,
     /// Number of transactional producers. Also adds a `read_committed` consumer per partition,
     /// producer fencing and coordinator faults. Ignored with unclean elections.
     pub transactions: usize,
@@ -125,12 +126,12 @@ pub struct RunPlan {
     pub racks: bool,
     /// See [`crate::SimSetup::late_ends`]. Some runs are expected to fail with this enabled.
     pub late_ends: bool,
-    /// Historical bugs to enable. [`crate::Script::with_bugs`] accepts all of them.
-    pub bugs: Vec<replication::bugs::Bug>,
+    /// Historical bugs to enable.
+    pub bugs: Vec<replication::bugs::HistoricalBug>,
 }
 
-impl RunPlan {
-    /// The limit of [`RunPlan::partitions`]. The invariants inspect every replica after every step.
+impl SimPlan {
+    /// The limit of [`SimPlan::partitions`]. The invariants inspect every replica after every step.
     pub const MAX_PARTITIONS: i32 = 1000;
 
     pub(super) fn all_partitions(&self) -> i32 {
@@ -143,20 +144,20 @@ impl RunPlan {
     }
 }
 
-impl Default for RunPlan {
+impl Default for SimPlan {
     fn default() -> Self {
         Self {
             duration: Duration::from_secs(6),
             pause: Duration::from_millis(400),
             faults: Faults::ALL,
-            themes: [&FaultPattern::ALL[..], &FaultPattern::DISK_LOSSES].concat(),
+            patterns: [&FaultPattern::ALL[..], &FaultPattern::DISK_LOSSES].concat(),
             interval: Duration::ZERO,
             partitions: 1,
-            patience: Duration::from_secs(40),
+            recovery_timeout: Duration::from_secs(40),
             min_isr: 0,
             unclean: false,
             members: 0,
-            subscribers: 0,
+            kip848_members: 0,
             transactions: 0,
             cleaning: false,
             racks: false,

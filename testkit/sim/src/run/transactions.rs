@@ -9,30 +9,30 @@ use broker::core::internal_topics::TRANSACTION_TOPIC;
 use protocol::{ApiKey, NodeId};
 
 use super::event::{Action, Event, MessageFilter, Target};
-use super::plan::RunPlan;
+use super::plan::SimPlan;
 use super::{Run, TOPIC};
 use crate::clients::{ConsumerSettings, TransactionalProducerSettings};
-use crate::network::{Kind, MessageClass};
+use crate::network::{MessageClass, MessageKind};
 use crate::random::SimRandom;
 use crate::world::Simulation;
 
 /// The message types involved in transactions. Produce is listed twice for extra weight.
-const KINDS: [Kind; 8] = [
-    Kind::Request(ApiKey::Produce),
-    Kind::Request(ApiKey::Produce),
-    Kind::Request(ApiKey::AddPartitionsToTxn),
-    Kind::Response(ApiKey::AddPartitionsToTxn),
-    Kind::Request(ApiKey::EndTxn),
-    Kind::Response(ApiKey::EndTxn),
-    Kind::Request(ApiKey::WriteTxnMarkers),
-    Kind::Response(ApiKey::WriteTxnMarkers),
+const KINDS: [MessageKind; 8] = [
+    MessageKind::Request(ApiKey::Produce),
+    MessageKind::Request(ApiKey::Produce),
+    MessageKind::Request(ApiKey::AddPartitionsToTxn),
+    MessageKind::Response(ApiKey::AddPartitionsToTxn),
+    MessageKind::Request(ApiKey::EndTxn),
+    MessageKind::Response(ApiKey::EndTxn),
+    MessageKind::Request(ApiKey::WriteTxnMarkers),
+    MessageKind::Response(ApiKey::WriteTxnMarkers),
 ];
 
 fn millis(random: &mut SimRandom, from: u64, to: u64) -> Duration {
     Duration::from_millis(random.between(from, to))
 }
 
-impl RunPlan {
+impl SimPlan {
     /// Adds the transactional workload and its faults to a run's events.
     pub(super) fn add_transactions(&self, seed: u64, events: &mut Vec<Event>) {
         // An unclean election can lose a marker and leave a transaction open forever, as in Kafka.

@@ -6,7 +6,7 @@ mod search;
 mod shrinking;
 
 use anyhow::Result;
-use replication::bugs::Bug;
+use replication::bugs::HistoricalBug;
 use testkit::invariants::{FaultModel, Violation};
 use testkit::sim::{SimSetup, Simulation};
 
@@ -14,7 +14,7 @@ use crate::support::cluster_of;
 
 /// A cluster configuration and a script that exposes one bug.
 struct Case {
-    bug: Bug,
+    bug: HistoricalBug,
     /// The invariant violated with the bug enabled.
     violates: &'static str,
     seed: u64,
@@ -27,7 +27,7 @@ struct Case {
 
 impl Case {
     const DEFAULT: Case = Case {
-        bug: Bug::ALL[0],
+        bug: HistoricalBug::ALL[0],
         violates: "",
         seed: 11,
         nodes: 3,
@@ -37,13 +37,13 @@ impl Case {
         script: |_| Ok(()),
     };
 
-    fn play(&self, bugs: &[Bug]) -> Result<()> {
+    fn play(&self, bugs: &[HistoricalBug]) -> Result<()> {
         let mut config = SimSetup::new(self.seed)
             .set("min.insync.replicas", self.min_isr)
             .set("unclean.leader.election.enable", self.model.unclean_elections);
         config.cluster.brokers = self.nodes;
         config.model = self.model;
-        config.bugs = bugs.iter().map(|bug| (*bug).into()).collect();
+        config.bugs = bugs.to_vec();
         let mut simulation = cluster_of(config, self.replicas, &[])?;
         (self.script)(&mut simulation)?;
         simulation.check_everything()

@@ -5,20 +5,20 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use protocol::{ApiKey, NodeId};
-use replication::bugs::Bug;
+use replication::bugs::HistoricalBug;
 use testkit::invariants::FaultModel;
 use testkit::model::action::Plane;
 use testkit::sim::disk::CrashKind;
 use testkit::sim::{
-    ConsumerSettings, Kind, ProducerSettings, Simulation, TransactionalProducerSettings,
+    ConsumerSettings, MessageKind, ProducerConfig, Simulation, TransactionalProducerSettings,
 };
 
 use super::Case;
 use crate::support::*;
 
-const FETCHES: Kind = Kind::Request(ApiKey::Fetch);
-const FETCHED: Kind = Kind::Response(ApiKey::Fetch);
-const ALTER: Kind = Kind::Call(ApiKey::AlterPartition);
+const FETCHES: MessageKind = MessageKind::Request(ApiKey::Fetch);
+const FETCHED: MessageKind = MessageKind::Response(ApiKey::Fetch);
+const ALTER: MessageKind = MessageKind::Call(ApiKey::AlterPartition);
 const UNCLEAN: FaultModel = FaultModel { unclean_elections: true, lossy_crashes: false };
 const LOSSY: FaultModel = FaultModel { unclean_elections: false, lossy_crashes: true };
 
@@ -77,7 +77,7 @@ fn t01_truncating_to_the_high_watermark_loses_what_the_isr_had() {
         simulation.wait_for_leader(TOPIC, 0, Some(NodeId(1)))?;
         pass(simulation, 500)
     };
-    let bug = Bug::TruncateToHighWatermark;
+    let bug = HistoricalBug::TruncateToHighWatermark;
     Case { bug, violates: "I3", nodes: 5, script, ..Case::DEFAULT }.verify();
 }
 
@@ -97,7 +97,7 @@ fn t03_a_one_step_epoch_lookup_leaves_records_of_an_unknown_epoch() {
         simulation.start(NodeId(5))?;
         until_end(simulation, 5, 20)
     };
-    let bug = Bug::OneStepEpochLookup;
+    let bug = HistoricalBug::OneStepEpochLookup;
     let base = Case { nodes: 5, replicas: &[4, 5], model: UNCLEAN, ..Case::DEFAULT };
     Case { bug, violates: "I1", script, ..base }.verify();
 }
@@ -111,13 +111,14 @@ fn h13_without_epoch_fencing_a_deposed_leader_sets_the_isr() {
         simulation.freeze(NodeId(1));
         simulation.wait_for_leader(TOPIC, 0, Some(NodeId(1)))?;
         write(simulation, 2, -1, 3)?;
-        simulation.hold(Kind::MetadataAnswer, None, Some(NodeId(1)));
+        simulation.hold(MessageKind::MetadataResponse, None, Some(NodeId(1)));
         simulation.thaw(NodeId(1))?;
         let late = send(simulation, 1, 1, &["late"])?;
         ensure!(produced(simulation, late)?.0 == 0, "b1 should still act as leader");
         pass(simulation, 8000)
     };
-    Case { bug: Bug::NoEpochFencing, violates: "I3", nodes: 5, script, ..Case::DEFAULT }.verify();
+    Case { bug: HistoricalBug::NoEpochFencing, violates: "I3", nodes: 5, script, ..Case::DEFAULT }
+        .verify();
 }
 
 /// b1 leads in epochs 0 and 2 and learns of both leader changes at once. It still has the records
@@ -131,7 +132,7 @@ fn led_in_between(simulation: &mut Simulation) -> Result<()> {
     until_end(simulation, 3, 5)?;
     pass(simulation, 20)?;
     ensure!(offsets(simulation, 2).1 == 2, "b2 got the records");
-    let metadata = simulation.hold(Kind::MetadataAnswer, None, Some(NodeId(1)));
+    let metadata = simulation.hold(MessageKind::MetadataResponse, None, Some(NodeId(1)));
     ensure!(reassign(simulation, &[2, 1, 3])? == 0, "b2 is not the first replica");
     ensure!(elect(simulation, 0)? == 0, "b2 is not elected");
     until_led(simulation, 2)?;
@@ -163,7 +164,8 @@ fn t09_without_epoch_fencing_a_stale_fetch_counts_truncated_records() {
         fetch(simulation, 1, late)?;
         pass(simulation, 500)
     };
-    Case { bug: Bug::NoEpochFencing, violates: "I3", nodes: 5, script, ..Case::DEFAULT }.verify();
+    Case { bug: HistoricalBug::NoEpochFencing, violates: "I3", nodes: 5, script, ..Case::DEFAULT }
+        .verify();
 }
 
 /// The proposal to remove b3 has not reached the controller.
@@ -183,7 +185,7 @@ fn h03_a_watermark_from_the_proposed_isr_passes_a_member() {
         pass(simulation, 100)
     };
     Case {
-        bug: Bug::WatermarkFromProposedIsr,
+        bug: HistoricalBug::WatermarkFromProposedIsr,
         violates: "I3",
         min_isr: 2,
         script,
@@ -200,8 +202,8 @@ fn h03_a_watermark_from_the_committed_isr_passes_a_new_member() {
         block_replication(simulation, 1, 3);
         write(simulation, 1, 1, 1)?;
         simulation.wait_for_isr(TOPIC, 0, &[1, 2])?;
-        simulation.hold(Kind::CallAnswer(ApiKey::AlterPartition), None, Some(NodeId(1)));
-        simulation.hold(Kind::MetadataAnswer, None, Some(NodeId(1)));
+        simulation.hold(MessageKind::CallResponse(ApiKey::AlterPartition), None, Some(NodeId(1)));
+        simulation.hold(MessageKind::MetadataResponse, None, Some(NodeId(1)));
         simulation.heal(NodeId(1), NodeId(3));
         until(simulation, "b3 is in the ISR", |simulation| isr(simulation) == [1, 2, 3])?;
         simulation.hold(FETCHES, Some(NodeId(3)), Some(NodeId(1)));
@@ -209,7 +211,8 @@ fn h03_a_watermark_from_the_committed_isr_passes_a_new_member() {
         write(simulation, 1, 1, 2)?;
         pass(simulation, 5000)
     };
-    Case { bug: Bug::WatermarkFromCommittedIsr, violates: "I3", script, ..Case::DEFAULT }.verify();
+    Case { bug: HistoricalBug::WatermarkFromCommittedIsr, violates: "I3", script, ..Case::DEFAULT }
+        .verify();
 }
 
 /// b3 loses its unsynced records, and then a fetch from its previous incarnation arrives.
@@ -241,7 +244,7 @@ fn h11_a_fetch_under_an_old_broker_epoch_lets_a_shorter_log_join() {
         fetch(simulation, 1, late)?;
         pass(simulation, 500)
     };
-    let bug = Bug::StaleBrokerEpochJoins;
+    let bug = HistoricalBug::StaleBrokerEpochJoins;
     Case { bug, violates: "I3", model: LOSSY, script, ..Case::DEFAULT }.verify();
 }
 
@@ -263,7 +266,7 @@ fn h05_a_replica_that_joins_below_the_epochs_start_lacks_what_was_committed() {
         simulation.release(responses);
         simulation.wait_for_isr(TOPIC, 0, &[2, 3])
     };
-    let bug = Bug::JoinsBelowEpochStart;
+    let bug = HistoricalBug::JoinsBelowEpochStart;
     Case { bug, violates: "I3", nodes: 5, min_isr: 2, script, ..Case::DEFAULT }.verify();
 }
 
@@ -278,7 +281,7 @@ fn h06_advancing_the_high_watermark_under_min_isr_is_detected() {
         write(simulation, 3, 1, 3)?;
         pass(simulation, 1000)
     };
-    let bug = Bug::WatermarkUnderMinIsr;
+    let bug = HistoricalBug::WatermarkUnderMinIsr;
     let base = Case { nodes: 5, replicas: &[3, 4, 5], min_isr: 2, ..Case::DEFAULT };
     Case { bug, violates: "I16", script, ..base }.verify();
 }
@@ -296,7 +299,7 @@ fn t08_high_watermark_from_a_diverging_response_covers_divergent_records() {
         simulation.heal_network();
         healthy(simulation)
     };
-    let bug = Bug::WatermarkFromDivergingAnswer;
+    let bug = HistoricalBug::WatermarkFromDivergingResponse;
     Case { bug, violates: "I1", replicas: &[2, 3, 1], script, ..Case::DEFAULT }.verify();
 }
 
@@ -319,8 +322,14 @@ fn h02_a_latest_offset_that_goes_back_is_seen_by_a_client() {
         until_led(simulation, 2)?;
         pass(simulation, 1000)
     };
-    Case { bug: Bug::LatestOffsetGoesBack, violates: "I8", nodes: 5, script, ..Case::DEFAULT }
-        .verify();
+    Case {
+        bug: HistoricalBug::LatestOffsetGoesBack,
+        violates: "I8",
+        nodes: 5,
+        script,
+        ..Case::DEFAULT
+    }
+    .verify();
 }
 
 #[test]
@@ -331,10 +340,11 @@ fn h07_acknowledging_on_append_acknowledges_unreplicated_records() {
         }
         pass(simulation, 400)?;
         let partition = simulation.partition_id(TOPIC, 0)?;
-        simulation.add_producer(partition, ProducerSettings::default());
+        simulation.start_producer(partition, ProducerConfig::default());
         pass(simulation, 1000)
     };
-    Case { bug: Bug::AckedByAppendAlone, violates: "I2", script, ..Case::DEFAULT }.verify();
+    Case { bug: HistoricalBug::AckedByAppendAlone, violates: "I2", script, ..Case::DEFAULT }
+        .verify();
 }
 
 #[test]
@@ -348,7 +358,7 @@ fn c05_unrequested_unclean_election_loses_committed_records() {
         simulation.start(NodeId(4))?;
         pass(simulation, 5000)
     };
-    let bug = Bug::UncleanLeaderUnasked;
+    let bug = HistoricalBug::UncleanElectionWhenDisabled;
     Case { bug, violates: "I3", nodes: 5, replicas: &[3, 4], script, ..Case::DEFAULT }.verify();
 }
 
@@ -368,7 +378,7 @@ fn t04_epochs_that_outlive_a_truncation_start_beyond_the_log() {
         simulation.start(NodeId(5))?;
         healthy(simulation)
     };
-    let bug = Bug::EpochsOutliveTruncation;
+    let bug = HistoricalBug::EpochsOutliveTruncation;
     let base = Case { nodes: 5, replicas: &[5, 4], model: UNCLEAN, ..Case::DEFAULT };
     Case { bug, violates: "I9", script, ..base }.verify();
 }
@@ -384,7 +394,8 @@ fn t07_a_follower_that_ignores_a_new_epoch_of_the_same_leader_stays_behind() {
         write(simulation, 1, 1, 1)?;
         healthy(simulation)
     };
-    Case { bug: Bug::SameLeaderNotFollowedAnew, violates: "L1", script, ..Case::DEFAULT }.verify();
+    Case { bug: HistoricalBug::FollowerIgnoresEpochBump, violates: "L1", script, ..Case::DEFAULT }
+        .verify();
 }
 
 /// b3 is partitioned from the controller but keeps fetching.
@@ -397,8 +408,14 @@ fn h10_a_fenced_replica_that_joins_is_in_an_isr() {
         simulation.wait_for_isr(TOPIC, 0, &[1, 2])?;
         pass(simulation, 2000)
     };
-    Case { bug: Bug::FencedReplicaJoins, violates: "I11", nodes: 5, script, ..Case::DEFAULT }
-        .verify();
+    Case {
+        bug: HistoricalBug::FencedReplicaJoins,
+        violates: "I11",
+        nodes: 5,
+        script,
+        ..Case::DEFAULT
+    }
+    .verify();
 }
 
 /// b5 is partitioned and b4 is the only ISR member, so no further fetch arrives.
@@ -407,13 +424,13 @@ fn h04_a_watermark_that_waits_for_the_next_fetch_waits_for_ever() {
     let script = |simulation: &mut Simulation| {
         write(simulation, 4, -1, 1)?;
         healthy(simulation)?;
-        simulation.hold(Kind::MetadataAnswer, None, Some(NodeId(4)));
+        simulation.hold(MessageKind::MetadataResponse, None, Some(NodeId(4)));
         block_replication(simulation, 4, 5);
         write(simulation, 4, 1, 1)?;
         simulation.wait_for_isr(TOPIC, 0, &[4])?;
         until(simulation, "b4 commits", |simulation| offsets(simulation, 4) == (2, 2))
     };
-    let bug = Bug::WatermarkWaitsForNextFetch;
+    let bug = HistoricalBug::WatermarkWaitsForNextFetch;
     Case { bug, violates: "I17", nodes: 5, replicas: &[4, 5], script, ..Case::DEFAULT }.verify();
 }
 
@@ -433,7 +450,8 @@ fn c06_an_unclean_replica_that_stays_eligible_loses_what_was_committed() {
         healthy(simulation)
     };
     let base = Case { nodes: 5, replicas: &[4, 5], min_isr: 2, model: LOSSY, ..Case::DEFAULT };
-    Case { bug: Bug::UncleanReplicaStaysEligible, violates: "I3", script, ..base }.verify();
+    Case { bug: HistoricalBug::UncleanReplicaStaysEligible, violates: "I3", script, ..base }
+        .verify();
 }
 
 /// Adds a producer that runs one single-batch transaction without retrying the batch.
@@ -461,7 +479,7 @@ fn until_ended(simulation: &mut Simulation, producer: u32, ended: (u64, u64)) ->
 #[test]
 fn x03_late_batch_starts_a_hanging_transaction() {
     let script = |simulation: &mut Simulation| {
-        let late = simulation.hold(Kind::Request(ApiKey::Produce), None, None);
+        let late = simulation.hold(MessageKind::Request(ApiKey::Produce), None, None);
         let producer = one_transaction(simulation)?;
         until_ended(simulation, producer, (0, 1))?;
         pass(simulation, 500)?;
@@ -469,7 +487,8 @@ fn x03_late_batch_starts_a_hanging_transaction() {
         pass(simulation, 500)?;
         until(simulation, "no transaction is open", Simulation::transactions_are_ended)
     };
-    Case { bug: Bug::TransactionBegunUnasked, violates: "L1", script, ..Case::DEFAULT }.verify();
+    Case { bug: HistoricalBug::UnverifiedTransaction, violates: "L1", script, ..Case::DEFAULT }
+        .verify();
 }
 
 #[test]
@@ -479,6 +498,11 @@ fn x03_unreplicated_marker_does_not_complete_a_transaction() {
         until_ended(simulation, producer, (1, 0))?;
         pass(simulation, 1000)
     };
-    Case { bug: Bug::StableBeforeMarkerIsCommitted, violates: "X3", script, ..Case::DEFAULT }
-        .verify();
+    Case {
+        bug: HistoricalBug::StableBeforeMarkerIsCommitted,
+        violates: "X3",
+        script,
+        ..Case::DEFAULT
+    }
+    .verify();
 }

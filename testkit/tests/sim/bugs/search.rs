@@ -5,55 +5,55 @@ use std::ops::Range;
 use std::time::Duration;
 
 use replication::bugs::HistoricalBug;
-use testkit::sim::{FaultPattern, Faults, RandomRun, RunFailure, RunPlan};
+use testkit::sim::{FaultPattern, Faults, RandomRun, RunFailure, SimPlan};
 
 use crate::support::seeds_from_env;
 
 /// The default plan, adjusted for bugs that need a particular configuration or fault pattern.
-fn plan(bug: HistoricalBug) -> RunPlan {
-    let base = RunPlan::default();
+fn plan(bug: HistoricalBug) -> SimPlan {
+    let base = SimPlan::default();
     match bug {
         // Logs diverge across several epochs only with unclean elections.
         HistoricalBug::OneStepEpochLookup | HistoricalBug::EpochsOutliveTruncation => {
-            RunPlan { unclean: true, min_isr: 1, ..base }
+            with!(base, unclean = true, min_isr = 1)
         }
-        HistoricalBug::JoinsBelowEpochStart => RunPlan {
-            min_isr: 2,
-            interval: Duration::from_secs(1),
-            ..only(FaultPattern::LateJoiner, base)
-        },
+        HistoricalBug::JoinsBelowEpochStart => with!(
+            only(FaultPattern::LateJoiner, base),
+            min_isr = 2,
+            interval = Duration::from_secs(1)
+        ),
         HistoricalBug::WatermarkFromCommittedIsr => only(FaultPattern::DeafLeader, base),
         HistoricalBug::StaleBrokerEpochJoins => {
             let interval = Duration::from_secs(3);
-            RunPlan { interval, ..only(FaultPattern::LateFetch, base) }
+            with!(only(FaultPattern::LateFetch, base), interval = interval)
         }
-        HistoricalBug::UncleanReplicaStaysEligible => RunPlan { min_isr: 2, ..base },
-        HistoricalBug::LatestOffsetGoesBack => RunPlan { min_isr: 1, ..base },
+        HistoricalBug::UncleanReplicaStaysEligible => with!(base, min_isr = 2),
+        HistoricalBug::LatestOffsetGoesBack => with!(base, min_isr = 1),
         // This needs only a delayed batch.
-        HistoricalBug::UnverifiedTransaction => RunPlan {
-            transactions: 6,
-            interval: Duration::from_secs(1),
-            faults: Faults { holds: true, slow: true, ..Faults::NONE },
-            themes: Vec::new(),
-            ..base
-        },
-        HistoricalBug::StableBeforeMarkerIsCommitted => RunPlan { transactions: 2, ..base },
-        HistoricalBug::UncoordinatedCompaction => RunPlan { cleaning: true, ..base },
+        HistoricalBug::UnverifiedTransaction => with!(
+            base,
+            transactions = 6,
+            interval = Duration::from_secs(1),
+            faults = Faults { holds: true, slow: true, ..Faults::NONE },
+            patterns = Vec::new()
+        ),
+        HistoricalBug::StableBeforeMarkerIsCommitted => with!(base, transactions = 2),
+        HistoricalBug::UncoordinatedCompaction => with!(base, cleaning = true),
         _ => base,
     }
 }
 
 /// A plan with one fault pattern and few other faults.
-fn only(pattern: FaultPattern, base: RunPlan) -> RunPlan {
+fn only(pattern: FaultPattern, base: SimPlan) -> SimPlan {
     let faults = Faults { lossy_crashes: true, slow: true, elections: true, ..Faults::NONE };
-    RunPlan { themes: vec![pattern], faults, ..base }
+    with!(base, patterns = vec![pattern], faults = faults)
 }
 
 /// The first failing seed and its failure.
 fn find(bug: HistoricalBug, seeds: Range<u64>) -> Option<(u64, RunFailure)> {
-    let plan = plan(bug);
+    let plan = with!(plan(bug), bugs = vec![bug]);
     seeds.into_iter().find_map(|seed| {
-        let run = RandomRun::new(plan.script(seed), &plan).with_bugs(&[bug]);
+        let run = RandomRun::new(plan.script(seed), &plan);
         run.play(None).err().map(|failure| (seed, failure))
     })
 }
@@ -106,7 +106,7 @@ fn search(bugs: &[HistoricalBug], range: Range<u64>) {
             continue;
         };
         let (needed, command) =
-            (seed - range.start + 1, plan(bug).command(seed, &[]) + " --bug " + bug.name());
+            (seed - range.start + 1, with!(plan(bug), bugs = vec![bug]).command(seed, &[]));
         println!("| {} | {} | {needed} | INV-{by} | `{command}` |", bug.name(), about.origin);
         let without = plan(bug);
         RandomRun::new(without.script(seed), &without)

@@ -1,9 +1,9 @@
 //! A shrunk run is minimal and can be reproduced from its event numbers.
 
-use replication::bugs::Bug;
-use testkit::sim::{RandomRun, RunPlan, Script};
+use replication::bugs::HistoricalBug;
+use testkit::sim::{RandomRun, Script, SimPlan};
 
-fn first_failure(plan: &RunPlan) -> Script {
+fn first_failure(plan: &SimPlan) -> Script {
     let mut scripts = (0..100).map(|seed| plan.script(seed));
     scripts
         .find(|script| RandomRun::new(script.clone(), plan).play(None).is_err())
@@ -12,7 +12,7 @@ fn first_failure(plan: &RunPlan) -> Script {
 
 #[test]
 fn a_failing_run_shrinks_to_a_few_events_that_break_the_same_invariant() {
-    let plan = RunPlan { bugs: vec![Bug::TruncateToHighWatermark], ..RunPlan::default() };
+    let plan = with!(SimPlan::default(), bugs = vec![HistoricalBug::TruncateToHighWatermark]);
     let whole = first_failure(&plan);
     let failure = RandomRun::new(whole.clone(), &plan).play(None).expect_err("the run fails");
     let shrunk = RandomRun::new(whole.clone(), &plan).shrink(300).expect("the run fails");
@@ -39,6 +39,6 @@ fn a_failing_run_shrinks_to_a_few_events_that_break_the_same_invariant() {
 
 #[test]
 fn passing_run_is_not_shrunk() {
-    let plan = RunPlan::default();
+    let plan = SimPlan::default();
     assert!(RandomRun::new(plan.script(0), &plan).shrink(10).is_none());
 }

@@ -32,8 +32,8 @@ fn stable(last_stable: i64, end: i64) -> ReplicaFacts {
 /// non-transactional `b` at offset 1.
 fn open() -> Checker {
     let mut checker = Checker::new(FaultModel::default());
-    checker.on_transaction(TRANSACTION, TxnEvent::Writes(vec![value("a")]));
-    checker.on_transaction(TRANSACTION, TxnEvent::Asks { commit: true });
+    checker.on_transaction(TRANSACTION, TransactionEvent::Writes(vec![value("a")]));
+    checker.on_transaction(TRANSACTION, TransactionEvent::EndRequested { commit: true });
     let log = [written(0, "a"), batch(1, 1, "b")];
     checker.on_replica(LEADER, &partition(), stable(0, 2), appended(&log));
     assert_eq!(checker.violations(), []);
@@ -81,7 +81,7 @@ fn x1_read_committed_returns_exactly_the_committed_records() {
 
 #[test]
 fn x2_outcome_matches_ack_before_or_after_marker() {
-    let acked = |commit| TxnEvent::Told { commit };
+    let acked = |commit| TransactionEvent::EndAcknowledged { commit };
     let mut checker = ended(false);
     assert_eq!(checker.violations(), [], "the transaction may have timed out");
     checker.on_transaction(TRANSACTION, acked(true));
@@ -95,8 +95,8 @@ fn x2_outcome_matches_ack_before_or_after_marker() {
 #[test]
 fn x2_commit_requires_a_request() {
     let mut checker = open();
-    checker.on_transaction((5, 2), TxnEvent::Writes(vec![value("late")]));
-    checker.on_transaction((5, 2), TxnEvent::Asks { commit: false });
+    checker.on_transaction((5, 2), TransactionEvent::Writes(vec![value("late")]));
+    checker.on_transaction((5, 2), TransactionEvent::EndRequested { commit: false });
     let change = appended(&[written(2, "late"), marker(3, true)]);
     checker.on_replica(LEADER, &partition(), stable(4, 4), change);
     assert_violated(&checker, "X2");
@@ -105,7 +105,7 @@ fn x2_commit_requires_a_request() {
 #[test]
 fn x2_outcome_is_the_same_in_all_partitions() {
     let mut checker = ended(true);
-    checker.on_transaction(TRANSACTION, TxnEvent::Writes(vec![value("c")]));
+    checker.on_transaction(TRANSACTION, TransactionEvent::Writes(vec![value("c")]));
     let other = TopicIdPartition { topic_id: Uuid([8; 16]), ..partition() };
     let log = [written(0, "c"), marker(1, false)];
     checker.on_replica(LEADER, &other, stable(2, 2), appended(&log));

@@ -6,7 +6,7 @@ use testkit_model::action::Plane;
 
 use super::super::event::{Action, MessageFilter, Target};
 use super::{ALTER, ALTERED, FETCHED, FETCHES, Generator, of};
-use crate::network::Kind;
+use crate::network::MessageKind;
 
 /// A group of related faults aimed at one replication race.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -106,11 +106,11 @@ impl Generator<'_> {
             FaultPattern::BehindInMetadata => {
                 let target = self.target();
                 let lasts = self.millis(1500, 5000);
-                let messages = of(Kind::MetadataAnswer, None, Some(target));
+                let messages = of(MessageKind::MetadataResponse, None, Some(target));
                 let arrives = self.random.one_in(3);
                 self.add(at, Action::Hold { messages, limit: usize::MAX, arrives, lasts });
                 if self.random.one_in(2) {
-                    let messages = of(Kind::Raft, None, Some(target));
+                    let messages = of(MessageKind::Raft, None, Some(target));
                     self.add(
                         at,
                         Action::Hold { messages, limit: usize::MAX, arrives: false, lasts },
@@ -164,7 +164,7 @@ impl Generator<'_> {
         // The high watermark waits for a caught-up replica until the lag limit expires (H03), so
         // the hold must be able to outlast that.
         let lasts = self.millis(1500, 7000);
-        for kind in [ALTERED, Kind::MetadataAnswer] {
+        for kind in [ALTERED, MessageKind::MetadataResponse] {
             let messages = of(kind, None, Some(leader));
             let arrives = self.random.one_in(2);
             let hold = Action::Hold { messages, limit: usize::MAX, arrives, lasts };

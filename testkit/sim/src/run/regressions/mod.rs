@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use protocol::NodeId;
 
-use super::{RandomRun, RunPlan, Script};
+use super::{RandomRun, Script, SimPlan};
 use crate::{SimSetup, Simulation};
 
 #[track_caller]
-fn assert_passes(script: &Script, plan: &RunPlan) {
+fn assert_passes(script: &Script, plan: &SimPlan) {
     if let Err(failure) = RandomRun::new(script.clone(), plan).play(None) {
         panic!("{}", failure.whole);
     }
@@ -21,22 +21,22 @@ fn assert_passes(script: &Script, plan: &RunPlan) {
 /// response fails its only disk. The checker must still count the record as committed (INV-I2).
 #[test]
 fn commit_in_a_leaders_final_step_is_observed() {
-    assert_passes(&scripts::commit_then_disk_failure(), &RunPlan::default());
+    assert_passes(&scripts::commit_then_disk_failure(), &SimPlan::default());
 }
 
 /// In its final step the leader first applies an ISR expansion, which satisfies
 /// `min.insync.replicas` and lets the high watermark advance (H06).
 #[test]
 fn commit_in_a_leaders_final_step_uses_the_isr_of_that_step() {
-    assert_passes(&scripts::isr_expansion_then_disk_failure(), &RunPlan::default());
+    assert_passes(&scripts::isr_expansion_then_disk_failure(), &SimPlan::default());
 }
 
 /// The only ISR member appends, commits and loses its disk within one step (INV-I2, INV-I6).
 #[test]
 fn append_in_a_leaders_final_step_is_observed() {
-    let plan = RunPlan { transactions: 2, ..RunPlan::default() };
+    let plan = SimPlan { transactions: 2, ..SimPlan::default() };
     assert_passes(&scripts::append_then_disk_failure_with_transactions(), &plan);
-    let plan = RunPlan { racks: true, ..RunPlan::default() };
+    let plan = SimPlan { racks: true, ..SimPlan::default() };
     assert_passes(&scripts::append_then_disk_failure_with_racks(), &plan);
 }
 
@@ -44,7 +44,7 @@ fn append_in_a_leaders_final_step_is_observed() {
 /// flip.
 #[test]
 fn checker_ignores_injected_bit_flips_after_compaction() {
-    let plan = RunPlan { cleaning: true, ..RunPlan::default() };
+    let plan = SimPlan { cleaning: true, ..SimPlan::default() };
     assert_passes(&scripts::compaction_with_bit_flip(), &plan);
 }
 
@@ -52,21 +52,21 @@ fn checker_ignores_injected_bit_flips_after_compaction() {
 /// power loss on the last member would be a second data loss, so it must be skipped.
 #[test]
 fn latent_disk_fault_counts_as_a_crash() {
-    assert_passes(&scripts::latent_disk_fault_then_power_loss(), &RunPlan::default());
+    assert_passes(&scripts::latent_disk_fault_then_power_loss(), &SimPlan::default());
 }
 
 /// A broker has closed its replicas while its controller is still handing over. They neither lead
 /// nor follow, so the fetcher invariant (INV-I12) does not apply.
 #[test]
 fn replicas_closed_by_shutdown_count_as_down() {
-    assert_passes(&scripts::shutdown_during_handover(), &RunPlan::default());
-    assert_passes(&scripts::shutdown_during_handover_variant(), &RunPlan::default());
+    assert_passes(&scripts::shutdown_during_handover(), &SimPlan::default());
+    assert_passes(&scripts::shutdown_during_handover_variant(), &SimPlan::default());
 }
 
 /// A request waiting for the transaction coordinator must not keep a stopped broker alive.
 #[test]
 fn exit_with_a_pending_transaction_releases_the_directory_lock() {
-    let plan = RunPlan { transactions: 2, cleaning: true, ..RunPlan::default() };
+    let plan = SimPlan { transactions: 2, cleaning: true, ..SimPlan::default() };
     assert_passes(&scripts::exit_with_pending_transaction(), &plan);
 }
 
@@ -74,34 +74,34 @@ fn exit_with_a_pending_transaction_releases_the_directory_lock() {
 /// retry away is not data loss (INV-I15).
 #[test]
 fn compaction_may_replace_a_record_with_its_late_duplicate() {
-    let plan = RunPlan { transactions: 2, cleaning: true, ..RunPlan::default() };
+    let plan = SimPlan { transactions: 2, cleaning: true, ..SimPlan::default() };
     assert_passes(&scripts::late_duplicate_with_compaction(), &plan);
 }
 
 /// A former leader's high watermark falls back onto a committed marker, and it then compacts (INV-X3).
 #[test]
 fn compaction_does_not_uncommit_a_marker_above_a_lowered_high_watermark() {
-    let plan = RunPlan { transactions: 2, cleaning: true, ..RunPlan::default() };
+    let plan = SimPlan { transactions: 2, cleaning: true, ..SimPlan::default() };
     assert_passes(&plan.script(1324), &plan);
 }
 
 /// Replication cannot preserve records that only one disk ever had.
 #[test]
 fn bit_flip_spares_a_leader_that_could_commit_alone() {
-    assert_passes(&scripts::bit_flip_on_sole_copy(), &RunPlan::default());
+    assert_passes(&scripts::bit_flip_on_sole_copy(), &SimPlan::default());
 }
 
 /// A broker that has not learned its epoch cannot prove a clean shutdown and loses its eligibility
 /// (C06).
 #[test]
 fn shutdown_during_registration_counts_as_unclean() {
-    assert_passes(&scripts::shutdown_during_registration(), &RunPlan::default());
+    assert_passes(&scripts::shutdown_during_registration(), &SimPlan::default());
 }
 
 /// An earlier lost heartbeat fences the leader just after its only follower would have lost data.
 #[test]
 fn power_loss_is_skipped_while_another_broker_may_be_fenced() {
-    let plan = RunPlan { duration: Duration::from_secs(20), ..RunPlan::default() };
+    let plan = SimPlan { duration: Duration::from_secs(20), ..SimPlan::default() };
     assert_passes(&scripts::lost_heartbeat_then_power_loss(), &plan);
 }
 
@@ -109,9 +109,9 @@ fn power_loss_is_skipped_while_another_broker_may_be_fenced() {
 #[test]
 fn late_end_txn_breaks_atomicity_without_epoch_bumps() {
     let script = scripts::late_end_txn();
-    let plan = RunPlan { transactions: 2, ..RunPlan::default() };
+    let plan = SimPlan { transactions: 2, ..SimPlan::default() };
     assert_passes(&script, &plan);
-    let late = RunPlan { late_ends: true, ..plan };
+    let late = SimPlan { late_ends: true, ..plan };
     assert_eq!(
         RandomRun::new(script.clone(), &late).play(None).expect_err("atomicity is violated").by,
         "X2"

@@ -7,9 +7,9 @@ use protocol::{ApiKey, NodeId};
 use testkit_model::action::Plane::Data;
 
 use crate::disk::{IoFaultKind, IoFaultKind::*, IoOperation, IoOperation::*, OneShotFault};
-use crate::network::{Kind::*, MessageClass, MessageClass::*};
+use crate::network::{MessageClass, MessageClass::*, MessageKind::*};
 use crate::run::event::{Action, Action::*, MessageFilter, Target, Target::*};
-use crate::{ConsumerSettings, Event, ProducerSettings, Script, TransactionalProducerSettings};
+use crate::{ConsumerSettings, Event, ProducerConfig, Script, TransactionalProducerSettings};
 
 fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
@@ -43,8 +43,8 @@ fn numbered(events: Vec<(Duration, Action)>) -> Vec<Event> {
 pub(super) fn commit_then_disk_failure() -> Script {
     let events = numbered(vec![
         (ms(0), Produce { partition: 0,
-            settings: ProducerSettings { records: 2, tombstone_one_in: 4, ..default() } }),
-        (ms(0), Produce { partition: 0, settings: ProducerSettings { acks: 0, idempotent: false, ..default() } }),
+            settings: ProducerConfig { records: 2, tombstone_one_in: 4, ..default() } }),
+        (ms(0), Produce { partition: 0, settings: ProducerConfig { acks: 0, idempotent: false, ..default() } }),
         (ms(0), Consume { partition: 0, settings: default() }),
         (us(271_325), JumpClock { target: Node(1), by_ms: -9640 }),
         (us(2_255_368), BreakDisk { target: Leader(0), full: false, lasts: ms(1492) }),
@@ -58,9 +58,9 @@ pub(super) fn commit_then_disk_failure() -> Script {
 pub(super) fn isr_expansion_then_disk_failure() -> Script {
     let events = numbered(vec![
         (ms(0), Produce { partition: 0,
-            settings: ProducerSettings { records: 2, tombstone_one_in: 4, interval: ms(150), ..default() } }),
+            settings: ProducerConfig { records: 2, tombstone_one_in: 4, interval: ms(150), ..default() } }),
         (ms(0), Produce { partition: 0,
-            settings: ProducerSettings { idempotent: false, interval: ms(150), ..default() } }),
+            settings: ProducerConfig { idempotent: false, interval: ms(150), ..default() } }),
         (ms(0), Consume { partition: 0, settings: default() }),
         (us(226_463), SlowDisk { target: Node(2), each: ms(50), lasts: ms(2307) }),
         (us(1_527_893), DriftClock { target: Node(1), millionths: 88778, lasts: ms(3459) }),
@@ -80,9 +80,9 @@ pub(super) fn isr_expansion_then_disk_failure() -> Script {
 pub(super) fn append_then_disk_failure_with_transactions() -> Script {
     let events = numbered(vec![
         (ms(0), Produce { partition: 0,
-            settings: ProducerSettings { records: 2, tombstone_one_in: 4, ..default() } }),
+            settings: ProducerConfig { records: 2, tombstone_one_in: 4, ..default() } }),
         (ms(0), Produce { partition: 0,
-            settings: ProducerSettings { idempotent: false, retries: 2, ..default() } }),
+            settings: ProducerConfig { idempotent: false, retries: 2, ..default() } }),
         (ms(0), Consume { partition: 0, settings: default() }),
         (ms(0), Consume { partition: 0, settings: ConsumerSettings { committed: true, ..default() } }),
         (ms(0), Transact { partitions: vec![0],
@@ -115,9 +115,9 @@ pub(super) fn append_then_disk_failure_with_transactions() -> Script {
 pub(super) fn append_then_disk_failure_with_racks() -> Script {
     let events = numbered(vec![
         (ms(0), Produce { partition: 0,
-            settings: ProducerSettings { records: 2, tombstone_one_in: 4, interval: ms(3000), ..default() } }),
+            settings: ProducerConfig { records: 2, tombstone_one_in: 4, interval: ms(3000), ..default() } }),
         (ms(0), Produce { partition: 0,
-            settings: ProducerSettings { acks: 1, idempotent: false, retries: 2, interval: ms(3000),
+            settings: ProducerConfig { acks: 1, idempotent: false, retries: 2, interval: ms(3000),
             ..default() } }),
         (ms(0), Consume { partition: 0, settings: default() }),
         (ms(0), Consume { partition: 0, settings: ConsumerSettings { near: Some(NodeId(2)), ..default() } }),
@@ -141,10 +141,10 @@ pub(super) fn append_then_disk_failure_with_racks() -> Script {
 pub(super) fn compaction_with_bit_flip() -> Script {
     let events = numbered(vec![
         (ms(0), Produce { partition: 0,
-            settings: ProducerSettings { records: 2, keys: 8, tombstone_one_in: 4, interval: ms(700),
+            settings: ProducerConfig { records: 2, keys: 8, tombstone_one_in: 4, interval: ms(700),
             ..default() } }),
         (ms(0), Produce { partition: 0,
-            settings: ProducerSettings { acks: 1, idempotent: false, keys: 8, interval: ms(700), ..default() } }),
+            settings: ProducerConfig { acks: 1, idempotent: false, keys: 8, interval: ms(700), ..default() } }),
         (ms(0), Consume { partition: 0, settings: default() }),
         (ms(0), JoinClassic),
         (ms(0), JoinClassic),
@@ -155,7 +155,7 @@ pub(super) fn compaction_with_bit_flip() -> Script {
         (ms(3140), FailIo { target: Leader(0), fault: io(Rename, Fails, 2, 6755753118457385530), lasts: ms(422) }),
         (ms(3815), FailIo { target: Leader(0), fault: io(Read, Fails, 0, 12548990629776673111), lasts: ms(1256) }),
         (us(4_298_489), Stop { target: Node(1), down: ms(2036) }),
-        (us(4_477_223), Slow { messages: filter(Of(CallAnswer(ApiKey::AlterPartition)), Some(Leader(0)), None),
+        (us(4_477_223), Slow { messages: filter(Of(CallResponse(ApiKey::AlterPartition)), Some(Leader(0)), None),
             by: ms(204), lasts: ms(2072) }),
         (ms(4705), FailIo { target: Leader(0),
             fault: io(Write, IsTorn, 22, 9173588160874749270), lasts: ms(1593) }),
@@ -179,9 +179,9 @@ pub(super) fn compaction_with_bit_flip() -> Script {
 pub(super) fn latent_disk_fault_then_power_loss() -> Script {
     let events = numbered(vec![
         (ms(0), Produce { partition: 0,
-            settings: ProducerSettings { records: 2, tombstone_one_in: 4, interval: ms(1500), ..default() } }),
+            settings: ProducerConfig { records: 2, tombstone_one_in: 4, interval: ms(1500), ..default() } }),
         (ms(0), Produce { partition: 0,
-            settings: ProducerSettings { acks: 1, idempotent: false, retries: 1, interval: ms(1500),
+            settings: ProducerConfig { acks: 1, idempotent: false, retries: 1, interval: ms(1500),
             ..default() } }),
         (ms(0), Consume { partition: 0, settings: default() }),
         (us(309_295), SlowDisk { target: Follower(0, 0), each: ms(23), lasts: ms(718) }),
@@ -192,10 +192,10 @@ pub(super) fn latent_disk_fault_then_power_loss() -> Script {
         (us(2_269_806), BreakDisk { target: Node(2), full: false, lasts: ms(1588) }),
         (us(2_615_834), Stop { target: Node(2), down: ms(255) }),
         (us(2_849_218), Elect { partition: 0 }),
-        (us(3_530_195), Hold { messages: filter(Of(MetadataAnswer), None, Some(Leader(0))), limit: usize::MAX,
+        (us(3_530_195), Hold { messages: filter(Of(MetadataResponse), None, Some(Leader(0))), limit: usize::MAX,
             arrives: true, lasts: ms(4371) }),
         (us(5_784_089), PowerLoss { target: Node(1), down: ms(33) }),
-        (us(5_896_626), Hold { messages: filter(Of(MetadataAnswer), None, Some(Follower(0, 0))),
+        (us(5_896_626), Hold { messages: filter(Of(MetadataResponse), None, Some(Follower(0, 0))),
             limit: usize::MAX, arrives: true, lasts: ms(2624) }),
     ]);
     Script { seed: 4881, min_isr: 2, latency_max: ms(1), snapshots: None, properties: vec![], events }
@@ -205,16 +205,16 @@ pub(super) fn latent_disk_fault_then_power_loss() -> Script {
 pub(super) fn shutdown_during_handover() -> Script {
     let events = numbered(vec![
         (ms(0), Produce { partition: 0,
-            settings: ProducerSettings { records: 2, tombstone_one_in: 4, interval: ms(1500), ..default() } }),
+            settings: ProducerConfig { records: 2, tombstone_one_in: 4, interval: ms(1500), ..default() } }),
         (ms(0), Produce { partition: 0,
-            settings: ProducerSettings { idempotent: false, retries: 1, interval: ms(1500), ..default() } }),
+            settings: ProducerConfig { idempotent: false, retries: 1, interval: ms(1500), ..default() } }),
         (ms(0), Consume { partition: 0, settings: default() }),
         (us(513_107), Crash { target: Follower(0, 0), down: ms(2468) }),
         (us(2_748_107), When { messages: filter(Of(Call(ApiKey::AlterPartition)), Some(Leader(0)), None),
-            then: Box::new(Hold { messages: filter(Of(CallAnswer(ApiKey::AlterPartition)), None,
+            then: Box::new(Hold { messages: filter(Of(CallResponse(ApiKey::AlterPartition)), None,
             Some(Leader(0))), limit: usize::MAX, arrives: true, lasts: ms(4402) }) }),
         (us(2_748_107), When { messages: filter(Of(Call(ApiKey::AlterPartition)), Some(Leader(0)), None),
-            then: Box::new(Hold { messages: filter(Of(MetadataAnswer), None, Some(Leader(0))),
+            then: Box::new(Hold { messages: filter(Of(MetadataResponse), None, Some(Leader(0))),
             limit: usize::MAX, arrives: true, lasts: ms(4402) }) }),
         (us(2_748_107), When { messages: filter(Of(Call(ApiKey::AlterPartition)), Some(Leader(0)), None),
             then: Box::new(Hold { messages: filter(Of(Request(ApiKey::Fetch)), Some(Follower(0, 0)),
@@ -228,9 +228,9 @@ pub(super) fn shutdown_during_handover() -> Script {
 pub(super) fn shutdown_during_handover_variant() -> Script {
     let events = numbered(vec![
         (ms(0), Produce { partition: 0,
-            settings: ProducerSettings { records: 2, tombstone_one_in: 4, interval: ms(3000), ..default() } }),
+            settings: ProducerConfig { records: 2, tombstone_one_in: 4, interval: ms(3000), ..default() } }),
         (ms(0), Produce { partition: 0,
-            settings: ProducerSettings { idempotent: false, interval: ms(3000), ..default() } }),
+            settings: ProducerConfig { idempotent: false, interval: ms(3000), ..default() } }),
         (ms(0), Consume { partition: 0, settings: default() }),
         (us(122_055), Crash { target: Follower(0, 0), down: ms(2133) }),
         (ms(2001), FailIo { target: Node(2),
@@ -254,10 +254,10 @@ pub(super) fn shutdown_during_handover_variant() -> Script {
 pub(super) fn exit_with_pending_transaction() -> Script {
     let events = numbered(vec![
         (ms(0), Produce { partition: 0,
-            settings: ProducerSettings { records: 2, keys: 8, tombstone_one_in: 4, interval: ms(700),
+            settings: ProducerConfig { records: 2, keys: 8, tombstone_one_in: 4, interval: ms(700),
             ..default() } }),
         (ms(0), Produce { partition: 0,
-            settings: ProducerSettings { acks: 1, idempotent: false, keys: 8, interval: ms(700), ..default() } }),
+            settings: ProducerConfig { acks: 1, idempotent: false, keys: 8, interval: ms(700), ..default() } }),
         (ms(0), Consume { partition: 0, settings: default() }),
         (ms(0), Consume { partition: 0, settings: ConsumerSettings { committed: true, ..default() } }),
         (ms(0), Transact { partitions: vec![0],
@@ -269,7 +269,7 @@ pub(super) fn exit_with_pending_transaction() -> Script {
         (ms(206), Renew { which: 59, hangs: false, replaced: true }),
         (us(799_602), FlipBit { target: Follower(0, 0), selector: 12518889562015769447, lasts: ms(2406) }),
         (us(1_126_209), Stop { target: Node(1), down: ms(4484) }),
-        (us(1_587_551), Hold { messages: filter(Of(MetadataAnswer), None, Some(Node(2))), limit: usize::MAX,
+        (us(1_587_551), Hold { messages: filter(Of(MetadataResponse), None, Some(Node(2))), limit: usize::MAX,
             arrives: false, lasts: ms(2569) }),
         (ms(1662), Renew { which: 62, hangs: false, replaced: false }),
         (ms(2408), FailIo { target: Follower(0, 0),
@@ -277,7 +277,7 @@ pub(super) fn exit_with_pending_transaction() -> Script {
         (ms(2410), Freeze { target: Coordinator, lasts: ms(5377) }),
         (ms(3130), FailIo { target: Leader(0), fault: io(Open, Fails, 1, 899112792548258095), lasts: ms(1930) }),
         (us(3_143_169), FlipBit { target: Node(3), selector: 2495364117432384874, lasts: ms(1927) }),
-        (us(3_453_448), Hold { messages: filter(Of(MetadataAnswer), None, Some(Controller)), limit: usize::MAX,
+        (us(3_453_448), Hold { messages: filter(Of(MetadataResponse), None, Some(Controller)), limit: usize::MAX,
             arrives: false, lasts: ms(4269) }),
         (ms(4132), Slow { messages: filter(Of(Request(ApiKey::EndTxn)), None, None), by: ms(156),
             lasts: ms(4628) }),
@@ -304,10 +304,10 @@ pub(super) fn exit_with_pending_transaction() -> Script {
 pub(super) fn late_duplicate_with_compaction() -> Script {
     let events = numbered(vec![
         (ms(0), Produce { partition: 0,
-            settings: ProducerSettings { records: 2, keys: 8, tombstone_one_in: 4, interval: ms(150),
+            settings: ProducerConfig { records: 2, keys: 8, tombstone_one_in: 4, interval: ms(150),
             ..default() } }),
         (ms(0), Produce { partition: 0,
-            settings: ProducerSettings { idempotent: false, retries: 1, keys: 8, interval: ms(150),
+            settings: ProducerConfig { idempotent: false, retries: 1, keys: 8, interval: ms(150),
             ..default() } }),
         (ms(0), Consume { partition: 0, settings: default() }),
         (ms(0), Consume { partition: 0, settings: ConsumerSettings { committed: true, ..default() } }),
@@ -350,9 +350,9 @@ pub(super) fn late_duplicate_with_compaction() -> Script {
 pub(super) fn bit_flip_on_sole_copy() -> Script {
     let events = numbered(vec![
         (ms(0), Produce { partition: 0,
-            settings: ProducerSettings { records: 2, tombstone_one_in: 4, interval: ms(150), ..default() } }),
+            settings: ProducerConfig { records: 2, tombstone_one_in: 4, interval: ms(150), ..default() } }),
         (ms(0), Produce { partition: 0,
-            settings: ProducerSettings { acks: 1, idempotent: false, interval: ms(150), ..default() } }),
+            settings: ProducerConfig { acks: 1, idempotent: false, interval: ms(150), ..default() } }),
         (ms(0), Consume { partition: 0, settings: default() }),
         (us(111_960), DriftClock { target: Node(2), millionths: -83682, lasts: ms(2039) }),
         (us(239_359), Isolate { target: Leader(0), plane: Some(Data), lasts: ms(3862) }),
@@ -371,9 +371,9 @@ pub(super) fn bit_flip_on_sole_copy() -> Script {
 pub(super) fn late_end_txn() -> Script {
     let events = numbered(vec![
         (ms(0), Produce { partition: 0,
-            settings: ProducerSettings { records: 2, tombstone_one_in: 4, interval: ms(150), ..default() } }),
+            settings: ProducerConfig { records: 2, tombstone_one_in: 4, interval: ms(150), ..default() } }),
         (ms(0), Produce { partition: 0,
-            settings: ProducerSettings { acks: 0, idempotent: false, retries: 2, interval: ms(150),
+            settings: ProducerConfig { acks: 0, idempotent: false, retries: 2, interval: ms(150),
             ..default() } }),
         (ms(0), Consume { partition: 0, settings: default() }),
         (ms(0), Consume { partition: 0, settings: ConsumerSettings { committed: true, ..default() } }),
@@ -386,7 +386,7 @@ pub(super) fn late_end_txn() -> Script {
         (ms(730), When { messages: filter(Of(Response(ApiKey::AddPartitionsToTxn)), None, None),
             then: Box::new(Crash { target: Coordinator, down: ms(689) }) }),
         (us(1_496_902), Crash { target: Follower(0, 1), down: ms(2300) }),
-        (us(1_496_902), When { messages: filter(Of(CallAnswer(ApiKey::AlterPartition)), None, None),
+        (us(1_496_902), When { messages: filter(Of(CallResponse(ApiKey::AlterPartition)), None, None),
             then: Box::new(Crash { target: Follower(0, 1), down: ms(5448) }) }),
         (ms(2962), Renew { which: 19, hangs: false, replaced: true }),
         (ms(4567), Hold { messages: filter(Of(Request(ApiKey::EndTxn)), None, None), limit: 1, arrives: false,
@@ -403,9 +403,9 @@ pub(super) fn late_end_txn() -> Script {
 pub(super) fn shutdown_during_registration() -> Script {
     let events = numbered(vec![
         (ms(0), Produce { partition: 0,
-            settings: ProducerSettings { records: 2, tombstone_one_in: 4, ..default() } }),
+            settings: ProducerConfig { records: 2, tombstone_one_in: 4, ..default() } }),
         (ms(0), Produce { partition: 0,
-            settings: ProducerSettings { idempotent: false, retries: 1, ..default() } }),
+            settings: ProducerConfig { idempotent: false, retries: 1, ..default() } }),
         (ms(0), Consume { partition: 0, settings: default() }),
         (us(731_960), SlowDisk { target: Leader(0), each: ms(42), lasts: ms(3207) }),
         (us(1_272_988), Stop { target: Controller, down: ms(15) }),
@@ -423,9 +423,9 @@ pub(super) fn shutdown_during_registration() -> Script {
 pub(super) fn lost_heartbeat_then_power_loss() -> Script {
     let events = numbered(vec![
         (ms(0), Produce { partition: 0,
-            settings: ProducerSettings { records: 2, tombstone_one_in: 4, interval: ms(700), ..default() } }),
+            settings: ProducerConfig { records: 2, tombstone_one_in: 4, interval: ms(700), ..default() } }),
         (ms(0), Produce { partition: 0,
-            settings: ProducerSettings { acks: 0, idempotent: false, retries: 1, interval: ms(700),
+            settings: ProducerConfig { acks: 0, idempotent: false, retries: 1, interval: ms(700),
             ..default() } }),
         (ms(0), Consume { partition: 0, settings: default() }),
         (us(1_151_490), Crash { target: Node(3), down: ms(53) }),
@@ -446,7 +446,7 @@ pub(super) fn lost_heartbeat_then_power_loss() -> Script {
             limit: usize::MAX, arrives: false, lasts: ms(208) }),
         (us(10_113_584), PowerLoss { target: Leader(0), down: ms(892) }),
         (us(10_209_902), Stop { target: Follower(0, 0), down: ms(1731) }),
-        (us(11_703_352), Hold { messages: filter(Of(CallAnswer(ApiKey::AlterPartition)), Some(Leader(0)),
+        (us(11_703_352), Hold { messages: filter(Of(CallResponse(ApiKey::AlterPartition)), Some(Leader(0)),
             None), limit: 1, arrives: false, lasts: ms(2205) }),
         (us(12_549_162), Reassign { partition: 0, replicas: vec![3, 1] }),
         (us(12_621_405), Hold { messages: filter(Of(Response(ApiKey::Produce)), Some(Node(2)), None), limit: 1,
