@@ -103,10 +103,17 @@ mod tests {
 
     use anyhow::Result;
     use protocol::ApiKey;
-    use testkit_client::{batch_of, delete_topics_request, produce_request};
+    use protocol::records::BatchBuilder;
+    use testkit_client::{delete_topics_request, produce_request, responses};
 
     use super::*;
     use crate::{HoldId, MessageKind, SimSetup};
+
+    fn batch() -> Result<Bytes> {
+        let mut builder = BatchBuilder::new(Offset::ZERO);
+        builder.append(0, None, Some(b"a".as_slice()), [])?;
+        Ok(builder.build()?)
+    }
 
     /// A cluster that has committed an `acks=all` write, the write's RPC, and the hold on its response.
     fn with_held_acknowledgement() -> Result<(Simulation, u64, HoldId)> {
@@ -114,7 +121,7 @@ mod tests {
         simulation.wait_until_all_live()?;
         simulation.create_topic("t", &[&[1]], &[])?;
         let hold = simulation.hold(MessageKind::Response(ApiKey::Produce), None, None);
-        let request = produce_request("t", 0, -1, batch_of(&[b"a"])?, Duration::from_secs(1));
+        let request = produce_request("t", 0, -1, batch()?, Duration::from_secs(1));
         let rpc = simulation.send(NodeId(1), 12, request);
         simulation
             .run_until("the response", Duration::from_secs(1), |it| it.network.held(hold) == 1)?;
@@ -123,7 +130,7 @@ mod tests {
 
     #[test]
     fn an_unreadable_acknowledged_batch_is_a_violation() -> Result<()> {
-        let whole = batch_of(&[b"a"])?;
+        let whole = batch()?;
         let mut corrupt = whole.to_vec();
         corrupt[whole.len() - 2] ^= 1;
         for batch in [corrupt.into(), whole.slice(..whole.len() - 1), Bytes::new()] {
@@ -132,7 +139,7 @@ mod tests {
             simulation.observer.durable_writes.get_mut(&rpc).unwrap()[0].batch = batch;
             simulation.continue_after_violations();
             simulation.release(hold);
-            simulation.wait_for_response(rpc)?;
+            assert_eq!(responses::of_produce(simulation.wait_for_response(rpc)?)?.error_code, 0);
             let [found] = simulation.violations() else { panic!("{:?}", simulation.violations()) };
             assert!(found.invariant == "I2" && found.what.contains("unreadable"), "{found}");
         }
@@ -147,7 +154,7 @@ mod tests {
                 simulation.call(NodeId(1), 5, delete_topics_request(&["t"]))?;
             }
             simulation.release(hold);
-            simulation.wait_for_response(rpc)?;
+            assert_eq!(responses::of_produce(simulation.wait_for_response(rpc)?)?.error_code, 0);
             assert_eq!(simulation.coverage().unchecked_writes, u64::from(is_deleted));
             assert_eq!(simulation.coverage().unchecked_writes_notice().is_some(), is_deleted);
         }
