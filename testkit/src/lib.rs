@@ -46,13 +46,17 @@
 //! `SimSetup::with_bugs` lets a simulation reintroduce past Kafka replication bugs, to show that the
 //! checkers detect them. Real nodes never have them. The `historical-bugs` feature is not needed.
 
+// Only this workspace is compiled by its own Clippy run, so users see no deprecation.
+#[cfg_attr(clippy, deprecated = "use `harness`, actions and snapshots")]
 mod compat;
 pub mod harness;
 
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use compat::backend;
 #[cfg(feature = "host")]
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use compat::stage;
 
 #[doc(inline)]

@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use bytes::Bytes;
 use protocol::frame::{decode_response, encode_request, request_header};
 use protocol::messages::fetch_response::PartitionData;
@@ -16,7 +16,7 @@ use security::sasl::Login;
 use crate::tls::{ClientTls, Socket, explain_tls};
 use crate::{
     ReadRecord, fetch_partition, fetch_request, list_offsets_request, metadata_request,
-    produce_partition, produce_request, read_records, responses,
+    produce_partition, produce_request, read_to_high_watermark, responses,
 };
 
 /// Largest accepted response.
@@ -255,23 +255,6 @@ impl Client {
         partition: i32,
         offset: i64,
     ) -> Result<Vec<ReadRecord>> {
-        let mut records = Vec::new();
-        let mut next = offset;
-        loop {
-            let data = self.fetch(topic, partition, next)?;
-            let (fetched, after) = read_records(&data, next)
-                .with_context(|| format!("cannot read {topic}-{partition} at offset {next}"))?;
-            records.extend(fetched);
-            let before = std::mem::replace(&mut next, after);
-            if next >= data.high_watermark {
-                return Ok(records);
-            }
-            if next == before {
-                bail!(
-                    "empty fetch of {topic}-{partition} at offset {next}, below high watermark {}",
-                    data.high_watermark
-                );
-            }
-        }
+        read_to_high_watermark(topic, partition, offset, |at| self.fetch(topic, partition, at))
     }
 }

@@ -32,6 +32,8 @@ mod requests;
 pub mod responses;
 #[cfg(feature = "host")]
 mod tls;
+#[doc(hidden)]
+pub mod transactions;
 
 pub use aborted::Aborted;
 #[cfg(feature = "host")]
@@ -40,7 +42,7 @@ pub use authentication::ClientSecurity;
 pub use connection::Client;
 #[doc(hidden)]
 pub use damage::{Damage, intact_batches};
-pub use records::{ReadRecord, batch_of, read_batches, read_records};
+pub use records::{ReadRecord, batch_of, read_batches, read_records, read_to_high_watermark};
 pub use requests::*;
 pub use responses::{error_name, fetch_partition, produce_partition};
 #[cfg(feature = "host")]

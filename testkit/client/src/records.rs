@@ -1,6 +1,6 @@
 //! Builds record batches and decodes fetched ones.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use protocol::Offset;
 use protocol::messages::fetch_response::PartitionData;
@@ -79,4 +79,32 @@ pub fn batch_of(values: &[&[u8]]) -> Result<Bytes> {
         builder.append(now.as_millis() as i64, None, Some(value), [])?;
     }
     Ok(builder.build()?)
+}
+
+/// Reads a partition from `offset` to the high watermark. `fetch` fetches at an offset.
+///
+/// # Errors
+/// A fetch fails, or returns nothing below the high watermark.
+pub fn read_to_high_watermark(
+    topic: &str,
+    partition: i32,
+    mut offset: i64,
+    mut fetch: impl FnMut(i64) -> Result<PartitionData>,
+) -> Result<Vec<ReadRecord>> {
+    let mut records = Vec::new();
+    loop {
+        let data = fetch(offset)?;
+        let (fetched, next) = read_records(&data, offset)
+            .with_context(|| format!("cannot read {topic}-{partition} at offset {offset}"))?;
+        records.extend(fetched);
+        if next >= data.high_watermark {
+            return Ok(records);
+        }
+        ensure!(
+            next > offset,
+            "empty fetch of {topic}-{partition} at offset {next}, below high watermark {}",
+            data.high_watermark
+        );
+        offset = next;
+    }
 }

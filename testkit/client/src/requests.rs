@@ -13,6 +13,7 @@ use protocol::messages::create_topics_request::{
 };
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use protocol::messages::describe_quorum_request::{PartitionData, TopicData};
+use protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 use protocol::messages::elect_leaders_request::TopicPartitions;
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::incremental_alter_configs_request::{
@@ -26,10 +27,10 @@ use protocol::messages::offset_for_leader_epoch_request::{
 use protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use protocol::messages::{
     AddPartitionsToTxnRequest, AlterPartitionReassignmentsRequest, CreateTopicsRequest,
-    DeleteRecordsRequest, DeleteTopicsRequest, DescribeQuorumRequest, ElectLeadersRequest,
-    EndTxnRequest, FetchRequest, FindCoordinatorRequest, IncrementalAlterConfigsRequest,
-    InitProducerIdRequest, ListOffsetsRequest, MetadataRequest, OffsetForLeaderEpochRequest,
-    ProduceRequest,
+    DeleteRecordsRequest, DeleteTopicsRequest, DescribeQuorumRequest,
+    DescribeTopicPartitionsRequest, ElectLeadersRequest, EndTxnRequest, FetchRequest,
+    FindCoordinatorRequest, IncrementalAlterConfigsRequest, InitProducerIdRequest,
+    ListOffsetsRequest, MetadataRequest, OffsetForLeaderEpochRequest, ProduceRequest,
 };
 
 /// Timeout sent with admin requests.
@@ -257,6 +258,18 @@ pub fn set_config_request(
         ..Default::default()
     };
     IncrementalAlterConfigsRequest { resources: vec![resource], ..Default::default() }
+}
+
+/// Describes one partition, including its eligible leader replicas (KIP-966).
+pub fn describe_partition_request(topic: &str, partition: i32) -> DescribeTopicPartitionsRequest {
+    let cursor =
+        Cursor { topic_name: topic.into(), partition_index: partition, ..Cursor::default() };
+    DescribeTopicPartitionsRequest {
+        topics: vec![TopicRequest { name: topic.into(), ..TopicRequest::default() }],
+        response_partition_limit: 1,
+        cursor: Some(cursor),
+        ..DescribeTopicPartitionsRequest::default()
+    }
 }
 
 /// Builds a DescribeQuorum request for the metadata log.

@@ -7,8 +7,8 @@ use anyhow::{Context, Result, ensure};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::produce_response::PartitionProduceResponse;
 use protocol::messages::{
-    AlterPartitionReassignmentsResponse, ElectLeadersResponse, FetchResponse, ListOffsetsResponse,
-    OffsetForLeaderEpochResponse, ProduceResponse,
+    AlterPartitionReassignmentsResponse, DeleteRecordsResponse, ElectLeadersResponse,
+    FetchResponse, ListOffsetsResponse, OffsetForLeaderEpochResponse, ProduceResponse,
 };
 use protocol::{ErrorCode, ResponseBody};
 
@@ -49,6 +49,13 @@ pub fn of_epoch_end(response: ResponseBody) -> Result<(i16, i32, i64)> {
     let topics = OffsetForLeaderEpochResponse::try_from(response)?.topics;
     let result = topics.first().and_then(|topic| topic.partitions.first()).context(NO_PARTITION)?;
     Ok((result.error_code, result.leader_epoch, result.end_offset))
+}
+
+/// Returns the error code and low watermark of a DeleteRecords response.
+pub fn of_delete_records(response: ResponseBody) -> Result<(i16, i64)> {
+    let topics = DeleteRecordsResponse::try_from(response)?.topics;
+    let result = topics.first().and_then(|topic| topic.partitions.first()).context(NO_PARTITION)?;
+    Ok((result.error_code, result.low_watermark))
 }
 
 /// Returns the partition's error code in an ElectLeaders response, or `None` if it is omitted.

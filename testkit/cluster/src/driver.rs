@@ -1,23 +1,22 @@
 //! Performs the model's actions on a real Highwater or Apache Kafka cluster.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 use std::time::{Duration, Instant, SystemTime};
 
-use anyhow::{Context, Result, bail};
+use anyhow::Result;
 use parking_lot::Mutex;
-use protocol::{ApiKey, ResponseBody};
+use protocol::ResponseBody;
 use storage::{DynDisk, RealDisk};
-use testkit_client::Client;
 use testkit_model::driver::{LinkFault, NodeFiles, NodeOperation, Pending, Process, Request};
 use testkit_model::{
     Action, BackendKind, ClientFault, Driver, Engine, Error, ErrorKind, Outcome, Snapshot,
 };
 
+use crate::exchange::{receive, send, send_behind};
 use crate::{Cluster, FaultId, Faults, KafkaCluster, LinkFilter, NodeId, NodeState, Supervisor};
 
 /// A sleep checks this often whether the cluster is shutting down.
 const SLEEP_SLICE: Duration = Duration::from_millis(50);
-const CONNECT_BACKOFF: Duration = Duration::from_millis(10);
 
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 
@@ -351,55 +350,4 @@ impl Driver for KafkaDriver<'_> {
 
 fn wall_clock_ms() -> i64 {
     SystemTime::UNIX_EPOCH.elapsed().map_or(0, |elapsed| elapsed.as_millis() as i64)
-}
-
-/// The state of a request in a [`Pending`].
-struct InFlight {
-    /// Shared with the requests that are pipelined on the same connection.
-    client: Arc<Mutex<Client>>,
-    key: ApiKey,
-    version: i16,
-    correlation_id: i32,
-    has_response: bool,
-}
-
-/// Sends a request. A node that was just started gets until the request's timeout to listen.
-fn send(address: &str, request: Request, is_running: &mut dyn FnMut() -> bool) -> Result<Pending> {
-    let deadline = Instant::now() + request.timeout;
-    let client = loop {
-        match Client::connect(address, request.timeout) {
-            Ok(client) => break client,
-            Err(error) if Instant::now() > deadline || !is_running() => return Err(error),
-            Err(_) => std::thread::sleep(CONNECT_BACKOFF),
-        }
-    };
-    let client = if request.is_client { client } else { client.internal() };
-    send_on(Arc::new(Mutex::new(client)), request)
-}
-
-fn send_behind(first: &Pending, request: Request) -> Result<Pending> {
-    let first: &InFlight = first.downcast_ref().context("not a request on a socket")?;
-    send_on(Arc::clone(&first.client), request)
-}
-
-fn send_on(client: Arc<Mutex<Client>>, request: Request) -> Result<Pending> {
-    let (key, version, has_response) =
-        (request.body.api_key(), request.version, request.has_response());
-    let correlation_id = client.lock().send(version, request.body)?;
-    Ok(Box::new(InFlight { client, key, version, correlation_id, has_response }))
-}
-
-fn receive(pending: Pending) -> Result<Option<ResponseBody>> {
-    let Ok(request) = pending.downcast::<InFlight>() else { bail!("not a request on a socket") };
-    let InFlight { client, key, version, correlation_id, has_response } = *request;
-    if has_response {
-        return client.lock().receive_body(key, version, correlation_id).map(Some);
-    }
-    // A broker handles a connection's requests in order, so this returns after the append. If the
-    // append failed, the broker closes the connection, which a producer with acks=0 ignores.
-    if let Some(client) = Arc::into_inner(client) {
-        let _ =
-            client.into_inner().internal().call(12, testkit_client::metadata_request(Some(&[])));
-    }
-    Ok(None)
 }

@@ -25,6 +25,8 @@ pub mod control;
 mod disk_faults;
 mod driver;
 mod encryption;
+#[doc(hidden)]
+pub mod exchange;
 mod exit_guard;
 mod external;
 #[doc(hidden)]

@@ -8,7 +8,7 @@ mod released;
 use anyhow::Result;
 
 use backend::{Backend, Node, PartitionDescription, PendingRequest, TransactionalProducer};
-pub(crate) use released::Released;
+use released::{Released, ReleasedHost};
 
 /// The released name of [`crate::backend`].
 #[cfg(feature = "host")]

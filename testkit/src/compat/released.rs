@@ -5,35 +5,14 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
 
-use super::backend::{Backend, Node, PartitionView, Process, ReplicaView};
-use crate::model::{Action, Driver, Engine, Error, Outcome, Tally};
+use super::backend::{Node, PartitionView, Process, ReplicaView};
+use crate::harness::Host;
+#[cfg(feature = "host")]
+use crate::real::{Cluster, KafkaCluster};
 use crate::sim::Simulation;
 
-/// The supertrait of [`Host`](crate::harness::Host). A bare driver has none of these operations.
+/// A bare driver has none of these operations.
 pub trait Released {
-    /// A user's own [`Backend`], which reports events itself.
-    fn own_backend(&mut self) -> Option<&mut dyn Backend> {
-        None
-    }
-
-    fn own_backend_ref(&self) -> Option<&dyn Backend> {
-        None
-    }
-
-    /// Performs an action on a user's own [`Backend`], with `engine` if it has no actions.
-    fn own_perform(&mut self, _: &Engine, _: &Action) -> Option<Result<Outcome, Error>> {
-        None
-    }
-
-    /// Counts the records that [`Released::own_perform`] produced.
-    fn own_tally(&mut self, _: &Engine) -> Option<Result<Tally, Error>> {
-        None
-    }
-
-    fn simulation_mut(&mut self) -> Option<&mut Simulation> {
-        None
-    }
-
     fn released_name(&self) -> Option<&'static str> {
         None
     }
@@ -81,4 +60,50 @@ fn use_actions<T>() -> Result<T> {
     bail!("a harness around a bare driver supports only actions and snapshots")
 }
 
-impl Released for Box<dyn Driver + '_> {}
+struct BareDriver;
+
+impl Released for BareDriver {}
+
+/// A host whose [`Released`] operations can be found.
+pub trait ReleasedHost: Host {
+    fn released(&self) -> &dyn Released;
+
+    fn with_released(&mut self, call: &dyn Fn(&mut dyn Released) -> Result<()>) -> Result<()>;
+}
+
+impl<H: Host + Released> ReleasedHost for H {
+    fn released(&self) -> &dyn Released {
+        self
+    }
+
+    fn with_released(&mut self, call: &dyn Fn(&mut dyn Released) -> Result<()>) -> Result<()> {
+        call(self)
+    }
+}
+
+impl ReleasedHost for dyn Host + '_ {
+    fn released(&self) -> &dyn Released {
+        let Some(host) = self.as_any() else { return &BareDriver };
+        #[cfg(feature = "host")]
+        if let Some(cluster) = host.downcast_ref::<Cluster>() {
+            return cluster;
+        } else if let Some(kafka) = host.downcast_ref::<KafkaCluster>() {
+            return kafka;
+        }
+        match host.downcast_ref::<Simulation>() {
+            Some(simulation) => simulation,
+            None => &BareDriver,
+        }
+    }
+
+    fn with_released(&mut self, call: &dyn Fn(&mut dyn Released) -> Result<()>) -> Result<()> {
+        let Some(host) = self.as_any_mut() else { return use_actions() };
+        #[cfg(feature = "host")]
+        if let Some(cluster) = host.downcast_mut::<Cluster>() {
+            return call(cluster);
+        } else if let Some(kafka) = host.downcast_mut::<KafkaCluster>() {
+            return call(kafka);
+        }
+        host.downcast_mut::<Simulation>().map_or_else(use_actions, |simulation| call(simulation))
+    }
+}

@@ -1,34 +1,69 @@
 //! The clusters that a [`Harness`] can own. Those with sockets are in `real`.
 
+use std::any::Any;
+
 use anyhow::Result;
 
-use super::Harness;
-use crate::model::{Driver, Engine};
+use super::{EventSummary, Harness};
+use crate::model::{Action, Driver, Engine, Error, NodeId, Outcome, Tally};
 use crate::sim::{SimSetup, Simulation};
 
 /// A running cluster that lends its [`Driver`]: a [`Simulation`], a `Cluster`, a `KafkaCluster`, or
-/// any other driver in a `Box<dyn Driver>`. The trait is sealed.
-pub trait Host: crate::compat::Released {
+/// any other driver in a `Box<dyn Driver>`.
+pub trait Host {
     /// Calls `call` once with the cluster's primitives.
-    #[doc(hidden)]
     fn lend(&mut self, call: &mut dyn FnMut(&mut dyn Driver));
 
     /// The engine of the cluster's own `perform`, so that both know the same faults and records.
-    #[doc(hidden)]
     fn shared_engine(&self) -> Option<&Engine> {
+        None
+    }
+
+    /// The cluster, for a downcast to its type.
+    fn as_any(&self) -> Option<&dyn Any> {
+        None
+    }
+
+    /// The mutable form of [`Host::as_any`].
+    fn as_any_mut(&mut self) -> Option<&mut dyn Any> {
+        None
+    }
+
+    #[doc(hidden)]
+    fn delegate(&self) -> Option<&dyn Delegate> {
+        None
+    }
+
+    #[doc(hidden)]
+    fn delegate_mut(&mut self) -> Option<&mut dyn Delegate> {
         None
     }
 
     /// The simulation, if the cluster is one.
     fn simulation(&self) -> Option<&Simulation> {
-        None
+        self.as_any()?.downcast_ref()
     }
 
     /// Scrapes the metrics of a real Highwater node.
     #[cfg(feature = "host")]
-    fn scrape(&self, _node: crate::model::NodeId) -> Option<crate::metrics::MetricsPage> {
+    fn scrape(&self, _node: NodeId) -> Option<crate::metrics::MetricsPage> {
         None
     }
+}
+
+/// A cluster that has a harness of its own. Each method replaces that of [`Harness`].
+pub trait Delegate {
+    fn name(&self) -> &'static str;
+    fn perform(&mut self, engine: &Engine, action: &Action) -> Result<Outcome, Error>;
+    fn tally(&mut self, engine: &Engine) -> Result<Tally, Error>;
+    fn watch(&mut self, topic: &str, partition: i32);
+    fn events(&mut self) -> Vec<EventSummary>;
+    fn check_replicas(&mut self, brokers: &[NodeId]) -> Result<()>;
+    /// The released steps of a script get only the harness, but must call the user's backend.
+    #[allow(deprecated)]
+    fn backend(&self) -> &dyn crate::backend::Backend;
+    #[allow(deprecated)]
+    fn backend_mut(&mut self) -> &mut dyn crate::backend::Backend;
 }
 
 pub(super) fn drive<T>(
@@ -55,7 +90,11 @@ impl Host for Simulation {
         Some(self.engine())
     }
 
-    fn simulation(&self) -> Option<&Simulation> {
+    fn as_any(&self) -> Option<&dyn Any> {
+        Some(self)
+    }
+
+    fn as_any_mut(&mut self) -> Option<&mut dyn Any> {
         Some(self)
     }
 }

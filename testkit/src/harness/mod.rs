@@ -54,6 +54,8 @@ pub use fetch::{
     one_fetch, topic_id_in,
 };
 pub(crate) use fetch::{as_text, leader_hint};
+#[cfg(feature = "host")]
+pub(crate) use host::Delegate;
 pub use host::Host;
 pub use protocol::{ErrorCode, Uuid};
 #[cfg(feature = "host")]
@@ -122,7 +124,7 @@ impl<H: Host + ?Sized> Harness<H> {
 
     /// The backend's name in a transcript.
     pub fn name(&self) -> &'static str {
-        self.host.released_name().unwrap_or(self.kind.name())
+        self.host.delegate().map_or(self.kind.name(), host::Delegate::name)
     }
 
     /// The cluster.
@@ -155,8 +157,8 @@ impl<H: Host + ?Sized> Harness<H> {
     /// # Errors
     /// See [`model::ErrorKind`].
     pub fn perform(&mut self, action: &Action) -> Result<Outcome, model::Error> {
-        if let Some(result) = self.host.own_perform(&self.engine, action) {
-            return result;
+        if let Some(delegate) = self.host.delegate_mut() {
+            return delegate.perform(&self.engine, action);
         }
         if let Action::CreateTopic(create) = action {
             self.formatter.on_topic(&create.topic);
@@ -170,8 +172,8 @@ impl<H: Host + ?Sized> Harness<H> {
     /// # Errors
     /// The cluster's state cannot be read.
     pub fn tally(&mut self) -> Result<Tally, model::Error> {
-        match self.host.own_tally(&self.engine) {
-            Some(result) => result,
+        match self.host.delegate_mut() {
+            Some(delegate) => delegate.tally(&self.engine),
             None => host::drive(&mut self.host, |driver| self.engine.tally(driver)),
         }
     }
@@ -305,8 +307,8 @@ impl<H: Host + ?Sized> Harness<H> {
 
     /// Adds a partition to [`Harness::events`], which otherwise cover only the first topic's first.
     pub fn watch(&mut self, topic: &str, partition: i32) {
-        match self.host.own_backend() {
-            Some(backend) => backend.watch(topic, partition),
+        match self.host.delegate_mut() {
+            Some(delegate) => delegate.watch(topic, partition),
             None => self.formatter.watch(topic, partition),
         }
     }
@@ -314,8 +316,8 @@ impl<H: Host + ?Sized> Harness<H> {
     /// Returns the events since the last call. Those of real nodes arrive with a delay, and Apache
     /// Kafka has none.
     pub fn events(&mut self) -> Vec<EventSummary> {
-        if let Some(backend) = self.host.own_backend() {
-            return backend.events();
+        if let Some(delegate) = self.host.delegate_mut() {
+            return delegate.events();
         }
         let events = host::drive(&mut self.host, |driver| driver.trace_events(self.events_read));
         self.events_read += events.len();
@@ -336,8 +338,8 @@ impl<H: Host + ?Sized> Harness<H> {
         let brokers: BTreeMap<NodeId, Option<String>> = reporting
             .filter_map(|it| Some((it.node, snapshot.node(it.node)?.address.clone())))
             .collect();
-        match self.host.own_backend() {
-            Some(backend) => backend.check_snapshot(&Vec::from_iter(brokers.into_keys())),
+        match self.host.delegate_mut() {
+            Some(delegate) => delegate.check_replicas(&Vec::from_iter(brokers.into_keys())),
             None => self.check_brokers(
                 brokers.into_iter().filter_map(|(id, at)| Some((id, at?))).collect(),
             ),

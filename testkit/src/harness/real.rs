@@ -1,5 +1,6 @@
 //! Starts a [`Harness`] on Highwater nodes or on Apache Kafka.
 
+use std::any::Any;
 use std::path::Path;
 
 use anyhow::Result;
@@ -20,6 +21,14 @@ impl Host for Cluster {
         Some(self.engine())
     }
 
+    fn as_any(&self) -> Option<&dyn Any> {
+        Some(self)
+    }
+
+    fn as_any_mut(&mut self) -> Option<&mut dyn Any> {
+        Some(self)
+    }
+
     fn scrape(&self, node: NodeId) -> Option<MetricsPage> {
         self.metrics(node).ok()
     }
@@ -32,6 +41,14 @@ impl Host for KafkaCluster {
 
     fn shared_engine(&self) -> Option<&Engine> {
         Some(self.engine())
+    }
+
+    fn as_any(&self) -> Option<&dyn Any> {
+        Some(self)
+    }
+
+    fn as_any_mut(&mut self) -> Option<&mut dyn Any> {
+        Some(self)
     }
 }
 

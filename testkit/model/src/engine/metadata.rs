@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
-use protocol::messages::{DescribeTopicPartitionsRequest, MetadataResponse};
+use protocol::messages::MetadataResponse;
 use protocol::{RequestBody, ResponseBody};
-use testkit_client::{describe_quorum_request, metadata_request};
+use testkit_client::{describe_partition_request, describe_quorum_request, metadata_request};
 
 use super::Run;
 use super::state::Observed;
@@ -82,14 +81,7 @@ impl Run<'_> {
 
     /// Only DescribeTopicPartitions reports the last known leader.
     pub(super) fn candidates(&mut self, topic: &str, index: i32) -> Result<Observed<Candidates>> {
-        let cursor =
-            Cursor { topic_name: topic.into(), partition_index: index, ..Cursor::default() };
-        let request = DescribeTopicPartitionsRequest {
-            topics: vec![TopicRequest { name: topic.into(), ..TopicRequest::default() }],
-            response_partition_limit: 1,
-            cursor: Some(cursor),
-            ..DescribeTopicPartitionsRequest::default()
-        };
+        let request = describe_partition_request(topic, index);
         Ok(self.call_any(None, 0, request.into())?.and_then(|body| {
             let ResponseBody::DescribeTopicPartitions(response) = body else {
                 return Err("the response has the wrong type".to_owned());

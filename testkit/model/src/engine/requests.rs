@@ -124,16 +124,8 @@ impl Run<'_> {
         let (topic, index) = (delete.topic.as_str(), delete.partition);
         let node = self.recipient(&delete.node, topic, index)?;
         let body = delete_records_request(topic, index, delete.before.unwrap_or(-1));
-        let response = self.request(node, 2, body.into())?;
-        let result = match &response {
-            ResponseBody::DeleteRecords(it) => {
-                it.topics.first().and_then(|it| it.partitions.first())
-            }
-            _ => None,
-        };
-        let result = result.context("the response has no partition")?;
-        let (failed, start) =
-            (expect_error(&delete.error, result.error_code)?, result.low_watermark);
+        let (code, start) = responses::of_delete_records(self.request(node, 2, body.into())?)?;
+        let failed = expect_error(&delete.error, code)?;
         expect("log_start", delete.log_start, start)?;
         let done = Outcome { offset: Some(start), ..outcome(format!("log start offset {start}")) };
         Ok(Outcome { node: Some(node), ..failed.unwrap_or(done) })

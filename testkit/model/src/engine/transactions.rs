@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use protocol::records::ProducerStamp;
-use protocol::{ErrorCode, ProducerEpoch, ProducerId, RequestBody, ResponseBody};
-use testkit_client::{
-    CoordinatorType, add_partitions_to_txn_request, end_txn_request, find_coordinator_request,
-    init_producer_id_request,
+use protocol::{ProducerEpoch, ProducerId, RequestBody, ResponseBody};
+use testkit_client::transactions::{
+    CoordinatorError, call_transaction_coordinator, transaction_error,
 };
+use testkit_client::{add_partitions_to_txn_request, end_txn_request, init_producer_id_request};
 
 use super::state::{Observed, RETRY_BACKOFF, timed_out};
 use super::{Run, outcome};
@@ -43,18 +43,6 @@ impl Producer {
         *next = base_sequence.wrapping_add(batch.record_count() as i32) & i32::MAX;
         let epoch = ProducerEpoch(batch.producer_epoch.unwrap_or(self.identity.1));
         ProducerStamp { id: ProducerId(self.identity.0), epoch, base_sequence }
-    }
-}
-
-fn error_of(response: &ResponseBody) -> Option<i16> {
-    match response {
-        ResponseBody::InitProducerId(response) => Some(response.error_code),
-        ResponseBody::EndTxn(response) => Some(response.error_code),
-        ResponseBody::AddPartitionsToTxn(response) => {
-            let topic = response.results_by_topic_v3_and_below.first()?;
-            Some(topic.results_by_partition.first()?.partition_error_code)
-        }
-        _ => None,
     }
 }
 
@@ -99,7 +87,7 @@ impl Run<'_> {
                         let identity = (it.producer_id, it.producer_epoch);
                         Ok(Producer { identity, ..Producer::default() })
                     }
-                    other => Err(ErrorCode::from_code(error_of(&other).unwrap_or(-1)).to_string()),
+                    other => Err(transaction_error(&other).to_string()),
                 }))
             })?,
         };
@@ -171,24 +159,11 @@ impl Run<'_> {
         let Some(&broker) = self.reachable_brokers()?.first() else {
             return Ok(Err("no broker is running and live".to_owned()));
         };
-        let lookup = find_coordinator_request(CoordinatorType::Transaction, id);
-        let found = match self.call(broker, 4, lookup.into()) {
-            Ok(ResponseBody::FindCoordinator(found)) => found.coordinators.into_iter().next(),
-            _ => None,
-        };
-        let Some(node) = found.filter(|it| it.error_code == 0).map(|it| it.node_id) else {
-            return Ok(Err(format!("node {broker} knows no coordinator")));
-        };
-        let response = match self.call(node, version, request.clone()) {
-            Ok(response) => response,
-            Err(error) => return Ok(Err(format!("node {node}: {error:#}"))),
-        };
-        match ErrorCode::from_code(error_of(&response).unwrap_or(-1)) {
-            ErrorCode::None => Ok(Ok(response)),
-            error if error.is_retriable() || error == ErrorCode::ConcurrentTransactions => {
-                Ok(Err(format!("node {node} returned {error}")))
-            }
-            error => {
+        let call = |node, version, body| self.call(node, version, body);
+        match call_transaction_coordinator(broker, id, (version, request), call) {
+            Ok(response) => Ok(Ok(response)),
+            Err(CoordinatorError::Unavailable(state)) => Ok(Err(state)),
+            Err(CoordinatorError::Rejected(error)) => {
                 let (api, id) = (request.api_key(), quote(id));
                 Err(Error::wrong_state(format!("{api:?} for transaction {id} failed: {error}")))
             }

@@ -12,8 +12,10 @@ use super::{
     Backend, BackendEvent, Between, Capability, Hold, Message, Node, PartitionView, PendingRequest,
     Process, ReplicaView, Written, no_actions, responses,
 };
-use crate::client::{batch_of, fetch_partition, fetch_request, produce_request, read_records};
-use crate::compat::Released;
+use crate::client::{
+    batch_of, fetch_partition, fetch_request, produce_request, read_to_high_watermark,
+};
+use crate::compat::ReleasedHost;
 use crate::harness::{Harness, Host, as_text};
 use crate::model::action::Plane;
 use crate::model::driver::{LinkEffect, LinkFault, NodeOperation};
@@ -28,12 +30,12 @@ const HEARTBEAT: Duration = Duration::from_millis(200);
 
 /// A type that is a [`Backend`] through its harness.
 pub trait Adapted {
-    type Host: Host + ?Sized;
+    type Host: ReleasedHost + ?Sized;
     fn harness(&self) -> &Harness<Self::Host>;
     fn harness_mut(&mut self) -> &mut Harness<Self::Host>;
 }
 
-impl<H: Host + ?Sized> Adapted for &mut Harness<H> {
+impl<H: ReleasedHost + ?Sized> Adapted for &mut Harness<H> {
     type Host = H;
 
     fn harness(&self) -> &Harness<H> {
@@ -50,26 +52,21 @@ fn operate(backend: &mut impl Adapted, node: Node, operation: NodeOperation) -> 
     backend.harness_mut().drive(|driver| driver.operate(node, operation))
 }
 
+fn simulation_in(harness: &mut Harness<impl Host + ?Sized>) -> Option<&mut Simulation> {
+    harness.host_mut().as_any_mut()?.downcast_mut()
+}
+
 fn read_from_leader(backend: &mut impl Adapted, topic: &str) -> Result<Vec<(i64, String)>> {
     let leader = backend.partition(topic)?.leader;
     ensure!(leader >= 0, "{topic} has no leader");
-    let (mut all, mut offset) = (Vec::new(), 0);
-    loop {
-        let response = backend.harness_mut().call(leader, 12, fetch_request(topic, 0, offset))?;
-        let data = fetch_partition(response)?;
-        let (records, next) = read_records(&data, offset)?;
-        all.extend(as_text(records));
-        if next >= data.high_watermark {
-            return Ok(all);
-        }
-        ensure!(next > offset, "empty fetch of {topic}-0 at offset {offset}");
-        offset = next;
-    }
+    let harness = backend.harness_mut();
+    let fetch = |at| fetch_partition(harness.call(leader, 12, fetch_request(topic, 0, at))?);
+    read_to_high_watermark(topic, 0, 0, fetch).map(as_text)
 }
 
 impl<T: Adapted> Backend for T {
     fn name(&self) -> &'static str {
-        Harness::name(self.harness())
+        self.harness().host().released().released_name().unwrap_or(Harness::name(self.harness()))
     }
 
     fn can(&self, capability: Capability) -> bool {
@@ -84,11 +81,11 @@ impl<T: Adapted> Backend for T {
     }
 
     fn nodes(&self) -> Vec<Node> {
-        self.harness().host().states().into_keys().collect()
+        self.harness().host().released().states().into_keys().collect()
     }
 
     fn process(&self, node: Node) -> Process {
-        self.harness().host().states().remove(&node).unwrap_or(Process::IsDown)
+        self.harness().host().released().states().remove(&node).unwrap_or(Process::IsDown)
     }
 
     fn create_topic(
@@ -98,7 +95,7 @@ impl<T: Adapted> Backend for T {
         configs: &[(&str, &str)],
     ) -> Result<()> {
         self.harness_mut().formatter.on_topic(topic);
-        self.harness_mut().host_mut().add_topic(topic, replicas, configs)
+        self.harness_mut().host_mut().with_released(&|it| it.add_topic(topic, replicas, configs))
     }
 
     fn produce_to(
@@ -128,7 +125,7 @@ impl<T: Adapted> Backend for T {
     }
 
     fn read_replica(&mut self, node: Node, topic: &str) -> Result<Vec<(i64, String)>> {
-        self.harness().host().log_values(node, topic)
+        self.harness().host().released().log_values(node, topic)
     }
 
     fn kill(&mut self, node: Node) -> Result<()> {
@@ -136,7 +133,7 @@ impl<T: Adapted> Backend for T {
     }
 
     fn lose_power(&mut self, node: Node) -> Result<()> {
-        match self.harness_mut().host_mut().simulation_mut() {
+        match simulation_in(self.harness_mut()) {
             // A random part of the unsynced data survives, whereas the action loses all of it.
             Some(simulation) => simulation.crash(NodeId(node), CrashKind::LoseUnsynced),
             None => operate(self, node, NodeOperation::PowerLoss),
@@ -165,7 +162,7 @@ impl<T: Adapted> Backend for T {
         for (from, to) in others.iter().flat_map(|other| [(node, *other), (*other, node)]) {
             let fault =
                 LinkFault { effect: LinkEffect::Cut, from: Some(from), to: Some(to), plane };
-            match harness.host_mut().simulation_mut() {
+            match simulation_in(harness) {
                 // These partitions have no id, so that `Simulation::heal` removes all of them.
                 Some(simulation) => simulation.block_one_way(NodeId(from), NodeId(to), plane),
                 None => harness.drive(|driver| driver.add_link_fault(fault)).map(drop)?,
@@ -175,7 +172,7 @@ impl<T: Adapted> Backend for T {
     }
 
     fn heal(&mut self) -> Result<()> {
-        self.harness_mut().host_mut().heal_partitions()
+        self.harness_mut().host_mut().with_released(&|it| it.heal_partitions())
     }
 
     fn hold(&mut self, what: Message, from: Option<Node>, to: Option<Node>) -> Result<Hold> {
@@ -189,14 +186,14 @@ impl<T: Adapted> Backend for T {
         };
         let fault =
             LinkFault { effect: LinkEffect::Hold(message), from, to, plane: message.plane() };
-        match harness.host_mut().simulation_mut() {
+        match simulation_in(harness) {
             Some(simulation) => Ok(Hold(simulation.hold_with_clients(message, from, to))),
             None => harness.drive(|driver| driver.add_link_fault(fault)).map(Hold),
         }
     }
 
     fn held(&self, hold: Hold) -> usize {
-        self.harness().host().held_count(hold.0).unwrap_or(0) as usize
+        self.harness().host().released().held_count(hold.0).unwrap_or(0) as usize
     }
 
     fn release(&mut self, hold: Hold, lost: bool) -> Result<()> {
@@ -296,13 +293,13 @@ impl<T: Adapted> Backend for T {
     }
 
     fn partition(&mut self, topic: &str) -> Result<PartitionView> {
-        let mut view = self.harness().host().partition_view(topic)?;
+        let mut view = self.harness().host().released().partition_view(topic)?;
         view.isr.sort_unstable();
         Ok(view)
     }
 
     fn replica(&mut self, node: Node, topic: &str) -> Result<ReplicaView> {
-        self.harness().host().replica_view(node, topic)
+        self.harness().host().released().replica_view(node, topic)
     }
 
     fn wait(
@@ -322,7 +319,7 @@ impl<T: Adapted> Backend for T {
     }
 
     fn check_snapshot(&mut self, nodes: &[Node]) -> Result<()> {
-        let mut addresses = self.harness().host().addresses();
+        let mut addresses = self.harness().host().released().addresses();
         addresses.retain(|node, _| nodes.contains(node));
         self.harness_mut().check_brokers(addresses)
     }

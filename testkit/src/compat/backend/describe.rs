@@ -1,11 +1,9 @@
 //! DescribeTopicPartitions, the only API that reports eligible leader replicas (KIP-966).
 
 use anyhow::{Context, Result, ensure};
-use protocol::messages::DescribeTopicPartitionsRequest;
-use protocol::messages::describe_topic_partitions_request::TopicRequest;
 
 use super::{Backend, Node};
-use crate::client::error_name;
+use crate::client::{describe_partition_request, error_name};
 
 /// A partition according to one node, whose metadata may be stale. Lists keep the response's order.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -25,13 +23,7 @@ pub struct PartitionDescription {
 impl dyn Backend + '_ {
     /// Describes partition 0. Fails if `node` does not know the topic.
     pub fn describe_partition(&mut self, node: Node, topic: &str) -> Result<PartitionDescription> {
-        let requested = TopicRequest { name: topic.to_owned(), ..TopicRequest::default() };
-        let request = DescribeTopicPartitionsRequest {
-            topics: vec![requested],
-            response_partition_limit: 1,
-            ..DescribeTopicPartitionsRequest::default()
-        };
-        let response = self.request(node, 0, request)?;
+        let response = self.request(node, 0, describe_partition_request(topic, 0))?;
         let topic = response.topics.into_iter().next().context("the response has no topic")?;
         ensure!(
             topic.error_code == 0,

@@ -14,8 +14,7 @@ use self::observe::Wanted;
 use super::{
     Backend, Capability, Message, Node, PendingRequest, Process, TIMESTAMP_MS, no_actions,
 };
-use crate::compat::Released;
-use crate::harness::{Harness, Host};
+use crate::harness::{Delegate, EventSummary, Harness, Host};
 use crate::metrics::MetricsPage;
 use crate::model::action::Acks;
 use crate::model::driver::{self, LinkFault, NodeFiles, NodeOperation, Pending, Request};
@@ -44,17 +43,17 @@ pub fn harness_over<'a>(backend: &'a mut dyn Backend, topic: &'a str) -> Harness
 }
 
 /// The backend that [`harness_over`] wrapped, or else the adapter.
-pub fn backend_of<'a>(harness: &'a mut &mut Harness<impl Host + ?Sized>) -> &'a mut dyn Backend {
-    if harness.host().own_backend_ref().is_none() {
+pub fn backend_of<'a>(harness: &'a mut &mut Harness<dyn Host + '_>) -> &'a mut dyn Backend {
+    if harness.host().delegate().is_none() {
         return harness;
     }
-    harness.host_mut().own_backend().expect("the host has a backend")
+    harness.host_mut().delegate_mut().expect("the host has a delegate").backend_mut()
 }
 
 /// Like [`backend_of`], through a shared reference.
-pub fn backend_ref<'a>(harness: &'a &mut Harness<impl Host + ?Sized>) -> &'a dyn Backend {
-    match harness.host().own_backend_ref() {
-        Some(backend) => backend,
+pub fn backend_ref<'a>(harness: &'a &mut Harness<dyn Host + '_>) -> &'a dyn Backend {
+    match harness.host().delegate() {
+        Some(delegate) => delegate.backend(),
         None => harness,
     }
 }
@@ -74,39 +73,58 @@ struct OwnBackend<'a> {
     has_used_engine: bool,
 }
 
-impl Released for OwnBackend<'_> {
-    fn released_name(&self) -> Option<&'static str> {
-        Some(self.backend.name())
+impl Delegate for OwnBackend<'_> {
+    fn name(&self) -> &'static str {
+        self.backend.name()
     }
 
-    fn own_backend(&mut self) -> Option<&mut dyn Backend> {
-        Some(&mut *self.backend)
-    }
-
-    fn own_backend_ref(&self) -> Option<&dyn Backend> {
-        Some(&*self.backend)
-    }
-
-    fn own_perform(&mut self, engine: &Engine, action: &Action) -> Option<Result<Outcome, Error>> {
-        Some(match self.backend.perform(action) {
+    fn perform(&mut self, engine: &Engine, action: &Action) -> Result<Outcome, Error> {
+        match self.backend.perform(action) {
             Err(error) if error == no_actions(self.backend.name()) => match action {
                 Action::Campaign(_) => self.campaign(engine, action),
-                _ => self.perform(engine, action),
+                _ => self.emulate(engine, action),
             },
             result => result,
-        })
+        }
     }
 
-    fn own_tally(&mut self, engine: &Engine) -> Option<Result<Tally, Error>> {
-        Some(if self.has_used_engine {
-            self.with_engine(Wanted::by_tally(), |driver| engine.tally(driver))
-        } else {
-            self.backend.tally()
-        })
+    fn tally(&mut self, engine: &Engine) -> Result<Tally, Error> {
+        if !self.has_used_engine {
+            return self.backend.tally();
+        }
+        self.with_engine(Wanted::by_tally(), |driver| engine.tally(driver))
+    }
+
+    fn watch(&mut self, topic: &str, partition: i32) {
+        self.backend.watch(topic, partition);
+    }
+
+    fn events(&mut self) -> Vec<EventSummary> {
+        self.backend.events()
+    }
+
+    fn check_replicas(&mut self, brokers: &[Node]) -> Result<()> {
+        self.backend.check_snapshot(brokers)
+    }
+
+    fn backend(&self) -> &dyn Backend {
+        &*self.backend
+    }
+
+    fn backend_mut(&mut self) -> &mut dyn Backend {
+        &mut *self.backend
     }
 }
 
 impl Host for OwnBackend<'_> {
+    fn delegate(&self) -> Option<&dyn Delegate> {
+        Some(self)
+    }
+
+    fn delegate_mut(&mut self) -> Option<&mut dyn Delegate> {
+        Some(self)
+    }
+
     fn lend(&mut self, call: &mut dyn FnMut(&mut dyn Driver)) {
         call(self);
     }
@@ -137,7 +155,7 @@ fn unsupported(backend: &dyn Backend, what: &str) -> Error {
 }
 
 impl OwnBackend<'_> {
-    fn perform(&mut self, engine: &Engine, action: &Action) -> Result<Outcome, Error> {
+    fn emulate(&mut self, engine: &Engine, action: &Action) -> Result<Outcome, Error> {
         self.with_engine(Wanted::by(action), |driver| engine.perform(driver, action))
     }
 
@@ -147,12 +165,12 @@ impl OwnBackend<'_> {
         let topics = self.topics.clone().into_iter();
         let before = topics.filter_map(|it| Some((self.backend.partition(&it).ok()?, it)));
         let before: Vec<_> = before.filter(|(view, _)| view.leader >= 0).collect();
-        let outcome = self.perform(engine, action)?;
+        let outcome = self.emulate(engine, action)?;
         if self.faults.is_empty() && self.processes().iter().all(|it| it.state == State::Running) {
             self.sleep(HEARTBEAT_RECOVERY)?;
             for (view, topic) in before {
-                self.perform(engine, &Action::Wait(Condition::on(&topic, 0).isr(&view.isr)))?;
-                self.perform(engine, &Action::move_leader(&topic, 0, Some(view.leader)))?;
+                self.emulate(engine, &Action::Wait(Condition::on(&topic, 0).isr(&view.isr)))?;
+                self.emulate(engine, &Action::move_leader(&topic, 0, Some(view.leader)))?;
             }
         }
         Ok(outcome)

@@ -161,11 +161,11 @@ impl dyn Backend + '_ {
     /// Deletes the records below `offset` (-1 for the high watermark). Returns the error code and
     /// low watermark.
     pub fn delete_records(&mut self, node: Node, topic: &str, offset: i64) -> Result<(i16, i64)> {
-        let request = delete_records_request(topic, 0, offset);
-        let response = self.request(node, 2, request)?;
-        let result = response.topics.first().and_then(|topic| topic.partitions.first());
-        let result = result.context("the response has no partition")?;
-        Ok((result.error_code, result.low_watermark))
+        responses::of_delete_records(self.call(
+            node,
+            2,
+            delete_records_request(topic, 0, offset),
+        )?)
     }
 
     /// Requests a preferred or unclean election. Returns the partition's error code.

@@ -65,10 +65,6 @@ impl SimBackend {
 }
 
 impl Released for Simulation {
-    fn simulation_mut(&mut self) -> Option<&mut Simulation> {
-        Some(self)
-    }
-
     fn states(&self) -> BTreeMap<Node, Process> {
         let state = |id: NodeId| match (self.node(id).running(), self.node(id).is_responsive()) {
             (None, _) => Process::IsDown,

@@ -9,10 +9,11 @@ use protocol::records::{BatchBuilder, BatchViews, ProducerStamp};
 use protocol::{ErrorCode, Offset, ProducerEpoch, ProducerId, RequestBody, ResponseBody, Uuid};
 
 use super::requests::TIMESTAMP_MS;
-use super::{Backend, CONSUMER, FetchParams, Node, PendingRequest, one_fetch};
+use super::{Backend, CONSUMER, FetchParams, Node, PendingRequest, Process, one_fetch};
+use crate::client::transactions::{CoordinatorError, call_transaction_coordinator};
 use crate::client::{
-    CoordinatorType, add_partitions_to_txn_request, end_txn_request, fetch_partition,
-    find_coordinator_request, init_producer_id_request, produce_request, read_records,
+    add_partitions_to_txn_request, end_txn_request, fetch_partition, init_producer_id_request,
+    produce_request, read_records,
 };
 use crate::harness::as_text;
 
@@ -52,39 +53,21 @@ impl dyn Backend + '_ {
         &mut self,
         id: &str,
         version: i16,
-        request: RequestBody,
-        error_of: fn(&ResponseBody) -> Option<i16>,
+        request: &RequestBody,
     ) -> Result<ResponseBody> {
         let mut last = String::new();
         for _ in 0..ATTEMPTS {
-            if let Some(node) = self.transaction_coordinator(id)? {
-                match self.call(node, version, request.clone()) {
-                    Ok(response) => {
-                        let code = error_of(&response)
-                            .context("unexpected response from the coordinator")?;
-                        let error = ErrorCode::from_code(code);
-                        if error == ErrorCode::None {
-                            return Ok(response);
-                        }
-                        ensure!(error.is_retriable(), "{:?}: {error}", request.api_key());
-                        last = format!("{error}");
-                    }
-                    Err(error) => last = error.to_string(),
-                }
+            let running = self.nodes().into_iter().find(|it| self.process(*it) == Process::Runs);
+            let broker = running.context("no node is running")?;
+            let call = |node, version, body: RequestBody| self.call(node, version, body);
+            match call_transaction_coordinator(broker, id, (version, request), call) {
+                Ok(response) => return Ok(response),
+                Err(CoordinatorError::Unavailable(state)) => last = state,
+                Err(CoordinatorError::Rejected(error)) => bail!("{:?}: {error}", request.api_key()),
             }
             self.pass(RETRY_BACKOFF)?;
         }
         bail!("{:?} for transactional id {id} failed after retries: {last}", request.api_key())
-    }
-
-    fn transaction_coordinator(&mut self, id: &str) -> Result<Option<Node>> {
-        let nodes = self.nodes();
-        let running = |node: &Node| self.process(*node) == super::Process::Runs;
-        let node = nodes.into_iter().find(running).context("no node is running")?;
-        let request = find_coordinator_request(CoordinatorType::Transaction, id);
-        let response = self.request(node, 4, request)?;
-        let found = response.coordinators.first().filter(|found| found.error_code == 0);
-        Ok(found.map(|found| found.node_id))
     }
 
     /// Initializes a producer, fencing any earlier one with this transactional id. Fails if no
@@ -94,11 +77,8 @@ impl dyn Backend + '_ {
             transaction_timeout_ms: TRANSACTION_TIMEOUT_MS,
             ..init_producer_id_request(Some(id))
         };
-        let response = self.call_coordinator(id, 4, request.into(), |response| match response {
-            ResponseBody::InitProducerId(response) => Some(response.error_code),
-            _ => None,
-        })?;
-        let response: InitProducerIdResponse = response.try_into()?;
+        let response: InitProducerIdResponse =
+            self.call_coordinator(id, 4, &request.into())?.try_into()?;
         let (producer_id, epoch) = (response.producer_id, response.producer_epoch);
         Ok(TransactionalProducer { id: id.to_owned(), producer_id, epoch })
     }
@@ -110,21 +90,9 @@ impl dyn Backend + '_ {
         producer: &TransactionalProducer,
         topic: &str,
     ) -> Result<()> {
-        let request = add_partitions_to_txn_request(
-            &producer.id,
-            (producer.producer_id, producer.epoch),
-            topic,
-            &[0],
-        );
-        let done =
-            self.call_coordinator(&producer.id, 3, request.into(), |response| match response {
-                ResponseBody::AddPartitionsToTxn(response) => {
-                    let topic = response.results_by_topic_v3_and_below.first()?;
-                    Some(topic.results_by_partition.first()?.partition_error_code)
-                }
-                _ => None,
-            });
-        done.map(|_| ())
+        let identity = (producer.producer_id, producer.epoch);
+        let request = add_partitions_to_txn_request(&producer.id, identity, topic, &[0]);
+        self.call_coordinator(&producer.id, 3, &request.into()).map(drop)
     }
 
     /// Commits or aborts the transaction; the markers may be written later. Fails if the
@@ -135,12 +103,7 @@ impl dyn Backend + '_ {
         commit: bool,
     ) -> Result<()> {
         let request = end_txn_request(&producer.id, (producer.producer_id, producer.epoch), commit);
-        let done =
-            self.call_coordinator(&producer.id, 4, request.into(), |response| match response {
-                ResponseBody::EndTxn(response) => Some(response.error_code),
-                _ => None,
-            });
-        done.map(|_| ())
+        self.call_coordinator(&producer.id, 4, &request.into()).map(drop)
     }
 
     /// Sends one transactional record without waiting for the response.

@@ -1,31 +1,16 @@
 //! The primitives of a user's [`RealCluster`] that predates actions, and so has no driver.
 
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, UNIX_EPOCH};
 
-use anyhow::{Context, Result, bail};
-use protocol::{ApiKey, ResponseBody};
+use anyhow::{Result, bail};
+use protocol::ResponseBody;
 
 use super::{Node, no_actions};
-use crate::client::Client;
 use crate::model::driver::{NodeOperation, Pending, Process, Request};
 use crate::model::{self, Action, BackendKind, Driver, Snapshot};
-use crate::real::RealCluster;
+use crate::real::{RealCluster, exchange};
 
 pub(super) struct WithoutActions<'a>(pub(super) &'a mut dyn RealCluster);
-
-/// A request's connection, and its API, version and correlation id.
-type InFlight = (Arc<Mutex<Client>>, ApiKey, i16, i32);
-
-fn send(client: Arc<Mutex<Client>>, request: Request) -> Result<Pending> {
-    let (key, version) = (request.body.api_key(), request.version);
-    let id = client.lock().ok().context("the connection failed")?.send(version, request.body)?;
-    Ok(Box::<InFlight>::new((client, key, version, id)))
-}
-
-fn in_flight(pending: &Pending) -> Result<&InFlight> {
-    pending.downcast_ref().context("not a request of this cluster")
-}
 
 impl Driver for WithoutActions<'_> {
     /// Like Apache Kafka, it offers process control and the Kafka protocol.
@@ -61,17 +46,15 @@ impl Driver for WithoutActions<'_> {
     }
 
     fn send(&mut self, request: Request) -> Result<Pending> {
-        send(Arc::new(Mutex::new(self.0.client(request.node)?)), request)
+        exchange::send_with(self.0.client(request.node)?, request)
     }
 
     fn send_behind(&mut self, first: &Pending, request: Request) -> Result<Pending> {
-        send(Arc::clone(&in_flight(first)?.0), request)
+        exchange::send_behind(first, request)
     }
 
     fn receive(&mut self, pending: Pending) -> Result<Option<ResponseBody>> {
-        let (client, key, version, id) = in_flight(&pending)?;
-        let mut client = client.lock().ok().context("the connection failed")?;
-        client.receive_body(*key, *version, *id).map(Some)
+        exchange::receive(pending)
     }
 
     fn operate(&mut self, node: Node, operation: NodeOperation) -> Result<()> {
