@@ -3,67 +3,78 @@
 use std::sync::LazyLock;
 
 use anyhow::{Result, anyhow, bail};
-use testkit::model::did_you_mean;
+use testkit::model::{BackendKind, did_you_mean};
 
+use crate::ScenarioSpec;
 use crate::embedded::Embedded;
 use crate::file::ScenarioFile;
 use crate::library::{ENTRIES, SUBJECTS};
-use crate::{Scenario, unsupported_on_real};
 
 /// A built-in scenario and its names.
 pub(crate) struct Entry {
     /// The subject, a slash, and a name within the subject.
     pub(crate) name: &'static str,
-    /// The value of [`Scenario::name`], so that a lookup parses no file.
+    /// The value of [`ScenarioSpec::name`], so that a lookup parses no file.
     pub(crate) id: &'static str,
     pub(crate) definition: Definition,
 }
 
 pub(crate) enum Definition {
-    Script(Scenario),
+    Script(&'static LazyLock<ScenarioSpec>),
     File(&'static str, &'static LazyLock<Embedded>),
 }
 
-/// An entry for a scenario that is written in Rust.
-pub(crate) const fn script(name: &'static str, scenario: Scenario) -> Entry {
-    Entry { name, id: scenario.name, definition: Definition::Script(scenario) }
+/// A catalog entry for a scenario that is written in Rust.
+macro_rules! script {
+    ($name:literal, $id:literal, $describe:path) => {{
+        use std::sync::LazyLock;
+        static SCENARIO: LazyLock<$crate::ScenarioSpec> = LazyLock::new($describe);
+        $crate::catalog::Entry {
+            name: $name,
+            id: $id,
+            definition: $crate::catalog::Definition::Script(&SCENARIO),
+        }
+    }};
 }
+pub(crate) use script;
 
 impl Entry {
-    fn scenario(&self) -> &Scenario {
-        match &self.definition {
+    fn scenario(&self) -> &'static ScenarioSpec {
+        match self.definition {
             Definition::Script(scenario) => scenario,
             Definition::File(_, file) => &file.scenario,
         }
     }
 }
 
-impl Scenario {
+impl ScenarioSpec {
     /// The name of a built-in scenario, including its subject. For any other scenario, this is
-    /// [`Scenario::name`].
+    /// [`ScenarioSpec::name`].
     ///
     /// ```
-    /// assert_eq!(scenarios::find("T01")?.full_name(), "truncation/kip-101-restart");
+    /// assert_eq!(scenarios::catalog::find("T01")?.full_name(), "truncation/kip-101-restart");
     /// # Ok::<(), anyhow::Error>(())
     /// ```
     pub fn full_name(&self) -> &'static str {
-        ENTRIES.iter().find(|entry| entry.id == self.name).map_or(self.name, |entry| entry.name)
+        full_name(self.name)
     }
+}
 
-    /// The file of a built-in scenario.
-    pub(crate) fn file(&self) -> Option<&'static ScenarioFile> {
-        match ENTRIES.iter().find(|entry| entry.id == self.name)?.definition {
-            Definition::File(_, embedded) => Some(&embedded.file),
-            Definition::Script(_) => None,
-        }
+pub(crate) fn full_name(id: &'static str) -> &'static str {
+    ENTRIES.iter().find(|entry| entry.id == id).map_or(id, |entry| entry.name)
+}
+
+/// The file of a built-in scenario.
+pub(crate) fn file(id: &str) -> Option<&'static ScenarioFile> {
+    match ENTRIES.iter().find(|entry| entry.id == id)?.definition {
+        Definition::File(_, embedded) => Some(&embedded.file),
+        Definition::Script(_) => None,
     }
 }
 
 /// Returns every built-in scenario, grouped by subject.
-pub fn list() -> &'static [Scenario] {
-    static SCENARIOS: LazyLock<Vec<Scenario>> =
-        LazyLock::new(|| ENTRIES.iter().map(|entry| *entry.scenario()).collect());
-    &SCENARIOS
+pub fn list() -> impl ExactSizeIterator<Item = &'static ScenarioSpec> {
+    ENTRIES.iter().map(Entry::scenario)
 }
 
 fn split(name: &str) -> (&str, &str) {
@@ -74,7 +85,7 @@ fn split(name: &str) -> (&str, &str) {
 ///
 /// # Errors
 /// Fails if there is no match, and suggests a similar name.
-pub fn find(name: &str) -> Result<&'static Scenario> {
+pub fn find(name: &str) -> Result<&'static ScenarioSpec> {
     entry(name).map(Entry::scenario)
 }
 
@@ -114,19 +125,19 @@ fn entry(name: &str) -> Result<&'static Entry> {
 /// Returns all scenarios of a subject (`truncation`), or else the one that [`find`] returns.
 ///
 /// ```
-/// assert!(scenarios::select("truncation")?.len() > 1);
-/// assert_eq!(scenarios::select("T01")?.len(), 1);
+/// assert!(scenarios::catalog::select("truncation")?.len() > 1);
+/// assert_eq!(scenarios::catalog::select("T01")?.len(), 1);
 /// # Ok::<(), anyhow::Error>(())
 /// ```
 ///
 /// # Errors
 /// As [`find`].
-pub fn select(name: &str) -> Result<Vec<&'static Scenario>> {
+pub fn select(name: &str) -> Result<Vec<&'static ScenarioSpec>> {
     let group = in_subject(name);
     if group.is_empty() { Ok(vec![find(name)?]) } else { Ok(group) }
 }
 
-fn in_subject(subject: &str) -> Vec<&'static Scenario> {
+fn in_subject(subject: &str) -> Vec<&'static ScenarioSpec> {
     let subject = subject.trim_end_matches('/');
     let members = ENTRIES.iter().filter(|entry| split(entry.name).0.eq_ignore_ascii_case(subject));
     members.map(Entry::scenario).collect()
@@ -147,8 +158,9 @@ fn suggestion(name: &str) -> Option<&'static str> {
 /// Returns the text of `highwater scenario list`: one line per scenario, grouped by subject, with
 /// its id, rules, name and title. Scripts rely on the positions of the first two columns.
 pub fn listing() -> String {
-    let columns = |it: &Scenario| [it.name.to_owned(), it.rules.join(","), it.full_name().into()];
-    let rows: Vec<[String; 3]> = list().iter().map(columns).collect();
+    let columns =
+        |it: &ScenarioSpec| [it.name.to_owned(), it.rules.join(","), it.full_name().into()];
+    let rows: Vec<[String; 3]> = list().map(columns).collect();
     // A scenario without an id has its name in both columns, and must not widen the first.
     let [ids, rules, names] = [0, 1, 2].map(|at| {
         rows.iter().filter(|row| row[0] != row[2]).map(|row| row[at].len()).max().unwrap_or(0)
@@ -157,7 +169,8 @@ pub fn listing() -> String {
     for ([id, cited, name], scenario) in rows.iter().zip(list()) {
         let label = format!("{id:<ids$}  {cited}");
         let (width, title) = (ids + 2 + rules, scenario.title);
-        let note = if unsupported_on_real(scenario).is_some() { " (simulator only)" } else { "" };
+        let note =
+            if scenario.missing_on(BackendKind::Real).is_some() { " (simulator only)" } else { "" };
         text.push_str(&format!("{label:<width$}  {name:<names$}  {title}{note}\n"));
     }
     text

@@ -1,17 +1,16 @@
-//! Presents a built-in scenario file as a [`Scenario`].
+//! Presents a built-in scenario file as a [`ScenarioSpec`].
 
 use anyhow::Result;
-use testkit::backend::Capability;
-use testkit::model::{Action, BackendKind};
+use testkit::model::BackendKind;
 
 use crate::file::{RunOptions, ScenarioFile, StepAction};
-use crate::runner::TOPIC;
-use crate::{Runner, Scenario};
+use crate::scenario::Script;
+use crate::{Runner, ScenarioSpec};
 
 /// A parsed file from `library/`.
 pub(crate) struct Embedded {
     pub(crate) file: ScenarioFile,
-    pub(crate) scenario: Scenario,
+    pub(crate) scenario: ScenarioSpec,
 }
 
 /// A catalog entry for the file `library/NAME.yaml`, which is parsed on first use. A script cannot
@@ -40,64 +39,31 @@ fn leak(text: &str) -> &'static str {
 impl Embedded {
     /// # Panics
     /// If the file is invalid. The tests parse every file.
-    pub(crate) fn parse(
-        name: &str,
-        id: &'static str,
-        text: &str,
-        script: fn(&mut Runner<'_>) -> Result<()>,
-    ) -> Self {
+    pub(crate) fn parse(name: &str, id: &'static str, text: &str, script: Script) -> Self {
         let file = ScenarioFile::parse(&format!("{name}.yaml"), text.as_bytes())
             .unwrap_or_else(|mistakes| panic!("{mistakes}"));
-        // `Scenario::replicas` can describe one partition of one topic, which the runner creates.
-        let described = file.topics.first().and_then(|topic| match topic.replicas.as_deref()? {
-            [replicas] if topic.topic == TOPIC => Some((replicas.clone(), topic.config.clone())),
-            _ => None,
-        });
-        let (replicas, config) = described.unwrap_or_default();
-        let mut also_shown = file.columns();
-        also_shown.retain(|node| !replicas.contains(node));
-        let configs = config.iter().map(|(key, value)| (leak(key), leak(&value.0)));
-        let scenario = Scenario {
-            name: id,
-            rules: file.rules.iter().map(|rule| leak(rule)).collect::<Vec<_>>().leak(),
-            title: leak(&file.title),
-            replicas: replicas.leak(),
-            also_shown: also_shown.leak(),
-            configs: configs.collect::<Vec<_>>().leak(),
-            needs: file.requirements(),
-            demands: demands(&file).leak(),
-            script,
-        };
+        let mut scenario = ScenarioSpec::new(id, leak(&file.title), script);
+        scenario.rules = Vec::from_iter(file.rules.iter().map(|rule| leak(rule))).leak();
+        (scenario.cluster, scenario.fault_model) = (file.cluster.clone(), file.fault_model());
+        (scenario.topics, scenario.columns) = (file.topics.clone(), file.columns());
+        for step in file.steps.iter().filter(|step| step.only.is_none()) {
+            if let StepAction::Cluster(action) = &step.action {
+                let feature = format!("the {} action", action.name());
+                scenario = scenario.requires(&feature, &backends(|it| it.supports(action)));
+            }
+        }
+        let scenario =
+            scenario.requires("pausing between events", &backends(|it| file.runs_on(it)));
         Self { file, scenario }
     }
 
     pub(crate) fn run(&self, runner: &mut Runner<'_>) -> Result<()> {
-        for topic in self.file.topics.iter().skip(usize::from(!self.scenario.replicas.is_empty())) {
-            runner.perform(&Action::CreateTopic(topic.clone()), None)?;
-        }
         self.file.run_steps(runner, &RunOptions::default())
     }
 }
 
-/// The capabilities of the steps that no backend skips.
-fn demands(file: &ScenarioFile) -> Vec<Capability> {
-    let mut demands = Vec::new();
-    for step in file.steps.iter().filter(|step| step.only.is_none()) {
-        let capability = match &step.action {
-            StepAction::Cluster(Action::Cut(_) | Action::Isolate(_)) => Capability::Cut,
-            StepAction::Cluster(Action::Hold(_) | Action::Campaign(_)) => Capability::Hold,
-            StepAction::Cluster(Action::FailDisk(_)) => Capability::FailDisk,
-            StepAction::Cluster(Action::PowerLoss(_)) => Capability::LosePower,
-            _ => continue,
-        };
-        if !demands.contains(&capability) {
-            demands.push(capability);
-        }
-    }
-    if !file.runs_on(BackendKind::Real) {
-        demands.push(Capability::ExactMoments);
-    }
-    demands
+fn backends(is_able: impl Fn(BackendKind) -> bool) -> Vec<BackendKind> {
+    BackendKind::ALL.into_iter().filter(|it| is_able(*it)).collect()
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! Scripted failure scenarios that demonstrate and test Kafka's replication rules.
 //!
-//! A [`Scenario`] is a script of [`Runner`] steps and assertions. The same script runs on any
-//! [`Harness`](testkit::harness::Harness): the simulator, Highwater processes or Apache Kafka. A run produces a [`Transcript`]
-//! and stops at the first failed assertion.
+//! A [`ScenarioSpec`] describes a script of [`Runner`] steps and assertions. The same script runs
+//! on any [`Harness`](testkit::harness::Harness): the simulator, Highwater processes or Apache
+//! Kafka. A run produces a [`Transcript`] and stops at the first failed assertion.
 //!
 //! ```
 //! let name = "truncation/kip-101-restart";
@@ -11,15 +11,17 @@
 //! # Ok::<(), anyhow::Error>(())
 //! ```
 //!
-//! The built-in scenarios are grouped by subject. Most are [files](mod@file) in `library/`, and the
-//! others are scripts in `src/library/`. Their expected transcripts are in `transcripts/`. See
-//! `docs/testing/scenarios.md` for the transcript format.
+//! The [`catalog`] groups the built-in scenarios by subject. Most are [files](mod@file) in
+//! `library/`, and the others are scripts in `src/library/`. Their expected transcripts are in
+//! `transcripts/`. See `docs/testing/scenarios.md` for the transcript format.
 //!
 //! A [`lesson`] is a scenario file with narration and questions. Without the default `host` feature,
 //! the crate has only the file format and the lessons, and compiles for WebAssembly.
 
 #[cfg(feature = "host")]
-mod catalog;
+pub mod catalog;
+// Only this workspace is compiled by its own Clippy run, so users see no deprecation.
+#[cfg_attr(clippy, deprecated = "use `ScenarioSpec`, the catalog and actions")]
 mod compat;
 #[cfg(feature = "host")]
 mod embedded;
@@ -35,16 +37,15 @@ mod scenario;
 mod steps;
 
 #[cfg(feature = "host")]
-pub use catalog::{find, list, listing, select, source};
+pub use catalog::{listing, source};
 #[cfg(feature = "host")]
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use compat::*;
 #[cfg(feature = "host")]
 pub use runner::{Failure, Runner, Transcript};
 #[cfg(feature = "host")]
-use scenario::DEFAULTS;
-#[cfg(feature = "host")]
-pub use scenario::{Scenario, run_kafka, run_real, run_simulated, unsupported_on_real};
+pub use scenario::{ScenarioSpec, run_kafka, run_real, run_simulated};
 
 /// The seed of the transcripts in `transcripts/`.
 pub const TRANSCRIPT_SEED: u64 = 1;

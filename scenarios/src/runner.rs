@@ -9,10 +9,11 @@ use testkit::model::snapshot::State;
 use testkit::model::{BackendKind, Ledger, NodeId, Role, Snapshot};
 use testkit::sim::Simulation;
 
-use crate::Scenario;
+use crate::ScenarioSpec;
+use crate::file::Finished;
 use crate::steps::error_name;
 
-/// The topic that every scenario uses.
+/// The topic that the scripts use.
 pub const TOPIC: &str = "t";
 const WIDTH: usize = 30;
 const LEGEND: [&str; 7] = [
@@ -73,8 +74,9 @@ pub struct Runner<'a> {
     watched: Vec<Watched>,
     /// The value of each Produce request whose response the script has not read.
     pub(crate) pending_writes: Vec<(PendingRequest, String)>,
-    /// The topics in which compaction removes acknowledged records, so that losses are unknown.
     pub(crate) compacted: BTreeSet<String>,
+    /// What the run has left unchecked so far.
+    pub(crate) omissions: Vec<String>,
     text: String,
     pub(crate) events: Vec<EventSummary>,
 }
@@ -94,23 +96,32 @@ impl fmt::Debug for Runner<'_> {
 }
 
 impl<'a> Runner<'a> {
-    /// Runs `scenario` from topic creation to the result line.
+    /// Runs `prepare`, which creates the topics, and then the script of `scenario`.
     pub(crate) fn run(
-        scenario: &Scenario,
+        scenario: &ScenarioSpec,
         cluster: &'a mut Harness<dyn Host + 'a>,
         is_portable: bool,
         listener: &'a mut dyn FnMut(&str),
+        prepare: &mut dyn FnMut(&mut Runner<'_>) -> Result<()>,
     ) -> Result<Transcript> {
-        let Scenario { name, title, rules, replicas, .. } = *scenario;
-        let columns = [replicas, scenario.also_shown].concat();
+        Self::execute(scenario, cluster, is_portable, listener, prepare).result
+    }
+
+    /// Like [`Runner::run`], and also returns what the run counted and omitted.
+    pub(crate) fn execute(
+        scenario: &ScenarioSpec,
+        cluster: &'a mut Harness<dyn Host + 'a>,
+        is_portable: bool,
+        listener: &'a mut dyn FnMut(&str),
+        prepare: &mut dyn FnMut(&mut Runner<'_>) -> Result<()>,
+    ) -> Finished {
+        let ScenarioSpec { name, title, rules, .. } = *scenario;
         let full_name = Some(scenario.full_name()).filter(|full_name| *full_name != name);
-        let heading = Heading { name, full_name, title, rules, columns: &columns };
+        let heading = Heading { name, full_name, title, rules, columns: &scenario.columns };
         Self::run_with(&heading, cluster, is_portable, listener, &mut |runner| {
             // A Kafka cluster is reused for several scenarios.
             runner.with_ledger(|ledger| *ledger = Ledger::default());
-            if !replicas.is_empty() {
-                runner.create_topic_of(scenario)?;
-            }
+            prepare(runner)?;
             (scenario.script)(runner)
         })
     }
@@ -122,7 +133,7 @@ impl<'a> Runner<'a> {
         is_portable: bool,
         listener: &'a mut dyn FnMut(&str),
         script: &mut dyn FnMut(&mut Runner<'_>) -> Result<()>,
-    ) -> Result<Transcript> {
+    ) -> Finished {
         let mut columns = heading.columns.to_vec();
         columns.sort_unstable();
         columns.dedup();
@@ -134,20 +145,29 @@ impl<'a> Runner<'a> {
             watched: Vec::new(),
             pending_writes: Vec::new(),
             compacted: BTreeSet::new(),
+            omissions: Vec::new(),
             text: String::new(),
             events: Vec::new(),
         };
         runner.heading(heading);
-        if let Err(error) = script(&mut runner).and_then(|()| runner.final_check()) {
+        let result = script(&mut runner).and_then(|()| runner.final_check());
+        if result.is_err() {
             // Include the events leading up to the failure, if the cluster still responds.
             let _ = runner.flush();
-            runner.print_count();
-            runner.line(&format!("result: FAILED: {error:#}"));
-            return Err(error.context(Failure { text: runner.text }));
         }
-        runner.print_count();
-        runner.line("result: PASSED");
-        Ok(Transcript { text: runner.text, events: runner.events })
+        let tally = runner.print_count();
+        runner.note_durability(tally);
+        let result = match result {
+            Ok(()) => {
+                runner.line("result: PASSED");
+                Ok(Transcript { text: runner.text, events: runner.events })
+            }
+            Err(error) => {
+                runner.line(&format!("result: FAILED: {error:#}"));
+                Err(error.context(Failure { text: runner.text }))
+            }
+        };
+        Finished { result, tally, omissions: runner.omissions }
     }
 
     fn final_check(&mut self) -> Result<()> {

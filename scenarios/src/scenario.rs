@@ -1,83 +1,97 @@
-//! Defines a scripted scenario, and runs one on each backend.
+//! Describes a scenario and its cluster, and runs one on each backend.
 
 use anyhow::{Result, bail};
-use testkit::backend::{Capability, ClusterRequirements};
 use testkit::harness::{Harness, Host};
-use testkit::model::{BackendKind, ClusterSetup};
+use testkit::invariants::FaultModel;
+use testkit::model::action::CreateTopic;
+use testkit::model::{BackendKind, ClusterSetup, NodeId};
 use testkit::real::Cluster;
 use testkit::sim::{SimSetup, Simulation};
 
-use crate::{Runner, Transcript, find};
+use crate::catalog::find;
+use crate::{Runner, Transcript};
 
-/// A script and the cluster it runs on.
-#[derive(Clone, Copy)]
-pub struct Scenario {
-    /// The short id, such as `T01`. See also [`Scenario::full_name`].
+/// The steps and assertions of a scenario.
+pub(crate) type Script = fn(&mut Runner<'_>) -> Result<()>;
+
+/// A script, the cluster that it runs on, and the backends that can run it.
+///
+/// ```
+/// use scenarios::ScenarioSpec;
+/// use testkit::harness::Harness;
+/// use testkit::model::Action;
+/// use testkit::model::action::CreateTopic;
+///
+/// let scenario = ScenarioSpec::new("mine", "a write is acknowledged", |runner| {
+///     runner.perform(&Action::produce("orders", &["a"]), None).map(drop)
+/// });
+/// let scenario = scenario.topic(CreateTopic::new("orders"));
+/// let transcript = scenario.run_on(&mut Harness::new(scenario.simulation(1)?), &mut |_| {})?;
+/// assert!(transcript.text.contains("records: 1 acknowledged"));
+/// # anyhow::Ok(())
+/// ```
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ScenarioSpec {
+    /// The short id, such as `T01`. See also [`ScenarioSpec::full_name`].
     pub name: &'static str,
     /// Ids of the rules it demonstrates (see `docs/reference/replication-rules.md`).
     pub rules: &'static [&'static str],
     /// One-line summary.
     pub title: &'static str,
-    /// Replica assignment of topic `t`'s single partition, preferred leader first. Empty if the
-    /// script creates its own topics.
-    pub replicas: &'static [i32],
-    /// Additional brokers that get a transcript column, such as reassignment targets.
-    pub also_shown: &'static [i32],
-    /// Topic configuration.
-    pub configs: &'static [(&'static str, &'static str)],
-    /// Cluster size and configuration.
-    pub needs: ClusterRequirements,
-    /// Capabilities that the backend must have.
-    pub demands: &'static [Capability],
-    /// Steps and assertions, run after the topic is created.
-    pub script: fn(&mut Runner<'_>) -> Result<()>,
+    /// The cluster's size and configuration.
+    pub cluster: ClusterSetup,
+    /// The faults that the simulator's invariant checker allows for from the start.
+    pub fault_model: FaultModel,
+    /// The topics that are created before the script runs.
+    pub topics: Vec<CreateTopic>,
+    /// The brokers that get a transcript column.
+    pub columns: Vec<NodeId>,
+    /// The steps and assertions.
+    pub script: Script,
+    /// Each backend that cannot run the scenario, with the feature that it lacks.
+    unsupported: Vec<(BackendKind, String)>,
 }
 
-impl std::fmt::Debug for Scenario {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}: {}", self.name, self.title)
+impl ScenarioSpec {
+    /// A scenario for all backends, on three brokers without topics.
+    pub fn new(name: &'static str, title: &'static str, script: Script) -> Self {
+        Self {
+            name,
+            rules: &[],
+            title,
+            cluster: ClusterSetup::default(),
+            fault_model: FaultModel::default(),
+            topics: Vec::new(),
+            columns: Vec::new(),
+            script,
+            unsupported: Vec::new(),
+        }
     }
-}
 
-/// Defaults for library scenarios: three nodes and no required capabilities.
-pub(crate) const DEFAULTS: Scenario = Scenario {
-    name: "",
-    rules: &[],
-    title: "",
-    replicas: &[],
-    also_shown: &[],
-    configs: &[],
-    needs: ClusterRequirements::nodes(3),
-    demands: &[],
-    script: |_| Ok(()),
-};
+    /// Adds a topic, and a column for each of its replicas.
+    #[must_use]
+    pub fn topic(mut self, topic: CreateTopic) -> Self {
+        match &topic.replicas {
+            Some(replicas) => self.columns.extend(replicas.concat()),
+            None => self.columns.extend(self.cluster.broker_ids()),
+        }
+        self.topics.push(topic);
+        self
+    }
 
-/// Returns the first required capability that prevents `scenario` from running on a real cluster.
-pub fn unsupported_on_real(scenario: &Scenario) -> Option<Capability> {
-    // A file states its backends. The scripts that hold messages depend on trace events or on
-    // states that last for a single message.
-    let holds_work = scenario.file().is_some();
-    let mut demands = scenario.demands.iter().copied();
-    demands.find(|capability| match capability {
-        Capability::Cut
-        | Capability::FailDisk
-        | Capability::LosePower
-        | Capability::Connections => false,
-        Capability::Hold => !holds_work,
-        Capability::AskController
-        | Capability::Events
-        | Capability::ExactMoments
-        | Capability::ChangeVoters => true,
-    })
-}
+    /// Restricts the scenario to `backends`, because the others lack `feature`.
+    #[must_use]
+    pub fn requires(mut self, feature: &str, backends: &[BackendKind]) -> Self {
+        let others = BackendKind::ALL.into_iter().filter(|it| !backends.contains(it));
+        self.unsupported.extend(others.map(|backend| (backend, feature.to_owned())));
+        self
+    }
 
-impl Scenario {
-    /// The cluster that the scenario runs on.
-    pub fn cluster(&self) -> ClusterSetup {
-        let mut cluster = ClusterSetup::from(self.needs);
-        // `needs` cannot describe dedicated controllers.
-        cluster.controllers = self.file().map(|file| file.cluster.dedicated_controllers());
-        cluster
+    /// The first feature that the scenario requires and `backend` lacks, or `None` if it runs there.
+    pub fn missing_on(&self, backend: BackendKind) -> Option<&str> {
+        let missing = self.unsupported.iter().find(|(kind, _)| *kind == backend);
+        missing.map(|(_, feature)| feature.as_str())
     }
 
     /// Starts the scenario's cluster in the simulator, and waits until every broker is live.
@@ -85,66 +99,62 @@ impl Scenario {
     /// # Errors
     /// Fails if the cluster does not start.
     pub fn simulation(&self, seed: u64) -> Result<Simulation> {
-        let setup = SimSetup::of(self.cluster(), seed).with_model(self.needs.fault_model());
+        let setup = SimSetup::of(self.cluster.clone(), seed).with_model(self.fault_model);
         let mut simulation = setup.start()?;
         simulation.wait_until_all_live()?;
         Ok(simulation)
     }
 
-    /// Runs the scenario on its [`Scenario::cluster`], passing each transcript line to `listener`
-    /// as it is produced.
+    /// Runs the scenario on its [`ScenarioSpec::cluster`], passing each transcript line to
+    /// `listener` as it is produced.
     ///
     /// # Errors
-    /// Fails if the backend lacks what the scenario demands. If a step or assertion fails, the error
-    /// can be downcast to [`Failure`](crate::Failure).
+    /// Fails if the backend cannot run the scenario. If a step or assertion fails, the error can be
+    /// downcast to [`Failure`](crate::Failure).
     pub fn run_on(
         &self,
         cluster: &mut Harness<impl Host>,
         listener: &mut dyn FnMut(&str),
     ) -> Result<Transcript> {
-        self.check_demands(cluster.name(), |capability| offers(cluster.kind(), capability))?;
-        Runner::run(self, cluster, false, listener)
+        self.check_backend(cluster.kind())?;
+        Runner::run(self, cluster, false, listener, &mut |runner| self.create_topics(runner))
     }
 
     /// Runs the scenario with client requests and process control only, so that Highwater and
     /// Apache Kafka take the same path through it.
     ///
     /// # Errors
-    /// As [`Scenario::run_on`], and if the scenario demands anything else.
+    /// As [`ScenarioSpec::run_on`], and if Apache Kafka cannot run the scenario.
     pub fn run_portable_on(
         &self,
         cluster: &mut Harness<impl Host>,
         listener: &mut dyn FnMut(&str),
     ) -> Result<Transcript> {
-        if let Some(capability) = self.demands.first() {
-            bail!("{} requires {capability}", self.name);
-        }
-        Runner::run(self, cluster, true, listener)
+        self.check_backend(BackendKind::Kafka)?;
+        Runner::run(self, cluster, true, listener, &mut |runner| self.create_topics(runner))
     }
 
-    pub(crate) fn check_demands(
-        &self,
-        backend: &str,
-        is_offered: impl Fn(Capability) -> bool,
-    ) -> Result<()> {
-        let Some(missing) = self.demands.iter().find(|it| !is_offered(**it)) else { return Ok(()) };
+    fn check_backend(&self, backend: BackendKind) -> Result<()> {
+        let Some(missing) = self.missing_on(backend) else { return Ok(()) };
         bail!("{} requires {missing}, which the {backend} backend does not support", self.name)
     }
-}
 
-fn offers(backend: BackendKind, capability: Capability) -> bool {
-    use Capability::{Connections, Cut, FailDisk, Hold, LosePower};
-    match capability {
-        Connections => backend != BackendKind::Simulated,
-        Cut | Hold | FailDisk | LosePower => backend != BackendKind::Kafka,
-        _ => backend == BackendKind::Simulated,
+    /// Creates the topics. The transcript shows the replicas of the first one's first partition.
+    pub(crate) fn create_topics(&self, runner: &mut Runner<'_>) -> Result<()> {
+        for topic in &self.topics {
+            runner.perform(&topic.clone().into(), None)?;
+        }
+        if let Some(first) = self.topics.first() {
+            runner.watch(&first.topic, 0);
+        }
+        Ok(())
     }
 }
 
 /// Runs the named scenario in the simulator.
 ///
 /// # Errors
-/// As [`find`] and [`Scenario::run_on`].
+/// As [`find`] and [`ScenarioSpec::run_on`].
 pub fn run_simulated(name: &str, seed: u64, listener: &mut dyn FnMut(&str)) -> Result<Transcript> {
     let scenario = find(name)?;
     scenario.run_on(&mut Harness::new(scenario.simulation(seed)?), listener)
@@ -153,17 +163,17 @@ pub fn run_simulated(name: &str, seed: u64, listener: &mut dyn FnMut(&str)) -> R
 /// Runs the named scenario on Highwater child processes.
 ///
 /// # Errors
-/// As [`find`] and [`Scenario::run_on`].
+/// As [`find`] and [`ScenarioSpec::run_on`].
 pub fn run_real(name: &str, listener: &mut dyn FnMut(&str)) -> Result<Transcript> {
     let scenario = find(name)?;
-    scenario.run_on(&mut Harness::real(&scenario.cluster(), Cluster::builder())?, listener)
+    scenario.run_on(&mut Harness::real(&scenario.cluster, Cluster::builder())?, listener)
 }
 
 /// Runs the named scenario on Apache Kafka.
 ///
 /// # Errors
-/// As [`find`] and [`Scenario::run_on`], and if Kafka or Java is not installed.
+/// As [`find`] and [`ScenarioSpec::run_on`], and if Kafka or Java is not installed.
 pub fn run_kafka(name: &str, listener: &mut dyn FnMut(&str)) -> Result<Transcript> {
     let scenario = find(name)?;
-    scenario.run_on(&mut Harness::kafka(&scenario.cluster())?, listener)
+    scenario.run_on(&mut Harness::kafka(&scenario.cluster)?, listener)
 }

@@ -6,20 +6,18 @@
 use std::fs;
 use std::path::Path;
 
+use scenarios::catalog::{find, list, select};
 use scenarios::file::ScenarioFile;
-use scenarios::{
-    Failure, Scenario, TRANSCRIPT_SEED, find, list, run_simulated, select, source,
-    unsupported_on_real,
-};
+use scenarios::{Failure, ScenarioSpec, TRANSCRIPT_SEED, run_simulated, source};
 use testkit::HistoricalBug;
 use testkit::harness::Harness;
-use testkit::model::BackendKind;
+use testkit::model::{Action, BackendKind};
 use testkit::sim::bugs::enable;
 
 /// The scenarios named in `HIGHWATER_SCENARIOS`, or all of them. An unknown name fails the test.
-fn selected() -> Vec<&'static Scenario> {
+fn selected() -> Vec<&'static ScenarioSpec> {
     let Some(names) = std::env::var_os("HIGHWATER_SCENARIOS") else {
-        return list().iter().collect();
+        return list().collect();
     };
     let names = names.to_string_lossy();
     names.split(',').flat_map(|name| select(name).expect("invalid HIGHWATER_SCENARIOS")).collect()
@@ -86,14 +84,11 @@ fn no_transcript_is_orphaned() {
 
 #[test]
 fn failed_assertion_ends_the_transcript() {
-    let scenario = Scenario {
-        script: |runner| {
-            runner.until_leader(1)?;
-            runner.produce(-1, &["m0"])?;
-            let end = runner.replica(1)?.log_end;
-            runner.assert_eq("the log is empty", &end, &0)
-        },
-        ..*find("H01").expect("H01 exists")
+    let mut scenario = find("H01").expect("H01 exists").clone();
+    scenario.script = |runner| {
+        runner.perform(&Action::produce("t", &["m0"]), None)?;
+        let read = runner.perform(&Action::read_replica(1, "t", 0), None)?;
+        runner.assert_eq("the log is empty", &read.records.unwrap_or_default().len(), &0)
     };
     let mut backend = Harness::new(scenario.simulation(1).expect("start the simulator"));
     let mut printed = String::new();
@@ -118,8 +113,8 @@ fn every_library_file_is_built_in_with_its_id_and_backends() {
         assert_eq!(file.aliases, id.as_slice(), "{name}");
         for (backend, expected) in [
             (BackendKind::Simulated, true),
-            (BackendKind::Real, unsupported_on_real(scenario).is_none()),
-            (BackendKind::Kafka, scenario.demands.is_empty()),
+            (BackendKind::Real, scenario.missing_on(BackendKind::Real).is_none()),
+            (BackendKind::Kafka, scenario.missing_on(BackendKind::Kafka).is_none()),
         ] {
             assert_eq!(file.runs_on(backend), expected, "{name} on {backend}");
             assert_eq!(file.check_backend(backend, false).is_ok(), expected, "{name} on {backend}");
@@ -162,6 +157,7 @@ fn historical_bugs_fail_the_scenarios_that_demonstrate_their_rules() {
         (HistoricalBug::WatermarkFromCommittedIsr, "isr/ineligible-replica"),
         (HistoricalBug::FencedReplicaJoins, "isr/ineligible-replica"),
         (HistoricalBug::FencedReplicaJoins, "quorum/lost-majority"),
+        (HistoricalBug::FencedReplicaJoins, "quorum/pending-isr-change"),
         (HistoricalBug::UncleanElectionWhenDisabled, "elections/unclean-disabled"),
         (HistoricalBug::UncleanReplicaStaysEligible, "elections/last-known-leader"),
         (HistoricalBug::WatermarkWaitsForNextFetch, "fetch/lagging-follower"),
@@ -190,21 +186,22 @@ fn a_transcript_names_the_old_truncation_rule_in_a_remark() {
 }
 
 #[test]
-fn the_closing_count_follows_a_script() {
-    let scenario = Scenario {
+#[allow(deprecated)]
+fn the_closing_count_follows_a_released_script() {
+    let scenario = scenarios::Scenario {
         script: |runner| {
             runner.produce(-1, &["kept"])?;
             // A producer without idempotence repeats a write whose response it did not read.
             runner.send_write(1, 1, "retried")?;
             runner.until_log_end(1, 2)?;
             runner.produce(-1, &["retried"])?;
-            runner.perform(&testkit::model::Action::isolate(1), None)?;
+            runner.perform(&Action::isolate(1), None)?;
             runner.produce_to(1, 1, &["lost0", "lost1"], std::time::Duration::from_secs(1))?;
             runner.until_leader(2)
         },
-        ..*find("H01").unwrap()
+        ..*scenarios::find("H01").unwrap()
     };
-    let mut backend = Harness::new(scenario.simulation(1).unwrap());
-    let text = scenario.run_on(&mut backend, &mut |_| {}).unwrap().text;
+    let mut backend = testkit::backend::SimBackend::start(scenario.needs, 1).unwrap();
+    let text = scenarios::run(&scenario, &mut backend, &mut |_| {}).unwrap().text;
     assert!(text.contains("\nrecords: 4 acknowledged, 2 lost, 1 duplicated\n"), "{text}");
 }

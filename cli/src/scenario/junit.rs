@@ -5,39 +5,27 @@ use std::time::Duration;
 
 use quick_xml::Writer;
 use quick_xml::events::{BytesDecl, BytesText, Event};
+use scenarios::file::{Report, Verdict};
 use testkit::model::BackendKind;
 
 /// The result of one scenario.
 #[derive(Debug)]
 pub(super) struct Case {
     pub(super) label: String,
-    pub(super) verdict: Verdict,
-    /// The reason for any verdict but [`Verdict::Passed`].
-    pub(super) reason: String,
-    pub(super) transcript: String,
+    pub(super) report: Report,
     pub(super) time: Duration,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Verdict {
-    Passed,
-    /// A step, the command or an invariant failed.
-    Failed,
-    /// The file is invalid, or the cluster did not start.
-    Error,
-    Skipped,
 }
 
 impl Case {
     /// A scenario that did not run.
     pub(super) fn not_run(label: &str, verdict: Verdict, reason: &str) -> Self {
-        let (label, reason) = (label.to_owned(), reason.to_owned());
-        Self { label, verdict, reason, transcript: String::new(), time: Duration::ZERO }
+        let report = Report::not_run(verdict, reason);
+        Self { label: label.to_owned(), report, time: Duration::ZERO }
     }
 }
 
 pub(super) fn count(cases: &[Case], verdict: Verdict) -> usize {
-    cases.iter().filter(|case| case.verdict == verdict).count()
+    cases.iter().filter(|case| case.report.verdict == verdict).count()
 }
 
 pub(super) fn write(cases: &[Case], backend: BackendKind, out: &mut dyn Write) -> io::Result<()> {
@@ -64,13 +52,13 @@ pub(super) fn write(cases: &[Case], backend: BackendKind, out: &mut dyn Write) -
 }
 
 fn write_case<W: Write>(xml: &mut Writer<W>, suite: &str, case: &Case) -> io::Result<()> {
-    let (name, time, reason) = (legal(&case.label), seconds(case.time), legal(&case.reason));
+    let (name, time, reason) = (legal(&case.label), seconds(case.time), legal(&case.report.reason));
     let attributes = [("classname", suite), ("name", name.as_str()), ("time", time.as_str())];
-    let problem = match case.verdict {
+    let problem = match case.report.verdict {
         Verdict::Passed => None,
         Verdict::Failed => Some("failure"),
-        Verdict::Error => Some("error"),
         Verdict::Skipped => Some("skipped"),
+        _ => Some("error"),
     };
     xml.create_element("testcase").with_attributes(attributes).write_inner_content(|xml| {
         if let Some(problem) = problem {
@@ -78,8 +66,13 @@ fn write_case<W: Write>(xml: &mut Writer<W>, suite: &str, case: &Case) -> io::Re
                 .with_attribute(("message", reason.lines().next().unwrap_or_default()))
                 .write_text_content(BytesText::new(&reason))?;
         }
-        let transcript = legal(&case.transcript);
-        xml.create_element("system-out").write_text_content(BytesText::new(&transcript)).map(drop)
+        let transcript = legal(&case.report.transcript);
+        xml.create_element("system-out").write_text_content(BytesText::new(&transcript))?;
+        if !case.report.omissions.is_empty() {
+            let omissions = legal(&case.report.omissions.join("\n"));
+            xml.create_element("system-err").write_text_content(BytesText::new(&omissions))?;
+        }
+        Ok(())
     })?;
     Ok(())
 }
@@ -103,7 +96,8 @@ mod tests {
     #[test]
     fn markup_and_control_characters_stay_text() {
         let mut case = Case::not_run("a\"<&>.yaml", Verdict::Failed, "</failure>\u{1b}\nmore");
-        case.transcript = "]]>\0\u{ffff}".into();
+        case.report.transcript = "]]>\0\u{ffff}".into();
+        case.report.omissions = vec!["not run: <a>".into(), "not checked: b".into()];
         let mut out = Vec::new();
         write(&[case], BackendKind::Real, &mut out).expect("writing to memory");
         let xml = String::from_utf8(out).expect("text");
@@ -112,6 +106,7 @@ mod tests {
             r#"name="a&quot;&lt;&amp;&gt;.yaml""#,
             "<failure message=\"&lt;/failure&gt;\u{fffd}\">&lt;/failure&gt;\u{fffd}\nmore</failure>",
             "<system-out>]]&gt;\u{fffd}\u{fffd}</system-out>",
+            "<system-err>not run: &lt;a&gt;\nnot checked: b</system-err>",
         ] {
             assert!(xml.contains(expected), "{expected} is not in {xml}");
         }

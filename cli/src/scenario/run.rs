@@ -10,20 +10,18 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use replication::bugs::HistoricalBug;
-use scenarios::Failure;
-use scenarios::file::{RunOptions, StepAction, UserCommand};
+use scenarios::file::{Report, RunOptions, UserCommand, Verdict};
 use testkit::harness::{Harness, Host};
 use testkit::history::Recorder;
 use testkit::model::{BackendKind, Progress};
 use testkit::real::Cluster;
 
-use super::junit::{self, Case, Verdict, count};
+use super::junit::{self, Case, count};
 use super::select::{Readiness, Runnable, Selected, has_yaml_extension, select};
 use crate::bugs::BugArgument;
 use crate::progress;
 use crate::run_files::RunFiles;
 use crate::signals;
-use crate::sim::DURABILITY_UNCHECKED;
 
 /// After a signal, a run gets this long to stop its command and remove its cluster. If the process
 /// then exits, they end by themselves.
@@ -198,8 +196,8 @@ fn run_all(
             }
         };
         if !is_alone {
-            if !streams && case.verdict != Verdict::Passed {
-                let _ = out.write_all(case.transcript.as_bytes());
+            if !streams && case.report.verdict != Verdict::Passed {
+                let _ = out.write_all(case.report.transcript.as_bytes());
             }
             let _ = writeln!(out, "{}", result_line(&case));
         }
@@ -208,13 +206,13 @@ fn run_all(
     if let (true, [case], [Selected { state: Readiness::Ready(runnable), .. }]) =
         (is_alone, cases.as_slice(), selected)
     {
-        return match (case.verdict, runnable) {
+        return match (case.report.verdict, runnable) {
             (Verdict::Passed, _) => Ok(()),
             (Verdict::Failed, Runnable::BuiltIn(scenario)) => {
                 bail!("scenario {} failed", scenario.full_name())
             }
-            (Verdict::Failed, _) => bail!("scenario failed: {}", first_line(&case.reason)),
-            _ => bail!("{}", case.reason),
+            (Verdict::Failed, _) => bail!("scenario failed: {}", first_line(&case.report.reason)),
+            _ => bail!("{}", case.report.reason),
         };
     }
     let (passed, skipped) = (count(cases, Verdict::Passed), count(cases, Verdict::Skipped));
@@ -226,14 +224,14 @@ fn run_all(
 }
 
 fn result_line(case: &Case) -> String {
-    let (label, reason) = (&case.label, first_line(&case.reason));
-    match case.verdict {
+    let (label, reason) = (&case.label, first_line(&case.report.reason));
+    match case.report.verdict {
         Verdict::Passed => format!("PASSED  {label} ({:.1} s)", case.time.as_secs_f64()),
         // A file's reason starts with its path and line.
         Verdict::Failed if reason.starts_with(label.as_str()) => format!("FAILED  {reason}"),
         Verdict::Failed => format!("FAILED  {label}: {reason}"),
-        Verdict::Error => format!("ERROR   {label}: {}", case.reason),
         Verdict::Skipped => format!("skipped {label}: {reason}"),
+        _ => format!("ERROR   {label}: {}", case.report.reason),
     }
 }
 
@@ -242,64 +240,14 @@ fn first_line(text: &str) -> &str {
 }
 
 fn run_case(plan: &Plan, label: &str, runnable: &Runnable, listener: &mut dyn FnMut(&str)) -> Case {
-    let (start, mut transcript) = (Instant::now(), String::new());
-    let mut omissions = Vec::from_iter(skipped_steps(runnable, plan.backend));
-    omissions.extend(unawaited_steps(runnable, plan.backend));
-    let result = run_one(plan, runnable, &mut omissions, &mut |line| {
-        listener(line);
-        transcript.extend([line, "\n"]);
-    });
-    let (verdict, reason) = match result {
-        Ok(()) => {
-            omissions.iter().for_each(|omission| eprintln!("highwater: {label}: {omission}"));
-            (Verdict::Passed, String::new())
-        }
-        // The outermost context is the transcript.
-        Err(error) if error.is::<Failure>() => {
-            let causes: Vec<String> = error.chain().skip(1).map(ToString::to_string).collect();
-            (Verdict::Failed, causes.join(": "))
-        }
-        Err(error) => (Verdict::Error, testkit::real::error_chain(&*error)),
-    };
-    Case { label: label.to_owned(), verdict, reason, transcript, time: start.elapsed() }
+    let start = Instant::now();
+    let report = run_one(plan, runnable, listener).unwrap_or_else(|error| Report::error(&error));
+    report.omissions.iter().for_each(|omission| eprintln!("highwater: {label}: {omission}"));
+    Case { label: label.to_owned(), report, time: start.elapsed() }
 }
 
-/// Describes the steps of a user's file whose `only` excludes `backend`.
-fn skipped_steps(runnable: &Runnable, backend: BackendKind) -> Option<String> {
-    let Runnable::File(file) = runnable else { return None };
-    let mut skipped = file.steps.iter().filter(|step| !step.runs_on(backend));
-    let (line, others) = (skipped.next()?.line(), skipped.count());
-    let others = if others > 0 { format!(" and {others} more") } else { String::new() };
-    Some(format!("not run: the step on line {line}{others}, because of `only`"))
-}
-
-/// Describes the pending steps of a user's file whose responses no later step checks.
-fn unawaited_steps(runnable: &Runnable, backend: BackendKind) -> Vec<String> {
-    let Runnable::File(file) = runnable else { return Vec::new() };
-    let mut pending: Vec<(&str, usize)> = Vec::new();
-    for step in file.steps.iter().filter(|step| step.runs_on(backend)) {
-        let StepAction::Cluster(action) = &step.action else { continue };
-        if serde_json::json!(action)[action.name()]["pending"] == true {
-            pending.push((action.name(), step.line()));
-        } else if let Some(awaited) = action.name().strip_prefix("await-")
-            && let Some(oldest) = pending.iter().position(|(name, _)| *name == awaited)
-        {
-            pending.remove(oldest);
-        }
-    }
-    let describe = |(name, line)| {
-        format!("not checked: the response to line {line}, because no `await-{name}` follows")
-    };
-    pending.into_iter().map(describe).collect()
-}
-
-/// Adds what the run did not check to `omissions`.
-fn run_one(
-    plan: &Plan,
-    runnable: &Runnable,
-    omissions: &mut Vec<String>,
-    listener: &mut dyn FnMut(&str),
-) -> Result<()> {
+/// Starts a cluster, runs the scenario on it and writes the requested files.
+fn run_one(plan: &Plan, runnable: &Runnable, listener: &mut dyn FnMut(&str)) -> Result<Report> {
     let history = Recorder::new();
     let options = |bootstrap: String| {
         let mut options = RunOptions::default();
@@ -307,19 +255,19 @@ fn run_one(
         options.interrupted = Some(&INTERRUPTED);
         options
     };
-    match plan.backend {
+    let (mut report, written) = match plan.backend {
         BackendKind::Real => {
             let builder = Cluster::builder().binary(std::env::current_exe()?);
             let mut backend = Harness::real(&runnable.cluster(), builder)?;
             backend.record_history(history.clone());
             let options = options(backend.host().bootstrap());
-            let result = run_in_real_time(runnable, &mut backend, &options, omissions, listener);
-            plan.files.write(&history, |file| {
+            let report = run_in_real_time(runnable, &mut backend, &options, listener);
+            let written = plan.files.write(&history, |file| {
                 let text = backend.trace_file().map(std::fs::read_to_string).transpose()?;
                 // The nodes are still running, so the last line may be incomplete.
                 file.write_all(text.unwrap_or_default().trim_end_matches(|c| c != '\n').as_bytes())
-            })?;
-            result
+            });
+            (report, written)
         }
         BackendKind::Kafka => {
             let mut backend = Harness::kafka(&runnable.cluster())?;
@@ -327,42 +275,38 @@ fn run_one(
             let cluster = backend.host();
             let brokers = cluster.responsive().into_iter().map(|node| cluster.address(node));
             let options = options(brokers.collect::<Vec<_>>().join(","));
-            let result = run_in_real_time(runnable, &mut backend, &options, omissions, listener);
-            plan.files.write(&history, |_| Ok(()))?;
-            result
+            let report = run_in_real_time(runnable, &mut backend, &options, listener);
+            let written = plan.files.write(&history, |_| Ok(()));
+            (report, written)
         }
         _ => {
             let mut backend = runnable.start_simulated(plan.seed, &plan.bugs)?;
             backend.record_history(history.clone());
-            let result = runnable.run(&mut backend, &RunOptions::default(), listener);
-            let simulation = backend.host();
-            if simulation.coverage().allows_data_loss {
-                omissions.push(format!("{DURABILITY_UNCHECKED}, because the run allows data loss"));
-            }
-            plan.files.write(&history, |file| simulation.trace().write_lines(file))?;
-            result
+            let report = runnable.report(&mut backend, &RunOptions::default(), listener);
+            let written =
+                plan.files.write(&history, |file| backend.host().trace().write_lines(file));
+            (report, written)
         }
+    };
+    if let Err(error) = written {
+        let transcript = report.transcript;
+        report = Report::error(&error);
+        report.transcript = transcript;
     }
+    Ok(report)
 }
 
 fn run_in_real_time(
     runnable: &Runnable,
     cluster: &mut Harness<impl Host>,
     options: &RunOptions<'_>,
-    omissions: &mut Vec<String>,
     listener: &mut dyn FnMut(&str),
-) -> Result<()> {
+) -> Report {
     let engine = cluster.engine().clone();
     let is_slow_by_design = |it: &Progress| it.action.starts_with("sleep");
     let _reporter =
         progress::report(move || engine.in_progress().pop().filter(|it| !is_slow_by_design(it)));
-    runnable.run(cluster, options, listener)?;
-    // Only the simulator can tell a permitted loss from a violation.
-    if !cluster.tally().is_ok_and(|tally| tally.lost == 0) {
-        omissions
-            .push(format!("{DURABILITY_UNCHECKED}; add `expect` with `lost: []` to require it"));
-    }
-    Ok(())
+    runnable.report(cluster, options, listener)
 }
 
 /// Turns SIGINT and SIGTERM into a failure of the current step, so that destructors run.
@@ -385,19 +329,14 @@ fn exit_interrupted() -> ! {
 
 #[cfg(test)]
 mod tests {
-    use scenarios::{Scenario, find};
+    use scenarios::catalog::find;
 
     use super::*;
 
     #[test]
     fn failed_scenario_prints_its_result_and_writes_the_trace() {
-        let scenario = Scenario {
-            script: |runner| {
-                runner.until_leader(1)?;
-                runner.assert("always false", false)
-            },
-            ..*find("H01").expect("H01 exists")
-        };
+        let mut scenario = find("H01").expect("H01 exists").clone();
+        scenario.script = |runner| runner.assert("always false", false);
         let dir = tempfile::tempdir().expect("create a temporary directory");
         let path = dir.path().join("trace.jsonl");
         let files = RunFiles { trace: Some(path.clone()), history: None };

@@ -5,8 +5,8 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use scenarios::file::{MAX_FILE_BYTES, RunOptions, ScenarioFile, printable};
-use scenarios::{Scenario, TRANSCRIPT_SEED, lesson, unsupported_on_real};
+use scenarios::file::{MAX_FILE_BYTES, Report, RunOptions, ScenarioFile, printable};
+use scenarios::{ScenarioSpec, TRANSCRIPT_SEED, catalog, lesson};
 use testkit::HistoricalBug;
 use testkit::harness::{Harness, Host};
 use testkit::model::{BackendKind, ClusterSetup, did_you_mean};
@@ -16,7 +16,7 @@ use testkit::sim::bugs::enable;
 /// A built-in scenario or a file.
 #[derive(Debug)]
 pub enum Runnable {
-    BuiltIn(Scenario),
+    BuiltIn(ScenarioSpec),
     File(ScenarioFile),
 }
 
@@ -48,7 +48,7 @@ impl Runnable {
     /// One runnable for each variant of a file.
     pub fn runs(&self) -> Vec<Self> {
         match self {
-            Self::BuiltIn(scenario) => vec![Self::BuiltIn(*scenario)],
+            Self::BuiltIn(scenario) => vec![Self::BuiltIn(scenario.clone())],
             Self::File(file) => file.runs().into_iter().map(Self::File).collect(),
         }
     }
@@ -74,7 +74,7 @@ impl Runnable {
 
     pub(super) fn cluster(&self) -> ClusterSetup {
         match self {
-            Self::BuiltIn(scenario) => scenario.cluster(),
+            Self::BuiltIn(scenario) => scenario.cluster.clone(),
             Self::File(file) => file.cluster.clone(),
         }
     }
@@ -89,6 +89,18 @@ impl Runnable {
         match self {
             Self::BuiltIn(scenario) => scenario.run_on(cluster, listener).map(drop),
             Self::File(file) => file.run_on(cluster, options, listener).map(drop),
+        }
+    }
+
+    pub(super) fn report(
+        &self,
+        cluster: &mut Harness<impl Host>,
+        options: &RunOptions<'_>,
+        listener: &mut dyn FnMut(&str),
+    ) -> Report {
+        match self {
+            Self::BuiltIn(scenario) => scenario.report_on(cluster, listener),
+            Self::File(file) => file.report_on(cluster, options, listener),
         }
     }
 }
@@ -163,8 +175,8 @@ pub(super) fn select(
 ) -> Result<Vec<Selected>> {
     let name = argument.to_string_lossy();
     let is_path = argument.exists() || has_yaml_extension(argument) || name.starts_with(['.', '/']);
-    if !is_path || scenarios::find(&name).is_ok() {
-        let group = scenarios::select(&name);
+    if !is_path || catalog::find(&name).is_ok() {
+        let group = catalog::select(&name);
         let found = match name.strip_prefix("lesson/") {
             Some(name) => Some(lesson::built_in(name)?),
             None => lesson::built_in(&name).ok().filter(|_| group.is_err()),
@@ -181,7 +193,7 @@ pub(super) fn select(
         }
         let group = group.map_err(|error| suggest_lesson(&name).unwrap_or(error))?;
         ensure!(!has_command, "a command needs a scenario file, but {name:?} is built in");
-        let is_named = scenarios::find(&name).is_ok();
+        let is_named = catalog::find(&name).is_ok();
         return Ok(group.into_iter().map(|it| built_in(it, backend, is_named)).collect());
     }
     if !argument.is_dir() {
@@ -196,28 +208,25 @@ pub(super) fn select(
 /// Returns the error for an unknown name that is closer to a lesson than to any scenario or subject.
 fn suggest_lesson(name: &str) -> Option<anyhow::Error> {
     let lessons = lesson::list().iter().map(|lesson| lesson.name);
-    let others = scenarios::list().iter().flat_map(|it| it.full_name().split('/'));
+    let others = catalog::list().flat_map(|it| it.full_name().split('/'));
     let others: Vec<&str> = others.collect();
     let similar = did_you_mean(name, lessons.chain(others.iter().copied()))?;
     let error = || anyhow!("unknown scenario {name:?}; did you mean lesson/{similar}?");
     (!others.contains(&similar)).then(error)
 }
 
-fn built_in(scenario: &Scenario, backend: BackendKind, is_named: bool) -> Selected {
+fn built_in(scenario: &ScenarioSpec, backend: BackendKind, is_named: bool) -> Selected {
     let name = scenario.full_name();
-    let obstacle = match backend {
-        BackendKind::Real => unsupported_on_real(scenario).map(|capability| {
-            format!("only the simulator can run {name}, which depends on {capability}; omit --real")
-        }),
-        BackendKind::Kafka => scenario.demands.first().map(|capability| {
+    let obstacle = scenario.missing_on(backend).map(|feature| match backend {
+        BackendKind::Kafka => {
             format!(
-                "{name} requires {capability}, which the Kafka backend does not support; omit --kafka"
+                "{name} requires {feature}, which the Kafka backend does not support; omit --kafka"
             )
-        }),
-        _ => None,
-    };
+        }
+        _ => format!("only the simulator can run {name}, which depends on {feature}; omit --real"),
+    });
     let state = match obstacle {
-        None => Readiness::Ready(Runnable::BuiltIn(*scenario)),
+        None => Readiness::Ready(Runnable::BuiltIn(scenario.clone())),
         Some(reason) if is_named => Readiness::Invalid(reason),
         Some(reason) => Readiness::Skipped(reason),
     };

@@ -13,10 +13,11 @@
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use scenarios::{Failure, Scenario, find};
+use scenarios::catalog::{self, find};
+use scenarios::{Failure, ScenarioSpec};
 use testkit::harness::{Harness, Host};
 use testkit::history::{Recorder, check};
-use testkit::model::{Action, ClusterSetup, Condition, Target};
+use testkit::model::{Action, ClusterSetup, Condition, Target, Who};
 use testkit::real::KafkaCluster;
 
 use crate::support::{cluster, env_var, kafka, permit};
@@ -79,7 +80,11 @@ fn table() -> Result<Vec<Known>> {
 }
 
 /// Runs a scenario and returns its timing-independent transcript lines and final partition state.
-fn transcript(scenario: &Scenario, backend: &mut Harness<impl Host>) -> Result<Vec<String>> {
+fn transcript(scenario: &ScenarioSpec, backend: &mut Harness<impl Host>) -> Result<Vec<String>> {
+    let is_transfer = scenario.name == "Q02";
+    if is_transfer {
+        move_controller_off_first_broker(backend)?;
+    }
     let text = match scenario.run_portable_on(backend, &mut |_| {}) {
         Ok(transcript) => transcript.text,
         Err(error) => match error.downcast_ref::<Failure>() {
@@ -89,13 +94,41 @@ fn transcript(scenario: &Scenario, backend: &mut Harness<impl Host>) -> Result<V
     };
     let lines = text.lines().skip(1).filter(|line| !line.contains(" | ") && !line.ends_with('='));
     let mut lines: Vec<String> = lines.map(without_variable_values).collect();
-    if scenario.full_name().starts_with("quorum/") {
-        // The steps and the final state depend on which controller won the first election.
-        lines.retain(|line| !line.starts_with("-- ") && !line.starts_with("   now node"));
-        return Ok(lines);
+    if is_transfer {
+        name_controllers(&mut lines);
     }
     lines.push(final_state(backend).unwrap_or_else(|error| format!("not read: {error:#}")));
     Ok(lines)
+}
+
+/// Q02 stops whichever controller is active. If that node also led the partition, the final leader
+/// and epoch would depend on who won the first election.
+fn move_controller_off_first_broker(backend: &mut Harness<impl Host>) -> Result<()> {
+    let mut condition = Condition::default();
+    condition.controller = Some(Who::Any);
+    let active = backend.perform(&Action::Wait(condition.clone()))?;
+    if active.node == Some(1) {
+        backend.perform(&Action::stop(1))?;
+        condition.min_controller_epoch = Some(active.controller_epoch.context("no epoch")? + 1);
+        backend.perform(&Action::Wait(condition))?;
+        backend.perform(&Action::Reset)?;
+    }
+    Ok(())
+}
+
+/// Replaces the ids of Q02's two controllers, which elections choose, by their roles.
+fn name_controllers(lines: &mut [String]) {
+    for (role, step) in [("OLD", "-- stop "), ("NEW", "-- create-topic made: ")] {
+        let line = lines.iter().find(|line| line.starts_with(step));
+        let Some(id) = line.and_then(|line| line.rsplit(' ').next()).map(str::to_owned) else {
+            continue;
+        };
+        for line in &mut *lines {
+            for before in ["stop ", "start ", "node ", "made: replicas [["] {
+                *line = line.replace(&format!("{before}{id}"), &format!("{before}{role}"));
+            }
+        }
+    }
 }
 
 /// Replaces a fetch's duration and a topic id, which differ between any two runs.
@@ -128,7 +161,7 @@ fn final_state(backend: &mut Harness<impl Host>) -> Result<String> {
 
 /// Resets the Kafka cluster, runs a scenario on it, and also returns the client history.
 fn kafka_transcript(
-    scenario: &Scenario,
+    scenario: &ScenarioSpec,
     kafka: &mut Harness<KafkaCluster>,
 ) -> Result<(Vec<String>, Recorder)> {
     kafka.perform(&Action::Reset).with_context(|| format!("before {}", scenario.name))?;
@@ -179,8 +212,8 @@ fn a_scenario_on_kafka_writes_a_valid_history() {
 fn kafka_fails_the_compaction_scenarios() -> Result<()> {
     let _permit = permit::exclusive();
     kafka::launcher();
-    let mut kafka = Harness::kafka(&find("T13")?.cluster())?;
-    for scenario in scenarios::select("compaction")? {
+    let mut kafka = Harness::kafka(&find("T13")?.cluster)?;
+    for scenario in catalog::select("compaction")? {
         kafka.perform(&Action::Reset)?;
         let result = scenario.run_portable_on(&mut kafka, &mut |line| println!("{line}"));
         let error = format!("{:#}", result.err().context("Kafka passes")?);
@@ -199,6 +232,29 @@ fn known_differences_refer_to_compared_scenarios() {
 }
 
 #[test]
+fn a_leadership_transfer_is_compared_whole_whichever_controller_is_active() -> Result<()> {
+    let scenario = find("Q02")?;
+    let run = |active: i32| {
+        let mut backend = Harness::new(scenario.simulation(1)?);
+        backend.perform(&Action::from_json(serde_json::json!({ "campaign": active }))?)?;
+        transcript(scenario, &mut backend)
+    };
+    let lines = run(1)?;
+    for expected in [
+        "-- stop OLD",
+        "-- create-topic made: replicas [[NEW]], node NEW",
+        "-- start OLD",
+        "result: PASSED",
+        "leader 1 e0 ISR [1, 2, 3]: [] at []",
+    ] {
+        assert!(lines.iter().any(|line| line == expected), "no {expected:?} in {lines:#?}");
+    }
+    assert_eq!(run(2)?, lines);
+    assert_eq!(run(3)?, lines);
+    Ok(())
+}
+
+#[test]
 fn a_mistyped_scenario_filter_fails() {
     assert_eq!(select(Some("H01,cut")).expect("known names"), ["H01", "cut"]);
     assert_eq!(select(Some("brokers/zombie-leader,quorum")).expect("known names"), ["C01", "Q02"]);
@@ -214,7 +270,7 @@ fn select(filter: Option<&str>) -> Result<Vec<&str>> {
     };
     let mut selected = Vec::new();
     for name in names.split(',') {
-        let mut ids: Vec<&str> = scenarios::select(name)?.iter().map(|found| found.name).collect();
+        let mut ids: Vec<&str> = catalog::select(name)?.iter().map(|found| found.name).collect();
         ids.retain(|id| all.contains(id));
         ensure!(!ids.is_empty(), "{name:?} is not compared; use `all` or some of {all:?}");
         selected.extend(ids);
@@ -233,7 +289,7 @@ fn compare(selected: &[&str]) -> Result<()> {
         let before = Instant::now();
         let scenario = find(name)?;
         let our_history = Recorder::new();
-        let mut backend = Harness::real(&scenario.cluster(), cluster())?;
+        let mut backend = Harness::real(&scenario.cluster, cluster())?;
         backend.record_history(our_history.clone());
         let ours = transcript(scenario, &mut backend).with_context(|| format!("{name}, ours"))?;
         drop(backend);

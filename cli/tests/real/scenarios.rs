@@ -2,9 +2,10 @@
 //! outcome with the simulator's.
 
 use anyhow::{Context, Result, ensure};
-use scenarios::{Scenario, TRANSCRIPT_SEED};
+use scenarios::{ScenarioSpec, TRANSCRIPT_SEED, catalog};
 use testkit::harness::Harness;
 use testkit::history::{Recorder, check};
+use testkit::model::BackendKind;
 
 use crate::support::{cluster, permit};
 
@@ -83,9 +84,8 @@ scenario_tests! {
 
 #[test]
 fn every_supported_scenario_has_a_test() {
-    let missing: Vec<String> = scenarios::list()
-        .iter()
-        .filter(|scenario| scenarios::unsupported_on_real(scenario).is_none())
+    let missing: Vec<String> = catalog::list()
+        .filter(|scenario| scenario.missing_on(BackendKind::Real).is_none())
         .map(test_name)
         .filter(|name| !TESTED.contains(&name.as_str()))
         .collect();
@@ -93,23 +93,24 @@ fn every_supported_scenario_has_a_test() {
 }
 
 /// The scenario's name followed by its id, if it has one, so that a test filter can use either.
-fn test_name(scenario: &Scenario) -> String {
+fn test_name(scenario: &ScenarioSpec) -> String {
     let mut parts = vec![scenario.full_name(), scenario.name];
     parts.dedup();
     parts.join("_").to_lowercase().replace(['-', '/'], "_")
 }
 
 fn run(name: &str) -> Result<()> {
-    let scenario = scenarios::list().iter().find(|scenario| test_name(scenario) == name);
+    let scenario = catalog::list().find(|scenario| test_name(scenario) == name);
     let scenario = scenario.with_context(|| format!("no scenario matches the test {name}"))?;
     let _permit = permit::shared();
-    let mut backend = Harness::real(&scenario.cluster(), cluster())?;
+    let mut backend = Harness::real(&scenario.cluster, cluster())?;
     let history = Recorder::new();
     backend.record_history(history.clone());
     let real = scenario.run_on(&mut backend, &mut |line| println!("{line}"))?;
     let simulated = scenarios::run_simulated(scenario.name, TRANSCRIPT_SEED, &mut |_| {})?;
     compare(&simulated.text, &real.text)?;
-    if scenario.configs.contains(&("cleanup.policy", "compact")) {
+    let mut policies = scenario.topics.iter().filter_map(|it| it.config.get("cleanup.policy"));
+    if policies.any(|policy| policy.0 == "compact") {
         // The history checker would take the records that compaction removed for lost.
         return Ok(());
     }

@@ -11,8 +11,8 @@ fn scenario_list_prints_every_scenario_with_its_rules_and_title() {
     assert!(output.status.success());
     let listed = text(&output.stdout);
     let rows: Vec<&str> = listed.lines().collect();
-    assert_eq!(rows.len(), scenarios::list().len());
-    for (line, scenario) in rows.into_iter().zip(scenarios::list()) {
+    assert_eq!(rows.len(), scenarios::catalog::list().len());
+    for (line, scenario) in rows.into_iter().zip(scenarios::catalog::list()) {
         let columns: Vec<&str> = line.split_whitespace().collect();
         assert_eq!(columns[0], scenario.name);
         assert_eq!(columns[1], scenario.rules.join(","), "{line}");

@@ -228,7 +228,7 @@ fn campaigns_run_on_an_own_backend_whichever_controller_is_active() -> Result<()
 }
 
 fn own_cluster(scenario: &Scenario) -> Result<RealBackend<OwnCluster>> {
-    let builder = Cluster::builder().setup(&scenario.cluster()).in_one_process();
+    let builder = Cluster::builder().setup(&scenario.needs.into()).in_one_process();
     Ok(RealBackend::on(OwnCluster(builder.start()?)))
 }
 

@@ -7,21 +7,52 @@ mod renames;
 #[cfg(feature = "host")]
 mod run;
 #[cfg(feature = "host")]
+mod scenario;
+#[cfg(feature = "host")]
 mod steps;
 
 use anyhow::Result;
-use testkit::backend::SimBackend;
+use testkit::backend::{ClusterRequirements, SimBackend};
 #[cfg(feature = "host")]
 use testkit::backend::{KafkaBackend, RealBackend};
+use testkit::invariants::FaultModel;
+use testkit::model::ClusterSetup;
 #[cfg(feature = "host")]
 use testkit::real::ClusterBuilder;
 
 #[cfg(feature = "host")]
 pub use self::run::{run, run as tell, run_portable, run_portable as tell_plainly};
 #[cfg(feature = "host")]
-pub use crate::{Failure as Broken, Runner as Story, unsupported_on_real as keeps_from_reality};
+pub use self::scenario::{
+    Scenario, find, list, select, unsupported_on_real, unsupported_on_real as keeps_from_reality,
+};
+#[cfg(feature = "host")]
+pub use crate::{Failure as Broken, Runner as Story};
+
+fn leak(text: &str) -> &'static str {
+    text.to_owned().leak()
+}
+
+fn requirements(cluster: &ClusterSetup, model: FaultModel) -> ClusterRequirements {
+    let settings = cluster.settings().into_iter().map(|(key, value)| (leak(key), leak(value)));
+    ClusterRequirements {
+        nodes: cluster.brokers,
+        settings: Vec::from_iter(settings).leak(),
+        log_dirs: cluster.log_dirs,
+        power_fails: model.lossy_crashes,
+        racks: cluster.racks,
+        first_voters: cluster.initial_voters.unwrap_or(0),
+    }
+}
 
 impl crate::file::ScenarioFile {
+    /// The file's cluster, apart from dedicated controllers. The settings are leaked, so call this
+    /// once per file.
+    #[doc(hidden)]
+    pub fn requirements(&self) -> ClusterRequirements {
+        requirements(&self.cluster, self.fault_model())
+    }
+
     /// Starts the file's cluster in the simulator.
     ///
     /// # Errors

@@ -1,21 +1,42 @@
 //! Runs scenarios on the released [`Backend`] trait, which a user may implement.
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use testkit::backend::{Backend, Capability, harness_over};
 
+use super::Scenario;
 use crate::file::{RunOptions, ScenarioFile};
 use crate::runner::TOPIC;
-use crate::{Runner, Scenario, Transcript};
+use crate::{Runner, Transcript};
 
-/// [`Scenario::run_on`] for a [`Backend`].
+/// [`run_on`](crate::ScenarioSpec::run_on) for a [`Backend`].
 pub fn run(
     scenario: &Scenario,
     backend: &mut dyn Backend,
     listener: &mut dyn FnMut(&str),
 ) -> Result<Transcript> {
-    scenario.check_demands(backend.name(), |it| backend.can(it) || is_new_demand(scenario, it))?;
+    let mut demands = scenario.demands.iter();
+    if let Some(missing) = demands.find(|it| !backend.can(**it) && !is_new_demand(scenario, **it)) {
+        let (name, backend) = (scenario.name, backend.name());
+        bail!("{name} requires {missing}, which the {backend} backend does not support");
+    }
     let is_portable = lacks_optional_steps(scenario, backend);
-    Runner::run(scenario, &mut harness_over(backend, TOPIC), is_portable, listener)
+    run_script(scenario, backend, is_portable, listener)
+}
+
+/// A user's own scenario or backend gets its topic from [`Backend::create_topic`].
+fn run_script(
+    scenario: &Scenario,
+    backend: &mut dyn Backend,
+    is_portable: bool,
+    listener: &mut dyn FnMut(&str),
+) -> Result<Transcript> {
+    let built_in = scenario.built_in().filter(|_| backend.snapshot(false).is_ok());
+    let cluster = &mut harness_over(backend, TOPIC);
+    Runner::run(&scenario.spec(), cluster, is_portable, listener, &mut |runner| match built_in {
+        Some(spec) => spec.create_topics(runner),
+        None if scenario.replicas.is_empty() => Ok(()),
+        None => runner.create_topic_of(scenario),
+    })
 }
 
 /// Whether a built-in scenario was released without this demand, which a [`Backend`] does not need.
@@ -35,13 +56,16 @@ fn lacks_optional_steps(scenario: &Scenario, backend: &dyn Backend) -> bool {
     }
 }
 
-/// [`Scenario::run_portable_on`] for a [`Backend`].
+/// [`run_portable_on`](crate::ScenarioSpec::run_portable_on) for a [`Backend`].
 pub fn run_portable(
     scenario: &Scenario,
     backend: &mut dyn Backend,
     listener: &mut dyn FnMut(&str),
 ) -> Result<Transcript> {
-    scenario.run_portable_on(&mut harness_over(backend, TOPIC), listener)
+    if let Some(capability) = scenario.demands.first() {
+        bail!("{} requires {capability}", scenario.name);
+    }
+    run_script(scenario, backend, true, listener)
 }
 
 impl ScenarioFile {

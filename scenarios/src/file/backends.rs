@@ -1,7 +1,6 @@
 //! Checks that a backend can run a file, and starts its simulation.
 
 use anyhow::Result;
-use testkit::backend::ClusterRequirements;
 use testkit::invariants::FaultModel;
 use testkit::model::{Action, BackendKind};
 use testkit::sim::{SimSetup, Simulation};
@@ -88,23 +87,6 @@ impl ScenarioFile {
         FaultModel {
             unclean_elections: unclean.any(|value| value.0.trim().eq_ignore_ascii_case("true")),
             lossy_crashes: self.actions().any(is_lossy),
-        }
-    }
-
-    /// The file's cluster, apart from dedicated controllers. The settings are leaked, so call this
-    /// once per file.
-    #[doc(hidden)]
-    pub fn requirements(&self) -> ClusterRequirements {
-        let leak = |text: &str| -> &'static str { text.to_owned().leak() };
-        let settings = self.cluster.settings().into_iter();
-        let settings: Vec<_> = settings.map(|(key, value)| (leak(key), leak(value))).collect();
-        ClusterRequirements {
-            settings: settings.leak(),
-            log_dirs: self.cluster.log_dirs,
-            power_fails: self.fault_model().lossy_crashes,
-            racks: self.cluster.racks,
-            first_voters: self.cluster.initial_voters.unwrap_or(0),
-            ..ClusterRequirements::nodes(self.cluster.brokers)
         }
     }
 

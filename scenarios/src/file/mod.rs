@@ -15,8 +15,9 @@
 //! ";
 //! let file = ScenarioFile::parse("crash.yaml", text.as_bytes())?;
 //! let mut cluster = testkit::harness::Harness::new(file.simulation(1)?);
-//! let transcript = file.run_on(&mut cluster, &Default::default(), &mut |line| println!("{line}"))?;
-//! assert!(transcript.text.ends_with("result: PASSED\n"));
+//! let report = file.report_on(&mut cluster, &Default::default(), &mut |line| println!("{line}"));
+//! assert_eq!(report.verdict, scenarios::file::Verdict::Passed, "{}", report.reason);
+//! assert!(report.omissions.is_empty());
 //! # Ok::<(), anyhow::Error>(())
 //! ```
 //!
@@ -33,6 +34,8 @@
 //! | `parse` | assembles the [`ScenarioFile`] |
 //! | `backends` | checks that a backend supports the steps, and starts it |
 //! | `run`, `events`, `command` | run the steps and the user's program, with a transcript |
+//! | `report` | reaches the verdict, and names what it does not cover |
+//! | `unawaited` | finds the steps whose responses no later step reads |
 //! | `playback` | runs the steps one at a time in the simulator |
 //!
 //! `narration`, `variants` and `answer` add what [lessons](crate::lesson) need. `draft` writes a file.
@@ -50,6 +53,8 @@ mod narration;
 mod parse;
 mod playback;
 mod references;
+#[cfg(feature = "host")]
+mod report;
 mod results;
 #[cfg(feature = "host")]
 mod run;
@@ -58,6 +63,8 @@ mod source;
 mod spelling;
 #[cfg(test)]
 mod tests;
+#[cfg(feature = "host")]
+mod unawaited;
 mod variants;
 mod yaml;
 
@@ -79,6 +86,10 @@ pub use events::{EventKind, EventStep, ExpectEvents};
 pub use mistake::{Mistake, Mistakes, printable};
 pub use narration::{Choice, LessonStep, Observable, Panel, Question, Term};
 pub use playback::{Performer, Playback, Played};
+#[cfg(feature = "host")]
+pub(crate) use report::Finished;
+#[cfg(feature = "host")]
+pub use report::{DURABILITY_UNCHECKED, Report, Verdict};
 #[cfg(feature = "host")]
 pub use run::RunOptions;
 pub use schema::json_schema;

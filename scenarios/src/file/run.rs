@@ -1,19 +1,20 @@
 //! Runs a file's steps, and the user's command next to them.
 
-use std::collections::BTreeMap;
 use std::process::ExitStatus;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use testkit::harness::{Harness, Host};
-use testkit::model::action::{CreateTopic, Text};
+use testkit::model::action::CreateTopic;
 use testkit::model::{Action, BackendKind, Condition, ErrorKind, NodeId, Outcome};
 
 use super::answer::{Checker, Evidence};
 use super::command::{POLL_INTERVAL, Running, describe, stopped_cleanly};
 use super::mistake::{excerpt, printable};
+use super::report::{Finished, Report};
 use super::results::Results;
+use super::unawaited::Unawaited;
 use super::{
     CommandStep, EventStep, ExpectEvents, LessonStep, MAX_WATCHED, ScenarioFile, Step, StepAction,
     UserCommand, partitions_of,
@@ -51,6 +52,25 @@ impl ScenarioFile {
         options: &RunOptions<'_>,
         listener: &mut dyn FnMut(&str),
     ) -> Result<Transcript> {
+        self.execute(cluster, options, listener)?.result
+    }
+
+    /// Like [`ScenarioFile::run_on`], but returns a verdict that names what the run did not check.
+    pub fn report_on(
+        &self,
+        cluster: &mut Harness<impl Host>,
+        options: &RunOptions<'_>,
+        listener: &mut dyn FnMut(&str),
+    ) -> Report {
+        Report::of(self.execute(cluster, options, listener))
+    }
+
+    fn execute(
+        &self,
+        cluster: &mut Harness<impl Host>,
+        options: &RunOptions<'_>,
+        listener: &mut dyn FnMut(&str),
+    ) -> Result<Finished> {
         let kind = cluster.kind();
         ensure!(
             options.command.is_none() || kind != BackendKind::Simulated,
@@ -69,11 +89,12 @@ impl ScenarioFile {
             rules: &rules.iter().map(String::as_str).collect::<Vec<_>>(),
             columns: &self.columns(),
         };
-        Runner::run_with(&heading, cluster, false, listener, &mut |runner| {
+        Ok(Runner::run_with(&heading, cluster, false, listener, &mut |runner| {
             if let Some(notice) = self.cluster.ignored_notice(kind) {
                 runner.line(&notice);
             }
             self.create_topics(runner)?;
+            runner.omissions.extend(self.skipped_steps(kind));
             self.run_steps(runner, options)?;
             let Some(simulation) = runner.cluster.host().simulation() else { return Ok(()) };
             self.check_violations(simulation)?;
@@ -81,7 +102,15 @@ impl ScenarioFile {
                 Some(line) => runner.report(&printable(&line), ()),
                 None => Ok(()),
             }
-        })
+        }))
+    }
+
+    /// Describes the steps whose `only` excludes `backend`.
+    fn skipped_steps(&self, backend: BackendKind) -> Option<String> {
+        let mut skipped = self.steps.iter().filter(|step| !step.runs_on(backend));
+        let (line, others) = (skipped.next()?.line(), skipped.count());
+        let others = if others > 0 { format!(" and {others} more") } else { String::new() };
+        Some(format!("not run: the step on line {line}{others}, because of `only`"))
     }
 
     /// The brokers that get a transcript column: those with a replica, or all if any replicas are
@@ -129,7 +158,6 @@ impl ScenarioFile {
             running: None,
             ahead: &steps,
             watched: 0,
-            default_policy: self.cluster.config.get("log.cleanup.policy"),
             mark: 0,
             checker: Checker::default(),
             results: Results::default(),
@@ -140,6 +168,7 @@ impl ScenarioFile {
         if options.command.is_some() && !self.starts_command(backend) {
             session.start_command(None)?;
         }
+        let mut unawaited = Unawaited::default();
         for (index, step) in steps.iter().enumerate() {
             session.ahead = &steps[index..];
             if let Err(error) = session.run_step(step) {
@@ -148,7 +177,9 @@ impl ScenarioFile {
                 session.runner.line(&format!("   at {position}: {}", text.trim_start()));
                 return Err(error.context(position));
             }
+            unawaited.after_step(step, session.runner.cluster.engine());
         }
+        session.runner.omissions.extend(unawaited.omissions());
         session.ahead = &[];
         if session.running.is_some() {
             session.wait_for_command(0, None, None)?;
@@ -166,8 +197,6 @@ struct Session<'s, 'r> {
     /// The current step and those after it.
     ahead: &'s [&'s Step],
     watched: usize,
-    /// The cluster's `log.cleanup.policy`.
-    default_policy: Option<&'s Text>,
     /// The position in the event stream of the last `mark` step.
     mark: usize,
     checker: Checker,
@@ -189,9 +218,6 @@ impl Session<'_, '_> {
                 self.sleep(Duration::from_millis(*ms))
             }
             StepAction::Cluster(action) => {
-                if let Action::SetConfig(set) = action {
-                    self.on_config(&set.topic, &set.config);
-                }
                 let outcome = self.runner.perform(action, note)?;
                 self.checker.on_outcome(action, &outcome);
                 self.results.record(step, &outcome);
@@ -252,15 +278,7 @@ impl Session<'_, '_> {
         text.lines().try_for_each(|line| self.runner.report(&format!("# {line}"), ()))
     }
 
-    fn on_config(&mut self, topic: &str, config: &BTreeMap<String, Text>) {
-        let policy = config.get("cleanup.policy").or(self.default_policy);
-        if policy.is_some_and(|policy| policy.0.contains("compact")) {
-            self.runner.compacted.insert(topic.to_owned());
-        }
-    }
-
     fn watch(&mut self, topic: &CreateTopic) {
-        self.on_config(&topic.topic, &topic.config);
         for partition in partitions_of(topic).take(MAX_WATCHED - self.watched) {
             self.runner.watch(&topic.topic, partition);
             self.watched += 1;
@@ -311,6 +329,7 @@ impl Session<'_, '_> {
         loop {
             match self.runner.cluster.perform(&action) {
                 Ok(outcome) => {
+                    self.runner.omissions.extend(outcome.warning.clone());
                     let what = note.map_or_else(|| condition.to_string(), String::from);
                     return self.runner.report(&format!("now {what}"), outcome);
                 }

@@ -6,6 +6,11 @@ use testkit::model::{Action, Condition, NodeId, Outcome};
 
 use crate::runner::{Runner, TOPIC};
 
+/// The scenario's topic, which has one partition.
+pub(super) fn topic(replicas: &[NodeId]) -> CreateTopic {
+    CreateTopic::new(TOPIC).replicas(&[replicas])
+}
+
 /// Starts a condition on the scenario's partition.
 pub(super) fn partition() -> Condition {
     Condition::on(TOPIC, 0)

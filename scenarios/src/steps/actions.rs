@@ -26,6 +26,7 @@ impl Runner<'_> {
         let assertion = match action {
             Action::Wait(condition) => {
                 let outcome = self.cluster.perform(action)?;
+                self.omissions.extend(outcome.warning.clone());
                 let what = note.unwrap_or_else(|| condition.to_string());
                 return self.report(&format!("now {what}"), outcome);
             }
@@ -39,6 +40,9 @@ impl Runner<'_> {
                 let _ = self.report(&format!("FAILED: {what}"), ());
             }
         })?;
+        if matches!(action, Action::Expect(_)) {
+            self.omissions.extend(outcome.warning.clone());
+        }
         if matches!(action, Action::Compact(_)) {
             // The replication of the filler would bury the rest of the transcript.
             self.events.extend(self.cluster.events());

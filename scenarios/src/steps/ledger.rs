@@ -1,9 +1,8 @@
-//! Prints the closing count of the ledger.
+//! Prints the closing count of the ledger, and notes if it leaves durability unchecked.
 
-use std::collections::BTreeSet;
+use testkit::model::{Ledger, Tally};
 
-use testkit::model::Ledger;
-
+use crate::file::DURABILITY_UNCHECKED;
 use crate::runner::Runner;
 
 impl Runner<'_> {
@@ -12,20 +11,17 @@ impl Runner<'_> {
     }
 
     /// Prints how many records were acknowledged, and how many the logs now lack or repeat.
-    pub(crate) fn print_count(&mut self) {
-        let produced = self.cluster.engine().ledger().partitions();
-        let (compacted, others): (BTreeSet<_>, BTreeSet<_>) = produced
-            .into_iter()
-            .map(|(topic, _)| topic)
-            .partition(|topic| self.compacted.contains(topic));
-        self.with_ledger(|ledger| compacted.iter().for_each(|topic| ledger.forget(topic)));
-        let count = match self.cluster.tally() {
-            _ if others.is_empty() && !self.compacted.is_empty() => {
+    pub(crate) fn print_count(&mut self) -> Option<Tally> {
+        let tally = self.cluster.tally();
+        let is_all_compacted = {
+            let ledger = self.cluster.engine().ledger();
+            let produced = ledger.partitions();
+            !produced.is_empty() && produced.iter().all(|(topic, _)| ledger.is_compacted(topic))
+        };
+        let count = match &tally {
+            // The other counts depend on when the cleaner ran.
+            Ok(Tally { lost: 0, duplicated: 0, .. }) if is_all_compacted => {
                 "not counted, because the topic is compacted".to_owned()
-            }
-            Ok(tally) if !compacted.is_empty() => {
-                let topics = Vec::from_iter(compacted).join(", ");
-                format!("{tally}; losses in compacted topics are not counted: {topics}")
             }
             Ok(tally) => tally.to_string(),
             // The result line reports the violation, with its trace.
@@ -41,5 +37,24 @@ impl Runner<'_> {
             Err(error) => format!("cannot be counted: {error}"),
         };
         self.line(&format!("records: {count}"));
+        tally.ok()
+    }
+
+    /// Adds an omission unless the invariants or the closing count show that no committed record
+    /// was lost.
+    pub(crate) fn note_durability(&mut self, tally: Option<Tally>) {
+        let coverage = self.cluster.host().simulation().map(|it| it.coverage());
+        self.omissions.extend(coverage.as_ref().and_then(|it| it.unchecked_writes_notice()));
+        let reason = match (coverage, tally) {
+            (Some(coverage), _) if !coverage.allows_data_loss => return,
+            (Some(_), _) => ", because the run allows data loss".to_owned(),
+            (None, Some(Tally { lost: 0, uncounted: 0, .. })) => return,
+            (None, Some(Tally { lost: 0, uncounted, .. })) => {
+                format!(", because compaction may have removed {uncounted}")
+            }
+            // Only the simulator can distinguish a permitted loss from a violation.
+            (None, _) => "; add `expect` with `lost: []` to require it".to_owned(),
+        };
+        self.omissions.push(format!("{DURABILITY_UNCHECKED}{reason}"));
     }
 }

@@ -13,11 +13,11 @@ use std::time::Duration;
 use anyhow::Result;
 use testkit::backend::{Backend, Capability, Node, backend_of, backend_ref};
 
-use crate::runner::TOPIC;
-use crate::{Runner, Scenario};
+use super::Scenario;
+use crate::runner::{Runner, TOPIC};
 
 impl Runner<'_> {
-    pub(crate) fn backend(&mut self) -> &mut dyn Backend {
+    pub(super) fn backend(&mut self) -> &mut dyn Backend {
         backend_of(&mut self.cluster)
     }
 
@@ -41,7 +41,7 @@ impl Runner<'_> {
 
     /// Creates the topic that a [`Scenario`] describes. The action would wait for more, which would
     /// shift the times in a user's transcripts.
-    pub(crate) fn create_topic_of(&mut self, scenario: &Scenario) -> Result<()> {
+    pub(super) fn create_topic_of(&mut self, scenario: &Scenario) -> Result<()> {
         self.watch(TOPIC, 0);
         if scenario.configs.contains(&("cleanup.policy", "compact")) {
             self.compacted.insert(TOPIC.to_owned());

@@ -10,18 +10,16 @@ use anyhow::Result;
 use testkit::harness::{CONSUMER, FetchParams};
 use testkit::model::{Action, BackendKind, Condition, NodeId};
 
-use crate::library::shorthand::partition;
+use crate::ScenarioSpec;
+use crate::library::shorthand::{partition, topic};
 use crate::runner::{Runner, TOPIC, values};
-use crate::{DEFAULTS, Scenario};
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "P05",
-    rules: &["P05", "F02", "F04"],
-    title: "responses keep request order, and a disconnect cancels a delayed fetch",
-    replicas: &[1],
-    script,
-    ..DEFAULTS
-};
+pub(crate) fn scenario() -> ScenarioSpec {
+    let title = "responses keep request order, and a disconnect cancels a delayed fetch";
+    let mut scenario = ScenarioSpec::new("P05", title, script);
+    scenario.rules = &["P05", "F02", "F04"];
+    scenario.topic(topic(&[1]))
+}
 
 fn script(runner: &mut Runner<'_>) -> Result<()> {
     runner.wait(partition().leader(1))?;

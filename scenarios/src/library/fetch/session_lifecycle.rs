@@ -6,19 +6,17 @@ use anyhow::Result;
 use testkit::harness::{CONSUMER, ErrorCode, FetchParams, SessionFetchParams};
 use testkit::model::Action;
 
-use crate::library::shorthand::partition;
+use crate::ScenarioSpec;
+use crate::library::shorthand::{partition, topic};
 use crate::runner::{Runner, TOPIC, values};
 use crate::steps::Code;
-use crate::{DEFAULTS, Scenario};
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "S01",
-    rules: &["S01", "S04"],
-    title: "incremental fetches are validated by session id and epoch",
-    replicas: &[1, 2, 3],
-    script,
-    ..DEFAULTS
-};
+pub(crate) fn scenario() -> ScenarioSpec {
+    let title = "incremental fetches are validated by session id and epoch";
+    let mut scenario = ScenarioSpec::new("S01", title, script);
+    scenario.rules = &["S01", "S04"];
+    scenario.topic(topic(&[1, 2, 3]))
+}
 
 fn script(runner: &mut Runner<'_>) -> Result<()> {
     runner.wait(partition().leader(1))?;

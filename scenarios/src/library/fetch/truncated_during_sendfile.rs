@@ -10,34 +10,32 @@ use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use testkit::backend::Capability;
 use testkit::harness::{
     CONSUMER, FetchParams, FetchResult, Harness, Host, PendingRequest, Uuid, one_fetch,
 };
 use testkit::model::action::{Acks, Plane, Produce};
-use testkit::model::{Action, BackendKind, NodeId};
+use testkit::model::{Action, BackendKind, ClusterSetup, NodeId};
 
-use crate::library::shorthand::{cut, partition};
+use crate::ScenarioSpec;
+use crate::library::shorthand::{cut, partition, topic};
 use crate::runner::{Runner, TOPIC, values};
-use crate::{DEFAULTS, Scenario};
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "fetch/truncation-during-sendfile",
-    rules: &["F08", "T05", "C05"],
-    title: "a response in flight keeps its records when the log is truncated under it",
-    replicas: &[OLD_LEADER, NEW_LEADER],
-    configs: &[("unclean.leader.election.enable", "true"), ("min.insync.replicas", "1")],
-    needs: testkit::backend::ClusterRequirements {
-        settings: &[
-            ("unclean.leader.election.enable", "true"),
-            ("socket.send.buffer.bytes", "65536"),
-        ],
-        ..DEFAULTS.needs
-    },
-    demands: &[Capability::Cut],
-    script,
-    ..DEFAULTS
-};
+pub(crate) fn scenario() -> ScenarioSpec {
+    let title = "a response in flight keeps its records when the log is truncated under it";
+    let mut scenario = ScenarioSpec::new("fetch/truncation-during-sendfile", title, script);
+    scenario.rules = &["F08", "T05", "C05"];
+    scenario.cluster = ClusterSetup::default()
+        .set("unclean.leader.election.enable", true)
+        .set("socket.send.buffer.bytes", 65536);
+    scenario.fault_model.unclean_elections = true;
+    scenario
+        .topic(
+            topic(&[OLD_LEADER, NEW_LEADER])
+                .config("unclean.leader.election.enable", "true")
+                .config("min.insync.replicas", "1"),
+        )
+        .requires("network partitions", &[BackendKind::Simulated, BackendKind::Real])
+}
 
 /// Node 1 has no replica and is never isolated, so its metadata stays current.
 const OLD_LEADER: NodeId = 3;

@@ -9,26 +9,22 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use testkit::backend::ClusterRequirements;
 use testkit::client::{batch_of, produce_partition, produce_request};
 use testkit::harness::ErrorCode;
 use testkit::model::action::Produce;
 use testkit::model::{Action, BackendKind};
 
-use crate::library::shorthand::partition;
+use crate::ScenarioSpec;
+use crate::library::shorthand::{partition, topic};
 use crate::runner::{Runner, TOPIC};
-use crate::{DEFAULTS, Scenario};
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "H07",
-    rules: &["H07", "H06"],
-    title: "each failure of an acks=all write has its own error code",
-    replicas: &[3, 4],
-    configs: &[("min.insync.replicas", "2")],
-    needs: ClusterRequirements::nodes(5),
-    script,
-    ..DEFAULTS
-};
+pub(crate) fn scenario() -> ScenarioSpec {
+    let title = "each failure of an acks=all write has its own error code";
+    let mut scenario = ScenarioSpec::new("H07", title, script);
+    scenario.rules = &["H07", "H06"];
+    scenario.cluster.brokers = 5;
+    scenario.topic(topic(&[3, 4]).config("min.insync.replicas", "2"))
+}
 
 fn script(runner: &mut Runner<'_>) -> Result<()> {
     runner.wait(partition().leader(3))?;

@@ -4,24 +4,22 @@
 //! Only the simulator can send crafted requests to the controller.
 
 use anyhow::{Context, Result};
-use testkit::backend::Capability;
 use testkit::harness::{ErrorCode, Proposal, Uuid};
-use testkit::model::Action;
+use testkit::model::{Action, BackendKind};
 
-use crate::library::shorthand::partition;
+use crate::ScenarioSpec;
+use crate::library::shorthand::{partition, topic};
 use crate::runner::{Runner, TOPIC};
 use crate::steps::Code;
-use crate::{DEFAULTS, Scenario};
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "H13",
-    rules: &["H13", "H10", "H11"],
-    title: "the controller validates AlterPartition requests",
-    replicas: &[1, 2, 3],
-    demands: &[Capability::AskController, Capability::Events],
-    script,
-    ..DEFAULTS
-};
+pub(crate) fn scenario() -> ScenarioSpec {
+    let title = "the controller validates AlterPartition requests";
+    let mut scenario = ScenarioSpec::new("H13", title, script);
+    scenario.rules = &["H13", "H10", "H11"];
+    scenario
+        .topic(topic(&[1, 2, 3]))
+        .requires("direct requests to the controller", &[BackendKind::Simulated])
+}
 
 fn script(runner: &mut Runner<'_>) -> Result<()> {
     runner.wait(partition().leader(1))?;

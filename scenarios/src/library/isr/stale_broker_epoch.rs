@@ -4,23 +4,21 @@
 //! Only the simulator exposes broker epochs.
 
 use anyhow::{Context, Result};
-use testkit::backend::Capability;
 use testkit::harness::{CONSUMER, ErrorCode, FetchParams};
-use testkit::model::Action;
+use testkit::model::{Action, BackendKind};
 
-use crate::library::shorthand::partition;
+use crate::ScenarioSpec;
+use crate::library::shorthand::{partition, topic};
 use crate::runner::{Runner, TOPIC};
-use crate::{DEFAULTS, Scenario};
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "H11",
-    rules: &["H11", "C02"],
-    title: "a follower fetch with a stale broker epoch is rejected",
-    replicas: &[1, 2, 3],
-    demands: &[Capability::Events],
-    script,
-    ..DEFAULTS
-};
+pub(crate) fn scenario() -> ScenarioSpec {
+    let title = "a follower fetch with a stale broker epoch is rejected";
+    let mut scenario = ScenarioSpec::new("H11", title, script);
+    scenario.rules = &["H11", "C02"];
+    scenario
+        .topic(topic(&[1, 2, 3]))
+        .requires("synchronous trace events", &[BackendKind::Simulated])
+}
 
 fn script(runner: &mut Runner<'_>) -> Result<()> {
     runner.wait(partition().leader(1))?;

@@ -7,24 +7,20 @@
 //! Only the simulator can hold votes; it checks for one leader per epoch (INV-I13) at every step.
 
 use anyhow::{Context, Result};
-use testkit::backend::{Capability, ClusterRequirements};
-use testkit::model::Action;
 use testkit::model::action::Plane;
+use testkit::model::{Action, BackendKind};
 
-use crate::library::shorthand::{create_topic_on, cut, partition};
+use crate::ScenarioSpec;
+use crate::library::shorthand::{create_topic_on, cut, partition, topic};
 use crate::runner::Runner;
-use crate::{DEFAULTS, Scenario};
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "Q01",
-    rules: &["Q01", "Q03"],
-    title: "a controller votes once per epoch, even across a power loss",
-    replicas: &[1, 2, 3],
-    needs: ClusterRequirements { power_fails: true, ..ClusterRequirements::nodes(3) },
-    demands: &[Capability::Cut, Capability::Hold, Capability::LosePower],
-    script,
-    ..DEFAULTS
-};
+pub(crate) fn scenario() -> ScenarioSpec {
+    let title = "a controller votes once per epoch, even across a power loss";
+    let mut scenario = ScenarioSpec::new("Q01", title, script);
+    scenario.rules = &["Q01", "Q03"];
+    scenario.fault_model.lossy_crashes = true;
+    scenario.topic(topic(&[1, 2, 3])).requires("holding votes", &[BackendKind::Simulated])
+}
 
 fn script(runner: &mut Runner<'_>) -> Result<()> {
     runner.wait(partition().leader(1))?;

@@ -8,26 +8,22 @@
 //! real processes.
 
 use anyhow::{Context, Result};
-use testkit::backend::{Capability, ClusterRequirements};
 use testkit::harness::ErrorCode;
-use testkit::model::Action;
 use testkit::model::action::Plane;
+use testkit::model::{Action, BackendKind};
 
-use crate::library::shorthand::{create_topic_on, cut, partition};
+use crate::ScenarioSpec;
+use crate::library::shorthand::{create_topic_on, cut, partition, topic};
 use crate::runner::{Runner, TOPIC};
-use crate::{DEFAULTS, Scenario};
 
-pub(crate) const SCENARIO: Scenario = Scenario {
-    name: "Q06",
-    rules: &["Q06", "Q02", "Q04"],
-    title: "the quorum stays available while voters are added and removed",
-    replicas: &[1, 2, 3],
-    also_shown: &[4],
-    needs: ClusterRequirements { first_voters: 3, ..ClusterRequirements::nodes(4) },
-    demands: &[Capability::ChangeVoters, Capability::Cut],
-    script,
-    ..DEFAULTS
-};
+pub(crate) fn scenario() -> ScenarioSpec {
+    let title = "the quorum stays available while voters are added and removed";
+    let mut scenario = ScenarioSpec::new("Q06", title, script);
+    scenario.rules = &["Q06", "Q02", "Q04"];
+    (scenario.cluster.brokers, scenario.cluster.initial_voters) = (4, Some(3));
+    scenario.columns.push(4);
+    scenario.topic(topic(&[1, 2, 3])).requires("quorum voter changes", &[BackendKind::Simulated])
+}
 
 fn script(runner: &mut Runner<'_>) -> Result<()> {
     runner.wait(partition().leader(1))?;
