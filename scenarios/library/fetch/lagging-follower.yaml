@@ -21,8 +21,13 @@ steps:
   - wait: {topic: t, node: 3, high_watermark: 2}
   - cut: {from: 3, plane: data}
   - produce: {topic: t, acks: 1, values: [b0, b1, b2]}
+  - hold: {name: metadata, message: metadata-stream, to: 1}
+    note: let b1 learn of the smaller ISR from the AlterPartition response alone
+    only: [simulated]
   - wait: {topic: t, isr: [1, 2]}
   - wait: {topic: t, node: 1, high_watermark: 5}
+  - release: {name: metadata}
+    only: [simulated]
   - consume: {topic: t, node: 3, values: [a0, a1], high_watermark: 2}
     note: b3 serves the records that it has, and reports its own high watermark
   - consume: {topic: t, node: 3, offset: 2, leader_epoch: 0, values: []}

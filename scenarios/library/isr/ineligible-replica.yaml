@@ -27,6 +27,8 @@ steps:
   - stop: 3
   - produce: {topic: t, acks: 1, values: [c]}
   - wait: {topic: t, node: 2, log_end: 4}
+  - sleep: 50
+    note: let b2 report its new log end offset to b1
   - expect: {topic: t, node: 1, high_watermark: 3}
     note: c is not committed while b3 is proposed for the ISR
   - mark
