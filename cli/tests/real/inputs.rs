@@ -340,22 +340,25 @@ fn a_response_that_no_step_awaits_is_reported_as_unchecked() {
 }
 
 #[test]
-fn losses_are_counted_except_in_compacted_topics() {
+fn records_that_compaction_removed_are_not_counted_as_lost() {
     let _permit = permit::heavy();
     let file = "{version: 1, title: t, topics: {t: {replicas: [[1, 2, 3]]}, c: {replicas: [[1]]}},
         steps: [set-config: {topic: c, config: {cleanup.policy: compact, segment.ms: 100, min.cleanable.dirty.ratio: 0}},
                 produce: {topic: c, key: k, values: [a, b]}, compact: {topic: c, offset: 0},
                 produce: {topic: t, values: [a, b]}, lose-records: {topic: t, count: 1}]}";
-    let count = "1 lost, 0 duplicated; losses in compacted topics are not counted: c\n";
+    let count = " 1 lost, 0 duplicated; not counted: ";
     assert_prints(run_on(file, "scenario run FILE"), 0, count);
 }
 
 #[test]
 fn a_run_on_real_nodes_that_loses_records_reports_what_it_did_not_check() {
     let _permit = permit::shared();
-    let file = "{version: 1, title: t, cluster: {preset: fast}, topics: {t: {replicas: [[1]]}},
-        steps: [produce: {topic: t, values: [a]}, power-loss: 1, start: 1, wait: {topic: t, leader: 1}]}";
-    assert_prints(run_on(file, "scenario run FILE --real"), 0, "not checked: the durability");
+    let file = "{version: 1, title: t, cluster: {preset: fast},
+        topics: {t: {replicas: [[1]], config: {cleanup.policy: compact}}},
+        steps: [produce: {topic: t, key: k, values: [a]}, power-loss: 1, start: 1, wait: {topic: t, leader: 1}]}";
+    for file in [file, &file.replace("compact", "delete")] {
+        assert_prints(run_on(file, "scenario run FILE --real"), 0, "not checked: the durability");
+    }
 }
 
 #[test]
