@@ -11,7 +11,7 @@ use controller::client::{
 };
 use controller::node::{ControllerEndpoint, NodeConfig};
 use controller::quorum::{QuorumConfig, WriteHook};
-use controller::rpc::{ControlSecurity, ControllerHost, ControllerHostConfig, MonotonicClock};
+use controller::rpc::{ControllerHost, ControllerHostConfig, MonotonicClock};
 use controller::state::ControllerConfig;
 use controller::voters::VoterEndpoint;
 use protocol::messages::{BrokerRegistrationRequest, FetchRequest};
