@@ -61,6 +61,7 @@ pub use compat::stage;
 
 #[doc(inline)]
 #[doc(hidden)]
+#[allow(deprecated)]
 pub use replication::bugs::Bug;
 pub use replication::bugs::HistoricalBug;
 #[doc(inline)]

@@ -71,9 +71,11 @@ mod yaml;
 use std::ops::Range;
 use std::sync::Arc;
 
+#[allow(deprecated)]
+use testkit::Bug;
+use testkit::HistoricalBug;
 use testkit::model::action::CreateTopic;
 use testkit::model::{Action, BackendKind, ClusterSetup};
-use testkit::{Bug, HistoricalBug};
 
 pub use answer::Answer;
 #[cfg(feature = "host")]
@@ -137,6 +139,7 @@ pub struct ScenarioFile {
     pub seed: Option<u64>,
     /// The part of [`ScenarioFile::historical_bugs`] that the released type can name.
     #[doc(hidden)]
+    #[allow(deprecated)]
     pub bugs: Vec<Bug>,
     later_bugs: Vec<HistoricalBug>,
     /// Whether the run must violate an invariant. It then continues after the violation.
