@@ -1,6 +1,5 @@
 //! Runs a scenario's script, checks its assertions and writes the transcript.
 
-use std::collections::BTreeSet;
 use std::fmt;
 
 use anyhow::{Result, bail};
@@ -74,7 +73,6 @@ pub struct Runner<'a> {
     watched: Vec<Watched>,
     /// The value of each Produce request whose response the script has not read.
     pub(crate) pending_writes: Vec<(PendingRequest, String)>,
-    pub(crate) compacted: BTreeSet<String>,
     /// What the run has left unchecked so far.
     pub(crate) omissions: Vec<String>,
     text: String,
@@ -144,7 +142,6 @@ impl<'a> Runner<'a> {
             columns,
             watched: Vec::new(),
             pending_writes: Vec::new(),
-            compacted: BTreeSet::new(),
             omissions: Vec::new(),
             text: String::new(),
             events: Vec::new(),

@@ -134,7 +134,7 @@ impl ScenarioSpec {
         Runner::run(self, cluster, true, listener, &mut |runner| self.create_topics(runner))
     }
 
-    fn check_backend(&self, backend: BackendKind) -> Result<()> {
+    pub(crate) fn check_backend(&self, backend: BackendKind) -> Result<()> {
         let Some(missing) = self.missing_on(backend) else { return Ok(()) };
         bail!("{} requires {missing}, which the {backend} backend does not support", self.name)
     }

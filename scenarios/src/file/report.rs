@@ -87,11 +87,9 @@ impl ScenarioSpec {
         cluster: &mut Harness<impl Host>,
         listener: &mut dyn FnMut(&str),
     ) -> Report {
-        if let Some(missing) = self.missing_on(cluster.kind()) {
-            return Report::not_run(Verdict::Error, &format!("{} requires {missing}", self.name));
-        }
         let prepare = &mut |runner: &mut Runner<'_>| self.create_topics(runner);
-        Report::of(Ok(Runner::execute(self, cluster, false, listener, prepare)))
+        let supported = self.check_backend(cluster.kind());
+        Report::of(supported.map(|()| Runner::execute(self, cluster, false, listener, prepare)))
     }
 }
 

@@ -43,9 +43,6 @@ impl Runner<'_> {
     /// shift the times in a user's transcripts.
     pub(super) fn create_topic_of(&mut self, scenario: &Scenario) -> Result<()> {
         self.watch(TOPIC, 0);
-        if scenario.configs.contains(&("cleanup.policy", "compact")) {
-            self.compacted.insert(TOPIC.to_owned());
-        }
         self.backend().create_topic(TOPIC, scenario.replicas, scenario.configs)?;
         self.step(&format!("create a topic with replicas {:?}", scenario.replicas))
     }
