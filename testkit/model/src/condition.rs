@@ -99,6 +99,7 @@ arguments! {
         pub values: Option<Vec<Text>>,
         /// The values, in any order, that a `produce` action had acknowledged and that the leader
         /// no longer has at their offset. Records below the log start were deleted, not lost.
+        /// A gap in a compacted log may be listed or omitted, and is reported as not checked.
         pub lost: Option<Vec<Text>>,
         /// The values, in any order, that are in the leader's log more than once and more often
         /// than `produce` actions had them acknowledged or sent them with `acks=0`. A value that
