@@ -19,15 +19,24 @@ topics:
 steps:
   - wait: {topic: t, leader: 1}
   - produce: {topic: t, acks: all, values: [m0]}
+  # A backend that cannot hold heartbeats skips the steps that have `only`.
   - hold: {name: heartbeats, message: BrokerHeartbeat, from: 1}
+    only: [simulated]
   - wait: {topic: t, leader: 2}
+    only: [simulated]
   - wait: {topic: t, node: 1, role: follower}
+    only: [simulated]
   - sleep: 1000
+    only: [simulated]
   - expect: {topic: t, isr: [2, 3], live: [2, 3, 4, 5]}
     note: b1 has caught up, but stays out of the ISR while it is fenced
+    only: [simulated]
   - release: {name: heartbeats}
+    only: [simulated]
   - wait: {topic: t, isr: [1, 2, 3]}
+    only: [simulated]
   - elect: {topic: t}
+    only: [simulated]
   - campaign: 4
     as: old
   - wait: {topic: t, leader: 1, isr: [1, 2, 3]}

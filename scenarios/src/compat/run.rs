@@ -23,6 +23,10 @@ pub fn run(
     run_script(scenario, backend, is_portable, listener)
 }
 
+fn has_actions(backend: &mut dyn Backend) -> bool {
+    backend.snapshot(false).is_ok()
+}
+
 /// A user's own scenario or backend gets its topic from [`Backend::create_topic`].
 fn run_script(
     scenario: &Scenario,
@@ -30,7 +34,7 @@ fn run_script(
     is_portable: bool,
     listener: &mut dyn FnMut(&str),
 ) -> Result<Transcript> {
-    let built_in = scenario.built_in().filter(|_| backend.snapshot(false).is_ok());
+    let built_in = scenario.built_in().filter(|_| has_actions(backend));
     let cluster = &mut harness_over(backend, TOPIC);
     Runner::run(&scenario.spec(), cluster, is_portable, listener, &mut |runner| match built_in {
         Some(spec) => spec.create_topics(runner),
@@ -48,10 +52,12 @@ fn is_new_demand(scenario: &Scenario, capability: Capability) -> bool {
 }
 
 /// Whether the backend cannot run the steps that a built-in scenario omits on Apache Kafka.
-fn lacks_optional_steps(scenario: &Scenario, backend: &dyn Backend) -> bool {
+fn lacks_optional_steps(scenario: &Scenario, backend: &mut dyn Backend) -> bool {
     match scenario.name {
         "P05" | "fetch/leader-dies-under-parked-fetch" => backend.waiting_fetches(1).is_none(),
         "H07" => !backend.can(Capability::Hold),
+        // Only an action can hold heartbeats.
+        "Q07" => !has_actions(backend),
         _ => false,
     }
 }
