@@ -21,7 +21,7 @@
 #[cfg(feature = "host")]
 pub mod catalog;
 // Only this workspace is compiled by its own Clippy run, so users see no deprecation.
-#[cfg_attr(clippy, deprecated = "use `ScenarioSpec`, the catalog and actions")]
+#[cfg_attr(all(clippy, not(test)), deprecated = "use `ScenarioSpec`, the catalog and actions")]
 mod compat;
 #[cfg(feature = "host")]
 mod embedded;

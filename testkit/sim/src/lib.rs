@@ -42,7 +42,7 @@ mod client_faults;
 mod clients;
 mod clock;
 // Only this workspace is compiled by its own Clippy run, so users see no deprecation.
-#[cfg_attr(clippy, deprecated = "kept for released callers")]
+#[cfg_attr(all(clippy, not(test)), deprecated = "kept for released callers")]
 mod compat;
 mod control;
 mod deliver;

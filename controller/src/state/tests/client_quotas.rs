@@ -46,7 +46,9 @@ fn user(name: &str) -> QuotaEntity {
 }
 
 fn quota(cluster: &Cluster, name: &str, key: &str) -> Option<f64> {
-    cluster.follower.quotas().get(&user(name))?.get(key).copied()
+    let (_, values) =
+        cluster.follower.client_quotas().find(|(entity, _)| **entity == user(name))?;
+    values.get(key).copied()
 }
 
 #[test]
@@ -63,7 +65,7 @@ fn quotas_can_be_altered_and_survive_failover_and_snapshot() {
     for key in [PRODUCER, "consumer_byte_rate", "request_percentage", "nosuch"] {
         assert_eq!(one(&mut cluster, &alice, key, None), 0, "removing an absent quota succeeds");
     }
-    assert!(cluster.follower.quotas().is_empty());
+    assert_eq!(cluster.follower.client_quotas().count(), 0);
 }
 
 #[test]
@@ -88,7 +90,7 @@ fn invalid_entities_are_rejected() {
         let key = if parts.iter().any(|(kind, _)| *kind == "ip") { CONNECTIONS } else { PRODUCER };
         assert_eq!(one(&mut cluster, parts, key, Some(5.0)), 42, "{parts:?}");
     }
-    assert!(cluster.follower.quotas().is_empty());
+    assert_eq!(cluster.follower.client_quotas().count(), 0);
     let taken: [&[Part<'_>]; 9] = [
         &[user],
         &[client],
@@ -104,7 +106,7 @@ fn invalid_entities_are_rejected() {
         let key = if parts.iter().any(|(kind, _)| *kind == "ip") { CONNECTIONS } else { PRODUCER };
         assert_eq!(one(&mut cluster, parts, key, Some(5.0)), 0, "{parts:?}");
     }
-    assert_eq!(cluster.follower.quotas().len(), taken.len());
+    assert_eq!(cluster.follower.client_quotas().count(), taken.len());
 }
 
 #[test]
