@@ -43,6 +43,8 @@ struct Produced {
     expected: BTreeMap<String, usize>,
     /// Whether any record was part of a transaction.
     is_transactional: bool,
+    /// The log end offset of the replica that is being checked, if it reported one.
+    log_end: Option<i64>,
 }
 
 impl Produced {
@@ -50,7 +52,9 @@ impl Produced {
     /// removes a log's last record only if a transaction marker follows.
     fn is_gap(&self, offset: i64, log: &[Record]) -> bool {
         let found = log.binary_search_by_key(&offset, |record| record.offset);
-        found.is_err_and(|next| next < log.len() || self.is_transactional)
+        let may_precede_marker =
+            self.is_transactional && self.log_end.is_none_or(|end| offset < end);
+        found.is_err_and(|next| next < log.len() || may_precede_marker)
     }
 }
 
@@ -99,6 +103,12 @@ impl Ledger {
 
     pub(crate) fn mark_transactional(&mut self, topic: &str, partition: i32) {
         self.entry(topic, partition).is_transactional = true;
+    }
+
+    pub(crate) fn set_log_end(&mut self, topic: &str, partition: i32, log_end: Option<i64>) {
+        if let Some(produced) = self.partitions.get_mut(&(topic.to_owned(), partition)) {
+            produced.log_end = log_end;
+        }
     }
 
     pub(crate) fn mark_compacted(&mut self, topic: &str) {
@@ -223,6 +233,8 @@ mod tests {
         let mut tally = Tally::default();
         ledger.count(&mut tally, ("t", 0), 0, log);
         assert_eq!((tally.lost, tally.uncounted), (1, 2));
+        ledger.set_log_end("t", 0, Some(3));
+        assert_eq!(ledger.lost("t", 0, 0, log), ["replaced", "tail"], "no marker follows");
         ledger.forget("t");
         assert!(!ledger.is_compacted("t"));
     }

@@ -356,6 +356,8 @@ impl Run<'_> {
             return Ok(());
         }
         let (index, from) = (seen.partition, log_start(seen, seen.leader));
+        let log_end = seen.replica(seen.leader).and_then(|replica| replica.log_end);
+        self.engine.ledger().set_log_end(topic, index, log_end);
         let mut findings = match serving(snapshot, seen) {
             Ok(()) => self.audit_log(seen.leader, topic, index, from)?,
             Err(_) => Err("no leader is serving".to_owned()),

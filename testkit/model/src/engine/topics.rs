@@ -371,6 +371,8 @@ impl Run<'_> {
             for node in brokers.iter().filter(|node| leader.is_none_or(|it| it == **node)) {
                 let from = known.map_or(0, |partition| log_start(partition, *node));
                 let Ok(log) = self.read_log(*node, &topic, index, from)? else { continue };
+                let log_end = known.and_then(|partition| partition.replica(*node)?.log_end);
+                self.engine.ledger().set_log_end(&topic, index, log_end);
                 if self.engine.ledger().gaps((&topic, index), from, &log) > 0 {
                     self.discover_compaction(&topic)?;
                 }
