@@ -11,7 +11,7 @@ use testkit::backend::{
     PartitionView, PendingRequest, Process, RealBackend, ReplicaView, SimBackend, Written,
 };
 use testkit::client::{Client, ReadRecord};
-use testkit::model::Action;
+use testkit::model::{Action, Outcome};
 use testkit::real::{Cluster, NodeState, RealCluster};
 
 /// Implements a trait's `&self` and `&mut self` methods by calling those of the first field.
@@ -31,11 +31,10 @@ macro_rules! forward {
     };
 }
 
-/// Forwards the required methods of `Backend`, except `name` and `kill`.
+/// Forwards the required methods of `Backend`, except `name`, `can` and `kill`.
 macro_rules! forward_required {
     () => {
         forward! { Backend ref:
-            can(capability: Capability) -> bool;
             nodes() -> Vec<Node>;
             process(node: Node) -> Process;
             held(hold: Hold) -> usize;
@@ -85,6 +84,7 @@ impl Backend for OwnBackend {
     }
 
     forward_required!();
+    forward! { Backend ref: can(capability: Capability) -> bool; }
 }
 
 /// Also has the optional methods that the scenarios in [`NEED_OPTIONAL_METHODS`] always needed.
@@ -97,6 +97,7 @@ impl Backend for FullBackend {
 
     forward_required!();
     forward! { Backend ref:
+        can(capability: Capability) -> bool;
         directory_id(node: Node) -> Option<Uuid>;
         partition_epoch(topic: &str) -> Option<i32>;
         waiting_fetches(node: Node) -> Option<usize>;
@@ -225,6 +226,35 @@ fn campaigns_run_on_an_own_backend_whichever_controller_is_active() -> Result<()
             Ok(OwnBackend(SimBackend::start(it.needs, seed)?, Vec::new()))
         })
     })
+}
+
+/// Performs actions, except `hold`.
+struct BackendWithoutHold(SimBackend);
+
+impl Backend for BackendWithoutHold {
+    fn name(&self) -> &'static str {
+        "no-hold"
+    }
+
+    fn can(&self, capability: Capability) -> bool {
+        capability != Capability::Hold && self.0.can(capability)
+    }
+
+    fn perform(&mut self, action: &Action) -> Result<Outcome, testkit::model::Error> {
+        assert_ne!(action.name(), "hold");
+        self.0.perform(action)
+    }
+
+    forward_required!();
+    forward! { Backend mut:
+        kill(node: Node) -> Result<()>;
+        snapshot(internal: bool) -> Result<testkit::model::Snapshot>;
+    }
+}
+
+#[test]
+fn a_scenario_that_was_released_without_a_hold_needs_none() -> Result<()> {
+    assert_all_pass("K02", |it| Ok(BackendWithoutHold(SimBackend::start(it.needs, 1)?)))
 }
 
 fn own_cluster(scenario: &Scenario) -> Result<RealBackend<OwnCluster>> {

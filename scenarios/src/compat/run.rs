@@ -55,7 +55,7 @@ fn is_new_demand(scenario: &Scenario, capability: Capability) -> bool {
 fn lacks_optional_steps(scenario: &Scenario, backend: &mut dyn Backend) -> bool {
     match scenario.name {
         "P05" | "fetch/leader-dies-under-parked-fetch" => backend.waiting_fetches(1).is_none(),
-        "H07" => !backend.can(Capability::Hold),
+        "H07" | "K02" => !backend.can(Capability::Hold),
         // Only an action can hold heartbeats.
         "Q07" => !has_actions(backend),
         _ => false,
