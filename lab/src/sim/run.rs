@@ -263,6 +263,9 @@ impl Run {
         let result = self.simulation.perform(action);
         self.tap.0.lock().record(&self.simulation, true);
         let outcome = result?;
+        if let Some(warning) = &outcome.warning {
+            self.recording.lock().note(self.now_us(), warning, false);
+        }
         if let (Action::Wipe(_), Some(node)) = (action, outcome.node) {
             self.recording.lock().wipe(self.now_us(), node);
         }

@@ -94,7 +94,6 @@ impl ScenarioFile {
                 runner.line(&notice);
             }
             self.create_topics(runner)?;
-            runner.omissions.extend(self.skipped_steps(kind));
             self.run_steps(runner, options)?;
             let Some(simulation) = runner.cluster.host().simulation() else { return Ok(()) };
             self.check_violations(simulation)?;
@@ -151,6 +150,7 @@ impl ScenarioFile {
         options: &RunOptions<'_>,
     ) -> Result<()> {
         let backend = runner.kind();
+        runner.omissions.extend(self.skipped_steps(backend));
         let steps: Vec<&Step> = self.steps.iter().filter(|step| step.runs_on(backend)).collect();
         let mut session = Session {
             runner,
