@@ -13,10 +13,10 @@ use crate::support::{BINARY, permit, wait_for, workspace_root};
 const PASSING: &str = "version: 1\ntitle: t\ncluster: {brokers: 1}\ntopics: {t: }\nsteps:\n";
 
 /// A working directory with some files in it.
-struct Project(TempDir);
+pub(super) struct Project(pub(super) TempDir);
 
 impl Project {
-    fn new(files: &[(&str, &str)]) -> Project {
+    pub(super) fn new(files: &[(&str, &str)]) -> Project {
         let project = Project(tempfile::tempdir().expect("a directory"));
         for (name, contents) in files {
             let path = project.0.path().join(name);
@@ -26,7 +26,7 @@ impl Project {
         project
     }
 
-    fn command(&self, words: &str, script: Option<&str>) -> Command {
+    pub(super) fn command(&self, words: &str, script: Option<&str>) -> Command {
         let mut command = Command::new(BINARY);
         command.current_dir(&self.0).args(words.split(' '));
         command.args(script.iter().flat_map(|script| ["--", "sh", "-c", script, BINARY]));
@@ -36,28 +36,30 @@ impl Project {
     /// Runs `highwater`, checks its exit status, and returns stdout followed by stderr. In `script`,
     /// `$0` is the binary.
     #[track_caller]
-    fn run(&self, words: &str, script: Option<&str>, status: i32) -> String {
+    pub(super) fn run(&self, words: &str, script: Option<&str>, status: i32) -> String {
         let output = self.command(words, script).output().expect("highwater runs");
         let printed = text(&output.stdout) + &text(&output.stderr);
         assert_eq!(output.status.code(), Some(status), "{printed}");
         printed
     }
 
-    fn read(&self, name: &str) -> String {
+    pub(super) fn read(&self, name: &str) -> String {
         fs::read_to_string(self.0.path().join(name)).unwrap_or_default()
     }
 
-    /// Waits until the process whose id is in the file `pid` has ended.
-    fn wait_for_exit(&self) {
-        let pid = self.read("pid");
-        let pid = pid.trim();
-        assert!(!pid.is_empty(), "the command did not start");
-        wait_for("the command's child to end", || {
-            let signal = Command::new("sh").args(["-c", "kill -0 $0", pid]).output();
-            let status = fs::read_to_string(Path::new("/proc").join(pid).join("stat"));
-            // Without an init process, an orphan stays a zombie.
-            !signal.expect("sh runs").status.success() || status.is_ok_and(|it| it.contains(") Z"))
-        });
+    /// Waits until the processes whose ids are in the file `pid` have ended.
+    pub(super) fn wait_for_exit(&self) {
+        let pids = self.read("pid");
+        assert!(!pids.trim().is_empty(), "the command did not start");
+        for pid in pids.lines() {
+            wait_for("the command's child to end", || {
+                let signal = Command::new("sh").args(["-c", "kill -0 $0", pid]).output();
+                let status = fs::read_to_string(Path::new("/proc").join(pid).join("stat"));
+                // Without an init process, an orphan stays a zombie.
+                !signal.expect("sh runs").status.success()
+                    || status.is_ok_and(|it| it.contains(") Z"))
+            });
+        }
     }
 }
 
@@ -71,7 +73,7 @@ fn with_steps(steps: &str) -> String {
 }
 
 #[track_caller]
-fn assert_contains(printed: &str, expected: &[&str]) {
+pub(super) fn assert_contains(printed: &str, expected: &[&str]) {
     let mut rest = printed;
     for part in expected {
         let found = rest.split_once(part);
