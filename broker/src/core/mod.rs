@@ -26,6 +26,8 @@ pub mod details;
 mod dynamic_config;
 pub mod host;
 pub mod internal_topics;
+#[doc(hidden)]
+pub mod journal;
 pub mod lifecycle;
 pub mod log_manager;
 mod log_reporter;
@@ -59,6 +61,7 @@ use client_faults::ClientFaults;
 use coordinators::groups::{GroupConfig, GroupCoordinator};
 use coordinators::transactions::{Dependencies, TransactionCoordinator, TransactionSettings};
 use host::Host;
+use journal::{JournalLink, Observation};
 use lifecycle::{BrokerLifecycle, LifecycleState};
 use log_reporter::LogReporter;
 use metadata_cache::MetadataCache;
@@ -111,6 +114,21 @@ pub trait ClientGone: Send + Sync {
         static ANONYMOUS: Principal = Principal::ANONYMOUS;
         &ANONYMOUS
     }
+
+    /// The connection's id, which is unique while the broker runs. The default is none.
+    fn connection(&self) -> Option<u64> {
+        None
+    }
+
+    /// Whether the client is known to have disconnected.
+    fn is_gone(&self) -> bool {
+        false
+    }
+
+    #[doc(hidden)]
+    fn observation(&self) -> Observation {
+        Observation::default()
+    }
 }
 
 /// The header and connection details of a request.
@@ -135,6 +153,11 @@ impl CallContext {
     /// The authenticated client.
     pub fn principal(&self) -> &Principal {
         self.gone.principal()
+    }
+
+    /// What the client journal and the trace know about the request.
+    pub(crate) fn observation(&self) -> Observation {
+        self.gone.observation()
     }
 
     /// Cancels the delayed request if the client disconnects.
@@ -181,6 +204,9 @@ pub struct Broker {
     /// Injected client faults.
     #[doc(hidden)]
     pub client_faults: Arc<ClientFaults>,
+    /// The link to the client journal.
+    #[doc(hidden)]
+    pub journal: JournalLink,
     /// `None` unless an authorizer is configured.
     pub(crate) authorization: Option<Authorization>,
     /// Delayed callbacks of request handlers.
@@ -236,6 +262,7 @@ impl Broker {
             replicas,
             lifecycle,
             client_faults: Arc::default(),
+            journal: JournalLink::default(),
             creating_topics: Arc::default(),
             strays_removed: Mutex::new(false),
             joined: Mutex::new(false),

@@ -35,7 +35,7 @@ use security::acl::{Access, Operation};
 
 use crate::core::metadata_cache::MetadataCache;
 use crate::core::quotas::Meter;
-use crate::core::replica_manager::{FetchParams, FetchResult, RemovalOffsets};
+use crate::core::replica_manager::{FetchParams, FetchResult, RemovalOffsets, RequestTrace};
 use crate::core::reply::{Outcome, Responder, throttled};
 use crate::core::{Broker, CallContext};
 
@@ -114,9 +114,18 @@ pub(super) fn handle(
             reply(Outcome::Response(response.into()));
         },
     );
-    let trace = core.replicas.trace_request(|| request_info(&request, context));
+    let trace = trace(core, &request, context);
     let delayed = core.replicas.fetch_as(access, params, fetch_context, trace, on_done);
     context.cancel_with_client(delayed);
+}
+
+/// Starts the trace of a fetch, if anybody listens.
+pub(super) fn trace(
+    core: &Broker,
+    request: &FetchRequest,
+    context: &CallContext,
+) -> Option<Box<RequestTrace>> {
+    core.replicas.trace_observed(context.observation(), || request_info(request, context))
 }
 
 fn request_info(request: &FetchRequest, context: &CallContext) -> RequestInfo {

@@ -22,6 +22,7 @@ mod find_coordinator;
 mod forward;
 mod groups;
 mod init_producer_id;
+mod journal;
 mod list_config_resources;
 mod list_offsets;
 mod local_leaders;
@@ -132,7 +133,15 @@ pub fn handle_request(
     request: RequestBody,
     reply: Responder,
 ) {
-    if core.client_faults.is_active() {
+    let has_faults = core.client_faults.is_active();
+    let is_observed =
+        (has_faults || core.journal.is_on()) && journal::is_from_client(&context, &request);
+    let (context, reply) = if is_observed {
+        journal::observe(core, context, &request, reply)
+    } else {
+        (context, reply)
+    };
+    if has_faults {
         client_faults::intercept(core, context, request, reply);
     } else {
         serve(core, context, request, reply);
@@ -141,6 +150,7 @@ pub fn handle_request(
 
 /// Handles a request that has passed the client faults.
 fn serve(core: &Arc<Broker>, context: CallContext, request: RequestBody, reply: Responder) {
+    let reply = journal::observe_handler(core, &context, reply);
     if core.quotas.is_on() {
         metering::dispatch_metered(core, context, request, reply);
     } else {

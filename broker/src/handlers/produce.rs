@@ -60,8 +60,8 @@ pub(super) fn handle(
         entry.must_be_verified = must_be_verified;
     }
     let meter = context.meter.clone();
-    let trace =
-        core.replicas.trace_request(|| RequestInfo::from_client(context.client_id.as_deref()));
+    let info = || RequestInfo::from_client(context.client_id.as_deref());
+    let trace = core.replicas.trace_observed(context.observation(), info);
     let params = ProduceParams { acks, timeout, version, listener, meter, trace };
     let unverified = match &transactional_id {
         Some(_) if must_be_verified => core.replicas.begin_verification(&entries, raises_epoch),

@@ -117,7 +117,8 @@ impl RunningBroker {
         let controller = controller.map(ControllerHost::handle);
         let health = Arc::new(Health { client: client.clone(), controller });
         if let Some(agent) = services.agent {
-            super::client_faults::attach(agent, &core);
+            super::client_faults::attach(agent, &core, listeners.resetter());
+            super::agent::attach_journal(agent, &core);
         }
         let service = CoreService(core.clone(), health.clone());
         let server =

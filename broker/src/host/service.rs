@@ -14,20 +14,32 @@ use super::health::Health;
 use crate::core::reply::Outcome;
 use crate::core::{Broker, CallContext, ClientGone};
 use crate::handlers;
-use crate::network::{Cancellation, Reply, RequestContext, RequestService};
+use crate::network::{Cancellation, ConnectionInfo, Reply, RequestContext, RequestService};
 
 /// Exposes the broker as a [`RequestService`].
 pub(super) struct CoreService(pub(super) Arc<Broker>, pub(super) Arc<Health>);
 
-struct ClientConnection(Cancellation, Principal);
+struct ClientConnection {
+    id: u64,
+    cancellation: Cancellation,
+    principal: Principal,
+}
 
 impl ClientGone for ClientConnection {
     fn on_gone(&self, callback: Box<dyn FnOnce() + Send>) {
-        self.0.on_cancel(callback);
+        self.cancellation.on_cancel(callback);
     }
 
     fn principal(&self) -> &Principal {
-        &self.1
+        &self.principal
+    }
+
+    fn connection(&self) -> Option<u64> {
+        Some(self.id)
+    }
+
+    fn is_gone(&self) -> bool {
+        self.cancellation.is_cancelled()
     }
 }
 
@@ -77,12 +89,19 @@ impl RequestService for CoreService {
             peer: context.connection.peer.ip().to_string(),
             request_bytes: context.size_bytes,
             meter: None,
-            gone: Box::new(ClientConnection(context.cancellation, principal.clone())),
+            gone: Box::new(ClientConnection {
+                id: context.connection.id,
+                cancellation: context.cancellation,
+                principal: principal.clone(),
+            }),
         };
+        let client_id = context.client_id.as_deref().unwrap_or_default();
+        let is_unreachable = self.0.client_faults.is_unreachable(self.0.node.get(), client_id);
         let responder = Box::new(move |outcome| match outcome {
             Outcome::Response(response) => reply.send(response),
             Outcome::Throttled(response, throttle) => reply.send_and_mute(response, throttle),
             Outcome::NoResponse => reply.no_response(),
+            Outcome::Close if is_unreachable => reply.reset(),
             Outcome::Close => reply.close(),
         });
         if partitions_accessed(&body) > MAX_INLINE_PARTITIONS {
@@ -90,6 +109,10 @@ impl RequestService for CoreService {
         } else {
             handlers::handle_request(&self.0, context, body, responder);
         }
+    }
+
+    fn on_close(&self, connection: &ConnectionInfo, reason: &dyn std::fmt::Display) {
+        self.0.journal.on_close(connection.id, reason);
     }
 
     fn hold_connection(&self, address: IpAddr) -> Duration {

@@ -19,7 +19,7 @@ use tracing::Level;
 use super::TraceRole;
 
 /// The logger name of the event log, for `RUST_LOG`.
-pub const EVENT_LOGGER: &str = "broker::events";
+pub const EVENT_LOGGER: &str = crate::core::journal::EVENT_LOGGER;
 /// How long events are collected before they are written.
 const WINDOW: Duration = Duration::from_millis(100);
 /// More similar events than this are summarized, naming this many of them.

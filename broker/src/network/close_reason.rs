@@ -1,10 +1,11 @@
 //! Why a connection closes, and how that is logged.
 
 use std::io;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use protocol::frame::FrameError;
 use protocol::{ApiKey, EncodeError};
+use rustix::net::sockopt::set_socket_linger;
 use rustix::net::{RecvFlags, recv};
 
 use super::connection::Connection;
@@ -45,6 +46,8 @@ pub(super) enum CloseReason {
     Stopping,
     #[error("the node was killed")]
     Killed,
+    #[error("reset by a client fault")]
+    Reset,
     #[error("the TLS session keys reached their usage limit")]
     KeyLimitReached,
     #[error("invalid request: {}{}", .0, protocol_hint(.0))]
@@ -66,6 +69,13 @@ pub(super) enum CloseReason {
     Read(io::Error),
     #[error(transparent)]
     Send(#[from] SendError),
+}
+
+impl CloseReason {
+    /// Whether a TLS session is ended in an orderly way.
+    pub(super) fn allows_close_notify(&self) -> bool {
+        !matches!(self, Self::Read(_) | Self::Send(_) | Self::Killed | Self::Reset)
+    }
 }
 
 impl Connection {
@@ -106,7 +116,14 @@ impl Connection {
             }
             _ => tracing::debug!(peer = %info.peer, "closing connection: {reason}"),
         }
-        self.drain();
+        self.shared.service.on_close(info, reason);
+        match (reason, self.stream.socket()) {
+            // If this fails, the client sees an ordinary close.
+            (CloseReason::Reset, Ok(socket)) => {
+                let _ = set_socket_linger(socket, Some(Duration::ZERO));
+            }
+            _ => self.drain(),
+        }
     }
 
     /// Discards unread input so that closing the socket does not send a reset.

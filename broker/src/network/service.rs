@@ -78,6 +78,9 @@ pub trait RequestService: Send + Sync + 'static {
         Duration::ZERO
     }
 
+    /// Reports that a connection is closing.
+    fn on_close(&self, _connection: &ConnectionInfo, _reason: &dyn std::fmt::Display) {}
+
     /// Reports a disk error, as opposed to a client error, while sending `region` (F08). The
     /// connection is closed.
     fn on_disk_error(&self, _region: &Arc<dyn FileRegion>, _error: &io::Error) {}

@@ -37,6 +37,13 @@ pub(super) fn explain(what: &What) -> (String, Option<String>) {
             let waited = duration(waited_us.div_ceil(1000));
             (format!("the fetch was parked for {waited}, until {}", reason.text()), Some("F04"))
         }
+        (Event::ProduceAnswered { .. }, _) if why == Why::FaultInjected => (
+            "the records are in the log, but a client fault replaced the response".to_owned(),
+            None,
+        ),
+        _ if why == Why::FaultInjected && event.is_request() => {
+            ("a client fault failed the request".to_owned(), None)
+        }
         (
             Event::ProduceRefused { error_code, .. } | Event::ProduceAnswered { error_code, .. },
             _,

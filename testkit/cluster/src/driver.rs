@@ -3,11 +3,15 @@
 use std::sync::LazyLock;
 use std::time::{Duration, Instant, SystemTime};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
+use broker::host::agent::EXPIRE;
 use parking_lot::Mutex;
 use protocol::ResponseBody;
 use storage::{DynDisk, RealDisk};
-use testkit_model::driver::{LinkFault, NodeFiles, NodeOperation, Pending, Process, Request};
+use testkit_model::driver::{
+    Expiry, LinkFault, NodeFiles, NodeOperation, Pending, Process, Request,
+};
+use testkit_model::journal::Journal;
 use testkit_model::{
     Action, BackendKind, ClientFault, Driver, Engine, Error, ErrorKind, Outcome, Snapshot,
 };
@@ -17,6 +21,8 @@ use crate::{Cluster, FaultId, Faults, KafkaCluster, LinkFilter, NodeId, NodeStat
 
 /// A sleep checks this often whether the cluster is shutting down.
 const SLEEP_SLICE: Duration = Duration::from_millis(50);
+/// The time that a coordinator gets to fire a timeout, before the engine tries again.
+const EXPIRE_TIMEOUT: Duration = Duration::from_secs(5);
 
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 
@@ -181,6 +187,9 @@ impl Driver for ClusterDriver<'_> {
     }
 
     fn check(&mut self, action: &Action) -> Result<(), Error> {
+        if matches!(action, Action::ChangeAddress(_)) {
+            self.with(|cluster| cluster.check_movable())?;
+        }
         self.with(|cluster| cluster.supervisor.check_supported(action))
     }
 
@@ -261,8 +270,27 @@ impl Driver for ClusterDriver<'_> {
         }
     }
 
+    fn has_response(&mut self, pending: &Pending) -> bool {
+        crate::exchange::has_response(pending)
+    }
+
     fn delayed_fetches(&mut self, node: NodeId) -> Option<usize> {
         self.with(|cluster| cluster.metrics(node)).ok()?.delayed_fetches()
+    }
+
+    fn expire(&mut self, node: NodeId, expiry: &Expiry) -> Result<Vec<String>> {
+        let agents =
+            self.with(|it| require_faults(it).and_then(|()| it.supervisor.agents().cloned()))?;
+        let mut responses = agents.call_all(&[node], EXPIRE, expiry, EXPIRE_TIMEOUT);
+        responses.remove(&node).context("no response")?
+    }
+
+    fn change_address(&mut self, node: NodeId, restore: bool) -> Result<String> {
+        self.with(|cluster| {
+            // Nothing may change unless the node can start again.
+            check_operation(cluster, node, NodeOperation::Start)?;
+            cluster.change_address(node, restore)
+        })
     }
 
     fn add_link_fault(&mut self, fault: LinkFault) -> Result<u64> {
@@ -272,6 +300,17 @@ impl Driver for ClusterDriver<'_> {
 
     fn add_client_fault(&mut self, fault: &ClientFault) -> Result<u64> {
         self.with(|cluster| require_faults(cluster).and_then(|()| cluster.add_client_fault(fault)))
+    }
+
+    fn start_journal(&mut self) -> Result<Journal> {
+        self.with(|cluster| {
+            require_faults(cluster)?;
+            cluster.supervisor.agents()?.start_journal(|| START.elapsed())
+        })
+    }
+
+    fn journal(&mut self) -> Option<Journal> {
+        self.with(|cluster| cluster.supervisor.agents().ok()?.journal())
     }
 
     fn hits(&mut self, id: u64) -> Option<u64> {

@@ -8,11 +8,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Result;
+#[doc(hidden)]
+pub use broker::core::coordinators::expiry::Expiry;
 use protocol::{RequestBody, ResponseBody, Uuid};
 use replication::trace::Event;
 use storage::DynDisk;
 
 use crate::action::Plane;
+use crate::journal::Journal;
 use crate::snapshot::State;
 use crate::{Action, BackendKind, ClientFault, Error, ErrorKind, MessageType, NodeId, Snapshot};
 
@@ -238,6 +241,17 @@ pub trait Driver {
         Vec::new()
     }
 
+    /// Turns the client journal on, unless it is on already, and returns it. Brokers that start
+    /// later report to it too.
+    fn start_journal(&mut self) -> Result<Journal> {
+        unsupported(self.kind(), "the client journal")
+    }
+
+    /// The client journal, if it is on.
+    fn journal(&mut self) -> Option<Journal> {
+        None
+    }
+
     /// Checks the invariants that need a view inside the nodes, rereading every log.
     fn check_invariants(&mut self) -> Result<()> {
         Ok(())
@@ -250,6 +264,19 @@ pub trait Driver {
 
     /// Performs an operation on a node's process or disk.
     fn operate(&mut self, node: NodeId, operation: NodeOperation) -> Result<()>;
+
+    /// Fires timeouts on the coordinator `node`, and returns the ids that expired. The engine
+    /// retries after any error that is not an [`Error`].
+    #[doc(hidden)]
+    fn expire(&mut self, _node: NodeId, _expiry: &Expiry) -> Result<Vec<String>> {
+        unsupported(self.kind(), "expiring members and transactions")
+    }
+
+    /// Gives a broker that is down a new client address for its next start, or with `restore` its
+    /// original one. Returns the address that it will advertise.
+    fn change_address(&mut self, _node: NodeId, _restore: bool) -> Result<String> {
+        unsupported(self.kind(), "changing a broker's address")
+    }
 
     /// Injects a network fault and returns its id.
     fn add_link_fault(&mut self, _fault: LinkFault) -> Result<u64> {

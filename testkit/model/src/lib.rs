@@ -10,11 +10,13 @@
 pub mod action;
 mod backend_kind;
 mod client_fault;
+mod compat;
 mod condition;
 pub mod config;
 pub mod driver;
 mod engine;
 mod error;
+pub mod journal;
 mod ledger;
 pub mod log_files;
 mod message;
@@ -36,7 +38,7 @@ pub use client_fault::{
 };
 pub use condition::{Condition, Role, Who};
 pub use driver::Driver;
-pub use engine::{Engine, Observer, Progress};
+pub use engine::{CommittedRead, Engine, Observer, OpenTransaction, Progress};
 pub use error::{Error, ErrorKind};
 pub use ledger::{Ledger, Tally};
 pub use message::MessageType;

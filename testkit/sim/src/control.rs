@@ -32,6 +32,7 @@ impl Simulation {
         ensure!(node.running.is_none(), "node {id} is already running");
         node.start(&self.setup, &self.trace)?;
         self.install_client_faults(id);
+        self.connect_journal(id);
         self.emit(id, Event::NodeStarted { started: id, why: Why::OperatorRequest });
         self.settle(id, Woken::BOTH)
     }
@@ -182,6 +183,9 @@ impl Simulation {
         node.busy_until = Instant::ZERO;
         node.cleaner_crash = None;
         node.backlog.clear();
+        if let Some(journal) = &self.journal {
+            journal.on_node_stopped(id.get());
+        }
         process.connections.all_gone();
         drop(process);
         self.forget_replicas(id);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use broker::core::CallContext;
+use broker::core::client_faults::INTERNAL_CLIENT_ID;
 use broker::core::host::CallError;
 use controller::node::{CallOutcome, MetadataRead, ReplyToken};
 use controller::records::{MetadataSnapshot, decode_batch};
@@ -128,7 +129,10 @@ impl Simulation {
     pub(super) fn on_request(&mut self, id: NodeId, from: Address, rpc: u64, request: RpcRequest) {
         let now = self.nodes[&id].clock.read();
         let is_broker = self.nodes[&id].is_broker();
-        let client_id = self.client_faults.client_id(from, rpc);
+        let client_id = match from {
+            Address::Node(_) if self.journal.is_some() => INTERNAL_CLIENT_ID.to_owned(),
+            _ => self.client_faults.client_id(from, rpc),
+        };
         let Some(process) = self.process(id) else {
             return;
         };

@@ -9,8 +9,9 @@ use storage::DynDisk;
 use testkit_client::{CLIENT_ID, INTERNAL_CLIENT_ID};
 use testkit_model::action::Plane;
 use testkit_model::driver::{
-    LinkEffect, LinkFault, NodeFiles, NodeOperation, Pending, Process, Request, TraceEvent,
+    Expiry, LinkEffect, LinkFault, NodeFiles, NodeOperation, Pending, Process, Request, TraceEvent,
 };
+use testkit_model::journal::Journal;
 use testkit_model::snapshot::State;
 use testkit_model::{
     Action, BackendKind, ClientFault, Driver, Engine, Error, ErrorKind, MessageType, Outcome,
@@ -20,6 +21,7 @@ use testkit_model::{
 use super::disk::CrashKind;
 use super::network::{HoldId, MessageClass, MessageKind, Pattern, RpcOutcome};
 use super::node::log_dir;
+use super::settle::Woken;
 use super::world::Simulation;
 
 /// How far a wait advances when no event is due, as when all nodes are down.
@@ -291,6 +293,28 @@ impl Driver for SimDriver<'_> {
         }
     }
 
+    fn expire(&mut self, node: i32, expiry: &Expiry) -> Result<Vec<String>> {
+        let _bugs = replication::bugs::SimulationScope::enter();
+        let coordinator = self.0.node(NodeId(node));
+        let process = coordinator.running().filter(|_| coordinator.is_responsive());
+        let expired = process.context("it is not running")?.broker.expire(expiry);
+        self.0.settle(NodeId(node), Woken { controller: false, broker: true })?;
+        expired.map_err(anyhow::Error::msg)
+    }
+
+    /// Only Metadata responses show the address, since messages are routed by node id.
+    fn change_address(&mut self, node: i32, restore: bool) -> Result<String> {
+        let original = self.0.setup().resolve_node(node)?.listeners.advertised;
+        let config = &mut self.0.nodes.get_mut(&NodeId(node)).context("no such node")?.config;
+        let endpoint = config.listeners.advertised.first_mut().context("not a broker")?;
+        match original.into_iter().next().filter(|_| restore) {
+            Some(original) => *endpoint = original,
+            // The port after a broker's is its controller's.
+            None => endpoint.port = endpoint.port.checked_add(2).context("no port is left")?,
+        }
+        Ok(format!("{}:{}", endpoint.host, endpoint.port))
+    }
+
     fn add_link_fault(&mut self, fault: LinkFault) -> Result<u64> {
         let mut handles = Vec::new();
         for (from, to) in self.links(&fault) {
@@ -323,13 +347,21 @@ impl Driver for SimDriver<'_> {
         self.0.inject_client_fault(fault)
     }
 
+    fn start_journal(&mut self) -> Result<Journal> {
+        Ok(self.0.start_journal())
+    }
+
+    fn journal(&mut self) -> Option<Journal> {
+        self.0.journal.clone()
+    }
+
     fn hits(&mut self, id: u64) -> Option<u64> {
         self.0.fault_hits(id)
     }
 
     fn remove_fault(&mut self, id: u64, lost: bool) -> Result<()> {
         let Some((fault, handles)) = self.0.actions.links.remove(&id) else {
-            return self.0.remove_client_fault(id).map(drop);
+            return self.0.release_client_fault(id, lost).map(drop);
         };
         if fault.effect == LinkEffect::Cut {
             self.unblock(&fault);

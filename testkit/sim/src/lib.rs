@@ -30,7 +30,7 @@
 //! | `driver` | the primitives behind [`Simulation::perform`] |
 //! | `network`, `disk`, `quorum_storage`, `clock`, `random` | the simulated environment |
 //! | `clients` | producers, consumers and group members |
-//! | `client_faults` | faults in the requests of those clients |
+//! | `client_faults`, `journal` | faults in the requests of those clients; the client journal |
 //! | `observe`, `acknowledgements`, `violations` | feed node state and writes to the invariant checker; list its findings |
 //! | `run` | generates, executes and shrinks random runs |
 //! | `trace_lines` | writes the trace as JSON Lines |
@@ -50,6 +50,7 @@ pub mod disk;
 mod disk_actions;
 mod disk_jobs;
 mod driver;
+mod journal;
 mod links;
 mod network;
 mod node;

@@ -186,6 +186,11 @@ impl Connections {
         self.waiting.lock().remove(&request);
     }
 
+    /// The RPC ids of the requests that have not completed.
+    pub(super) fn open_requests(&self) -> Vec<u64> {
+        self.waiting.lock().keys().copied().collect()
+    }
+
     /// Runs the disconnect callbacks of one request.
     pub(super) fn gone(&self, request: u64) {
         let callbacks = self.waiting.lock().remove(&request);
@@ -212,6 +217,10 @@ pub(super) struct Connection {
 }
 
 impl ClientGone for Connection {
+    fn is_gone(&self) -> bool {
+        !self.connections.waiting.lock().contains_key(&self.request)
+    }
+
     fn on_gone(&self, callback: Box<dyn FnOnce() + Send>) {
         let mut waiting = self.connections.waiting.lock();
         match waiting.get_mut(&self.request) {

@@ -72,6 +72,14 @@ fn reader_name(reader: NodeId) -> String {
     if reader.get() < 0 { "consumer".into() } else { format!("b{reader}") }
 }
 
+/// What a client fault made a client get.
+fn injected(error_code: i16) -> &'static str {
+    match ErrorCode::from_code(error_code) {
+        ErrorCode::NetworkException => "no response",
+        error => error.kafka_name(),
+    }
+}
+
 fn nodes(nodes: &Nodes) -> String {
     let ids: Vec<String> = nodes.0.iter().map(ToString::to_string).collect();
     format!("{{{}}}", ids.join(","))
@@ -126,6 +134,15 @@ fn summarize(event: &Event) -> Option<(String, bool)> {
         }
         Event::LogRecovered { log_end, high_watermark, .. } => {
             broker(format!("recover LEO {log_end} HW {high_watermark}"))
+        }
+        Event::ProduceAnswered { base_offset, error_code, why: Why::FaultInjected, .. } => {
+            broker(format!("fault: write at {base_offset} gets {}", injected(*error_code)))
+        }
+        Event::ProduceRefused { error_code, why: Why::FaultInjected, .. } => {
+            broker(format!("fault: write gets {}", injected(*error_code)))
+        }
+        Event::RequestRefused { error_code, why: Why::FaultInjected, .. } => {
+            broker(format!("fault: client gets {}", injected(*error_code)))
         }
         Event::NodeStarted { .. } => broker("start".into()),
         Event::NodeStopped { .. } => broker("stopped".into()),

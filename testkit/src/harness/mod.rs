@@ -22,10 +22,12 @@
 //! # anyhow::Ok(())
 //! ```
 
+mod consumers;
 mod control;
 mod events;
 mod fetch;
 mod host;
+mod journal;
 #[cfg(feature = "host")]
 mod real;
 pub(crate) mod recording;
@@ -351,6 +353,7 @@ impl<H: Host + ?Sized> Harness<H> {
         if self.history.loses_data {
             self.watcher.allow_data_loss();
         }
+        self.watcher.allow_injected_corruption();
         // There is nothing to check while no replica responds.
         let report = self.watcher.poll_brokers(addresses).unwrap_or_default();
         report.violations.into_iter().next().map_or(Ok(()), |violation| Err(violation.into()))

@@ -29,6 +29,11 @@ impl TraceTail {
         self.file.path()
     }
 
+    /// The current time on the clock of the events.
+    pub(super) fn elapsed(&self) -> Duration {
+        UNIX_EPOCH.elapsed().unwrap_or_default().saturating_sub(self.started)
+    }
+
     /// Returns the events written since the last call, with times relative to the file's creation.
     pub(super) fn new_events(&mut self) -> Vec<TraceEvent> {
         // After a read error, the next call picks up the remaining bytes.

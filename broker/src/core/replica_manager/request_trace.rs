@@ -1,5 +1,5 @@
 //! The trace of a request, and the events that report a produce response or a rejected query. A
-//! request has a trace only while a sink listens, so otherwise none of this code runs.
+//! request has a trace only while a sink or the journal listens, so otherwise none of this code runs.
 
 use std::ops::Range;
 
@@ -8,12 +8,14 @@ use replication::time::Instant;
 use replication::trace::{Event, RequestInfo, Why};
 
 use super::ReplicaManager;
+use crate::core::journal::Observation;
 
 /// A request that is being traced.
 #[derive(Debug)]
 pub(crate) struct RequestTrace {
     pub(super) info: RequestInfo,
     arrived: Instant,
+    observation: Observation,
     /// Whether the request has entered a purgatory.
     pub(super) is_delayed: bool,
     /// The batches that a produce has appended.
@@ -56,9 +58,24 @@ impl ReplicaManager {
         &self,
         info: impl FnOnce() -> RequestInfo,
     ) -> Option<Box<RequestTrace>> {
-        self.host.trace.traces_requests().then(|| {
+        self.trace_observed(Observation::default(), info)
+    }
+
+    /// Like [`Self::trace_request`]. If the request is observed, its events go to `observation`.
+    pub(crate) fn trace_observed(
+        &self,
+        observation: Observation,
+        info: impl FnOnce() -> RequestInfo,
+    ) -> Option<Box<RequestTrace>> {
+        (observation.is_active() || self.host.trace.traces_requests()).then(|| {
             let (info, arrived) = (info(), self.now().monotonic);
-            Box::new(RequestTrace { info, arrived, is_delayed: false, batches: Vec::new() })
+            Box::new(RequestTrace {
+                info,
+                arrived,
+                observation,
+                is_delayed: false,
+                batches: Vec::new(),
+            })
         })
     }
 
@@ -74,7 +91,12 @@ impl ReplicaManager {
             let (partition, requester) = (partition.clone(), NodeId(requester.max(-1)));
             let event =
                 Event::RequestRefused { partition, requester, error_code: error.code(), why };
-            self.emit_request(event, &RequestInfo::default());
+            self.host.trace.emit_request(
+                self.now(),
+                self.config.node,
+                event,
+                &RequestInfo::default(),
+            );
         }
     }
 
@@ -86,7 +108,7 @@ impl ReplicaManager {
     ) {
         let why = Why::of_error(error).unwrap_or(Why::AppendedByLeader);
         let (partition, error_code) = (partition.clone(), error.code());
-        self.emit_request(Event::ProduceRefused { partition, error_code, why }, &trace.info);
+        self.emit_request(Event::ProduceRefused { partition, error_code, why }, trace);
     }
 
     /// `error_at` returns the error of the outcome with that index.
@@ -96,7 +118,9 @@ impl ReplicaManager {
         error_at: impl Fn(usize) -> ErrorCode,
     ) {
         trace.info.waited_us = trace.waited_us(self.now().monotonic);
-        for TracedBatch { at, partition, base_offset, end_offset, acks } in trace.batches {
+        for TracedBatch { at, partition, base_offset, end_offset, acks } in
+            std::mem::take(&mut trace.batches)
+        {
             let error = error_at(at);
             let why = match error {
                 ErrorCode::None => Why::AcksSatisfied,
@@ -105,11 +129,15 @@ impl ReplicaManager {
             trace.info.end_offset = Some(end_offset.get());
             let error_code = error.code();
             let event = Event::ProduceAnswered { partition, base_offset, acks, error_code, why };
-            self.emit_request(event, &trace.info);
+            self.emit_request(event, &trace);
         }
     }
 
-    pub(super) fn emit_request(&self, event: Event, request: &RequestInfo) {
-        self.host.trace.emit_request(self.now(), self.config.node, event, request);
+    pub(super) fn emit_request(&self, event: Event, trace: &RequestTrace) {
+        if trace.observation.is_active() {
+            trace.observation.defer(event, &trace.info);
+        } else {
+            self.host.trace.emit_request(self.now(), self.config.node, event, &trace.info);
+        }
     }
 }

@@ -1,11 +1,12 @@
 //! The node's end of the agent link: a private loopback connection to the supervisor of a test
-//! cluster, which carries the node's own view, trace events, client faults and disk faults. It exists only if
-//! `highwater.agent.address` is set, and network faults do not affect it.
+//! cluster, which carries the node's own view, trace events, the client journal, client faults and
+//! disk faults. It exists only if `highwater.agent.address` is set, and network faults do not affect it.
 //!
 //! The node sends its token, and the supervisor responds with the state that it has published for
 //! the node. This happens before the node opens its disks, so a restarted node starts with its
 //! faults active. From then on, either side sends requests.
 
+mod journal;
 pub mod link;
 mod trace;
 mod view;
@@ -24,6 +25,8 @@ use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
+pub use self::journal::JOURNAL;
+pub(super) use self::journal::attach_journal;
 use self::link::{Connection, Handler, Link, MAX_BODY_BYTES, Request, decode, encode};
 use self::trace::TraceQueue;
 pub use self::trace::{StreamedEvent, TRACE, TraceBatch};

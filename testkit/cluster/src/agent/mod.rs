@@ -2,6 +2,7 @@
 //!
 //! Each start of a node gets a new random token, which both authenticates and identifies it.
 
+mod journal;
 #[cfg(test)]
 mod tests;
 
@@ -19,6 +20,7 @@ use broker::host::agent::{ADDRESS_KEY, PUBLISH, State, TOKEN_KEY};
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use testkit_model::journal::Journal;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
 
@@ -50,6 +52,7 @@ pub(crate) struct Agents {
     /// The published values. Locked only while `peers` is.
     state: Arc<Mutex<State>>,
     handlers: Arc<Mutex<BTreeMap<&'static str, Handler<NodeId>>>>,
+    journal: Arc<Mutex<Option<Journal>>>,
 }
 
 impl fmt::Debug for Agents {
@@ -74,6 +77,7 @@ impl AgentServer {
             peers: Arc::default(),
             state: Arc::default(),
             handlers: Arc::default(),
+            journal: Arc::default(),
         };
         let runtime = single_worker_runtime("agent-links")?;
         let listener = listen_on(&runtime, listener)?;
@@ -212,7 +216,9 @@ impl Agents {
         let token = tokio::time::timeout(HANDSHAKE_TIMEOUT, connection.read_line(MAX_TOKEN_BYTES));
         let (node, state, driver) = self.register(&token.await.ok()?.ok()?)?;
         connection.write_line(&state).await.ok()?;
-        driver.run(connection, Box::new(move |request| self.on_request(node, request))).await;
+        let agents = self.clone();
+        driver.run(connection, Box::new(move |request| agents.on_request(node, request))).await;
+        self.journal()?.on_node_stopped(node);
         Some(())
     }
 

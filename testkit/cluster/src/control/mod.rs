@@ -8,6 +8,7 @@
 mod client;
 mod compat;
 mod error;
+mod journal;
 mod openapi;
 mod operations;
 mod requests;

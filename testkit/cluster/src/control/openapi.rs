@@ -79,13 +79,13 @@ fn entry(operation: &Operation, schemas: &mut Schemas) -> Value {
         let schema = json!({ "type": "integer", "format": "int64", "minimum": 0 });
         json!({ "name": "id", "in": "path", "required": true, "schema": schema })
     });
-    let flag = operation.flag.map(|(name, text)| {
-        json!({ "name": name, "in": "query", "description": text, "schema": { "type": "boolean" } })
+    let query = operation.query.map(|(name, kind, text)| {
+        json!({ "name": name, "in": "query", "description": text, "schema": { "type": kind } })
     });
     let mut entry = json!({
         "summary": summary.replace('\n', " "),
         "description": details,
-        "parameters": Value::from_iter(id.into_iter().chain(flag)),
+        "parameters": Value::from_iter(id.into_iter().chain(query)),
         "responses": { "200": response("Success.", &(operation.response)(schemas)) },
     });
     if let Some(schema) = &operation.body {

@@ -45,8 +45,8 @@ pub(super) struct Operation {
     pub handler: Handler,
     /// A summary, and optionally more paragraphs.
     pub description: &'static str,
-    /// The name and description of a boolean query parameter.
-    pub flag: Option<(&'static str, &'static str)>,
+    /// The name, JSON type and description of a query parameter.
+    pub query: Option<(&'static str, &'static str, &'static str)>,
     /// The schema of the request body.
     pub body: Option<Value>,
     /// Defines the schema of the response, and returns a reference to it.
@@ -62,11 +62,11 @@ impl Operation {
         description: &'static str,
     ) -> Self {
         let (path, response) = (path.to_owned(), openapi::define::<R>);
-        Self { method, path, handler, description, flag: None, body: None, response }
+        Self { method, path, handler, description, query: None, body: None, response }
     }
 
     fn flag(self, name: &'static str, description: &'static str) -> Self {
-        Self { flag: Some((name, description)), ..self }
+        Self { query: Some((name, "boolean", description)), ..self }
     }
 
     pub fn body(self, schema: Value) -> Self {
@@ -101,6 +101,7 @@ pub(super) fn all() -> Vec<Operation> {
         Operation::new::<Outcome>("POST", &path, named_action, &spec.description)
             .body(spec.schema.clone())
     }));
+    all.extend(super::journal::operations());
     all.extend(super::compat::operations());
     all
 }

@@ -32,7 +32,7 @@ impl ReplicaManager {
         fetch.bytes = results.iter().map(|result| result.records.len()).sum();
         fetch.completion = completion;
         for event in events {
-            self.emit_request(event, &trace.info);
+            self.emit_request(event, &trace);
         }
     }
 }
