@@ -53,12 +53,15 @@ install_target() {
 
 pip_install() { "$PYTHON_BIN/pip" install --quiet --disable-pip-version-check "$@"; }
 
-# The linters and the browser test runner of the lab's page.
-install_web_tools() {
+# Installs the locked dependencies of the package in the directory $1.
+npm_install() {
     require node:nodejs npm
-    [ lab/web/node_modules/.package-lock.json -nt lab/web/package-lock.json ] ||
-        npm ci --no-audit --no-fund --prefix lab/web
+    [ "$1/node_modules/.package-lock.json" -nt "$1/package-lock.json" ] ||
+        npm ci --no-audit --no-fund --prefix "$1"
 }
+
+# The linters and the browser test runner of the lab's page.
+install_web_tools() { npm_install lab/web; }
 
 # Prints the path of the debug binary. Building it with the tests' features reuses their build.
 highwater_binary() {
@@ -66,13 +69,18 @@ highwater_binary() {
         realpath "${CARGO_TARGET_DIR:-target}/debug/highwater"
 }
 
-# The external programs that ignored tests run, except Java.
-install_clients() {
-    require kcat strace ip:iproute2 python3 node:nodejs npm
+install_python_clients() {
+    require python3
     python3 -c 'import ensurepip' 2>/dev/null || apt_install python3-venv
     [ -x "$PYTHON_BIN/pip" ] || python3 -m venv target/python-clients
     pip_install 'kafka-python==3.0.*' 'confluent-kafka==2.16.*' 'aiokafka==0.14.*' \
         lz4 zstandard python-snappy
+}
+
+# The external programs that ignored tests run, except Java.
+install_clients() {
+    require kcat strace ip:iproute2 node:nodejs npm
+    install_python_clients
     [ -d target/node-clients/node_modules/kafkajs ] ||
         npm install --no-audit --no-fund --prefix target/node-clients 'kafkajs@2.2'
 }

@@ -1,0 +1,50 @@
+import java.time.Duration;
+import java.util.List;
+import org.apache.kafka.clients.consumer.Consumer;
+import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.KafkaException;
+import org.apache.kafka.common.errors.ProducerFencedException;
+
+/** A service that copies orders to invoices in transactions, and carries on after an abort. */
+public final class AbortWithoutRewind {
+    public static void main(String[] arguments) {
+        try (var producer = Common.producer("transactional.id", "billing");
+                var consumer = Common.subscribe("orders")) {
+            producer.initTransactions();
+            while (true) {
+                var orders = consumer.poll(Duration.ofSeconds(1));
+                if (orders.isEmpty()) {
+                    continue;
+                }
+                try {
+                    producer.beginTransaction();
+                    for (var order : orders) {
+                        producer.send(new ProducerRecord<>("invoices", order.key(), order.value()));
+                    }
+                    producer.sendOffsetsToTransaction(orders.nextOffsets(), consumer.groupMetadata());
+                    producer.commitTransaction();
+                } catch (ProducerFencedException fenced) {
+                    throw fenced;
+                } catch (KafkaException error) {
+                    System.err.println("aborting: " + error);
+                    // Bug: an abort leaves the consumer's position after the aborted orders.
+                    producer.abortTransaction();
+                    if (Common.isRepaired(arguments)) {
+                        rewind(consumer);
+                    }
+                }
+            }
+        }
+    }
+
+    private static void rewind(Consumer<String, String> consumer) {
+        var committed = consumer.committed(consumer.assignment());
+        for (var partition : consumer.assignment()) {
+            if (committed.get(partition) == null) {
+                consumer.seekToBeginning(List.of(partition));
+            } else {
+                consumer.seek(partition, committed.get(partition));
+            }
+        }
+    }
+}

@@ -1,0 +1,31 @@
+// A service that copies orders to invoices exactly once, with KafkaJS. It exits on any error.
+
+import { kafka, subscribe } from "./common.js";
+
+const producer = kafka.producer({
+  transactionalId: "billing",
+  idempotent: true,
+  maxInFlightRequests: 1,
+});
+await producer.connect();
+const consumer = await subscribe("orders");
+
+await consumer.run({
+  autoCommit: false,
+  eachMessage: async ({ topic, partition, message: { key, value, offset } }) => {
+    try {
+      const transaction = await producer.transaction();
+      await transaction.send({ topic: "invoices", messages: [{ key, value }] });
+      const partitions = [{ partition, offset: `${BigInt(offset) + 1n}` }];
+      await transaction.sendOffsets({
+        consumerGroupId: "billing",
+        topics: [{ topic, partitions }],
+      });
+      await transaction.commit();
+    } catch (error) {
+      // The next instance ends the transaction, and resumes at the committed offsets.
+      console.error(error);
+      process.exit(1);
+    }
+  },
+});

@@ -1,0 +1,224 @@
+"""Checks that `highwater explore` finds every planted bug, and nothing in the correct programs.
+
+The parts are:
+  bugs     searches each faulty program with the default options, and replays every finding three
+           times as it is and once with the repair
+  correct  divides --runs among the repaired programs and the copiers
+  busy     does the same with another seed, while every core is busy
+"""
+
+import argparse
+import json
+import math
+import os
+import shlex
+import shutil
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+HERE = Path(__file__).resolve().parent
+PARTS = ("bugs", "correct", "busy")
+REPLAYS = 3
+
+
+@dataclass(frozen=True)
+class Program:
+    name: str
+    file: str | None = "copier.yaml"
+    guarantee: str = "at-least-once"
+    # The violation that the planted bug causes. A copier has none.
+    violation: str | None = None
+    has_database: bool = False
+
+    def command(self, *, repaired: bool) -> list[str]:
+        """The options that searches and replays share, and the program."""
+        words = ["--", str(HERE / "run"), self.name]
+        if self.has_database:
+            table = shlex.join([sys.executable, str(HERE / "python/invoice_table.py")])
+            hooks = [f"--{action}={table} {action} invoices.db" for action in ("reset", "check")]
+            words = [*hooks, *words, "invoices.db"]
+        return [*words, "--repaired"] if repaired else words
+
+
+PROGRAMS = [
+    Program("commit_before_flush.py", violation="lost"),
+    Program("auto_commit.py", violation="lost"),
+    Program("ignored_delivery_errors.py", file=None, violation="lost"),
+    Program("acks_one.py", file=None, violation="lost"),
+    Program("database_after_commit.py", violation="check-failed", has_database=True),
+    Program("OffsetsOutsideTransaction.java", guarantee="exactly-once", violation="duplicated"),
+    Program("AbortWithoutRewind.java", guarantee="exactly-once", violation="lost"),
+    Program("ReorderedRetries.java", file=None, violation="reordered"),
+    Program("swallowed_exception.js", violation="lost"),
+    Program("duplicated_retries.js", file=None, guarantee="exactly-once", violation="duplicated"),
+    Program("StreamsCopier.java", guarantee="exactly-once"),
+    Program("librdkafka_copier.py", guarantee="exactly-once"),
+    Program("aiokafka_copier.py", guarantee="exactly-once"),
+    Program("kafkajs_copier.js", guarantee="exactly-once"),
+    Program("franz_copier.go", guarantee="exactly-once"),
+]
+
+
+class ProofError(Exception):
+    """A program did not get the result that it should."""
+
+
+@dataclass(frozen=True)
+class Workspace:
+    """Runs Highwater in a directory that keeps its output."""
+
+    binary: Path
+    directory: Path
+
+    def at(self, name: str) -> "Workspace":
+        """An empty subdirectory."""
+        directory = self.directory / name
+        shutil.rmtree(directory, ignore_errors=True)
+        directory.mkdir(parents=True)
+        return replace(self, directory=directory)
+
+    def run(self, arguments: list[str]) -> int:
+        with (self.directory / "stdout").open("w") as out:
+            with (self.directory / "stderr").open("w") as err:
+                command = [str(self.binary), *arguments]
+                return subprocess.call(command, cwd=self.directory, stdout=out, stderr=err)
+
+    def explore(self, program: Program, options: list[str], *, repaired: bool) -> dict[str, Any]:
+        file = [str(HERE / program.file)] if program.file else []
+        options = [*file, "--guarantee", program.guarantee, "--json", *options]
+        status = self.run(["explore", *options, *program.command(repaired=repaired)])
+        if status not in (0, 1):
+            raise ProofError(f"the search exited with {status}")
+        summary: dict[str, Any] = json.loads((self.directory / "stdout").read_text())
+        if status != bool(summary["findings"]):
+            raise ProofError(f"exit status {status} with {len(summary['findings'])} findings")
+        return summary
+
+    def fails(self, file: Path, program: Program, *, repaired: bool) -> bool:
+        """Replays a finding. A run that fails for another reason than its output is an error."""
+        command = program.command(repaired=repaired)
+        status = self.run(["scenario", "run", str(file), "--real", *command])
+        printed = "".join((self.directory / name).read_text() for name in ("stdout", "stderr"))
+        if status != 0 and (status != 1 or "expected record" not in printed):
+            raise ProofError(f"{self.directory.name} ended without a verdict on the output")
+        return status == 1
+
+
+def find_bug(workspace: Workspace, program: Program, options: list[str]) -> str:
+    started = time.monotonic()
+    summary = workspace.explore(program, options, repaired=False)
+    seconds = time.monotonic() - started
+    findings = summary["findings"]
+    if program.violation not in [finding["kind"] for finding in findings]:
+        raise ProofError(f"no '{program.violation}' finding in {summary['coverage']['runs']} runs")
+    first = min(finding["seconds"] for finding in findings)
+    lines = [
+        f"first finding at {first:.0f} s, {summary['coverage']['runs']} runs in {seconds:.0f} s"
+    ]
+    for finding in findings:
+        failures = replay(workspace, program, f"finding-{finding['number']}")
+        lines.append(f"{finding['title']} (fails {failures} of {REPLAYS} replays, passes repaired)")
+    return "\n    ".join(lines)
+
+
+def replay(workspace: Workspace, program: Program, finding: str) -> int:
+    """Returns how many replays failed."""
+    file = workspace.directory / "findings" / f"{finding}.yaml"
+
+    def fails(attempt: int) -> bool:
+        name = f"replay-{attempt}" if attempt else "repaired"
+        return workspace.at(f"{finding}-{name}").fails(file, program, repaired=not attempt)
+
+    with ThreadPoolExecutor(REPLAYS + 1) as pool:
+        repair_fails, *results = pool.map(fails, range(REPLAYS + 1))
+    if sum(results) < 2:
+        raise ProofError(f"{finding} fails only {sum(results)} of {REPLAYS} replays")
+    if repair_fails:
+        raise ProofError(f"{finding} also fails with the repair")
+    return sum(results)
+
+
+def find_nothing(workspace: Workspace, program: Program, runs: int, seed: int) -> tuple[str, int]:
+    """Returns the result, and how many runs passed with all their faults hit."""
+    started = time.monotonic()
+    options = ["--runs", str(runs), "--seed", str(seed)]
+    summary = workspace.explore(program, options, repaired=program.violation is not None)
+    if summary["findings"]:
+        raise ProofError("; ".join(finding["title"] for finding in summary["findings"]))
+    coverage = summary["coverage"]
+    if coverage["passed"] * 2 < runs:
+        raise ProofError(f"only {coverage['passed']} of {runs} runs tested anything")
+    counts = ", ".join(f"{coverage[key]} {key}" for key in ("passed", "not_hit", "inconclusive"))
+    return f"no finding: {counts} in {time.monotonic() - started:.0f} s", coverage["passed"]
+
+
+@contextmanager
+def busy_cores(count: int) -> Iterator[None]:
+    # A loop also ends if this process is killed.
+    loop = f"import os\nwhile os.getppid() == {os.getpid()}: pass"
+    processes = [subprocess.Popen([sys.executable, "-c", loop]) for _ in range(count)]
+    try:
+        yield
+    finally:
+        for process in processes:
+            process.kill()
+            process.wait()
+
+
+def run_part(part: str, root: Workspace, programs: list[Program], args: argparse.Namespace) -> int:
+    """Returns the number of programs with a wrong result."""
+    started, failures, passed = time.monotonic(), 0, 0
+    for index, program in enumerate(programs):
+        workspace = root.at(f"{part}/{program.name}")
+        try:
+            if part == "bugs":
+                result = find_bug(workspace, program, ["--max-findings=1"] if args.first else [])
+            else:
+                # A run that tested nothing does not count, so later programs make up for it.
+                runs = max(1, math.ceil((args.runs - passed) / (len(programs) - index)))
+                result, count = find_nothing(workspace, program, runs, seed=PARTS.index(part))
+                passed += count
+        except ProofError as error:
+            result = f"FAILED: {error}; see {workspace.directory}"
+            failures += 1
+            passed += 0 if part == "bugs" else args.runs // len(programs)
+        print(f"{part} {program.name}: {result}", flush=True)
+    total = "" if part == "bugs" or failures else f", {passed} runs passed"
+    seconds = time.monotonic() - started
+    print(f"{part}: {failures} of {len(programs)} programs failed{total}, {seconds:.0f} s\n")
+    return failures
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("names", nargs="*", metavar="PART|PROGRAM", help="default: all")
+    parser.add_argument("--binary", type=Path, required=True, help="the highwater binary")
+    parser.add_argument("--out", type=Path, default=HERE.parents[1] / "target/explore/proof")
+    parser.add_argument("--runs", type=int, default=300, help="of correct programs, in each part")
+    parser.add_argument("--first", action="store_true", help="end a search at its first finding")
+    args = parser.parse_args()
+    known = [*PARTS, *(program.name for program in PROGRAMS)]
+    if unknown := [name for name in args.names if name not in known]:
+        parser.error(f"unknown name {unknown[0]}; the names are: {' '.join(known)}")
+
+    root = Workspace(args.binary.resolve(), args.out.resolve())
+    selected = [program for program in PROGRAMS if program.name in args.names] or PROGRAMS
+    failures = 0
+    for part in [part for part in PARTS if part in args.names] or PARTS:
+        programs = [program for program in selected if program.violation or part != "bugs"]
+        with busy_cores((os.cpu_count() or 2) if part == "busy" else 0):
+            failures += run_part(part, root, programs, args)
+    sys.exit(1 if failures else 0)
+
+
+if __name__ == "__main__":
+    main()

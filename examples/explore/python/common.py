@@ -1,0 +1,54 @@
+"""What the Python examples share: their settings, and a consumer loop for confluent-kafka."""
+
+import os
+import sys
+from collections.abc import Iterator
+
+from confluent_kafka import Consumer, KafkaError, KafkaException, Message
+
+BOOTSTRAP = os.environ["KAFKA_BOOTSTRAP_SERVERS"]
+REPAIRED = "--repaired" in sys.argv
+
+
+def subscribe(topic: str) -> Consumer:
+    """A member of the group `billing` that commits its offsets manually."""
+    consumer = Consumer(
+        {
+            "bootstrap.servers": BOOTSTRAP,
+            "group.id": "billing",
+            "auto.offset.reset": "earliest",
+            "enable.auto.commit": False,
+            "enable.partition.eof": True,
+        }
+    )
+    consumer.subscribe([topic])
+    return consumer
+
+
+def is_record(message: Message) -> bool:
+    """False for an event, such as the end of a partition. Raises a fatal error."""
+    error = message.error()
+    if error and error.fatal():
+        raise KafkaException(error)
+    return error is None
+
+
+def batches(consumer: Consumer) -> Iterator[list[Message]]:
+    """Yields records until the consumer has reached the end of all its partitions."""
+    finished = set()
+    while True:
+        messages = consumer.consume(num_messages=4, timeout=0.2)
+        if records := [message for message in messages if is_record(message)]:
+            yield records
+        for message in messages:
+            if (error := message.error()) and error.code() == KafkaError._PARTITION_EOF:
+                finished.add(message.partition())
+        assigned = {partition.partition for partition in consumer.assignment()}
+        if assigned and assigned <= finished:
+            return
+
+
+def raise_on_error(error: KafkaError | None, _message: Message) -> None:
+    """A delivery callback. Its exception comes out of `flush`."""
+    if error:
+        raise KafkaException(error)

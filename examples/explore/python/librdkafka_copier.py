@@ -1,0 +1,29 @@
+"""A service that copies orders to invoices exactly once, with confluent-kafka."""
+
+from common import BOOTSTRAP, is_record, subscribe
+from confluent_kafka import OFFSET_BEGINNING, KafkaException, Producer, TopicPartition
+
+producer = Producer({"bootstrap.servers": BOOTSTRAP, "transactional.id": "billing"})
+producer.init_transactions()
+consumer = subscribe("orders")
+
+while True:
+    order = consumer.poll(1)
+    if order is None or not is_record(order):
+        continue
+    producer.begin_transaction()
+    try:
+        producer.produce("invoices", order.value(), order.key())
+        partition, offset = order.partition(), order.offset()
+        assert partition is not None and offset is not None
+        consumed = [TopicPartition("orders", partition, offset + 1)]
+        producer.send_offsets_to_transaction(consumed, consumer.consumer_group_metadata())
+        producer.commit_transaction()
+    except KafkaException as exception:
+        if not exception.args[0].txn_requires_abort():
+            raise
+        producer.abort_transaction()
+        for committed in consumer.committed(consumer.assignment()):
+            if committed.offset < 0:
+                committed.offset = OFFSET_BEGINNING
+            consumer.seek(committed)
