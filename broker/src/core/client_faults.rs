@@ -4,11 +4,12 @@
 //! brokers share, so counts are exact across brokers and restarts. Only a test supervisor or the
 //! simulator can install faults.
 
+pub mod rule;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use controller::ClusterImage;
 use controller::records::MetadataSnapshot;
@@ -16,11 +17,14 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::metadata_cache::MetadataCache;
+#[doc(hidden)]
+#[allow(deprecated)]
+pub use crate::compat::core::client_faults::{Effect, Filter, Rule};
 
 /// The `client.id` of requests that inspect or administer a cluster. Client faults skip them.
 pub const INTERNAL_CLIENT_ID: &str = "highwater-internal";
 
-/// The agent state that holds the active [`Rule`]s.
+/// The agent state that holds the [`rule::RuleSet`].
 pub const RULES_KEY: &str = "client-faults";
 /// The agent request with which a node gets a [`Verdict`] for a fault id.
 pub const CLAIM_CALL: &str = "claim-client-fault";
@@ -36,57 +40,6 @@ pub fn is_internal_client(client_id: &str) -> bool {
             is_number(node)
                 && (role == "transactions" || role.strip_prefix("fetcher-").is_some_and(is_number))
         })
-}
-
-/// Selects requests. A field that is `None` matches everything.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Filter {
-    /// The API key.
-    pub api: Option<i16>,
-    /// The client's `client.id`.
-    pub client_id: Option<String>,
-    /// The broker that receives the request.
-    pub node: Option<i32>,
-    /// A topic that the request names.
-    pub topic: Option<String>,
-    /// A partition that the request names.
-    pub partition: Option<i32>,
-    /// A group that the request names.
-    pub group: Option<String>,
-}
-
-/// What happens to a request that is hit.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum Effect {
-    /// Fail the matching entries with this code, without applying them.
-    ErrorBefore(i16),
-    /// Apply the request, then report this code for the matching entries.
-    ErrorAfter(i16),
-    /// Wait before applying the request.
-    DelayBefore(Duration),
-    /// Wait before responding.
-    DelayAfter(Duration),
-    /// Report this throttle time and mute the connection for it.
-    Throttle(Duration),
-    /// Apply the request, then close the connection.
-    DropResponse,
-    /// Close the connection.
-    Disconnect,
-    /// Hold the connection until the fault is removed, then close it.
-    BlackHole,
-    /// Respond from this encoded metadata snapshot.
-    StaleMetadata(Vec<u8>),
-}
-
-/// A client fault in the form that brokers apply.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Rule {
-    /// The fault's id, which is never reused.
-    pub id: u64,
-    /// The requests that it applies to.
-    pub filter: Filter,
-    /// What it does to them.
-    pub effect: Effect,
 }
 
 /// The decision for one matching request.
@@ -106,17 +59,17 @@ pub trait Arbiter: Send + Sync {
 
 /// A rule on one broker.
 pub(crate) struct InstalledRule {
-    pub(crate) rule: Rule,
-    /// The decoded snapshot of [`Effect::StaleMetadata`].
+    pub(crate) rule: rule::Rule,
+    /// The decoded snapshot of [`rule::Effect::StaleMetadata`].
     pub(crate) stale: Option<MetadataCache>,
     arbiter: Arc<dyn Arbiter>,
     is_exhausted: AtomicBool,
 }
 
 impl InstalledRule {
-    fn new(rule: Rule, arbiter: Arc<dyn Arbiter>) -> Self {
+    fn new(rule: rule::Rule, arbiter: Arc<dyn Arbiter>) -> Self {
         let stale = match &rule.effect {
-            Effect::StaleMetadata(bytes) => decode_metadata(bytes)
+            rule::Effect::StaleMetadata(bytes) => decode_metadata(bytes)
                 .inspect_err(|error| tracing::error!(rule.id, error, "invalid metadata snapshot"))
                 .ok(),
             _ => None,
@@ -124,7 +77,7 @@ impl InstalledRule {
         Self { rule, stale, arbiter, is_exhausted: AtomicBool::new(false) }
     }
 
-    fn can_hit(&self) -> bool {
+    pub(crate) fn can_hit(&self) -> bool {
         !self.is_exhausted.load(Ordering::Relaxed)
     }
 }
@@ -143,8 +96,10 @@ pub(crate) type HoldKey = (u64, u64);
 
 #[derive(Default)]
 struct State {
-    /// Oldest first.
+    /// In the order in which they are tried.
     rules: Vec<Arc<InstalledRule>>,
+    /// See [`rule::RuleSet::discarded`].
+    discarded: Vec<u64>,
     /// Held requests keep the broker alive, so timers and connections refer to them only by key.
     held: BTreeMap<HoldKey, Resume>,
     last_hold: u64,
@@ -171,14 +126,23 @@ const AWAITING_VERDICT: u64 = u64::MAX;
 
 impl ClientFaults {
     /// Replaces the rules, and resumes the requests that removed rules were holding.
-    pub fn install(&self, rules: Vec<Rule>, arbiter: &Arc<dyn Arbiter>) {
+    ///
+    /// Returns filters for the open connections that the host must now reset.
+    pub fn set_rules(&self, set: rule::RuleSet, arbiter: &Arc<dyn Arbiter>) -> Vec<rule::Filter> {
         let mut state = self.state.lock();
-        let known = std::mem::take(&mut state.rules);
-        let install = |rule: Rule| match known.iter().find(|known| known.rule.id == rule.id) {
-            Some(known) => known.clone(),
-            None => Arc::new(InstalledRule::new(rule, arbiter.clone())),
+        let (known, mut resets) = (std::mem::take(&mut state.rules), Vec::new());
+        let install = |new: rule::Rule| {
+            if let Some(known) = known.iter().find(|known| known.rule.id == new.id) {
+                return known.clone();
+            }
+            if new.phase() == rule::Phase::Connection {
+                resets.push(new.filter.clone());
+            }
+            Arc::new(InstalledRule::new(new, arbiter.clone()))
         };
-        state.rules = rules.into_iter().map(install).collect();
+        state.rules = set.rules.into_iter().map(install).collect();
+        state.rules.sort_by_key(|installed| installed.rule.order());
+        state.discarded = set.discarded;
         self.update_activity(&state);
         let freed: Vec<HoldKey> =
             state.held.keys().copied().filter(|(id, _)| !state.may_hold(*id)).collect();
@@ -186,6 +150,22 @@ impl ClientFaults {
         for key in freed {
             self.resume(key, false);
         }
+        resets
+    }
+
+    /// Whether the pause `id` was removed without resuming its requests.
+    pub(crate) fn is_discarded(&self, id: u64) -> bool {
+        self.state.lock().discarded.contains(&id)
+    }
+
+    /// Whether a fault makes the broker `node` unreachable for this client.
+    #[cfg(feature = "host")]
+    pub(crate) fn is_unreachable(&self, node: i32, client_id: &str) -> bool {
+        let refuses = |installed: &Arc<InstalledRule>| {
+            matches!(installed.rule.effect, rule::Effect::Unreachable)
+                && installed.rule.filter.matches_connection(node, client_id)
+        };
+        self.is_active() && self.rules().iter().any(refuses)
     }
 
     /// Whether requests must be matched. This is all that a request costs otherwise.
@@ -197,7 +177,7 @@ impl ClientFaults {
         self.is_active.store(state.rules.iter().any(|rule| rule.can_hit()), Ordering::Release);
     }
 
-    /// The rules that can still hit, oldest first.
+    /// The rules that can still hit, in the order in which they are tried.
     pub(crate) fn rules(&self) -> Vec<Arc<InstalledRule>> {
         self.state.lock().rules.iter().filter(|rule| rule.can_hit()).cloned().collect()
     }

@@ -7,7 +7,9 @@ use tokio::runtime::Handle;
 
 use super::agent::Agent;
 use crate::core::Broker;
-use crate::core::client_faults::{Arbiter, CLAIM_CALL, METADATA_CALL, RULES_KEY, Rule, Verdict};
+use crate::core::client_faults::rule::RuleSet;
+use crate::core::client_faults::{Arbiter, CLAIM_CALL, METADATA_CALL, RULES_KEY, Verdict};
+use crate::network::ConnectionResetter;
 
 /// Gets verdicts over the agent link.
 struct RemoteArbiter {
@@ -31,14 +33,15 @@ impl Arbiter for RemoteArbiter {
 }
 
 /// Installs the published faults, now and whenever they change. Call it before serving requests.
-pub(super) fn attach(agent: &Agent, core: &Arc<Broker>) {
+pub(super) fn attach(agent: &Agent, core: &Arc<Broker>, connections: ConnectionResetter) {
     let (runtime, group) = (Handle::current(), TaskGroup::current());
     let arbiter: Arc<dyn Arbiter> =
         Arc::new(RemoteArbiter { agent: agent.clone(), runtime, group });
     let broker = Arc::downgrade(core);
-    agent.subscribe(RULES_KEY, move |rules: Vec<Rule>| {
-        if let Some(broker) = broker.upgrade() {
-            broker.client_faults.install(rules, &arbiter);
+    agent.subscribe(RULES_KEY, move |rules: RuleSet| {
+        let Some(broker) = broker.upgrade() else { return };
+        for filter in broker.client_faults.set_rules(rules, &arbiter) {
+            connections.reset(&|client_id| filter.matches_connection(broker.node.get(), client_id));
         }
     });
     let broker = Arc::downgrade(core);

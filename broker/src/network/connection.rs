@@ -9,8 +9,8 @@
 use std::io;
 use std::ops::ControlFlow;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant as StdInstant};
 
 use bytes::Bytes;
@@ -55,6 +55,8 @@ pub(super) struct ConnectionHandle {
     pub(super) slot: Arc<RequestSlot>,
     /// Time of the last read or write, in milliseconds since the server started.
     pub(super) last_active_ms: AtomicU64,
+    /// The `client.id` of the first request.
+    pub(super) client_id: OnceLock<String>,
 }
 
 /// State shared by all connections of a server.
@@ -158,9 +160,10 @@ impl Connection {
                 break reason;
             }
         };
+        let reason = if self.handle.slot.is_reset() { CloseReason::Reset } else { reason };
         (self.reservation, self.expensive) = (None, None);
         self.handle.slot.cancel();
-        if !matches!(reason, CloseReason::Read(_) | CloseReason::Send(_) | CloseReason::Killed) {
+        if reason.allows_close_notify() {
             self.stream.close_notify().await;
         }
         self.finish(&reason);
@@ -330,6 +333,7 @@ impl Connection {
             return Err(CloseReason::Unsupported { api_key, version: api_version });
         }
         let client_id = start.header.client_id.take();
+        self.handle.client_id.get_or_init(|| client_id.clone().unwrap_or_default());
         let budget_bytes = self.shared.memory.budget_bytes(api_key, is_expensive);
         let body = match run_request_work(is_large, || start.read_body_within(budget_bytes)) {
             Ok(body) => body,

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use controller::handshake::{Acceptor as TlsAcceptor, Authentication};
@@ -58,6 +58,23 @@ pub struct BoundListeners {
     settings: NetworkSettings,
     quota: Arc<ConnectionQuota>,
     queued_bytes: Option<usize>,
+    resetter: ConnectionResetter,
+}
+
+/// Resets a server's open connections. It does not keep the server alive.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ConnectionResetter(Arc<OnceLock<Weak<ServerShared>>>);
+
+impl ConnectionResetter {
+    /// Resets the connections whose first request had a `client.id` that `selects` accepts.
+    pub(crate) fn reset(&self, selects: &dyn Fn(&str) -> bool) {
+        let Some(server) = self.0.get().and_then(Weak::upgrade) else { return };
+        for handle in server.connections.lock().values() {
+            if handle.client_id.get().is_some_and(|client_id| selects(client_id)) {
+                handle.slot.request_reset();
+            }
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -95,7 +112,13 @@ impl BoundListeners {
             });
         }
         let quota = ConnectionQuota::new(settings.limits.clone());
-        Ok(BoundListeners { listeners, settings, quota, queued_bytes: None })
+        Ok(BoundListeners {
+            listeners,
+            settings,
+            quota,
+            queued_bytes: None,
+            resetter: ConnectionResetter::default(),
+        })
     }
 
     /// Sets `queued.max.request.bytes`, the total size of the large requests that may be in memory
@@ -107,6 +130,11 @@ impl BoundListeners {
     /// The connection limits, which may be updated before or after serving starts.
     pub(crate) fn quota(&self) -> Arc<ConnectionQuota> {
         Arc::clone(&self.quota)
+    }
+
+    /// A handle for the connections that these listeners will accept.
+    pub(crate) fn resetter(&self) -> ConnectionResetter {
+        self.resetter.clone()
     }
 
     /// Enables TLS on a listener. If `kernel` is given, the cipher suites it supports are
@@ -166,6 +194,7 @@ impl BoundListeners {
             next_id: AtomicU64::new(0),
             send_buffer_bytes: self.settings.send_buffer_bytes,
         });
+        self.resetter.0.get_or_init(|| Arc::downgrade(&server));
         let addresses =
             self.listeners.iter().map(|bound| (bound.name.to_string(), bound.address)).collect();
         let acceptors = self
@@ -438,6 +467,7 @@ impl Acceptor {
             }),
             slot: Arc::new(RequestSlot::default()),
             last_active_ms: AtomicU64::new(server.shared.started.elapsed().as_millis() as u64),
+            client_id: OnceLock::new(),
         });
         counters.connections_accepted.add(1);
         counters.connections_open.add(1);

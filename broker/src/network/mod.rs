@@ -47,7 +47,7 @@ pub(crate) use bind::bind;
 pub use counters::{ListenerCounters, NetworkCounters};
 pub use kernel_tls::KernelTls;
 pub(crate) use limits::ConnectionQuota;
-pub(crate) use listener::ACCEPT_BACKOFF;
+pub(crate) use listener::{ACCEPT_BACKOFF, ConnectionResetter};
 pub use listener::{BoundListeners, ListenError, NetworkServer};
 pub(crate) use log_limiter::{LogLimiter, LogPermit};
 pub use observer::CompletedRequest;

@@ -48,6 +48,8 @@ struct SlotState {
     on_cancel: Option<Callback>,
     peer_gone: bool,
     stopping: bool,
+    /// The connection ends with a TCP reset, without waiting for the request in flight.
+    is_reset: bool,
     waker: Option<Waker>,
 }
 
@@ -91,11 +93,15 @@ impl RequestSlot {
         Some(outcome)
     }
 
-    /// Waits for the outcome and frees the slot. Also returns when the outcome was set.
+    /// Waits for the outcome and frees the slot. Also returns when the outcome was set. After a
+    /// reset the request stays in flight, so that closing the connection cancels it.
     pub(super) async fn outcome(&self) -> (Outcome, Option<Instant>) {
         poll_fn(|context| {
             let mut state = self.state.lock();
             let Some((outcome, stale)) = take(&mut state) else {
+                if state.is_reset {
+                    return Poll::Ready((Outcome::Close, None));
+                }
                 state.keep_waker(context.waker());
                 return Poll::Pending;
             };
@@ -133,6 +139,17 @@ impl RequestSlot {
             state.waker.take()
         };
         wake(waker);
+    }
+
+    /// Requests that the connection be reset at once.
+    pub(super) fn request_reset(&self) {
+        self.state.lock().is_reset = true;
+        self.request_stop();
+    }
+
+    /// Whether a reset has been requested.
+    pub(super) fn is_reset(&self) -> bool {
+        self.state.lock().is_reset
     }
 
     /// Marks the client as disconnected and runs the cancellation callback.
@@ -197,6 +214,14 @@ impl Reply {
     /// Closes the connection, which is how an error is signalled with `acks=0` (P04).
     pub fn close(self) {
         self.finish(Outcome::Close);
+    }
+
+    /// Like [`Reply::close`], with a TCP reset.
+    pub(crate) fn reset(self) {
+        if let Some(slot) = &self.slot {
+            slot.request_reset();
+        }
+        self.close();
     }
 
     fn finish(mut self, outcome: Outcome) {

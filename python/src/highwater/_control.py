@@ -12,7 +12,16 @@ Node: TypeAlias = int | str
 Config: TypeAlias = Mapping[str, str | int | float | bool]
 
 ClientFaultAction: TypeAlias = Literal[
-    "error", "drop-response", "delay", "throttle", "disconnect", "black-hole", "stale-metadata"
+    "error",
+    "drop-response",
+    "delay",
+    "throttle",
+    "disconnect",
+    "black-hole",
+    "stale-metadata",
+    "pause",
+    "unreachable",
+    "max-version",
 ]
 
 
@@ -45,9 +54,10 @@ class ClientFault:
         """Waits until the fault has affected at least `hits` requests."""
         self._control.wait(fault=str(self.id), hits=hits, timeout_ms=timeout_ms)
 
-    def remove(self) -> None:
-        """Removes the fault."""
-        removed = self._control.request("DELETE", f"/faults/{self.id}")["ended"]
+    def remove(self, *, discard: bool = False) -> None:
+        """Removes the fault. With `discard`, a paused connection closes instead of resuming."""
+        query = "?lost=true" if discard else ""
+        removed = self._control.request("DELETE", f"/faults/{self.id}{query}")["ended"]
         self._final_hits = int(removed["hits"])
 
 
@@ -158,10 +168,13 @@ class Control:
         partition: int | None = None,
         client_id: str | None = None,
         group: str | None = None,
+        transaction: str | None = None,
+        with_records: bool | None = None,
         node: Node | None = None,
         error: str | None = None,
         when: Literal["before", "after"] | None = None,
         delay_ms: int | None = None,
+        version: int | None = None,
         count: int | None = None,
         skip: int | None = None,
         probability: float | None = None,
@@ -176,10 +189,13 @@ class Control:
             partition=partition,
             client_id=client_id,
             group=group,
+            transaction=transaction,
+            with_records=with_records,
             node=node,
             error=error,
             when=when,
             delay_ms=delay_ms,
+            version=version,
             count=count,
             skip=skip,
             probability=probability,

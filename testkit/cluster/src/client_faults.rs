@@ -40,15 +40,15 @@ impl ClientFaults {
 
     fn publish(&self) -> Result<()> {
         let agents = self.agents.lock();
-        let publish = |agents: &Agents| agents.publish_all(RULES_KEY, &self.table.rules());
+        let publish = |agents: &Agents| agents.publish_all(RULES_KEY, &self.table.rule_set());
         agents
             .as_ref()
             .map_or(Ok(()), publish)
             .context("cannot send the client faults to the nodes")
     }
 
-    pub(crate) fn remove(&self, id: u64) -> Result<Option<ActiveClientFault>> {
-        let Some(removed) = self.table.remove(id) else { return Ok(None) };
+    pub(crate) fn remove(&self, id: u64, discard: bool) -> Result<Option<ActiveClientFault>> {
+        let Some(removed) = self.table.release(id, discard) else { return Ok(None) };
         self.publish()?;
         Ok(Some(removed))
     }
@@ -69,10 +69,10 @@ pub(crate) enum RemovedFault {
 }
 
 impl Faults {
-    /// Removes the network or client fault with this id, if there is one. The messages that a
-    /// network fault holds are delivered, unless `discard` is set.
+    /// Removes the network or client fault with this id, if there is one. The messages or
+    /// requests that it holds are delivered, unless `discard` is set.
     pub(crate) fn remove_any(&self, id: FaultId, discard: bool) -> Result<Option<RemovedFault>> {
-        if let Some(fault) = self.client.remove(id.0)? {
+        if let Some(fault) = self.client.remove(id.0, discard)? {
             return Ok(Some(RemovedFault::Client(Box::new(fault))));
         }
         Ok(self.remove(id, discard).map(RemovedFault::Network))

@@ -17,6 +17,11 @@ pub(crate) struct ExternalListener {
     pub(crate) advertised: String,
 }
 
+/// Whether an entry of `--advertise` is a `HOST:PORT`, and not only a host.
+pub(crate) fn has_port(entry: &str) -> bool {
+    entry.contains(':') && !entry.ends_with(']')
+}
+
 impl ExternalListener {
     /// Returns the listener of `node` on `port`, if the spec calls for one.
     pub(crate) fn of(spec: &ClusterSpec, node: NodeId, port: u16) -> Result<Option<Self>> {
@@ -24,7 +29,6 @@ impl ExternalListener {
             return Ok(None);
         }
         let bound = SocketAddr::new(spec.bind, port);
-        let has_port = |entry: &str| entry.contains(':') && !entry.ends_with(']');
         let advertised = match spec.advertised.as_slice() {
             [] if spec.bind.is_unspecified() => format!("127.0.0.1:{port}"),
             [] => bound.to_string(),

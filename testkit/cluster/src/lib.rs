@@ -14,6 +14,7 @@
 //! [`KafkaCluster`] runs Apache Kafka for comparison. [`ClusterDriver`] and [`KafkaDriver`] provide
 //! the primitives with which the engine performs actions on each.
 
+mod addresses;
 mod agent;
 mod builder;
 mod client_faults;

@@ -12,7 +12,7 @@ use super::NodeId;
 use super::proxy::{Faults, LinkTls, Proxy};
 
 /// The name of the inter-broker listener behind the proxy.
-const LISTENER: &str = "REPLICATION";
+pub(crate) const LISTENER: &str = "REPLICATION";
 pub(crate) const VOTERS: &str = "controller.quorum.voters";
 const MAP: &str = "listener.security.protocol.map";
 

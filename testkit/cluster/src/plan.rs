@@ -12,6 +12,7 @@ use tempfile::TempDir;
 pub(crate) use testkit_model::FIRST_CONTROLLER_ID;
 use testkit_model::Topology;
 
+use crate::addresses::AddressChanges;
 use crate::external::ExternalListener;
 use crate::ports::PortLease;
 use crate::process::CLUSTER_ID;
@@ -70,6 +71,7 @@ pub(crate) struct Plan {
     stored_cluster_id: Option<String>,
     _temporary: Option<TempDir>,
     _ports: Option<PortLease>,
+    pub(crate) moves: AddressChanges,
 }
 
 impl Plan {
@@ -120,6 +122,7 @@ impl Plan {
             stored_cluster_id: stored.cluster_id,
             _temporary: temporary,
             _ports: lease,
+            moves: AddressChanges::default(),
         })
     }
 

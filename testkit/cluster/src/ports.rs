@@ -17,7 +17,7 @@ use tokio::net::TcpSocket;
 
 /// Below the ephemeral ranges that Linux and macOS use for outgoing connections.
 const PORTS: Range<u16> = 12_000..32_000;
-const BLOCK_PORTS: usize = 32;
+pub(crate) const BLOCK_PORTS: usize = 32;
 const BLOCKS: usize = (PORTS.end - PORTS.start) as usize / BLOCK_PORTS;
 /// Bounds the file descriptors held for callers that only get port numbers.
 const MAX_DETACHED_LEASES: usize = 64;

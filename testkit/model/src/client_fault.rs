@@ -36,10 +36,16 @@ pub enum ClientFaultAction {
     BlackHole,
     /// Serve the metadata from when the fault was injected.
     StaleMetadata,
+    /// Hold the request, or its response, until the fault is removed.
+    Pause,
+    /// Reset open and new connections.
+    Unreachable,
+    /// Advertise and serve `api` only up to `version`.
+    MaxVersion,
 }
 
 impl ClientFaultAction {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 10] = [
         Self::Error,
         Self::DropResponse,
         Self::Delay,
@@ -47,6 +53,9 @@ impl ClientFaultAction {
         Self::Disconnect,
         Self::BlackHole,
         Self::StaleMetadata,
+        Self::Pause,
+        Self::Unreachable,
+        Self::MaxVersion,
     ];
 
     /// The serialized name, such as `drop-response`.
@@ -59,6 +68,9 @@ impl ClientFaultAction {
             Self::Disconnect => "disconnect",
             Self::BlackHole => "black-hole",
             Self::StaleMetadata => "stale-metadata",
+            Self::Pause => "pause",
+            Self::Unreachable => "unreachable",
+            Self::MaxVersion => "max-version",
         }
     }
 }
@@ -97,8 +109,8 @@ arguments! {
     pub struct ClientFault {
         /// A name by which later actions can refer to this fault.
         pub name: Option<String>,
-        /// `error`, `drop-response`, `disconnect`, `black-hole`, `delay`, `throttle` or
-        /// `stale-metadata`.
+        /// `error`, `drop-response`, `disconnect`, `black-hole`, `delay`, `pause`, `throttle`,
+        /// `stale-metadata`, `unreachable` or `max-version`.
         pub action: ClientFaultAction,
         /// A Kafka API, such as `Produce`.
         pub api: Option<String>,
@@ -111,17 +123,24 @@ arguments! {
         /// A group that the request names. Fetch names none; match a consumer's fetches by
         /// `client_id`.
         pub group: Option<String>,
+        /// A `transactional.id` that the request names.
+        pub transaction: Option<String>,
+        /// Match only fetches that return records. The fault must come after the request.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub with_records: bool,
         /// The broker that receives the request. The default is `any`.
         #[serde(default, deserialize_with = "endpoint")]
         #[schema(value_type = Option<Endpoint>)]
         pub node: Option<Target>,
         /// The Kafka error to return, such as `NOT_ENOUGH_REPLICAS`.
         pub error: Option<String>,
-        /// Whether an `error` or `delay` comes `before` (the default) or `after` the request is
-        /// applied.
+        /// Whether an `error`, `delay` or `pause` comes `before` (the default) or `after` the
+        /// request is applied.
         pub when: Option<When>,
         /// The time of a `delay` or `throttle`, from 1 to 60000. For longer, use `black-hole`.
         pub delay_ms: Option<u64>,
+        /// The highest version of `api` for `max-version`, or -1 for a broker without that API.
+        pub version: Option<i16>,
         /// Number of requests to affect. The default is all.
         pub count: Option<u64>,
         /// Number of matching requests to let through first.
@@ -145,6 +164,9 @@ impl fmt::Display for ClientFault {
         if let Some(delay_ms) = self.delay_ms {
             write!(f, " {delay_ms} ms")?;
         }
+        if let Some(version) = self.version {
+            write!(f, " {version}")?;
+        }
         write!(f, " on {}", self.api.as_deref().unwrap_or("any API").escape_debug())?;
         let times = |count| if count == 1 { "once".to_owned() } else { format!("{count} times") };
         let details = [
@@ -152,6 +174,8 @@ impl fmt::Display for ClientFault {
             self.topic.as_ref().map(|topic| format!("topic {topic}")),
             self.partition.map(|partition| format!("partition {partition}")),
             self.group.as_ref().map(|group| format!("group {group}")),
+            self.transaction.as_ref().map(|id| format!("transaction {id}")),
+            self.with_records.then(|| "with records".to_owned()),
             self.client_id.as_ref().map(|client_id| format!("client {client_id}")),
             self.node.as_ref().map(|node| format!("node {node}")),
             (self.skip > 0).then(|| format!("skipping {}", self.skip)),

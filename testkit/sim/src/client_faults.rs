@@ -11,7 +11,7 @@ use protocol::{NodeId, RequestBody};
 use replication::time::Instant;
 use testkit_model::{ActiveClientFault, ClientFault, ClientFaultTable};
 
-use super::network::{Address, Delivery, SimMessage};
+use super::network::{Address, Delivery, RpcOutcome, SimMessage};
 use super::settle::Woken;
 use super::world::Simulation;
 
@@ -86,7 +86,16 @@ impl Simulation {
     /// # Errors
     /// A node fails while handling those requests.
     pub fn remove_client_fault(&mut self, id: u64) -> Result<Option<ActiveClientFault>> {
-        let removed = self.client_faults.table.remove(id);
+        self.release_client_fault(id, false)
+    }
+
+    /// Like [`Simulation::remove_client_fault`]. With `discard`, paused requests are not resumed.
+    pub(super) fn release_client_fault(
+        &mut self,
+        id: u64,
+        discard: bool,
+    ) -> Result<Option<ActiveClientFault>> {
+        let removed = self.client_faults.table.release(id, discard);
         self.publish_client_faults()?;
         Ok(removed)
     }
@@ -135,11 +144,17 @@ impl Simulation {
         self.settle(id, Woken { controller: false, broker: true })
     }
 
-    pub(super) fn install_client_faults(&self, id: NodeId) {
-        let table = &self.client_faults.table;
-        if let Some(process) = self.nodes[&id].running() {
-            let arbiter: Arc<dyn Arbiter> = table.clone();
-            process.broker.client_faults.install(table.rules(), &arbiter);
+    pub(super) fn install_client_faults(&mut self, id: NodeId) {
+        let Some(process) = self.nodes[&id].running() else { return };
+        let (table, connections) = (&self.client_faults.table, process.connections.clone());
+        let arbiter: Arc<dyn Arbiter> = table.clone();
+        let resets = process.broker.client_faults.set_rules(table.rule_set(), &arbiter);
+        for rpc in connections.open_requests() {
+            let Some((client_id, ..)) = self.connection_of(rpc) else { continue };
+            if resets.iter().any(|filter| filter.matches_connection(id.get(), &client_id)) {
+                self.respond(rpc, RpcOutcome::Broken);
+                connections.gone(rpc);
+            }
         }
     }
 

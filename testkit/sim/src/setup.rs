@@ -115,7 +115,7 @@ impl SimSetup {
     }
 
     /// Addresses are nominal, since messages are routed by node id.
-    fn resolve_node(&self, id: i32) -> Result<BrokerConfig> {
+    pub(crate) fn resolve_node(&self, id: i32) -> Result<BrokerConfig> {
         let topology = self.cluster.topology();
         let is_broker = topology.brokers.contains(&id);
         let mut settings = topology.properties(id, |id| format!("node{id}:9093"));

@@ -5,6 +5,7 @@
 #![allow(missing_docs)]
 
 mod broker;
+pub(crate) mod client_faults;
 pub mod groups;
 mod partition;
 pub mod replicas;

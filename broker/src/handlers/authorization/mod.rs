@@ -16,6 +16,7 @@ use protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody};
 use security::acl::{Access, CLUSTER_NAME, Operation, ResourceType};
 
 use self::rules::Rule;
+pub(super) use self::rules::resource_name;
 use super::entries::{self, Entry, Selection, Selector};
 use crate::core::reply::{Outcome, Responder};
 use crate::core::{Broker, CallContext};
@@ -115,7 +116,7 @@ impl Check<'_> {
                     continue;
                 }
                 Rule::Whole(operation, kind) => {
-                    let name = rules::resource_name(request, kind);
+                    let name = resource_name(request, kind);
                     (name.is_some_and(|name| access.authorize(operation, kind, name)), kind)
                 }
                 // The second check only logs the denial.

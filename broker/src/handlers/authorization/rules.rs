@@ -140,7 +140,10 @@ pub(super) fn of(request: &RequestBody, version: i16) -> Option<&'static [Rule]>
 }
 
 /// The resource that a [`Rule::Whole`] is about.
-pub(super) fn resource_name(request: &RequestBody, kind: ResourceType) -> Option<&str> {
+pub(in crate::handlers) fn resource_name(
+    request: &RequestBody,
+    kind: ResourceType,
+) -> Option<&str> {
     use RequestBody as Api;
     Some(match (kind, request) {
         (Cluster, _) => security::acl::CLUSTER_NAME,

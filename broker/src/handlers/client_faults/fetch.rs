@@ -12,7 +12,7 @@ use protocol::{ErrorCode, SessionEpoch, SessionId, Uuid};
 use replication::fetch_session::{FetchContext, SessionRequest};
 
 use super::selection::matches;
-use crate::core::client_faults::Filter;
+use crate::core::client_faults::rule::Filter;
 use crate::core::replica_manager::{FetchResult, error_result};
 use crate::core::reply::Responder;
 use crate::core::{Broker, CallContext};
@@ -70,8 +70,7 @@ pub(super) fn handle(
             fetch::build_response(&broker, session, results, &removal_offsets, version, hints_for),
         );
     };
-    let (read, trace) =
-        (sessions.new_context(read, now), core.replicas.trace_request(Default::default));
+    let (read, trace) = (sessions.new_context(read, now), fetch::trace(core, &request, context));
     let delayed = core.replicas.fetch_as(access, params, read, trace, Box::new(on_done));
     context.cancel_with_client(delayed);
 }

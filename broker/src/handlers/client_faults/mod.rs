@@ -3,30 +3,39 @@
 //! Faults are tried oldest first. Each one that matches gets a verdict from the arbiter, and a hit
 //! is recorded in a plan for the response. A part of the request that one fault has failed is
 //! hidden from later ones, except delays and throttles, so two counted errors run in sequence.
+//! Faults that refuse the connection come before all others, and those that need the response last.
 //!
 //! | file | responsibility |
 //! |---|---|
 //! | `selection.rs` | which entries of a request a filter selects |
 //! | `fetch.rs` | errors that keep a fetch session consistent |
 //! | `stale.rs` | stale entries in metadata responses |
+//! | `versions.rs` | what an older broker advertises and rejects |
+//! | `response.rs` | faults whose hits are decided once the response is ready |
 //!
 //! The errors themselves are built and merged by [`super::entries`].
 
 mod fetch;
+mod response;
 mod selection;
 mod stale;
 #[cfg(test)]
 mod tests;
+mod versions;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::{ErrorCode, RequestBody, ResponseBody};
 
+use self::response::Responding;
 pub use self::selection::FilterScope;
 use self::selection::select;
+use self::versions::VersionLimit;
 use super::entries;
-use crate::core::client_faults::{Effect, Filter, InstalledRule, Resume, is_internal_client};
+use super::journal::is_from_client;
+use crate::core::client_faults::rule::{Effect, Filter, Phase};
+use crate::core::client_faults::{InstalledRule, Resume};
 use crate::core::reply::{Outcome, Responder, throttled};
 use crate::core::{Broker, CallContext};
 
@@ -43,12 +52,6 @@ pub(super) fn intercept(
     let rules = core.client_faults.rules().into_iter();
     let plan = Plan::default();
     Box::new(Intercepted { core: core.clone(), context, request, reply, rules, plan }).advance();
-}
-
-fn is_from_client(context: &CallContext, request: &RequestBody) -> bool {
-    let is_follower = matches!(request, RequestBody::Fetch(fetch)
-        if fetch.replica_id >= 0 || fetch.replica_state.replica_id >= 0);
-    !is_follower && !context.client_id.as_deref().is_some_and(is_internal_client)
 }
 
 /// An error that has hit a request.
@@ -73,6 +76,9 @@ struct Plan {
     drops_response: bool,
     /// Delays of the response, by fault id.
     delays: Vec<(u64, Duration)>,
+    version_limits: Vec<VersionLimit>,
+    /// Faults that match the request, but are claimed only once its response is ready.
+    deferred: Vec<Arc<InstalledRule>>,
 }
 
 /// A request on its way through the faults.
@@ -90,11 +96,16 @@ impl Intercepted {
     /// Claims the next fault that matches, or serves the request if there is none.
     fn advance(mut self: Box<Self>) {
         while let Some(rule) = self.rules.next() {
-            if self.matches(&rule) {
-                let (faults, claimed) = (self.core.client_faults.clone(), rule.clone());
-                let resume = move |is_hit| if is_hit { self.apply(&rule) } else { self.advance() };
-                return faults.claim(claimed, Box::new(resume));
+            if !self.matches(&rule) {
+                continue;
             }
+            if rule.rule.phase() == Phase::Response {
+                self.plan.deferred.push(rule);
+                continue;
+            }
+            let (faults, claimed) = (self.core.client_faults.clone(), rule.clone());
+            let resume = move |is_hit| if is_hit { self.apply(&rule) } else { self.advance() };
+            return faults.claim(claimed, Box::new(resume));
         }
         self.serve();
     }
@@ -103,9 +114,17 @@ impl Intercepted {
         let (filter, effect) = (&installed.rule.filter, &installed.rule.effect);
         let api = self.request.api_key();
         let client_id = self.context.client_id.as_deref().unwrap_or_default();
+        let node = self.core.node.get();
+        if let Some(limit) = VersionLimit::of(&installed.rule, node) {
+            return filter.matches_client(client_id)
+                && limit.affects(api, self.context.api_version);
+        }
         if filter.api.is_some_and(|key| key != api.to_i16())
-            || filter.node.is_some_and(|node| node != self.core.node.get())
-            || filter.client_id.as_deref().is_some_and(|wanted| wanted != client_id)
+            || !filter.matches_connection(node, client_id)
+            || filter
+                .transaction
+                .as_ref()
+                .is_some_and(|id| !selection::names_transaction(&self.request, id))
             || (matches!(effect, Effect::StaleMetadata(_)) && !FilterScope::of(api).can_be_stale)
         {
             return false;
@@ -129,8 +148,20 @@ impl Intercepted {
 
     fn apply(mut self: Box<Self>, installed: &InstalledRule) {
         let (id, filter) = (installed.rule.id, &installed.rule.filter);
+        self.context.observation().hit(id, installed.rule.effect.name());
         match installed.rule.effect {
-            Effect::Disconnect => return (self.reply)(Outcome::Close),
+            Effect::Disconnect | Effect::Unreachable => return (self.reply)(Outcome::Close),
+            Effect::PauseBefore => return self.pause(installed),
+            // It is deferred to `Responding`.
+            Effect::PauseAfter => {}
+            Effect::MaxVersion(_) => {
+                let limit = VersionLimit::of(&installed.rule, self.core.node.get());
+                let (api, version) = (self.request.api_key(), self.context.api_version);
+                if let Some(outcome) = limit.and_then(|limit| limit.reject(api, version)) {
+                    return (self.reply)(outcome);
+                }
+                self.plan.version_limits.extend(limit);
+            }
             Effect::BlackHole => return self.black_hole(id),
             Effect::DelayBefore(delay) => {
                 let core = self.core.clone();
@@ -159,6 +190,23 @@ impl Intercepted {
         self.advance();
     }
 
+    /// Holds the request until the fault is removed. It then meets the faults that were injected
+    /// meanwhile too. Closing the connection instead also drops the requests behind it.
+    fn pause(mut self: Box<Self>, installed: &InstalledRule) {
+        let (faults, id, order) =
+            (self.core.client_faults.clone(), installed.rule.id, installed.rule.order());
+        let resume = move |_| {
+            if self.core.client_faults.is_discarded(id) {
+                return (self.reply)(Outcome::Close);
+            }
+            let mut rules = self.core.client_faults.rules();
+            rules.retain(|later| later.rule.order() > order);
+            self.rules = rules.into_iter();
+            self.advance();
+        };
+        faults.hold(id, Box::new(resume));
+    }
+
     /// A connection cannot skip a response, so it is closed when the fault is removed.
     fn black_hole(self: Box<Self>, id: u64) {
         let Intercepted { core, context, reply, .. } = *self;
@@ -170,7 +218,7 @@ impl Intercepted {
 
     /// Passes what is left of the request to its handler, and applies the plan to the outcome.
     fn serve(self: Box<Self>) {
-        let Intercepted { core, context, mut request, reply, plan, .. } = *self;
+        let Intercepted { core, context, mut request, reply, mut plan, .. } = *self;
         let mut skips_handler = false;
         for (index, failure) in plan.failures.iter().enumerate().filter(|(_, one)| one.is_before) {
             let earlier = &plan.failures[..index];
@@ -182,10 +230,12 @@ impl Intercepted {
         let expects_response = !matches!(&request, RequestBody::Produce(one) if one.acks == 0);
         let partial = plan.failures.iter().filter(|failure| !failure.is_whole);
         let errors: Vec<_> = partial.map(|one| (one.filter.clone(), one.error)).collect();
-        let broker = core.clone();
+        let (broker, observation) = (core.clone(), context.observation());
+        let rules = std::mem::take(&mut plan.deferred).into_iter();
         let finish = move |outcome| {
             let (outcome, delays) = plan.rewrite(outcome, expects_response);
-            respond_after(&broker, delays, outcome, reply);
+            Box::new(Responding { core: broker, observation, rules, delays, outcome, reply })
+                .advance();
         };
         match request {
             _ if skips_handler => finish(Outcome::NoResponse),
@@ -212,6 +262,7 @@ impl Plan {
             for (filter, stale) in self.stale.into_iter().rev() {
                 stale::merge(response, stale, &filter);
             }
+            versions::advertise(response, &self.version_limits);
         }
         // Nothing hits after a whole failure, so it comes first here.
         for failure in self.failures.into_iter().rev() {
@@ -236,15 +287,4 @@ fn hold_for(core: &Broker, id: u64, delay: Duration, resume: Resume) {
     if let Some(key) = faults.hold(id, resume) {
         core.scheduler.after(delay, move || faults.resume(key, true));
     }
-}
-
-fn respond_after(
-    core: &Arc<Broker>,
-    mut delays: Vec<(u64, Duration)>,
-    outcome: Outcome,
-    reply: Responder,
-) {
-    let Some((id, delay)) = delays.pop() else { return reply(outcome) };
-    let broker = core.clone();
-    hold_for(core, id, delay, Box::new(move |_| respond_after(&broker, delays, outcome, reply)));
 }

@@ -1,11 +1,13 @@
 //! Decides which entries of a request a fault applies to.
 
-use protocol::{ApiKey, ErrorCode};
+use protocol::{ApiKey, ErrorCode, RequestBody};
+use security::acl::ResourceType;
 
 use super::Failure;
-use crate::core::client_faults::Filter;
+use crate::core::client_faults::rule::Filter;
 use crate::core::{Broker, CallContext};
-use crate::handlers::entries::{Entry, Selection};
+use crate::handlers::authorization::resource_name;
+use crate::handlers::entries::{Entry, Selection, TRANSACTION_KEY};
 
 /// The filters and effects that can match requests of one API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,6 +19,8 @@ pub struct FilterScope {
     pub has_partitions: bool,
     /// Requests name groups.
     pub has_groups: bool,
+    /// Requests name transactional ids.
+    pub has_transactions: bool,
     /// Responses can be served from old metadata.
     pub can_be_stale: bool,
 }
@@ -57,7 +61,18 @@ impl FilterScope {
             _ => (false, false, false),
         };
         let can_be_stale = matches!(api, Metadata | DescribeTopicPartitions);
-        Self { has_topics, has_partitions, has_groups, can_be_stale }
+        let has_transactions = matches!(
+            api,
+            Produce
+                | InitProducerId
+                | AddPartitionsToTxn
+                | AddOffsetsToTxn
+                | TxnOffsetCommit
+                | EndTxn
+                | FindCoordinator
+                | DescribeTransactions
+        );
+        Self { has_topics, has_partitions, has_groups, has_transactions, can_be_stale }
     }
 }
 
@@ -66,6 +81,22 @@ pub(super) fn matches(filter: &Filter, entry: Entry<'_>) -> bool {
     (filter.topic.is_none() || filter.topic.as_deref() == entry.topic)
         && (filter.partition.is_none() || filter.partition == entry.partition)
         && (filter.group.is_none() || filter.group.as_deref() == entry.group)
+        && filter.transaction.as_deref().zip(entry.transactional_id).is_none_or(|(a, b)| a == b)
+}
+
+/// Whether `request` names the transactional id `id`. Its entries have an id of their own only if
+/// it can name several.
+pub(super) fn names_transaction(request: &RequestBody, id: &str) -> bool {
+    match request {
+        RequestBody::FindCoordinator(request) => {
+            request.key_type == TRANSACTION_KEY
+                && (request.key == id || request.coordinator_keys.iter().any(|key| key == id))
+        }
+        RequestBody::DescribeTransactions(request) => {
+            request.transactional_ids.iter().any(|named| named == id)
+        }
+        _ => resource_name(request, ResourceType::TransactionalId) == Some(id),
+    }
 }
 
 /// Whether `filter` depends on the body of a request.

@@ -3,7 +3,7 @@
 use protocol::{RequestBody, ResponseBody};
 
 use super::selection::names_entries;
-use crate::core::client_faults::Filter;
+use crate::core::client_faults::rule::Filter;
 use crate::core::metadata_cache::MetadataCache;
 use crate::core::{Broker, CallContext};
 use crate::handlers::entries::upsert;

@@ -1,6 +1,9 @@
-//! Tests of each effect on one broker. `every_api` covers the error fields.
+//! Tests of each effect on one broker. `every_api` covers the error fields, and the other
+//! modules one effect each.
 
 mod every_api;
+mod pause;
+mod versions;
 
 use std::collections::BTreeMap;
 
@@ -13,7 +16,8 @@ use protocol::messages::{
 use protocol::{ApiKey, Uuid};
 
 use super::*;
-use crate::core::client_faults::{Arbiter, Rule, Verdict};
+use crate::core::client_faults::rule::{Rule, RuleSet};
+use crate::core::client_faults::{Arbiter, Verdict, is_internal_client};
 use crate::handlers::testing::{TestBroker, keyed_batch, log_end, produce, response_of};
 
 const ERROR: i16 = ErrorCode::PolicyViolation.code();
@@ -43,11 +47,9 @@ fn inject(broker: &TestBroker, limit: u64, faults: &[(Filter, Effect)]) -> Arc<C
     let counter = Arc::new(Counter { limit, hits: Mutex::default() });
     let arbiter: Arc<dyn Arbiter> = counter.clone();
     let rule = |((filter, effect), id)| Rule { id, filter, effect };
-    broker.core.client_faults.install(Vec::new(), &arbiter);
-    broker
-        .core
-        .client_faults
-        .install(faults.iter().cloned().zip(1..).map(rule).collect(), &arbiter);
+    let rules = faults.iter().cloned().zip(1..).map(rule).collect();
+    broker.core.client_faults.set_rules(RuleSet::default(), &arbiter);
+    broker.core.client_faults.set_rules(RuleSet::new(rules, Vec::new()), &arbiter);
     counter
 }
 

@@ -9,6 +9,8 @@ use crate::handlers::describe_log_dirs;
 
 /// The FindCoordinator key type of groups.
 const GROUP_KEY: i8 = 0;
+/// The FindCoordinator key type of transactional ids.
+pub(in crate::handlers) const TRANSACTION_KEY: i8 = 1;
 
 /// A response with these fields.
 macro_rules! response {
@@ -292,20 +294,26 @@ fn groups(request: &mut RequestBody, s: &mut Selection<'_>) -> Option<ResponseBo
     })
 }
 
+fn coordinator_key(key_type: i8, key: &str) -> Entry<'_> {
+    match key_type {
+        GROUP_KEY => Entry::group(key),
+        TRANSACTION_KEY => Entry { transactional_id: Some(key), ..Entry::default() },
+        _ => Entry::default(),
+    }
+}
+
 /// v4 batches keys.
 fn find_coordinator(
     request: &mut FindCoordinatorRequest,
     s: &mut Selection<'_>,
 ) -> FindCoordinatorResponse {
-    let is_group = request.key_type == GROUP_KEY;
     let mut response = FindCoordinatorResponse::default();
     if s.version >= 4 {
-        fail_items!(s, key in request.coordinator_keys,
-            if is_group { Entry::group(key) } else { Entry::default() }
+        fail_items!(s, key in request.coordinator_keys, coordinator_key(request.key_type, key)
             => response.coordinators,
             key = key.clone(), node_id = -1, port = -1, error_message = s.message());
     } else {
-        s.take_whole(if is_group { Entry::group(&request.key) } else { Entry::default() });
+        s.take_whole(coordinator_key(request.key_type, &request.key));
         (response.error_code, response.error_message) = (s.error.code(), s.message());
         (response.node_id, response.port) = (-1, -1);
     }

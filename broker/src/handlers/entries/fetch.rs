@@ -10,15 +10,20 @@ use super::{Entry, Selection};
 /// The first version with sessions, and with a top-level error.
 const FIRST_SESSION_VERSION: i16 = 7;
 
-/// Visits the partitions that `request` would read. Only a session error is returned here, because
-/// the session must record the errors of partitions.
-pub(super) fn fail(request: &FetchRequest, s: &mut Selection<'_>) -> FetchResponse {
-    let is_session_error = matches!(
-        s.error,
+/// Whether `error` fails a whole fetch, and makes its client start a new session.
+pub(in crate::handlers) fn is_session_error(error: ErrorCode) -> bool {
+    matches!(
+        error,
         ErrorCode::FetchSessionIdNotFound
             | ErrorCode::InvalidFetchSessionEpoch
             | ErrorCode::FetchSessionTopicIdError
-    );
+    )
+}
+
+/// Visits the partitions that `request` would read. Only a session error is returned here, because
+/// the session must record the errors of partitions.
+pub(super) fn fail(request: &FetchRequest, s: &mut Selection<'_>) -> FetchResponse {
+    let is_session_error = is_session_error(s.error);
     // The session must advance even if every partition fails.
     s.kept += 1;
     if is_session_error && s.version < FIRST_SESSION_VERSION {

@@ -14,7 +14,8 @@ use std::sync::Arc;
 
 use protocol::{ErrorCode, Uuid};
 
-pub(super) use self::errors::fail;
+pub(super) use self::errors::{TRANSACTION_KEY, fail};
+pub(super) use self::fetch::is_session_error;
 pub(super) use self::merge::{merge, upsert};
 use crate::core::metadata_cache::MetadataCache;
 use crate::core::{Broker, CallContext};

@@ -90,7 +90,7 @@ impl Cluster {
     }
 
     pub fn remove_client_fault(&self, id: u64) -> Result<Option<ActiveClientFault>> {
-        self.faults().map_or(Ok(None), |faults| faults.client.remove(id))
+        self.faults().map_or(Ok(None), |faults| faults.client.remove(id, false))
     }
 
     pub fn clear_client_faults(&self) -> Result<usize> {

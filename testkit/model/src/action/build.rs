@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::{
-    Acks, Action, CreateTopic, FailDisk, Intercept, LoseRecords, MoveLeader, Produce, ReadReplica,
-    Release, SetConfig, SlowDisk, Text,
+    Acks, Action, CorruptRecords, CreateTopic, FailDisk, Intercept, LoseRecords, MoveLeader,
+    Produce, ReadReplica, Release, SetConfig, SlowDisk, Text,
 };
 use crate::{Condition, NodeId, Target, Who};
 
@@ -27,6 +27,7 @@ node_actions! {
     start Start,
     freeze Freeze,
     thaw Thaw,
+    change_address ChangeAddress,
     power_loss PowerLoss,
     wipe Wipe,
     full_disk FullDisk,
@@ -68,6 +69,11 @@ impl Action {
     /// [`Action::LoseRecords`].
     pub fn lose_records(topic: &str, partition: i32, count: u64) -> Self {
         Self::LoseRecords(LoseRecords { topic: topic.into(), partition, count })
+    }
+
+    /// [`Action::CorruptRecords`] on the leader.
+    pub fn corrupt_records(topic: &str, partition: i32, offset: i64) -> Self {
+        Self::CorruptRecords(CorruptRecords { topic: topic.into(), partition, offset, node: None })
     }
 
     /// [`Action::CreateTopic`] with the replicas of each partition, preferred leader first.
@@ -192,6 +198,29 @@ impl Condition {
     /// Requires the fault with this id to have affected `hits` messages. A wait accepts more.
     pub fn fault_hits(id: u64, hits: u64) -> Self {
         Self { fault: Some(id.to_string()), hits: Some(hits), ..Self::default() }
+    }
+
+    /// Requires a group's total lag to be `lag`.
+    pub fn lag(group: &str, lag: u64) -> Self {
+        Self { group: Some(group.into()), lag: Some(lag), ..Self::default() }
+    }
+
+    /// Requires a group to have committed this offset of the partition, or none if it is -1.
+    #[must_use]
+    pub fn committed(self, group: &str, offset: i64) -> Self {
+        Self { group: Some(group.into()), committed: Some(offset), ..self }
+    }
+
+    /// Requires this high watermark or a higher one.
+    #[must_use]
+    pub fn min_high_watermark(self, offset: i64) -> Self {
+        Self { min_high_watermark: Some(offset), ..self }
+    }
+
+    /// Checks records and lag as a `read_committed` consumer sees them.
+    #[must_use]
+    pub fn read_committed(self) -> Self {
+        Self { read_committed: true, ..self }
     }
 
     /// Selects the replica that the offsets and values refer to.

@@ -145,7 +145,7 @@ arguments! {
         pub id: Option<u64>,
         /// The name that the fault was given, or its id as text.
         pub name: Option<String>,
-        /// Whether held messages are discarded instead of delivered.
+        /// Whether held messages and paused requests are discarded instead of delivered.
         #[serde(default)]
         pub lost: bool,
     }

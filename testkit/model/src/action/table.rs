@@ -38,6 +38,14 @@ actions! {
         ///
         /// Each rejoins its ISRs before the next one stops. All brokers must be running.
         RollingRestart = "rolling-restart";
+        /// Restarts a broker at another address, as when its pod is rescheduled.
+        ///
+        /// The broker stops cleanly if it is running, and returns with the same id and data on new
+        /// client ports. The old ones refuse connections, so clients need another broker to find
+        /// it. Returns when it is serving. Its controller and metrics keep their ports. `reset`
+        /// moves it back, as does starting the cluster again. Rejected for nodes on other hosts,
+        /// and if `--advertise` or `advertised.listeners` fixes the port.
+        ChangeAddress(Target) = "change-address", not_on(Kafka);
         /// Makes a controller the active one.
         ///
         /// Holds the other controllers' Raft messages to force elections until it wins, so the
@@ -118,6 +126,14 @@ actions! {
         ///   connection wait too.
         /// - `delay` responds `delay_ms` late. The request is applied after the delay, even if the
         ///   client has disconnected, or before it with `when: after`.
+        /// - `pause` holds the request, or with `when: after` its response, until `release` or
+        ///   `heal`. Later requests on the connection wait too. A hit is counted once the request
+        ///   is paused, so a `wait` for the fault returns at that moment.
+        /// - `unreachable` resets the open connections of clients, and each new one at its first
+        ///   request. It takes only `node`, `client_id` and `count`, which counts new connections.
+        /// - `max-version` advertises and serves `api` only up to `version`, as an older broker
+        ///   does. It resets open connections, so that clients negotiate again. It also takes
+        ///   `node` and `client_id`.
         /// - `throttle` responds at once with a throttle time of `delay_ms`, and then mutes the
         ///   connection for that long (KIP-219). A throttled fetch still returns its records.
         /// - `stale-metadata` serves the Metadata and DescribeTopicPartitions responses from when
@@ -126,9 +142,10 @@ actions! {
         ///   Produce and Fetch responses (KIP-951) are never stale.
         ///
         /// A request must match every filter that is set: `api`, `topic`, `partition`, `group`,
-        /// `client_id` and `node`. Without filters, every client request matches, including
-        /// ApiVersions. Requests between nodes never match, nor do those of `describe`, `check`,
-        /// `health` and waits. A fault that contradicts itself or can never match is rejected.
+        /// `transaction`, `with_records`, `client_id` and `node`. Without filters, every client
+        /// request matches, including ApiVersions. Requests between nodes never match, nor do those
+        /// of `describe`, `check`, `health` and waits. A fault that contradicts itself or can never
+        /// match is rejected.
         ///
         /// Hits are counted per request for the whole cluster, before the client sees the effect,
         /// and stay exact across leader changes and restarts. A fault that has reached its `count`
@@ -138,16 +155,20 @@ actions! {
         /// Several faults apply oldest first. A part of a request that an `error` or
         /// `drop-response` has hit matches only later delays and throttles, so two errors with
         /// `count: 1` hit two successive requests. `disconnect` and `black-hole` hide a request
-        /// from all later faults.
+        /// from all later faults. `unreachable` and `max-version` come before all others, and a
+        /// `pause` with `when: after` and faults `with_records` come last.
         ClientFault(ClientFault) = "client-fault" where validate::client_fault,
             alias("client"), positional(&["action"]), not_on(Kafka);
         /// Removes one network or client fault, given either its `name` or its `id`.
         ///
         /// Its held messages are delivered in order, the connections that it black-holes close, and
-        /// its delays end. A muted connection stays muted until its time is up.
+        /// its delays and pauses end. A muted connection stays muted until its time is up.
+        ///
+        /// With `lost`, a paused connection closes instead. A request that was paused before it
+        /// took effect is then never applied, nor are those behind it.
         Release(Release) = "release" where Release::validate,
             positional(&["name"]), switch("discard", "lost", true), not_on(Kafka);
-        /// Removes all network and client faults, and delivers held messages.
+        /// Removes all network and client faults, and delivers held messages and paused requests.
         ///
         /// Nodes and disks are not affected.
         Heal = "heal";
@@ -199,6 +220,54 @@ actions! {
         /// transaction open. If the partition has fewer than `count` records, nothing changes.
         LoseRecords(LoseRecords) = "lose-records" where LoseRecords::validate,
             positional(&["topic", "count"]), changes_files();
+        /// Corrupts the batch that holds an offset, on one replica's disk.
+        ///
+        /// The batch's stored checksum is inverted. Brokers do not verify what they serve, so a
+        /// consumer that fetches the batch gets a checksum error. One that skips the check, as
+        /// librdkafka does without `check.crcs=true`, reads the records unchanged.
+        ///
+        /// - The other replicas stay intact, so `move-leader` lets consumers continue. A follower
+        ///   that has yet to copy the batch rejects it, and cannot catch up with this leader.
+        /// - The damage survives a clean restart. If recovery after a crash rereads the batch, the
+        ///   broker truncates its log there, and copies the rest from the new leader if there is one.
+        /// - `consume`, `read-replica` and `highwater check` report the damage. To `values`, `lost`
+        ///   and a scenario's final count, the segment ends before the batch. A scenario's invariant
+        ///   checks treat the batch as intact.
+        ///
+        /// The outcome's `offset` is the batch's first offset.
+        CorruptRecords(CorruptRecords) = "corrupt-records",
+            positional(&["topic", "offset"]), edits_logs();
+    }
+    "Groups and transactions" {
+        /// Moves the coordinator of a group or a transactional id to another broker.
+        ///
+        /// This is `move-leader` on its partition of the internal topic, so other ids in that
+        /// partition move too. Returns when the new coordinator has loaded its state. The id need
+        /// not exist yet.
+        MoveCoordinator(MoveCoordinator) = "move-coordinator" where MoveCoordinator::validate;
+        /// Removes members from a group, as if their sessions had timed out.
+        ///
+        /// It covers both group protocols, static members, and clients that are still joining. The
+        /// remaining members rebalance, and a removed one gets `UNKNOWN_MEMBER_ID`, also for a
+        /// JoinGroup or SyncGroup that is waiting. The outcome's `expired` has the member ids, and
+        /// the action succeeds if there are none.
+        ExpireMember(ExpireMember) = "expire-member" where ExpireMember::validate,
+            positional(&["group"]), not_on(Kafka);
+        /// Aborts an open transaction, as if its `transaction.timeout.ms` had passed.
+        ///
+        /// The coordinator bumps the epoch, which fences the producer. Returns when the markers are
+        /// written, or with a `warning` if a partition delays them. The outcome's `expired` has the
+        /// id, and the action succeeds without it if no transaction is open.
+        ExpireTransaction(Transaction) = "expire-transaction",
+            positional(&["transaction"]), not_on(Kafka);
+        /// Deletes a group's committed offsets, as if `offsets.retention.minutes` had passed.
+        ///
+        /// An empty group is deleted with its last offset. As in Kafka, an offset does not expire
+        /// while a member subscribes to its topic, or while an open transaction is committing it.
+        /// Such offsets are named in a `warning`, and the action fails if all are kept: stop the
+        /// consumers and use `expire-member` first. The outcome's `expired` has the partitions.
+        ExpireOffsets(ExpireOffsets) = "expire-offsets" where ExpireOffsets::validate,
+            positional(&["group"]);
     }
     "Clients" {
         /// Produces one batch.
@@ -206,6 +275,11 @@ actions! {
         /// Fails unless the batch is acknowledged, or rejected with `error`. It is sent once, with
         /// the client id `testkit`, and client faults apply to it. A closed connection is reported
         /// as `NETWORK_EXCEPTION`, and no response as `REQUEST_TIMED_OUT`.
+        ///
+        /// In `records`, a key, value or header value is text, `{hex: ff00}` or `{base64: /wA=}`,
+        /// and `value: null` is a tombstone. `headers` is a map, or a list of `{key, value}` where
+        /// their order matters or a name repeats. For example:
+        /// `records: [{key: a, value: {hex: ff00}, headers: {trace: 7}}, {key: b, value: null}]`.
         Produce(Produce) = "produce" where Produce::validate, positional(&["topic", "values"]);
         /// Waits for the response to the oldest pending `produce`, and checks it.
         AwaitProduce = "await-produce";
@@ -240,8 +314,8 @@ actions! {
         EpochEnd(EpochEnd) = "epoch-end" where EpochEnd::validate, positional(&["topic"]);
         /// Reads one replica's files, including uncommitted and aborted records.
         ///
-        /// Returns the offset, leader epoch, key and value of up to 1,000,000 records, decoded as
-        /// UTF-8. The node may be down. A damaged batch is an error that names its offset, file and
+        /// Returns the offset, leader epoch, key, value and headers of up to 1,000,000 records.
+        /// The node may be down. A damaged batch is an error that names its offset, file and
         /// byte position. If the log only ends in a torn or unfinished write, the outcome has the
         /// records before it and a `warning`.
         ReadReplica(ReadReplica) = "read-replica", positional(&["topic"]);
@@ -251,7 +325,7 @@ actions! {
         ///
         /// Every argument that is set must hold. After `timeout_ms`, the action fails and reports
         /// the last state that it observed. `values`, `lost` and `duplicated` read logs as
-        /// `read-replica` does.
+        /// `read-replica` does, unless `read_committed` is set.
         Wait(Condition) = "wait" where Condition::validate,
             positional(&["topic"]), argument_not_on("fault", Kafka),
             argument_not_on("delayed_fetches", Kafka), argument_not_on("own_isr", Kafka);

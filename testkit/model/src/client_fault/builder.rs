@@ -16,10 +16,13 @@ impl ClientFault {
             partition: None,
             client_id: None,
             group: None,
+            transaction: None,
+            with_records: false,
             node: None,
             error: None,
             when: None,
             delay_ms: None,
+            version: None,
             count: None,
             skip: 0,
             probability: None,
@@ -70,6 +73,21 @@ impl ClientFault {
         Self::new(ClientFaultAction::StaleMetadata)
     }
 
+    /// Holds the request, or with [`ClientFault::after`] its response, until the fault is removed.
+    pub fn pause() -> Self {
+        Self::new(ClientFaultAction::Pause)
+    }
+
+    /// Resets the open and new connections of clients.
+    pub fn unreachable() -> Self {
+        Self::new(ClientFaultAction::Unreachable)
+    }
+
+    /// Advertises and serves `api` only up to `version`, as an older broker does.
+    pub fn max_version(api: impl ToString, version: i16) -> Self {
+        Self { version: Some(version), ..Self::new(ClientFaultAction::MaxVersion).api(api) }
+    }
+
     /// Names the fault, so that later actions can refer to it.
     #[must_use]
     pub fn named(self, name: impl Into<String>) -> Self {
@@ -106,13 +124,25 @@ impl ClientFault {
         Self { group: Some(group.into()), ..self }
     }
 
+    /// Matches requests that name this `transactional.id`.
+    #[must_use]
+    pub fn transaction(self, id: impl Into<String>) -> Self {
+        Self { transaction: Some(id.into()), ..self }
+    }
+
+    /// Matches fetches that return records.
+    #[must_use]
+    pub fn with_records(self) -> Self {
+        Self { with_records: true, ..self }
+    }
+
     /// Matches requests to this broker.
     #[must_use]
     pub fn node(self, node: impl Into<Target>) -> Self {
         Self { node: Some(node.into()), ..self }
     }
 
-    /// Lets the request take effect before the error or delay.
+    /// Lets the request take effect before the error, delay or pause.
     #[must_use]
     pub fn after(self) -> Self {
         Self { when: Some(When::After), ..self }

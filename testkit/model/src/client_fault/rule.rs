@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use broker::core::client_faults::{Effect, Filter, is_internal_client};
+use broker::core::client_faults::is_internal_client;
+use broker::core::client_faults::rule::{Effect, Filter};
 use broker::handlers::{FilterScope, SERVED};
 use protocol::{ApiKey, ErrorCode};
 
@@ -101,22 +102,98 @@ impl ClientFault {
     /// The filter leaves out a node that is named by role, and stale metadata is still empty.
     pub(super) fn compile(&self) -> Result<(Filter, Effect), InvalidClientFault> {
         let api = self.api.as_deref().map(parse_api).transpose()?;
-        let effect = self.effect()?;
+        let api = api.or(self.with_records.then_some(ApiKey::Fetch));
+        self.check_arguments()?;
+        let effect = self.effect(api)?;
+        self.check_with_records(api, &effect)?;
         self.check_frequency()?;
         self.check_values()?;
         self.check_scope(api)?;
-        let filter = Filter {
-            api: api.map(ApiKey::to_i16),
-            client_id: self.client_id.clone(),
-            node: if let Some(Target::Node(node)) = self.node { Some(node) } else { None },
-            topic: self.topic.clone(),
-            partition: self.partition,
-            group: self.group.clone(),
-        };
+        let mut filter = Filter::default();
+        filter.api = api.map(ApiKey::to_i16);
+        filter.client_id.clone_from(&self.client_id);
+        filter.node = if let Some(Target::Node(node)) = self.node { Some(node) } else { None };
+        filter.topic.clone_from(&self.topic);
+        filter.partition = self.partition;
+        filter.group.clone_from(&self.group);
+        filter.transaction.clone_from(&self.transaction);
+        filter.with_records = self.with_records;
         Ok((filter, effect))
     }
 
-    fn effect(&self) -> Result<Effect, InvalidClientFault> {
+    /// `unreachable` and `max-version` describe a broker, so they cannot pick among its requests.
+    fn check_arguments(&self) -> Result<(), InvalidClientFault> {
+        let (action, is_limit) = (self.action.name(), self.action == ClientFaultAction::MaxVersion);
+        if self.version.is_some() && !is_limit {
+            let remedy = "remove it, or use the max-version action";
+            return invalid("version", format!("{action} takes no version; {remedy}"));
+        }
+        if !is_limit && self.action != ClientFaultAction::Unreachable {
+            return Ok(());
+        }
+        let unused = [
+            ("api", !is_limit && self.api.is_some()),
+            ("count", is_limit && self.count.is_some()),
+            ("topic", self.topic.is_some()),
+            ("partition", self.partition.is_some()),
+            ("group", self.group.is_some()),
+            ("transaction", self.transaction.is_some()),
+            ("with_records", self.with_records),
+            ("when", self.when.is_some()),
+            ("skip", self.skip > 0),
+            ("probability", self.probability.is_some()),
+        ];
+        let Some((field, _)) = unused.into_iter().find(|(_, is_set)| *is_set) else {
+            return Ok(());
+        };
+        let cause = format!("{action} applies to whole connections, so it takes no `{field}`");
+        invalid(field, format!("{cause}; remove it, or use disconnect for single requests"))
+    }
+
+    fn check_with_records(
+        &self,
+        api: Option<ApiKey>,
+        effect: &Effect,
+    ) -> Result<(), InvalidClientFault> {
+        let comes_after = matches!(
+            effect,
+            Effect::ErrorAfter(_)
+                | Effect::DelayAfter(_)
+                | Effect::PauseAfter
+                | Effect::DropResponse
+        );
+        match api.filter(|_| self.with_records) {
+            Some(api) if api != ApiKey::Fetch => invalid(
+                "with_records",
+                format!("with_records applies to Fetch, not to {}", api.name()),
+            ),
+            Some(_) if !comes_after => invalid(
+                "with_records",
+                "with_records needs the response; use drop-response, or an error, delay or pause \
+                 with when: after",
+            ),
+            _ => Ok(()),
+        }
+    }
+
+    fn version_limit(&self, api: Option<ApiKey>) -> Result<i16, InvalidClientFault> {
+        let (Some(api), Some(version)) = (api, self.version) else {
+            return invalid("action", "max-version requires api and version, such as Fetch and 11");
+        };
+        // Without ApiVersions, a client could not find out what the broker lacks.
+        let (served, can_be_absent) = (api.served_versions(), api != ApiKey::ApiVersions);
+        if served.contains(&version) || (can_be_absent && version == -1) {
+            return Ok(version);
+        }
+        let (name, (first, last)) = (api.name(), served.into_inner());
+        let absent = if can_be_absent { ", or -1 for a broker without it" } else { "" };
+        invalid(
+            "version",
+            format!("the version of {name} must be {first} to {last}{absent}, not {version}"),
+        )
+    }
+
+    fn effect(&self, api: Option<ApiKey>) -> Result<Effect, InvalidClientFault> {
         use ClientFaultAction as Action;
         let (action, is_after) = (self.action.name(), self.when == Some(When::After));
         if self.error.is_some() && self.action != Action::Error {
@@ -138,6 +215,10 @@ impl ClientFault {
             }
             (Action::Delay, _) if is_after => Effect::DelayAfter(self.duration()?),
             (Action::Delay, _) => Effect::DelayBefore(self.duration()?),
+            (Action::Pause, _) if is_after => Effect::PauseAfter,
+            (Action::Pause, _) => Effect::PauseBefore,
+            (Action::Unreachable, _) => Effect::Unreachable,
+            (Action::MaxVersion, _) => Effect::MaxVersion(self.version_limit(api)?),
             (Action::Throttle, None) => Effect::Throttle(self.duration()?),
             (Action::DropResponse, None | Some(When::After)) => Effect::DropResponse,
             (Action::Disconnect, None | Some(When::Before)) => Effect::Disconnect,
@@ -191,6 +272,7 @@ impl ClientFault {
             ("name", &self.name, 1, MAX_TOPIC_BYTES),
             ("topic", &self.topic, 1, MAX_TOPIC_BYTES),
             ("group", &self.group, 0, MAX_STRING_BYTES),
+            ("transaction", &self.transaction, 1, MAX_STRING_BYTES),
             ("client_id", &self.client_id, 0, MAX_STRING_BYTES),
         ];
         for (field, text, min, max) in texts {
@@ -233,11 +315,16 @@ impl ClientFault {
             ("topic", self.topic.is_some(), scope.has_topics),
             ("partition", self.partition.is_some(), scope.has_partitions),
             ("group", self.group.is_some(), scope.has_groups),
+            ("transaction", self.transaction.is_some(), scope.has_transactions),
         ];
         if let Some((field, ..)) = filters.into_iter().find(|(_, is_set, has)| *is_set && !has) {
             let remedy = format!("remove {field}, or match by client_id");
             let cause = format!("{name} requests name no {field}");
             return invalid(field, format!("{cause}, so the fault can never match; {remedy}"));
+        }
+        if api == ApiKey::FindCoordinator && self.group.is_some() && self.transaction.is_some() {
+            let message = "a coordinator's key is a group or a transaction; remove one of the two";
+            return invalid("group", message);
         }
         if self.topic.is_some() && self.group.is_some() && !scope.has_partitions {
             let message = format!("a {name} resource is a topic or a group; remove one of the two");

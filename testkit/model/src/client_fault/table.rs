@@ -1,17 +1,18 @@
 //! The active client faults of a cluster, and the counters that decide which matches are hits.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
 use anyhow::{Result, bail, ensure};
-use broker::core::client_faults::{Arbiter, Effect, Rule, Verdict};
+use broker::core::client_faults::rule::{Effect, Rule, RuleSet};
+use broker::core::client_faults::{Arbiter, Verdict};
 use parking_lot::Mutex;
 use rand_xoshiro::SplitMix64;
 use rand_xoshiro::rand_core::{RngCore, SeedableRng};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::ClientFault;
+use super::{ClientFault, ClientFaultAction};
 use crate::{Error, NodeId, Target};
 
 /// A client fault that has been injected and not yet removed.
@@ -55,6 +56,9 @@ struct Entry {
 #[derive(Default)]
 pub struct ClientFaultTable {
     entries: Mutex<BTreeMap<u64, Entry>>,
+    /// The latest pauses that were discarded, for brokers that learn of it late. Locked only while
+    /// `entries` is, so that no broker sees a removal without it.
+    discarded: Mutex<VecDeque<u64>>,
 }
 
 impl fmt::Debug for ClientFaultTable {
@@ -103,7 +107,7 @@ impl ClientFaultTable {
         let id = next_id();
         let active = ActiveClientFault { id, hits: 0, matched: 0, fault: fault.canonical() };
         let random = SplitMix64::seed_from_u64(fault.seed);
-        entries.insert(id, Entry { active, rule: Rule { id, filter, effect }, random });
+        entries.insert(id, Entry { active, rule: Rule::new(id, filter, effect), random });
         Ok(id)
     }
 
@@ -119,7 +123,19 @@ impl ClientFaultTable {
 
     /// Removes a fault and returns it with its final counts.
     pub fn remove(&self, id: u64) -> Option<ActiveClientFault> {
-        self.entries.lock().remove(&id).map(|entry| entry.active)
+        self.release(id, false)
+    }
+
+    /// Like [`ClientFaultTable::remove`]. With `discard`, paused requests are not resumed.
+    pub fn release(&self, id: u64, discard: bool) -> Option<ActiveClientFault> {
+        let mut entries = self.entries.lock();
+        let removed = entries.remove(&id)?.active;
+        if discard && removed.fault.action == ClientFaultAction::Pause && removed.hits > 0 {
+            let mut discarded = self.discarded.lock();
+            discarded.truncate(Self::MAX_FAULTS);
+            discarded.push_front(id);
+        }
+        Some(removed)
     }
 
     /// Removes all faults and returns their number.
@@ -129,8 +145,10 @@ impl ClientFaultTable {
 
     /// The rules to install on every broker. Exhausted ones are included, because they may still
     /// hold requests.
-    pub fn rules(&self) -> Vec<Rule> {
-        self.entries.lock().values().map(|entry| entry.rule.clone()).collect()
+    pub fn rule_set(&self) -> RuleSet {
+        let entries = self.entries.lock();
+        let discarded = self.discarded.lock().iter().copied().collect();
+        RuleSet::new(entries.values().map(|entry| entry.rule.clone()).collect(), discarded)
     }
 
     /// Counts one match. `skip` applies first, then `probability`, and `count` limits the hits.

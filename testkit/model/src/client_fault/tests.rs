@@ -65,6 +65,20 @@ fn invalid_faults_name_the_field_and_a_remedy() {
         (json!({"action": "disconnect", "probability": 0}), "probability", "above 0"),
         (json!({"action": "disconnect", "probability": 50}), "probability", "at most 1"),
         (json!({"action": "disconnect", "seed": 3}), "seed", "without probability"),
+        (json!({"action": "pause", "with_records": true}), "with_records", "when: after"),
+        (
+            json!({"action": "drop-response", "api": "Produce", "with_records": true}),
+            "with_records",
+            "not to Produce",
+        ),
+        (json!({"action": "pause", "api": "Fetch", "transaction": "x"}), "transaction", "never"),
+        (json!({"action": "pause", "version": 3}), "version", "use the max-version"),
+        (json!({"action": "unreachable", "api": "Fetch"}), "api", "use disconnect"),
+        (json!({"action": "unreachable", "skip": 1}), "skip", "whole connections"),
+        (json!({"action": "max-version", "api": "Fetch"}), "action", "requires api and version"),
+        (json!({"action": "max-version", "api": "Fetch", "count": 1}), "count", "takes no"),
+        (json!({"action": "max-version", "api": "Produce", "version": 2}), "version", "be 3 to"),
+        (json!({"action": "max-version", "api": "ApiVersions", "version": -1}), "version", "0 to"),
     ];
     for (body, field, text) in cases {
         let fault: ClientFault = serde_json::from_value(body.clone()).unwrap();

@@ -9,15 +9,32 @@
 //! | `requests` | offset lookups, `elect`, `reassign` and deletions |
 //! | `consume` | fetches without a session |
 //! | `poll`, `transactions` | consumers and transactional producers that keep state |
+//! | `coordinators`, `expiry` | `move-coordinator`, offsets and transaction states, and expiring them |
+//! | `consumer_view` | `read_committed` records and lag |
+//! | `corruption` | `corrupt-records` |
 //! | `metadata` | what brokers report to clients, for conditions |
 //! | `leaders` | `move-leader` and `lose-records` |
 //! | `quorum`, `compaction` | `campaign` and `compact`, and which topics are compacted |
 //! | `conditions` | `wait` and `expect` |
 //! | `progress` | what each action in progress is waiting for |
 
+/// Like `?`, for an `Observed` value in a function that returns `Result<Observed<_>>`.
+macro_rules! observed {
+    ($observed:expr) => {
+        match $observed {
+            Ok(value) => value,
+            Err(state) => return Ok(Err(state)),
+        }
+    };
+}
+
 mod compaction;
 mod conditions;
 mod consume;
+mod consumer_view;
+mod coordinators;
+mod corruption;
+mod expiry;
 mod faults;
 mod leaders;
 mod metadata;
@@ -36,6 +53,8 @@ use std::time::Duration;
 
 use protocol::{RequestBody, ResponseBody};
 
+pub use self::consumer_view::CommittedRead;
+pub use self::coordinators::OpenTransaction;
 pub use self::progress::Progress;
 use crate::action::validate_target;
 use crate::driver::NodeOperation;
@@ -84,6 +103,11 @@ struct Injected {
     pending_sent: u64,
     /// Nodes that were wiped.
     wiped: BTreeSet<NodeId>,
+    /// Brokers that are not at their original address.
+    moved: BTreeSet<NodeId>,
+    /// The replicas of each partition that `corrupt-records` has damaged.
+    corrupted: BTreeMap<(String, i32), BTreeSet<NodeId>>,
+    uncommitted: Vec<consumer_view::Uncommitted>,
     /// The `produce` actions that `await-produce` completes, oldest first.
     pending: VecDeque<topics::InFlight>,
     /// The `consume` actions that `await-consume` completes, oldest first.
@@ -143,7 +167,7 @@ impl Engine {
     /// # Errors
     /// The cluster's state cannot be read.
     pub fn tally(&self, driver: &mut dyn Driver) -> Result<Tally> {
-        Run { engine: self, driver, observer: &mut (), progress: Arc::default() }.tally()
+        self.inspect(driver, |run| run.tally())
     }
 
     /// Returns the node that has an id or a role now.
@@ -152,12 +176,27 @@ impl Engine {
     /// The node does not exist, or no node has the role.
     pub fn resolve(&self, driver: &mut dyn Driver, target: &Target) -> Result<NodeId> {
         validate_target("node", Some(target))?;
-        Run { engine: self, driver, observer: &mut (), progress: Arc::default() }.resolve(target)
+        self.inspect(driver, |run| run.resolve(target))
     }
 
     /// Whether `await-produce` is known to complete without waiting.
     pub fn has_produce_response(&self, driver: &mut dyn Driver) -> bool {
         self.injected().pending.front().is_some_and(|sent| sent.has_response(driver))
+    }
+
+    /// Whether `awaiting` is one of the [actions](Engine::pending_requests) that complete a pending
+    /// request, and its response is not known to have arrived.
+    pub fn would_wait(&self, driver: &mut dyn Driver, awaiting: &Action) -> bool {
+        let injected = self.injected();
+        let has_response = match awaiting {
+            Action::AwaitProduce => injected.pending.front().map(|it| it.has_response(driver)),
+            Action::AwaitConsume => {
+                injected.pending_consumes.front().map(|it| it.has_response(driver))
+            }
+            Action::AwaitPoll => injected.consumers.has_response(driver),
+            _ => None,
+        };
+        has_response == Some(false)
     }
 
     /// Each action that completes a pending request, with the number of requests that await it. It
@@ -174,6 +213,11 @@ impl Engine {
     /// Locks the ledger of produced records.
     pub fn ledger(&self) -> MutexGuard<'_, Ledger> {
         lock(&self.ledger)
+    }
+
+    /// Reads the cluster's state outside any action.
+    fn inspect<T>(&self, driver: &mut dyn Driver, read: impl FnOnce(&mut Run<'_>) -> T) -> T {
+        read(&mut Run { engine: self, driver, observer: &mut (), progress: Arc::default() })
     }
 
     fn next_request_number(&self) -> u64 {
@@ -217,7 +261,13 @@ impl Run<'_> {
             Action::Heal => self.heal(),
             Action::MoveLeader(change) => self.move_leader(change),
             Action::RollingRestart => self.rolling_restart(),
+            Action::ChangeAddress(node) => self.change_address(node),
             Action::LoseRecords(lose) => self.lose_records(lose),
+            Action::CorruptRecords(corrupt) => self.corrupt_records(corrupt),
+            Action::MoveCoordinator(change) => self.move_coordinator(change),
+            Action::ExpireMember(expire) => self.expire_members(expire),
+            Action::ExpireTransaction(expire) => self.expire_transaction(&expire.transaction),
+            Action::ExpireOffsets(expire) => self.expire_offsets(&expire.group),
             Action::CreateTopic(create) => self.create_topic(create),
             Action::SetConfig(set) => self.set_config(set),
             Action::Produce(produce) => self.produce(produce),

@@ -59,7 +59,7 @@ impl Run<'_> {
                     "; {role} is the role's current holder. Use the node's id, or in a scenario \
                      file add `as: NAME` to the step that stopped it and write `start: $NAME`"
                 );
-            } else if matches!(target, Target::Leader { .. } | Target::Coordinator(_)) {
+            } else if !matches!(target, Target::Node(_) | Target::Controller) {
                 message += &format!("; it is {role} until the controller elects another broker");
             }
             return Err(Error::wrong_state(message));
@@ -132,6 +132,35 @@ impl Run<'_> {
         Ok(outcome(format!("restarted brokers {}", list(&brokers))))
     }
 
+    pub(super) fn change_address(&mut self, target: &Target) -> Result<Outcome> {
+        let node = self.resolve(target)?;
+        if self.broker(node)?.state == State::Frozen {
+            self.require_running("change-address", &[node])?;
+        }
+        let address = self.restart_at_other_address(node, false)?;
+        Ok(Outcome { node: Some(node), ..outcome(format!("node {node} is running at {address}")) })
+    }
+
+    /// Returns the broker's address, once the other brokers report it to their clients too.
+    fn restart_at_other_address(&mut self, node: NodeId, restore: bool) -> Result<String> {
+        if self.process(node)?.state == State::Running {
+            self.waiting_for(format!("node {node} to stop"));
+            self.driver.operate(node, NodeOperation::Stop)?;
+        }
+        let address = self.driver.change_address(node, restore)?;
+        self.engine.injected().moved.insert(node);
+        self.driver.operate(node, NodeOperation::Start)?;
+        self.wait_until_serving(node)?;
+        let port_in = |body: &ResponseBody| {
+            let ResponseBody::Metadata(metadata) = body else { return None };
+            metadata.brokers.iter().find(|it| it.node_id == node).map(|it| it.port)
+        };
+        let request = || metadata_request(Some(&[])).into();
+        let port = port_in(&self.call(node, 12, request())?);
+        self.await_brokers(12, request(), &|body| port_in(body) == port)?;
+        Ok(address)
+    }
+
     /// Waits until a broker that was just started handles requests. Until it has registered, the
     /// controller may still show its previous incarnation as live.
     pub(super) fn wait_until_serving(&mut self, node: NodeId) -> Result<()> {
@@ -155,6 +184,10 @@ impl Run<'_> {
         self.driver.heal()?;
         self.wipe_all_if_metadata_lost()?;
         self.restore_nodes()?;
+        let moved = self.engine.injected().moved.clone();
+        for node in moved {
+            self.restart_at_other_address(node, true)?;
+        }
         let snapshot = self.wait_for("all brokers to be live", &all_live)?;
         // Groups and transactions go with their internal topics, even if they still have members.
         let topics: Vec<&str> = snapshot.topics.iter().map(|topic| topic.name.as_str()).collect();
