@@ -14,7 +14,7 @@ use protocol::Offset;
 use storage::LogDir;
 use tokio::sync::watch;
 
-use super::agent::{AgentTask, serve_view};
+use super::agent::{AgentTask, serve_expiry, serve_view};
 use super::broker::{NodeServices, RunningBroker};
 use super::errors::{FatalError, StartError};
 use super::log_dirs::{LockedDirs, lock_dirs, make_dirs_absolute};
@@ -151,6 +151,9 @@ impl Node {
             if let Some(agent) = &agent {
                 let core = broker.as_ref().map(|broker| &broker.core);
                 serve_view(agent, &config, core, controller.as_ref());
+                if let Some(core) = core {
+                    serve_expiry(agent, core);
+                }
             }
             let metrics = observability.serve(listener, &config, controller.as_ref());
             Ok(Node {

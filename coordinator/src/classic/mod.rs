@@ -293,6 +293,16 @@ pub(crate) fn on_timer(groups: &mut Groups, context: &mut Context<'_>, key: &Tim
     }
 }
 
+/// Removes a member as its session timer does.
+pub(crate) fn expire_session(
+    groups: &mut Groups,
+    context: &mut Context<'_>,
+    group: &str,
+    member: &Arc<str>,
+) {
+    with_group(groups, context, group, |classic| classic.expire_session(member));
+}
+
 /// Runs the continuation of a successful write.
 pub(crate) fn on_written(groups: &mut Groups, context: &mut Context<'_>, then: Continuation) {
     match then {

@@ -249,16 +249,25 @@ impl GroupContext<'_, '_> {
     /// Handles a session timeout. A member awaiting a response cannot heartbeat and is exempt,
     /// unless it is new: its client may have disconnected.
     pub(super) fn on_member_timer(&mut self, id: &Arc<str>) {
+        let is_exempt = self.group.member(id).is_some_and(|member| {
+            (member.is_waiting_to_join() || member.is_waiting_to_sync()) && !member.is_new
+        });
+        if !is_exempt {
+            self.expire_session(id);
+        }
+    }
+
+    /// Removes a member or pending member whose session has ended.
+    pub(super) fn expire_session(&mut self, id: &Arc<str>) {
         if self.group.is_pending(id) {
             self.group.remove(id);
+            self.end_session(id);
             if self.group.state == State::PreparingRebalance && self.group.all_have_joined() {
                 self.complete_join();
             }
             return;
         }
-        let Some(member) = self.group.member(id) else { return };
-        let waits = member.is_waiting_to_join() || member.is_waiting_to_sync();
-        if waits && !member.is_new {
+        if self.group.member(id).is_none() {
             return;
         }
         self.remove_member(id);

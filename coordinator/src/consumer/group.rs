@@ -118,7 +118,7 @@ impl Counts {
 
 impl ConsumerGroup {
     /// The members by id.
-    pub(super) fn members(&self) -> &BTreeMap<Arc<str>, Member> {
+    pub(crate) fn members(&self) -> &BTreeMap<Arc<str>, Member> {
         &self.members
     }
 

@@ -22,7 +22,7 @@ pub(super) const LEAVE_STATIC_EPOCH: i32 = -2;
 
 /// A member's reconciliation state (KIP-848).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) enum MemberState {
+pub(crate) enum MemberState {
     /// The member owns the full assignment for its epoch.
     #[default]
     Stable,
@@ -56,7 +56,7 @@ impl MemberState {
 
 /// A member's persisted state.
 #[derive(Clone, PartialEq, Debug)]
-pub(super) struct Member {
+pub(crate) struct Member {
     /// The member epoch, which is the generation for a classic member.
     pub epoch: i32,
     /// The previous epoch, accepted in case the response with the new one was lost.

@@ -250,6 +250,16 @@ impl Entry {
     fn is_busy(&self) -> bool {
         self.is_writing || self.current.state.is_prepared()
     }
+
+    /// Starts to abort an ongoing transaction and fence its producer, unless a write is in flight.
+    fn time_out(&mut self, id: &str, bumps_epochs: bool, now: Now) -> Option<TxnWrite> {
+        if self.current.state != TransactionState::Ongoing || self.is_writing {
+            return None;
+        }
+        self.is_writing = true;
+        let next = Some(self.current.fenced(bumps_epochs, now.wall_clock_ms));
+        Some(TxnWrite { id: id.to_owned(), next, responses: Vec::new() })
+    }
 }
 
 /// The transactional ids of one partition.
@@ -429,6 +439,14 @@ impl TransactionShard {
         output
     }
 
+    /// Handles the timeout of one transaction now, for fault injection. The output has no write
+    /// unless the transaction is ongoing and has no write in flight.
+    pub fn handle_timeout(&mut self, id: &str, now: Now) -> TxnShardOutput {
+        let entry = self.entries.get_mut(id);
+        let write = entry.and_then(|entry| entry.time_out(id, self.bumps_epochs, now));
+        TxnShardOutput { writes: write.into_iter().collect(), ..TxnShardOutput::default() }
+    }
+
     /// When [`TransactionShard::handle_tick`] must be called next.
     pub fn next_deadline(&self) -> Option<Instant> {
         let retry = self.retries.values().min().copied();
@@ -440,12 +458,8 @@ impl TransactionShard {
         for (id, entry) in &mut self.entries {
             let current = &entry.current;
             let deadline = current.start_ms.saturating_add(i64::from(current.timeout_ms));
-            let timed_out =
-                current.state == TransactionState::Ongoing && deadline < now.wall_clock_ms;
-            if timed_out && !entry.is_writing {
-                entry.is_writing = true;
-                let next = Some(entry.current.fenced(self.bumps_epochs, now.wall_clock_ms));
-                output.writes.push(TxnWrite { id: id.clone(), next, responses: Vec::new() });
+            if deadline < now.wall_clock_ms {
+                output.writes.extend(entry.time_out(id, self.bumps_epochs, now));
             }
         }
     }

@@ -3,6 +3,8 @@
 //! The `coordinator` crate holds the state machines. This layer connects them to the partitions of
 //! the internal topics, through the replica manager.
 
+#[doc(hidden)]
+pub mod expiry;
 pub mod groups;
 mod runtime;
 pub mod transactions;

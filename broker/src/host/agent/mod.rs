@@ -6,6 +6,7 @@
 //! the node. This happens before the node opens its disks, so a restarted node starts with its
 //! faults active. From then on, either side sends requests.
 
+mod expiry;
 mod journal;
 pub mod link;
 mod trace;
@@ -25,6 +26,8 @@ use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
+pub use self::expiry::EXPIRE;
+pub(super) use self::expiry::serve_expiry;
 pub use self::journal::JOURNAL;
 pub(super) use self::journal::attach_journal;
 use self::link::{Connection, Handler, Link, MAX_BODY_BYTES, Request, decode, encode};

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use controller::ImageDelta;
-use coordinator::{Caller, ShardConfig, reject_request, validate_request};
+use coordinator::{Caller, Session, ShardConfig, reject_request, validate_request};
 use parking_lot::Mutex;
 use protocol::records::Codec;
 use protocol::{ErrorCode, LeaderEpoch, RequestBody, ResponseBody, TopicPartition};
@@ -209,6 +209,21 @@ impl GroupCoordinator {
         self.runtime.run(&handle, &topics, |shard, context| {
             shard.on_request(caller, version, request, verified, reply, context);
         });
+    }
+
+    /// Ends the selected sessions of a group now, and returns their member ids.
+    pub(super) fn expire_sessions(
+        &self,
+        group: &str,
+        is_selected: &dyn Fn(&Session) -> bool,
+    ) -> Result<Vec<String>, ErrorCode> {
+        let mut result = Err(ErrorCode::NotCoordinator);
+        if let Some(handle) = self.partition_of(group).and_then(|index| self.runtime.get(index)) {
+            self.runtime.run(&handle, &self.topics(), |shard, context| {
+                result = shard.expire_sessions(group, is_selected, context);
+            });
+        }
+        result
     }
 
     /// Creates and unloads shards to match partition leadership. Call this after the replica

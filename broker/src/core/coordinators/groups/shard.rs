@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use coordinator::{
-    Caller, Record, Response, ShardOutput, Token, Write, append_error, fail_response,
+    Caller, Record, Response, Session, ShardOutput, Token, Write, append_error, fail_response,
     reject_request,
 };
 use protocol::messages::HeartbeatResponse;
@@ -101,6 +101,28 @@ impl GroupShard {
             let output = self.machine.handle_tick(context.metadata, context.now);
             self.apply(output, context);
         }
+    }
+
+    /// Expires one member after another, because each must see the records of the last.
+    pub(super) fn expire_sessions(
+        &mut self,
+        group: &str,
+        is_selected: &dyn Fn(&Session) -> bool,
+        context: &mut Context<'_, Self>,
+    ) -> Result<Vec<String>, ErrorCode> {
+        context.check_active()?;
+        let selected = self.machine.sessions(group).into_iter().filter(is_selected);
+        let members: Vec<String> = selected.map(|session| session.member_id).collect();
+        for member in &members {
+            let output =
+                self.machine.handle_session_expired(group, member, context.metadata, context.now);
+            self.apply(output, context);
+        }
+        // A consumer group keeps a member if its removal cannot be appended.
+        if self.machine.sessions(group).iter().any(is_selected) {
+            return Err(ErrorCode::CoordinatorNotAvailable);
+        }
+        Ok(members)
     }
 
     /// Appends a transaction marker, and commits or aborts the offsets that it covers.

@@ -125,6 +125,15 @@ impl TransactionCoordinator {
         self.run(&handle, |shard, context| shard.on_request(id, request, reply, context));
     }
 
+    /// Times a transaction out now. Returns whether that started an abort.
+    pub(super) fn expire(self: &Arc<Self>, id: &str) -> Result<bool, ErrorCode> {
+        let mut result = Err(ErrorCode::NotCoordinator);
+        if let Some(handle) = self.shard_for(id) {
+            self.run(&handle, |shard, context| result = shard.expire(id, context));
+        }
+        result
+    }
+
     /// The state of a transactional id, if it exists.
     ///
     /// # Errors

@@ -56,6 +56,19 @@ impl TxnShard {
         self.apply([output].into(), context);
     }
 
+    pub(super) fn expire(
+        &mut self,
+        id: &str,
+        context: &mut Context<'_, Self>,
+    ) -> Result<bool, ErrorCode> {
+        context.check_active()?;
+        self.machine.set_version(*context.metadata);
+        let output = self.machine.handle_timeout(id, context.now);
+        let is_aborting = !output.writes.is_empty();
+        self.apply([output].into(), context);
+        Ok(is_aborting)
+    }
+
     /// Receives the result of a producer id allocation.
     pub(super) fn on_producer_id(
         &mut self,
