@@ -25,6 +25,8 @@ mod connection;
 mod damage;
 #[cfg(feature = "host")]
 pub mod group;
+#[doc(hidden)]
+pub mod inverted_checksum;
 #[cfg(feature = "host")]
 pub mod producer;
 mod records;

@@ -92,6 +92,8 @@ arguments! {
         pub log_end: Option<i64>,
         /// The replica's high watermark.
         pub high_watermark: Option<i64>,
+        /// The replica's high watermark is at least this.
+        pub min_high_watermark: Option<i64>,
         /// The replica's last stable offset.
         pub last_stable_offset: Option<i64>,
         /// The whole log of `node`, in order. Without `node`, the leader's values below its high
@@ -106,6 +108,20 @@ arguments! {
         /// was written twice but acknowledged once thus counts, and so does one that another client
         /// wrote twice.
         pub duplicated: Option<Vec<Text>>,
+        /// Whether to check what a `read_committed` consumer reads. `values` and `duplicated` then
+        /// omit aborted records and stop at the last stable offset. `lost` omits what `produce`
+        /// wrote in a transaction that was not committed. `lag` counts the records left to read.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub read_committed: bool,
+        /// The group that `committed` and `lag` refer to.
+        pub group: Option<String>,
+        /// The offset of the partition that `group` has committed, or -1 for none.
+        pub committed: Option<i64>,
+        /// The high watermarks minus the offsets that `group` has committed, summed over all
+        /// partitions of `topic`, or else of every topic that it has an offset for. A partition
+        /// without one counts from its log start. Transaction markers count too, unless
+        /// `read_committed` is set.
+        pub lag: Option<u64>,
         /// The active controller: a node id, `any` or `none`.
         pub controller: Option<Who>,
         /// The epoch in which the active controller was elected.

@@ -1,8 +1,9 @@
-//! Reads and shortens a replica's log through its files, on a real or simulated disk.
+//! Reads, shortens and corrupts a replica's log through its files, on a real or simulated disk.
 
 mod appended;
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
@@ -13,6 +14,7 @@ use protocol::{Offset, TopicPartition};
 use storage::log_dir::partition_in_other_case;
 use storage::{Disk, DiskFile, DynDisk, OpenMode, checkpoint};
 use testkit_client::intact_batches;
+use testkit_client::inverted_checksum::{CHECKSUM_POSITION, original_checksum};
 
 use crate::Record;
 use crate::driver::NodeFiles;
@@ -122,24 +124,12 @@ impl ReplicaFiles {
         limit: usize,
     ) -> Result<VecDeque<Record>> {
         let mut records = VecDeque::new();
-        let mut buffer = ReadBuffer::default();
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        for batch in batches.iter().filter(|batch| !batch.is_control()) {
-            for record in batch.records(&mut buffer, ReadLimits::default().batch_bytes)? {
-                let record = record?;
-                if record.offset.get() >= from {
-                    records.push_back(Record {
-                        offset: record.offset.get(),
-                        leader_epoch: batch.partition_leader_epoch().get(),
-                        key: record.key.map(text),
-                        value: record.value.map(text),
-                    });
-                }
-                if records.len() > limit {
-                    records.pop_front();
-                }
+        Record::decode_all(batches, from, |record| {
+            records.push_back(record);
+            if records.len() > limit {
+                records.pop_front();
             }
-        }
+        })?;
         Ok(records)
     }
 
@@ -179,6 +169,27 @@ impl ReplicaFiles {
         segment.sync_data()?;
         disk.sync_dir(&self.dir())?;
         Ok(prefix.map(|(base_offset, _)| base_offset))
+    }
+
+    /// Inverts the checksum of the batch that holds `offset`, unless that has been done. Returns the
+    /// batch's offsets, or `None` if there is no such batch.
+    pub(crate) fn corrupt(&self, offset: i64) -> Result<Option<Range<i64>>> {
+        let files = self.numbered_files()?;
+        let found = files.iter().rfind(|(base, path)| *base <= offset && is_segment(path));
+        let Some((_, path)) = found else { return Ok(None) };
+        let segment = self.disk.open(path, OpenMode::ReadWrite)?;
+        let (bytes, mut start) = (segment.read_all()?, 0);
+        for batch in BatchViews::new(&bytes).map_while(Result::ok) {
+            let offsets = batch.base_offset().get()..batch.next_offset().get();
+            if offsets.contains(&offset) {
+                let inverted = !original_checksum(&batch)?;
+                segment.write_at(&[&inverted.to_be_bytes()], (start + CHECKSUM_POSITION) as u64)?;
+                segment.sync_data()?;
+                return Ok(Some(offsets));
+            }
+            start += batch.as_bytes().len();
+        }
+        Ok(None)
     }
 
     fn lower_checkpoint(&self, name: &str, limit: i64) -> Result<()> {

@@ -1,9 +1,13 @@
 //! The result of an action.
 
+use std::borrow::Cow;
+
+use protocol::records::{BatchView, ReadBuffer, ReadLimits};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::NodeId;
+use crate::action::{Header, Payload};
 
 /// A record in a replica's log.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -13,10 +17,68 @@ pub struct Record {
     pub offset: i64,
     /// The epoch of the leader that appended it.
     pub leader_epoch: i32,
-    /// Its key, decoded as UTF-8.
+    /// Its key as text, or as `0x` and hexadecimal digits if it is not UTF-8.
     pub key: Option<String>,
-    /// Its value, decoded as UTF-8.
+    /// Its value, in the same form as the key.
     pub value: Option<String>,
+    /// Whether the key is not UTF-8.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub key_is_binary: bool,
+    /// Whether the value is not UTF-8.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub value_is_binary: bool,
+    /// Its headers, in order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub headers: Vec<Header>,
+}
+
+impl Record {
+    /// The key as it is stored.
+    pub fn key_bytes(&self) -> Option<Cow<'_, [u8]>> {
+        Some(bytes_of(self.key.as_ref()?, self.key_is_binary))
+    }
+
+    /// The value as it is stored, or `None` for a tombstone.
+    pub fn value_bytes(&self) -> Option<Cow<'_, [u8]>> {
+        Some(bytes_of(self.value.as_ref()?, self.value_is_binary))
+    }
+
+    /// Decodes the data records of `batches` at or after offset `from`.
+    pub(crate) fn decode_all(
+        batches: &[BatchView<'_>],
+        from: i64,
+        mut on_record: impl FnMut(Self),
+    ) -> anyhow::Result<()> {
+        let mut buffer = ReadBuffer::default();
+        let is_binary = |bytes: &[u8]| str::from_utf8(bytes).is_err();
+        for batch in batches.iter().filter(|batch| !batch.is_control()) {
+            for record in batch.records(&mut buffer, ReadLimits::default().batch_bytes)? {
+                let record = record?;
+                if record.offset.get() < from {
+                    continue;
+                }
+                let headers = record.headers.map(|header| {
+                    let value = header.value.map(|bytes| Payload(bytes.to_vec()));
+                    Header::new(Payload::text_of(header.key), value)
+                });
+                on_record(Self {
+                    offset: record.offset.get(),
+                    leader_epoch: batch.partition_leader_epoch().get(),
+                    key: record.key.map(Payload::text_of),
+                    value: record.value.map(Payload::text_of),
+                    key_is_binary: record.key.is_some_and(is_binary),
+                    value_is_binary: record.value.is_some_and(is_binary),
+                    headers: headers.collect(),
+                });
+            }
+        }
+        Ok(())
+    }
+}
+
+fn bytes_of(text: &str, is_binary: bool) -> Cow<'_, [u8]> {
+    let digits = text.strip_prefix("0x").filter(|_| is_binary);
+    digits.and_then(|it| hex::decode(it).ok()).map_or(Cow::Borrowed(text.as_bytes()), Cow::Owned)
 }
 
 /// The size and duration of a `poll`.
@@ -43,7 +105,7 @@ pub struct Outcome {
     /// The ids of the faults that were injected.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fault_ids: Vec<u64>,
-    /// The offset of the first record that was produced or lost.
+    /// The offset of the first record that was produced, lost or corrupted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub offset: Option<i64>,
     /// The partition's leader epoch when a condition on it held.
@@ -65,6 +127,9 @@ pub struct Outcome {
     /// have removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub warning: Option<String>,
+    /// The members, transaction or partitions that were expired.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub expired: Vec<String>,
     /// The Fetch request of a `poll`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub fetch: Option<FetchSummary>,

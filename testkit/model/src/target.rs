@@ -8,7 +8,8 @@ use serde::{Serialize, Serializer};
 
 use crate::NodeId;
 
-const FORMS: &str = "a node id, controller, leader:TOPIC[:PARTITION] or coordinator:GROUP";
+const FORMS: &str = "a node id, controller, leader:TOPIC[:PARTITION], coordinator:GROUP or \
+    transaction-coordinator:ID";
 
 /// A node, named by id or by the role it has when the action runs.
 ///
@@ -34,6 +35,8 @@ pub enum Target {
     },
     /// A group's coordinator, written `coordinator:GROUP`.
     Coordinator(String),
+    /// The coordinator of a transactional id, written `transaction-coordinator:ID`.
+    TransactionCoordinator(String),
 }
 
 impl Target {
@@ -58,6 +61,7 @@ impl FromStr for Target {
             None => text.parse().ok().map(Self::Node),
             Some((_, "")) => None,
             Some(("coordinator", group)) => Some(Self::Coordinator(group.to_owned())),
+            Some(("transaction-coordinator", id)) => Some(Self::TransactionCoordinator(id.into())),
             Some(("leader", name)) => match name.split_once(':') {
                 None => Some(Self::leader(name, 0)),
                 Some((topic, index)) => index.parse().ok().map(|index| Self::leader(topic, index)),
@@ -76,6 +80,7 @@ impl fmt::Display for Target {
             Self::Leader { topic, partition: 0 } => write!(f, "leader:{topic}"),
             Self::Leader { topic, partition } => write!(f, "leader:{topic}:{partition}"),
             Self::Coordinator(group) => write!(f, "coordinator:{group}"),
+            Self::TransactionCoordinator(id) => write!(f, "transaction-coordinator:{id}"),
         }
     }
 }
@@ -147,4 +152,4 @@ macro_rules! number_or_text {
 }
 pub(crate) use number_or_text;
 
-number_or_text!(Target, "^([0-9]+|controller|leader:.+|coordinator:.+)$", FORMS);
+number_or_text!(Target, "^([0-9]+|controller|leader:.+|(transaction-)?coordinator:.+)$", FORMS);

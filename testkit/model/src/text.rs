@@ -5,7 +5,7 @@ use std::fmt::Display;
 use crate::did_you_mean;
 
 const MAX_CHARS: usize = 60;
-const MAX_ITEMS: usize = 20;
+pub(crate) const MAX_ITEMS: usize = 20;
 
 /// Returns a plain word as it is. Other text is quoted, escaped and shortened.
 pub(crate) fn quote(text: &str) -> String {

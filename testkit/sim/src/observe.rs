@@ -19,6 +19,7 @@ use testkit_checker::invariants::{
     BatchEntry, BrokerFacts, ClusterFacts, LogChange, PartitionFacts, RecordEntry, ReplicaFacts,
     TxnPart,
 };
+use testkit_client::inverted_checksum::original_checksum;
 
 use super::links::TraceEntry;
 use super::world::Simulation;
@@ -410,7 +411,7 @@ fn read_batches(replica: &Replica, from: Offset) -> Result<Vec<BatchEntry>> {
         for batch in Batches::new(bytes) {
             let batch = batch?;
             let view = batch.view();
-            view.check_crc()?;
+            let crc = original_checksum(&view)?;
             let header = view.header();
             let mut records = Vec::new();
             let mut part = match header.attributes().is_transactional() {
@@ -437,7 +438,7 @@ fn read_batches(replica: &Replica, from: Offset) -> Result<Vec<BatchEntry>> {
                 base: header.base_offset(),
                 next,
                 epoch: header.partition_leader_epoch(),
-                crc: header.crc(),
+                crc,
                 producer: (header.producer_id(), header.producer_epoch()),
                 base_sequence: header.base_sequence(),
                 delete_horizon: view.delete_horizon(),

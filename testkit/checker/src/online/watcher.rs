@@ -14,6 +14,7 @@ use protocol::records::BatchView;
 
 use super::checker::{OnlineChecker, SeenBatch, SeenRead, TopicPolicy, WatchedPartition};
 use crate::invariants::Violation;
+use testkit_client::inverted_checksum::restore_checksums;
 use testkit_client::{
     Client, ClientSecurity, ClientTls, fetch_request, intact_batches, list_offsets_request,
 };
@@ -58,6 +59,7 @@ pub struct Watcher {
     cursors: BTreeMap<(WatchedPartition, i32), i64>,
     checker: OnlineChecker,
     allows_data_loss: bool,
+    allows_injected_corruption: bool,
     unchecked: BTreeMap<String, BTreeSet<String>>,
 }
 
@@ -76,6 +78,7 @@ impl Watcher {
             cursors: BTreeMap::new(),
             checker: OnlineChecker::default(),
             allows_data_loss: false,
+            allows_injected_corruption: false,
             unchecked: BTreeMap::new(),
         }
     }
@@ -91,6 +94,12 @@ impl Watcher {
     #[must_use]
     pub fn with_security(self, security: ClientSecurity) -> Self {
         Self { security, ..self }
+    }
+
+    /// Checks a batch that `corrupt-records` has damaged as if it were intact.
+    #[doc(hidden)]
+    pub fn allow_injected_corruption(&mut self) {
+        self.allows_injected_corruption = true;
     }
 
     /// What the last poll did not check and why, with the partitions that this concerns.
@@ -311,7 +320,10 @@ impl Watcher {
         let high_watermark = data.high_watermark;
         let log_start = data.log_start_offset;
         // The records of a response are in memory, so reading them cannot fail.
-        let bytes: Bytes = data.records.and_then(|it| it.read().ok()).unwrap_or_default();
+        let mut bytes: Bytes = data.records.and_then(|it| it.read().ok()).unwrap_or_default();
+        if self.allows_injected_corruption {
+            bytes = restore_checksums(&bytes);
+        }
         let (batches, damage) = intact_batches(&bytes, cursor.max(log_start));
         let batches = batches.iter().map(seen_batch);
         let batches: Vec<_> = batches.filter(|batch| batch.next <= high_watermark).collect();

@@ -62,7 +62,8 @@ arguments! {
     /// The open transaction of a producer.
     #[derive(Default)]
     pub struct Transaction {
-        /// The `transactional.id` that an earlier `produce` used.
+        /// The producer's `transactional.id`. For `commit` and `abort`, an earlier `produce` must
+        /// have used it.
         pub transaction: String,
     }
 }

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{Action, Text};
 use crate::Condition;
-use crate::text::{list, quote};
+use crate::text::{MAX_ITEMS, list, quote};
 
 /// Writes the name and the arguments that differ from their defaults, in the scenario file's terms.
 ///
@@ -56,6 +56,10 @@ fn format_value(value: &Value) -> String {
         Value::String(text) => quote(text),
         Value::Array(items) if items.iter().all(Value::is_string) => {
             list(&items.iter().filter_map(Value::as_str).collect::<Vec<_>>())
+        }
+        Value::Array(items) if items.len() > MAX_ITEMS && items[0].is_object() => {
+            let shown: Vec<String> = items[..MAX_ITEMS].iter().map(format_value).collect();
+            format!("[{}, and {} more]", shown.join(", "), items.len() - MAX_ITEMS)
         }
         Value::Array(items) => {
             format!("[{}]", items.iter().map(format_value).collect::<Vec<_>>().join(", "))

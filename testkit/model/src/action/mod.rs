@@ -6,10 +6,12 @@
 
 mod build;
 mod clients;
+mod coordinators;
 mod display;
 mod faults;
 mod json;
 mod macros;
+mod records;
 #[cfg(test)]
 mod reference;
 mod requests;
@@ -19,8 +21,10 @@ mod topics;
 mod validate;
 
 pub use clients::*;
+pub use coordinators::{ExpireMember, ExpireOffsets, MoveCoordinator};
 pub use faults::*;
 pub(crate) use macros::arguments;
+pub use records::{Header, NewRecord, Payload};
 pub use requests::*;
 pub use spec::{ActionSpec, Argument, Shape, Switch};
 pub use table::Action;

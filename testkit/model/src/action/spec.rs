@@ -225,7 +225,12 @@ impl ActionSpec {
     }
 
     pub(super) fn changes_files(self) -> Self {
-        Self { changes_files: true, ..self.not_on(BackendKind::Kafka) }
+        self.edits_logs().not_on(BackendKind::Kafka)
+    }
+
+    /// Changes only segment files, whose format Apache Kafka shares.
+    pub(super) fn edits_logs(self) -> Self {
+        Self { changes_files: true, ..self }
     }
 }
 

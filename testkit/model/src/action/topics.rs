@@ -6,7 +6,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{CurrentLeader, arguments};
+use super::{CurrentLeader, NewRecord, arguments};
 use crate::target::number_or_text;
 use crate::{NodeId, Target};
 
@@ -107,8 +107,15 @@ arguments! {
         /// command line.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         pub values: Vec<Text>,
-        /// The key of every record. By default, records have none.
+        /// Instead of `values`, records that each have a `value` and optionally a `key` and
+        /// `headers`. The same limits apply.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        pub records: Vec<NewRecord>,
+        /// The key of every record that has none of its own. By default, they have none.
         pub key: Option<Text>,
+        /// Headers for every record, which are sent in the order of their names.
+        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+        pub headers: BTreeMap<String, Text>,
         /// Whether to send one record with `key` and a null value, instead of `values`.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         pub tombstone: bool,
@@ -164,6 +171,20 @@ arguments! {
         pub partition: i32,
         /// The new leader. The default is the next in-sync replica.
         pub to: Option<NodeId>,
+    }
+
+    /// Damages a batch on one replica's disk.
+    #[derive(Default)]
+    pub struct CorruptRecords {
+        /// Topic name.
+        pub topic: String,
+        /// Partition index. The default is 0.
+        #[serde(default)]
+        pub partition: i32,
+        /// The offset of any record in the batch. It must be below the high watermark.
+        pub offset: i64,
+        /// The replica's broker. The default is the leader.
+        pub node: Option<Target>,
     }
 
     /// Makes a partition lose its last records.

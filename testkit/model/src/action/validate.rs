@@ -3,6 +3,7 @@
 use protocol::ErrorCode;
 use serde_json::Value;
 
+use super::coordinators::coordinator_key;
 use super::{
     Acks, Action, Argument, CreateTopic, Cut, Intercept, LoseRecords, Plane, Produce, Release,
     SetConfig, Shape, Slow, SlowDisk,
@@ -110,6 +111,9 @@ pub(crate) fn target(field: &'static str, target: Option<&Target>) -> Result<()>
     match target {
         Some(Target::Leader { topic: name, partition: index }) => {
             topic(name).and(partition((*index).into())).map_err(|error| error.at(field))
+        }
+        Some(Target::Coordinator(id) | Target::TransactionCoordinator(id)) => {
+            coordinator_key(field, id)
         }
         _ => Ok(()),
     }
@@ -293,10 +297,6 @@ impl CreateTopic {
 }
 
 impl Produce {
-    pub(crate) fn record_count(&self) -> usize {
-        self.values.len() + usize::from(self.tombstone)
-    }
-
     pub(super) fn validate(&self) -> Result<()> {
         let is_durable = self.transaction.is_none() || self.acks == Acks::All;
         require!(is_durable, "acks", "a transaction needs acks=all; omit `acks`");
@@ -312,20 +312,7 @@ impl Produce {
             "tombstone",
             "a tombstone has a key and no value; set `key`, and omit `values`"
         );
-        let (count, key_bytes) =
-            (self.record_count(), self.key.as_ref().map_or(0, |it| it.0.len()));
-        let bytes = self.values.iter().map(|value| value.0.len()).sum::<usize>();
-        let bytes = bytes.saturating_add(key_bytes.saturating_mul(count));
-        require!(
-            (1..=MAX_VALUES).contains(&count),
-            "values",
-            "`values` has {count} entries; expected 1 to {MAX_VALUES}"
-        );
-        require!(
-            bytes <= MAX_VALUE_BYTES,
-            "values",
-            "`values` has {bytes} bytes; the limit is {MAX_VALUE_BYTES}"
-        );
+        self.validate_size()?;
         require!(
             self.acks != Acks::None
                 || (self.error.is_none() && self.offset.is_none() && self.current_leader.is_none()),
@@ -336,6 +323,31 @@ impl Produce {
         require!(can_wait, "pending", "with acks 0 there is no response; omit `pending`");
         let expects_one = self.error.is_none() || self.offset.is_none();
         require!(expects_one, "offset", "a produce that fails has no offset; omit `offset`");
+        Ok(())
+    }
+
+    fn validate_size(&self) -> Result<()> {
+        let count = self.record_count();
+        let field = if self.records.is_empty() { "values" } else { "records" };
+        require!(
+            self.records.is_empty() || self.records.len() == count,
+            field,
+            "`records` lists the whole batch; omit `values` and `tombstone`"
+        );
+        require!(
+            (1..=MAX_VALUES).contains(&count),
+            field,
+            "`{field}` has {count} entries; expected 1 to {MAX_VALUES}"
+        );
+        let mut bytes = 0;
+        for record in self.sent_records() {
+            bytes += record.size_bytes();
+            require!(
+                bytes <= MAX_VALUE_BYTES,
+                field,
+                "`{field}` has at least {bytes} bytes; the limit is {MAX_VALUE_BYTES}"
+            );
+        }
         Ok(())
     }
 }
@@ -363,6 +375,7 @@ impl Condition {
         self.role.is_some()
             || self.own_isr.is_some()
             || offsets.iter().any(Option::is_some)
+            || self.min_high_watermark.is_some()
             || self.values.is_some()
             || self.has_log.is_some()
             || (self.leader_epoch.is_some() && self.node.is_some())
@@ -377,13 +390,16 @@ impl Condition {
             || self.elr.is_some()
             || self.last_known.is_some()
             || self.lost.is_some()
-            || self.duplicated.is_some();
+            || self.duplicated.is_some()
+            || self.committed.is_some();
+        self.validate_consumer(is_on_partition)?;
         let has_both = self.fault.is_some() == self.hits.is_some();
         require!(has_both, "fault", "`fault` and `hits` must be used together");
         if !is_on_partition
             && !self.is_on_node()
             && !self.is_on_controller()
             && self.live.is_none()
+            && self.lag.is_none()
             && self.hits.is_none()
             && self.after_us.is_none()
         {
@@ -406,6 +422,30 @@ impl Condition {
         );
         within("after_us", self.after_us.unwrap_or(0), 0, 999)
     }
+
+    fn validate_consumer(&self, is_on_partition: bool) -> Result<()> {
+        require!(
+            self.group.is_some() == (self.committed.is_some() || self.lag.is_some()),
+            "group",
+            "`group` must be used together with `committed` or `lag`"
+        );
+        self.group.iter().try_for_each(|group| coordinator_key("group", group))?;
+        let offset = self.committed.unwrap_or(0);
+        require!(offset >= -1, "committed", "committed is {offset}; expected an offset, or -1");
+        require!(
+            self.lag.is_none() || self.partition == 0 || is_on_partition,
+            "partition",
+            "`lag` is a sum over all partitions; omit `partition`, or use `committed`"
+        );
+        let checks_records =
+            [&self.values, &self.lost, &self.duplicated].into_iter().any(Option::is_some);
+        require!(
+            !self.read_committed || checks_records || self.lag.is_some(),
+            "read_committed",
+            "`read_committed` has no effect here; it applies to values, lost, duplicated and lag"
+        );
+        Ok(())
+    }
 }
 
 #[cfg(test)]
@@ -426,6 +466,18 @@ mod tests {
             (produce("values", json!([])), "values", "expected 1 to 100000"),
             (produce("topic", json!("../etc")), "topic", "invalid topic name"),
             (produce("timeout_ms", json!(u64::MAX)), "timeout_ms", "expected 0 to 600000"),
+            (produce("records", json!([{ "value": "b" }])), "records", "omit `values`"),
+            (produce("headers", json!({ "h": "x".repeat(9 << 20) })), "values", "the limit is"),
+            (json!({ "move-coordinator": {} }), "group", "either `group` or `transaction`"),
+            (json!({ "expire-member": { "group": "" } }), "group", "has 0 bytes"),
+            (json!({ "wait": { "lag": 0 } }), "group", "together"),
+            (json!({ "wait": { "group": "g", "committed": 1 } }), "topic", "needs `topic`"),
+            (json!({ "wait": { "group": "g", "lag": 0, "partition": 1 } }), "partition", "a sum"),
+            (
+                json!({ "wait": { "live": [], "read_committed": true } }),
+                "read_committed",
+                "no effect",
+            ),
             (json!({ "kill": "leader:t:-1" }), "node", "partition is -1"),
             (json!({ "hold": { "message": "Fetsh" } }), "message", "did you mean Fetch?"),
             (json!({ "hold": { "message": "Produce" } }), "message", "client fault"),

@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::time::Duration;
 
+use super::coordinators::Key;
 use super::state::{describe, holder, node_name, partition, role_name, serving, timed_out};
 use super::topics::log_start;
 use super::{Run, outcome};
@@ -107,7 +108,8 @@ impl Run<'_> {
     /// An expectation is about the present, but a replica learns of a change a moment after the
     /// controller or its leader. It gets that moment, which is too short for a failover.
     pub(super) fn expect(&mut self, condition: &Condition) -> Result<Outcome> {
-        let has_records = condition.lost.is_some() || condition.duplicated.is_some();
+        let has_records =
+            condition.lost.is_some() || condition.duplicated.is_some() || condition.group.is_some();
         let grace = match self.driver.kind() {
             _ if condition.is_on_replica() || has_records => self.lag(),
             BackendKind::Simulated => Duration::ZERO,
@@ -179,6 +181,7 @@ impl Run<'_> {
         }
         let own = condition.own_view().map(|target| self.resolve(target)).transpose()?;
         self.check_broker(condition, own, is_wait, &mut result)?;
+        self.check_group(condition, &mut result)?;
         if condition.topic.is_none() && !condition.is_on_controller() && condition.live.is_none() {
             return Ok(result);
         }
@@ -248,6 +251,40 @@ impl Run<'_> {
                 }
             }
             Err(state) => result.mismatches.push(state),
+        }
+        Ok(())
+    }
+
+    fn check_group(&mut self, condition: &Condition, result: &mut Evaluation) -> Result<()> {
+        let Some(group) = &condition.group else { return Ok(()) };
+        let field = |name: &str| format!("{name} of group {}", quote(group));
+        let offsets =
+            self.at_coordinator(Key::Group(group), |run, node| run.offsets_on(node, group))?;
+        if let Some((topic, expected)) = condition.topic.clone().zip(condition.committed) {
+            let offset =
+                offsets.as_ref().map(|all| all.get(&(topic, condition.partition)).copied());
+            match offset {
+                Ok(actual) if actual.unwrap_or(-1) == expected => {}
+                Ok(Some(actual)) => result.mismatch(&field("committed"), expected, actual),
+                Ok(None) => result.mismatch(&field("committed"), expected, "none"),
+                Err(state) => {
+                    result.mismatch(&field("committed"), expected, format!("unknown: {state}"))
+                }
+            }
+        }
+        let Some(expected) = condition.lag else { return Ok(()) };
+        let snapshot = self.driver.snapshot(true)?;
+        let lag = match offsets {
+            Ok(offsets) => self.group_lag(condition, &offsets, &snapshot, expected)?,
+            Err(state) => Err(state),
+        };
+        match lag {
+            Ok(actual) if actual == expected => {}
+            Ok(actual) if actual > expected && condition.read_committed => {
+                result.mismatch(&field("lag"), expected, format!("at least {actual}"));
+            }
+            Ok(actual) => result.mismatch(&field("lag"), expected, actual),
+            Err(state) => result.mismatch(&field("lag"), expected, format!("unknown: {state}")),
         }
         Ok(())
     }
@@ -324,8 +361,13 @@ impl Run<'_> {
         self.check_log_exists(condition, topic, node, result)?;
         let Some(expected) = &condition.values else { return Ok(()) };
         let field = format!("values of node {node}");
-        let log = self.read_log(node, topic, seen.partition, log_start(seen, node))?;
+        let (index, from) = (seen.partition, log_start(seen, node));
+        let log = match condition.read_committed {
+            true => self.read_committed_log(node, (topic, index), from)?,
+            false => self.read_log(node, topic, index, from)?,
+        };
         let log = match (&condition.node, replica.high_watermark) {
+            _ if condition.read_committed => log,
             (Some(_), _) => log,
             (None, Some(end)) if serving(snapshot, seen).is_ok() => log.map(|mut records| {
                 records.retain(|record| record.offset < end);
@@ -367,6 +409,12 @@ impl Run<'_> {
         {
             findings = self.audit_log(seen.leader, topic, index, from)?;
         }
+        findings = match findings {
+            Ok(found) if condition.read_committed => {
+                self.audit_committed(seen.leader, (topic, index), from, found)?
+            }
+            unchanged => unchanged,
+        };
         if let Ok(found) = &mut findings
             && self.engine.ledger().is_compacted(topic)
         {
@@ -482,11 +530,13 @@ fn check_reported(condition: &Condition, node: NodeId, replica: &Replica, result
         }
     }
     let epoch = condition.leader_epoch.filter(|_| condition.node.is_some());
+    let least = condition.min_high_watermark;
     for (field, expected, actual) in [
         ("leader_epoch", epoch.map(i64::from), replica.leader_epoch.map(i64::from)),
         ("log_start", condition.log_start, replica.log_start),
         ("log_end", condition.log_end, replica.log_end),
         ("high_watermark", condition.high_watermark, replica.high_watermark),
+        ("min_high_watermark", least, replica.high_watermark.min(least)),
         ("last_stable_offset", condition.last_stable_offset, replica.last_stable_offset),
     ] {
         if expected.is_some() {

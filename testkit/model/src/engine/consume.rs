@@ -1,11 +1,12 @@
 //! `consume`: fetches one partition without a session, and checks the response.
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use protocol::messages::FetchResponse;
 use protocol::messages::fetch_response::PartitionData;
-use protocol::records::BatchViews;
 use protocol::{ErrorCode, ResponseBody, Uuid};
-use testkit_client::{fetch_partition, fetch_request, metadata_request, read_records};
+use testkit_client::{
+    Aborted, error_name, fetch_partition, fetch_request, intact_batches, metadata_request,
+};
 
 use super::requests::{REQUEST_TIMEOUT, epoch_text, expect, expect_error, mismatch};
 use super::state::node_name;
@@ -32,6 +33,12 @@ pub(super) struct InFlight {
     pending: Sent,
 }
 
+impl InFlight {
+    pub(super) fn has_response(&self, driver: &mut dyn crate::Driver) -> bool {
+        driver.has_response(&self.pending.0)
+    }
+}
+
 /// A Fetch request, with its number if the observer knows it.
 type Sent = (Pending, Option<u64>);
 
@@ -41,21 +48,16 @@ pub(super) fn decode(
     from: i64,
     records: &mut Vec<Record>,
 ) -> anyhow::Result<i64> {
-    let (read, next) = read_records(data, from)?;
+    ensure!(data.error_code == 0, "fetch failed: error {}", error_name(data.error_code));
     let bytes = data.records.clone().unwrap_or_default().read()?;
-    let batches = BatchViews::new(&bytes).map_while(Result::ok);
-    let epochs: Vec<(i64, i32)> =
-        batches.map(|it| (it.base_offset().get(), it.partition_leader_epoch().get())).collect();
-    let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
-    for record in read {
-        let started = &epochs[..epochs.partition_point(|(base, _)| *base <= record.offset)];
-        records.push(Record {
-            offset: record.offset,
-            leader_epoch: started.last().map_or(-1, |(_, epoch)| *epoch),
-            key: record.key.map(text),
-            value: record.value.map(text),
-        });
+    let (mut batches, damage) = intact_batches(&bytes, from);
+    if let Some(damage) = damage.filter(|damage| !damage.is_incomplete) {
+        return Err(damage.into());
     }
+    let next = batches.last().map_or(from, |last| last.next_offset().get());
+    let mut aborted = Aborted::new(data.aborted_transactions.clone());
+    batches.retain(|batch| !aborted.covers(batch));
+    Record::decode_all(&batches, from, |record| records.push(record))?;
     Ok(next)
 }
 

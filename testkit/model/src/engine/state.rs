@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use anyhow::Context;
-use broker::core::internal_topics::{GROUP_TOPIC, partition_of};
 use protocol::{ErrorCode, RequestBody, ResponseBody};
-use testkit_client::{CoordinatorType, find_coordinator_request};
 
 use super::Run;
+use super::coordinators::Key;
 use crate::driver::{Process, Request};
 use crate::error::{Error, ErrorKind, Result};
 use crate::snapshot::{Partition, State};
@@ -89,7 +88,10 @@ impl Run<'_> {
         match target {
             Target::Node(node) => return self.process(*node).map(|process| process.id),
             Target::Leader { topic, partition } => drop(self.existing(topic, *partition)?),
-            Target::Coordinator(group) => self.create_group_topic(group)?,
+            Target::Coordinator(group) => self.create_internal_topic(Key::Group(group))?,
+            Target::TransactionCoordinator(id) => {
+                self.create_internal_topic(Key::Transaction(id))?
+            }
             Target::Controller => {}
         }
         let found = self.poll(self.lag(), |run| Ok(holder(&run.driver.snapshot(true)?, target)))?;
@@ -100,19 +102,6 @@ impl Run<'_> {
 
     pub(super) fn resolve_optional(&mut self, target: &Option<Target>) -> Result<Option<NodeId>> {
         target.as_ref().map(|target| self.resolve(target)).transpose()
-    }
-
-    /// No group has a coordinator until the first lookup has created the offsets topic.
-    fn create_group_topic(&mut self, group: &str) -> Result<()> {
-        if self.driver.snapshot(true)?.partition(GROUP_TOPIC, 0).is_none() {
-            let request = find_coordinator_request(CoordinatorType::Group, group);
-            self.admin("find the group's coordinator", 4, request.into(), &|response| {
-                let ResponseBody::FindCoordinator(response) = response else { return None };
-                let first = response.coordinators.first()?;
-                Some((first.error_code, first.error_message.clone()))
-            })?;
-        }
-        Ok(())
     }
 
     /// Returns a snapshot that contains the partition, which may have been created a moment ago.
@@ -303,17 +292,18 @@ pub(super) fn holder(snapshot: &Snapshot, target: &Target) -> Observed<NodeId> {
         ..0 => Err(format!("{topic}-{index} has no leader")),
         leader => Ok(leader),
     };
+    let coordinator = |key: Key<'_>| {
+        let (topic, index) = key.partition(snapshot);
+        leader(topic, index)
+    };
     match target {
         Target::Node(node) => Ok(*node),
         Target::Controller => {
             snapshot.active_controller.ok_or_else(|| "there is no active controller".to_owned())
         }
         Target::Leader { topic, partition } => leader(topic, *partition),
-        Target::Coordinator(group) => {
-            let topic = snapshot.topics.iter().find(|topic| topic.name == GROUP_TOPIC);
-            let index = topic.and_then(|it| partition_of(group, it.partitions.len() as i32));
-            leader(GROUP_TOPIC, index.unwrap_or(0))
-        }
+        Target::Coordinator(group) => coordinator(Key::Group(group)),
+        Target::TransactionCoordinator(id) => coordinator(Key::Transaction(id)),
     }
 }
 

@@ -12,6 +12,7 @@ use testkit_client::{
 };
 
 use super::consume::expect_leader;
+use super::consumer_view::Uncommitted;
 use super::requests::expect_error;
 use super::state::{Observed, partition, serving, state_name};
 use super::transactions::TRANSACTIONAL_PRODUCE_VERSION;
@@ -32,7 +33,7 @@ const PRODUCE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time that a broker has to report that a Produce request timed out.
 const RESPONSE_MARGIN: Duration = Duration::from_secs(2);
 /// The longest log that is read as a whole.
-const MAX_RECORDS: usize = 1_000_000;
+pub(super) const MAX_RECORDS: usize = 1_000_000;
 /// Each pending request holds a connection.
 pub(super) const MAX_PENDING: usize = 500;
 
@@ -59,7 +60,7 @@ impl std::fmt::Debug for InFlight {
     }
 }
 
-fn too_many_records(topic: &str, index: i32) -> Error {
+pub(super) fn too_many_records(topic: &str, index: i32) -> Error {
     Error::wrong_state(format!(
         "{topic}-{index} has more than {MAX_RECORDS} records; read it with a consumer"
     ))
@@ -107,6 +108,8 @@ impl Run<'_> {
             }
         }
         self.engine.ledger().forget(topic);
+        self.engine.injected().uncommitted.retain(|written| written.topic != topic);
+        self.engine.injected().corrupted.retain(|(name, _), _| name != topic);
         self.on_config(&create.config);
         self.note_cleanup_policy(topic, &create.config);
         self.wait_for(&format!("the leaders of {topic}"), &|snapshot| {
@@ -171,7 +174,7 @@ impl Run<'_> {
             let state = state_name(state);
             return Err(Error::wrong_state(format!("cannot produce: node {node} is {state}")));
         }
-        let values: Vec<String> = produce.values.iter().map(|value| value.0.clone()).collect();
+        let values: Vec<String> = produce.value_texts().map(|(_, value)| value).collect();
         let request = self.produce_request(produce, node)?;
         let (start, timeout) = (self.driver.now(), request.timeout);
         self.engine.ledger().sent(topic, *partition, &values, produce.acks == Acks::None);
@@ -204,7 +207,6 @@ impl Run<'_> {
     fn complete_produce(&mut self, sent: InFlight) -> Result<Outcome> {
         let InFlight { produce, node, deadline, pending, number } = sent;
         let Produce { topic, partition, .. } = &produce;
-        let values: Vec<String> = produce.values.iter().map(|value| value.0.clone()).collect();
         self.waiting_for(format!("node {node} to respond to a produce to {topic}-{partition}"));
         let response = pending.and_then(|pending| self.driver.receive(pending));
         let end = self.driver.now();
@@ -238,10 +240,28 @@ impl Run<'_> {
         // A simulator reports an invariant violation during the request here.
         self.driver.sleep(Duration::ZERO)?;
         if let Ok(base_offset) = result {
-            self.engine.ledger().acknowledged(topic, *partition, base_offset, &values);
+            self.note_acknowledged(&produce, base_offset);
         }
         let outcome = check_produced(&produce, node, result)?;
         expect_leader(produce.current_leader, leader, &endpoints).map(|()| outcome)
+    }
+
+    fn note_acknowledged(&self, produce: &Produce, base_offset: i64) {
+        let (topic, partition) = (&produce.topic, produce.partition);
+        for (position, value) in produce.value_texts() {
+            let offset = base_offset + position;
+            self.engine.ledger().acknowledged(
+                topic,
+                partition,
+                offset,
+                std::slice::from_ref(&value),
+            );
+            if produce.transaction.is_some() {
+                let (transaction, topic) = (produce.transaction.clone(), topic.clone());
+                let written = Uncommitted { transaction, topic, partition, offset, value };
+                self.engine.injected().uncommitted.push(written);
+            }
+        }
     }
 
     fn produce_request(&mut self, produce: &Produce, node: NodeId) -> Result<Request> {
@@ -253,10 +273,9 @@ impl Run<'_> {
         } else if let Some(name) = &produce.producer {
             builder = builder.producer(self.stamp_idempotent(name, produce)?);
         }
-        let key = produce.key.as_ref().map(|key| key.0.as_bytes());
-        let values = produce.values.iter().map(|value| Some(value.0.as_bytes()));
-        for value in values.chain(produce.tombstone.then_some(None)) {
-            builder.append(timestamp, key, value, []).map_err(anyhow::Error::from)?;
+        for record in produce.sent_records() {
+            let appended = builder.append(timestamp, record.key, record.value, record.headers);
+            appended.map_err(anyhow::Error::from)?;
         }
         let acks = match produce.acks {
             Acks::None => 0,

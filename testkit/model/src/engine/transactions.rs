@@ -122,6 +122,10 @@ impl Run<'_> {
         let response = self.call_coordinator(id, 4, &request);
         let observed = response.clone().map_err(anyhow::Error::from);
         self.observer.on_response(self.driver.now(), &observed);
+        self.engine.injected().uncommitted.retain_mut(|written| {
+            let has_ended = written.transaction.take_if(|open| open.as_str() == id).is_some();
+            !(has_ended && commits && response.is_ok())
+        });
         response?;
         if commits {
             producer.added.clear();

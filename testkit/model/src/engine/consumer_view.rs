@@ -1,0 +1,209 @@
+//! What a consumer sees: the records that `read_committed` returns, and a group's lag.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::ErrorCode;
+use testkit_client::{fetch_partition, fetch_request};
+
+use super::consume::decode;
+use super::coordinators::{Offsets, check_code, serving_node};
+use super::state::{Observed, partition};
+use super::topics::{MAX_RECORDS, log_start, too_many_records};
+use super::{Engine, Run};
+use crate::action::FETCH_BY_NAME;
+use crate::error::{Error, Result};
+use crate::ledger::Findings;
+use crate::{Condition, Driver, NodeId, Record, Snapshot};
+
+/// The records of a partition that a `read_committed` consumer gets.
+#[derive(Clone, PartialEq, Debug, Default)]
+#[non_exhaustive]
+pub struct CommittedRead {
+    /// The records, in order.
+    pub records: Vec<Record>,
+    /// The offset at which a later read continues.
+    pub next_offset: i64,
+    /// The last stable offset when the read began.
+    pub last_stable_offset: i64,
+    /// The high watermark when the read began.
+    pub high_watermark: i64,
+}
+
+/// A record that `produce` wrote in a transaction that has not been committed.
+#[derive(Debug)]
+pub(super) struct Uncommitted {
+    /// The transactional id, until the transaction has ended.
+    pub transaction: Option<String>,
+    pub topic: String,
+    pub partition: i32,
+    pub offset: i64,
+    pub value: String,
+}
+
+impl Engine {
+    /// Reads up to `limit` records from a partition's leader as a `read_committed` consumer, from
+    /// offset `from` or the log start. Client faults do not apply.
+    ///
+    /// # Errors
+    /// The partition does not exist or gets no leader, or a batch is damaged.
+    pub fn read_committed(
+        &self,
+        driver: &mut dyn Driver,
+        topic: &str,
+        partition: i32,
+        from: i64,
+        limit: usize,
+    ) -> Result<CommittedRead> {
+        let (what, timeout) = (format!("the leader of {topic}-{partition}"), driver.timeout());
+        self.inspect(driver, |run| {
+            run.wait_until(&what, timeout, |run| {
+                let snapshot = run.existing(topic, partition)?;
+                let leader = observed!(serving_node(&snapshot, topic, partition));
+                let start =
+                    snapshot.partition(topic, partition).map_or(0, |it| log_start(it, leader));
+                run.fetch_committed(leader, (topic, partition), from.max(start), limit)
+            })
+        })
+    }
+}
+
+impl Run<'_> {
+    fn fetch_committed(
+        &mut self,
+        node: NodeId,
+        (topic, index): (&str, i32),
+        from: i64,
+        limit: usize,
+    ) -> Result<Observed<CommittedRead>> {
+        let (mut records, mut next_offset, mut ends) = (Vec::new(), from, None);
+        loop {
+            let mut request = fetch_request(topic, index, next_offset);
+            request.isolation_level = 1;
+            let data = fetch_partition(observed!(self.try_call(node, FETCH_BY_NAME, request)))?;
+            // Retention or an election can move the log's ends between two requests.
+            if data.error_code == ErrorCode::OffsetOutOfRange.code() {
+                return Ok(Err(format!("node {node} does not have offset {next_offset}")));
+            }
+            observed!(check_code(node, data.error_code)?);
+            let (last_stable_offset, high_watermark) =
+                *ends.get_or_insert((data.last_stable_offset, data.high_watermark));
+            let offset = next_offset;
+            next_offset = decode(&data, offset, &mut records).map_err(|error| {
+                Error::wrong_state(format!("{topic}-{index} on node {node}: {error:#}"))
+            })?;
+            let is_done = records.len() > limit || next_offset >= last_stable_offset;
+            if let Some(excess) = records.get(limit) {
+                next_offset = excess.offset;
+                records.truncate(limit);
+            }
+            if is_done {
+                return Ok(Ok(CommittedRead {
+                    records,
+                    next_offset,
+                    last_stable_offset,
+                    high_watermark,
+                }));
+            }
+            if next_offset == offset {
+                return Ok(Err(format!("node {node} returned no records at offset {offset}")));
+            }
+        }
+    }
+
+    /// Like [`Run::read_log`], for the records that a replica serves to a `read_committed` consumer.
+    pub(super) fn read_committed_log(
+        &mut self,
+        node: NodeId,
+        of: (&str, i32),
+        from: i64,
+    ) -> Result<Observed<Vec<Record>>> {
+        let records = observed!(self.fetch_committed(node, of, from, MAX_RECORDS + 1)?).records;
+        if records.len() > MAX_RECORDS {
+            Err(too_many_records(of.0, of.1))
+        } else {
+            Ok(Ok(records))
+        }
+    }
+
+    /// Narrows the findings about a whole log to those that concern a `read_committed` consumer.
+    pub(super) fn audit_committed(
+        &mut self,
+        node: NodeId,
+        (topic, index): (&str, i32),
+        from: i64,
+        mut findings: Findings,
+    ) -> Result<Observed<Findings>> {
+        let mut visible = observed!(self.read_committed_log(node, (topic, index), from)?);
+        let mut copies: BTreeMap<String, usize> = BTreeMap::new();
+        for value in visible.iter().filter_map(|record| record.value.clone()) {
+            *copies.entry(value).or_default() += 1;
+        }
+        // An acknowledgement permits one copy, and that of a hidden record has used it up.
+        let hidden = self.engine.ledger().lost(topic, index, from, &visible);
+        visible
+            .extend(hidden.into_iter().map(|it| Record { value: Some(it), ..Record::default() }));
+        findings.duplicated = self.engine.ledger().duplicated(topic, index, &visible);
+        findings.duplicated.retain(|value| copies.get(value).is_some_and(|copies| *copies > 1));
+        if findings.lost.is_empty() {
+            return Ok(Ok(findings));
+        }
+        let log = observed!(self.read_log(node, topic, index, from)?);
+        for written in &self.engine.injected().uncommitted {
+            let found = log.binary_search_by_key(&written.offset, |record| record.offset);
+            let is_kept = found.is_ok_and(|at| log[at].value.as_ref() == Some(&written.value));
+            if (written.topic.as_str(), written.partition) == (topic, index)
+                && written.offset >= from
+                && !is_kept
+                && let Some(at) = findings.lost.iter().position(|value| *value == written.value)
+            {
+                findings.lost.swap_remove(at);
+            }
+        }
+        Ok(Ok(findings))
+    }
+
+    /// A group's total lag. Records are counted only until they exceed `expected`.
+    pub(super) fn group_lag(
+        &mut self,
+        condition: &Condition,
+        offsets: &Offsets,
+        snapshot: &Snapshot,
+        expected: u64,
+    ) -> Result<Observed<u64>> {
+        let topics: BTreeSet<&String> = match &condition.topic {
+            Some(topic) => [topic].into(),
+            None => offsets.keys().map(|(topic, _)| topic).collect(),
+        };
+        if topics.is_empty() {
+            return Ok(Err("the group has committed no offset".to_owned()));
+        }
+        let mut lag = 0;
+        for topic in topics {
+            observed!(partition(snapshot, topic, 0));
+            let known = snapshot.topics.iter().filter(|it| it.name == *topic);
+            for seen in known.flat_map(|topic| &topic.partitions) {
+                let (index, leader) = (seen.partition, seen.leader);
+                observed!(serving_node(snapshot, topic, index));
+                let end = seen.replica(leader).and_then(|replica| replica.high_watermark);
+                let end = observed!(end.ok_or(format!("{topic}-{index} has no high watermark")));
+                let committed = offsets.get(&(topic.clone(), index)).copied();
+                let from = committed.unwrap_or(0).max(log_start(seen, leader));
+                if from < end && condition.read_committed {
+                    let limit = expected.min(MAX_RECORDS as u64) as usize + 1;
+                    let read =
+                        observed!(self.fetch_committed(leader, (topic, index), from, limit)?);
+                    lag += read.records.len() as u64;
+                    if read.records.len() > MAX_RECORDS {
+                        return Err(too_many_records(topic, index));
+                    }
+                    if lag > expected {
+                        return Ok(Ok(lag));
+                    }
+                } else if from < end {
+                    lag += end.abs_diff(from);
+                }
+            }
+        }
+        Ok(Ok(lag))
+    }
+}
