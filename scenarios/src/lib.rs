@@ -29,6 +29,7 @@ pub mod file;
 pub mod lesson;
 #[cfg(feature = "host")]
 mod library;
+pub mod output;
 #[cfg(feature = "host")]
 mod runner;
 #[cfg(feature = "host")]

@@ -1,0 +1,231 @@
+//! Compares the output of one run with the expectation.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use testkit::model::journal::{Entry, Event, ProgramChange};
+
+use super::observation::{is_internal, program_requests, written_batches};
+use super::text::{count, listed};
+use super::{
+    Difference, End, Expectation, Guarantee, MAX_READ_RECORDS, Observation, OutputError, Record,
+    RecordId, Violation, ViolationKind, is_fatal_produce_error,
+};
+
+/// The partition and offset of each copy of each record.
+type Copies = BTreeMap<RecordId, Vec<(i32, i64)>>;
+
+/// The verdict on a run. It is displayed as one line, which says what was compared.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Comparison {
+    /// What the run was compared with.
+    pub expectation: Expectation,
+    /// How the run ended.
+    pub end: End,
+    /// The number of expected records.
+    pub expected: usize,
+    /// The number of records that were read.
+    pub read: usize,
+    /// What is wrong, gravest first, with at most one of each kind. The run passed if it is empty.
+    pub violations: Vec<Violation>,
+    /// What the verdict does not cover, in phrases.
+    pub not_checked: Vec<String>,
+}
+
+impl Comparison {
+    fn add(&mut self, kind: ViolationKind, records: Vec<Difference>, detail: &str) {
+        if !records.is_empty() || !detail.is_empty() {
+            self.violations.push(Violation { kind, records, detail: detail.trim().to_owned() });
+        }
+    }
+
+    /// Decides what missing records and a failed check mean, given how the run ended.
+    fn add_shortfall(&mut self, missing: Vec<Difference>, observation: &Observation) {
+        let failed_check = observation.check.as_ref().filter(|check| !check.passed);
+        let check = failed_check.map(|check| check.output.trim().to_owned());
+        let (kind, detail) = match observation.end {
+            // An open transaction hides the records behind it, so they need not be lost.
+            _ if !observation.open_transactions.is_empty() => {
+                (ViolationKind::OpenTransaction, observation.open_transactions.join(", "))
+            }
+            _ if missing.is_empty() && check.is_none() => return,
+            End::Finished => {
+                self.add(ViolationKind::Lost, missing, "");
+                let kind = ViolationKind::CheckFailed;
+                let failed = check.map(|detail| Violation { kind, records: Vec::new(), detail });
+                return self.violations.extend(failed);
+            }
+            End::Failed => {
+                let what = if missing.is_empty() { "the failed check" } else { "missing records" };
+                return self
+                    .not_checked
+                    .push(format!("{what}, since the program reported a failure"));
+            }
+            End::Stalled | End::KeptFailing => {
+                (ViolationKind::NoProgress, check.unwrap_or_default())
+            }
+        };
+        self.violations.push(Violation { kind, records: missing, detail });
+    }
+}
+
+impl fmt::Display for Comparison {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for violation in &self.violations {
+            write!(f, "{violation}; ")?;
+        }
+        write!(f, "read {}", count(self.read, "record"))?;
+        if self.expectation.records.is_empty() {
+            return f.write_str(", with no expected records to compare");
+        }
+        write!(f, ", expected {} ({})", self.expected, self.expectation.guarantee)
+    }
+}
+
+impl Expectation {
+    /// Gives the verdict on a run. Fails if a record of an expected topic lacks the id field.
+    pub fn compare(
+        &self,
+        observation: &Observation,
+        journal: &[Entry],
+    ) -> Result<Comparison, OutputError> {
+        let expected = self.copies();
+        let mut found: Copies = expected.keys().map(|id| (id.clone(), Vec::new())).collect();
+        for record in observation.records.iter().filter(|it| self.records.contains_key(&it.topic)) {
+            found
+                .entry(self.identify(record)?)
+                .or_default()
+                .push((record.partition, record.offset));
+        }
+        let select = |is_wrong: fn(usize, usize) -> bool| -> Vec<Difference> {
+            let wrong = found.iter().filter_map(|(id, found)| {
+                let expected = expected.get(id).copied().unwrap_or(0);
+                let difference =
+                    || Difference { record: id.clone(), expected, found: found.clone() };
+                is_wrong(expected, found.len()).then(difference)
+            });
+            wrong.collect()
+        };
+        let mut comparison = Comparison {
+            expectation: self.clone(),
+            end: observation.end,
+            expected: expected.values().sum(),
+            read: observation.records.len(),
+            violations: Vec::new(),
+            not_checked: self.blind_spots(observation, journal),
+        };
+
+        let mut missing = select(|expected, found| found < expected);
+        if observation.is_truncated {
+            missing.clear();
+            comparison.not_checked.push(format!("loss, and all after {MAX_READ_RECORDS} records"));
+        }
+        let diverted = self.remove_diverted(&mut missing, journal);
+        if diverted > 0 {
+            let records = count(diverted, "missing record");
+            comparison
+                .not_checked
+                .push(format!("{records} that the program wrote to another topic"));
+        }
+        comparison.add_shortfall(missing, observation);
+        if self.guarantee == Guarantee::ExactlyOnce {
+            let duplicated = select(|expected, found| expected > 0 && found > expected);
+            comparison.add(ViolationKind::Duplicated, duplicated, "");
+        }
+        comparison.add(ViolationKind::Unexpected, select(|expected, _| expected == 0), "");
+        match reported_failure(observation, journal) {
+            None => comparison.add(ViolationKind::Reordered, self.reordered(&expected, &found), ""),
+            Some(reason) => comparison.not_checked.push(format!("order, since {reason}")),
+        }
+        comparison.violations.sort_by_key(|violation| violation.kind);
+        Ok(comparison)
+    }
+
+    /// Finds one inverted pair for each key. A repeated id has no single position, and is skipped.
+    fn reordered(&self, expected: &BTreeMap<RecordId, usize>, found: &Copies) -> Vec<Difference> {
+        let mut pairs = Vec::new();
+        for (ids, _) in self.sequences().filter(|(_, is_ordered)| *is_ordered) {
+            let present: Vec<Difference> = ids
+                .into_iter()
+                .filter(|id| expected[id] == 1 && !found[id].is_empty())
+                .map(|record| Difference { found: found[&record].clone(), record, expected: 1 })
+                .collect();
+            let partitions: BTreeSet<i32> =
+                present.iter().flat_map(|it| &it.found).map(|(partition, _)| *partition).collect();
+            let inverted = present.windows(2).find(|pair| pair[1].found[0] < pair[0].found[0]);
+            pairs.extend(inverted.filter(|_| partitions.len() == 1).into_iter().flatten().cloned());
+        }
+        pairs
+    }
+
+    /// Removes the records that went to a dead-letter topic, and returns their number.
+    fn remove_diverted(&self, missing: &mut Vec<Difference>, journal: &[Entry]) -> usize {
+        let is_other = |topic: &String| !self.records.contains_key(topic) && !is_internal(topic);
+        let batches = written_batches(journal).filter(|batch| is_other(&batch.topic));
+        let letters: Vec<Record> = batches.flat_map(Record::of_batch).collect();
+        let ids: BTreeSet<String> = letters.iter().filter_map(|it| self.id.of(it).ok()).collect();
+        let before = missing.len();
+        missing.retain(|Difference { record, .. }| {
+            !ids.contains(&record.id) && !letters.iter().any(|it| it.contains(record.id.as_bytes()))
+        });
+        before - missing.len()
+    }
+
+    /// What no run with this expectation and this journal can show.
+    pub(super) fn blind_spots(&self, observation: &Observation, journal: &[Entry]) -> Vec<String> {
+        let mut phrases = Vec::new();
+        if self.guarantee == Guarantee::AtLeastOnce && !self.records.is_empty() {
+            phrases.push("duplicates, which at-least-once allows".to_owned());
+        }
+        for (topic, groups) in &self.records {
+            let unordered = groups.iter().filter(|it| it.ids.len() > 1 && !it.ordered);
+            let keys = unordered.filter(|it| it.key.is_some()).count();
+            if groups.iter().all(|it| it.key.is_none()) {
+                phrases.push(format!(
+                    "keys and order in {topic}, which has no keys that every run repeats"
+                ));
+            } else if groups.iter().any(|it| it.key.is_none()) {
+                phrases.push(format!("the order of the records without a key in {topic}"));
+            }
+            if keys > 0 {
+                let keys = count(keys, "key");
+                phrases.push(format!(
+                    "the order of {keys} in {topic}, which the input does not determine"
+                ));
+            }
+        }
+        let written = written_batches(journal).map(|batch| &batch.topic);
+        let others: BTreeSet<_> = written.filter(|it| !self.records.contains_key(*it)).collect();
+        if !others.is_empty() {
+            phrases.push(format!("what the program wrote to {}", listed(others)));
+        }
+        if observation.check.is_none() {
+            phrases.push("effects outside Kafka, which need --check".to_owned());
+        }
+        phrases
+    }
+}
+
+/// Returns why later records may rightly have overtaken one that failed.
+fn reported_failure(observation: &Observation, journal: &[Entry]) -> Option<String> {
+    let mut stopped = BTreeSet::new();
+    let has_failed = journal.iter().any(|entry| match &entry.event {
+        Event::Program { name, change: ProgramChange::Stopped } => {
+            stopped.insert(name);
+            false
+        }
+        Event::Program { name, change: ProgramChange::Exited { status } } => {
+            !stopped.remove(name) && status.is_some_and(|status| status != 0)
+        }
+        _ => false,
+    });
+    if has_failed || observation.end == End::Failed {
+        return Some("the program reported a failure".to_owned());
+    }
+    let produces = program_requests(journal).filter(|request| request.api == "Produce");
+    let fatal = produces.flat_map(|it| &it.errors).find(|error| is_fatal_produce_error(error))?;
+    Some(format!("a Produce failed with {fatal}"))
+}

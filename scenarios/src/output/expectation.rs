@@ -1,0 +1,139 @@
+//! The expected output of a program, as a scenario file stores it.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::identity::label;
+use super::{Identity, OutputError, Record};
+use crate::file::printable;
+
+/// How often a program promises to write each record.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Guarantee {
+    /// Duplicates are allowed.
+    #[default]
+    AtLeastOnce,
+    /// A `read_committed` consumer sees no duplicate.
+    ExactlyOnce,
+}
+
+impl fmt::Display for Guarantee {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if *self == Self::ExactlyOnce { "exactly-once" } else { "at-least-once" })
+    }
+}
+
+impl FromStr for Guarantee {
+    type Err = OutputError;
+
+    fn from_str(text: &str) -> Result<Self, OutputError> {
+        let known = [Self::AtLeastOnce, Self::ExactlyOnce];
+        known.into_iter().find(|it| it.to_string() == text).ok_or_else(|| {
+            let text = printable(text);
+            OutputError(format!("`{text}` is not a guarantee; write at-least-once or exactly-once"))
+        })
+    }
+}
+
+/// The expected records of one key.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct KeyRecords {
+    /// The key; omit it for records without one. If a topic lists no key, keys are not compared.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
+    /// The id of each record, in order.
+    pub ids: Vec<String>,
+    /// Whether the first copies must be in this order (default true). It needs a key.
+    #[serde(default = "ordered_by_default", skip_serializing_if = "Clone::clone")]
+    pub ordered: bool,
+}
+
+fn ordered_by_default() -> bool {
+    true
+}
+
+impl Default for KeyRecords {
+    fn default() -> Self {
+        Self { key: None, ids: Vec::new(), ordered: ordered_by_default() }
+    }
+}
+
+/// The expected records of each topic.
+pub type Records = BTreeMap<String, Vec<KeyRecords>>;
+
+/// What all copies of a record have in common. Long and binary parts are shortened with a hash.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RecordId {
+    /// The topic.
+    pub topic: String,
+    /// The key, if there is one and the topic's keys are compared.
+    pub key: Option<String>,
+    /// The part that the [`Identity`] selects.
+    pub id: String,
+}
+
+/// What a program must write, whatever fails.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct Expectation {
+    /// Whether duplicates are allowed.
+    pub guarantee: Guarantee,
+    /// What identifies a record.
+    pub id: Identity,
+    /// The output of a run without faults. Other topics are not compared.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub records: Records,
+}
+
+impl Expectation {
+    /// Returns what identifies a record. Fails if it lacks the id field.
+    pub fn identify(&self, record: &Record) -> Result<RecordId, OutputError> {
+        let mut groups = self.records.get(&record.topic).into_iter().flatten();
+        let compares_keys = groups.any(|group| group.key.is_some());
+        let key = record.key.as_deref().filter(|_| compares_keys).map(label);
+        Ok(RecordId { topic: record.topic.clone(), key, id: self.id.of(record)? })
+    }
+
+    /// Whether `records` include every expected one.
+    pub fn is_complete(&self, records: &[Record]) -> bool {
+        let mut missing = self.copies();
+        for id in records.iter().filter_map(|record| self.identify(record).ok()) {
+            missing.entry(id).and_modify(|copies| *copies = copies.saturating_sub(1));
+        }
+        missing.values().all(|copies| *copies == 0)
+    }
+
+    /// Returns the records of each key in order, with whether that order is checked.
+    pub fn sequences(&self) -> impl Iterator<Item = (Vec<RecordId>, bool)> {
+        let groups =
+            self.records.iter().flat_map(|(topic, all)| all.iter().map(move |it| (topic, it)));
+        groups.map(|(topic, group)| {
+            let key = group.key.as_ref().map(|key| label(key.as_bytes()));
+            let record = |id: &String| RecordId {
+                topic: topic.clone(),
+                key: key.clone(),
+                id: label(id.as_bytes()),
+            };
+            (group.ids.iter().map(record).collect(), group.ordered && key.is_some())
+        })
+    }
+
+    /// How often each record is expected.
+    pub(super) fn copies(&self) -> BTreeMap<RecordId, usize> {
+        let mut copies = BTreeMap::new();
+        for id in self.sequences().flat_map(|(ids, _)| ids) {
+            *copies.entry(id).or_default() += 1;
+        }
+        copies
+    }
+}

@@ -1,0 +1,156 @@
+//! The part of a record that identifies it across runs, and its text in a file.
+
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use twox_hash::XxHash3_64;
+use utoipa::openapi::RefOr;
+use utoipa::openapi::schema::Schema;
+use utoipa::{PartialSchema, ToSchema};
+
+use super::{OutputError, Record};
+use crate::file::printable;
+
+/// A longer id or key is shortened to this size.
+const MAX_LABEL_BYTES: usize = 100;
+/// The size of `...#` and the hash.
+const SUFFIX_BYTES: usize = 20;
+const NULL: &str = "<null>";
+const EMPTY: &str = "<empty>";
+
+/// The part of a record that is the same in every run. As text it is `value`, `key`, `header:NAME`
+/// or a JSON pointer such as `/order/id`.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
+#[non_exhaustive]
+pub enum Identity {
+    /// The whole value.
+    #[default]
+    Value,
+    /// The key.
+    Key,
+    /// The last header with this name.
+    Header(String),
+    /// The field of a JSON value at this pointer (RFC 6901). A tombstone's is `<null>`.
+    Pointer(String),
+}
+
+impl Identity {
+    /// Returns the record's id as a file stores it. Fails if the record lacks the field.
+    pub fn of(&self, record: &Record) -> Result<String, OutputError> {
+        let lacks = |what: String| {
+            let value = record.value.as_deref().map_or(NULL.to_owned(), label);
+            OutputError(format!(
+                "the record at offset {} of {}-{} {what}, so it has no id (its value is {value}); \
+                 choose an `--id` that every record has",
+                record.offset, record.topic, record.partition
+            ))
+        };
+        match (self, &record.value) {
+            (Self::Value | Self::Pointer(_), None) => Ok(NULL.to_owned()),
+            (Self::Value, Some(value)) => Ok(label(value)),
+            (Self::Key, _) => {
+                record.key.as_deref().map(label).ok_or_else(|| lacks("has no key".into()))
+            }
+            (Self::Header(name), _) => match record.headers.iter().rfind(|it| it.0 == *name) {
+                Some((_, value)) => Ok(value.as_deref().map_or(NULL.to_owned(), label)),
+                None => Err(lacks(format!("has no header `{}`", printable(name)))),
+            },
+            (Self::Pointer(pointer), Some(value)) => {
+                let json: Value =
+                    serde_json::from_slice(value).map_err(|_| lacks("is not JSON".into()))?;
+                match json.pointer(pointer) {
+                    Some(Value::String(text)) => Ok(label(text.as_bytes())),
+                    Some(other) => Ok(label(other.to_string().as_bytes())),
+                    None => Err(lacks(format!("has no field `{}`", printable(pointer)))),
+                }
+            }
+        }
+    }
+
+    /// The other identities that `record` has.
+    pub(super) fn alternatives(record: &Record) -> Vec<Self> {
+        const MAX_POINTERS: usize = 50;
+        let json = record.value.as_deref().and_then(|it| serde_json::from_slice::<Value>(it).ok());
+        let mut fields: Vec<(String, &Value)> = json.iter().map(|it| (String::new(), it)).collect();
+        let mut next = 0;
+        while next < fields.len().min(MAX_POINTERS) {
+            let (parent, value) = fields[next].clone();
+            fields.extend(value.as_object().into_iter().flatten().map(|(name, inner)| {
+                (format!("{parent}/{}", name.replace('~', "~0").replace('/', "~1")), inner)
+            }));
+            next += 1;
+        }
+        let pointers = fields.into_iter().take(MAX_POINTERS).skip(1).map(|it| Self::Pointer(it.0));
+        let headers = record.headers.iter().map(|(name, _)| Self::Header(name.clone()));
+        pointers.chain(headers).chain([Self::Key]).collect()
+    }
+}
+
+/// Returns short, printable text as it is, and anything else as a prefix with a hash of the whole.
+/// A label is its own label, so a file may hold either form.
+pub(super) fn label(bytes: &[u8]) -> String {
+    let start = &bytes[..bytes.len().min(MAX_LABEL_BYTES)];
+    let mut prefix = match std::str::from_utf8(bytes) {
+        Ok("") => return EMPTY.to_owned(),
+        Ok(text) if text.len() <= MAX_LABEL_BYTES && printable(text) == text => return text.into(),
+        Ok(_) => printable(&String::from_utf8_lossy(start)),
+        Err(_) => start.escape_ascii().to_string(),
+    };
+    while prefix.len() > MAX_LABEL_BYTES - SUFFIX_BYTES {
+        prefix.pop();
+    }
+    format!("{prefix}...#{:016x}", XxHash3_64::oneshot(bytes))
+}
+
+impl FromStr for Identity {
+    type Err = OutputError;
+
+    fn from_str(text: &str) -> Result<Self, OutputError> {
+        match (text, text.strip_prefix("header:")) {
+            ("value", _) => Ok(Self::Value),
+            ("key", _) => Ok(Self::Key),
+            (_, Some(name)) if !name.is_empty() => Ok(Self::Header(name.to_owned())),
+            _ if text.starts_with('/') => Ok(Self::Pointer(text.to_owned())),
+            _ => Err(OutputError(format!(
+                "`{}` is not an id; write value, key, header:NAME, or a JSON pointer such as /order/id",
+                printable(text)
+            ))),
+        }
+    }
+}
+
+impl fmt::Display for Identity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Value => f.write_str("value"),
+            Self::Key => f.write_str("key"),
+            Self::Header(name) => write!(f, "header:{name}"),
+            Self::Pointer(pointer) => f.write_str(pointer),
+        }
+    }
+}
+
+impl TryFrom<String> for Identity {
+    type Error = OutputError;
+
+    fn try_from(text: String) -> Result<Self, OutputError> {
+        text.parse()
+    }
+}
+
+impl From<Identity> for String {
+    fn from(identity: Identity) -> Self {
+        identity.to_string()
+    }
+}
+
+impl PartialSchema for Identity {
+    fn schema() -> RefOr<Schema> {
+        String::schema()
+    }
+}
+
+impl ToSchema for Identity {}

@@ -1,0 +1,151 @@
+//! What a run of a program left behind, and the facts about it that its journal holds.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use testkit::harness::ErrorCode;
+use testkit::model::journal::{Data, Entry, Partition, Request};
+
+/// The most records that are read from all output topics together.
+pub const MAX_READ_RECORDS: usize = 100_000;
+
+/// Whether a client gives a batch up when its Produce fails with the error of this name.
+pub fn is_fatal_produce_error(name: &str) -> bool {
+    let mut errors = (0..=i16::from(u8::MAX)).map(ErrorCode::from_code);
+    // An idempotent producer gets this error for the batches behind one that failed, and retries.
+    name != "OUT_OF_ORDER_SEQUENCE_NUMBER"
+        && !errors.any(|error| error.is_retriable() && error.to_string() == name)
+}
+
+/// A record of a topic.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct Record {
+    /// Its topic.
+    pub topic: String,
+    /// Its partition.
+    pub partition: i32,
+    /// Its offset, or -1 if it was sent but not appended.
+    pub offset: i64,
+    /// Its key.
+    pub key: Option<Vec<u8>>,
+    /// Its value.
+    pub value: Option<Vec<u8>>,
+    /// Its headers.
+    pub headers: Vec<(String, Option<Vec<u8>>)>,
+}
+
+impl Record {
+    /// The records that the journal has kept of a produced batch.
+    pub fn of_batch(batch: &Partition) -> impl Iterator<Item = Self> {
+        let bytes = |data: &Option<Data>| data.as_ref().map(|it| it.bytes().to_vec());
+        batch.records.iter().zip(0..).map(move |(record, index)| Self {
+            topic: batch.topic.clone(),
+            partition: batch.partition,
+            offset: batch.offset.map_or(-1, |base| base + index),
+            key: bytes(&record.key),
+            value: bytes(&record.value),
+            headers: record.headers.iter().map(|(name, it)| (name.clone(), bytes(it))).collect(),
+        })
+    }
+
+    /// Whether the value contains `part`, which is not empty.
+    pub(super) fn contains(&self, part: &[u8]) -> bool {
+        !part.is_empty() && self.bytes().windows(part.len()).any(|window| window == part)
+    }
+
+    /// The records of `input` with the longest value that this record's value contains.
+    pub fn quoted<'a>(&self, input: &'a [Self]) -> Vec<&'a Self> {
+        let mut quoted: Vec<&Self> = input.iter().filter(|it| self.contains(it.bytes())).collect();
+        let longest = quoted.iter().map(|it| it.bytes().len()).max();
+        quoted.retain(|it| Some(it.bytes().len()) == longest);
+        quoted
+    }
+
+    fn bytes(&self) -> &[u8] {
+        self.value.as_deref().unwrap_or_default()
+    }
+}
+
+/// How a program's run ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum End {
+    /// It exited with status 0, or became idle at the end of its input. Missing records are lost.
+    #[default]
+    Finished,
+    /// It exited with another status and was not restarted, so it has reported what is missing.
+    Failed,
+    /// It was silent until the timeout. Missing records mean that it makes no progress.
+    Stalled,
+    /// It failed after each restart. Missing records mean that it makes no progress.
+    KeptFailing,
+}
+
+/// The result of the user's `--check` command.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct CheckResult {
+    /// Whether it exited with status 0.
+    pub passed: bool,
+    /// What it printed.
+    pub output: String,
+}
+
+/// The state after a program's run.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct Observation {
+    /// The `read_committed` records of the output topics, with each partition in offset order.
+    pub records: Vec<Record>,
+    /// Whether there are more than the [`MAX_READ_RECORDS`] that were read.
+    pub is_truncated: bool,
+    /// How the run ended.
+    pub end: End,
+    /// The transactional ids whose transaction the program left open when it finished or was idle.
+    pub open_transactions: Vec<String>,
+    /// `None` if no check was run.
+    pub check: Option<CheckResult>,
+}
+
+pub(super) fn program_requests(journal: &[Entry]) -> impl Iterator<Item = &Request> {
+    journal.iter().filter(|entry| entry.is_from_program()).filter_map(Entry::request)
+}
+
+/// The batches that the program got into a log.
+pub(super) fn written_batches(journal: &[Entry]) -> impl Iterator<Item = &Partition> {
+    let produces = program_requests(journal).filter(|request| request.api == "Produce");
+    produces.flat_map(|request| &request.partitions).filter(|batch| batch.applied)
+}
+
+/// Kafka Streams keeps state in these topics, and may write them differently after a failure.
+pub(super) fn is_internal(topic: &str) -> bool {
+    topic.starts_with("__") || topic.ends_with("-changelog") || topic.ends_with("-repartition")
+}
+
+/// The topics that the program wrote, without the internal ones of Kafka and Kafka Streams.
+pub fn written_topics(journal: &[Entry]) -> BTreeSet<String> {
+    let topics = written_batches(journal).map(|batch| &batch.topic);
+    topics.filter(|topic| !is_internal(topic)).cloned().collect()
+}
+
+/// The partitions from which the program fetched records.
+pub(super) fn consumed_partitions(journal: &[Entry]) -> BTreeSet<(&str, i32)> {
+    let fetches = program_requests(journal).filter(|request| request.api == "Fetch");
+    let with_records = fetches.flat_map(|it| &it.partitions).filter(|it| it.end_offset.is_some());
+    with_records.map(|it| (it.topic.as_str(), it.partition)).collect()
+}
+
+/// The records that the scenario's own steps wrote to the topics that the program fetches.
+pub fn input_records(journal: &[Entry]) -> Vec<Record> {
+    let fetches = program_requests(journal).filter(|request| request.api == "Fetch");
+    let topics: BTreeSet<&String> =
+        fetches.flat_map(|it| &it.partitions).map(|it| &it.topic).collect();
+    let own = journal.iter().filter(|entry| !entry.is_from_program()).filter_map(Entry::request);
+    let batches = own.flat_map(|request| &request.partitions);
+    batches
+        .filter(|it| it.applied && topics.contains(&it.topic))
+        .flat_map(Record::of_batch)
+        .collect()
+}

@@ -1,0 +1,211 @@
+//! The comparison and the derivation, on small outputs and journals.
+
+use serde_json::{Value, json};
+use testkit::model::journal::Entry;
+
+use super::*;
+
+/// Parses `key=value` words, with an optional `PARTITION:` prefix, into records of `out`.
+fn output(text: &str) -> Observation {
+    let records = text.split_whitespace().zip(0..).map(|(word, offset)| {
+        let numbered = word.split_once(':').and_then(|(it, rest)| Some((it.parse().ok()?, rest)));
+        let (partition, word) = numbered.unwrap_or((0, word));
+        let (key, value) = word.split_once('=').map_or((None, word), |(key, it)| (Some(key), it));
+        let (key, value) = (key.map(Vec::from), Some(value.into()));
+        Record { topic: "out".into(), partition, offset, key, value, headers: Vec::new() }
+    });
+    Observation { records: records.collect(), ..Observation::default() }
+}
+
+fn ended(text: &str, end: End) -> Observation {
+    Observation { end, ..output(text) }
+}
+
+fn request(client_id: &str, api: &str, partition: Value) -> Entry {
+    let errors: Vec<&Value> = partition.get("error").into_iter().collect();
+    let entry = json!({"event": "request", "node": 1, "client_id": client_id, "api": api,
+        "delivery": "delivered", "errors": errors, "partitions": [partition]});
+    serde_json::from_value(entry).unwrap()
+}
+
+fn produce(client_id: &str, topic: &str, partition: i32, key: &str, value: &str) -> Entry {
+    let batch = json!({"topic": topic, "partition": partition, "applied": true, "offset": 0,
+        "record_count": 1, "records": [{"key": key, "value": value}]});
+    request(client_id, "Produce", batch)
+}
+
+fn program(change: Value) -> Entry {
+    serde_json::from_value(json!({"event": "program", "name": "main", "change": change})).unwrap()
+}
+
+fn derived(id: &str, runs: &[Observation], journal: &[Entry]) -> Result<Baseline, String> {
+    let runs: Vec<_> = runs.iter().map(|run| (run, journal)).collect();
+    derive(Guarantee::ExactlyOnce, &id.parse().unwrap(), &runs).map_err(|error| error.to_string())
+}
+
+fn expecting(text: &str) -> Expectation {
+    derived("value", &[output(text), output(text)], &[]).unwrap().expectation
+}
+
+fn violations(expectation: &Expectation, run: &Observation, journal: &[Entry]) -> String {
+    let comparison = expectation.compare(run, journal).unwrap();
+    comparison.violations.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
+}
+
+#[test]
+fn outputs_are_compared_as_multisets_in_the_order_of_each_key() {
+    for (expected, found, verdict) in [
+        ("k=a k=b j=c", "j=c k=a k=b", ""),
+        ("k=a k=b j=c", "k=b", "2 records lost from out (c and a)"),
+        ("k=a k=a", "k=a", "1 record lost from out (a)"),
+        ("k=1 j=1", "k=1 k=1", "1 record lost from out (1); 1 duplicate in out (1)"),
+        ("k=a k=b", "k=a k=b k=a", "1 duplicate in out (a)"),
+        ("k=a k=b", "k=b k=a", "1 key reordered in out (b before a)"),
+        ("k=a k=b", "1:k=a 0:k=b", ""),
+        ("k=a k=b k=a", "k=b k=a", "1 record lost from out (a)"),
+        ("a b", "b a", ""),
+        ("k=a", "k=a k=z", "1 unexpected record in out (z)"),
+    ] {
+        let expectation = expecting(expected);
+        assert_eq!(violations(&expectation, &output(found), &[]), verdict, "{found}");
+        assert_eq!(expectation.is_complete(&output(found).records), !verdict.contains("lost"));
+    }
+}
+
+#[test]
+fn at_least_once_checks_the_order_of_first_copies_and_names_what_it_allows() {
+    let expectation = Expectation { guarantee: Guarantee::AtLeastOnce, ..expecting("k=a k=b") };
+    let comparison = expectation.compare(&output("k=a k=b k=a k=b"), &[]).unwrap();
+    assert_eq!(comparison.to_string(), "read 4 records, expected 2 (at-least-once)");
+    assert_eq!(comparison.not_checked[0], "duplicates, which at-least-once allows");
+    assert!(violations(&expectation, &output("k=b k=a k=b"), &[]).contains("reordered"));
+}
+
+#[test]
+fn the_end_of_a_run_decides_what_missing_records_and_a_failed_check_mean() {
+    let expectation = expecting("a b");
+    let check = Some(CheckResult { passed: false, output: "checking\n3 rows\n".into() });
+    let checked = |end| Observation { check: check.clone(), ..ended("a b", end) };
+    let silent = Observation { check: Some(CheckResult::default()), ..output("a b") };
+    let open = Observation { open_transactions: vec!["tx".into()], ..output("a") };
+    let stalled = "no progress, with 1 record missing from out (b)";
+    for (run, verdict) in [
+        (ended("a", End::Failed), ""),
+        (ended("a a", End::Failed), "1 duplicate in out (a)"),
+        (ended("a", End::Stalled), stalled),
+        (ended("a", End::KeptFailing), stalled),
+        (ended("a b", End::Stalled), ""),
+        (checked(End::Finished), "the check failed (3 rows)"),
+        (checked(End::Failed), ""),
+        (checked(End::Stalled), "no progress, and the check failed"),
+        (silent, "the check failed"),
+        (open, "transaction tx left open"),
+        (Observation { is_truncated: true, ..output("a") }, ""),
+    ] {
+        assert_eq!(violations(&expectation, &run, &[]), verdict, "{run:?}");
+    }
+}
+
+#[test]
+fn order_is_not_checked_after_a_failure_that_the_program_knew_of() {
+    let error = |name: &str| request("app", "Produce", json!({"topic": "out", "error": name}));
+    let exited = program(json!({"exited": {"status": 143}}));
+    for (journal, is_checked) in [
+        (vec![error("NOT_ENOUGH_REPLICAS")], true),
+        (vec![error("MESSAGE_TOO_LARGE")], false),
+        (vec![exited.clone()], false),
+        (vec![program(json!("stopped")), exited], true),
+    ] {
+        let comparison = expecting("k=a k=b").compare(&output("k=b k=a"), &journal).unwrap();
+        assert_eq!(comparison.violations.len(), usize::from(is_checked), "{journal:?}");
+        assert_eq!(comparison.not_checked.iter().any(|it| it.starts_with("order")), !is_checked);
+    }
+}
+
+#[test]
+fn a_dead_letter_is_not_lost() {
+    let journal =
+        [produce("app", "dead", 0, "k", "failed: b"), produce("app", "s-changelog", 0, "k", "c")];
+    let comparison = expecting("k=x k=b k=c").compare(&output("k=x"), &journal).unwrap();
+    assert_eq!(comparison.violations[0].to_string(), "1 record lost from out (c)");
+    assert_eq!(comparison.not_checked[0], "what the program wrote to dead and s-changelog");
+    assert_eq!(Vec::from_iter(written_topics(&journal)), ["dead"]);
+}
+
+#[test]
+fn order_is_expected_only_where_the_input_determines_it() {
+    let own = testkit::client::CLIENT_ID;
+    let fetch = |index| {
+        request("app", "Fetch", json!({"topic": "in", "partition": index, "end_offset": 2}))
+    };
+    let input = [(0, "k", "v1"), (0, "k", "v2"), (1, "j", "v10")];
+    let mut journal =
+        input.map(|(index, key, value)| produce(own, "in", index, key, value)).to_vec();
+    journal.extend([fetch(0), fetch(1)]);
+    for (one, other, is_ordered) in [
+        ("k=x k=y", "k=x k=y", true),
+        ("k=x k=y", "k=y k=x", false),
+        ("0:k=x 1:k=y", "0:k=x 1:k=y", false),
+        ("new=x new=y", "new=x new=y", false),
+        ("new=(v1) new=(v2)", "new=(v1) new=(v2)", true),
+        ("k=(v1) k=(v10)", "k=(v1) k=(v10)", false),
+    ] {
+        let baseline = derived("value", &[output(one), output(other)], &journal).unwrap();
+        assert_eq!(baseline.expectation.records["out"][0].ordered, is_ordered, "{one}, {other}");
+        assert_eq!(baseline.not_checked[0].starts_with("the order of 1 key"), !is_ordered);
+    }
+}
+
+#[test]
+fn runs_that_disagree_suggest_an_id_and_random_keys_are_ignored() {
+    let run = |at: u8| {
+        output(&format!(
+            r#"{at}={{"at":{at},"v":1,"o":{{"id":7}}}} x={{"at":{at},"v":1,"o":{{"id":8}}}}"#
+        ))
+    };
+    let runs = [run(1), run(2)];
+    let error = derived("value", &runs, &[]).unwrap_err();
+    assert!(error.ends_with("They agree with `--id /o/id`"), "{error}");
+    let expectation = derived("/o/id", &runs, &[]).unwrap().expectation;
+    assert_eq!(json!(expectation.records), json!({"out": [{"ids": ["7", "8"], "ordered": false}]}));
+    assert_eq!(violations(&expectation, &run(3), &[]), "");
+}
+
+#[test]
+fn unusable_runs_are_explained() {
+    let many: String = (0..6000).map(|key| format!("k{key}=v ")).collect();
+    let open = Observation { open_transactions: vec!["tx".into()], ..output("a") };
+    let check = Observation { check: Some(CheckResult::default()), ..output("a") };
+    for (id, runs, message) in [
+        ("value", [output(""), output("")], "nothing was observed"),
+        ("value", [output(""), output("a")], "they wrote 0 and 1 records to out"),
+        ("value", [output("a"), output("b")], "timestamps"),
+        ("value", [output("a"), ended("a", End::Failed)], "exits with an error even without"),
+        ("value", [output("a"), open], "leaves transaction tx open"),
+        ("value", [output("a"), check], "--check fails"),
+        ("value", [output(&many), output(&many)], "too large"),
+        ("key", [output("a"), output("a")], "offset 0 of out-0 has no key"),
+        ("header:id", [output("a"), output("a")], "has no header `id`"),
+        ("/id", [output("a"), output("a")], "is not JSON"),
+        ("/id", [output("{}"), output("{}")], "has no field `/id`"),
+    ] {
+        let error = derived(id, &runs, &[]).unwrap_err();
+        assert!(error.contains(message), "{error}");
+    }
+    assert!("header:".parse::<Identity>().is_err() && "id".parse::<Identity>().is_err());
+}
+
+#[test]
+fn ids_are_short_printable_distinct_and_stable() {
+    let long = |last: &str| ("é".repeat(200) + last).into_bytes();
+    let values =
+        [long("a"), long("b"), vec![0xff], vec![0xfe], b"a\n".into(), b"a\\n".into(), vec![]];
+    let labels = values.map(|value| identity::label(&value));
+    for (index, label) in labels.iter().enumerate() {
+        assert!(label.len() <= 100 && !label.contains(char::is_control), "{label}");
+        assert!(!labels[..index].contains(label), "{label}");
+        assert_eq!(identity::label(label.as_bytes()), *label);
+    }
+    // Findings that users have stored contain these hashes.
+    assert_eq!(labels[2], "\\xff...#d6bcec3c6b29d72e");
+}
