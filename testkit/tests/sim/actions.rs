@@ -9,11 +9,11 @@ use testkit::model::snapshot::State;
 use testkit::model::{Action, Error, ErrorKind, Outcome};
 use testkit::sim::{SimSetup, Simulation};
 
-struct Sim(Simulation);
+pub(crate) struct Sim(pub Simulation);
 
 impl Sim {
     /// Three brokers and the topic `t`, with dedicated controllers or a combined quorum.
-    fn start(seed: u64, controllers: i32, replicas: &[i32], min_isr: i32) -> Self {
+    pub(crate) fn start(seed: u64, controllers: i32, replicas: &[i32], min_isr: i32) -> Self {
         let mut simulation =
             crate::support::with_controllers(SimSetup::new(seed), controllers).unwrap();
         simulation.wait_until_all_live().unwrap();
@@ -25,7 +25,7 @@ impl Sim {
         sim
     }
 
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self::start(1, 1, &[1, 2, 3], 2)
     }
 
@@ -34,24 +34,24 @@ impl Sim {
     }
 
     #[track_caller]
-    fn ok(&mut self, action: Value) -> Outcome {
+    pub(crate) fn ok(&mut self, action: Value) -> Outcome {
         let result = self.perform(&action);
         assert!(result.is_ok(), "{action}: {}", result.unwrap_err());
         result.unwrap()
     }
 
     #[track_caller]
-    fn fails(&mut self, action: Value, kind: ErrorKind, expected: &str) {
+    pub(crate) fn fails(&mut self, action: Value, kind: ErrorKind, expected: &str) {
         let error = self.perform(&action).unwrap_err();
         assert!(error.kind == kind && error.message.contains(expected), "{error:?}");
     }
 
     #[track_caller]
-    fn produce(&mut self, values: &[&str]) {
+    pub(crate) fn produce(&mut self, values: &[&str]) {
         self.ok(json!({ "produce": { "topic": "t", "values": values } }));
     }
 
-    fn tally(&mut self) -> String {
+    pub(crate) fn tally(&mut self) -> String {
         self.0.check_everything().unwrap();
         self.0.engine().clone().tally(&mut self.0.driver()).unwrap().to_string()
     }
