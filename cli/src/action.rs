@@ -7,13 +7,13 @@ use anyhow::{Context, Result};
 use clap::error::ErrorKind;
 use clap::{ArgMatches, Args, Command, FromArgMatches, arg};
 use serde_json::{Value, json};
-use testkit::model::action::ActionSpec;
+use testkit::model::action::{ActionSpec, Payload};
 use testkit::model::{Action, Outcome, Progress};
 use testkit::real::control::{ControlClient, DEFAULT_ADDRESS};
 
 const LIST: &str = "list";
 const ROLES: &str = "A node is named by its id or by its current role: controller, \
-    leader:TOPIC[:PARTITION] or coordinator:GROUP.";
+    leader:TOPIC[:PARTITION], coordinator:GROUP or transaction-coordinator:ID.";
 
 /// Options of `action`. Its subcommands come from the table of actions.
 #[derive(Debug)]
@@ -111,13 +111,24 @@ pub fn with_progress(
     request()
 }
 
-/// Keys and values are quoted and escaped, so that they cannot control the terminal.
+/// Text is quoted and escaped, so that it cannot control the terminal. Binary data is not quoted.
 fn format_outcome(outcome: &Outcome) -> String {
     let Some(records) = &outcome.records else { return format!("{}\n", outcome.summary) };
-    let text = |text: &Option<String>| text.as_ref().map_or("null".into(), |it| format!("{it:?}"));
+    let text = |bytes: Option<&[u8]>| match bytes {
+        None => "null".to_owned(),
+        Some(bytes) => {
+            str::from_utf8(bytes).map_or_else(|_| Payload::text_of(bytes), |it| format!("{it:?}"))
+        }
+    };
     let lines = records.iter().map(|record| {
-        let (key, value) = (text(&record.key), text(&record.value));
-        format!("{}\t{}\t{key}\t{value}\n", record.offset, record.leader_epoch)
+        let (key, value) =
+            (text(record.key_bytes().as_deref()), text(record.value_bytes().as_deref()));
+        let mut line = format!("{}\t{}\t{key}\t{value}", record.offset, record.leader_epoch);
+        for header in &record.headers {
+            line +=
+                &format!("\t{:?}={}", header.key, text(header.value.as_ref().map(|it| &it.0[..])));
+        }
+        line + "\n"
     });
     lines.collect()
 }
@@ -151,6 +162,15 @@ mod tests {
             ("cut --both-ways=false --from 1 --to 2 --name x", "cut", link(false)),
             ("slow 1 any --latency-ms 5 --one-way", "slow", slow),
             ("hold Fetch --from any", "hold", json!({ "message": "Fetch" })),
+            (
+                r#"produce t --records {"value":{"hex":"ff"}} {"value":null} --headers a=b"#,
+                "produce",
+                json!({
+                    "topic": "t",
+                    "records": [{ "value": { "base64": "/w==" } }, { "value": null }],
+                    "headers": { "a": "b" },
+                }),
+            ),
             ("release 3 --discard", "release", json!({ "name": "3", "lost": true })),
             ("produce t 1.10 -3 --acks -1", "produce", json!({ "topic": "t", "values": values })),
             (

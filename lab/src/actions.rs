@@ -96,7 +96,7 @@ pub(crate) fn describe(recording: &Recording, action: &Action) -> Option<String>
         Action::Cut(cut) => format!("Cut the link from {} to {}", end(&cut.from), end(&cut.to)),
         Action::Heal => "Heal the network".to_owned(),
         Action::Release(_) => "Remove a fault".to_owned(),
-        Action::Produce(produce) => {
+        Action::Produce(produce) if produce.records.is_empty() => {
             format!("Produce {} with {}", values(&produce.values), acks_name(produce.acks))
         }
         Action::Consume(consume) => match consume.offset {

@@ -203,3 +203,8 @@ fn every_expected_response_is_checked() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn records_and_coordinator_actions_run_from_a_file() -> Result<()> {
+    run_seeds(&sample("records-and-coordinators.yaml")?, 2)
+}

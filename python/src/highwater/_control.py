@@ -7,7 +7,8 @@ from typing import Any, Literal, TypeAlias
 from ._http import HighwaterError, HttpClient, resolve_token
 
 Node: TypeAlias = int | str
-"""A node id, or a role: "controller", "leader:TOPIC[:PARTITION]" or "coordinator:GROUP"."""
+"""A node id, or a role: "controller", "leader:TOPIC[:PARTITION]", "coordinator:GROUP" or
+"transaction-coordinator:ID"."""
 
 Config: TypeAlias = Mapping[str, str | int | float | bool]
 
@@ -27,7 +28,7 @@ ClientFaultAction: TypeAlias = Literal[
 
 @dataclass(frozen=True)
 class Record:
-    """A record in a replica's log. Keys and values are decoded as UTF-8."""
+    """A record in a replica's log. A key or value that is not UTF-8 is "0x" and its hex digits."""
 
     offset: int
     leader_epoch: int

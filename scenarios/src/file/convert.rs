@@ -26,8 +26,10 @@ pub(super) fn convert(
         return None;
     }
     let (definition, schema) = (reference(schema), resolve(schema));
+    let schema = form_for(node, schema);
     let kind = type_of(schema);
     match (&node.kind, kind) {
+        (Kind::Null, Some("null")) => Some(Value::Null),
         (Kind::Map(_) | Kind::Null, Some("object")) => convert_map(node, schema, name, report),
         (Kind::List(items), Some("array")) => {
             let is_valid = check_length(node, schema, name, report);
@@ -56,6 +58,17 @@ pub(super) fn convert(
             None
         }
     }
+}
+
+/// Of the forms that a schema allows under `anyOf`, the one that has the node's shape.
+fn form_for<'a>(node: &Node, schema: &'a Value) -> &'a Value {
+    let wanted = match node.kind {
+        Kind::Null => "null",
+        Kind::Scalar { .. } => "string",
+        Kind::List(_) => "array",
+        Kind::Map(_) => "object",
+    };
+    list(&schema["anyOf"]).iter().find(|form| type_of(form) == Some(wanted)).unwrap_or(schema)
 }
 
 fn convert_map(node: &Node, schema: &Value, name: &str, report: &mut Report) -> Option<Value> {
