@@ -131,6 +131,15 @@ impl Client {
         self.receive_body(key, version, correlation_id)
     }
 
+    /// Whether a response has begun to arrive, or the connection has ended. Always false over TLS,
+    /// where the data could be part of the handshake.
+    pub fn is_readable(&self) -> bool {
+        let Socket::Plain(stream) = &self.stream else { return false };
+        let peeked = stream.set_nonblocking(true).and_then(|()| stream.peek(&mut [0]));
+        let would_block = peeked.is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
+        stream.set_nonblocking(false).is_err() || !would_block
+    }
+
     /// Reads the response to an earlier [`Client::send`]. Fails if another response arrives first.
     pub fn receive<R: Request>(
         &mut self,

@@ -73,6 +73,14 @@ impl ClusterBuilder {
         self
     }
 
+    /// Sets the first broker's client port; see [`ClusterSpec::first_port`]. With `None`, the default,
+    /// free ports are reserved.
+    #[must_use]
+    pub fn first_port(mut self, port: Option<u16>) -> Self {
+        self.spec.first_port = port;
+        self
+    }
+
     /// Sets a configuration key on every node.
     #[must_use]
     pub fn set(mut self, key: &str, value: impl ToString) -> Self {

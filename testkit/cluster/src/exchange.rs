@@ -57,6 +57,11 @@ fn send_on(client: Arc<Mutex<Client>>, request: Request) -> Result<Pending> {
     Ok(Box::new(InFlight { client, key, version, correlation_id, has_response }))
 }
 
+/// Whether [`receive`] is known to return without waiting for the broker.
+pub(crate) fn has_response(pending: &Pending) -> bool {
+    pending.downcast_ref::<InFlight>().is_some_and(|request| request.client.lock().is_readable())
+}
+
 /// Waits for the response, or returns `None` if the broker sends none.
 pub fn receive(pending: Pending) -> Result<Option<ResponseBody>> {
     let Ok(request) = pending.downcast::<InFlight>() else { bail!("not a request on a socket") };

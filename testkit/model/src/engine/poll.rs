@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Context;
+use protocol::ApiKey;
 use protocol::ErrorCode;
 use protocol::messages::fetch_request::{FetchPartition, ForgottenTopic};
 use protocol::messages::{FetchRequest, FetchResponse};
@@ -64,6 +65,11 @@ struct InFlight {
 }
 
 impl Consumers {
+    /// Returns `None` if no poll is pending.
+    pub(super) fn has_response(&self, driver: &mut dyn crate::Driver) -> Option<bool> {
+        self.pending.as_ref().map(|sent| driver.has_response(&sent.pending))
+    }
+
     pub(super) fn has_pending(&self) -> bool {
         self.pending.is_some()
     }
@@ -131,6 +137,7 @@ impl Run<'_> {
             consumer.session.take().filter(|session| poll.session && session.node == node)
         };
         let request = request_for(poll, &positions, session.as_ref());
+        let version = self.negotiate(node, ApiKey::Fetch, FETCH_BY_NAME);
         let sent = InFlight {
             poll: poll.clone(),
             node,
@@ -141,7 +148,7 @@ impl Run<'_> {
             pending: self.driver.send(Request {
                 node,
                 is_client: true,
-                version: FETCH_BY_NAME,
+                version,
                 timeout: Duration::from_millis(request.max_wait_ms as u64) + REQUEST_TIMEOUT,
                 body: request.into(),
             })?,
