@@ -47,13 +47,3 @@ pub fn run(command: &ScenarioCommand) -> Result<()> {
         ScenarioCommand::Schema => Ok(out.write_all(scenarios::file::json_schema().as_bytes())?),
     }
 }
-
-/// Quotes an argument for a command line that the user can paste into a shell.
-pub fn shell_word(text: &str) -> String {
-    let is_plain = |c: char| c.is_alphanumeric() || "/._-".contains(c);
-    if text.chars().all(is_plain) {
-        text.to_owned()
-    } else {
-        format!("'{}'", scenarios::file::printable(text).replace('\'', r"'\''"))
-    }
-}

@@ -21,13 +21,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use clap::Args;
 use replication::bugs::HistoricalBug;
-use scenarios::file::RunOptions;
+use scenarios::file::{RunOptions, shell_word};
 use testkit::model::BackendKind;
 use testkit::sim::{Coverage, RandomRun, Recording, RunFailure, Shrunk, SimPlan};
 
 use crate::output;
 use crate::run_files::RunFiles;
-use crate::scenario::{Runnable, select_one, shell_word};
+use crate::scenario::{Runnable, select_one};
 use plan::PlanArguments;
 use summary::{Outcome, Summary};
 

@@ -5,10 +5,9 @@ use std::io::{self, ErrorKind, Write};
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use scenarios::file::{SCHEMA_FILE_NAME, TEMPLATE, json_schema};
+use scenarios::file::{SCHEMA_FILE_NAME, TEMPLATE, json_schema, shell_word};
 
 use super::select::has_yaml_extension;
-use super::shell_word;
 
 pub(super) fn create(path: &Path, out: &mut dyn Write) -> Result<()> {
     // Directories of scenarios are searched by extension.

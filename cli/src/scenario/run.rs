@@ -58,11 +58,23 @@ pub struct RunArguments {
     seed: Option<u64>,
     #[command(flatten)]
     bug: BugArgument,
-    /// The longest wait for COMMAND to exit.
+    /// With --real, the first broker's port, for a program with a fixed address. The default is a
+    /// free one.
+    #[arg(long, requires = "real", value_parser = clap::value_parser!(u16).range(1..))]
+    port: Option<u16>,
+    /// A shell command that checks COMMAND's effects outside Kafka once it has ended. The scenario
+    /// fails unless it exits with 0.
+    #[arg(long, value_name = "SHELL_COMMAND", requires = "command")]
+    check: Option<String>,
+    /// A shell command that undoes those effects before each scenario.
+    #[arg(long, value_name = "SHELL_COMMAND", requires = "command")]
+    reset: Option<String>,
+    /// The longest wait for COMMAND, --check or --reset to finish.
     #[arg(long, value_name = "SECONDS", default_value_t = 60)]
     command_timeout: u64,
     /// With --real or --kafka, a program to run while a file's steps execute. It finds the brokers
-    /// in the environment variable HIGHWATER_BOOTSTRAP.
+    /// in the environment variables HIGHWATER_BOOTSTRAP and KAFKA_BOOTSTRAP_SERVERS, and in place of
+    /// `{bootstrap}` in an argument.
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<OsString>,
 }
@@ -73,14 +85,16 @@ struct Plan {
     seed: Option<u64>,
     bugs: Vec<HistoricalBug>,
     files: RunFiles,
-    command: Option<UserCommand>,
+    port: Option<u16>,
+    /// The command lacks the brokers' addresses.
+    options: RunOptions<'static>,
 }
 
 pub(super) fn run(arguments: &RunArguments, out: &mut dyn Write) -> Result<()> {
     let plan = arguments.plan()?;
     let mut selected = Vec::new();
     for argument in &arguments.scenarios {
-        let found = select(argument, plan.backend, plan.command.is_some())?;
+        let found = select(argument, plan.backend, plan.options.command.is_some())?;
         selected.extend(found.into_iter().flat_map(Selected::with_variants));
     }
     ensure!(
@@ -88,6 +102,13 @@ pub(super) fn run(arguments: &RunArguments, out: &mut dyn Write) -> Result<()> {
         "--trace and --history apply to a single scenario, but {} are selected",
         selected.len()
     );
+    for Selected { label, state } in &selected {
+        let Readiness::Ready(Runnable::File(file)) = state else { continue };
+        ensure!(
+            plan.options.check.is_some() || !file.needs_check(plan.backend),
+            "{label}: `expect-output` has `check: true`; pass the command with --check"
+        );
+    }
     let junit = arguments
         .junit
         .as_ref()
@@ -134,12 +155,16 @@ impl RunArguments {
         );
         let timeout = Duration::from_secs(self.command_timeout);
         let command = (!self.command.is_empty()).then(|| UserCommand::new(&self.command, timeout));
+        let mut options = RunOptions::default();
+        (options.command, options.interrupted) = (command.transpose()?, Some(&INTERRUPTED));
+        (options.check, options.reset) = (self.check.clone(), self.reset.clone());
         Ok(Plan {
             backend,
             seed: self.seed,
             bugs,
             files: self.files.clone(),
-            command: command.transpose()?,
+            port: self.port,
+            options,
         })
     }
 }
@@ -250,14 +275,13 @@ fn run_case(plan: &Plan, label: &str, runnable: &Runnable, listener: &mut dyn Fn
 fn run_one(plan: &Plan, runnable: &Runnable, listener: &mut dyn FnMut(&str)) -> Result<Report> {
     let history = Recorder::new();
     let options = |bootstrap: String| {
-        let mut options = RunOptions::default();
-        options.command = plan.command.clone().map(|command| command.with_bootstrap(bootstrap));
-        options.interrupted = Some(&INTERRUPTED);
+        let mut options = plan.options.clone();
+        options.command = options.command.map(|command| command.with_bootstrap(bootstrap));
         options
     };
     let (mut report, written) = match plan.backend {
         BackendKind::Real => {
-            let builder = Cluster::builder().binary(std::env::current_exe()?);
+            let builder = Cluster::builder().binary(std::env::current_exe()?).first_port(plan.port);
             let mut backend = Harness::real(&runnable.cluster(), builder)?;
             backend.record_history(history.clone());
             let options = options(backend.host().bootstrap());
@@ -341,7 +365,8 @@ mod tests {
         let path = dir.path().join("trace.jsonl");
         let files = RunFiles { trace: Some(path.clone()), history: None };
         let backend = BackendKind::Simulated;
-        let plan = Plan { backend, seed: None, bugs: Vec::new(), files, command: None };
+        let options = RunOptions::default();
+        let plan = Plan { backend, seed: None, bugs: Vec::new(), files, port: None, options };
         let state = Readiness::Ready(Runnable::BuiltIn(scenario));
         let (selected, mut out) = ([Selected { label: "H01".into(), state }], Vec::new());
         let error = run_all(&plan, &selected, false, &mut Vec::new(), &mut out)

@@ -1,12 +1,18 @@
 //! Checks that a backend can run a file, and starts its simulation.
 
+use std::collections::BTreeSet;
+
 use anyhow::Result;
 use testkit::invariants::FaultModel;
 use testkit::model::{Action, BackendKind};
 use testkit::sim::{SimSetup, Simulation};
 
-use super::mistake::{Mistakes, Report};
-use super::{CommandStep, EventStep, ScenarioFile, StepAction};
+use super::mistake::{Mistakes, Report, quoted, suggest};
+use super::{CommandStep, EventStep, MAIN_INSTANCE, ScenarioFile, Step, StepAction};
+
+fn with_nested(step: &Step) -> impl Iterator<Item = &Step> {
+    std::iter::once(step).chain(step.nested())
+}
 
 impl ScenarioFile {
     /// Checks that the file can run on `backend`, with or without a user's command.
@@ -29,50 +35,101 @@ impl ScenarioFile {
     }
 
     pub(super) fn check_steps(&self, backend: BackendKind, has_command: bool, report: &mut Report) {
-        let mut is_running = !self.starts_command(backend);
-        for step in self.steps.iter().filter(|step| step.runs_on(backend)) {
-            match &step.action {
+        for step in self.steps_on(backend) {
+            let is_kafka = backend == BackendKind::Kafka;
+            let (message, only) = match &step.action {
                 StepAction::Cluster(action) => {
                     let Err(error) = backend.check(action) else { continue };
                     let able = BackendKind::ALL.into_iter().filter(|other| other.supports(action));
                     let able = able.map(BackendKind::name).collect::<Vec<_>>().join(", ");
                     let help = format!("add `only: [{able}]` to the step or to the file");
                     report.add(step.position, error.message, help);
+                    continue;
                 }
-                StepAction::Events(EventStep::Expect(_)) if backend == BackendKind::Kafka => {
-                    let help = "add `only: [simulated, real]` to the step or to the file";
-                    report.add(step.position, "the kafka backend reports no events", help);
+                StepAction::Trigger(_) if is_kafka => ("cannot pause a request", "simulated, real"),
+                StepAction::Events(EventStep::Expect(_)) if is_kafka => {
+                    ("reports no events", "simulated, real")
                 }
-                StepAction::Events(_) | StepAction::Lesson(_) => {}
-                StepAction::Command(_) if !has_command => report.add(
-                    step.position,
-                    "this step needs a command",
-                    "run the file with `--real -- COMMAND`, or skip the step with `only: [real]`",
-                ),
-                StepAction::Command(command) => {
-                    let starts = *command == CommandStep::Start;
-                    if starts && is_running {
-                        let help = "add `wait-for-command` or `stop-command` before this step";
-                        report.add(step.position, "the command is already running", help);
-                    } else if !starts && !is_running {
-                        let help = "add `start-command` before this step";
-                        report.add(step.position, "the command is not running", help);
-                    }
-                    is_running = starts;
+                StepAction::Output(_) if is_kafka => {
+                    ("does not record a client's requests", "real")
                 }
+                StepAction::Command(_) | StepAction::Output(_) if !has_command => {
+                    let help = "run the file with `--real -- COMMAND`, or skip the step with `only: [real]`";
+                    report.add(step.position, "this step needs a command", help);
+                    continue;
+                }
+                _ => continue,
+            };
+            let help = format!("add `only: [{only}]` to the step or to the file");
+            report.add(step.position, format!("the kafka backend {message}"), help);
+        }
+        if has_command {
+            self.check_instances(backend, report);
+        }
+    }
+
+    /// Checks that each command step finds its instance in the right state.
+    fn check_instances(&self, backend: BackendKind, report: &mut Report) {
+        let commands = || self.steps_on(backend).filter_map(|step| Some((step, step.command()?)));
+        let mut known = vec![MAIN_INSTANCE];
+        known.extend(commands().filter(|(_, it)| it.is_start()).map(|(_, it)| it.instance()));
+        known.dedup();
+        for (step, command) in commands().filter(|(_, it)| !known.contains(&it.instance())) {
+            let message =
+                format!("no step starts an instance named {}", quoted(command.instance()));
+            report.add(step.position, message, suggest(command.instance(), &known));
+        }
+        // A trigger's steps can run at any time, so the state of their instances is not known.
+        let nested = self.steps.iter().flat_map(Step::nested).filter_map(Step::command);
+        let unknown: Vec<&str> = nested.map(CommandStep::instance).collect();
+        let mut running =
+            BTreeSet::from_iter((!self.starts_command(backend)).then_some(MAIN_INSTANCE));
+        for step in self.steps.iter().filter(|step| step.runs_on(backend)) {
+            if step.expects_output() {
+                running.clear();
+            }
+            let Some(command) = step.command().filter(|it| !unknown.contains(&it.instance()))
+            else {
+                continue;
+            };
+            let name = command.instance();
+            let is_valid = match command {
+                _ if command.is_start() => running.insert(name),
+                CommandStep::Freeze(_) | CommandStep::Thaw(_) => running.contains(name),
+                _ => running.remove(name),
+            };
+            if !is_valid && command.is_start() {
+                let help = "add `wait-for-command` or `stop-command` before this step, or give this instance another `name`";
+                report.add(step.position, "the command is already running", help);
+            } else if !is_valid {
+                let help = "add `start-command` before this step";
+                report.add(step.position, "the command is not running", help);
             }
         }
     }
 
-    /// Whether a step starts the user's command. Otherwise it starts before the first step.
-    pub(super) fn starts_command(&self, backend: BackendKind) -> bool {
-        let start = StepAction::Command(CommandStep::Start);
-        self.steps.iter().any(|step| step.runs_on(backend) && step.action == start)
+    /// The steps that run on `backend`, each followed by its own if it is a trigger.
+    pub(super) fn steps_on(&self, backend: BackendKind) -> impl Iterator<Item = &Step> {
+        let steps = self.steps.iter().filter(move |step| step.runs_on(backend));
+        steps.flat_map(with_nested).filter(move |step| step.runs_on(backend))
     }
 
-    /// The actions of the steps, on whichever backend they run.
+    /// Whether a step is the first to start the main instance. Otherwise it starts by itself.
+    pub(super) fn starts_command(&self, backend: BackendKind) -> bool {
+        let steps = self.steps.iter().filter(|step| step.runs_on(backend));
+        let mut commands = steps.filter_map(Step::command);
+        commands.find(|it| it.instance() == MAIN_INSTANCE).is_some_and(CommandStep::is_start)
+    }
+
+    /// Whether a step that runs on `backend` needs a `--check` command.
+    pub fn needs_check(&self, backend: BackendKind) -> bool {
+        self.steps_on(backend)
+            .any(|step| matches!(&step.action, StepAction::Output(it) if it.check))
+    }
+
+    /// The actions of the steps and of the triggers' steps, on whichever backend they run.
     pub fn actions(&self) -> impl Iterator<Item = &Action> {
-        self.steps.iter().filter_map(|step| match &step.action {
+        self.steps.iter().flat_map(with_nested).filter_map(|step| match &step.action {
             StepAction::Cluster(action) => Some(action),
             _ => None,
         })

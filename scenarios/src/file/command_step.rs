@@ -4,11 +4,14 @@ use serde::Deserialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
+/// The name of the instance that a step without `name` refers to.
+pub const MAIN_INSTANCE: &str = "main";
+
 /// A step that controls the user's program. The program itself is never named in the file.
 #[derive(Clone, PartialEq, Debug, Deserialize, ToSchema)]
 #[non_exhaustive]
 pub enum CommandStep {
-    /// Starts the command. Without this step, it starts before the first step.
+    /// Starts the command. Without this step, the main instance starts before the first step.
     #[serde(rename = "start-command")]
     Start,
     /// Waits for the command to exit.
@@ -17,6 +20,31 @@ pub enum CommandStep {
     /// Sends SIGTERM to the command and waits for it to exit.
     #[serde(rename = "stop-command")]
     Stop,
+    /// Crashes the command with SIGKILL.
+    #[serde(rename = "kill-command")]
+    Kill(InstanceName),
+    /// Suspends the command with SIGSTOP. Its connections stay open.
+    #[serde(rename = "freeze-command")]
+    Freeze(InstanceName),
+    /// Resumes a frozen command.
+    #[serde(rename = "thaw-command")]
+    Thaw(InstanceName),
+    /// `start-command` with a `name`.
+    #[serde(skip)]
+    StartNamed(String),
+    /// `stop-command` with a `name`.
+    #[serde(skip)]
+    StopNamed(String),
+}
+
+/// Selects one of the command's instances.
+#[derive(Clone, PartialEq, Debug, Default, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct InstanceName {
+    /// The instance's name. The default is `main`.
+    #[serde(default)]
+    pub name: Option<String>,
 }
 
 /// Waits for the command to exit.
@@ -31,16 +59,44 @@ pub struct WaitForCommand {
     /// The longest time to wait. The default is the value of `--command-timeout`.
     #[serde(default)]
     pub timeout_ms: Option<u64>,
+    /// The instance's name. The default is `main`.
+    #[serde(default)]
+    pub name: Option<String>,
 }
 
 impl CommandStep {
-    pub(super) const WAIT: &str = "wait-for-command";
+    /// Whether `name` is that of a command step.
+    pub(super) fn has_name(name: &str) -> bool {
+        name.ends_with("-command")
+    }
 
     /// Returns `None` if `name` is not a command step. The arguments must match the schema.
     pub(super) fn from_parts(name: &str, arguments: &Value) -> Option<Self> {
+        let instance = arguments["name"].as_str().map(String::from);
         match name {
-            Self::WAIT => WaitForCommand::deserialize(arguments).ok().map(Self::Wait),
-            _ => Self::deserialize(Value::from(name)).ok(),
+            "start-command" => Some(instance.map_or(Self::Start, Self::StartNamed)),
+            "stop-command" => Some(instance.map_or(Self::Stop, Self::StopNamed)),
+            _ => Self::deserialize(Value::from_iter([(name, arguments.clone())])).ok(),
         }
+    }
+
+    /// The step's `name`, if it has one.
+    pub(super) fn given_name(&self) -> Option<&str> {
+        match self {
+            Self::Start | Self::Stop => None,
+            Self::StartNamed(name) | Self::StopNamed(name) => Some(name),
+            Self::Wait(wait) => wait.name.as_deref(),
+            Self::Kill(it) | Self::Freeze(it) | Self::Thaw(it) => it.name.as_deref(),
+        }
+    }
+
+    /// The instance that the step refers to.
+    pub fn instance(&self) -> &str {
+        self.given_name().unwrap_or(MAIN_INSTANCE)
+    }
+
+    /// Whether the step starts an instance.
+    pub fn is_start(&self) -> bool {
+        matches!(self, Self::Start | Self::StartNamed(_))
     }
 }

@@ -8,8 +8,12 @@ use testkit::HistoricalBug;
 use testkit::model::action::CreateTopic;
 use testkit::model::{Action, ClusterSetup};
 
-use super::VERSION;
-use super::mistake::printable;
+use super::mistake::{Report, printable};
+use super::yaml::{self, Kind, Node};
+use super::{ScenarioFile, VERSION};
+
+/// A map that is longer than this in flow style gets a line for each key.
+const MAX_LINE_BYTES: usize = 100;
 
 /// The contents of a scenario file that is to be written.
 ///
@@ -46,6 +50,8 @@ pub struct Draft {
     pub topics: Vec<CreateTopic>,
     /// The steps.
     pub steps: Vec<Action>,
+    /// Further steps of any kind, as a file spells them, such as `{"kill-command": {"name": "b"}}`.
+    pub script: Vec<Value>,
 }
 
 impl Draft {
@@ -54,8 +60,42 @@ impl Draft {
         Self { title: title.to_owned(), cluster, ..Self::default() }
     }
 
-    /// Returns the file's text, with one line per topic and step. It is not checked against the
-    /// format's limits; [`super::ScenarioFile::parse`] does that.
+    /// A copy of `file`, whose steps are in [`Draft::script`]. Of a file with variants, pass one of
+    /// its [runs](ScenarioFile::runs).
+    ///
+    /// ```
+    /// use scenarios::file::{Draft, ScenarioFile};
+    ///
+    /// let text = "{version: 1, title: t, steps: [{kill: 1, as: old}, start: $old]}";
+    /// let mut draft = Draft::of(&ScenarioFile::parse("a.yaml", text.as_bytes())?);
+    /// draft.script.push(serde_json::json!({"trigger": {"api": "Produce", "steps": ["heal"]}}));
+    /// assert_eq!(ScenarioFile::parse("b.yaml", draft.to_yaml().as_bytes())?.steps.len(), 3);
+    /// # Ok::<(), anyhow::Error>(())
+    /// ```
+    pub fn of(file: &ScenarioFile) -> Self {
+        let root = yaml::parse(&file.source, &mut Report::default());
+        let steps = root.as_ref().and_then(|root| root.get("steps")).map_or(&[][..], Node::items);
+        let is_kept = |node: &&Node| {
+            let mut keys = node.entries().iter().map(|(key, _)| key).chain([*node]);
+            keys.any(|key| file.steps.iter().any(|step| step.position == key.position))
+        };
+        Self {
+            description: file.description.clone(),
+            seed: file.seed,
+            historical_bugs: file.historical_bugs(),
+            expect_violation: file.expect_violation,
+            topics: file.topics.clone(),
+            script: steps
+                .iter()
+                .filter(is_kept)
+                .map(|it| to_json(&it.without("variants")))
+                .collect(),
+            ..Self::new(&file.title, file.cluster.clone())
+        }
+    }
+
+    /// Returns the file's text, with one line per topic and action. It is not checked against the
+    /// format's limits; [`ScenarioFile::parse`] does that.
     pub fn to_yaml(&self) -> String {
         #[allow(deprecated)]
         let released = self.bugs.iter().map(|bug| bug.name());
@@ -82,9 +122,76 @@ impl Draft {
         }
         lines.push("steps:".into());
         // A file needs at least one step.
-        let steps = if self.steps.is_empty() { &[Action::Sleep(0)][..] } else { &self.steps };
+        let steps = if self.steps.is_empty() && self.script.is_empty() {
+            &[Action::Sleep(0)][..]
+        } else {
+            &self.steps
+        };
         lines.extend(steps.iter().map(|action| format!("  - {}", step(action))));
+        lines.extend(self.script.iter().map(|step| item(step, "  ")));
         lines.join("\n") + "\n"
+    }
+}
+
+/// Converts a value so that every scalar keeps its text.
+fn to_json(node: &Node) -> Value {
+    match &node.kind {
+        Kind::Null => Value::Null,
+        Kind::Scalar { text, is_quoted } => match text.parse::<Value>() {
+            Ok(value @ (Value::Bool(_) | Value::Number(_)))
+                if !is_quoted && verbatim(&value) == **text =>
+            {
+                value
+            }
+            _ => Value::from(&**text),
+        },
+        Kind::List(items) => items.iter().map(to_json).collect(),
+        Kind::Map(entries) => {
+            entries.iter().map(|(key, value)| (key.name(), to_json(value))).collect()
+        }
+    }
+}
+
+/// Writes an entry of a list in block style.
+fn item(value: &Value, indent: &str) -> String {
+    let text = match value {
+        Value::Object(fields) if !fields.is_empty() => block(fields, &format!("{indent}  ")),
+        other => verbatim(other),
+    };
+    format!("{indent}- {}", text.trim_start())
+}
+
+/// Writes a map in block style. Values that fit on their line are in flow style.
+fn block(fields: &serde_json::Map<String, Value>, indent: &str) -> String {
+    let inner = format!("{indent}  ");
+    let entry = |(key, value): (&String, &Value)| {
+        let (key, text) = (format!("{indent}{}:", scalar(key)), verbatim(value));
+        let is_long = key.len() + text.len() >= MAX_LINE_BYTES;
+        match value {
+            Value::Object(fields) if is_long && !fields.is_empty() => {
+                format!("{key}\n{}", block(fields, &inner))
+            }
+            Value::Array(items) if is_long && items.iter().any(Value::is_object) => {
+                items.iter().fold(key, |text, value| text + "\n" + &item(value, &inner))
+            }
+            _ => format!("{key} {text}"),
+        }
+    };
+    fields.iter().map(entry).collect::<Vec<_>>().join("\n")
+}
+
+/// Like [`flow`], but omits no key.
+fn verbatim(value: &Value) -> String {
+    match value {
+        Value::Array(items) => {
+            format!("[{}]", Vec::from_iter(items.iter().map(verbatim)).join(", "))
+        }
+        Value::Object(fields) => {
+            let entries =
+                fields.iter().map(|(key, it)| format!("{}: {}", scalar(key), verbatim(it)));
+            format!("{{{}}}", Vec::from_iter(entries).join(", "))
+        }
+        other => flow(other),
     }
 }
 

@@ -134,6 +134,16 @@ pub fn printable(text: &str) -> String {
     escaped
 }
 
+/// Quotes an argument for a command line that the user can paste into a shell.
+pub fn shell_word(text: &str) -> String {
+    let is_plain = |c: char| c.is_alphanumeric() || "/._-".contains(c);
+    if !text.is_empty() && text.chars().all(is_plain) {
+        text.to_owned()
+    } else {
+        format!("'{}'", printable(text).replace('\'', r"'\''"))
+    }
+}
+
 /// Whether a character looks like a space, or like nothing, but is not white space in YAML.
 pub(super) fn is_invisible(c: char) -> bool {
     (c.is_whitespace() && !c.is_ascii()) || matches!(c, '\u{200b}' | '\u{2060}' | '\u{feff}')

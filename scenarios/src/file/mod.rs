@@ -33,7 +33,10 @@
 //! | `results` | finds references to the results of earlier steps, and later fills them in |
 //! | `parse` | assembles the [`ScenarioFile`] |
 //! | `backends` | checks that a backend supports the steps, and starts it |
-//! | `run`, `events`, `command` | run the steps and the user's program, with a transcript |
+//! | `run`, `session`, `events` | run the steps, with a transcript |
+//! | `injected` | keeps the triggers until they fire, and counts the hits of client faults |
+//! | `command`, `instances` | run the user's program |
+//! | `supervision` | restarts the program and repairs the cluster until the output can be checked |
 //! | `report` | reaches the verdict, and names what it does not cover |
 //! | `unawaited` | finds the steps whose responses no later step reads |
 //! | `playback` | runs the steps one at a time in the simulator |
@@ -48,8 +51,13 @@ mod command_step;
 mod convert;
 mod draft;
 mod events;
+#[cfg(feature = "host")]
+mod injected;
+#[cfg(feature = "host")]
+mod instances;
 mod mistake;
 mod narration;
+mod output_step;
 mod parse;
 mod playback;
 mod references;
@@ -59,10 +67,15 @@ mod results;
 #[cfg(feature = "host")]
 mod run;
 mod schema;
+#[cfg(feature = "host")]
+mod session;
 mod source;
 mod spelling;
+#[cfg(feature = "host")]
+mod supervision;
 #[cfg(test)]
 mod tests;
+mod trigger;
 #[cfg(feature = "host")]
 mod unawaited;
 mod variants;
@@ -82,20 +95,28 @@ pub use answer::Answer;
 pub(crate) use answer::checks_response;
 #[cfg(feature = "host")]
 pub use command::{BOOTSTRAP_VARIABLE, UserCommand};
-pub use command_step::{CommandStep, WaitForCommand};
+pub use command_step::{CommandStep, InstanceName, MAIN_INSTANCE, WaitForCommand};
 pub use draft::Draft;
 pub use events::{EventKind, EventStep, ExpectEvents};
-pub use mistake::{Mistake, Mistakes, printable};
+#[cfg(feature = "host")]
+pub use injected::FaultUse;
+#[cfg(feature = "host")]
+pub use instances::Instance;
+pub use mistake::{Mistake, Mistakes, printable, shell_word};
 pub use narration::{Choice, LessonStep, Observable, Panel, Question, Term};
+pub use output_step::ExpectOutput;
 pub use playback::{Performer, Playback, Played};
 #[cfg(feature = "host")]
 pub(crate) use report::Finished;
 #[cfg(feature = "host")]
-pub use report::{DURABILITY_UNCHECKED, Report, Verdict};
+pub use report::{DURABILITY_UNCHECKED, ProgramRun, Report, Verdict};
 #[cfg(feature = "host")]
 pub use run::RunOptions;
 pub use schema::json_schema;
 use source::{Position, Source};
+#[cfg(feature = "host")]
+pub use supervision::OutputCheck;
+pub use trigger::Trigger;
 pub use variants::{Variant, bug_named};
 
 /// The newest version of the format.
@@ -161,7 +182,7 @@ pub struct ScenarioFile {
 }
 
 /// An entry of `steps`.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 #[non_exhaustive]
 pub struct Step {
     /// What it does. An argument that refers to an earlier step's result has a placeholder here.
@@ -190,6 +211,10 @@ pub enum StepAction {
     Events(EventStep),
     /// Addresses the reader of a lesson.
     Lesson(LessonStep),
+    /// Runs steps when a client sends a request.
+    Trigger(Trigger),
+    /// Checks the output of the user's program.
+    Output(ExpectOutput),
 }
 
 impl ScenarioFile {
@@ -266,6 +291,19 @@ impl Step {
     /// Whether an argument refers to an earlier step's result, and so is not known until it runs.
     pub fn has_references(&self) -> bool {
         self.template.is_some()
+    }
+
+    fn command(&self) -> Option<&CommandStep> {
+        if let StepAction::Command(command) = &self.action { Some(command) } else { None }
+    }
+
+    fn expects_output(&self) -> bool {
+        matches!(self.action, StepAction::Output(_))
+    }
+
+    /// The steps of a trigger.
+    fn nested(&self) -> &[Step] {
+        if let StepAction::Trigger(trigger) = &self.action { &trigger.steps } else { &[] }
     }
 
     /// Whether the step's `only` allows a backend.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::{Map, Value, json};
 use testkit::model::action::CreateTopic;
 use testkit::model::config::conflicts;
-use testkit::model::{Action, BackendKind, ClusterSetup};
+use testkit::model::{self, Action, BackendKind, ClusterSetup};
 
 use super::convert::{check_keys, check_length, convert, unknown_name_help, wrong_type};
 use super::mistake::{Mistakes, Report, quoted};
@@ -16,12 +16,14 @@ use super::schema::{self, Header, SCHEMA};
 use super::source::{Position, Source};
 use super::yaml::{self, Kind, Node};
 use super::{
-    CommandStep, EventStep, LessonStep, MAX_TERMS, Question, ScenarioFile, Step, StepAction, Term,
-    VERSION, variants,
+    CommandStep, EventStep, ExpectOutput, LessonStep, MAX_TERMS, Question, ScenarioFile, Step,
+    StepAction, Term, Trigger, VERSION, variants,
 };
 
 /// The keys that a step can have besides its action.
 pub(super) const STEP_OPTIONS: [&str; 4] = ["note", "only", "variants", "as"];
+/// The steps that cannot run at a moment that a client chooses.
+const NOT_IN_TRIGGER: [&str; 4] = [Trigger::NAME, ExpectOutput::NAME, "predict", "reveal"];
 const SEE_DOCS: &str = "see docs/reference/actions.md for the arguments";
 
 /// Returns the valid parts of a file and the mistakes in the others. Fails if the file is not a
@@ -37,6 +39,10 @@ pub(super) fn parse(origin: &str, bytes: &[u8]) -> Result<(ScenarioFile, Report)
     let header = header(&root, &mut report);
     let cluster = cluster(&root, &mut report);
     let mut scope = Scope::new(cluster.clone());
+    let is_output =
+        |it: &Node| it.name() == ExpectOutput::NAME || it.get(ExpectOutput::NAME).is_some();
+    scope.allows_unknown_topics =
+        root.get("steps").is_some_and(|it| it.items().iter().any(is_output));
     let file_name = origin.rsplit('/').next().unwrap_or(origin);
     let limits = ["only", "bugs", "expect_violation", "variants"];
     let limit = limits.into_iter().find_map(|key| root.get(key));
@@ -180,9 +186,11 @@ fn topics(root: &Node, scope: &mut Scope, report: &mut Report) -> Vec<CreateTopi
     topics
 }
 
-fn steps(root: &Node, scope: &mut Scope, report: &mut Report) -> Vec<Step> {
-    let Some(node) = root.get("steps") else { return Vec::new() };
-    let schema = &SCHEMA["properties"]["steps"];
+/// Reads the `steps` of the file or of a trigger.
+fn steps(owner: &Node, scope: &mut Scope, report: &mut Report) -> Vec<Step> {
+    let Some(node) = owner.get("steps") else { return Vec::new() };
+    let owner = if scope.is_in_trigger { &SCHEMA["$defs"]["Trigger"] } else { &SCHEMA };
+    let schema = &owner["properties"]["steps"];
     if !matches!(node.kind, Kind::List(_)) {
         wrong_type(node, schema, "steps", report);
     } else if check_length(node, schema, "steps", report) {
@@ -201,26 +209,44 @@ fn step(node: &Node, scope: &mut Scope, report: &mut Report) -> Option<Step> {
     let names = &SCHEMA["$defs"]["VariantNames"];
     let variants = node.get("variants").and_then(|it| convert(it, names, "variants", report));
     let variants = variants.and_then(|names| serde_json::from_value(names).ok());
-    let is_conditional = node.get("only").or(node.get("variants")).is_some();
+    let is_conditional = node.get("only").or(node.get("variants")).is_some() || scope.is_in_trigger;
     let (key, arguments, schema) = find_action(node, report)?;
     let name = key.name();
     if matches!(arguments.kind, Kind::Null) && !schema::is_bare_step(name) {
         wrong_type(&arguments, schema::resolve(schema), name, report);
         return None;
     }
+    if scope.is_in_trigger && !check_nested(node, key, report) {
+        return None;
+    }
     let before = report.count();
     let mut template = Template::default();
-    let concrete = template.extract((name, ""), &arguments, schema, &scope.results, report);
+    let own = if name == Trigger::NAME { arguments.without("steps") } else { arguments.clone() };
+    let concrete = template.extract((name, ""), &own, schema, &scope.results, report);
     let value = convert(&concrete, schema, name, report);
     scope.check_step(name, &arguments, schema, is_conditional, report);
     let result_name = node.get("as").and_then(|given| check_name(given, name, report));
     scope.results.extend(result_name.clone());
-    let value = value.filter(|_| report.count() == before)?;
+    let value = value.filter(|_| report.count() == before);
+    let mut nested = Vec::new();
+    if name == Trigger::NAME {
+        scope.is_in_trigger = true;
+        nested = steps(&arguments, scope, report);
+        scope.is_in_trigger = false;
+    }
+    let value = value?;
     let template = template.finish(&value);
     let action = match (CommandStep::from_parts(name, &value), EventStep::from_parts(name, &value))
     {
         (Some(command), _) => StepAction::Command(command),
         (_, Some(step)) => StepAction::Events(step),
+        _ if name == Trigger::NAME => {
+            let pause = located(Trigger::pause(&value), key, &arguments, report)?;
+            StepAction::Trigger(Trigger { pause, discard: value["discard"] == true, steps: nested })
+        }
+        _ if name == ExpectOutput::NAME => {
+            StepAction::Output(output(value, key, &arguments, report)?)
+        }
         _ => match LessonStep::from_parts(name, &value) {
             Some(LessonStep::Predict(mut question)) => {
                 check_question(&mut question, &arguments, scope, report);
@@ -232,6 +258,33 @@ fn step(node: &Node, scope: &mut Scope, report: &mut Report) -> Option<Step> {
     };
     let note = note.as_ref().and_then(Value::as_str).map(one_line);
     Some(Step { action, note, only, variants, result_name, template, position: key.position })
+}
+
+/// Returns whether a step, whose action is `key`, can be one of a trigger's.
+fn check_nested(step: &Node, key: &Node, report: &mut Report) -> bool {
+    if NOT_IN_TRIGGER.contains(&key.name()) {
+        let message = format!("a trigger cannot contain `{}`", key.name());
+        report.add(key.position, message, "move it to the file's `steps`");
+    } else if let Some(variants) = step.get("variants") {
+        let message = "a trigger's step cannot have `variants`";
+        report.add(variants.position, message, "write one trigger for each variant");
+    } else {
+        return true;
+    }
+    false
+}
+
+fn output(value: Value, key: &Node, arguments: &Node, report: &mut Report) -> Option<ExpectOutput> {
+    let error = match serde_json::from_value(value) {
+        Ok(output) => return Some(output),
+        Err(error) => error.to_string(),
+    };
+    // The schema has checked every other argument.
+    let position = arguments.get("id").unwrap_or(key).position;
+    let (message, help) =
+        error.split_once("; ").unwrap_or((&error, "see docs/testing/scenarios.md"));
+    report.add(position, message, help);
+    None
 }
 
 /// Checks the choices, and fills in the default topic.
@@ -310,8 +363,7 @@ fn find_action<'a>(
     Some((key, arguments.clone(), schema))
 }
 
-/// Builds and validates an action. A mistake is placed at the argument that it concerns, or else
-/// at `key`.
+/// Builds and validates an action.
 fn action(
     name: &str,
     value: Value,
@@ -320,8 +372,18 @@ fn action(
     report: &mut Report,
 ) -> Option<Action> {
     let validated = |action: Action| action.validate().map(|()| action);
-    let error = match Action::from_parts(name, value).and_then(validated) {
-        Ok(action) => return Some(action),
+    located(Action::from_parts(name, value).and_then(validated), key, arguments, report)
+}
+
+/// Reports an error at the argument that it concerns, or else at `key`.
+fn located<T>(
+    result: Result<T, model::Error>,
+    key: &Node,
+    arguments: &Node,
+    report: &mut Report,
+) -> Option<T> {
+    let error = match result {
+        Ok(value) => return Some(value),
         Err(error) => error,
     };
     let node = error.field.and_then(|field| arguments.get(field)).unwrap_or(key);

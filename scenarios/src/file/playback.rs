@@ -202,7 +202,10 @@ impl Playback {
                 played.answer =
                     Some(self.checker.reveal(&mut Evidence { snapshot, engine, read })?);
             }
-            (StepAction::Command(_), _) => {
+            (StepAction::Trigger(_), _) => {
+                bail!("a trigger cannot be played step by step; use `highwater scenario run`")
+            }
+            (StepAction::Command(_) | StepAction::Output(_), _) => {
                 bail!("this step needs a command; run the file with `--real -- COMMAND`")
             }
             _ => {}

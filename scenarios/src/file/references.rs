@@ -14,7 +14,7 @@ use testkit::model::{ClusterSetup, NodeId, Target, did_you_mean};
 use super::mistake::{Report, quoted};
 use super::schema::{reference, resolve};
 use super::yaml::Node;
-use super::{MAX_PARTITIONS, MAX_TOTAL_MS};
+use super::{CommandStep, MAX_PARTITIONS, MAX_TOTAL_MS, Trigger};
 
 /// Topics that the cluster creates when a client needs them.
 const INTERNAL_TOPICS: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
@@ -44,6 +44,10 @@ pub(super) struct Scope {
     faults: Vec<String>,
     /// The names that steps have given their results.
     pub(super) results: Vec<String>,
+    /// Whether the user's program may create topics that the file does not declare.
+    pub(super) allows_unknown_topics: bool,
+    /// Whether the steps that are being checked are those of a trigger.
+    pub(super) is_in_trigger: bool,
     total_partitions: i64,
     total_ms: u64,
 }
@@ -134,7 +138,7 @@ impl Scope {
             }
             _ => {}
         }
-        let needs_broker = topic.is_some() || action == "client-fault";
+        let needs_broker = topic.is_some() || matches!(action, "client-fault" | Trigger::NAME);
         for (key, value) in arguments.entries() {
             let Some(schema) = resolve(schema)["properties"].get(key.name()) else { continue };
             match (key.name(), reference(schema)) {
@@ -147,11 +151,14 @@ impl Scope {
                 ("node", _) if matches!(action, "expect-events" | "predict") => {
                     self.check_brokers(value, report)
                 }
-                ("to", _) if action == "move-leader" => self.check_brokers(value, report),
+                ("to", _) if matches!(action, "move-leader" | "move-coordinator") => {
+                    self.check_brokers(value, report)
+                }
                 ("config", _) => check_config(value, ConfigKind::Topic, report),
                 ("timeout_ms" | "max_wait_ms" | "duration_ms", _) => self.add_time(value, report),
                 ("fault", _) if value.number().is_none() => self.check_fault(value, report),
                 ("name", _) if action == "release" => self.check_fault(value, report),
+                ("name", _) if CommandStep::has_name(action) => {}
                 ("name", _) => self.faults.extend(value.text().map(String::from)),
                 _ => {}
             }
@@ -172,7 +179,7 @@ impl Scope {
                 let help = format!("its partitions are numbered from 0 to {}", count - 1);
                 report.add(index_node.position, message, help);
             }
-            None if !INTERNAL_TOPICS.contains(&topic) => {
+            None if !INTERNAL_TOPICS.contains(&topic) && !self.allows_unknown_topics => {
                 let help = match did_you_mean(topic, self.topics.keys().map(String::as_str)) {
                     Some(similar) => format!("did you mean `{similar}`?"),
                     None => "add it to `topics`, or create it in an earlier step".into(),

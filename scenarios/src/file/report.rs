@@ -3,7 +3,9 @@
 use anyhow::Result;
 use testkit::harness::{Harness, Host};
 use testkit::model::Tally;
+use testkit::model::journal::Entry;
 
+use super::{FaultUse, Instance, OutputCheck};
 use crate::{Failure, Runner, ScenarioSpec, Transcript};
 
 /// How an omission starts if a run does not show that committed records survived.
@@ -38,6 +40,24 @@ pub struct Report {
     pub tally: Option<Tally>,
     /// What a pass does not cover, one line each. Empty for any other verdict.
     pub omissions: Vec<String>,
+    /// A file's triggers and client faults, in the order in which they were injected.
+    pub faults: Vec<FaultUse>,
+    /// What the user's program did, if there is one.
+    pub program: Option<ProgramRun>,
+}
+
+/// The part of a [`Report`] that is about the user's program.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ProgramRun {
+    /// The client journal, followed by the requests that had not completed. Empty on Apache Kafka.
+    pub journal: Vec<Entry>,
+    /// The number of entries that the journal lacks.
+    pub dropped_entries: u64,
+    /// The program's instances, in the order of their starts.
+    pub instances: Vec<Instance>,
+    /// The result of the last `expect-output` step that reached its comparison.
+    pub output: Option<OutputCheck>,
 }
 
 /// A run that has ended.
@@ -52,7 +72,15 @@ impl Report {
     /// The report of a scenario that did not run.
     pub fn not_run(verdict: Verdict, reason: &str) -> Self {
         let (reason, transcript) = (reason.to_owned(), String::new());
-        Self { verdict, reason, transcript, tally: None, omissions: Vec::new() }
+        Self {
+            verdict,
+            reason,
+            transcript,
+            tally: None,
+            omissions: Vec::new(),
+            faults: Vec::new(),
+            program: None,
+        }
     }
 
     /// The report of a scenario that `error` prevented from running.

@@ -13,19 +13,20 @@ use testkit::model::{Action, Outcome};
 use super::mistake::{Report, quoted, suggest};
 use super::schema::{reference, resolve};
 use super::yaml::{Kind, Node};
-use super::{EventStep, LessonStep, Step, StepAction};
+use super::{EventStep, LessonStep, Step, StepAction, Trigger};
 
 /// The fields of an [`Outcome`] that a reference can select.
 const FIELDS: [&str; 5] = ["node", "offset", "leader_epoch", "controller_epoch", TOPIC_ID];
 const TOPIC_ID: &str = "topic_id";
 /// The arguments that hold nodes or offsets, other than by their type or suffix.
 const ARGUMENTS: &str = "node to not_leader replica replicas isr own_isr elr last_known live \
-    redirect metadata_brokers before log_start log_end high_watermark aborted";
+    redirect metadata_brokers before log_start log_end high_watermark aborted \
+    min_high_watermark committed";
 const FIRST_PLACEHOLDER: usize = 101;
 pub(super) const NAME_PATTERN: &str = "[a-z][a-z0-9_]*";
 
 /// An argument of the form `$NAME[.FIELD][+N]`.
-#[derive(Clone, Debug)]
+#[derive(Clone, PartialEq, Debug)]
 struct Reference {
     /// The JSON pointer to the argument.
     pointer: String,
@@ -35,7 +36,7 @@ struct Reference {
 }
 
 /// A step's arguments, and the references among them.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct Template {
     arguments: Value,
     references: Vec<Reference>,
@@ -204,6 +205,7 @@ impl Results {
             StepAction::Cluster(action) => *action = Action::from_parts(action.name(), arguments)?,
             StepAction::Events(EventStep::Expect(expected)) => expected.node = node()?,
             StepAction::Lesson(LessonStep::Predict(question)) => question.node = node()?,
+            StepAction::Trigger(trigger) => trigger.pause = Trigger::pause(&arguments)?,
             _ => {}
         }
         Ok(bound)

@@ -13,7 +13,10 @@ use utoipa::{PartialSchema, ToSchema};
 use super::results::{NAME_PATTERN, allow_references};
 use super::variants::MAX_VARIANTS;
 use super::yaml::Node;
-use super::{CommandStep, EventStep, LessonStep, MAX_STEPS, MAX_TERMS, VERSION, Variant};
+use super::{
+    CommandStep, EventStep, ExpectOutput, LessonStep, MAX_STEPS, MAX_TERMS, Trigger, VERSION,
+    Variant,
+};
 
 /// The top-level keys that describe a scenario.
 #[derive(Default, Deserialize, ToSchema)]
@@ -92,6 +95,8 @@ fn generate() -> Value {
     CommandStep::schemas(&mut named);
     EventStep::schemas(&mut named);
     LessonStep::schemas(&mut named);
+    ExpectOutput::schemas(&mut named);
+    named.push((ExpectOutput::name().into_owned(), ExpectOutput::schema()));
     named.push((Variant::name().into_owned(), Variant::schema()));
     let mut definitions: Map<String, Value> =
         named.into_iter().map(|(name, schema)| (name, json!(schema))).collect();
@@ -127,6 +132,7 @@ fn generate() -> Value {
     });
     definitions.insert("ResultName".into(), name);
     definitions.values_mut().for_each(simplify);
+    definitions.insert("Trigger".into(), Trigger::schema(&definitions["ClientFault"]));
     definitions.insert("Step".into(), step());
     definitions["Topic"]["type"] = json!(["object", "null"]);
     definitions.sort_keys();
@@ -177,12 +183,19 @@ fn generate() -> Value {
 
 /// A step is the name of an action without arguments, or a map with one action and its options.
 fn step() -> Value {
-    let (mut bare, mut forms) = (vec![json!(CommandStep::WAIT)], Vec::new());
+    let (mut bare, mut forms) = (Vec::new(), Vec::new());
+    let other = |name: &str, definition: &str, description: &str| {
+        let arguments = json!({ "$ref": format!("#/$defs/{definition}") });
+        json!({ "required": [name], "properties": { name: arguments }, "description": description })
+    };
+    let trigger = other(Trigger::NAME, "Trigger", Trigger::DESCRIPTION);
+    let output = other(ExpectOutput::NAME, "ExpectOutput", "Checks the command's output.");
     for mut variants in [
         json!(Action::schema()),
         json!(EventStep::schema()),
         json!(LessonStep::schema()),
         json!(CommandStep::schema()),
+        json!({ "oneOf": [trigger, output] }),
     ] {
         simplify(&mut variants);
         for variant in list(&variants["oneOf"]) {
@@ -190,8 +203,12 @@ fn step() -> Value {
             let name = &variant[if is_unit { "enum" } else { "required" }][0];
             let key = name.as_str().unwrap_or_default();
             let mut arguments = variant["properties"][key].clone();
-            if is_unit {
+            if is_unit || CommandStep::has_name(key) || key == ExpectOutput::NAME {
                 bare.push(name.clone());
+            }
+            if is_unit && CommandStep::has_name(key) {
+                arguments = json!({ "$ref": "#/$defs/InstanceName" });
+            } else if is_unit {
                 arguments = json!({ "type": ["object", "null"], "additionalProperties": false });
             }
             if let Some(spec) = ActionSpec::find(key).filter(|spec| spec.is_scalar) {

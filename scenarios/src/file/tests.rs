@@ -186,6 +186,69 @@ fn command_steps_must_be_in_order() {
 }
 
 #[test]
+fn instances_are_checked_by_name() {
+    let mistakes = |steps| {
+        let checked = parse(with_steps(steps)).unwrap().check_backend(BackendKind::Real, true);
+        let list = checked.err().map(|it| it.list).unwrap_or_default();
+        Vec::from_iter(list.iter().map(|it| format!("{} {}; {}", it.line, it.message, it.help)))
+    };
+    for steps in [
+        "- freeze-command\n- start-command: {name: b}\n- thaw-command\n- stop-command: {name: b}",
+        "- kill-command\n- start-command",
+        "- trigger: {steps: [start-command: {name: b}]}\n- wait-for-command: {name: b}",
+    ] {
+        assert_eq!(mistakes(steps), [""; 0]);
+    }
+    assert_eq!(
+        mistakes(
+            "- start-command: {name: second}\n- trigger: {steps: [kill-command: {name: secnd}]}"
+        ),
+        ["7 no step starts an instance named `secnd`; did you mean `second`?"]
+    );
+    assert!(mistakes("- kill-command\n- thaw-command")[0].starts_with("7 the command is not"));
+}
+
+#[test]
+fn mistakes_in_triggers_and_output() {
+    let cases = [
+        ("- trigger: {api: Prodce}", "6:18", "did you mean Produce?"),
+        ("- trigger: {api: Fetch, group: g}", "6:32", "can never match"),
+        ("- trigger: {topic: ordrs}", "6:20", "did you mean `orders`?"),
+        ("- trigger: {count: 2}", "6:13", "unknown key `count`"),
+        ("- trigger: {steps: [kill: 4]}", "6:27", "there is no node 4"),
+        ("- trigger: {steps: [sleep: 1s, kil-command]}", "6:32", "did you mean `kill-command`?"),
+        ("- trigger: {steps: heal}", "6:20", "expected a list"),
+        ("- trigger: {steps: [trigger: {}]}", "6:21", "cannot contain `trigger`"),
+        ("- trigger: {steps: [expect-output]}", "6:21", "cannot contain `expect-output`"),
+        ("- kill-command: second", "6:17", "{name: VALUE}"),
+        ("- expect-output: {guarantee: exactly-ones}", "6:30", "did you mean `exactly-once`?"),
+        ("- expect-output: {id: vaule}", "6:23", "vaule"),
+        ("- expect-output: {records: {a: [{key: k}]}}", "6:33", "has no `ids`"),
+    ];
+    assert_mistakes(&cases.map(|(steps, at, phrase)| (with_steps(steps), at, phrase)));
+    // The program may create topics.
+    actions(with_steps("- trigger: {topic: new, steps: [kill: 'leader:new:3']}\n- expect-output"));
+}
+
+#[test]
+fn a_draft_keeps_the_steps_of_a_file() {
+    let ids = Vec::from_iter((0..40).map(|n| format!("\"{n}: x\""))).join(", ");
+    let file = parse(with_steps(&format!(
+        "- {{produce: {{topic: orders, values: [007, 1.10, 7, no, 'null', '']}}, as: a, note: n}}
+- trigger: {{topic: orders, partition: 0, steps: [sleep: 1s, kill: $a, kill-command]}}
+- {{heal: null, only: [real]}}
+- expect-output: {{records: {{orders: [{{key: '1', ids: [{ids}]}}, {{ids: [true]}}]}}}}"
+    )));
+    let text = Draft::of(file.as_ref().unwrap()).to_yaml();
+    let without_positions = |file: &ScenarioFile| {
+        let steps = format!("}}{:?}", file.steps);
+        steps.split("Position {").map(|it| it.split_once('}').unwrap().1).collect::<String>()
+    };
+    let copy = parse(&text).unwrap_or_else(|error| panic!("{error}"));
+    assert_eq!(without_positions(&copy), without_positions(&file.unwrap()), "{text}");
+}
+
+#[test]
 fn limits() {
     let mut bomb = String::from("a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n");
     for level in 1..12 {

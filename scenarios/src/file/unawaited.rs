@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use testkit::model::Engine;
 
-use super::{Step, StepAction};
+use super::StepAction;
 
 /// The lines of the steps whose responses have not been read.
 #[derive(Default)]
@@ -16,15 +16,16 @@ pub(super) struct Unawaited {
 }
 
 impl Unawaited {
-    pub(super) fn after_step(&mut self, step: &Step, engine: &Engine) {
+    /// Takes account of what the step on `line` has done.
+    pub(super) fn after(&mut self, line: usize, action: &StepAction, engine: &Engine) {
         for (awaiting, count) in engine.pending_requests() {
             let (name, lines) = (awaiting.name(), self.pending.entry(awaiting.name()).or_default());
-            if step.action == StepAction::Cluster(awaiting) {
+            if *action == StepAction::Cluster(awaiting) {
                 lines.pop_front();
             }
             let surplus = lines.len().saturating_sub(count);
             self.dropped.extend(lines.drain(..surplus).map(|line| (line, name)));
-            lines.resize(count, step.line());
+            lines.resize(count, line);
         }
     }
 

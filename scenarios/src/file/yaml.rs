@@ -72,6 +72,13 @@ impl Node {
         self.entries().iter().find(|(name, _)| name.name() == key).map(|(_, value)| value)
     }
 
+    /// A map without one of its keys, or any other value unchanged.
+    pub(super) fn without(&self, key: &str) -> Node {
+        let Kind::Map(entries) = &self.kind else { return self.clone() };
+        let kept = entries.iter().filter(|(name, _)| name.name() != key);
+        Node { position: self.position, kind: Kind::Map(kept.cloned().collect()) }
+    }
+
     /// Describes the value for a message.
     pub(super) fn describe(&self) -> String {
         match &self.kind {

@@ -1,0 +1,88 @@
+//! The faults and triggers that a file's steps have injected, and their hits.
+
+use testkit::client::CLIENT_ID;
+use testkit::model::{ClientFault, Driver};
+
+use super::Trigger;
+
+/// A `trigger` or `client-fault` step that has run.
+#[derive(Clone, PartialEq, Debug)]
+#[non_exhaustive]
+pub struct FaultUse {
+    /// The step's line.
+    pub line: usize,
+    /// The fault's id, by which the journal refers to it.
+    pub id: u64,
+    /// Whether the step is a trigger.
+    pub is_trigger: bool,
+    /// The fault. A trigger's is a `pause`.
+    pub fault: ClientFault,
+    /// The number of requests that it affected.
+    pub hits: u64,
+}
+
+impl FaultUse {
+    /// Describes a fault that affected no request.
+    pub(super) fn omission(&self) -> Option<String> {
+        let step = if self.is_trigger { "trigger" } else { "client fault" };
+        let Self { line, fault, hits, .. } = self;
+        (*hits == 0).then(|| format!("never reached: the {step} on line {line} ({fault})"))
+    }
+}
+
+/// The faults of one run.
+#[derive(Debug, Default)]
+pub(super) struct Injected {
+    pub(super) client_faults: Vec<FaultUse>,
+    /// The ids of the network faults, including those that have been removed.
+    pub(super) network_faults: Vec<u64>,
+    /// The triggers that have not fired, each with its index in `client_faults`.
+    armed: Vec<(usize, Trigger)>,
+}
+
+impl Injected {
+    pub(super) fn add(&mut self, line: usize, id: u64, fault: &ClientFault) {
+        let fault = fault.clone();
+        self.client_faults.push(FaultUse { line, id, is_trigger: false, fault, hits: 0 });
+    }
+
+    pub(super) fn arm(&mut self, line: usize, id: u64, trigger: &Trigger) {
+        self.armed.push((self.client_faults.len(), trigger.clone()));
+        let fault = trigger.pause.clone();
+        self.client_faults.push(FaultUse { line, id, is_trigger: true, fault, hits: 0 });
+    }
+
+    /// Updates the hits, and forgets the triggers that a step has removed.
+    pub(super) fn refresh(&mut self, driver: &mut dyn Driver) {
+        for (index, used) in self.client_faults.iter_mut().enumerate() {
+            match driver.hits(used.id) {
+                Some(hits) => used.hits = hits,
+                None => self.armed.retain(|(armed, _)| *armed != index),
+            }
+        }
+    }
+
+    pub(super) fn is_armed(&self) -> bool {
+        !self.armed.is_empty()
+    }
+
+    /// Whether a trigger could pause a step's own request of this API.
+    pub(super) fn may_pause(&self, api: &str) -> bool {
+        self.armed.iter().any(|(_, Trigger { pause, .. })| {
+            pause.api.as_ref().is_none_or(|it| it.eq_ignore_ascii_case(api))
+                && pause.client_id.as_ref().is_none_or(|it| it == CLIENT_ID)
+        })
+    }
+
+    /// Disarms and returns the oldest trigger that has paused a request.
+    pub(super) fn take_reached(&mut self) -> Option<(FaultUse, Trigger)> {
+        let at = self.armed.iter().position(|(index, _)| self.client_faults[*index].hits > 0)?;
+        let (index, trigger) = self.armed.remove(at);
+        Some((self.client_faults[index].clone(), trigger))
+    }
+
+    /// Disarms every trigger, and returns the ids of their faults.
+    pub(super) fn disarm(&mut self) -> Vec<u64> {
+        self.armed.drain(..).map(|(index, _)| self.client_faults[index].id).collect()
+    }
+}

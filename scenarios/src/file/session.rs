@@ -1,0 +1,540 @@
+//! Runs steps one after another, and a trigger's steps as soon as it has paused a request.
+
+use std::collections::VecDeque;
+use std::process::ExitStatus;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use testkit::model::action::{Acks, CreateTopic, Produce, Release};
+use testkit::model::journal::Event;
+use testkit::model::{Action, BackendKind, Condition, ErrorKind, Outcome};
+
+use super::answer::{Checker, Evidence};
+use super::command::{POLL_INTERVAL, describe, stopped_cleanly};
+use super::injected::{FaultUse, Injected};
+use super::instances::{Instances, label};
+use super::mistake::{excerpt, printable};
+use super::results::Results;
+use super::supervision::{self, OutputCheck};
+use super::unawaited::Unawaited;
+use super::{
+    CommandStep, EventStep, ExpectEvents, LessonStep, MAIN_INSTANCE, MAX_WATCHED, RunOptions,
+    ScenarioFile, Step, StepAction, Trigger, WaitForCommand, partitions_of,
+};
+use crate::output::CheckResult;
+use crate::runner::Runner;
+
+/// The default timeout of a wait.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+/// A wait on real nodes pauses this often to notice an interruption or a failed command.
+const WAIT_SLICE: Duration = Duration::from_millis(250);
+/// The longest time for a step's own pending request to reach a trigger.
+const PAUSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Real nodes report their events through a file, with a delay.
+const EVENT_ATTEMPTS_ON_REAL: usize = 40;
+const EVENT_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The part of a run's state that is reported, also after a failure.
+#[derive(Debug, Default)]
+pub(super) struct RunState {
+    /// `None` without a command.
+    pub(super) instances: Option<Instances>,
+    pub(super) injected: Injected,
+    /// The result of the last `expect-output` step.
+    pub(super) output: Option<OutputCheck>,
+}
+
+/// The state of a run between steps.
+pub(super) struct Session<'s, 'r> {
+    pub(super) runner: &'s mut Runner<'r>,
+    pub(super) options: &'s RunOptions<'s>,
+    pub(super) state: &'s mut RunState,
+    /// The number of triggers whose steps have run.
+    pub(super) fired: usize,
+    file: &'s ScenarioFile,
+    /// The command steps that have not finished, in the order in which they will.
+    commands_ahead: VecDeque<CommandStep>,
+    /// The `expect-output` steps that have not finished. They deal with every exit before them.
+    outputs_ahead: usize,
+    watched: usize,
+    /// The position in the event stream of the last `mark` step.
+    mark: usize,
+    checker: Checker,
+    results: Results,
+    unawaited: Unawaited,
+}
+
+impl<'s, 'r> Session<'s, 'r> {
+    /// Runs the file's steps, once the topics exist.
+    pub(super) fn run(
+        file: &'s ScenarioFile,
+        runner: &'s mut Runner<'r>,
+        options: &'s RunOptions<'s>,
+        state: &'s mut RunState,
+    ) -> Result<()> {
+        let backend = runner.kind();
+        runner.omissions.extend(file.skipped_steps(backend));
+        let outputs = file.steps.iter().filter(|it| it.runs_on(backend) && it.expects_output());
+        let mut session = Session {
+            runner,
+            options,
+            state,
+            fired: 0,
+            file,
+            commands_ahead: VecDeque::new(),
+            outputs_ahead: outputs.count(),
+            watched: 0,
+            mark: 0,
+            checker: Checker::default(),
+            results: Results::default(),
+            unawaited: Unawaited::default(),
+        };
+        let result = session.run_all();
+        session.refresh_hits();
+        if let Some(instances) = &mut session.state.instances {
+            instances.end();
+        }
+        result
+    }
+
+    fn run_all(&mut self) -> Result<()> {
+        let (file, backend, expects_output) =
+            (self.file, self.runner.kind(), self.outputs_ahead > 0);
+        file.topics.iter().for_each(|topic| self.watch(topic));
+        let (leading, rest) = file.steps.split_at(file.leading_faults(backend));
+        self.run_list(leading)?;
+        if self.state.instances.is_some() && !file.starts_command(backend) {
+            self.run_command(&CommandStep::Start, None)?;
+        }
+        self.run_list(rest)?;
+        self.poll()?;
+        while let Some(name) = self.unawaited_instance() {
+            let wait = WaitForCommand { name: Some(name), ..WaitForCommand::default() };
+            self.run_command(&CommandStep::Wait(wait), None)?;
+        }
+        self.refresh_hits();
+        for id in self.state.injected.disarm() {
+            self.runner.cluster.perform(&release(id, false))?;
+        }
+        self.runner.omissions.extend(std::mem::take(&mut self.unawaited).omissions());
+        let used = self.state.injected.client_faults.iter();
+        for line in used.filter(|it| it.is_trigger || expects_output).filter_map(FaultUse::omission)
+        {
+            self.runner.line(&format!("   {line}"));
+            self.runner.omissions.push(line);
+        }
+        if !expects_output && let Some(check) = self.run_check()? {
+            ensure!(check.passed, "the --check command failed");
+        }
+        Ok(())
+    }
+
+    /// Thaws and names an instance that no step has seen end.
+    fn unawaited_instance(&mut self) -> Option<String> {
+        let all = &mut self.state.instances.as_mut()?.all;
+        all.iter_mut().for_each(|it| it.set_frozen(false));
+        all.iter().find(|it| !it.is_awaited).map(|it| it.instance.name.clone())
+    }
+
+    fn run_list(&mut self, steps: &[Step]) -> Result<()> {
+        let backend = self.runner.kind();
+        let steps = steps.iter().filter(|step| step.runs_on(backend));
+        for command in steps.clone().filter_map(Step::command).rev() {
+            self.commands_ahead.push_front(command.clone());
+        }
+        for step in steps {
+            if let Err(error) = self.run_step(step) {
+                let position = format!("{}:{}", printable(self.file.origin()), step.line());
+                let (text, _) = excerpt(&self.file.source, step.position);
+                self.runner.line(&format!("   at {position}: {}", text.trim_start()));
+                return Err(error.context(position));
+            }
+            if step.command().is_some() {
+                self.commands_ahead.pop_front();
+            }
+            self.unawaited.after(step.line(), &step.action, self.runner.cluster.engine());
+        }
+        Ok(())
+    }
+
+    fn run_step(&mut self, step: &Step) -> Result<()> {
+        self.poll()?;
+        let note = step.note.as_deref().map(printable);
+        let note = note.as_deref();
+        match &self.results.bind(step)? {
+            StepAction::Cluster(action) => {
+                let outcome = self.act(step, action, note).map_err(|it| self.explain_pause(it))?;
+                self.checker.on_outcome(action, &outcome);
+                self.results.record(step, &outcome);
+                let injected = &mut self.state.injected;
+                match (action, outcome.fault_ids.as_slice()) {
+                    (Action::ClientFault(fault), [id]) => injected.add(step.line(), *id, fault),
+                    (Action::CreateTopic(topic), _) if outcome.error.is_none() => self.watch(topic),
+                    (_, ids) => injected.network_faults.extend(ids),
+                }
+                Ok(())
+            }
+            StepAction::Events(EventStep::Mark) => self.runner.mark().map(|mark| self.mark = mark),
+            StepAction::Events(EventStep::Expect(expected)) => self.expect_events(expected, note),
+            StepAction::Lesson(step) => self.narrate(step),
+            StepAction::Command(command) => self.run_command(command, note),
+            StepAction::Trigger(trigger) => self.arm(step.line(), trigger, note),
+            StepAction::Output(expected) => {
+                supervision::expect_output(self, expected, note)?;
+                self.outputs_ahead -= 1;
+                Ok(())
+            }
+        }
+    }
+
+    /// Performs a step's action. One that takes time is interrupted to [poll](Self::poll).
+    fn act(&mut self, step: &Step, action: &Action, note: Option<&str>) -> Result<Outcome> {
+        let (state, engine) = (&*self.state, self.runner.cluster.engine());
+        let polls = self.options.interrupted.is_some()
+            || state.instances.is_some()
+            || state.injected.is_armed();
+        let is_oldest = !engine
+            .pending_requests()
+            .iter()
+            .any(|(awaiting, count)| *awaiting == Action::AwaitProduce && *count > 0);
+        match action {
+            Action::Wait(condition) if polls => self.wait(condition, note),
+            Action::Sleep(ms) if polls => {
+                self.runner.step(note.unwrap_or(&action.to_string()))?;
+                self.sleep(Duration::from_millis(*ms)).map(|()| Outcome::default())
+            }
+            Action::Produce(produce)
+                if !produce.pending
+                    && produce.acks != Acks::None
+                    && is_oldest
+                    && state.injected.may_pause("Produce") =>
+            {
+                self.produce_pausably(step, produce, note)
+            }
+            _ => {
+                self.serve_triggers_before(action)?;
+                self.perform(action, note)
+            }
+        }
+    }
+
+    /// Performs an action, and records it in the transcript and the journal.
+    pub(super) fn perform(&mut self, action: &Action, note: Option<&str>) -> Result<Outcome> {
+        if !matches!(action, Action::Wait(_) | Action::Expect(_)) {
+            self.record(|| action.to_string());
+        }
+        self.runner.perform(action, note)
+    }
+
+    fn record(&self, text: impl FnOnce() -> String) {
+        if let Some(journal) = self.state.instances.as_ref().and_then(|it| it.journal.as_ref()) {
+            journal.add(Event::Step { text: text() });
+        }
+    }
+
+    /// Splits a `produce` in two, so that a trigger's steps can run before the response.
+    fn produce_pausably(
+        &mut self,
+        step: &Step,
+        produce: &Produce,
+        note: Option<&str>,
+    ) -> Result<Outcome> {
+        let mut pending = produce.clone();
+        pending.pending = true;
+        self.perform(&Action::Produce(pending), None)?;
+        self.unawaited.after(step.line(), &step.action, self.runner.cluster.engine());
+        self.serve_triggers_before(&Action::AwaitProduce)?;
+        let outcome = self.perform(&Action::AwaitProduce, note)?;
+        let awaited = StepAction::Cluster(Action::AwaitProduce);
+        self.unawaited.after(step.line(), &awaited, self.runner.cluster.engine());
+        Ok(outcome)
+    }
+
+    /// An action that awaits a response cannot be interrupted, so the response must be there first.
+    fn serve_triggers_before(&mut self, action: &Action) -> Result<()> {
+        let api = match action {
+            Action::AwaitProduce => "Produce",
+            Action::AwaitConsume | Action::AwaitPoll => "Fetch",
+            _ => return Ok(()),
+        };
+        let (engine, deadline) = (self.runner.cluster.engine().clone(), self.now() + PAUSE_TIMEOUT);
+        while self.state.injected.may_pause(api)
+            && self.runner.cluster.drive(|driver| engine.would_wait(driver, action))
+            && self.now() < deadline
+        {
+            self.sleep(POLL_INTERVAL)?;
+        }
+        Ok(())
+    }
+
+    /// Explains the failure of a step whose own request a trigger has paused.
+    fn explain_pause(&mut self, error: anyhow::Error) -> anyhow::Error {
+        self.refresh_hits();
+        match self.state.injected.take_reached() {
+            Some((FaultUse { line, .. }, _)) => error.context(format!(
+                "the trigger on line {line} paused a request during this step, which cannot be \
+                 interrupted (use `pending: true`, or limit the trigger with `client_id`)"
+            )),
+            None => error,
+        }
+    }
+
+    fn arm(&mut self, line: usize, trigger: &Trigger, note: Option<&str>) -> Result<()> {
+        self.runner.step(note.unwrap_or(&format!("trigger: {}", trigger.pause)))?;
+        let outcome = self.runner.cluster.perform(&Action::ClientFault(trigger.pause.clone()))?;
+        let id = outcome.fault_ids.first().context("the trigger's fault has no id")?;
+        self.state.injected.arm(line, *id, trigger);
+        Ok(())
+    }
+
+    fn fire(&mut self, FaultUse { line, id, .. }: &FaultUse, trigger: &Trigger) -> Result<()> {
+        self.runner.step(&format!("the trigger on line {line} has paused a request"))?;
+        self.run_list(&trigger.steps)?;
+        // One of the steps may have released the request already.
+        if self.is_active(*id) {
+            let verb = if trigger.discard { "discard" } else { "resume" };
+            self.runner.step(&format!("{verb} the paused request"))?;
+            self.record(|| format!("{verb} the paused request"));
+            self.runner.cluster.perform(&release(*id, trigger.discard))?;
+        }
+        self.fired += 1;
+        Ok(())
+    }
+
+    /// Whether a network or client fault has not been removed.
+    pub(super) fn is_active(&mut self, id: u64) -> bool {
+        self.runner.cluster.drive(|driver| driver.hits(id)).is_some()
+    }
+
+    fn refresh_hits(&mut self) {
+        if !self.state.injected.client_faults.is_empty() {
+            self.runner.cluster.drive(|driver| self.state.injected.refresh(driver));
+        }
+    }
+
+    /// Runs the triggers that have paused a request. Fails if the run was interrupted, or the
+    /// command has exited with a status that the steps do not expect.
+    pub(super) fn poll(&mut self) -> Result<()> {
+        self.options.check_interruption()?;
+        self.state.instances.as_mut().map_or(Ok(()), Instances::reap)?;
+        self.refresh_hits();
+        while let Some((used, trigger)) = self.state.injected.take_reached() {
+            self.fire(&used, &trigger)?;
+        }
+        let all = self.state.instances.iter().flat_map(|it| &it.all);
+        for started in all.filter(|it| !it.is_awaited && !it.instance.was_stopped) {
+            let name = &started.instance.name;
+            let next = self.commands_ahead.iter().find(|it| it.instance() == name);
+            let expected = if let Some(CommandStep::Wait(wait)) = next { wait.status } else { 0 };
+            started.instance.status.map_or(Ok(()), |it| self.expect_status(name, it, expected))?;
+        }
+        Ok(())
+    }
+
+    fn expect_status(&self, name: &str, status: ExitStatus, expected: u8) -> Result<()> {
+        ensure!(
+            status.code() == Some(expected.into()) || self.outputs_ahead > 0,
+            "{} {}; expected status {expected}",
+            label(name),
+            describe(status)
+        );
+        Ok(())
+    }
+
+    /// Compares the events since the last `mark` with the expected ones.
+    fn expect_events(&mut self, expected: &ExpectEvents, note: Option<&str>) -> Result<()> {
+        let (runner, names) = (&mut *self.runner, expected.kind_names());
+        let kinds: Vec<&str> = names.iter().map(String::as_str).collect();
+        let (subject, events) = expected.describe();
+        let what = note.map_or_else(|| printable(&format!("{subject}: {events}")), String::from);
+        let is_simulated = runner.kind() == BackendKind::Simulated;
+        let mut attempts = if is_simulated { 1 } else { EVENT_ATTEMPTS_ON_REAL };
+        loop {
+            let actual = runner.events_since(self.mark, expected.node.unwrap_or(0), &kinds)?;
+            let Err(error) = expected.compare(&actual) else { return runner.assert(&what, true) };
+            attempts -= 1;
+            if attempts == 0 {
+                runner.line(&format!("   FAILED: {what}"));
+                return Err(error);
+            }
+            runner.cluster.drive(|driver| driver.sleep(EVENT_POLL_INTERVAL))?;
+        }
+    }
+
+    /// Prints a lesson's text as comments, and checks its answers as assertions.
+    fn narrate(&mut self, step: &LessonStep) -> Result<()> {
+        let text = match step {
+            LessonStep::Explain(text) => text,
+            LessonStep::Predict(question) => {
+                self.checker.ask(question);
+                &question.question
+            }
+            LessonStep::Reveal(text) => {
+                let cluster = &mut *self.runner.cluster;
+                let (snapshot, engine) = (cluster.snapshot(true)?, cluster.engine().clone());
+                let read = &mut |action: &Action| cluster.perform(action);
+                let answer = self.checker.reveal(&mut Evidence { snapshot, engine, read })?;
+                self.runner.assert(&answer.observed, true)?;
+                text
+            }
+            LessonStep::Panel(_) => return Ok(()),
+        };
+        text.lines().try_for_each(|line| self.runner.report(&format!("# {line}"), ()))
+    }
+
+    fn watch(&mut self, topic: &CreateTopic) {
+        for partition in partitions_of(topic).take(MAX_WATCHED - self.watched) {
+            self.runner.watch(&topic.topic, partition);
+            self.watched += 1;
+        }
+    }
+
+    fn now(&mut self) -> Duration {
+        self.runner.cluster.drive(|driver| driver.now())
+    }
+
+    pub(super) fn sleep(&mut self, time: Duration) -> Result<()> {
+        let end = self.now() + time;
+        while let Some(left) = end.checked_sub(self.now()).filter(|left| !left.is_zero()) {
+            self.runner.cluster.drive(|driver| driver.sleep(left.min(POLL_INTERVAL)))?;
+            self.poll()?;
+        }
+        Ok(())
+    }
+
+    fn wait(&mut self, condition: &Condition, note: Option<&str>) -> Result<Outcome> {
+        let timeout = condition.timeout_ms.map_or(WAIT_TIMEOUT, Duration::from_millis);
+        let deadline = self.now() + timeout;
+        loop {
+            let slice = if self.state.injected.is_armed() { POLL_INTERVAL } else { WAIT_SLICE };
+            let mut shortened = condition.clone();
+            shortened.timeout_ms = Some(slice.min(timeout).as_millis() as u64);
+            match self.runner.cluster.perform(&Action::Wait(shortened)) {
+                Ok(outcome) => {
+                    self.runner.omissions.extend(outcome.warning.clone());
+                    let what = note.map_or_else(|| condition.to_string(), String::from);
+                    return self.runner.report(&format!("now {what}"), outcome);
+                }
+                Err(error) if error.kind != ErrorKind::Timeout => return Err(error.into()),
+                Err(error) => {
+                    let state = error.message.split_once("; last state: ").map(|(_, state)| state);
+                    let state = state.unwrap_or(&error.message);
+                    let what = format!("waiting for {condition}; last state: {state}");
+                    ensure!(self.now() < deadline, "timed out after {timeout:?} {what}");
+                    self.poll()?;
+                }
+            }
+        }
+    }
+
+    pub(super) fn instances(&mut self) -> Result<&mut Instances> {
+        self.state.instances.as_mut().context("this step needs `--real -- COMMAND`")
+    }
+
+    pub(super) fn run_command(&mut self, step: &CommandStep, note: Option<&str>) -> Result<()> {
+        let name = &self.target(step)?;
+        let verb = match step {
+            CommandStep::Start | CommandStep::StartNamed(_) => "start",
+            CommandStep::Stop | CommandStep::StopNamed(_) => "stop",
+            CommandStep::Wait(_) => "wait for",
+            CommandStep::Kill(_) => "kill",
+            CommandStep::Freeze(_) => "freeze",
+            CommandStep::Thaw(_) => "thaw",
+        };
+        self.runner.step(note.unwrap_or(&format!("{verb} {}", label(name))))?;
+        let instances = self.instances()?;
+        match step {
+            CommandStep::Start | CommandStep::StartNamed(_) => instances.start(name),
+            CommandStep::Stop | CommandStep::StopNamed(_) => self.stop_command(name),
+            CommandStep::Wait(wait) => self.wait_for_command(name, wait),
+            CommandStep::Kill(_) => instances.named(name)?.kill(),
+            CommandStep::Freeze(_) | CommandStep::Thaw(_) => {
+                let freezes = matches!(step, CommandStep::Freeze(_));
+                instances.named(name).map(|it| it.set_frozen(freezes))
+            }
+        }
+    }
+
+    /// The instance that a step acts on. Under `expect-output` the main instance is not restarted
+    /// while another one runs, so that one takes its place.
+    fn target(&mut self, step: &CommandStep) -> Result<String> {
+        let is_open = self.outputs_ahead > 0 && step.given_name().is_none() && !step.is_start();
+        let alive: Vec<&str> = self.instances()?.alive().map(|it| &*it.instance.name).collect();
+        let successor = alive.first().filter(|_| is_open && !alive.contains(&MAIN_INSTANCE));
+        Ok(successor.copied().unwrap_or(step.instance()).to_owned())
+    }
+
+    fn wait_for_command(&mut self, name: &str, wait: &WaitForCommand) -> Result<()> {
+        let default = self.instances()?.command.timeout;
+        let timeout = wait.timeout_ms.map_or(default, Duration::from_millis);
+        let status = self.wait_for_exit(name, timeout)?.with_context(|| {
+            format!(
+                "{} is still running after {timeout:?}; raise `timeout_ms` or \
+                 --command-timeout, or end it with a `stop-command` step",
+                label(name)
+            )
+        })?;
+        if !self.instances()?.named(name)?.instance.was_killed {
+            self.expect_status(name, status, wait.status)?;
+        }
+        self.runner.report(&format!("{} {}", label(name), describe(status)), ())
+    }
+
+    fn stop_command(&mut self, name: &str) -> Result<()> {
+        let (label, instances) = (label(name), self.instances()?);
+        instances.named(name)?.terminate();
+        let timeout = instances.command.timeout;
+        let status = self.wait_for_exit(name, timeout)?;
+        let status = status.with_context(|| format!("{label} ignored SIGTERM for {timeout:?}"))?;
+        let was_killed = self.instances()?.named(name)?.instance.was_killed;
+        ensure!(
+            stopped_cleanly(status) || was_killed || self.outputs_ahead > 0,
+            "after SIGTERM, {label} {}",
+            describe(status)
+        );
+        self.runner.report(&format!("{label} {}", describe(status)), ())
+    }
+
+    /// Waits for the latest instance of that name, which a trigger may replace. Returns `None` on
+    /// timeout.
+    fn wait_for_exit(&mut self, name: &str, timeout: Duration) -> Result<Option<ExitStatus>> {
+        let start = Instant::now();
+        loop {
+            let started = self.instances()?.named(name)?;
+            if let Some(status) = started.instance.status {
+                started.is_awaited = true;
+                return Ok(Some(status));
+            }
+            if start.elapsed() >= timeout {
+                return Ok(None);
+            }
+            std::thread::sleep(POLL_INTERVAL);
+            self.poll()?;
+        }
+    }
+
+    /// Runs the `--check` command, if there is one.
+    pub(super) fn run_check(&mut self) -> Result<Option<CheckResult>> {
+        let options = self.options;
+        let Some(script) = &options.check else { return Ok(None) };
+        self.runner.step("run the --check command")?;
+        let check_interruption = || options.check_interruption();
+        let (status, output) =
+            self.instances()?.run_shell(("--check", script), &check_interruption)?;
+        for line in output.lines() {
+            self.runner.line(&format!("   | {}", printable(line)));
+        }
+        let ended = format!("the --check command {}", describe(status));
+        self.runner.report(&ended, Some(CheckResult { passed: status.success(), output }))
+    }
+}
+
+/// The action that removes a fault. With `lost`, it discards what the fault holds.
+pub(super) fn release(id: u64, lost: bool) -> Action {
+    let mut release = Release::default();
+    (release.id, release.lost) = (Some(id), lost);
+    Action::Release(release)
+}
+
+#[cfg(test)]
+mod tests;

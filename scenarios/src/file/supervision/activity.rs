@@ -1,0 +1,395 @@
+//! What the journal shows about the program: its input, output, groups and transactions, and when it
+//! last did something.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use testkit::model::journal::{Applied, Delivery, Entry, Event, ProgramChange, Request};
+
+/// A topic and a partition index.
+pub(super) type PartitionId = (String, i32);
+
+/// The requests that a client repeats if it has not seen them succeed.
+const WRITES: [&str; 4] = ["Produce", "OffsetCommit", "TxnOffsetCommit", "EndTxn"];
+/// The requests that an idle program does not send.
+const WORK: [&str; 6] =
+    ["Produce", "JoinGroup", "SyncGroup", "LeaveGroup", "InitProducerId", "AddPartitionsToTxn"];
+
+/// A summary of the journal. Times are those that the caller passed with the entries.
+#[derive(Debug, Default)]
+pub(super) struct Activity {
+    /// The last request other than an empty poll, a heartbeat or a lookup.
+    pub(super) last_active: Duration,
+    /// The last time that a record was written or read for the first time, or an offset committed.
+    pub(super) last_progress: Duration,
+    /// The last time that a fault hit a request, a step ran, or an instance was started.
+    pub(super) last_disturbance: Duration,
+    /// The longest time between two writes that no disturbance explains.
+    pub(super) longest_pause: Duration,
+    /// When the newest instance first connected.
+    pub(super) connected_at: Option<Duration>,
+    /// The number of fault hits and of advances of a committed offset.
+    pub(super) milestones: u64,
+    /// Whether the program has fetched since it last started from nothing.
+    pub(super) has_fetched: bool,
+    /// Whether a step has acted on the cluster while the program was connected.
+    pub(super) has_seen_step: bool,
+    /// Whether the last instance to end exited with 0, or was told to stop.
+    pub(super) has_succeeded: bool,
+    /// The next offset that a fetch would read, since the program last started from nothing.
+    pub(super) positions: BTreeMap<PartitionId, i64>,
+    /// The offset of each group that has looked it up or committed it since then. It is 0 if the
+    /// group has none.
+    pub(super) committed: BTreeMap<PartitionId, BTreeMap<String, i64>>,
+    /// The topics of which a group has assigned partitions.
+    pub(super) subscribed: BTreeSet<String>,
+    pub(super) groups: BTreeSet<String>,
+    /// The topics that the program has sent records to.
+    pub(super) written: BTreeSet<String>,
+    /// The APIs in [`WRITES`] whose last request failed.
+    unretried: BTreeSet<String>,
+    last_write: Option<Duration>,
+    /// The highest position and the highest committed offset in the whole run.
+    furthest: BTreeMap<PartitionId, (i64, i64)>,
+    transactions: BTreeMap<String, Transaction>,
+    /// The connection on which each group's members were last seen.
+    members: BTreeMap<(String, String), u64>,
+    open_connections: BTreeSet<u64>,
+    /// The connections that were open, or already closed, when an instance last died.
+    before_death: BTreeSet<u64>,
+    connections: BTreeSet<u64>,
+    alive: usize,
+    /// The instances that have been sent SIGTERM.
+    stopping: BTreeSet<String>,
+}
+
+/// The state of a transactional id.
+#[derive(Debug, Default)]
+struct Transaction {
+    /// The connection on which it was last used.
+    connection: Option<u64>,
+    has_records: bool,
+    /// The new offsets that it commits, with their groups.
+    offsets: Vec<(PartitionId, String, i64)>,
+}
+
+impl Transaction {
+    fn is_open(&self) -> bool {
+        self.has_records || !self.offsets.is_empty()
+    }
+}
+
+impl Activity {
+    /// Takes account of a completed entry.
+    pub(super) fn observe(&mut self, entry: &Entry, now: Duration) {
+        match &entry.event {
+            Event::Program { name, change } => self.on_program(name, change, now),
+            Event::Step { .. } => {
+                self.has_seen_step |= self.connected_at.is_some();
+                self.disturb(now);
+            }
+            _ if !entry.is_from_program() => {}
+            Event::Connected => {
+                self.connected_at.get_or_insert(now);
+                self.connections.extend(entry.connection);
+                self.open_connections.extend(entry.connection);
+            }
+            Event::Disconnected { .. } => {
+                self.open_connections.retain(|open| Some(*open) != entry.connection);
+            }
+            Event::Request(request) => self.on_request(request, entry.connection, now),
+            _ => {}
+        }
+    }
+
+    /// Takes account of a request that has not completed. Returns whether it can still change a log.
+    pub(super) fn observe_pending(&mut self, entry: &Entry, now: Duration) -> bool {
+        let Some(request) = entry.request().filter(|_| entry.is_from_program()) else {
+            return false;
+        };
+        self.has_fetched |= request.api == "Fetch";
+        self.groups.extend(request.group.clone());
+        let is_write = WRITES.contains(&&*request.api);
+        if is_write || WORK.contains(&&*request.api) {
+            self.last_active = now;
+        }
+        is_write
+    }
+
+    /// Restarts the clocks, because something was done to the program or its cluster.
+    pub(super) fn disturb(&mut self, now: Duration) {
+        (self.last_disturbance, self.last_write) = (now, None);
+    }
+
+    /// Whether the last Produce, commit or EndTxn failed, so that the program may repeat it.
+    pub(super) fn expects_retry(&self) -> bool {
+        !self.unretried.is_empty()
+    }
+
+    /// Whether a transaction has records or new offsets, and the program has not ended it.
+    pub(super) fn has_open_transaction(&self) -> bool {
+        self.transactions.values().any(Transaction::is_open)
+    }
+
+    /// Whether nobody has used a transactional id since an instance died, or `None` if it is not the
+    /// program's.
+    pub(super) fn is_orphaned_transaction(&self, id: &str) -> Option<bool> {
+        Some(self.transactions.get(id)?.connection.is_some_and(|it| self.is_orphaned(it)))
+    }
+
+    /// The groups and ids of the members that nobody has used since an instance died.
+    pub(super) fn orphaned_members(&self) -> Vec<(String, String)> {
+        let orphans = self.members.iter().filter(|(_, connection)| self.is_orphaned(**connection));
+        orphans.map(|(member, _)| member.clone()).collect()
+    }
+
+    /// The journal does not say which instance a connection belongs to. Those of a dead instance
+    /// were opened before its death, and are closed.
+    fn is_orphaned(&self, connection: u64) -> bool {
+        self.before_death.contains(&connection) && !self.open_connections.contains(&connection)
+    }
+
+    pub(super) fn forget_transaction(&mut self, id: &str) {
+        self.transactions.remove(id);
+    }
+
+    /// Forgets a member, or all members of the group.
+    pub(super) fn forget_members(&mut self, group: &str, member: Option<&str>) {
+        self.members.retain(|it, _| it.0 != group || member.is_some_and(|member| member != it.1));
+    }
+
+    fn on_program(&mut self, name: &str, change: &ProgramChange, now: Duration) {
+        match change {
+            ProgramChange::Started => {
+                if self.alive == 0 {
+                    self.has_fetched = false;
+                    self.positions.clear();
+                    self.committed.clear();
+                    self.unretried.clear();
+                }
+                (self.alive, self.connected_at) = (self.alive + 1, None);
+            }
+            ProgramChange::Stopped => drop(self.stopping.insert(name.to_owned())),
+            ProgramChange::Exited { .. } | ProgramChange::Killed => {
+                let is_clean = matches!(change, ProgramChange::Exited { status: Some(0) });
+                let was_stopped = self.stopping.remove(name) && *change != ProgramChange::Killed;
+                self.has_succeeded = is_clean || was_stopped;
+                self.alive = self.alive.saturating_sub(1);
+                // A program that exits with 0 is responsible for its own transactions.
+                if !is_clean || self.alive > 0 {
+                    self.before_death.clone_from(&self.connections);
+                }
+            }
+            _ => {}
+        }
+        self.disturb(now);
+    }
+
+    fn on_request(&mut self, request: &Request, connection: Option<u64>, now: Duration) {
+        let api = request.api.as_str();
+        let is_failed = !request.errors.is_empty()
+            || matches!(request.delivery, Delivery::Closed | Delivery::BrokerStopped);
+        if !request.faults.is_empty() {
+            self.milestones += 1;
+            self.disturb(now);
+        }
+        // A client keeps looking up a topic that does not exist, and probes for unsupported APIs.
+        let is_lookup = matches!(api, "Metadata" | "ApiVersions" | "GetTelemetrySubscriptions");
+        if WORK.contains(&api) || request.assignment.is_some() || (is_failed && !is_lookup) {
+            self.last_active = now;
+        }
+        if WRITES.contains(&api) && is_failed {
+            self.unretried.insert(api.to_owned());
+        } else {
+            self.unretried.remove(api);
+        }
+        self.groups.extend(request.group.clone());
+        self.subscribed.extend(request.assignment.iter().flatten().map(|it| it.topic.clone()));
+        if let (Some(group), Some(member), Some(connection)) =
+            (&request.group, &request.member, connection)
+        {
+            // A transaction's offsets are committed on the producer's connection.
+            if api == "LeaveGroup" && request.succeeded() {
+                self.forget_members(group, Some(member));
+            } else if !member.is_empty() && api != "TxnOffsetCommit" {
+                self.members.insert((group.clone(), member.clone()), connection);
+            }
+        }
+        self.on_partitions(request, now);
+        self.on_transaction(request, connection, now);
+    }
+
+    fn on_partitions(&mut self, request: &Request, now: Duration) {
+        self.has_fetched |= request.api == "Fetch";
+        for it in &request.partitions {
+            let (id, group) = ((it.topic.clone(), it.partition), request.group.as_deref());
+            let is_received = request.acknowledged(it);
+            match (request.api.as_str(), group) {
+                ("Produce", _) => {
+                    self.written.insert(id.0);
+                    if it.applied {
+                        let pause = now.saturating_sub(self.last_write.replace(now).unwrap_or(now));
+                        self.longest_pause = self.longest_pause.max(pause);
+                        self.last_progress = now;
+                    }
+                }
+                ("Fetch", _) if it.error.is_none() => {
+                    let next = it.end_offset.filter(|_| is_received).or(it.offset);
+                    next.into_iter().for_each(|next| self.on_position(id.clone(), next, now));
+                }
+                ("OffsetFetch", Some(group)) if is_received => {
+                    self.on_offset(id, group, it.offset.unwrap_or(0).max(0), now);
+                }
+                ("OffsetCommit", Some(group)) if it.applied => {
+                    self.on_offset(id, group, it.offset.unwrap_or(0), now);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn on_position(&mut self, id: PartitionId, position: i64, now: Duration) {
+        let (furthest, _) = self.furthest.entry(id.clone()).or_default();
+        if position > *furthest {
+            (*furthest, self.last_progress) = (position, now);
+        }
+        if self.positions.insert(id, position) != Some(position) {
+            self.last_active = now;
+        }
+    }
+
+    fn on_offset(&mut self, id: PartitionId, group: &str, offset: i64, now: Duration) {
+        let (_, furthest) = self.furthest.entry(id.clone()).or_default();
+        if offset > *furthest {
+            (*furthest, self.last_progress) = (offset, now);
+            self.milestones += 1;
+        }
+        if self.committed.entry(id).or_default().insert(group.to_owned(), offset) != Some(offset) {
+            self.last_active = now;
+        }
+    }
+
+    fn on_transaction(&mut self, request: &Request, connection: Option<u64>, now: Duration) {
+        let Some(id) = &request.transactional_id else { return };
+        let mut transaction = self.transactions.remove(id).unwrap_or_default();
+        let was_open = transaction.is_open();
+        let group = request.group.clone().unwrap_or_default();
+        for it in request.partitions.iter().filter(|it| it.applied) {
+            let id = (it.topic.clone(), it.partition);
+            let committed = self.committed.get(&id).and_then(|groups| groups.get(&group));
+            match (request.api.as_str(), it.offset) {
+                ("Produce", _) => transaction.has_records = true,
+                ("TxnOffsetCommit", Some(offset)) if committed != Some(&offset) => {
+                    transaction.offsets.push((id, group.clone(), offset));
+                }
+                _ => {}
+            }
+        }
+        if request.applied != Applied::No {
+            transaction.connection = connection;
+        }
+        if was_open || transaction.is_open() {
+            self.last_active = now;
+        }
+        if request.applied == Applied::Yes && matches!(&*request.api, "EndTxn" | "InitProducerId") {
+            transaction.has_records = false;
+            let offsets = std::mem::take(&mut transaction.offsets);
+            for (id, group, offset) in offsets.into_iter().filter(|_| request.commit == Some(true))
+            {
+                self.on_offset(id, &group, offset, now);
+            }
+        }
+        self.transactions.insert(id.clone(), transaction);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// Observes one entry per second, starting at 1.
+    fn observed(entries: &[Value]) -> Activity {
+        let mut activity = Activity::default();
+        for (index, entry) in entries.iter().enumerate() {
+            let entry: Entry = serde_json::from_value(entry.clone()).expect("a valid entry");
+            activity.observe(&entry, Duration::from_secs(index as u64 + 1));
+        }
+        activity
+    }
+
+    fn on(connection: u64, mut entry: Value) -> Value {
+        let common = json!({
+            "index": 0, "at_us": 0, "node": 1, "connection": connection, "client_id": "app",
+            "event": "request", "applied": "yes", "delivery": "delivered",
+        });
+        for (key, value) in common.as_object().into_iter().flatten() {
+            entry.as_object_mut().expect("a map").entry(key).or_insert(value.clone());
+        }
+        entry
+    }
+
+    fn program(change: Value) -> Value {
+        json!({ "index": 0, "at_us": 0, "event": "program", "name": "main", "change": change })
+    }
+
+    fn at(offset: i64) -> Value {
+        json!([{ "topic": "t", "partition": 0, "offset": offset, "applied": true }])
+    }
+
+    #[test]
+    fn repeated_commits_and_lookups_are_not_activity() {
+        let commit = on(1, json!({ "api": "OffsetCommit", "group": "g", "partitions": at(4) }));
+        let fetch = on(1, json!({ "api": "Fetch", "partitions": at(4) }));
+        let lookup = on(1, json!({ "api": "Metadata", "errors": ["UNKNOWN_TOPIC_OR_PARTITION"] }));
+        let activity = observed(&[fetch.clone(), commit.clone(), commit, fetch, lookup]);
+        assert_eq!(activity.last_active, Duration::from_secs(2));
+    }
+
+    #[test]
+    fn records_in_a_lost_response_were_not_read() {
+        let partitions = json!([{ "topic": "t", "partition": 0, "offset": 1, "end_offset": 4 }]);
+        for (delivery, position) in [("delivered", 4), ("closed", 1)] {
+            let fetch = json!({ "api": "Fetch", "delivery": delivery, "partitions": partitions });
+            assert_eq!(observed(&[on(1, fetch)]).positions[&("t".to_owned(), 0)], position);
+        }
+    }
+
+    #[test]
+    fn a_transaction_commits_its_offsets_only_when_it_commits() {
+        let send = json!({
+            "api": "TxnOffsetCommit", "transactional_id": "x", "group": "g", "partitions": at(4),
+        });
+        assert!(observed(&[on(1, send.clone())]).has_open_transaction());
+        for commit in [false, true] {
+            let end = json!({ "api": "EndTxn", "transactional_id": "x", "commit": commit });
+            let activity = observed(&[on(1, send.clone()), on(1, end)]);
+            assert!(!activity.has_open_transaction());
+            assert_eq!(activity.committed.len(), usize::from(commit));
+        }
+    }
+
+    #[test]
+    fn only_a_dead_instance_leaves_orphans() {
+        let work = |connection, name: &str| {
+            [
+                json!({ "event": "connected" }),
+                json!({ "api": "JoinGroup", "group": "g", "member": name }),
+                json!({ "api": "Produce", "transactional_id": name, "partitions": at(0) }),
+            ]
+            .map(|entry| on(connection, entry))
+        };
+        let (started, closed) =
+            (program(json!("started")), on(1, json!({ "event": "disconnected", "reason": "" })));
+        let first = [std::slice::from_ref(&started), &work(1, "a")].concat();
+        let exited = program(json!({ "exited": { "status": 0 } }));
+        let activity = observed(&[&first[..], &[exited, closed.clone()]].concat());
+        assert_eq!(activity.is_orphaned_transaction("a"), Some(false));
+        let killed = [program(json!("killed")), closed];
+        let activity = observed(&[&first[..], &[started], &work(2, "b"), &killed].concat());
+        let orphaned = ["a", "b", "c"].map(|id| activity.is_orphaned_transaction(id));
+        assert_eq!(orphaned, [Some(true), Some(false), None]);
+        assert_eq!(activity.orphaned_members(), [("g".to_owned(), "a".to_owned())]);
+    }
+}

@@ -1,0 +1,120 @@
+//! Reads how far the program is through its input, and what its output topics hold.
+
+use std::collections::BTreeSet;
+
+use anyhow::Result;
+use testkit::harness::{Harness, Host};
+use testkit::model::snapshot::{Partition, Replica, State};
+use testkit::model::{Role, Snapshot};
+
+use super::activity::{Activity, PartitionId};
+use super::decision::Input;
+use crate::output::{MAX_READ_RECORDS, Record};
+
+/// The logs at one moment.
+pub(super) struct Logs<'c, 'h> {
+    cluster: &'c mut Harness<dyn Host + 'h>,
+    snapshot: Snapshot,
+}
+
+impl<'c, 'h> Logs<'c, 'h> {
+    pub(super) fn of(cluster: &'c mut Harness<dyn Host + 'h>) -> Result<Self> {
+        Ok(Self { snapshot: cluster.snapshot(true)?, cluster })
+    }
+
+    /// Whether every partition, including those of the coordinators, has a leader that is serving.
+    /// Only then does a read return promptly.
+    pub(super) fn is_available(&self) -> bool {
+        let mut partitions = self.snapshot.topics.iter().flat_map(|topic| &topic.partitions);
+        !self.snapshot.stale && partitions.all(|partition| self.leader(partition).is_some())
+    }
+
+    fn leader<'p>(&self, partition: &'p Partition) -> Option<&'p Replica> {
+        let is_running = self.snapshot.node(partition.leader)?.state == State::Running;
+        partition.replica(partition.leader).filter(|it| is_running && it.role == Some(Role::Leader))
+    }
+
+    fn partitions<'s>(
+        &'s self,
+        topics: &'s BTreeSet<String>,
+    ) -> impl Iterator<Item = (PartitionId, &'s Partition)> {
+        let topics = self.snapshot.topics.iter().filter(|topic| topics.contains(&topic.name));
+        topics.flat_map(|topic| {
+            topic.partitions.iter().map(|it| ((topic.name.clone(), it.partition), it))
+        })
+    }
+
+    /// The leader epoch, last stable offset, high watermark and log end of each partition.
+    pub(super) fn offsets(&self, topics: &BTreeSet<String>) -> Vec<[Option<i64>; 4]> {
+        let offsets = |partition: &Partition| {
+            let it = self.leader(partition)?;
+            let epoch = Some(partition.leader_epoch.into());
+            Some([epoch, it.last_stable_offset, it.high_watermark, it.log_end])
+        };
+        self.partitions(topics).map(|(_, it)| offsets(it).unwrap_or_default()).collect()
+    }
+
+    /// Returns the `read_committed` records of those topics that exist, and whether there are more
+    /// than the limit.
+    pub(super) fn read(&mut self, topics: &BTreeSet<String>) -> Result<(Vec<Record>, bool)> {
+        let mut records = Vec::new();
+        for (topic, partition) in Vec::from_iter(self.partitions(topics).map(|(id, _)| id)) {
+            let limit = MAX_READ_RECORDS + 1 - records.len();
+            let read = self.cluster.read_committed(&topic, partition, 0, limit)?;
+            records.extend(read.records.iter().map(|it| {
+                let headers = it.headers.iter();
+                Record {
+                    topic: topic.clone(),
+                    partition,
+                    offset: it.offset,
+                    key: it.key_bytes().map(Vec::from),
+                    value: it.value_bytes().map(Vec::from),
+                    headers: headers
+                        .map(|it| (it.key.clone(), it.value.clone().map(|it| it.0)))
+                        .collect(),
+                }
+            }));
+            if records.len() > MAX_READ_RECORDS {
+                records.truncate(MAX_READ_RECORDS);
+                return Ok((records, true));
+            }
+        }
+        Ok((records, false))
+    }
+
+    /// `consumes` is whether the program is known to have input, even if it has fetched none.
+    pub(super) fn input(&mut self, activity: &Activity, consumes: bool) -> Result<Input> {
+        let mut grouped: BTreeSet<PartitionId> = activity.committed.keys().cloned().collect();
+        grouped.extend(self.partitions(&activity.subscribed).map(|(id, _)| id));
+        // A program may read its own output without a group, as Kafka Streams restores a store.
+        let fetched = activity.positions.keys().filter(|id| !activity.written.contains(&id.0));
+        let inputs: BTreeSet<&PartitionId> = grouped.iter().chain(fetched).collect();
+        if inputs.is_empty() && !consumes && activity.groups.is_empty() {
+            return Ok(Input::None);
+        } else if inputs.is_empty() || !activity.has_fetched {
+            return Ok(Input::Unread);
+        }
+        let mut input = if grouped.is_empty() { Input::Fetched } else { Input::Committed };
+        for id in inputs {
+            let committed = activity.committed.get(id).and_then(|groups| groups.values().min());
+            let committed = committed.copied().unwrap_or(0);
+            let position = committed.max(activity.positions.get(id).copied().unwrap_or(0));
+            if self.has_records(id, position)? {
+                return Ok(Input::Unread);
+            } else if grouped.contains(id) && self.has_records(id, committed)? {
+                input = Input::Uncommitted;
+            }
+        }
+        Ok(input)
+    }
+
+    /// Whether a consumer at `offset` has records left. Markers and aborted records do not count.
+    fn has_records(&mut self, (topic, index): &PartitionId, offset: i64) -> Result<bool> {
+        let leader = self.snapshot.partition(topic, *index).and_then(|it| self.leader(it));
+        let Some(Replica { log_start: Some(start), high_watermark: Some(end), .. }) = leader else {
+            return Ok(false);
+        };
+        let (from, end) = (offset.max(*start), *end);
+        Ok(from < end && !self.cluster.read_committed(topic, *index, from, 1)?.records.is_empty())
+    }
+}

@@ -1,0 +1,512 @@
+//! The `expect-output` step: looks after the program as an orchestrator would until it has finished,
+//! and then compares its output with the expected records.
+//!
+//! | module | responsibility |
+//! |---|---|
+//! | `activity` | summarizes the journal |
+//! | `logs` | reads the input and output topics |
+//! | `repairs` | finds what the steps have left broken |
+//! | `decision` | decides whether to wait, restart or finish, from a summary of all that |
+
+mod activity;
+mod decision;
+mod logs;
+mod repairs;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use serde_json::json;
+use testkit::model::Action;
+use testkit::model::journal::{Entry, Journal};
+
+use self::activity::Activity;
+use self::decision::{Decision, Input, Life, NO_PROGRESS_TIMEOUT, Output, Situation};
+use self::logs::Logs;
+use super::command::{POLL_INTERVAL, describe};
+use super::instances::Started;
+use super::session::{Session, release};
+use super::{CommandStep, ExpectOutput, printable};
+use crate::output::{Comparison, End, Expectation, Observation, written_topics};
+
+/// How long the program experiences an outage that the steps have left.
+const OUTAGE_TIME: Duration = Duration::from_millis(1500);
+/// An outage also ends if the program does not connect, since the outage may be the reason.
+const MAX_OUTAGE_TIME: Duration = Duration::from_secs(10);
+/// The time that a new instance has to fence the transaction of a dead one.
+const FENCING_TIME: Duration = Duration::from_secs(1);
+/// The time between SIGTERM and SIGKILL if what the program does at its exit can matter, and if not.
+const STOP_TIMEOUTS: [Duration; 2] = [Duration::from_secs(10), Duration::from_secs(2)];
+/// The logs are read at most and at least this often.
+const READ_INTERVALS: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(1)];
+/// Once the program has ended, the time for the logs to replicate and to end transactions.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// A longer tick means that this process was not scheduled, so the program may not have been either.
+const MAX_TICK: Duration = Duration::from_millis(250);
+/// While the program computes or waits for a processor, the clock runs this many times slower.
+const BUSY_SLOWDOWN: u32 = 3;
+
+/// The result of an `expect-output` step.
+#[derive(Clone, PartialEq, Debug)]
+#[non_exhaustive]
+pub struct OutputCheck {
+    /// The output, and how the program ended.
+    pub observation: Observation,
+    /// How that differs from the expectation.
+    pub comparison: Comparison,
+}
+
+/// What the logs showed when they were last read.
+#[derive(Debug, Default)]
+struct Reading {
+    /// `None` before the first reading.
+    at: Option<Duration>,
+    is_available: bool,
+    /// Whether the output is replicated, and no transaction but an open one holds it back.
+    is_settled: bool,
+    input: Option<Input>,
+    is_complete: bool,
+    /// The offsets of the output for which `is_complete` holds.
+    offsets: Option<Vec<[Option<i64>; 4]>>,
+    open_transactions: Vec<String>,
+    /// The open transactions of dead instances.
+    orphans: Vec<String>,
+}
+
+/// One `expect-output` step in progress.
+struct Supervisor<'a, 's, 'r> {
+    session: &'a mut Session<'s, 'r>,
+    step: &'a ExpectOutput,
+    expectation: Expectation,
+    journal: Journal,
+    next_entry: u64,
+    activity: Activity,
+    has_write_in_flight: bool,
+    reading: Reading,
+    /// The clock of all timeouts, which does not count the time that load takes from the program.
+    now: Duration,
+    last_tick: Instant,
+    /// When the program was last checked for being busy, and the result.
+    busy: (Instant, bool),
+    last_unavailable: Duration,
+    /// The number of triggers that have been taken account of.
+    fired: Option<usize>,
+    /// When the steps that left an outage ended.
+    outage_since: Option<Duration>,
+    had_outage: bool,
+    /// The time of the first hit of each client fault that is to be removed.
+    first_hits: BTreeMap<u64, Duration>,
+    has_endless_fault: bool,
+    futile_restarts: usize,
+    /// The value of [`Activity::milestones`] when `futile_restarts` was last reset.
+    milestones: u64,
+}
+
+/// Runs the step. It fails if the output violates the guarantee.
+pub(super) fn expect_output(
+    session: &mut Session<'_, '_>,
+    step: &ExpectOutput,
+    note: Option<&str>,
+) -> Result<()> {
+    session.runner.step(note.unwrap_or("wait for the command's output"))?;
+    let journal = session.instances()?.journal.clone();
+    let mut supervisor = Supervisor {
+        journal: journal.context("this cluster does not record its clients' requests")?,
+        session,
+        step,
+        expectation: step.expectation(),
+        next_entry: 0,
+        activity: Activity::default(),
+        has_write_in_flight: false,
+        reading: Reading::default(),
+        now: Duration::ZERO,
+        last_tick: Instant::now(),
+        busy: (Instant::now(), false),
+        last_unavailable: Duration::ZERO,
+        fired: None,
+        outage_since: None,
+        had_outage: false,
+        first_hits: BTreeMap::new(),
+        has_endless_fault: false,
+        futile_restarts: 0,
+        milestones: 0,
+    };
+    let observation = supervisor.run()?;
+    supervisor.conclude(observation)
+}
+
+/// The entries of the journal, followed by those of the requests that have not completed.
+pub(super) fn all_entries(journal: &Journal) -> (Vec<Entry>, u64) {
+    let mut page = journal.read(0);
+    page.entries.append(&mut page.pending);
+    (page.entries, page.dropped)
+}
+
+impl Supervisor<'_, '_, '_> {
+    /// Supervises the program until it has ended for good, and returns what it left.
+    fn run(&mut self) -> Result<Observation> {
+        loop {
+            let (decision, situation) = self.wait_for_decision()?;
+            if decision == Decision::Restart {
+                self.restart()?;
+                continue;
+            }
+            let mut open_transactions = self.reading.open_transactions.clone();
+            if !self.stop(&situation)? {
+                continue;
+            }
+            let end = situation.end(decision);
+            open_transactions
+                .retain(|_| decision == Decision::Finished && situation.life != Life::Failed);
+            self.settle(&mut open_transactions)?;
+            let check = self.session.run_check()?;
+            let incomplete = Situation { output: Output::Incomplete, ..situation };
+            if check.as_ref().is_some_and(|it| !it.passed)
+                && situation.life == Life::Succeeded
+                && incomplete.decide() == Decision::Restart
+            {
+                self.restart()?;
+                continue;
+            }
+            let topics = match self.expected_topics() {
+                topics if topics.is_empty() => written_topics(&all_entries(&self.journal).0),
+                topics => topics,
+            };
+            let (records, is_truncated) = Logs::of(self.session.runner.cluster)?.read(&topics)?;
+            return Ok(Observation { records, is_truncated, end, open_transactions, check });
+        }
+    }
+
+    /// Never returns [`Decision::Wait`].
+    fn wait_for_decision(&mut self) -> Result<(Decision, Situation)> {
+        let limit = self.session.instances()?.command.timeout;
+        // An explicit timeout must be able to expire first.
+        let limit = limit.max(self.step.timeout().map_or(limit, |it| it + MAX_TICK * 4));
+        loop {
+            self.tick()?;
+            self.repair()?;
+            self.expire_orphans()?;
+            let is_overdue = self.now - self.activity.last_disturbance >= limit;
+            let mut situation = self.situation();
+            let [shortest, longest] = READ_INTERVALS;
+            let interval = match situation.life {
+                Life::Succeeded | Life::Failed => POLL_INTERVAL,
+                _ if situation.idle < shortest => longest,
+                _ => (situation.idle / 4).clamp(shortest, longest),
+            };
+            let is_due = self.reading.at.is_none_or(|at| self.now - at >= interval);
+            // No decision is made on an old reading.
+            if is_due || is_overdue || situation.decide() != Decision::Wait {
+                self.read_logs()?;
+                situation = self.situation();
+            }
+            match situation.decide() {
+                Decision::Wait if !is_overdue => std::thread::sleep(POLL_INTERVAL),
+                Decision::Wait if situation.output == Output::Complete => {
+                    return Ok((
+                        Decision::Finished,
+                        Situation { life: Life::Running, ..situation },
+                    ));
+                }
+                Decision::Wait if !self.reading.is_available => {
+                    bail!("a partition still has no leader after {limit:?}")
+                }
+                Decision::Wait => bail!(
+                    "the command has neither finished nor become idle after {limit:?}; give it less \
+                     input, or raise --command-timeout"
+                ),
+                decision => return Ok((decision, situation)),
+            }
+        }
+    }
+
+    /// Runs the triggers that are due, advances the clock, and reads the journal.
+    fn tick(&mut self) -> Result<()> {
+        self.session.poll()?;
+        if self.busy.0.elapsed() >= READ_INTERVALS[0] {
+            self.busy = (Instant::now(), self.session.instances()?.is_busy());
+        }
+        let elapsed =
+            std::mem::replace(&mut self.last_tick, Instant::now()).elapsed().min(MAX_TICK);
+        self.now += if self.busy.1 { elapsed / BUSY_SLOWDOWN } else { elapsed };
+        self.has_write_in_flight = self.read_journal();
+        Ok(())
+    }
+
+    /// Returns whether a write is in flight.
+    fn read_journal(&mut self) -> bool {
+        let (page, now) = (self.journal.read(self.next_entry), self.now);
+        self.next_entry = page.next;
+        page.entries.iter().for_each(|entry| self.activity.observe(entry, now));
+        if self.activity.milestones != self.milestones {
+            (self.milestones, self.futile_restarts) = (self.activity.milestones, 0);
+        }
+        page.pending.iter().filter(|entry| self.activity.observe_pending(entry, now)).count() > 0
+    }
+
+    fn expected_topics(&self) -> BTreeSet<String> {
+        self.expectation.records.keys().cloned().collect()
+    }
+
+    fn read_logs(&mut self) -> Result<()> {
+        let expected = self.expected_topics();
+        let written = &expected | &self.activity.written;
+        let mut logs = Logs::of(self.session.runner.cluster)?;
+        let reading = &mut self.reading;
+        (reading.at, reading.is_available) = (Some(self.now), logs.is_available());
+        if !reading.is_available {
+            (reading.is_settled, self.last_unavailable) = (false, self.now);
+            return Ok(());
+        }
+        reading.input = Some(logs.input(&self.activity, self.step.restart)?);
+        let offsets = Some(logs.offsets(&expected));
+        if offsets != reading.offsets {
+            reading.is_complete = self.expectation.is_complete(&logs.read(&expected)?.0);
+            reading.offsets = offsets;
+        }
+        let offsets = logs.offsets(&written);
+        let is_stable = offsets.iter().all(|[_, stable, watermark, _]| stable == watermark);
+        let is_replicated = offsets.iter().all(|[_, _, watermark, end]| watermark == end);
+        (reading.open_transactions, reading.orphans) = (Vec::new(), Vec::new());
+        let mut is_foreign_open = false;
+        if !is_stable || self.activity.has_open_transaction() {
+            let listed = self.session.runner.cluster.open_transactions()?;
+            for open in listed.into_iter().filter(|it| !it.is_ending) {
+                match self.activity.is_orphaned_transaction(&open.id) {
+                    Some(true) => reading.orphans.push(open.id),
+                    Some(false) => reading.open_transactions.push(open.id),
+                    None => is_foreign_open = true,
+                }
+            }
+        }
+        let is_explained = is_stable || is_foreign_open || !reading.open_transactions.is_empty();
+        reading.is_settled = is_replicated && is_explained && reading.orphans.is_empty();
+        // Whatever the program did during the reading makes it not idle.
+        self.has_write_in_flight |= self.read_journal();
+        Ok(())
+    }
+
+    fn situation(&self) -> Situation {
+        let Self { activity, reading, session, .. } = self;
+        let alive = Vec::from_iter(session.state.instances.iter().flat_map(|it| it.alive()));
+        let since = |event: Duration| {
+            self.now - event.max(activity.last_disturbance).max(self.last_unavailable)
+        };
+        Situation {
+            life: match (alive.len(), activity.connected_at) {
+                (0, _) if activity.has_succeeded => Life::Succeeded,
+                (0, _) => Life::Failed,
+                (1, None) if !activity.has_fetched => Life::Starting,
+                _ => Life::Running,
+            },
+            input: reading.input.unwrap_or(Input::Unread),
+            output: match reading.is_complete {
+                _ if self.expectation.records.is_empty() => Output::Unknown,
+                true => Output::Complete,
+                false => Output::Incomplete,
+            },
+            idle: since(activity.last_active),
+            stalled: since(activity.last_progress),
+            longest_pause: activity.longest_pause,
+            no_progress_timeout: self.step.timeout().unwrap_or(NO_PROGRESS_TIMEOUT),
+            may_restart: self.step.restart,
+            futile_restarts: self.futile_restarts,
+            is_broken: self.outage_since.is_some() || self.has_endless_fault,
+            // What a frozen instance does once it is thawed is yet to be seen.
+            is_unsettled: !reading.is_settled
+                || self.has_write_in_flight
+                || alive.iter().any(|it| it.is_frozen),
+            has_open_transaction: !reading.open_transactions.is_empty(),
+            expects_retry: activity.expects_retry(),
+            has_unreached_fault: session.state.injected.client_faults.iter().any(|it| it.hits == 0),
+            has_check: session.options.check.is_some(),
+        }
+    }
+
+    /// Ends the faults that the program has had enough time to experience.
+    fn repair(&mut self) -> Result<()> {
+        if self.fired.replace(self.session.fired) != Some(self.session.fired) {
+            let is_frozen = self.session.instances()?.alive().any(|it| it.is_frozen);
+            self.outage_since =
+                (is_frozen || !self.outage_repairs()?.is_empty()).then_some(self.now);
+            self.had_outage |= self.outage_since.is_some();
+            self.activity.disturb(self.now);
+        }
+        if let Some(since) = self.outage_since {
+            let is_alive = self.session.instances()?.alive().next().is_some();
+            let seen = self.activity.connected_at.or((!is_alive).then_some(since));
+            let due = seen.map_or(since + MAX_OUTAGE_TIME, |seen| seen.max(since) + OUTAGE_TIME);
+            if self.now >= due {
+                self.end_outage()?;
+            }
+        }
+        self.has_endless_fault = false;
+        for used in self.session.state.injected.client_faults.clone() {
+            let Some(lifetime) = repairs::lifetime(&used) else { continue };
+            if !self.session.is_active(used.id) {
+                continue;
+            } else if self.now >= *self.first_hits.entry(used.id).or_insert(self.now) + lifetime {
+                let note = format!("end the client fault of line {}", used.line);
+                self.session.perform(&release(used.id, false), Some(&note))?;
+                self.activity.disturb(self.now);
+                self.futile_restarts = 0;
+            } else {
+                self.has_endless_fault |= repairs::is_endless(&used);
+            }
+        }
+        Ok(())
+    }
+
+    fn outage_repairs(&mut self) -> Result<Vec<Action>> {
+        let mut ids = self.session.state.injected.network_faults.clone();
+        ids.retain(|id| self.session.is_active(*id));
+        let nodes = repairs::node_repairs(&self.session.runner.cluster.snapshot(false)?);
+        Ok(ids.into_iter().map(|id| release(id, false)).chain(nodes).collect())
+    }
+
+    fn end_outage(&mut self) -> Result<()> {
+        if self.outage_since.take().is_none() {
+            return Ok(());
+        }
+        for action in self.outage_repairs()? {
+            self.session.perform(&action, Some(&format!("repair: {action}")))?;
+        }
+        if self.session.instances()?.alive().any(|it| it.is_frozen) {
+            self.session.runner.step("repair: thaw the command")?;
+            self.session.instances()?.all.iter_mut().for_each(|it| it.set_frozen(false));
+        }
+        self.activity.disturb(self.now);
+        self.futile_restarts = 0;
+        Ok(())
+    }
+
+    /// Does at once what the session and transaction timeouts would do to a dead instance.
+    fn expire_orphans(&mut self) -> Result<()> {
+        let life = self.situation().life;
+        if !self.reading.is_available || (life == Life::Failed && self.step.restart) {
+            return Ok(());
+        }
+        let is_alive = matches!(life, Life::Starting | Life::Running);
+        for (group, member) in self.activity.orphaned_members().into_iter().filter(|_| is_alive) {
+            let arguments = json!({ "group": group, "member": member });
+            self.session.perform(&Action::from_parts("expire-member", arguments)?, None)?;
+            self.activity.forget_members(&group, Some(&member));
+        }
+        if !is_alive || self.activity.connected_at.is_some_and(|at| self.now >= at + FENCING_TIME) {
+            for id in std::mem::take(&mut self.reading.orphans) {
+                // The successor may have taken over the id since the reading.
+                if self.activity.is_orphaned_transaction(&id) == Some(true) {
+                    self.expire_transaction(&id)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn expire_transaction(&mut self, id: &str) -> Result<()> {
+        self.activity.forget_transaction(id);
+        self.session.perform(&Action::expire_transaction(id), None).map(drop)
+    }
+
+    fn restart(&mut self) -> Result<()> {
+        if !self.reading.is_available {
+            // The members cannot be expired without their coordinator.
+            self.end_outage()?;
+        }
+        for group in self.activity.groups.clone() {
+            self.session.perform(&Action::expire_members(&group), None)?;
+            self.activity.forget_members(&group, None);
+        }
+        let last = self.session.instances()?.all.last().and_then(|it| it.instance.status);
+        let note = format!("restart the command, which {}", last.map(describe).unwrap_or_default());
+        self.futile_restarts += 1;
+        self.session.run_command(&CommandStep::Start, Some(&note))
+    }
+
+    /// Stops the instances that are running. Returns false if a trigger fired meanwhile, after which
+    /// the program may have more to do.
+    fn stop(&mut self, situation: &Situation) -> Result<bool> {
+        if self.session.instances()?.alive().next().is_none() {
+            return Ok(true);
+        }
+        self.session.runner.step("stop the command")?;
+        self.session.instances()?.all.iter_mut().for_each(Started::terminate);
+        let is_moot = situation.output == Output::Complete
+            && !(situation.has_check || situation.has_unreached_fault);
+        let (deadline, fired) =
+            (self.now + STOP_TIMEOUTS[usize::from(is_moot)], self.session.fired);
+        while self.session.instances()?.alive().next().is_some() && self.now < deadline {
+            std::thread::sleep(POLL_INTERVAL);
+            self.tick()?;
+            self.repair()?;
+            if self.session.fired != fired {
+                return Ok(false);
+            }
+        }
+        self.session.instances()?.kill_remaining();
+        Ok(true)
+    }
+
+    /// Waits until the logs are final. Of `left_open`, keeps the transactions that are still open.
+    /// Any other was interrupted by the end of the program, and is expired.
+    fn settle(&mut self, left_open: &mut Vec<String>) -> Result<()> {
+        let deadline = Instant::now() + SETTLE_TIMEOUT;
+        loop {
+            self.tick()?;
+            self.repair()?;
+            self.read_logs()?;
+            let Reading { open_transactions, orphans, is_available, .. } = &mut self.reading;
+            let open: Vec<String> = open_transactions.drain(..).chain(orphans.drain(..)).collect();
+            if *is_available {
+                left_open.retain(|id| open.contains(id));
+                for id in open.iter().filter(|id| !left_open.contains(id)) {
+                    self.expire_transaction(id)?;
+                }
+                let is_settled = self.reading.is_settled || !left_open.is_empty();
+                if is_settled && open.len() == left_open.len() && !self.has_write_in_flight {
+                    return Ok(());
+                }
+            }
+            ensure!(
+                Instant::now() < deadline,
+                "the output is still changing or unavailable {SETTLE_TIMEOUT:?} after the command ended"
+            );
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    /// Compares the observation with the expectation, and reports the result.
+    fn conclude(self, observation: Observation) -> Result<()> {
+        let Self { session, expectation, journal, activity, had_outage, .. } = self;
+        let comparison = expectation.compare(&observation, &all_entries(&journal).0)?;
+        let is_hit = session.state.injected.client_faults.iter().any(|it| it.hits > 0);
+        let all = &mut session.instances()?.all;
+        all.iter_mut().for_each(|it| it.is_awaited = true);
+        let was_killed = all.iter().any(|it| it.instance.was_killed);
+        let ended = all.last().and_then(|it| it.instance.status).map(describe).unwrap_or_default();
+        let had_fault = is_hit || was_killed || had_outage || activity.has_seen_step;
+        let is_unchecked = expectation.records.is_empty() && observation.check.is_none();
+        let failure = match observation.end {
+            _ if !comparison.violations.is_empty() => Some(printable(&comparison.to_string())),
+            End::Failed if !had_fault => {
+                Some(format!("the command {ended}, although no fault had affected it"))
+            }
+            _ if is_unchecked && observation.records.is_empty() => {
+                Some("the command wrote no records; check its topics, or use --check".to_owned())
+            }
+            _ => None,
+        };
+        let summary = printable(&comparison.to_string());
+        let omissions = comparison.not_checked.iter();
+        session
+            .runner
+            .omissions
+            .extend(omissions.map(|it| format!("not checked: {}", printable(it))));
+        session.state.output = Some(OutputCheck { observation, comparison });
+        match failure {
+            Some(failure) => bail!(session.runner.report(&format!("FAILED: {failure}"), failure)?),
+            None => session.runner.assert(&summary, true),
+        }
+    }
+}
