@@ -83,7 +83,8 @@ impl Identity {
             }));
             next += 1;
         }
-        let pointers = fields.into_iter().take(MAX_POINTERS).skip(1).map(|it| Self::Pointer(it.0));
+        let leaves = fields.into_iter().take(MAX_POINTERS).skip(1).filter(|it| !it.1.is_object());
+        let pointers = leaves.map(|(pointer, _)| Self::Pointer(pointer));
         let headers = record.headers.iter().map(|(name, _)| Self::Header(name.clone()));
         pointers.chain(headers).chain([Self::Key]).collect()
     }
