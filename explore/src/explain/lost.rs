@@ -1,0 +1,423 @@
+//! The rules for missing records.
+
+use std::time::Duration;
+
+use scenarios::output::{
+    Difference, Violation, ViolationKind, count, is_fatal_produce_error, listed,
+};
+use testkit::model::journal::{Applied, Delivery};
+
+use super::history::{Attempt, Call, History, Part};
+use super::sources::{Source, name, offsets};
+use super::{Cause, MAX_TRIED_RECORDS, Match};
+
+type Rule = fn(&Missing<'_, '_>) -> Option<Match>;
+
+/// The rules that also explain why a program that is still running will never write a record.
+const SKIPPED: [Rule; 3] = [acknowledged, reset_to_latest, failed_transaction];
+
+/// One missing record.
+struct Missing<'h, 'a> {
+    history: &'h History<'a>,
+    /// All missing records.
+    violation: &'h Violation,
+    difference: &'h Difference,
+    source: Option<&'h Source>,
+    /// The attempts to write it, without those that account for a copy that was read.
+    attempts: Vec<Attempt<'a>>,
+}
+
+pub(super) fn explain(history: &History<'_>, violation: &Violation) -> Option<Match> {
+    let rules: [Rule; 2] = [commit_before_output, failed_send];
+    first_match(history, violation, &[&SKIPPED[..], &rules].concat())
+}
+
+pub(super) fn explain_skipped(history: &History<'_>, violation: &Violation) -> Option<Match> {
+    first_match(history, violation, &SKIPPED)
+}
+
+fn first_match(history: &History<'_>, violation: &Violation, rules: &[Rule]) -> Option<Match> {
+    let mut all: Vec<Missing<'_, '_>> = (violation.records.iter())
+        .map(|difference| {
+            let mut attempts = history.attempts(&difference.record).to_vec();
+            attempts.retain(|attempt| !difference.found.contains(&attempt.location()));
+            Missing {
+                history,
+                violation,
+                difference,
+                source: history.source(&difference.record),
+                attempts,
+            }
+        })
+        .collect();
+    // A program with wrong state writes other records instead of the missing ones.
+    let violations = &history.recording.comparison.violations;
+    if violations.iter().any(|it| it.kind == ViolationKind::Unexpected) {
+        all.retain(|missing| !missing.attempts.is_empty());
+    }
+    all.sort_by_key(|it| {
+        (it.attempts.first().map_or(Duration::MAX, |it| it.call.started()), it.source)
+    });
+    all.iter().take(MAX_TRIED_RECORDS).find_map(|it| rules.iter().find_map(|rule| rule(it)))
+}
+
+impl<'a> Missing<'_, 'a> {
+    fn name(&self) -> String {
+        name(&self.difference.record)
+    }
+
+    /// A sentence on the extent of the loss.
+    fn total(&self) -> String {
+        match self.violation.copies() {
+            1 => "The record is missing from the output.".to_owned(),
+            copies => format!("In all, {copies} records are missing from the output."),
+        }
+    }
+
+    fn positions(&self) -> impl Iterator<Item = usize> {
+        self.attempts.iter().map(|attempt| attempt.call.position)
+    }
+
+    /// The first commit past the record's input.
+    fn covering_commit(&self) -> Option<Part<'a>> {
+        let source = self.source?;
+        self.history
+            .commits()
+            .into_iter()
+            .find(|it| it.is_of(source) && it.offset() > source.offset)
+    }
+
+    /// The input offsets before `end`, in the same partition, whose output is missing.
+    fn skipped_before(&self, end: Part<'_>) -> Vec<i64> {
+        let sources =
+            self.violation.records.iter().filter_map(|it| self.history.source(&it.record));
+        sources.filter(|it| end.is_of(it) && it.offset < end.offset()).map(|it| it.offset).collect()
+    }
+}
+
+/// The producer took the record for written.
+fn acknowledged(missing: &Missing<'_, '_>) -> Option<Match> {
+    let attempt = missing.attempts.iter().rfind(|it| {
+        let is_done = it.batch.is_acknowledged() || it.call.delivery == Delivery::NotExpected;
+        is_done && it.call.transactional_id.is_none()
+    })?;
+    let (record, total, Attempt { batch, call, offset }) =
+        (missing.name(), missing.total(), *attempt);
+    let broker = call.broker();
+    let text = match call.acks {
+        Some(0) if offset < 0 => format!(
+            "The producer sent {record} to {batch} with acks=0, so it never learned that {broker} \
+             did not append it. {total}"
+        ),
+        Some(0) => format!(
+            "The producer sent {record} to {batch} with acks=0. It was appended on {broker}, but \
+             the final leader does not have it. {total}"
+        ),
+        Some(1) => format!(
+            "With acks=1, {broker} acknowledged {record} at offset {offset} of {batch} without \
+             waiting for a follower to copy it. The final leader does not have it. {total}"
+        ),
+        _ => {
+            return Some(Match {
+                cause: Cause::AcknowledgedWriteLost,
+                title: "The cluster loses acknowledged records",
+                text: format!(
+                    "With acks=all, {broker} acknowledged {record} for {batch}, but the final \
+                     leader does not have it. {total}"
+                ),
+                remedy: Some(
+                    "Check the topic's settings: use 3 replicas, min.insync.replicas=2 and \
+                     unclean.leader.election.enable=false.",
+                ),
+                evidence: vec![call.position],
+            });
+        }
+    };
+    Some(Match {
+        cause: Cause::WeakAcks,
+        title: "The producer does not wait for replication",
+        text,
+        remedy: Some("Set acks=all."),
+        evidence: vec![call.position],
+    })
+}
+
+fn reset_to_latest(missing: &Missing<'_, '_>) -> Option<Match> {
+    let Missing { history, source, .. } = missing;
+    history.parts("ListOffsets").find_map(|end| {
+        let is_past =
+            source.map_or(end.offset() > 0, |it| end.is_of(it) && end.offset() > it.offset);
+        let fetch = history
+            .parts("Fetch")
+            .find(|it| it.has_partition_of(end) && it.call.started() >= end.call.ended())?;
+        let lookups = history.parts("OffsetFetch").chain(history.parts("Fetch"));
+        let lookup = lookups
+            .filter(|it| it.has_partition_of(end) && it.call.ended() <= end.call.started())
+            .max_by_key(|it| it.call.ended())?;
+        let reason = match lookup.partition.error.as_deref() {
+            Some("OFFSET_OUT_OF_RANGE") => {
+                format!("Offset {} of {end} was out of range", lookup.offset())
+            }
+            None if lookup.call.api == "OffsetFetch" && lookup.offset() < 0 => {
+                format!("Group {} had no committed offset for {end}", lookup.group())
+            }
+            _ => return None,
+        };
+        let is_read_later = |it: &Part<'_>| {
+            it.has_partition_of(end)
+                && it.offset() < end.offset()
+                && it.call.position > end.call.position
+        };
+        // Without a source, only a jump in a run that had already begun is known to skip input.
+        let is_relevant =
+            source.is_some() || history.interruptions.iter().any(|it| it.at < end.call.started());
+        if !is_past
+            || !is_relevant
+            || fetch.offset() != end.offset()
+            || history.deliveries(None).iter().any(is_read_later)
+        {
+            return None;
+        }
+        let skipped = match missing.skipped_before(end) {
+            skipped if skipped.is_empty() => missing.total(),
+            skipped => format!("The output for {} was never written.", offsets(skipped)),
+        };
+        Some(Match {
+            cause: Cause::ResetToLatest,
+            title: "The consumer skips to the end of its input",
+            text: format!(
+                "{reason}, so the consumer reset its position to offset {}. {skipped}",
+                end.offset()
+            ),
+            remedy: Some("Set auto.offset.reset=earliest."),
+            evidence: vec![lookup.call.position, end.call.position, fetch.call.position],
+        })
+    })
+}
+
+/// The record's transaction did not commit, and its work was not repeated.
+fn failed_transaction(missing: &Missing<'_, '_>) -> Option<Match> {
+    let Missing { history, source, .. } = *missing;
+    let delivery = history.deliveries(source).last().copied();
+    let (last, record) = (missing.attempts.last(), missing.name());
+    let is_failure = |end: &Call<'_>| end.commit == Some(false) || end.applied == Applied::No;
+    let (member, ending) = match last {
+        Some(last) if last.call.transactional_id.is_none() || history.is_committed(last.call) => {
+            return None;
+        }
+        Some(last) => (last.call, history.ending(last.call).or(history.endings(last.call).last())),
+        // The transaction may have failed before the record was sent.
+        None => {
+            let since =
+                delivery.filter(|_| source.is_some()).map_or(Duration::ZERO, |it| it.call.ended());
+            let mut endings = history.requests("EndTxn").filter(|end| end.started() >= since);
+            let end = endings.find(|end| end.commit == Some(false))?;
+            (end, Some(end))
+        }
+    };
+    let id = member.transactional_id.as_deref().unwrap_or("?");
+    let subject = match last {
+        Some(_) => format!("Transaction {id}, which held {record},"),
+        None => format!("Transaction {id}"),
+    };
+    let fate = match ending {
+        Some(end) if end.commit == Some(false) => "was aborted".to_owned(),
+        Some(end) => format!("did not commit: its EndTxn {}", end.outcome()),
+        None => "never committed".to_owned(),
+    };
+    let mut evidence = vec![member.position];
+    evidence.extend(ending.map(|end| end.position));
+    let commit = missing.covering_commit();
+    evidence.extend(commit.map(|commit| commit.call.position));
+    let interruption = history.interruption_after(member.started());
+
+    let outside = match source {
+        Some(_) => commit,
+        None => interruption.and_then(|it| history.commit_before(None, it.at)),
+    };
+    if let Some(commit) = outside.filter(|it| it.call.api == "OffsetCommit") {
+        let text = format!(
+            "Group {} committed offset {} of {commit} with OffsetCommit, outside the transaction. \
+             {subject} {fate}, but the offset stayed. {}",
+            commit.group(),
+            commit.offset(),
+            missing.total()
+        );
+        evidence.push(commit.call.position);
+        evidence.extend(interruption.map(|it| it.position));
+        return Some(offsets_outside_transaction(text, evidence));
+    }
+    let failed_at = ending.filter(is_failure).map_or(member.started(), Call::started);
+    // A restart from the last commit would have repeated the work.
+    let is_restarted =
+        interruption.is_some_and(|it| commit.is_none_or(|commit| commit.call.started() > it.at));
+    if is_restarted || history.redelivery(source, failed_at).is_some() {
+        return None;
+    }
+    let (title, sequel, remedy) = match delivery {
+        Some(delivery) => {
+            evidence.push(delivery.call.position);
+            let input = source
+                .map_or("its input".to_owned(), |it| format!("offset {} of {delivery}", it.offset));
+            let commit = commit.map(|it| {
+                format!(", and group {} went on to commit offset {}", it.group(), it.offset())
+            });
+            (
+                "The consumer is not rewound after an abort",
+                format!("The consumer did not fetch {input} again{}", commit.unwrap_or_default()),
+                "After an abort, seek to the committed offsets before you poll again.",
+            )
+        }
+        None => (
+            "A failed transaction is not repeated",
+            format!("The program did not send {record} again, and reported no failure"),
+            "After an abort, send the transaction's records again, or exit with an error.",
+        ),
+    };
+    let text = format!("{subject} {fate}. {sequel}. {}", missing.total());
+    Some(Match { cause: Cause::AbortWithoutRedo, title, text, remedy: Some(remedy), evidence })
+}
+
+pub(super) fn offsets_outside_transaction(text: String, evidence: Vec<usize>) -> Match {
+    Match {
+        cause: Cause::OffsetsOutsideTransaction,
+        title: "Offsets are committed outside the transaction",
+        text,
+        remedy: Some(
+            "Commit offsets only with the producer's sendOffsetsToTransaction, and set \
+             enable.auto.commit=false.",
+        ),
+        evidence,
+    }
+}
+
+fn commit_before_output(missing: &Missing<'_, '_>) -> Option<Match> {
+    let Missing { history, source, .. } = *missing;
+    let last = missing.attempts.last();
+    let commit = match source {
+        Some(_) => missing.covering_commit()?,
+        None => {
+            let since = last.map_or(Duration::ZERO, |it| it.call.started());
+            history.commit_before(None, history.interruption_after(since)?.at)?
+        }
+    };
+    let interruption = history.interruption_after(commit.call.started());
+    let was_premature = match last {
+        Some(last) => commit.call.started() < last.call.ended(),
+        None => producer_failure(history).is_none(),
+    };
+    // Otherwise the program knew of the failure, and ignored it.
+    if !was_premature && interruption.is_none() {
+        return None;
+    }
+    let (group, offset) = (commit.group(), commit.offset());
+    let skipped = missing.skipped_before(commit);
+    let mut evidence: Vec<usize> = missing.positions().chain([commit.call.position]).collect();
+    let mut text = format!("Group {group} committed offset {offset} of {commit}");
+    let records = if source.is_some() { skipped.len() } else { missing.violation.copies() };
+    let subject = if records == 1 { "it was" } else { "they were" };
+    if source.is_none() {
+        let records = listed(missing.violation.records.iter().map(|it| name(&it.record)));
+        text += &format!(" while no broker had acknowledged {records}.");
+    } else if history.deliveries(source).is_empty() {
+        text += &format!(", although it had never fetched {}.", offsets(skipped));
+    } else {
+        text += &format!(" before the output for {} was acknowledged.", offsets(skipped));
+    }
+    if let Some(last) = last.filter(|it| it.batch.partition.error.is_some()) {
+        text += &format!(" The Produce to {} {}.", last.batch, last.call.outcome());
+    }
+    evidence.extend(interruption.map(|it| it.position));
+    text += &match interruption {
+        Some(interruption) => format!(" After {interruption}, {subject} never written."),
+        None => format!(" {}", missing.total()),
+    };
+    let resumed = history.parts("OffsetFetch").find(|it| {
+        it.has_partition_of(commit)
+            && it.call.position > commit.call.position
+            && it.offset() >= offset
+    });
+    evidence.extend(resumed.map(|it| it.call.position));
+    Some(Match {
+        cause: Cause::CommitBeforeOutput,
+        title: "Offsets are committed before the output is written",
+        text,
+        remedy: Some(
+            "Commit after flushing, and only the offsets whose output was acknowledged. Automatic \
+             commits do not wait for that, so set enable.auto.commit=false.",
+        ),
+        evidence,
+    })
+}
+
+/// The last failure that can keep a producer from sending a record at all.
+fn producer_failure<'a>(history: &History<'a>) -> Option<Call<'a>> {
+    history.calls.iter().copied().rfind(|call| match call.api.as_str() {
+        _ if call.succeeded() || call.delivery == Delivery::NotExpected => false,
+        "Produce" | "InitProducerId" => true,
+        "Metadata" | "ApiVersions" => !call.faults.is_empty(),
+        _ => false,
+    })
+}
+
+/// The last attempt failed, and the program carried on as if it had not.
+fn failed_send(missing: &Missing<'_, '_>) -> Option<Match> {
+    let (history, record) = (missing.history, missing.name());
+    let mut evidence: Vec<usize> = missing.positions().collect();
+    let (title, failure, failed) = match missing.attempts[..] {
+        [] => {
+            let call = producer_failure(history)?;
+            evidence.push(call.position);
+            let text = format!(
+                "The producer's {} {}, and {record} never reached a broker",
+                call.api,
+                call.outcome()
+            );
+            ("A failed send goes unnoticed", text, call)
+        }
+        [.., last] if last.batch.is_acknowledged() => return None,
+        [.., Attempt { batch, call, .. }] => match batch.partition.error.as_deref() {
+            Some(error) if is_fatal_produce_error(error) => {
+                let text = format!(
+                    "The Produce of {record} to {batch} failed with {error}, which clients do not retry"
+                );
+                ("A Produce error is ignored", text, call)
+            }
+            _ => {
+                let text = match missing.attempts.len() {
+                    1 => format!(
+                        "The Produce of {record} to {batch} {}, and was not retried",
+                        call.outcome()
+                    ),
+                    attempts => format!(
+                        "The producer gave up on {record} for {batch} after {}, the last of which {}",
+                        count(attempts, "attempt"),
+                        call.outcome()
+                    ),
+                };
+                ("The producer gives up silently", text, call)
+            }
+        },
+    };
+    let commit = missing.covering_commit();
+    let reaction = match commit {
+        Some(commit) => format!(
+            "Group {} still committed offset {} of {commit}",
+            commit.group(),
+            commit.offset()
+        ),
+        None if history.interruption_after(failed.started()).is_some() => return None,
+        None => "The program reported no failure".to_owned(),
+    };
+    evidence.extend(commit.map(|commit| commit.call.position));
+    Some(Match {
+        cause: Cause::FailedSendIgnored,
+        title,
+        text: format!("{failure}. {reaction}. {}", missing.total()),
+        remedy: Some(
+            "Check the result of every send; flushing does not report failures in most clients. \
+             If one fails, exit with an error before you commit its input.",
+        ),
+        evidence,
+    })
+}

@@ -1,0 +1,181 @@
+//! Explains a failed run from its journal. Everything here is pure.
+//!
+//! Each rule matches a pattern of requests, and states only what the journal shows. If none
+//! matches, the explanation says what happened and names no cause.
+//!
+//! | file | responsibility |
+//! |---|---|
+//! | `history.rs` | queries on the program's requests |
+//! | `sources.rs` | the input record behind each output record |
+//! | `lost.rs` | rules for missing records |
+//! | `repeated.rs` | rules for duplicated, reordered and unexpected records |
+//! | `unfinished.rs` | open transactions, stalls, failed checks, and runs that match no rule |
+
+mod history;
+mod lost;
+mod repeated;
+mod sources;
+#[cfg(test)]
+pub(crate) mod tests;
+mod unfinished;
+
+use std::fmt;
+
+use scenarios::file::{ProgramRun, printable};
+use scenarios::output::{Comparison, Violation, ViolationKind};
+use serde::{Deserialize, Serialize};
+use testkit::model::journal::Entry;
+
+use self::history::History;
+
+/// The rules are tried on this many of a violation's records.
+const MAX_TRIED_RECORDS: usize = 50;
+
+/// All that an explanation is derived from.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Recording {
+    /// The verdict.
+    pub comparison: Comparison,
+    /// The number of entries that the journal has lost.
+    #[serde(default)]
+    pub dropped_entries: u64,
+    /// The journal, followed by the requests that never ended.
+    pub journal: Vec<Entry>,
+}
+
+/// The mistake behind a finding. Runs with one cause need the same repair.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Cause {
+    /// An input offset was committed before its output was acknowledged.
+    CommitBeforeOutput,
+    /// The committed offset was that of a processed record, not the next one.
+    CommitBehind,
+    /// A send failed, at once or after its retries, and the program carried on.
+    FailedSendIgnored,
+    /// The producer did not wait for the in-sync replicas.
+    WeakAcks,
+    /// The cluster lost a record that all in-sync replicas had.
+    AcknowledgedWriteLost,
+    /// A producer without idempotence sent a batch again.
+    RetryWithoutIdempotence,
+    /// A record was sent again as a new one, which idempotence cannot detect.
+    Resend,
+    /// Input was processed again, and no transaction undid the first output.
+    Reprocessing,
+    /// The output was in a transaction, but the input offsets were not.
+    OffsetsOutsideTransaction,
+    /// The work of a transaction that did not commit was not repeated.
+    AbortWithoutRedo,
+    /// The work of a transaction was repeated, although it had committed.
+    RedoAfterCommit,
+    /// An instance that had been replaced could still commit.
+    UnfencedZombie,
+    /// A consumer without a valid offset skipped to the end of its input.
+    ResetToLatest,
+    /// A transaction was neither committed nor aborted.
+    OpenTransaction,
+    /// The program stopped working.
+    Stall,
+    /// The program failed after each restart.
+    CrashLoop,
+    /// The user's check failed.
+    CheckFailed,
+    /// No rule matches.
+    Unexplained(ViolationKind),
+}
+
+impl Cause {
+    /// Whether a rule matched.
+    pub fn is_known(self) -> bool {
+        !matches!(self, Self::Unexplained(_))
+    }
+}
+
+impl fmt::Display for Cause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unexplained(kind) => write!(f, "unexplained-{kind}"),
+            _ => self.serialize(f),
+        }
+    }
+}
+
+/// Why a run failed, in the user's terms. It is displayed as the text and the remedy.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Explanation {
+    /// The violation that it explains.
+    pub kind: ViolationKind,
+    /// The key by which findings are grouped.
+    pub cause: Cause,
+    /// A heading.
+    pub title: String,
+    /// What happened.
+    pub text: String,
+    /// What to change, if the cause is known.
+    pub remedy: Option<String>,
+    /// The positions of the journal entries that show it, in ascending order.
+    pub evidence: Vec<usize>,
+}
+
+impl fmt::Display for Explanation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)?;
+        self.remedy.iter().try_for_each(|remedy| write!(f, " {remedy}"))
+    }
+}
+
+/// What a rule has matched.
+struct Match {
+    cause: Cause,
+    title: &'static str,
+    text: String,
+    remedy: Option<&'static str>,
+    evidence: Vec<usize>,
+}
+
+impl Recording {
+    /// Returns `None` if the run did not reach a verdict.
+    pub fn of(run: &ProgramRun) -> Option<Self> {
+        let comparison = run.output.as_ref()?.comparison.clone();
+        Some(Self {
+            comparison,
+            dropped_entries: run.dropped_entries,
+            journal: run.journal.clone(),
+        })
+    }
+
+    /// Explains the gravest violation that a rule matches. Returns `None` if the run passed.
+    pub fn explain(&self) -> Option<Explanation> {
+        let history = History::new(self);
+        let violations = &self.comparison.violations;
+        let gravest = violations.first()?;
+        // The rules also conclude from the absence of requests, which needs the whole journal.
+        let matched = (violations.iter().filter(|_| self.dropped_entries == 0))
+            .find_map(|violation| Some((violation.kind, apply_rules(&history, violation)?)));
+        let (kind, Match { cause, title, text, remedy, mut evidence }) =
+            matched.unwrap_or_else(|| (gravest.kind, unfinished::unexplained(&history, gravest)));
+        evidence.sort_unstable();
+        evidence.dedup();
+        let (title, remedy) = (title.to_owned(), remedy.map(str::to_owned));
+        Some(Explanation { kind, cause, title, text: printable(&text), remedy, evidence })
+    }
+}
+
+fn apply_rules(history: &History<'_>, violation: &Violation) -> Option<Match> {
+    let mut records = violation.records.iter().take(MAX_TRIED_RECORDS);
+    match violation.kind {
+        ViolationKind::OpenTransaction => unfinished::open_transaction(history, violation),
+        ViolationKind::Lost => lost::explain(history, violation),
+        ViolationKind::Duplicated => records.find_map(|it| repeated::duplicated(history, it)),
+        ViolationKind::Reordered => repeated::reordered(history, violation),
+        ViolationKind::Unexpected => repeated::unexpected(history, violation),
+        ViolationKind::NoProgress => lost::explain_skipped(history, violation)
+            .or_else(|| Some(unfinished::no_progress(history, violation))),
+        ViolationKind::CheckFailed => Some(unfinished::failed_check(history, violation)),
+        _ => None,
+    }
+}

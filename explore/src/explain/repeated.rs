@@ -1,0 +1,295 @@
+//! The rules for records that were sent more than once, and so are duplicated, reordered or changed.
+
+use std::time::Duration;
+
+use scenarios::output::{Difference, Violation};
+use testkit::model::journal::ProgramChange;
+
+use super::history::{Attempt, History, Redelivery};
+use super::lost::offsets_outside_transaction;
+use super::sources::{Source, name};
+use super::{Cause, MAX_TRIED_RECORDS, Match};
+
+/// Two copies of a record, with the attempts that wrote them.
+struct Copies<'h, 'a> {
+    history: &'h History<'a>,
+    record: String,
+    source: Option<&'h Source>,
+    first: Attempt<'a>,
+    second: Attempt<'a>,
+}
+
+/// The attempt that appended a record at `location`.
+fn writer<'a>(
+    history: &History<'a>,
+    difference: &Difference,
+    location: (i32, i64),
+) -> Option<Attempt<'a>> {
+    history.attempts(&difference.record).iter().copied().find(|it| it.location() == location)
+}
+
+pub(super) fn duplicated(history: &History<'_>, difference: &Difference) -> Option<Match> {
+    let mut writers: Vec<Attempt<'_>> =
+        difference.found.iter().filter_map(|at| writer(history, difference, *at)).collect();
+    writers.sort_by_key(|it| it.call.started());
+    // Where the program writes a record several times anyway, the extra copy follows a failure.
+    let pairs =
+        writers.windows(2).filter(|pair| difference.expected == 1 || !pair[0].call.succeeded());
+    pairs.into_iter().find_map(|pair| {
+        let (record, source) = (name(&difference.record), history.source(&difference.record));
+        let copies = Copies { history, record, source, first: pair[0], second: pair[1] };
+        match copies.first.call.transactional_id {
+            Some(_) => copies.in_transactions(),
+            None => copies.without_transactions(),
+        }
+    })
+}
+
+impl Copies<'_, '_> {
+    fn evidence(&self, more: impl IntoIterator<Item = usize>) -> Vec<usize> {
+        [self.first.call.position, self.second.call.position].into_iter().chain(more).collect()
+    }
+
+    /// A clause on where the copies are.
+    fn locations(&self) -> String {
+        let (first, second) = (self.first, self.second);
+        if first.batch.has_partition_of(second.batch) {
+            format!(
+                "{} is at offsets {} and {} of {}",
+                self.record, first.offset, second.offset, first.batch
+            )
+        } else {
+            format!("{} is in both {} and {}", self.record, first.batch, second.batch)
+        }
+    }
+
+    fn without_transactions(&self) -> Option<Match> {
+        let Self { history, first, second, .. } = *self;
+        let redelivery = history.redelivery(self.source, Duration::ZERO);
+        let is_between = |it: &Redelivery<'_>| {
+            (first.call.started()..=second.call.started()).contains(&it.second.call.ended())
+        };
+        let between = history.redelivery(self.source, first.call.started()).filter(is_between);
+        // A frozen instance writes its copy last, although it fetched the input first.
+        let was_frozen = history.interruptions.iter().any(|it| it.change == ProgramChange::Frozen);
+        if let Some(redelivery) = between.or(redelivery.filter(|_| was_frozen)) {
+            let mut found = reprocessing(history, &redelivery, &format!("so {}", self.locations()));
+            found.evidence = self.evidence(found.evidence);
+            return Some(found);
+        }
+        if history
+            .interruption_after(first.call.started())
+            .is_some_and(|it| it.at < second.call.started())
+        {
+            return None;
+        }
+        let appended = format!(
+            "The Produce of {} was appended at offset {} of {}",
+            self.record, first.offset, first.batch
+        );
+        let appended = match first.batch.is_acknowledged() {
+            true => format!("{appended} and acknowledged"),
+            false => format!("{appended}, but {}", first.call.outcome()),
+        };
+        let result =
+            format!("so it was appended again at offset {} of {}", second.offset, second.batch);
+        Some(sent_again(first, second, &appended, &result, self.evidence([])))
+    }
+
+    fn in_transactions(&self) -> Option<Match> {
+        let Self { history, first, second, source, .. } = *self;
+        let (ending, locations) = (history.ending(first.call)?, self.locations());
+        let [id, other_id] = [first, second].map(|it| it.call.request.transactional_id.as_deref());
+        let (id, other_id) = (id?, other_id?);
+        let interruption = history.interruption_after(first.call.started());
+        let interruption = interruption.filter(|it| it.at < second.call.started());
+        let mut evidence = self.evidence([ending.position]);
+        evidence.extend(interruption.map(|it| it.position));
+
+        let mut endings =
+            history.endings(first.call).take_while(|it| it.started() < second.call.started());
+        let unknown = endings.find(|it| it.commit == Some(true) && !it.succeeded());
+        if let Some(unknown) = unknown.filter(|_| interruption.is_none()) {
+            evidence.push(unknown.position);
+            return Some(Match {
+                cause: Cause::RedoAfterCommit,
+                title: "A transaction is repeated although it committed",
+                text: format!(
+                    "The EndTxn of transaction {id} {}, but the transaction committed. The program \
+                     did the work again in a new transaction, so {locations}.",
+                    unknown.outcome()
+                ),
+                remedy: Some(
+                    "When the outcome of a commit is unknown, retry the commit itself. If you start \
+                     over instead, continue from the group's committed offsets.",
+                ),
+                evidence,
+            });
+        }
+        let redelivery = history.redelivery(source, Duration::ZERO)?;
+        evidence.push(redelivery.second.call.position);
+        if history.requests("TxnOffsetCommit").next().is_none() {
+            let after = interruption.map_or("Then".to_owned(), |it| format!("After {it},"));
+            let text = format!(
+                "Transaction {id} committed its output without the input offsets. {after} the \
+                 program fetched {redelivery} again, so {locations}."
+            );
+            return Some(offsets_outside_transaction(text, evidence));
+        }
+        let frozen = history.interruptions.iter().find(|it| it.change == ProgramChange::Frozen);
+        if let Some(frozen) = frozen.filter(|_| id != other_id) {
+            evidence.extend(history.ending(second.call).map(|it| it.position));
+            evidence.push(frozen.position);
+            return Some(Match {
+                cause: Cause::UnfencedZombie,
+                title: "A replaced instance can still commit",
+                text: format!(
+                    "While one instance was frozen, another took over and also fetched {redelivery}. \
+                     They use different transactional ids, {id} and {other_id}, and neither was \
+                     fenced. Both committed, so {locations}."
+                ),
+                remedy: Some(
+                    "Pass the consumer's group metadata, as it was when you polled the records, to \
+                     sendOffsetsToTransaction. Or give the successor the same transactional.id.",
+                ),
+                evidence,
+            });
+        }
+        let commit = history.commit_before(source, ending.started())?;
+        let is_behind = commit.call.api == "TxnOffsetCommit"
+            && history.ending(commit.call)?.position == ending.position
+            && commit.offset() <= source?.offset;
+        evidence.push(commit.call.position);
+        is_behind.then(|| Match {
+            cause: Cause::CommitBehind,
+            title: "The committed offset is too low",
+            text: format!(
+                "Transaction {id} wrote the output for offset {} of {commit}, but committed offset \
+                 {}. The program fetched {redelivery} again, so {locations}.",
+                source.map_or(-1, |it| it.offset),
+                commit.offset()
+            ),
+            remedy: Some(
+                "Commit the offset of the next record to read: the last processed one plus 1.",
+            ),
+            evidence,
+        })
+    }
+}
+
+/// Explains a record that was sent as `first` and again as `second`. `outcome` is a sentence on the
+/// first attempt, and `result` a clause on what the second did.
+fn sent_again(
+    first: Attempt<'_>,
+    second: Attempt<'_>,
+    outcome: &str,
+    result: &str,
+    evidence: Vec<usize>,
+) -> Match {
+    let how = match (first.batch.partition.sequence, second.batch.partition.sequence) {
+        (None, None) if !first.batch.is_acknowledged() => {
+            return Match {
+                cause: Cause::RetryWithoutIdempotence,
+                title: "The producer retries without idempotence",
+                text: format!(
+                    "{outcome}. The producer sent it again without idempotence, {result}."
+                ),
+                remedy: Some(
+                    "Set enable.idempotence=true and leave retries to the client. The broker then \
+                     discards duplicates and keeps the batches that are in flight in order.",
+                ),
+                evidence,
+            };
+        }
+        (None, _) | (_, None) => "",
+        _ if first.call.producer_id != second.call.producer_id => " with a new producer id",
+        _ if first.call.producer_epoch != second.call.producer_epoch => {
+            " with a new producer epoch"
+        }
+        _ => " with a new sequence number",
+    };
+    Match {
+        cause: Cause::Resend,
+        title: "A record is sent again as a new one",
+        text: format!("{outcome}. It was sent again as a new record{how}, {result}."),
+        remedy: Some(
+            "Idempotence covers only the client's own retries. Do not send a record again after a \
+             timeout or an error: raise delivery.timeout.ms and wait for its result, or use a transaction.",
+        ),
+        evidence,
+    }
+}
+
+fn reprocessing(history: &History<'_>, redelivery: &Redelivery<'_>, result: &str) -> Match {
+    let (first, second) = (redelivery.first.call, redelivery.second.call);
+    let interruption =
+        history.interruption_after(first.started()).filter(|it| it.at <= second.ended());
+    let rejoin = history.calls.iter().find(|call| {
+        call.assignment.is_some() && (first.ended()..=second.ended()).contains(&call.ended())
+    });
+    let (when, position) = match (interruption, rejoin) {
+        (Some(it), _) => (format!("After {it}, the consumer"), Some(it.position)),
+        (None, Some(it)) => ("After a rebalance, the consumer".to_owned(), Some(it.position)),
+        (None, None) => ("The consumer".to_owned(), None),
+    };
+    Match {
+        cause: Cause::Reprocessing,
+        title: "Input is processed twice without a transaction",
+        text: format!(
+            "{when} fetched {redelivery} again. The program writes without transactions, {result}."
+        ),
+        remedy: Some(
+            "Write the output and commit the input offsets in one transaction, and keep any state \
+             in step with those offsets.",
+        ),
+        evidence: [first.position, second.position].into_iter().chain(position).collect(),
+    }
+}
+
+pub(super) fn reordered(history: &History<'_>, violation: &Violation) -> Option<Match> {
+    let pairs = violation.records.as_chunks::<2>().0;
+    pairs.iter().take(MAX_TRIED_RECORDS).find_map(|[late, early]| {
+        let retry = writer(history, late, *late.found.first()?)?;
+        let overtaker = writer(history, early, *early.found.first()?)?;
+        let failed = *history.attempts(&late.record).first()?;
+        let is_overtaken = failed.call.started() <= overtaker.call.started()
+            && failed.call.position != retry.call.position
+            && !failed.batch.is_acknowledged();
+        let is_interrupted =
+            history.interruption_after(failed.call.started()).is_some_and(|it| it.at < retry.call.started());
+        if !is_overtaken || is_interrupted || failed.call.transactional_id.is_some() {
+            return None;
+        }
+        let outcome = format!(
+            "The Produce of {} to {} {}, while {}, a later record of key {}, was appended at offset {}",
+            name(&late.record),
+            failed.batch,
+            failed.call.outcome(),
+            name(&early.record),
+            late.record.key.as_deref()?,
+            overtaker.offset
+        );
+        let result = format!("so {} follows at offset {}", name(&late.record), retry.offset);
+        let evidence = [failed, overtaker, retry].map(|it| it.call.position).to_vec();
+        Some(sent_again(failed, retry, &outcome, &result, evidence))
+    })
+}
+
+/// Input that is processed twice changes the results of a program that has state.
+pub(super) fn unexpected(history: &History<'_>, violation: &Violation) -> Option<Match> {
+    let redelivery = history.redelivery(None, Duration::ZERO)?;
+    let (difference, written) =
+        violation.records.iter().take(MAX_TRIED_RECORDS).find_map(|it| {
+            let written = writer(history, it, *it.found.first()?)?;
+            let is_later = written.call.started() >= redelivery.second.call.ended();
+            (is_later && written.call.transactional_id.is_none()).then_some((it, written))
+        })?;
+    let result = format!(
+        "and then wrote {} to {}, which it never writes without faults",
+        name(&difference.record),
+        written.batch
+    );
+    let mut found = reprocessing(history, &redelivery, &result);
+    found.evidence.push(written.call.position);
+    Some(found)
+}

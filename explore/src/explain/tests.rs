@@ -1,0 +1,352 @@
+//! The rules, on journals that were recorded from `examples/explore` and on written ones.
+
+use scenarios::output::{CheckResult, End, Expectation, Observation, Record};
+use serde_json::{Value, json};
+
+use super::*;
+
+/// A run that copies `a` to `d` from orders-0 to invoices-0. Entries are 10 ms apart.
+struct Run(Vec<Value>);
+
+fn merged(mut base: Value, more: Value) -> Value {
+    base.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    base
+}
+
+fn records(values: &str) -> Vec<Value> {
+    values.chars().map(|value| json!({"key": "k", "value": value})).collect()
+}
+
+fn transactional(id: &str) -> Value {
+    json!({"transactional_id": id, "producer_id": 1, "producer_epoch": 0})
+}
+
+impl Run {
+    fn new() -> Self {
+        let batch =
+            json!({"topic": "orders", "applied": true, "offset": 0, "records": records("abcd")});
+        let input = json!({"client_id": testkit::client::CLIENT_ID, "partitions": [batch]});
+        Self(Vec::new()).request("Produce", input).program(json!("started"))
+    }
+
+    fn entry(mut self, entry: Value) -> Self {
+        self.0.push(merged(entry, json!({"at_us": self.0.len() * 10_000})));
+        self
+    }
+
+    fn program(self, change: Value) -> Self {
+        self.entry(json!({"event": "program", "name": "main", "change": change}))
+    }
+
+    fn crash(self) -> Self {
+        self.program(json!("killed"))
+            .program(json!({"exited": {"status": null}}))
+            .program(json!("started"))
+    }
+
+    fn request(self, api: &str, fields: Value) -> Self {
+        let base = json!({"event": "request", "node": 1, "client_id": "app", "api": api,
+            "applied": "yes", "delivery": "delivered"});
+        self.entry(merged(base, fields))
+    }
+
+    /// Changes the last request.
+    fn with(mut self, fields: Value) -> Self {
+        let last = self.0.pop().unwrap();
+        self.0.push(merged(last, fields));
+        self
+    }
+
+    /// Changes the partition of the last request.
+    fn with_partition(mut self, fields: Value) -> Self {
+        let partition = &mut self.0.last_mut().unwrap()["partitions"][0];
+        *partition = merged(partition.take(), fields);
+        self
+    }
+
+    fn failing(self, error: &str) -> Self {
+        let partition = json!({"error": error, "applied": false, "end_offset": null});
+        self.with(json!({"errors": [error], "applied": "no"})).with_partition(partition)
+    }
+
+    fn without_response(self) -> Self {
+        self.with(json!({"delivery": "closed"}))
+    }
+
+    fn input(self, api: &str, offset: Option<i64>) -> Self {
+        let partition =
+            json!({"topic": "orders", "offset": offset, "applied": api.ends_with("Commit")});
+        self.request(api, json!({"group": "billing", "partitions": [partition]}))
+    }
+
+    fn fetch(self, from: i64) -> Self {
+        self.input("Fetch", Some(from))
+            .with_partition(json!({"end_offset": (from < 4).then_some(4)}))
+    }
+
+    fn commit(self, offset: i64) -> Self {
+        self.input("OffsetCommit", Some(offset))
+    }
+
+    fn produce(self, values: &str, offset: usize) -> Self {
+        let batch = json!({"topic": "invoices", "applied": true, "offset": offset,
+            "end_offset": offset + values.len(), "records": records(values)});
+        self.request("Produce", json!({"acks": -1, "partitions": [batch]}))
+    }
+
+    /// A whole transaction, with or without the input offset.
+    fn transaction(
+        self,
+        id: &str,
+        batch: (&str, usize),
+        offset: Option<i64>,
+        commit: bool,
+    ) -> Self {
+        let run = self.produce(batch.0, batch.1).with(transactional(id));
+        let run = match offset {
+            Some(_) => run.input("TxnOffsetCommit", offset).with(transactional(id)),
+            None => run,
+        };
+        run.request("EndTxn", json!({"commit": commit})).with(transactional(id))
+    }
+
+    /// Compares `output`, in which `_` is an offset without a visible record, and explains it.
+    fn recording(self, output: &str, change: impl FnOnce(&mut Observation)) -> Recording {
+        let journal: Vec<Entry> = serde_json::from_value(self.0.into()).unwrap();
+        let expectation = json!({"guarantee": "exactly-once",
+            "records": {"invoices": [{"key": "k", "ids": ["a", "b", "c", "d"]}]}});
+        let expectation: Expectation = serde_json::from_value(expectation).unwrap();
+        let mut observation = Observation::default();
+        for (value, offset) in output.bytes().zip(0..).filter(|(value, _)| *value != b'_') {
+            let mut record = Record::default();
+            (record.topic, record.offset) = ("invoices".into(), offset);
+            (record.key, record.value) = (Some(b"k".into()), Some(vec![value]));
+            observation.records.push(record);
+        }
+        change(&mut observation);
+        let comparison = expectation.compare(&observation, &journal).unwrap();
+        Recording { comparison, dropped_entries: 0, journal }
+    }
+
+    fn gives(self, output: &str) -> Recording {
+        self.recording(output, |_| {})
+    }
+}
+
+#[track_caller]
+fn assert_explains(recording: &Recording, cause: &str, text: &str) {
+    let explanation = recording.explain().unwrap();
+    assert_eq!((explanation.cause.to_string().as_str(), explanation.text.as_str()), (cause, text));
+    assert!(!explanation.evidence.is_empty());
+}
+
+fn half_done() -> Run {
+    Run::new().fetch(0).produce("ab", 0)
+}
+
+#[test]
+fn a_run_that_passed_has_no_explanation() {
+    assert_eq!(half_done().produce("cd", 2).commit(4).gives("abcd").explain(), None);
+}
+
+#[test]
+fn a_commit_before_the_output_is_found_however_the_output_fails() {
+    let cause = "commit-before-output";
+    let recording = half_done().commit(4).crash().input("OffsetFetch", Some(4)).gives("ab");
+    let start = "Group billing committed offset 4 of orders-0 before the output for offsets 2 and 3 was acknowledged.";
+    assert_explains(
+        &recording,
+        cause,
+        &format!("{start} After the crash, they were never written."),
+    );
+    assert_eq!(recording.explain().unwrap().evidence, [4, 5, 8]);
+
+    let failed = half_done().commit(4).produce("cd", 2).failing("INVALID_RECORD");
+    let text = format!(
+        "{start} The Produce to invoices-0 failed with INVALID_RECORD. After the program exited \
+         with status 1, they were never written."
+    );
+    assert_explains(&failed.program(json!({"exited": {"status": 1}})).gives("ab"), cause, &text);
+
+    let beyond = Run::new().fetch(0).with_partition(json!({"end_offset": 3})).produce("abc", 0);
+    let text = "Group billing committed offset 4 of orders-0, although it had never fetched offset 3. \
+                After the crash, it was never written.";
+    assert_explains(&beyond.commit(4).crash().gives("abc"), cause, text);
+}
+
+#[test]
+fn ignored_errors_and_exhausted_retries_have_one_cause() {
+    let end = "Group billing still committed offset 4 of orders-0. In all, 2 records are missing from the output.";
+    let run = half_done().produce("cd", 2).failing("INVALID_RECORD").commit(4);
+    let text = format!(
+        "The Produce of `c` to invoices-0 failed with INVALID_RECORD, which clients do not retry. {end}"
+    );
+    assert_explains(&run.gives("ab"), "failed-send-ignored", &text);
+
+    let run =
+        (0..3).fold(half_done(), |run, _| run.produce("cd", 2).failing("NOT_ENOUGH_REPLICAS"));
+    let text = format!(
+        "The producer gave up on `c` for invoices-0 after 3 attempts, the last of which failed with \
+         NOT_ENOUGH_REPLICAS. {end}"
+    );
+    assert_explains(&run.commit(4).gives("ab"), "failed-send-ignored", &text);
+}
+
+#[test]
+fn the_loss_of_an_acknowledged_record_is_blamed_on_its_acks() {
+    let sent = |fields| Run::new().produce("abc", 0).produce("d", 3).with(fields).gives("abc");
+    for (fields, cause, start) in [
+        (json!({"acks": 1}), Cause::WeakAcks, "With acks=1, broker 1 acknowledged `d` at offset 3"),
+        (json!({"acks": 0, "delivery": "not-expected"}), Cause::WeakAcks, "The producer sent `d`"),
+        (json!({}), Cause::AcknowledgedWriteLost, "With acks=all, broker 1 acknowledged `d`"),
+    ] {
+        let explanation = sent(fields).explain().unwrap();
+        assert!(
+            explanation.cause == cause && explanation.text.starts_with(start),
+            "{explanation:?}"
+        );
+    }
+}
+
+#[test]
+fn a_retry_is_distinguished_from_a_resend() {
+    let start = "The Produce of `d` was appended at offset 3 of invoices-0, but got no response.";
+    let end = "so it was appended again at offset 4 of invoices-0.";
+    let sent = || Run::new().produce("abc", 0).produce("d", 3).without_response();
+    let text = format!("{start} The producer sent it again without idempotence, {end}");
+    assert_explains(&sent().produce("d", 4).gives("abcdd"), "retry-without-idempotence", &text);
+
+    let run = sent()
+        .with_partition(json!({"sequence": 3}))
+        .produce("d", 4)
+        .with_partition(json!({"sequence": 4}));
+    let text =
+        format!("{start} It was sent again as a new record with a new sequence number, {end}");
+    assert_explains(&run.gives("abcdd"), "resend", &text);
+
+    let run = Run::new()
+        .produce("ab", 0)
+        .failing("NOT_ENOUGH_REPLICAS")
+        .produce("cd", 0)
+        .produce("ab", 2);
+    let text = "The Produce of `b` to invoices-0 failed with NOT_ENOUGH_REPLICAS, while `c`, a later \
+                record of key k, was appended at offset 0. The producer sent it again without \
+                idempotence, so `b` follows at offset 3.";
+    assert_explains(&run.gives("cdab"), "retry-without-idempotence", text);
+}
+
+#[test]
+fn reprocessing_names_what_preceded_it() {
+    let rejoined = half_done().request("SyncGroup", json!({"assignment": []}));
+    for (run, event) in [(half_done().crash(), "the crash"), (rejoined, "a rebalance")] {
+        let text = format!(
+            "After {event}, the consumer fetched offsets 0 to 3 of orders-0 again. The program writes \
+             without transactions, so `a` is at offsets 0 and 2 of invoices-0."
+        );
+        assert_explains(&run.fetch(0).produce("abcd", 2).gives("ababcd"), "reprocessing", &text);
+    }
+}
+
+#[test]
+fn offsets_outside_the_transaction_can_duplicate_or_lose() {
+    let cause = "offsets-outside-transaction";
+    let run = Run::new().fetch(0).transaction("tx", ("abcd", 0), None, true).crash();
+    let run = run.fetch(0).transaction("tx", ("abcd", 5), None, true).commit(4);
+    let text = "Transaction tx committed its output without the input offsets. After the crash, the \
+                program fetched offsets 0 to 3 of orders-0 again, so `a` is at offsets 0 and 5 of invoices-0.";
+    assert_explains(&run.gives("abcd_abcd"), cause, text);
+
+    let run = Run::new().fetch(0).produce("abcd", 0).with(transactional("tx")).commit(4).crash();
+    let text = "Group billing committed offset 4 of orders-0 with OffsetCommit, outside the transaction. \
+                Transaction tx, which held `a`, never committed, but the offset stayed. In all, 4 \
+                records are missing from the output.";
+    assert_explains(&run.gives(""), cause, text);
+}
+
+#[test]
+fn an_abort_without_a_rewind_explains_a_loss_and_a_stall() {
+    let aborted = || Run::new().fetch(0).transaction("tx", ("ab", 0), Some(2), false);
+    let start = "Transaction tx, which held `a`, was aborted. The consumer did not fetch offset 0 of orders-0 again";
+    let run = aborted().transaction("tx", ("cd", 3), Some(4), true);
+    let text = format!(
+        "{start}, and group billing went on to commit offset 4. In all, 2 records are missing from the output."
+    );
+    assert_explains(&run.gives("___cd"), "abort-without-redo", &text);
+
+    let stalled = |run: Run| run.recording("", |it| it.end = End::Stalled);
+    let text = format!("{start}. In all, 4 records are missing from the output.");
+    assert_explains(&stalled(aborted()), "abort-without-redo", &text);
+    assert_eq!(stalled(aborted().fetch(0)).explain().unwrap().cause, Cause::Stall);
+}
+
+#[test]
+fn duplicates_in_transactions_have_three_further_causes() {
+    let first = |offset| Run::new().fetch(0).transaction("tx", ("abcd", 0), Some(offset), true);
+    let run = first(4).without_response().transaction("tx", ("abcd", 5), Some(4), true);
+    let text = "The EndTxn of transaction tx got no response, but the transaction committed. The program \
+                did the work again in a new transaction, so `a` is at offsets 0 and 5 of invoices-0.";
+    assert_explains(&run.gives("abcd_abcd"), "redo-after-commit", text);
+
+    let run = first(3).crash().fetch(3).transaction("tx", ("d", 5), Some(3), true);
+    let text = "Transaction tx wrote the output for offset 3 of orders-0, but committed offset 3. The \
+                program fetched offset 3 of orders-0 again, so `d` is at offsets 3 and 5 of invoices-0.";
+    assert_explains(&run.gives("abcd_d"), "commit-behind", text);
+
+    let run = Run::new().fetch(0).program(json!("frozen")).fetch(0);
+    let run = run.transaction("new", ("abcd", 0), Some(4), true).program(json!("thawed"));
+    let text = "While one instance was frozen, another took over and also fetched offsets 0 to 3 of \
+                orders-0. They use different transactional ids, new and old, and neither was fenced. \
+                Both committed, so `a` is at offsets 0 and 5 of invoices-0.";
+    let run = run.transaction("old", ("abcd", 5), Some(4), true);
+    assert_explains(&run.gives("abcd_abcd"), "unfenced-zombie", text);
+}
+
+#[test]
+fn a_reset_to_the_end_is_not_blamed_on_the_commit_after_it() {
+    let run = half_done().crash().input("OffsetFetch", None).input("ListOffsets", Some(4)).fetch(4);
+    let text = "Group billing had no committed offset for orders-0, so the consumer reset its position \
+                to offset 4. The output for offsets 2 and 3 was never written.";
+    assert_explains(&run.commit(4).gives("ab"), "reset-to-latest", text);
+}
+
+#[test]
+fn unfinished_runs_say_what_the_client_did_last() {
+    let run = half_done().with(transactional("tx")).produce("cd", 2).with(transactional("tx"));
+    let open =
+        run.failing("INVALID_RECORD").recording("", |it| it.open_transactions.push("tx".into()));
+    let text = "Transaction tx was neither committed nor aborted after its Produce to broker 1 failed with \
+                INVALID_RECORD. Until it times out, read_committed consumers of invoices-0 stop at offset 0.";
+    assert_explains(&open, "open-transaction", text);
+
+    let failed = || half_done().commit(2).failing("NOT_COORDINATOR");
+    let start = "No progress, with 2 records missing from invoices (c and d). The last failure: \
+                 OffsetCommit to broker 1 failed with NOT_COORDINATOR.";
+    let run = failed().request("Heartbeat", json!({})).program(json!("stopped")).commit(2);
+    let text = format!(
+        "{start} The last request that did work was Produce, 0.0 s into the run. After that, it sent only Heartbeat and OffsetCommit."
+    );
+    assert_explains(&run.recording("ab", |it| it.end = End::Stalled), "stall", &text);
+
+    let run = failed().program(json!({"exited": {"status": 1}}));
+    let text =
+        format!("{start} The program exited with an error 1 time, and was not restarted again.");
+    assert_explains(&run.recording("ab", |it| it.end = End::KeptFailing), "crash-loop", &text);
+
+    let mut check = CheckResult::default();
+    check.output = "3 rows\u{1b}".into();
+    let run = half_done().produce("cd", 2).commit(4).crash();
+    let text = "The check failed (3 rows\\u{1b}). Before the crash, group billing last committed offset 4 of orders-0.";
+    assert_explains(&run.recording("abcd", |it| it.check = Some(check)), "check-failed", text);
+}
+
+#[test]
+fn no_cause_is_claimed_without_evidence() {
+    let explanation = half_done().gives("ab").explain().unwrap();
+    let text = "2 records lost from invoices (c and d). The requests do not show the cause.";
+    assert_eq!((explanation.to_string().as_str(), explanation.cause.is_known()), (text, false));
+
+    let incomplete = Recording { dropped_entries: 7, ..half_done().commit(4).crash().gives("ab") };
+    let explanation = incomplete.explain().unwrap();
+    assert_eq!(explanation.cause.to_string(), "unexplained-lost");
+    assert!(explanation.text.ends_with("The journal lacks 7 entries, so no cause was derived."));
+}

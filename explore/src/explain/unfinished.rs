@@ -1,0 +1,189 @@
+//! Describes open transactions, stalls, failed checks, and runs that match no rule.
+
+use std::time::Duration;
+
+use scenarios::output::{End, Violation, ViolationKind, count, listed};
+use testkit::model::journal::{Applied, Delivery, Event, ProgramChange};
+
+use super::history::{Call, History};
+use super::{Cause, MAX_TRIED_RECORDS, Match};
+
+/// Requests that say nothing about a program's work, unless they fail.
+const HOUSEKEEPING: [&str; 4] =
+    ["ApiVersions", "Metadata", "FindCoordinator", "GetTelemetrySubscriptions"];
+
+/// The last request that failed, other than a poll that was waiting when its client left.
+fn last_failure<'a>(history: &History<'a>) -> Option<Call<'a>> {
+    let has_failed = |call: &Call<'_>| !call.errors.is_empty() || call.delivery == Delivery::Closed;
+    let calls = history.calls.iter().copied();
+    calls
+        .filter(|call| call.api != "ApiVersions")
+        .rfind(|call| has_failed(call) || !call.faults.is_empty() && !call.succeeded())
+}
+
+fn describe(call: Call<'_>) -> String {
+    format!("{} to {} {}", call.api, call.broker(), call.outcome())
+}
+
+fn sentence(violation: &Violation) -> String {
+    let phrase = violation.to_string();
+    let mut letters = phrase.chars();
+    letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).chain(['.']).collect()
+}
+
+pub(super) fn open_transaction(history: &History<'_>, violation: &Violation) -> Option<Match> {
+    let id = violation.detail.split(", ").next()?;
+    let own =
+        || history.calls.iter().copied().filter(|it| it.transactional_id.as_deref() == Some(id));
+    let ended = own().rfind(|it| it.api == "EndTxn" && it.applied == Applied::Yes);
+    let since = ended.map_or(Duration::ZERO, Call::ended);
+    let written = history.parts("Produce").find(|it| {
+        it.call.transactional_id.as_deref() == Some(id)
+            && it.partition.applied
+            && it.call.started() >= since
+    });
+    let failure = own().rfind(|it| it.started() >= since && !it.succeeded());
+    let mut text = format!("Transaction {id} was neither committed nor aborted");
+    text += &failure.map_or(".".to_owned(), |it| format!(" after its {}.", describe(it)));
+    if let Some(batch) = written {
+        text += &format!(
+            " Until it times out, read_committed consumers of {batch} stop at offset {}.",
+            batch.offset()
+        );
+    }
+    let calls = [written.map(|it| it.call), failure, own().next_back()];
+    Some(Match {
+        cause: Cause::OpenTransaction,
+        title: "A transaction is left open",
+        text,
+        remedy: Some("Abort the transaction on every error path, or exit with an error."),
+        evidence: calls.into_iter().flatten().map(|call| call.position).collect(),
+    })
+}
+
+pub(super) fn no_progress(history: &History<'_>, violation: &Violation) -> Match {
+    let failure = last_failure(history);
+    let mut evidence: Vec<usize> = failure.iter().map(|call| call.position).collect();
+    let mut text = sentence(violation);
+    if let Some(failure) = failure {
+        let is_same =
+            |it: &Call<'_>| it.errors == failure.errors && it.delivery == failure.delivery;
+        text += &match history.requests(&failure.api).filter(is_same).count() {
+            1 => format!(" The last failure: {}.", describe(failure)),
+            times => format!(" The last failure, seen {times} times: {}.", describe(failure)),
+        };
+    }
+    if history.recording.comparison.end == End::KeptFailing {
+        let is_exit = |change| matches!(change, ProgramChange::Exited { .. });
+        let exits = history.interruptions.iter().filter(|it| is_exit(it.change));
+        evidence.extend(exits.clone().map(|it| it.position));
+        text += &format!(
+            " The program exited with an error {}, and was not restarted again.",
+            count(exits.count(), "time")
+        );
+        return Match {
+            cause: Cause::CrashLoop,
+            title: "The program fails after every restart",
+            text,
+            remedy: Some(
+                "Look in the program's output for the error that a restart does not clear.",
+            ),
+            evidence,
+        };
+    }
+    // Whatever follows SIGTERM is the shutdown, not the stall.
+    let stopped = history.recording.journal.iter().rfind(|entry| {
+        matches!(entry.event, Event::Program { change: ProgramChange::Stopped, .. })
+    });
+    let until = stopped.map_or(Duration::MAX, |entry| entry.at());
+    let calls = || history.calls.iter().copied().filter(|call| call.started() < until);
+    let is_work = |call: &Call<'_>| !call.is_idle() && !HOUSEKEEPING.contains(&call.api.as_str());
+    match calls().rfind(|call| is_work(call) && call.succeeded()) {
+        Some(last) => {
+            evidence.push(last.position);
+            let mut later: Vec<&str> = (calls().filter(|it| it.started() > last.started()))
+                .map(|it| it.request.api.as_str())
+                .collect();
+            later.sort_unstable();
+            later.dedup();
+            text += &format!(
+                " The last request that did work was {}, {:.1} s into the run.",
+                last.api,
+                last.started().as_secs_f64()
+            );
+            text += &match later[..] {
+                [] => " It sent no other kind of request after that.".to_owned(),
+                _ => format!(" After that, it sent only {}.", listed(later)),
+            };
+        }
+        None => text += " None of its requests did any work.",
+    }
+    Match {
+        cause: Cause::Stall,
+        title: "The program does not recover",
+        text,
+        remedy: Some(
+            "Retry after this failure, or exit with an error so that the program is restarted.",
+        ),
+        evidence,
+    }
+}
+
+/// The journal does not show effects outside Kafka, so this gives the facts that usually matter.
+pub(super) fn failed_check(history: &History<'_>, violation: &Violation) -> Match {
+    let (facts, evidence) = consumer_facts(history);
+    Match {
+        cause: Cause::CheckFailed,
+        title: "The check fails",
+        text: format!("{}{facts}", sentence(violation)),
+        remedy: (!history.deliveries(None).is_empty()).then_some(
+            "If effects are repeated, make them idempotent, or store the offset with them in one \
+             transaction. If they are missing, commit offsets only after them.",
+        ),
+        evidence,
+    }
+}
+
+/// Sentences on the commit before the first interruption, and on input that was fetched twice.
+fn consumer_facts(history: &History<'_>) -> (String, Vec<usize>) {
+    let (mut text, mut evidence) = (String::new(), Vec::new());
+    if let Some(interruption) = history.interruptions.first() {
+        evidence.push(interruption.position);
+        if let Some(commit) = history.commit_before(None, interruption.at) {
+            let (group, offset) = (commit.group(), commit.offset());
+            text += &format!(
+                " Before {interruption}, group {group} last committed offset {offset} of {commit}."
+            );
+            evidence.push(commit.call.position);
+        }
+    }
+    if let Some(redelivery) = history.redelivery(None, Duration::ZERO) {
+        text += &format!(" The consumer fetched {redelivery} twice.");
+        evidence.extend([redelivery.first.call.position, redelivery.second.call.position]);
+    }
+    (text, evidence)
+}
+
+pub(super) fn unexplained(history: &History<'_>, violation: &Violation) -> Match {
+    let (facts, mut evidence) = consumer_facts(history);
+    let mut text = sentence(violation) + &facts;
+    if let Some(failure) = history.calls.iter().find(|it| !it.faults.is_empty() && !it.succeeded())
+    {
+        text += &format!(" Its {}.", describe(*failure));
+        evidence.push(failure.position);
+    }
+    text += &match history.recording.dropped_entries {
+        0 => " The requests do not show the cause.".to_owned(),
+        dropped => format!(" The journal lacks {dropped} entries, so no cause was derived."),
+    };
+    let records = violation.records.iter().take(MAX_TRIED_RECORDS);
+    evidence.extend(records.flat_map(|it| history.attempts(&it.record)).map(|it| it.call.position));
+    let title = match violation.kind {
+        ViolationKind::Lost => "Records are lost",
+        ViolationKind::Duplicated => "Records are duplicated",
+        ViolationKind::Reordered => "Records are reordered",
+        ViolationKind::Unexpected => "The output has unexpected records",
+        _ => "The program does not finish its work",
+    };
+    Match { cause: Cause::Unexplained(violation.kind), title, text, remedy: None, evidence }
+}

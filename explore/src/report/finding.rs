@@ -1,0 +1,126 @@
+//! The section of one finding.
+
+use maud::{Markup, html};
+use scenarios::file::{Instance, printable};
+use scenarios::output::{Difference, Violation, ViolationKind, count, listed};
+
+use super::timeline;
+use crate::summary::Finding;
+
+/// Further differing records of a violation are only counted.
+const MAX_RECORDS: usize = 50;
+
+pub(super) fn render(finding: &Finding) -> Markup {
+    let Finding { number, explanation, run, .. } = finding;
+    let violations = run.output.iter().flat_map(|output| &output.comparison.violations);
+    let recording = finding.file_name.replace(".yaml", ".json");
+    html! {
+        section id={ "finding-" (number) } {
+            h2 { span.danger { "Finding " (number) ": " } (explanation.title) }
+            p.explanation { (explanation.text) }
+            @if let Some(remedy) = &explanation.remedy { p.remedy { (remedy) } }
+            dl {
+                dt { @if finding.faults.len() == 1 { "Fault" } @else { "Faults" } }
+                dd {
+                    @if finding.faults.is_empty() { "None: it also fails without faults" }
+                    ul.phrases.bare { @for fault in &finding.faults { li { (fault) } } }
+                }
+                dt { "Reproduces" }
+                dd {
+                    @if finding.reruns == 0 {
+                        "Unknown: it was not run again"
+                    } @else {
+                        "In " (finding.reproduced) " of " (count(finding.reruns, "further run"))
+                    }
+                }
+                dt { "Replay" }
+                dd { pre.command { (finding.replay) } }
+                dt { "Files" }
+                dd {
+                    a href=(finding.file_name) { (finding.file_name) } " (scenario), "
+                    a href=(recording) { (recording) } " (journal)"
+                }
+            }
+            @if !finding.same_cause.is_empty() {
+                details {
+                    summary { (count(finding.same_cause.len(), "other plan")) " with this cause" }
+                    ul.phrases { @for plan in &finding.same_cause { li { (plan) } } }
+                }
+            }
+            @for violation in violations { (differences(violation)) }
+            h3 { "Timeline" }
+            (timeline::render(&run.journal, &explanation.evidence, run.dropped_entries))
+            h3 { "The program's output" }
+            @for (index, instance) in run.instances.iter().enumerate() { (output(index + 1, instance)) }
+        }
+    }
+}
+
+fn differences(violation: &Violation) -> Markup {
+    let heading = match violation.kind {
+        ViolationKind::Lost => "Lost records",
+        ViolationKind::Duplicated => "Duplicated records",
+        ViolationKind::Reordered => "Reordered records, in pairs as they should be",
+        ViolationKind::Unexpected => "Unexpected records",
+        _ => "Missing records",
+    };
+    let has_keys = violation.records.iter().any(|it| it.record.key.is_some());
+    html! {
+        @if !violation.records.is_empty() {
+            h3 { (heading) }
+            div.scrolls tabindex="0" role="region" aria-label=(heading) {
+                table {
+                    thead {
+                        tr { th { "Topic" } @if has_keys { th { "Key" } } th { "Id" } th.number { "Expected" } th { "Found" } }
+                    }
+                    tbody { @for it in violation.records.iter().take(MAX_RECORDS) { (row(it, has_keys)) } }
+                }
+            }
+            @if violation.records.len() > MAX_RECORDS {
+                p.muted { "And " (violation.records.len() - MAX_RECORDS) " more." }
+            }
+        }
+        @if violation.kind != ViolationKind::OpenTransaction && !violation.detail.is_empty() {
+            h3 { "The check's output" }
+            (text(&violation.detail))
+        }
+    }
+}
+
+fn row(difference: &Difference, has_keys: bool) -> Markup {
+    let Difference { record, expected, found, .. } = difference;
+    let locations = found
+        .iter()
+        .map(|(partition, offset)| format!("offset {offset} of {}-{partition}", record.topic));
+    html! {
+        tr {
+            td { (record.topic) }
+            @if has_keys { td { code { (record.key.as_deref().unwrap_or_default()) } } }
+            td { code { (record.id) } }
+            td.number { (expected) }
+            td { (found.len()) @if !found.is_empty() { span.muted { ", at " (listed(locations)) } } }
+        }
+    }
+}
+
+fn output(number: usize, instance: &Instance) -> Markup {
+    let end = match instance.status.and_then(|status| status.code()) {
+        _ if instance.was_killed => "killed".to_owned(),
+        _ if instance.was_stopped => "stopped at the end".to_owned(),
+        Some(code) => format!("exited with status {code}"),
+        None => "ended by a signal".to_owned(),
+    };
+    let title = format!("Start {number} ({}), {end}", instance.name);
+    html! {
+        @if instance.output.trim().is_empty() {
+            p.muted { (title) ": no output" }
+        } @else {
+            details { summary { (title) } (text(&instance.output)) }
+        }
+    }
+}
+
+/// Shows a program's output with its control characters escaped.
+fn text(output: &str) -> Markup {
+    html! { pre { @for line in output.lines() { (printable(&line.replace('\t', "    "))) "\n" } } }
+}
