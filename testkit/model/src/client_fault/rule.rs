@@ -89,7 +89,7 @@ impl ClientFault {
     }
 
     /// The same fault with Kafka's spelling of its API and error.
-    pub(super) fn canonical(&self) -> Self {
+    pub(crate) fn canonical(&self) -> Self {
         let api = self.api.as_deref().and_then(|name| parse_api(name).ok());
         let error = self.error.as_deref().and_then(|name| parse_error(name).ok());
         Self {

@@ -3,7 +3,7 @@
 use anyhow::{Context, ensure};
 use protocol::messages::FetchResponse;
 use protocol::messages::fetch_response::PartitionData;
-use protocol::{ErrorCode, ResponseBody, Uuid};
+use protocol::{ApiKey, ErrorCode, ResponseBody, Uuid};
 use testkit_client::{
     Aborted, error_name, fetch_partition, fetch_request, intact_batches, metadata_request,
 };
@@ -135,7 +135,8 @@ impl Run<'_> {
         topic_id: Option<Uuid>,
         offset: i64,
     ) -> Result<Sent> {
-        let version = consume.version.unwrap_or(FETCH_BY_NAME);
+        let version =
+            consume.version.unwrap_or_else(|| self.negotiate(node, ApiKey::Fetch, FETCH_BY_NAME));
         let mut request = fetch_request(&consume.topic, consume.partition, offset);
         request.rack_id = consume.rack.clone().unwrap_or_default();
         request.isolation_level = i8::from(consume.read_committed);

@@ -2,12 +2,15 @@
 
 use std::time::Duration;
 
+use protocol::ApiKey;
+use testkit_client::CLIENT_ID;
+
 use super::{Engine, Run, outcome};
 use crate::action::{Cut, Intercept, Release, Slow};
 use crate::driver::{LinkEffect, LinkFault};
 use crate::error::{Error, Result};
 use crate::text::{count, quote, suggestion};
-use crate::{ClientFault, Outcome, Target};
+use crate::{ClientFault, NodeId, Outcome, Target};
 
 impl Engine {
     /// Returns the ids of the fault with this name or id, whether or not it is still active.
@@ -81,7 +84,25 @@ impl Run<'_> {
         node.map(|node| self.broker(node)).transpose()?;
         let resolved = ClientFault { node: node.map(Target::Node), ..fault.clone() };
         let id = self.driver.add_client_fault(&resolved)?;
+        if fault.version.is_some() {
+            self.engine.injected().version_limits.insert(id, resolved.canonical());
+        }
         Ok(Outcome { node, ..self.injected(&fault.name, vec![id]) })
+    }
+
+    /// The version of `api` that the engine's client would negotiate with `node`, if it has
+    /// versions up to `highest`.
+    pub(super) fn negotiate(&mut self, node: NodeId, api: ApiKey, highest: i16) -> i16 {
+        let mut limits = self.engine.injected().version_limits.clone();
+        limits.retain(|id, fault| {
+            fault.api.as_deref() == Some(api.name())
+                && fault.node.as_ref().is_none_or(|it| *it == Target::Node(node))
+                && fault.client_id.as_deref().is_none_or(|it| it == CLIENT_ID)
+                && self.driver.hits(*id).is_some()
+        });
+        // Without the API there is no version to fall back to, and the broker rejects the request.
+        let versions = limits.values().filter_map(|fault| fault.version.filter(|it| *it >= 0));
+        versions.fold(highest, i16::min)
     }
 
     fn check_unused(&mut self, name: &Option<String>) -> Result<()> {

@@ -105,6 +105,8 @@ struct Injected {
     wiped: BTreeSet<NodeId>,
     /// Brokers that are not at their original address.
     moved: BTreeSet<NodeId>,
+    /// The `max-version` faults by id, including removed ones.
+    version_limits: BTreeMap<u64, crate::ClientFault>,
     /// The replicas of each partition that `corrupt-records` has damaged.
     corrupted: BTreeMap<(String, i32), BTreeSet<NodeId>>,
     uncommitted: Vec<consumer_view::Uncommitted>,

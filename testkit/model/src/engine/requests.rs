@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use anyhow::Context;
-use protocol::{ErrorCode, RequestBody, ResponseBody};
+use protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody};
 use testkit_client::{
     delete_records_request, delete_topics_request, elect_leaders_request, epoch_end_request,
     list_offsets_request, metadata_request, reassignment_request, responses,
@@ -98,7 +98,9 @@ impl Run<'_> {
             OffsetSpec::Timestamp(timestamp) => timestamp,
         };
         let body = list_offsets_request(topic, index, lookup.leader_epoch.unwrap_or(-1), timestamp);
-        let version = lookup.version.unwrap_or(LIST_OFFSETS_VERSION);
+        let version = lookup
+            .version
+            .unwrap_or_else(|| self.negotiate(node, ApiKey::ListOffsets, LIST_OFFSETS_VERSION));
         let (code, offset) =
             responses::of_list_offsets(self.request(node, version, body.into())?)?;
         let failed = expect_error(&lookup.error, code)?;

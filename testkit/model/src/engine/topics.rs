@@ -6,7 +6,7 @@ use std::time::Duration;
 use protocol::messages::DescribeConfigsRequest;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::records::BatchBuilder;
-use protocol::{ErrorCode, Offset, RequestBody, ResponseBody};
+use protocol::{ApiKey, ErrorCode, Offset, RequestBody, ResponseBody};
 use testkit_client::{
     create_topic_request, metadata_request, produce_request, responses, set_config_request,
 };
@@ -287,6 +287,7 @@ impl Run<'_> {
         let mut request = produce_request(&produce.topic, produce.partition, acks, batch, timeout);
         request.transactional_id.clone_from(&produce.transaction);
         let body: RequestBody = request.into();
+        let version = self.negotiate(node, ApiKey::Produce, version);
         Ok(Request { node, is_client: true, version, body, timeout: timeout + RESPONSE_MARGIN })
     }
 
