@@ -15,6 +15,7 @@ mod compat;
 mod completions;
 mod connection;
 mod describe;
+mod explore;
 mod health;
 mod history_file;
 mod lab;
@@ -51,6 +52,8 @@ struct Arguments {
 enum Command {
     /// Run a local cluster until Ctrl-C (the default command)
     Up(up::UpArguments),
+    /// Find the failure that breaks an application, and explain it.
+    Explore(explore::ExploreArguments),
     /// Watch, break and rewind a simulated cluster in a browser.
     Lab(lab::LabArguments),
     /// Run a single node from a Kafka properties file.
@@ -84,13 +87,14 @@ fn command() -> clap::Command {
     Arguments::command().subcommands(Invocation::subcommands().map(Invocation::command))
 }
 
-fn run() -> anyhow::Result<()> {
+fn run() -> anyhow::Result<ExitCode> {
     settings::reject_split_secrets(std::env::args_os())?;
     let arguments = Arguments::from_arg_matches(&command().get_matches())?;
     // These commands supervise nodes or hold a connection to each.
     if let None
     | Some(
         Command::Up(_)
+        | Command::Explore(_)
         | Command::Lab(_)
         | Command::Serve(_)
         | Command::Check(_)
@@ -102,6 +106,7 @@ fn run() -> anyhow::Result<()> {
     match arguments.command {
         None => up::run(&arguments.up),
         Some(Command::Up(arguments)) => up::run(&arguments),
+        Some(Command::Explore(arguments)) => return Ok(explore::run(&arguments)),
         Some(Command::Lab(arguments)) => lab::run(&arguments),
         Some(Command::Serve(arguments)) => serve::run(&arguments),
         Some(Command::Health(arguments)) => health::run(&arguments),
@@ -115,7 +120,8 @@ fn run() -> anyhow::Result<()> {
         Some(Command::Lesson(command)) => lesson::run(&command),
         Some(Command::Sim(arguments)) => sim::run(&arguments),
         Some(Command::Completions(arguments)) => completions::run(&arguments, command()),
-    }
+    }?;
+    Ok(ExitCode::SUCCESS)
 }
 
 fn main() -> ExitCode {
@@ -123,7 +129,7 @@ fn main() -> ExitCode {
         return code;
     }
     match run() {
-        Ok(()) => ExitCode::SUCCESS,
+        Ok(code) => code,
         Err(error) => {
             eprintln!("highwater: {}", testkit::real::error_chain(&*error));
             ExitCode::FAILURE

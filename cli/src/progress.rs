@@ -1,5 +1,6 @@
-//! Reports on standard error what a slow action is waiting for.
+//! Reports on standard error what a slow action is waiting for, and how far a long command has come.
 
+use std::io::{self, IsTerminal, Write};
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 
@@ -32,4 +33,34 @@ pub fn report(current: impl Fn() -> Option<Progress> + Send + 'static) -> Sender
         }
     });
     running
+}
+
+/// A line that is rewritten in place. Nothing is written unless standard error is a terminal.
+#[derive(Debug, Default)]
+pub struct StatusLine {
+    shown: String,
+}
+
+impl StatusLine {
+    /// Replaces the line's text.
+    pub fn show(&mut self, text: &str) {
+        let is_dumb = || std::env::var_os("TERM").is_some_and(|name| name == "dumb");
+        if text != self.shown && io::stderr().is_terminal() && !is_dumb() {
+            // Wrapping is turned off meanwhile, because only the cursor's row can be erased.
+            let line = format!("\r\x1b[K\x1b[?7l{text}\x1b[?7h");
+            let _ = io::stderr().write_all(line.as_bytes());
+            text.clone_into(&mut self.shown);
+        }
+    }
+
+    /// Erases the line, so that other output can take its place.
+    pub fn clear(&mut self) {
+        self.show("");
+    }
+}
+
+impl Drop for StatusLine {
+    fn drop(&mut self) {
+        self.clear();
+    }
 }

@@ -1,7 +1,7 @@
 //! `highwater scenario`: lists, creates and runs scenarios. A mistake in a file or a failed scenario
 //! exits with status 1.
 
-mod junit;
+pub mod junit;
 mod new;
 mod run;
 mod select;

@@ -1,9 +1,20 @@
 //! Shutdown on SIGINT, SIGTERM and the end of standard input.
 
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
+use std::time::Duration;
 
 use tokio::signal::unix::{SignalKind, signal};
+
+/// After a signal, a run gets this long to stop its command and remove its cluster. If the process
+/// then exits, they end by themselves.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
+/// The shell's status for a command that Ctrl-C ended.
+const INTERRUPTED_STATUS: i32 = 130;
+
+/// Whether a signal has arrived since [`catch_interruptions`].
+pub static INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
 /// Installs the handlers immediately, and returns a future that resolves on the first signal.
 pub fn shutdown() -> io::Result<impl Future<Output = ()>> {
@@ -50,4 +61,25 @@ pub fn shutdown_channel(while_stdin: bool) -> io::Result<mpsc::Receiver<()>> {
         let _ = sender.send(());
     });
     Ok(receiver)
+}
+
+/// Makes SIGINT and SIGTERM set [`INTERRUPTED`], so that runs can end and their destructors run.
+pub fn catch_interruptions() -> io::Result<()> {
+    let signalled = shutdown_channel(false)?;
+    std::thread::spawn(move || {
+        if signalled.recv().is_ok() {
+            INTERRUPTED.store(true, Ordering::SeqCst);
+            std::thread::sleep(CLEANUP_TIMEOUT);
+            exit_if_interrupted();
+        }
+    });
+    Ok(())
+}
+
+/// Ends the process if [`INTERRUPTED`] is set.
+pub fn exit_if_interrupted() {
+    if INTERRUPTED.load(Ordering::SeqCst) {
+        eprintln!("highwater: interrupted");
+        std::process::exit(INTERRUPTED_STATUS)
+    }
 }

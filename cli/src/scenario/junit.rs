@@ -1,35 +1,36 @@
-//! The results of `scenario run`, and their JUnit XML form.
+//! The results of `scenario run` and `explore`, and their JUnit XML form.
 
+use std::fmt::Display;
 use std::io::{self, Write};
 use std::time::Duration;
 
 use quick_xml::Writer;
 use quick_xml::events::{BytesDecl, BytesText, Event};
 use scenarios::file::{Report, Verdict};
-use testkit::model::BackendKind;
 
 /// The result of one scenario.
 #[derive(Debug)]
-pub(super) struct Case {
-    pub(super) label: String,
-    pub(super) report: Report,
-    pub(super) time: Duration,
+pub(crate) struct Case {
+    pub(crate) label: String,
+    pub(crate) report: Report,
+    pub(crate) time: Duration,
 }
 
 impl Case {
     /// A scenario that did not run.
-    pub(super) fn not_run(label: &str, verdict: Verdict, reason: &str) -> Self {
+    pub(crate) fn not_run(label: &str, verdict: Verdict, reason: &str) -> Self {
         let report = Report::not_run(verdict, reason);
         Self { label: label.to_owned(), report, time: Duration::ZERO }
     }
 }
 
-pub(super) fn count(cases: &[Case], verdict: Verdict) -> usize {
+pub(crate) fn count(cases: &[Case], verdict: Verdict) -> usize {
     cases.iter().filter(|case| case.report.verdict == verdict).count()
 }
 
-pub(super) fn write(cases: &[Case], backend: BackendKind, out: &mut dyn Write) -> io::Result<()> {
-    let suite = format!("highwater.{backend}");
+/// `suite` is the backend or the command.
+pub(crate) fn write(cases: &[Case], suite: impl Display, out: &mut dyn Write) -> io::Result<()> {
+    let suite = format!("highwater.{suite}");
     let totals = [
         ("name", suite.clone()),
         ("tests", cases.len().to_string()),
@@ -99,7 +100,7 @@ mod tests {
         case.report.transcript = "]]>\0\u{ffff}".into();
         case.report.omissions = vec!["not run: <a>".into(), "not checked: b".into()];
         let mut out = Vec::new();
-        write(&[case], BackendKind::Real, &mut out).expect("writing to memory");
+        write(&[case], "real", &mut out).expect("writing to memory");
         let xml = String::from_utf8(out).expect("text");
         for expected in [
             r#"name="highwater.real" tests="1" failures="1" errors="0" skipped="0""#,

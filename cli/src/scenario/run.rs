@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -21,15 +21,7 @@ use super::select::{Readiness, Runnable, Selected, has_yaml_extension, select};
 use crate::bugs::BugArgument;
 use crate::progress;
 use crate::run_files::RunFiles;
-use crate::signals;
-
-/// After a signal, a run gets this long to stop its command and remove its cluster. If the process
-/// then exits, they end by themselves.
-const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
-/// The shell's status for a command that Ctrl-C ended.
-const INTERRUPTED_STATUS: i32 = 130;
-
-static INTERRUPTED: AtomicBool = AtomicBool::new(false);
+use crate::signals::{self, INTERRUPTED};
 
 /// Options of `scenario run`.
 #[derive(Debug, Args)]
@@ -121,9 +113,7 @@ pub(super) fn run(arguments: &RunArguments, out: &mut dyn Write) -> Result<()> {
         junit::write(&cases, plan.backend, &mut BufWriter::new(file))
             .context("cannot write the JUnit report")?;
     }
-    if INTERRUPTED.load(Ordering::SeqCst) {
-        exit_interrupted();
-    }
+    signals::exit_if_interrupted();
     result
 }
 
@@ -202,7 +192,7 @@ fn run_all(
     let has_file =
         selected.iter().any(|it| matches!(it.state, Readiness::Ready(Runnable::File(_))));
     if has_file && plan.backend != BackendKind::Simulated {
-        catch_signals()?;
+        signals::catch_interruptions()?;
     }
     let is_alone = matches!(selected, [Selected { state: Readiness::Ready(_), .. }]);
     let streams = is_alone || is_verbose;
@@ -331,24 +321,6 @@ fn run_in_real_time(
     let _reporter =
         progress::report(move || engine.in_progress().pop().filter(|it| !is_slow_by_design(it)));
     runnable.report(cluster, options, listener)
-}
-
-/// Turns SIGINT and SIGTERM into a failure of the current step, so that destructors run.
-fn catch_signals() -> Result<()> {
-    let signalled = signals::shutdown_channel(false)?;
-    std::thread::spawn(move || {
-        if signalled.recv().is_ok() {
-            INTERRUPTED.store(true, Ordering::SeqCst);
-            std::thread::sleep(CLEANUP_TIMEOUT);
-            exit_interrupted();
-        }
-    });
-    Ok(())
-}
-
-fn exit_interrupted() -> ! {
-    eprintln!("highwater: interrupted");
-    std::process::exit(INTERRUPTED_STATUS)
 }
 
 #[cfg(test)]

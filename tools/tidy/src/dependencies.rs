@@ -15,7 +15,7 @@ const CRATE_LAYERS: &[&[&str]] = &[
     &["testkit/sim", "testkit/cluster"],
     &["testkit"],
     &["scenarios"],
-    &["lab"],
+    &["explore", "lab"],
     &["cli", "bench"],
 ];
 

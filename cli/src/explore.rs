@@ -1,0 +1,190 @@
+//! `highwater explore`: searches for the faults that break a program.
+//!
+//! It exits with 0 for no finding, 1 for findings, and 2 if it could not reach a verdict.
+
+mod formats;
+mod terminal;
+
+use std::ffi::OsString;
+use std::fs::File;
+use std::io::{BufWriter, Write};
+use std::num::{NonZeroU16, NonZeroU32, NonZeroUsize};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+use explore::{Options, Summary};
+use scenarios::file::ScenarioFile;
+use scenarios::output::{Guarantee, Identity};
+use serde_json::json;
+use testkit::model::BackendKind;
+use testkit::real::{Cluster, error_chain};
+
+use self::terminal::Terminal;
+use crate::output::Stdout;
+use crate::scenario::{has_yaml_extension, junit, read_file};
+use crate::signals;
+
+const NO_VERDICT: u8 = 2;
+const MAX_JOBS: usize = 64;
+const AFTER_HELP: &str = "\
+COMMAND finds the brokers in HIGHWATER_BOOTSTRAP, in KAFKA_BOOTSTRAP_SERVERS, or in an argument that
+contains {bootstrap}. It may be a job that exits, or a service, which is stopped once it is idle.
+
+Exit status: 0 for no finding, 1 for findings, 2 if there is no verdict.
+
+Examples:
+  highwater explore -- ./producer
+  highwater explore copier.yaml --guarantee exactly-once -- python app.py";
+
+/// Options of `explore`.
+#[derive(Debug, Args)]
+#[command(after_help = AFTER_HELP)]
+pub struct ExploreArguments {
+    /// A scenario file with the cluster, the topics and the program's input. The default is a fast
+    /// cluster that creates topics on demand.
+    file: Option<PathBuf>,
+    /// What the program promises: at-least-once or exactly-once.
+    #[arg(long, default_value_t)]
+    guarantee: Guarantee,
+    /// What identifies an output record: value, key, header:NAME or a JSON pointer such as /order/id.
+    #[arg(long, default_value_t)]
+    id: Identity,
+    /// A shell command that checks the effects outside Kafka after each run, and exits with 0 if
+    /// they are right.
+    #[arg(long, value_name = "COMMAND")]
+    check: Option<String>,
+    /// A shell command that removes the effects outside Kafka before each run.
+    #[arg(long, value_name = "COMMAND")]
+    reset: Option<String>,
+    /// The first broker's port, for a program that always connects to the same one.
+    #[arg(long)]
+    port: Option<NonZeroU16>,
+    /// Run this many plans, not counting shrinking and reruns.
+    #[arg(long, value_name = "COUNT")]
+    runs: Option<NonZeroUsize>,
+    /// Start no plan after this time. The default is 90, or no limit with --runs.
+    #[arg(long)]
+    seconds: Option<NonZeroU32>,
+    /// Stop after this many findings.
+    #[arg(long, value_name = "COUNT")]
+    max_findings: Option<NonZeroUsize>,
+    /// Runs at a time. The default is two per core up to 8, or one with --port, --check or --reset.
+    #[arg(long, value_name = "COUNT")]
+    jobs: Option<NonZeroUsize>,
+    /// Random seed for the combinations of faults.
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+    /// Also try unclean elections, in which Kafka loses acknowledged records.
+    #[arg(long)]
+    unclean_elections: bool,
+    /// Also try power loss, in which Kafka loses records that it has not synced.
+    #[arg(long)]
+    power_loss: bool,
+    /// The longest time that COMMAND may keep working in one run.
+    #[arg(long, value_name = "SECONDS", default_value = "60")]
+    command_timeout: NonZeroU32,
+    /// The directory for the findings and report.html. Earlier findings move to DIR/earlier.
+    #[arg(long, value_name = "DIR", default_value = "findings")]
+    out: PathBuf,
+    /// Print the result as JSON, and everything else on standard error.
+    #[arg(long)]
+    json: bool,
+    /// Write each plan's result to FILE as JUnit XML.
+    #[arg(long, value_name = "FILE")]
+    junit: Option<PathBuf>,
+    /// Print each plan's result.
+    #[arg(long)]
+    verbose: bool,
+    /// The program and its arguments.
+    #[arg(last = true, required = true, value_name = "COMMAND")]
+    command: Vec<OsString>,
+}
+
+/// Runs the search, and returns the exit status.
+pub fn run(arguments: &ExploreArguments) -> ExitCode {
+    let result = search_with_junit(arguments);
+    if arguments.json {
+        let value = match &result {
+            Ok((summary, times)) => formats::json(summary, times, &arguments.out),
+            Err(error) => json!({"error": error_chain(&**error)}),
+        };
+        // A write error must not look like a finding.
+        let _ = writeln!(Stdout, "{value:#}");
+    }
+    signals::exit_if_interrupted();
+    match result {
+        Ok((summary, _)) if !summary.findings.is_empty() => ExitCode::FAILURE,
+        Ok((summary, _)) if summary.coverage.is_conclusive() => ExitCode::SUCCESS,
+        Ok(_) => ExitCode::from(NO_VERDICT),
+        Err(error) => {
+            eprintln!("highwater: {}", error_chain(&*error));
+            ExitCode::from(NO_VERDICT)
+        }
+    }
+}
+
+/// The summary, and when each finding was first reported.
+type Searched = (Summary, Vec<Duration>);
+
+fn search_with_junit(arguments: &ExploreArguments) -> Result<Searched> {
+    let Some(path) = &arguments.junit else { return search(arguments) };
+    ensure!(
+        !has_yaml_extension(path),
+        "output file {path:?} looks like a scenario file; choose another extension"
+    );
+    let context = || format!("cannot write {}", path.display());
+    if path.parent() == Some(&arguments.out) {
+        std::fs::create_dir_all(&arguments.out).with_context(context)?;
+    }
+    let file = File::create(path).with_context(context)?;
+    let result = search(arguments);
+    let cases = formats::cases(result.as_ref().map(|(summary, _)| summary));
+    junit::write(&cases, "explore", &mut BufWriter::new(file)).with_context(context)?;
+    result
+}
+
+fn search(arguments: &ExploreArguments) -> Result<Searched> {
+    let options = arguments.options()?;
+    signals::catch_interruptions()?;
+    let mut terminal = Terminal::new(&options, arguments.json, arguments.verbose);
+    let summary = explore::run(&options, &mut |event| terminal.on_event(event))?;
+    terminal.summarize(&summary);
+    Ok((summary, std::mem::take(&mut terminal.finding_times)))
+}
+
+fn read_input(path: &Path) -> Result<ScenarioFile> {
+    let bytes = read_file(path)?;
+    Ok(ScenarioFile::parse_for(&path.to_string_lossy(), &bytes, BackendKind::Real, true)?)
+}
+
+impl ExploreArguments {
+    fn options(&self) -> Result<Options<'static>> {
+        ensure!(
+            self.jobs.is_none_or(|jobs| jobs.get() <= MAX_JOBS),
+            "each job runs a cluster, so --jobs is at most {MAX_JOBS}"
+        );
+        let seconds = |seconds: NonZeroU32| Duration::from_secs(seconds.get().into());
+        let cluster = Cluster::builder().binary(std::env::current_exe()?);
+        let mut options = Options::new(self.command.clone(), cluster);
+        options.file = self.file.as_deref().map(read_input).transpose()?;
+        options.guarantee = self.guarantee;
+        options.id = self.id.clone();
+        options.check.clone_from(&self.check);
+        options.reset.clone_from(&self.reset);
+        options.port = self.port;
+        options.runs = self.runs;
+        options.time = self.seconds.map(seconds);
+        options.max_findings = self.max_findings;
+        options.jobs = self.jobs;
+        options.seed = self.seed;
+        options.unclean_elections = self.unclean_elections;
+        options.power_loss = self.power_loss;
+        options.command_timeout = seconds(self.command_timeout);
+        options.out.clone_from(&self.out);
+        options.interrupted = Some(&signals::INTERRUPTED);
+        Ok(options)
+    }
+}

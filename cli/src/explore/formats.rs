@@ -1,0 +1,93 @@
+//! The result of a search as JSON, and as JUnit test cases.
+
+use std::path::Path;
+use std::time::Duration;
+
+use explore::{Finding, Outcome, PlanResult, REPORT_FILE_NAME, Summary};
+use scenarios::file::Verdict;
+use serde_json::{Value, json};
+use testkit::real::error_chain;
+
+use super::terminal::{describe_coverage, describe_finding};
+use crate::scenario::junit::Case;
+
+fn seconds(time: Duration) -> f64 {
+    time.as_millis() as f64 / 1000.0
+}
+
+fn key(outcome: Outcome) -> String {
+    outcome.to_string().replace(' ', "_")
+}
+
+/// `times` has the time at which each finding was first reported.
+pub(super) fn json(summary: &Summary, times: &[Duration], out: &Path) -> Value {
+    let finding = |finding: &Finding| {
+        json!({
+            "number": finding.number,
+            "file": out.join(&finding.file_name).to_string_lossy(),
+            "kind": finding.explanation.kind,
+            "cause": finding.explanation.cause,
+            "title": finding.explanation.title,
+            "explanation": finding.explanation.to_string(),
+            "faults": finding.faults,
+            "reruns": finding.reruns,
+            "reproduced": finding.reproduced,
+            "replay": finding.replay,
+            "seconds": times.get(finding.number - 1).copied().map(seconds),
+        })
+    };
+    let plan = |plan: &PlanResult| {
+        json!({
+            "description": plan.description,
+            "category": plan.category.to_string(),
+            "outcome": key(plan.outcome),
+            "finding": plan.finding,
+            "reason": Some(&plan.reason).filter(|reason| !reason.is_empty()),
+            "seconds": seconds(plan.time),
+        })
+    };
+    let mut coverage =
+        json!({"runs": summary.coverage.runs, "end": summary.coverage.end.to_string()});
+    for outcome in Outcome::ALL {
+        coverage[key(outcome)] = summary.coverage.count(outcome).into();
+    }
+    coverage["not_checked"] = json!(summary.coverage.not_checked);
+    coverage["plans"] = summary.coverage.plans.iter().map(plan).collect();
+    json!({
+        "verdict": summary.headline(),
+        "guarantee": summary.guarantee,
+        "seed": summary.seed,
+        "seconds": seconds(summary.elapsed),
+        "observed": summary.observed,
+        "report": out.join(REPORT_FILE_NAME).to_string_lossy(),
+        "findings": summary.findings.iter().map(finding).collect::<Value>(),
+        "coverage": coverage,
+    })
+}
+
+/// One case for the search itself, which says what it covered, and one for each plan.
+pub(super) fn cases(result: Result<&Summary, &anyhow::Error>) -> Vec<Case> {
+    const LABEL: &str = "the search reaches a verdict";
+    let summary = match result {
+        Ok(summary) => summary,
+        Err(error) => return vec![Case::not_run(LABEL, Verdict::Error, &error_chain(&**error))],
+    };
+    let has_verdict = !summary.findings.is_empty() || summary.coverage.is_conclusive();
+    let verdict = if has_verdict { Verdict::Passed } else { Verdict::Error };
+    let mut search = Case::not_run(LABEL, verdict, &summary.headline());
+    search.report.transcript = describe_coverage(&summary.coverage);
+    let plan = |plan: &PlanResult| {
+        let finding = summary.findings.iter().find(|it| Some(it.number) == plan.finding);
+        let (verdict, reason) = match plan.outcome {
+            Outcome::Passed => (Verdict::Passed, String::new()),
+            Outcome::Failed => {
+                (Verdict::Failed, finding.map_or("not yet confirmed".to_owned(), describe_finding))
+            }
+            Outcome::Inconclusive => (Verdict::Skipped, format!("inconclusive: {}", plan.reason)),
+            Outcome::NotRun => (Verdict::Skipped, format!("not run: {}", summary.coverage.end)),
+            _ => (Verdict::Skipped, "not hit: the program never sent that request".to_owned()),
+        };
+        Case { time: plan.time, ..Case::not_run(&plan.description, verdict, &reason) }
+    };
+    [search].into_iter().chain(summary.coverage.plans.iter().map(plan)).collect()
+}

@@ -1,0 +1,168 @@
+//! What a search prints for people: its progress, each finding once it is confirmed, and a summary.
+
+use std::io::Write;
+use std::time::{Duration, Instant};
+
+use explore::{
+    Coverage, End, Event, Finding, Options, Outcome, PlanResult, Progress, REPORT_FILE_NAME, Start,
+    Summary, count,
+};
+use scenarios::file::printable;
+
+use crate::output::Stdout;
+use crate::progress::StatusLine;
+
+const WIDTH: usize = 100;
+const SHOWN_INCONCLUSIVE: usize = 3;
+
+/// Prints the events of one search.
+pub(super) struct Terminal<'a> {
+    options: &'a Options<'a>,
+    /// Whether standard output is reserved for JSON.
+    uses_stderr: bool,
+    is_verbose: bool,
+    status: StatusLine,
+    began: Instant,
+    /// When each finding was first reported.
+    pub(super) finding_times: Vec<Duration>,
+}
+
+/// Wraps `text` after `prefix`. It may quote the program's records, so it is escaped.
+fn paragraph(prefix: &str, text: &str) -> String {
+    let indent = " ".repeat(prefix.len());
+    let layout = textwrap::Options::new(WIDTH).initial_indent(prefix).subsequent_indent(&indent);
+    let layout = layout.word_splitter(textwrap::WordSplitter::NoHyphenation).break_words(false);
+    textwrap::fill(&printable(text), layout) + "\n"
+}
+
+impl<'a> Terminal<'a> {
+    pub(super) fn new(options: &'a Options<'a>, uses_stderr: bool, is_verbose: bool) -> Self {
+        let (status, began) = (StatusLine::default(), Instant::now());
+        Self { options, uses_stderr, is_verbose, status, began, finding_times: Vec::new() }
+    }
+
+    /// Write errors are ignored, so that a closed pipe neither leaves clusters behind nor changes the
+    /// exit status.
+    fn print(&mut self, text: &str) {
+        self.status.clear();
+        let out: &mut dyn Write =
+            if self.uses_stderr { &mut std::io::stderr() } else { &mut Stdout };
+        let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
+    }
+
+    pub(super) fn on_event(&mut self, event: Event<'_>) {
+        match event {
+            Event::Observing(runs) => {
+                self.print(&format!("Running the program {runs} times without faults.\n"));
+            }
+            Event::Notice(notice) => self.print(&paragraph("", notice)),
+            Event::Started(start) => self.print(&describe_start(start, self.options)),
+            Event::Progress(progress) => self.status.show(&describe_progress(progress)),
+            Event::Plan(plan) if self.is_verbose => self.print(&describe_plan(plan)),
+            Event::Finding(finding) => {
+                if finding.number > self.finding_times.len() {
+                    self.finding_times.push(self.began.elapsed());
+                }
+                self.print(&format!("\n{}", describe_finding(finding)));
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn summarize(&mut self, summary: &Summary) {
+        let (coverage, out) = (&summary.coverage, &self.options.out);
+        let mut text = format!("\n{}\n", describe_coverage(coverage));
+        let mut headline = summary.headline();
+        headline[..1].make_ascii_uppercase();
+        text += &format!("{headline} ({} s; {}).\n", summary.elapsed.as_secs(), coverage.end);
+        for Finding { file_name, explanation, reproduced, reruns, .. } in &summary.findings {
+            let (path, title) = (out.join(file_name), printable(&explanation.title));
+            text += &format!("  {}  {title} (reproduced {reproduced}/{reruns})\n", path.display());
+        }
+        let not_run = coverage.count(Outcome::NotRun);
+        if not_run > 0 && matches!(coverage.end, End::Time(_)) {
+            let (left, all) = (count(not_run, "less likely fault"), coverage.plans.len());
+            text += &format!("To try the remaining {left} too, pass --runs {all}.\n");
+        }
+        self.print(&format!("{text}Report: {}\n", out.join(REPORT_FILE_NAME).display()));
+    }
+}
+
+fn describe_start(start: &Start, options: &Options<'_>) -> String {
+    let runs = options.runs.map(|runs| count(runs.get(), "run"));
+    let time = start.time_limit.map(|time| format!("{} s", time.as_secs()));
+    let limits: Vec<String> = runs.into_iter().chain(time).collect();
+    let search = format!(
+        "Checking {} delivery under {} and their combinations, {} at a time, for up to {}.",
+        options.guarantee,
+        count(start.faults, "fault"),
+        start.jobs,
+        limits.join(" or ")
+    );
+    paragraph("", &format!("It {}.", start.observed)) + &paragraph("", &search)
+}
+
+fn describe_progress(progress: Progress) -> String {
+    let plans = match progress.planned {
+        Some(planned) => format!("{} of {}", progress.finished, count(planned, "plan")),
+        None => count(progress.finished, "plan"),
+    };
+    let confirming = match progress.candidates {
+        0 => String::new(),
+        candidates => format!(", confirming {}", count(candidates, "failure")),
+    };
+    let (seconds, findings) = (progress.elapsed.as_secs(), count(progress.findings, "finding"));
+    format!("[{}:{:02}] {plans}, {findings}{confirming}", seconds / 60, seconds % 60)
+}
+
+fn describe_plan(plan: &PlanResult) -> String {
+    let prefix = format!("{:>12} {:>5.1} s  ", plan.outcome, plan.time.as_secs_f64());
+    let separator = if plan.reason.is_empty() { "" } else { ": " };
+    format!("{prefix}{}{separator}{}\n", plan.description, printable(&plan.reason))
+}
+
+pub(super) fn describe_finding(finding: &Finding) -> String {
+    let explanation = &finding.explanation;
+    let field = |name: &str, text: &str| paragraph(&format!("  {name:<12}"), text);
+    let mut text = format!("Finding {}: {}\n\n", finding.number, printable(&explanation.title));
+    text += &paragraph("  ", &explanation.to_string());
+    text += "\n";
+    if finding.faults.is_empty() {
+        text += &field("Fault", "none; the program's output varies by itself");
+    }
+    text.extend(finding.faults.iter().map(|fault| field("Fault", fault)));
+    if let Some(output) = &finding.run.output {
+        text += &field("Result", &output.comparison.to_string());
+    }
+    text += &match finding.reruns {
+        0 => field("Reproduced", "not rerun"),
+        reruns => field("Reproduced", &format!("in {} of {reruns} reruns", finding.reproduced)),
+    };
+    // A command stays on one line, so that it can be copied.
+    text + &format!("  {:<12}{}\n", "Replay", finding.replay)
+}
+
+/// A table of what was tried, the inconclusive runs, and what was not checked.
+pub(super) fn describe_coverage(coverage: &Coverage) -> String {
+    let line = |name: &str, cells: [String; 5]| {
+        let widths = Outcome::ALL.map(|outcome| outcome.to_string().len());
+        let cells = cells.iter().zip(widths).map(|(cell, width)| format!("  {cell:>width$}"));
+        format!("{name:<29}{}\n", cells.collect::<String>())
+    };
+    let cell = |number: usize| if number == 0 { "-".to_owned() } else { number.to_string() };
+    let mut text = line("Faults", Outcome::ALL.map(|outcome| outcome.to_string()));
+    for row in coverage.by_category() {
+        let numbers = [row.passed, row.failed, row.not_hit, row.inconclusive, row.not_run];
+        text += &line(&format!("  {}", row.category), numbers.map(cell));
+    }
+    text += &line("  total", Outcome::ALL.map(|outcome| coverage.count(outcome).to_string()));
+    let inconclusive = coverage.plans.iter().filter(|plan| plan.outcome == Outcome::Inconclusive);
+    for (index, plan) in inconclusive.take(SHOWN_INCONCLUSIVE).enumerate() {
+        text += if index == 0 { "\nInconclusive (the report lists all):\n" } else { "" };
+        let reason = plan.reason.lines().next().unwrap_or_default();
+        text += &paragraph("  - ", &format!("{}: {reason}", plan.description));
+    }
+    text += "\nNot checked:\n";
+    text.extend(coverage.not_checked.iter().map(|phrase| paragraph("  - ", phrase)));
+    text
+}

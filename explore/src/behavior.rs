@@ -1,0 +1,240 @@
+//! The requests that the program sends when nothing fails.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use scenarios::file::printable;
+use testkit::model::journal::{Entry, Event, Partition, Request};
+
+/// The requests that faults are aimed at.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Api {
+    Produce,
+    Fetch,
+    OffsetCommit,
+    TxnOffsetCommit,
+    OffsetFetch,
+    JoinGroup,
+    SyncGroup,
+    ConsumerGroupHeartbeat,
+    InitProducerId,
+    AddPartitionsToTxn,
+    AddOffsetsToTxn,
+    EndTxn,
+}
+
+impl Api {
+    const ALL: [Self; 12] = [
+        Self::Produce,
+        Self::Fetch,
+        Self::OffsetCommit,
+        Self::TxnOffsetCommit,
+        Self::OffsetFetch,
+        Self::JoinGroup,
+        Self::SyncGroup,
+        Self::ConsumerGroupHeartbeat,
+        Self::InitProducerId,
+        Self::AddPartitionsToTxn,
+        Self::AddOffsetsToTxn,
+        Self::EndTxn,
+    ];
+
+    pub(crate) fn name(self) -> String {
+        format!("{self:?}")
+    }
+
+    pub(crate) fn is_for_group_coordinator(self) -> bool {
+        (Self::OffsetCommit..=Self::ConsumerGroupHeartbeat).contains(&self)
+    }
+}
+
+/// One kind of request: an API with one topic, group or transactional id.
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) struct Site {
+    pub(crate) api: Api,
+    /// The topic of a Produce or Fetch, and otherwise the group or transactional id. `None` if that
+    /// differs between runs.
+    pub(crate) subject: Option<String>,
+    /// The fewest such requests in any run. A Fetch counts only if it returned records.
+    pub(crate) requests: u64,
+    /// The same for each partition of the topic. It is 0 if some run did not use the partition.
+    pub(crate) partitions: BTreeMap<i32, u64>,
+    pub(crate) version: i16,
+    pub(crate) acks: Option<i16>,
+    pub(crate) is_idempotent: bool,
+    pub(crate) is_transactional: bool,
+    /// The transactional id, if every run has the same.
+    pub(crate) transaction: Option<String>,
+    /// Whether a record had no key, so that the client may choose its partition at random.
+    pub(crate) has_unkeyed_records: bool,
+    /// The program's client id, if the file's own steps send such requests while it runs.
+    pub(crate) client_id: Option<String>,
+}
+
+/// What all runs without faults have in common.
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) struct Behavior {
+    /// In the order of their first requests.
+    pub(crate) sites: Vec<Site>,
+    /// The topics that the program received records from and does not write.
+    pub(crate) inputs: BTreeSet<String>,
+    /// The first group that it joins, if every run has the same.
+    pub(crate) group: Option<String>,
+    /// The topics that it tries to create, whose replicas are therefore unknown.
+    pub(crate) created_topics: BTreeSet<String>,
+    /// Whether a group or transactional id differs between runs.
+    pub(crate) has_random_names: bool,
+    /// The longest time from its start to its last write or commit.
+    pub(crate) busy_time: Duration,
+}
+
+fn requests(journal: &[Entry]) -> impl Iterator<Item = &Request> {
+    journal.iter().filter(|entry| entry.is_from_program()).filter_map(Entry::request)
+}
+
+/// The groups and transactional ids in a journal.
+fn names(journal: &[Entry]) -> BTreeSet<&str> {
+    let names = requests(journal).flat_map(|it| it.group.iter().chain(&it.transactional_id));
+    names.map(String::as_str).collect()
+}
+
+/// The partitions that a Produce writes, or that a Fetch returns records of.
+fn partitions(api: Api, request: &Request) -> impl Iterator<Item = &Partition> {
+    request.partitions.iter().filter(move |partition| match api {
+        Api::Produce => true,
+        Api::Fetch => partition.end_offset.is_some(),
+        _ => false,
+    })
+}
+
+/// The sites of one run. `stable` has the names that all runs use.
+fn sites(journal: &[Entry], stable: &BTreeSet<&str>) -> Vec<Site> {
+    let if_stable = |name: &Option<String>| name.clone().filter(|it| stable.contains(it.as_str()));
+    let mut sites: Vec<Site> = Vec::new();
+    for entry in journal.iter().filter(|entry| entry.is_from_program()) {
+        let Some(request) = entry.request() else { continue };
+        let Some(api) = Api::ALL.into_iter().find(|api| api.name() == request.api) else {
+            continue;
+        };
+        let subjects: BTreeSet<Option<String>> = match api {
+            Api::Produce | Api::Fetch => {
+                partitions(api, request).map(|it| Some(it.topic.clone())).collect()
+            }
+            _ if api.is_for_group_coordinator() => [if_stable(&request.group)].into(),
+            _ => [if_stable(&request.transactional_id)].into(),
+        };
+        for subject in subjects {
+            let known = sites.iter().position(|it| it.api == api && it.subject == subject);
+            let index = known.unwrap_or_else(|| {
+                let is_shared = is_sent_by_steps(journal, api, subject.as_deref());
+                sites.push(Site {
+                    api,
+                    subject: subject.clone(),
+                    requests: 0,
+                    partitions: BTreeMap::new(),
+                    version: request.version,
+                    acks: request.acks,
+                    is_idempotent: request.producer_id.is_some_and(|id| id >= 0),
+                    is_transactional: request.transactional_id.is_some(),
+                    transaction: if_stable(&request.transactional_id),
+                    has_unkeyed_records: false,
+                    client_id: entry.client_id.clone().filter(|_| is_shared),
+                });
+                sites.len() - 1
+            });
+            let site = &mut sites[index];
+            site.requests += 1;
+            for it in partitions(api, request).filter(|it| Some(&it.topic) == subject.as_ref()) {
+                *site.partitions.entry(it.partition).or_default() += 1;
+                site.has_unkeyed_records |= it.records.iter().any(|record| record.key.is_none());
+            }
+        }
+    }
+    sites
+}
+
+/// The entries from the program's start on.
+fn since_start(journal: &[Entry]) -> &[Entry] {
+    let start = journal.iter().position(|entry| matches!(entry.event, Event::Program { .. }));
+    &journal[start.unwrap_or(0)..]
+}
+
+fn is_sent_by_steps(journal: &[Entry], api: Api, topic: Option<&str>) -> bool {
+    let own = since_start(journal).iter().filter(|entry| !entry.is_from_program());
+    let mut own = own.filter_map(Entry::request).filter(|request| request.api == api.name());
+    own.any(|request| partitions(api, request).any(|it| Some(it.topic.as_str()) == topic))
+}
+
+fn busy_time(journal: &[Entry]) -> Duration {
+    let is_work =
+        |request: &Request| ["Produce", "OffsetCommit", "EndTxn"].contains(&&*request.api);
+    let entries = since_start(journal);
+    let last = entries.iter().rfind(|it| it.is_from_program() && it.request().is_some_and(is_work));
+    last.map_or(Duration::ZERO, |last| last.at().saturating_sub(entries[0].at()))
+}
+
+impl Site {
+    /// Keeps what `other`, the same site in another run, has too.
+    fn intersect(&mut self, other: &Self) {
+        self.requests = self.requests.min(other.requests);
+        for (partition, requests) in &mut self.partitions {
+            *requests = other.partitions.get(partition).map_or(0, |other| *other.min(requests));
+        }
+        self.client_id.take_if(|id| other.client_id.as_ref() != Some(id));
+    }
+
+    /// Names the request after an ordinal: `Produce to invoices`.
+    pub(crate) fn describe(&self, partition: Option<i32>) -> String {
+        let api = self.api.name();
+        let Some(subject) = self.subject.as_deref().map(printable) else { return api };
+        let partition = partition.map_or(String::new(), |index| format!("-{index}"));
+        match self.api {
+            Api::Produce => format!("Produce to {subject}{partition}"),
+            Api::Fetch => format!("Fetch of records from {subject}{partition}"),
+            _ if self.api.is_for_group_coordinator() => format!("{api} of group {subject}"),
+            _ => format!("{api} of {subject}"),
+        }
+    }
+}
+
+impl Behavior {
+    pub(crate) fn of(journals: &[&[Entry]]) -> Self {
+        let names: Vec<BTreeSet<&str>> = journals.iter().map(|journal| names(journal)).collect();
+        let stable = names.iter().cloned().reduce(|all, next| &all & &next).unwrap_or_default();
+        let mut runs = journals.iter().map(|journal| sites(journal, &stable));
+        let mut sites = runs.next().unwrap_or_default();
+        for others in runs {
+            sites.retain_mut(|site| {
+                let other =
+                    others.iter().find(|it| it.api == site.api && it.subject == site.subject);
+                other.map(|other| site.intersect(other)).is_some()
+            });
+        }
+        let subjects = |apis: &[Api]| -> Vec<String> {
+            let sites = sites.iter().filter(|site| apis.contains(&site.api));
+            sites.filter_map(|site| site.subject.clone()).collect()
+        };
+        let group = subjects(&[Api::JoinGroup, Api::ConsumerGroupHeartbeat]).into_iter().next();
+        let (written, mut inputs) = (subjects(&[Api::Produce]), subjects(&[Api::Fetch]));
+        inputs.retain(|topic| !written.contains(topic));
+        let all = journals.iter().flat_map(|journal| requests(journal));
+        let creations = all.filter(|request| request.api == "CreateTopics");
+        Self {
+            inputs: inputs.into_iter().collect(),
+            group,
+            created_topics: creations.flat_map(|request| request.topics.clone()).collect(),
+            has_random_names: names.iter().any(|names| names.len() > stable.len()),
+            busy_time: journals.iter().map(|it| busy_time(it)).max().unwrap_or_default(),
+            sites,
+        }
+    }
+
+    /// Whether a restarted program can take up its work again from Kafka.
+    pub(crate) fn consumes(&self) -> bool {
+        !self.inputs.is_empty()
+    }
+
+    pub(crate) fn sends(&self, api: Api) -> bool {
+        self.sites.iter().any(|site| site.api == api)
+    }
+}

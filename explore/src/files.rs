@@ -1,0 +1,185 @@
+//! The output directory: a scenario file and a recording for each finding, and the report.
+//!
+//! A user may still need an earlier finding, or may have edited it, so earlier findings are moved to
+//! `earlier/N` and never deleted. A file that no search wrote is never touched.
+
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+use scenarios::file::{Draft, printable};
+
+use crate::explain::Recording;
+use crate::{Error, Finding, Summary, report};
+
+/// The name of the report in the output directory.
+pub const REPORT_FILE_NAME: &str = "report.html";
+const EARLIER: &str = "earlier";
+/// The start of a finding's file, by which a later search recognizes it.
+const FINDING_MARKER: &str = "# Found by highwater explore.";
+const RECORDING_MARKER: &str = r#"{"comparison":"#;
+const REPORT_MARKER: &str = r#"<meta name="generator" content="highwater explore">"#;
+const MARKER_WITHIN_BYTES: u64 = 1024;
+const COMMENT_WIDTH: usize = 100;
+
+pub(crate) fn finding_file_name(number: usize) -> String {
+    format!("finding-{number}.yaml")
+}
+
+/// A finding's scenario, after comments that explain it.
+pub(crate) fn finding_text(finding: &Finding, replay: &str, draft: &Draft) -> String {
+    let Finding { reproduced, reruns, .. } = finding;
+    let faults: Vec<String> = finding.faults.iter().map(|it| format!("Fault: {it}.")).collect();
+    let paragraphs = [finding.explanation.to_string()].into_iter().chain(faults).chain([format!(
+        "It failed again in {reproduced} of {reruns} reruns. This command exits with 1 while the \
+         program has the bug, and with 0 once it is repaired:"
+    )]);
+    let layout = textwrap::Options::new(COMMENT_WIDTH).initial_indent("# ").subsequent_indent("# ");
+    let mut text = format!("{FINDING_MARKER}\n");
+    for paragraph in paragraphs {
+        text += &format!("#\n{}\n", textwrap::fill(&printable(&paragraph), &layout));
+    }
+    format!("{text}#\n#   {}\n{}", printable(replay), draft.to_yaml())
+}
+
+/// The marker that a search puts in a file of this name, if it writes such files.
+fn marker_of(name: &str) -> Option<&'static str> {
+    if name == REPORT_FILE_NAME {
+        return Some(REPORT_MARKER);
+    }
+    let (number, extension) = name.strip_prefix("finding-")?.split_once('.')?;
+    number.parse::<usize>().ok()?;
+    match extension {
+        "yaml" => Some(FINDING_MARKER),
+        "json" => Some(RECORDING_MARKER),
+        _ => None,
+    }
+}
+
+fn has_marker(path: &Path, marker: &str) -> bool {
+    let mut start = Vec::new();
+    path.symlink_metadata().is_ok_and(|metadata| metadata.is_file())
+        && File::open(path)
+            .and_then(|it| it.take(MARKER_WITHIN_BYTES).read_to_end(&mut start))
+            .is_ok()
+        && String::from_utf8_lossy(&start).contains(marker)
+}
+
+fn at<T>(path: &Path, result: io::Result<T>) -> Result<T, Error> {
+    result.map_err(|cause| Error::Output { path: path.to_owned(), cause })
+}
+
+/// The directory of `--out`. If it was created for a search that wrote nothing, it is removed again.
+#[derive(Debug)]
+pub(crate) struct OutputDirectory {
+    path: PathBuf,
+    is_new: bool,
+}
+
+impl OutputDirectory {
+    /// Fails now if the search could not write its files later.
+    pub(crate) fn open(path: &Path) -> Result<Self, Error> {
+        let directory = Self { path: path.to_owned(), is_new: !path.exists() };
+        at(path, fs::create_dir_all(path).and_then(|()| tempfile::tempfile_in(path)))?;
+        directory.earlier_files()?;
+        Ok(directory)
+    }
+
+    /// The names of an earlier search's files. Fails if another file has such a name.
+    fn earlier_files(&self) -> Result<Vec<String>, Error> {
+        let mut names = Vec::new();
+        for entry in at(&self.path, fs::read_dir(&self.path))? {
+            let entry = at(&self.path, entry)?;
+            let name = entry.file_name().to_string_lossy().into_owned();
+            let Some(marker) = marker_of(&name) else { continue };
+            if !has_marker(&entry.path(), marker) {
+                return Err(Error::Input(format!(
+                    "{} is not from an earlier search, and this one could overwrite it; rename it, \
+                     or choose another directory with --out",
+                    printable(&entry.path().to_string_lossy())
+                )));
+            }
+            names.push(name);
+        }
+        Ok(names)
+    }
+
+    /// Returns the directory that the earlier findings were moved to, if there were any.
+    pub(crate) fn move_earlier_files(&self) -> Result<Option<PathBuf>, Error> {
+        let names = self.earlier_files()?;
+        if names.iter().all(|name| name == REPORT_FILE_NAME) {
+            return Ok(None);
+        }
+        let numbered = |number: usize| self.path.join(EARLIER).join(number.to_string());
+        let unused = (1..usize::MAX).map(numbered).find(|path| path.symlink_metadata().is_err());
+        let target = unused.unwrap_or_else(|| numbered(0));
+        at(&target, fs::create_dir_all(&target))?;
+        for name in names {
+            at(&target, fs::rename(self.path.join(&name), target.join(&name)))?;
+        }
+        Ok(Some(target))
+    }
+
+    pub(crate) fn write_finding(&self, finding: &Finding) -> Result<(), Error> {
+        let path = self.path.join(&finding.file_name);
+        at(&path, fs::write(&path, &finding.scenario))?;
+        let path = path.with_extension("json");
+        let recording = serde_json::to_vec(&Recording::of(&finding.run)).map_err(io::Error::from);
+        at(&path, recording.and_then(|bytes| fs::write(&path, bytes)))
+    }
+
+    pub(crate) fn write_report(&self, summary: &Summary) -> Result<(), Error> {
+        let path = self.path.join(REPORT_FILE_NAME);
+        at(&path, fs::write(&path, report::render(summary)))
+    }
+}
+
+impl Drop for OutputDirectory {
+    fn drop(&mut self) {
+        if self.is_new {
+            // This fails unless the directory is empty.
+            let _ = fs::remove_dir(&self.path);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn earlier_findings_are_moved_and_other_files_stay() {
+        let temporary = tempfile::tempdir().unwrap();
+        let path = temporary.path();
+        fs::write(path.join("finding-notes.yaml"), "mine").unwrap();
+        for search in ["1", "2"] {
+            let text = format!("{FINDING_MARKER} {search}");
+            fs::write(path.join("finding-7.yaml"), &text).unwrap();
+            fs::write(path.join(REPORT_FILE_NAME), REPORT_MARKER).unwrap();
+            let moved = OutputDirectory::open(path).unwrap().move_earlier_files().unwrap().unwrap();
+            assert_eq!(moved, path.join(EARLIER).join(search));
+            assert_eq!(fs::read_to_string(moved.join("finding-7.yaml")).unwrap(), text);
+            assert!(moved.join(REPORT_FILE_NAME).exists() && !path.join("finding-7.yaml").exists());
+        }
+        assert_eq!(fs::read_to_string(path.join("finding-notes.yaml")).unwrap(), "mine");
+    }
+
+    #[test]
+    fn a_file_that_no_search_wrote_is_never_overwritten() {
+        for name in [REPORT_FILE_NAME, "finding-1.yaml", "finding-2.json"] {
+            let temporary = tempfile::tempdir().unwrap();
+            fs::write(temporary.path().join(name), "mine").unwrap();
+            let error = OutputDirectory::open(temporary.path()).unwrap_err().to_string();
+            assert!(error.contains(name) && error.contains("--out"), "{error}");
+        }
+    }
+
+    #[test]
+    fn an_unused_directory_is_removed_only_if_it_is_new() {
+        let temporary = tempfile::tempdir().unwrap();
+        let new = temporary.path().join("findings");
+        drop(OutputDirectory::open(&new).unwrap());
+        drop(OutputDirectory::open(temporary.path()).unwrap());
+        assert!(temporary.path().exists() && !new.exists());
+    }
+}

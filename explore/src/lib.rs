@@ -1,0 +1,52 @@
+//! Finds the failure that breaks a Kafka application, without any change to the application.
+//!
+//! ```no_run
+//! use explore::{Event, Options};
+//! use testkit::real::Cluster;
+//!
+//! let options = Options::new(vec!["python".into(), "app.py".into()], Cluster::builder());
+//! let summary = explore::run(&options, &mut |event| {
+//!     if let Event::Finding(finding) = event {
+//!         println!("{}", finding.explanation);
+//!     }
+//! })?;
+//! println!("{}", summary.headline());
+//! # Ok::<(), explore::Error>(())
+//! ```
+//!
+//! A plan is a scenario file, so this crate adds no way to break a cluster, and a finding replays
+//! with `highwater scenario run`. `docs/testing/explore.md` is the guide.
+//!
+//! | module | responsibility |
+//! |---|---|
+//! | `input` | turns the user's file and a plan into a scenario |
+//! | `runner` | runs one plan on a fresh cluster |
+//! | `observe`, `behavior` | learn the program's output and requests from runs without faults |
+//! | `plan` | lists the faults for those requests, likeliest first, and combines them |
+//! | `search` | decides what runs next; shrinks, groups and confirms failures |
+//! | `session` | runs the search on threads, and reports its events |
+//! | `explain` | names the cause of a failure |
+//! | `summary`, `files`, `report` | the result, the output directory and `report.html` |
+//!
+//! `behavior`, `plan`, `search` and `explain` are pure.
+
+mod behavior;
+mod error;
+pub mod explain;
+mod files;
+mod input;
+mod observe;
+mod options;
+mod plan;
+mod report;
+mod runner;
+mod search;
+mod session;
+mod summary;
+
+pub use error::Error;
+pub use files::REPORT_FILE_NAME;
+pub use options::Options;
+pub use plan::Category;
+pub use session::{Event, Progress, Start, run};
+pub use summary::{Coverage, End, Finding, Outcome, PlanResult, Row, Summary, count};

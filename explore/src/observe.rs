@@ -1,0 +1,188 @@
+//! Runs the program without faults, to learn its requests and its output.
+
+use std::collections::BTreeSet;
+use std::process::ExitStatus;
+
+use scenarios::file::{Instance, OutputCheck, ProgramRun, Report, printable};
+use scenarios::output::{Baseline, derive, written_topics};
+use testkit::model::journal::Entry;
+
+use crate::behavior::{Api, Behavior};
+use crate::plan::Plan;
+use crate::runner::{Runner, without_position};
+use crate::{Error, Options, count};
+
+const SHOWN_LINES: usize = 15;
+const SHOWN_LINE_CHARS: usize = 300;
+const SHOWN_TOPICS: usize = 4;
+const ADDRESS_HELP: &str = "\
+Each run has its own cluster. Give the program its address in one of these ways:
+  - read the environment variable HIGHWATER_BOOTSTRAP or KAFKA_BOOTSTRAP_SERVERS
+  - write {bootstrap} in an argument, as in `-- ./app --brokers {bootstrap}`
+  - if the program always connects to one port, pass it, as in `--port 9092`";
+
+/// What the runs without faults have shown.
+pub(crate) struct Observed {
+    pub(crate) behavior: Behavior,
+    pub(crate) baseline: Baseline,
+    /// A predicate for the program: `reads orders, ...`.
+    pub(crate) description: String,
+    /// Whether the program fails next to another copy of itself.
+    pub(crate) must_run_alone: bool,
+    /// Whether a journal has lost its oldest entries.
+    pub(crate) is_partial: bool,
+}
+
+/// Number of runs without faults. A third is free if it runs beside the others.
+pub(crate) fn run_count(jobs: usize) -> usize {
+    jobs.clamp(2, 3)
+}
+
+pub(crate) fn observe(
+    runner: &Runner,
+    options: &Options<'_>,
+    jobs: usize,
+) -> Result<Observed, Error> {
+    let stop = options.interrupted;
+    let run = || runner.report(&Plan::default(), stop).0;
+    let is_usable = |report: &Report| usable(report, options).is_ok();
+    let mut reports = Vec::new();
+    if jobs > 1 {
+        reports = std::thread::scope(|scope| {
+            let threads: Vec<_> = (0..run_count(jobs)).map(|_| scope.spawn(run)).collect();
+            let joined = threads.into_iter().map(|thread| thread.join());
+            joined.map(|it| it.unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
+        });
+    }
+    // Copies of a program may compete for a port or a lock, which only one of them gets.
+    let must_run_alone = reports.iter().any(is_usable) && !reports.iter().all(is_usable);
+    if must_run_alone {
+        reports.clear();
+    }
+    while reports.len() < run_count(1) && reports.iter().all(is_usable) && !options.is_interrupted()
+    {
+        reports.push(run());
+    }
+    if options.is_interrupted() {
+        return Err(Error::Interrupted);
+    }
+    let runs: Result<Vec<_>, String> = reports.iter().map(|it| usable(it, options)).collect();
+    let runs = runs.map_err(Error::Observation)?;
+    let journals: Vec<&[Entry]> = runs.iter().map(|(run, _)| run.journal.as_slice()).collect();
+    let outputs = runs.iter().map(|(run, output)| (&output.observation, run.journal.as_slice()));
+    let baseline = derive(options.guarantee, &options.id, &outputs.collect::<Vec<_>>())
+        .map_err(|error| Error::Observation(error.to_string()))?;
+    let behavior = Behavior::of(&journals);
+    Ok(Observed {
+        description: describe(&behavior, &baseline, runs[0].0),
+        is_partial: runs.iter().any(|(run, _)| run.dropped_entries > 0),
+        behavior,
+        baseline,
+        must_run_alone,
+    })
+}
+
+/// Fails with an explanation unless the program connected, did something visible and finished.
+fn usable<'a>(
+    report: &'a Report,
+    options: &Options<'_>,
+) -> Result<(&'a ProgramRun, &'a OutputCheck), String> {
+    let reason = without_position(&report.reason);
+    let started = report.program.as_ref().and_then(|run| Some((run, run.instances.last()?)));
+    let Some((run, instance)) = started else {
+        return Err(format!("the program was not started: {reason}"));
+    };
+    let has_connected = run.journal.iter().any(Entry::is_from_program);
+    let problem = match (failure(instance), &run.output) {
+        (status, _) if !has_connected => {
+            let what = status.map_or("never connected".to_owned(), |status| {
+                format!("failed ({status}) before it connected")
+            });
+            let help = options.port.map_or(ADDRESS_HELP.to_owned(), |port| {
+                format!("The first broker listens on 127.0.0.1:{port}, without TLS or SASL.")
+            });
+            format!("the program {what} to the cluster.\n\n{help}")
+        }
+        (Some(status), _) => format!("the program failed ({status}) in a run without faults."),
+        (None, None) => format!("a run without faults did not finish: {reason}"),
+        (None, Some(_)) if options.check.is_none() && written_topics(&run.journal).is_empty() => {
+            no_output(&Behavior::of(&[&run.journal]), options.file.is_some())
+        }
+        (None, Some(output)) => return Ok((run, output)),
+    };
+    Err(problem + &last_lines(&instance.output))
+}
+
+fn failure(instance: &Instance) -> Option<ExitStatus> {
+    instance.status.filter(|it| !it.success() && !instance.was_stopped && !instance.was_killed)
+}
+
+fn no_output(behavior: &Behavior, has_file: bool) -> String {
+    let is_consumer = [Api::JoinGroup, Api::ConsumerGroupHeartbeat, Api::OffsetFetch];
+    if behavior.consumes() {
+        format!(
+            "the program read {} but wrote nothing to Kafka, so there is no output to compare.\n\n\
+             If it writes elsewhere, such as to a database, pass `--check COMMAND` to verify that \
+             after each run, and `--reset COMMAND` to clear it before.",
+            list(&behavior.inputs)
+        )
+    } else if !has_file {
+        "the program connected, but read and wrote no record.\n\n\
+         If it needs input, pass a scenario file that creates its topics and produces records. \
+         `highwater scenario new` writes one to start from."
+            .to_owned()
+    } else if is_consumer.into_iter().any(|api| behavior.sends(api)) {
+        "the program's consumer received no record, and nothing was written.\n\n\
+         Check that the file produces to the topics that it reads. The input is there before the \
+         program starts, so set auto.offset.reset=earliest, or put `start-command` and a `sleep` \
+         before the `produce` steps."
+            .to_owned()
+    } else {
+        "the program connected, but read and wrote no record.\n\n\
+         Check that it uses the topics in the file, and that it flushes its producer before it exits."
+            .to_owned()
+    }
+}
+
+fn last_lines(output: &str) -> String {
+    let lines: Vec<&str> = output.trim_end().lines().collect();
+    if lines.is_empty() {
+        return String::new();
+    }
+    let shown = lines[lines.len().saturating_sub(SHOWN_LINES)..].iter().map(|line| {
+        let line: String = line.replace('\t', "    ").chars().take(SHOWN_LINE_CHARS).collect();
+        format!("\n  | {}", printable(&line))
+    });
+    format!("\n\nIts last output:{}", shown.collect::<String>())
+}
+
+fn list(topics: &BTreeSet<String>) -> String {
+    let mut names: Vec<String> = topics.iter().take(SHOWN_TOPICS).cloned().collect();
+    if topics.len() > SHOWN_TOPICS {
+        names.push(count(topics.len() - SHOWN_TOPICS, "more topic"));
+    }
+    match names.split_last() {
+        Some((last, others @ [_, ..])) => format!("{} and {last}", others.join(", ")),
+        _ => names.concat(),
+    }
+}
+
+fn describe(behavior: &Behavior, baseline: &Baseline, run: &ProgramRun) -> String {
+    let mut text = String::new();
+    if behavior.consumes() {
+        let group = behavior.group.as_deref().map(|it| format!(" in group {}", printable(it)));
+        text = format!("reads {}{}, ", list(&behavior.inputs), group.unwrap_or_default());
+    }
+    let records = &baseline.expectation.records;
+    text += &match records.values().flatten().map(|key| key.ids.len()).sum() {
+        0 => "writes nothing to Kafka".to_owned(),
+        total => format!(
+            "writes {} to {}{}",
+            count(total, "record"),
+            list(&records.keys().cloned().collect()),
+            if behavior.sends(Api::EndTxn) { " in transactions" } else { "" }
+        ),
+    };
+    let is_service = run.instances.iter().any(|instance| instance.was_stopped);
+    text + if is_service { ", and runs until it is stopped" } else { ", and exits" }
+}

@@ -1,0 +1,176 @@
+//! What to explore, and for how long.
+
+use std::ffi::OsString;
+use std::num::{NonZeroU16, NonZeroUsize};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use scenarios::file::{ScenarioFile, shell_word};
+use scenarios::output::{Guarantee, Identity};
+use testkit::real::ClusterBuilder;
+
+use crate::Error;
+
+/// With the runs in progress and their reruns, a search then ends within two minutes.
+const DEFAULT_TIME: Duration = Duration::from_secs(90);
+const DEFAULT_COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
+/// A run mostly waits.
+const JOBS_PER_CORE: usize = 2;
+const MAX_DEFAULT_JOBS: usize = 8;
+
+/// The options of `highwater explore`.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Options<'a> {
+    /// The program and its arguments.
+    pub command: Vec<OsString>,
+    /// How to start each run's nodes.
+    pub cluster: ClusterBuilder,
+    /// The cluster, topics and input. The default is a fast cluster that creates topics on demand.
+    pub file: Option<ScenarioFile>,
+    /// What the program promises.
+    pub guarantee: Guarantee,
+    /// The part of an output record that identifies it.
+    pub id: Identity,
+    /// A shell command that checks the effects outside Kafka after each run.
+    pub check: Option<String>,
+    /// A shell command that removes those effects before each run.
+    pub reset: Option<String>,
+    /// The first broker's port. By default, each run has its own.
+    pub port: Option<NonZeroU16>,
+    /// Number of plans to run, not counting shrinking and reruns.
+    pub runs: Option<NonZeroUsize>,
+    /// The time after which no further plan starts. The default is 90 s, or no limit with `runs`.
+    pub time: Option<Duration>,
+    /// Number of findings that end the search.
+    pub max_findings: Option<NonZeroUsize>,
+    /// Number of runs at a time.
+    pub jobs: Option<NonZeroUsize>,
+    /// Selects the combinations.
+    pub seed: u64,
+    /// Whether to try unclean elections, which lose acknowledged records.
+    pub unclean_elections: bool,
+    /// Whether to try power loss, which loses records that were not synced.
+    pub power_loss: bool,
+    /// The longest time that the program may keep working in one run.
+    pub command_timeout: Duration,
+    /// The directory for the findings and the report.
+    pub out: PathBuf,
+    /// Setting this flag ends the search promptly.
+    pub interrupted: Option<&'a AtomicBool>,
+}
+
+impl Options<'_> {
+    /// The default search of `command`.
+    pub fn new(command: Vec<OsString>, cluster: ClusterBuilder) -> Self {
+        Self {
+            command,
+            cluster,
+            file: None,
+            guarantee: Guarantee::default(),
+            id: Identity::default(),
+            check: None,
+            reset: None,
+            port: None,
+            runs: None,
+            time: None,
+            max_findings: None,
+            jobs: None,
+            seed: 1,
+            unclean_elections: false,
+            power_loss: false,
+            command_timeout: DEFAULT_COMMAND_TIMEOUT,
+            out: "findings".into(),
+            interrupted: None,
+        }
+    }
+
+    pub(crate) fn time_limit(&self) -> Option<Duration> {
+        self.time.or(self.runs.is_none().then_some(DEFAULT_TIME))
+    }
+
+    /// Runs that share a port or an external system cannot overlap.
+    pub(crate) fn job_count(&self) -> Result<usize, Error> {
+        let shares_state = self.port.is_some() || self.check.is_some() || self.reset.is_some();
+        match self.jobs.map(NonZeroUsize::get) {
+            Some(jobs @ 2..) if self.port.is_some() => Err(Error::Input(format!(
+                "{jobs} clusters cannot share one port; omit --jobs, or omit --port and let the \
+                 program read HIGHWATER_BOOTSTRAP"
+            ))),
+            Some(jobs) => Ok(jobs),
+            None if shares_state => Ok(1),
+            None => {
+                let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
+                Ok((cores * JOBS_PER_CORE).min(MAX_DEFAULT_JOBS))
+            }
+        }
+    }
+
+    pub(crate) fn is_interrupted(&self) -> bool {
+        self.interrupted.is_some_and(|flag| flag.load(Ordering::SeqCst))
+    }
+
+    /// The program, quoted for a shell.
+    pub(crate) fn command_line(&self) -> String {
+        let words = self.command.iter().map(|word| shell_word(&word.to_string_lossy()));
+        words.collect::<Vec<_>>().join(" ")
+    }
+
+    /// The shell command that replays `file`.
+    pub(crate) fn replay(&self, file: &Path) -> String {
+        self.replay_with(file, shell_word, &self.command_line())
+    }
+
+    /// Like [`Options::replay`], but without the user's commands, which may hold passwords.
+    pub(crate) fn replay_outline(&self, file: &Path) -> String {
+        self.replay_with(file, |_| "COMMAND".to_owned(), "PROGRAM")
+    }
+
+    fn replay_with(&self, file: &Path, show: fn(&str) -> String, program: &str) -> String {
+        let timeout = Some(self.command_timeout).filter(|it| *it != DEFAULT_COMMAND_TIMEOUT);
+        let words = [
+            Some(format!("highwater scenario run {} --real", shell_word(&file.to_string_lossy()))),
+            self.check.as_deref().map(|command| format!("--check {}", show(command))),
+            self.reset.as_deref().map(|command| format!("--reset {}", show(command))),
+            self.port.map(|port| format!("--port {port}")),
+            timeout.map(|timeout| format!("--command-timeout {}", timeout.as_secs())),
+            Some(format!("-- {program}")),
+        ];
+        words.into_iter().flatten().collect::<Vec<_>>().join(" ")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn options() -> Options<'static> {
+        Options::new(vec!["app".into(), "it's".into(), "".into()], ClusterBuilder::default())
+    }
+
+    #[test]
+    fn a_replay_repeats_the_options_that_a_file_cannot_hold() {
+        let options =
+            Options { check: Some("psql secret".into()), port: NonZeroU16::new(9092), ..options() };
+        let file = Path::new("my findings/finding-1.yaml");
+        let start = "highwater scenario run 'my findings/finding-1.yaml' --real";
+        assert_eq!(
+            options.replay(file),
+            format!(r"{start} --check 'psql secret' --port 9092 -- app 'it'\''s' ''")
+        );
+        assert_eq!(
+            options.replay_outline(file),
+            format!("{start} --check COMMAND --port 9092 -- PROGRAM")
+        );
+    }
+
+    #[test]
+    fn runs_that_share_state_do_not_overlap() {
+        let checked = Options { check: Some("true".into()), ..options() };
+        assert_eq!(checked.job_count().unwrap(), 1);
+        let parallel = Options { jobs: NonZeroUsize::new(3), ..checked };
+        assert_eq!(parallel.job_count().unwrap(), 3);
+        assert!(Options { port: NonZeroU16::new(9092), ..parallel }.job_count().is_err());
+    }
+}

@@ -1,0 +1,74 @@
+//! Seeded combinations of single faults, each at a random request of its kind.
+
+use std::collections::BTreeSet;
+
+use rand::{Rng, SeedableRng};
+use rand_xoshiro::Xoshiro256PlusPlus;
+
+use super::{Category, Fault, Plan};
+
+/// After this many draws without a new combination, none is taken to be left.
+const MAX_DRAWS: usize = 2000;
+
+/// An endless supply of distinct plans, unless the program has very few faults.
+pub(crate) struct Combinations {
+    /// Likeliest first, one per id.
+    faults: Vec<Fault>,
+    rng: Xoshiro256PlusPlus,
+    drawn: BTreeSet<Vec<(usize, u64)>>,
+}
+
+/// What a fault needs for itself. Two broker failures at once can take a partition offline or make
+/// each other's steps fail, and there is only one second instance.
+fn exclusive_resource(fault: &Fault) -> Option<&'static str> {
+    match fault.category {
+        Category::Leader
+        | Category::Coordinator
+        | Category::UncleanElection
+        | Category::PowerLoss => Some("brokers"),
+        Category::Freeze | Category::Rebalance => Some("instances"),
+        _ => None,
+    }
+}
+
+fn conflict(a: &Fault, b: &Fault) -> bool {
+    let is_same_request = a.skip == b.skip && a.arguments["api"] == b.arguments["api"];
+    is_same_request || exclusive_resource(a).is_some_and(|it| exclusive_resource(b) == Some(it))
+}
+
+impl Combinations {
+    pub(crate) fn new(singles: &[Fault], seed: u64) -> Self {
+        let faults = singles.iter().filter(|fault| fault.skip == 0).cloned().collect();
+        Self { faults, rng: Xoshiro256PlusPlus::seed_from_u64(seed), drawn: BTreeSet::new() }
+    }
+
+    /// Returns the next plan that has none of the `excluded` faults. The exclusions change only which
+    /// plans are skipped, so the seed alone decides the sequence.
+    pub(crate) fn next(&mut self, excluded: &BTreeSet<usize>) -> Option<Plan> {
+        if self.faults.is_empty() {
+            return None;
+        }
+        (0..MAX_DRAWS).find_map(|_| {
+            let size = if self.rng.random_ratio(2, 3) { 2 } else { 3 };
+            let mut faults: Vec<Fault> = (0..size).map(|_| self.draw()).collect();
+            faults.sort_by_key(|fault| (fault.id, fault.skip));
+            let is_valid = faults.iter().enumerate().all(|(index, fault)| {
+                !faults[..index].iter().any(|earlier| conflict(earlier, fault))
+            });
+            let key = faults.iter().map(|fault| (fault.id, fault.skip)).collect();
+            let is_new = is_valid && self.drawn.insert(key);
+            let is_wanted = !faults.iter().any(|fault| excluded.contains(&fault.id));
+            (is_new && is_wanted).then_some(Plan { faults })
+        })
+    }
+
+    /// Prefers likely faults. One more request than usual is in reach, since another fault causes
+    /// retries.
+    fn draw(&mut self) -> Fault {
+        let count = self.faults.len() as u64;
+        let index = self.rng.random_range(0..count).min(self.rng.random_range(0..count));
+        let fault = &self.faults[index as usize];
+        let is_retry = self.rng.random_ratio(1, 8);
+        fault.skipping(self.rng.random_range(0..fault.requests) + u64::from(is_retry))
+    }
+}

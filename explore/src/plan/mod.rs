@@ -1,0 +1,139 @@
+//! Plans: the faults to try, aimed at the requests that the program really sends.
+//!
+//! `catalog` has the single faults for each kind of request, `topology` what the cluster allows, and
+//! `combinations` draws several faults at a time.
+
+mod catalog;
+mod combinations;
+#[cfg(test)]
+pub(crate) mod tests;
+mod topology;
+
+use std::fmt;
+
+use serde_json::{Value, json};
+
+pub(crate) use catalog::single_faults;
+pub(crate) use combinations::Combinations;
+pub(crate) use topology::Topology;
+
+/// A kind of fault.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[non_exhaustive]
+pub enum Category {
+    /// The program is killed and restarted.
+    Crash,
+    /// The program is suspended, and may be replaced meanwhile.
+    Freeze,
+    /// A request or its response is lost or late.
+    Connection,
+    /// An error that a client should retry.
+    RetriableError,
+    /// An error that fails a record, a transaction or the client.
+    FatalError,
+    /// The group's members change.
+    Rebalance,
+    /// A transaction times out.
+    TransactionTimeout,
+    /// A partition's leader is killed, isolated or moved.
+    Leader,
+    /// A coordinator is killed, isolated or moved.
+    Coordinator,
+    /// An unclean election loses records.
+    UncleanElection,
+    /// Brokers lose their unsynced writes.
+    PowerLoss,
+    /// Several faults in one run.
+    Combination,
+}
+
+impl fmt::Display for Category {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Crash => "program crashes",
+            Self::Freeze => "program freezes",
+            Self::Connection => "lost requests and responses",
+            Self::RetriableError => "retriable errors",
+            Self::FatalError => "abortable and fatal errors",
+            Self::Rebalance => "rebalances",
+            Self::TransactionTimeout => "transaction timeouts",
+            Self::Leader => "leader failures",
+            Self::Coordinator => "coordinator failures",
+            Self::UncleanElection => "unclean elections",
+            Self::PowerLoss => "power loss",
+            Self::Combination => "combinations",
+        })
+    }
+}
+
+/// One fault, aimed at one request.
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) struct Fault {
+    /// Faults that differ only in `skip` have the same id.
+    pub(crate) id: usize,
+    pub(crate) category: Category,
+    /// The steps that prepare the cluster for it.
+    pub(crate) setup: Vec<Value>,
+    /// `trigger` or `client-fault`.
+    name: &'static str,
+    arguments: Value,
+    /// Number of matching requests to let through.
+    skip: u64,
+    /// Number of matching requests in a run without faults.
+    requests: u64,
+    /// The description before and after the request's ordinal.
+    text: (String, String),
+}
+
+impl Fault {
+    fn skipping(&self, skip: u64) -> Self {
+        Self { skip, ..self.clone() }
+    }
+
+    /// The step that injects it.
+    pub(crate) fn step(&self) -> Value {
+        let mut arguments = self.arguments.clone();
+        if let (1.., Some(fields)) = (self.skip, arguments.as_object_mut()) {
+            // The filters read best before a trigger's steps.
+            let position = fields.keys().position(|key| key == "steps").unwrap_or(fields.len());
+            fields.shift_insert(position, "skip".to_owned(), self.skip.into());
+        }
+        json!({self.name: arguments})
+    }
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let number = self.skip + 1;
+        let ordinal = match (number % 10, number % 100) {
+            _ if number == 1 => "first".to_owned(),
+            (_, 11..=13) | (0 | 4.., _) => format!("{number}th"),
+            (1, _) => format!("{number}st"),
+            (2, _) => format!("{number}nd"),
+            _ => format!("{number}rd"),
+        };
+        write!(f, "{}the {ordinal} {}", self.text.0, self.text.1)
+    }
+}
+
+/// The faults of one run.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub(crate) struct Plan {
+    pub(crate) faults: Vec<Fault>,
+}
+
+impl Plan {
+    pub(crate) fn category(&self) -> Category {
+        match self.faults.as_slice() {
+            [fault] => fault.category,
+            _ => Category::Combination,
+        }
+    }
+}
+
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let faults: Vec<String> = self.faults.iter().map(Fault::to_string).collect();
+        f.write_str(&faults.join("; "))
+    }
+}

@@ -1,0 +1,198 @@
+//! Plans for the journals of typical programs.
+
+use std::collections::BTreeSet;
+
+use scenarios::file::ScenarioFile;
+use serde_json::{Value, json};
+use testkit::model::BackendKind;
+use testkit::model::journal::Entry;
+
+use super::*;
+use crate::behavior::Behavior;
+use crate::input::Input;
+
+fn journal(requests: &[Value]) -> Vec<Entry> {
+    let entry = |request: &Value| {
+        let mut entry = json!({
+            "index": 0, "at_us": 0, "node": 1, "client_id": "app", "event": "request",
+            "version": 12, "applied": "yes", "delivery": "delivered",
+        });
+        entry.as_object_mut().unwrap().extend(request.as_object().unwrap().clone());
+        serde_json::from_value(entry).unwrap()
+    };
+    requests.iter().map(entry).collect()
+}
+
+fn produce(acks: i16) -> Value {
+    let records = json!([{"key": "k", "value": "a"}]);
+    json!({"api": "Produce", "acks": acks, "partitions": [{"topic": "invoices", "partition": 1, "records": records}]})
+}
+
+fn consumer(group: &str) -> Vec<Value> {
+    let in_group = |api| json!({"api": api, "group": group});
+    let fetch =
+        json!({"api": "Fetch", "partitions": [{"topic": "orders", "offset": 0, "end_offset": 4}]});
+    vec![in_group("JoinGroup"), in_group("SyncGroup"), in_group("OffsetFetch"), fetch]
+}
+
+fn copier(group: &str) -> Vec<Entry> {
+    let commit = json!({"api": "OffsetCommit", "group": group});
+    journal(&[consumer(group), vec![produce(-1); 5], vec![commit]].concat())
+}
+
+fn transactional_copier(id: &str) -> Vec<Entry> {
+    let request = |api| json!({"api": api, "group": "billing"});
+    let mut transaction = vec![
+        request("InitProducerId"),
+        request("AddPartitionsToTxn"),
+        produce(-1),
+        request("AddOffsetsToTxn"),
+        request("TxnOffsetCommit"),
+        request("EndTxn"),
+    ];
+    for request in &mut transaction {
+        (request["transactional_id"], request["producer_id"]) = (id.into(), 7.into());
+    }
+    journal(&[consumer("billing"), transaction].concat())
+}
+
+fn input() -> Input {
+    Input::with_steps("[{produce: {topic: orders, values: [a]}}]").unwrap()
+}
+
+fn faults_with(input: &Input, runs: [&[Entry]; 2], may_lose_data: bool) -> Vec<Fault> {
+    let behavior = &Behavior::of(&runs);
+    let (unclean_elections, power_loss) = (may_lose_data, may_lose_data);
+    single_faults(Topology { input, behavior, unclean_elections, power_loss })
+}
+
+fn faults(journal: &[Entry]) -> Vec<Fault> {
+    faults_with(&input(), [journal, journal], false)
+}
+
+/// The single faults of a program that copies records at least once.
+pub(crate) fn copier_faults() -> Vec<Fault> {
+    faults(&copier("billing"))
+}
+
+fn steps(faults: &[Fault]) -> String {
+    faults.iter().map(|fault| fault.step().to_string()).collect()
+}
+
+#[test]
+fn every_plan_is_a_valid_scenario_with_its_own_description() {
+    for input in [input(), Input::on_demand()] {
+        for journal in [copier("a \"group\": @"), transactional_copier("copier-1")] {
+            let singles = faults_with(&input, [&journal, &journal], true);
+            let mut combinations = Combinations::new(&singles, 1);
+            let combined = (0..50).map(|_| combinations.next(&BTreeSet::new()).unwrap());
+            let plans = singles.iter().map(|fault| Plan { faults: vec![fault.clone()] });
+            let mut descriptions = BTreeSet::new();
+            for plan in plans.chain(combined) {
+                let text = input.scenario("t", &plan, &json!({"restart": true})).draft.to_yaml();
+                if let Err(error) =
+                    ScenarioFile::parse_for("plan.yaml", text.as_bytes(), BackendKind::Real, true)
+                {
+                    panic!("{error}\n{text}");
+                }
+                assert!(descriptions.insert(plan.to_string()), "{plan} is planned twice");
+            }
+        }
+    }
+}
+
+#[test]
+fn the_likeliest_faults_come_first() {
+    let faults: Vec<String> = copier_faults().iter().map(Fault::to_string).collect();
+    let expected = [
+        "crash the program while the first Produce to invoices is on its way, and lose that request",
+        "crash the program just before the first OffsetCommit of group billing",
+        "lose the response to the first Produce to invoices",
+    ];
+    assert_eq!(faults[..3], expected);
+    for ordinal in ["3rd", "5th"] {
+        assert!(
+            faults.contains(&format!("lose the response to the {ordinal} Produce to invoices"))
+        );
+    }
+}
+
+#[test]
+fn each_kind_of_request_gets_each_kind_of_fault() {
+    let faults = faults(&transactional_copier("copier-1"));
+    let apis: BTreeSet<String> = faults.iter().map(|it| it.arguments["api"].to_string()).collect();
+    assert_eq!(apis.len(), 10, "{apis:?}");
+    for api in apis {
+        let has = |category| {
+            faults
+                .iter()
+                .any(|it| it.category == category && it.arguments["api"].to_string() == api)
+        };
+        let kinds =
+            [Category::Connection, Category::RetriableError, Category::FatalError, Category::Crash];
+        assert!(kinds.into_iter().all(has), "{api}");
+        assert!(has(Category::Leader) != has(Category::Coordinator), "{api}");
+    }
+}
+
+#[test]
+fn a_program_that_consumes_nothing_is_never_crashed_or_started_again() {
+    // Reading its own output does not make it a consumer.
+    let own = json!({"api": "Fetch", "partitions": [{"topic": "invoices", "end_offset": 1}]});
+    let join = json!({"api": "JoinGroup", "group": "verifier"});
+    let steps = steps(&faults(&journal(&[produce(-1), join, own])));
+    assert!(steps.contains("drop-response"));
+    assert!(!steps.contains("kill-command") && !steps.contains("start-command"), "{steps}");
+}
+
+#[test]
+fn errors_fit_the_acks_of_the_request() {
+    let steps = |acks| steps(&faults(&journal(&[produce(acks)])));
+    assert!(steps(-1).contains("NOT_ENOUGH_REPLICAS"));
+    assert!(steps(1).contains("NOT_LEADER") && !steps(1).contains("NOT_ENOUGH_REPLICAS"));
+    assert!(!steps(0).contains("error") && !steps(0).contains("drop-response"));
+    assert_eq!(faults(&journal(&[produce(1)]))[0].category, Category::Leader);
+}
+
+#[test]
+fn faults_that_lose_data_are_opt_in() {
+    let journal = copier("billing");
+    for is_allowed in [false, true] {
+        let steps = steps(&faults_with(&input(), [&journal, &journal], is_allowed));
+        assert_eq!(steps.contains("lose-records"), is_allowed);
+        assert_eq!(steps.contains("power-loss"), is_allowed);
+    }
+}
+
+#[test]
+fn a_name_that_changes_with_each_run_is_in_no_plan() {
+    let runs = [transactional_copier("random-1"), transactional_copier("random-2")];
+    let steps = steps(&faults_with(&input(), [&runs[0], &runs[1]], false));
+    assert!(steps.contains("EndTxn") && steps.contains("billing"));
+    assert!(!steps.contains("random"), "{steps}");
+}
+
+#[test]
+fn one_broker_leads_all_partitions_if_records_have_no_key() {
+    let leader_fault = |request| {
+        faults(&journal(&[request])).into_iter().find(|it| it.category == Category::Leader).unwrap()
+    };
+    let keyed = leader_fault(produce(1));
+    assert_eq!((keyed.setup.len(), &keyed.arguments["partition"]), (0, &json!(1)));
+    let mut request = produce(1);
+    request["partitions"][0]["records"][0]["key"] = Value::Null;
+    let unkeyed = leader_fault(request);
+    assert_eq!((unkeyed.setup.len(), &unkeyed.arguments["partition"]), (2, &Value::Null));
+}
+
+#[test]
+fn the_smallest_program_has_300_combinations_that_the_seed_selects() {
+    let singles = faults(&journal(&[produce(-1)]));
+    let draw = |seed| -> Vec<String> {
+        let mut combinations = Combinations::new(&singles, seed);
+        (0..300).map(|_| combinations.next(&BTreeSet::new()).unwrap().to_string()).collect()
+    };
+    assert_eq!(BTreeSet::from_iter(draw(1)).len(), 300);
+    assert_eq!(draw(1), draw(1));
+    assert_ne!(draw(1), draw(2));
+}

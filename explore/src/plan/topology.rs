@@ -1,0 +1,81 @@
+//! Which broker failures a cluster can survive, and which the user has allowed beyond those.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use testkit::model::{BackendKind, NodeId};
+
+use crate::behavior::{Api, Behavior};
+use crate::input::Input;
+
+/// The cluster, as far as it decides what to plan.
+#[derive(Clone, Copy)]
+pub(crate) struct Topology<'a> {
+    pub(crate) input: &'a Input,
+    pub(crate) behavior: &'a Behavior,
+    pub(crate) unclean_elections: bool,
+    pub(crate) power_loss: bool,
+}
+
+impl Topology<'_> {
+    pub(super) fn brokers(&self) -> Range<NodeId> {
+        self.input.cluster().broker_ids()
+    }
+
+    fn setting(&self, key: &str) -> Option<usize> {
+        self.input.cluster().properties(BackendKind::Real).get(key)?.parse().ok()
+    }
+
+    /// `None` if the program chooses it.
+    pub(super) fn replication_factor(&self, topic: &str) -> Option<usize> {
+        let Some(topic) = self.input.topic(topic) else {
+            let is_on_demand = !self.behavior.created_topics.contains(topic);
+            return is_on_demand.then(|| self.setting("default.replication.factor").unwrap_or(1));
+        };
+        let listed = topic.replicas.iter().flatten().map(Vec::len).min();
+        let factor = topic.replication_factor.and_then(|factor| usize::try_from(factor).ok());
+        Some(listed.or(factor).unwrap_or(self.brokers().len().min(3)))
+    }
+
+    /// Number of partitions of a topic in the file, if every broker has a replica of each.
+    pub(super) fn partitions_on_all_brokers(&self, topic: &str) -> Option<i32> {
+        let declared = self.input.topic(topic)?;
+        let listed = declared.replicas.as_ref().map(|replicas| replicas.len() as i32);
+        let is_on_all = self.replication_factor(topic) == Some(self.brokers().len());
+        is_on_all.then(|| listed.or(declared.partitions).unwrap_or(1))
+    }
+
+    /// Whether the controllers keep their quorum without one broker.
+    pub(super) fn survives_a_broker(&self) -> bool {
+        let cluster = self.input.cluster();
+        cluster.dedicated_controllers() > 0 || cluster.initial_voters.unwrap_or(cluster.brokers) > 2
+    }
+
+    pub(super) fn can_move_coordinators(&self) -> bool {
+        let keys = ["offsets.topic.replication.factor", "transaction.state.log.replication.factor"];
+        keys.into_iter().all(|key| self.setting(key) != Some(1))
+    }
+
+    /// The faults that are left out, one phrase each.
+    pub(crate) fn not_planned(&self) -> Vec<String> {
+        let sites = self.behavior.sites.iter();
+        let sites = sites.filter(|site| matches!(site.api, Api::Produce | Api::Fetch));
+        let topics = sites.filter_map(|site| site.subject.as_deref());
+        let single: BTreeSet<&str> =
+            topics.filter(|topic| self.replication_factor(topic) == Some(1)).collect();
+        let single = Vec::from_iter(single).join(", ");
+        let elections = format!("leader elections for topics with one replica: {single}");
+        let phrases = [
+            (!self.behavior.consumes(), "crashes of the program, since it consumes nothing"),
+            (
+                self.behavior.has_random_names,
+                "timeouts and coordinator failures for a group or transactional id that changes \
+                 with each run",
+            ),
+            (!single.is_empty(), elections.as_str()),
+            (!self.unclean_elections, "unclean elections (add --unclean-elections)"),
+            (!self.power_loss, "power loss (add --power-loss)"),
+        ];
+        phrases.into_iter().filter(|(applies, _)| *applies).map(|(_, it)| it.to_owned()).collect()
+    }
+}

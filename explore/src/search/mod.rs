@@ -1,0 +1,388 @@
+//! Decides which run comes next, and turns failed runs into findings.
+//!
+//! A failed plan is a *candidate*. It is shrunk, one fault at a time, and joins the group of its
+//! cause. A group reruns its candidates until one reproduces every time, and keeps the best. That
+//! work comes before any new plan, so a finding is reported early.
+//!
+//! `E` is the evidence of a failed run, which this module only keeps.
+
+#[cfg(test)]
+mod tests;
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use scenarios::output::ViolationKind;
+
+use crate::explain::Cause;
+use crate::plan::{Combinations, Fault, Plan};
+use crate::{End, Outcome, PlanResult};
+
+const RERUNS: usize = 3;
+/// A candidate that fails in this many reruns is confirmed.
+const CONFIRMING_RERUNS: usize = 2;
+/// A group reruns at most this many candidates.
+const MAX_CANDIDATES: usize = 4;
+/// Number of combinations in a search without limits of the user's.
+const DEFAULT_COMBINATIONS: usize = 24;
+
+/// The result of one run.
+pub(crate) enum Trial<E> {
+    Passed,
+    NotHit,
+    Inconclusive(String),
+    Failed(Failure<E>),
+}
+
+pub(crate) struct Failure<E> {
+    pub(crate) kind: ViolationKind,
+    pub(crate) cause: Cause,
+    /// Whether each of the plan's faults was hit.
+    pub(crate) hits: Vec<bool>,
+    pub(crate) evidence: E,
+}
+
+/// A run to perform.
+pub(crate) struct Task {
+    pub(crate) plan: Plan,
+    purpose: Purpose,
+}
+
+#[derive(Clone, Copy)]
+enum Purpose {
+    /// The plan with this index.
+    Try(usize),
+    /// That plan without one of its faults.
+    Shrink(usize),
+    /// The current candidate of the group with this index.
+    Rerun(usize),
+}
+
+/// When to stop.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Limits {
+    pub(crate) runs: Option<usize>,
+    pub(crate) findings: Option<usize>,
+    /// Whether combinations go on until a limit is reached.
+    pub(crate) is_open_ended: bool,
+}
+
+pub(crate) struct Candidate<E> {
+    /// The index of the plan that it was shrunk from.
+    origin: usize,
+    pub(crate) plan: Plan,
+    pub(crate) failure: Failure<E>,
+    /// While it is shrunk, the number of leading faults that it cannot do without.
+    needed: usize,
+    pub(crate) reruns: usize,
+    pub(crate) reproduced: usize,
+}
+
+impl<E> Candidate<E> {
+    fn new(origin: usize, mut plan: Plan, failure: Failure<E>) -> Self {
+        let mut hits = failure.hits.iter();
+        plan.faults.retain(|_| hits.next() != Some(&false));
+        Self { origin, plan, failure, needed: 0, reruns: 0, reproduced: 0 }
+    }
+
+    fn is_confirmed(&self) -> bool {
+        self.reproduced >= CONFIRMING_RERUNS
+    }
+
+    /// Wrong output is a fact even if it is rare, whereas silence may be a slow machine.
+    fn is_credible(&self) -> bool {
+        self.is_confirmed() || self.failure.kind != ViolationKind::NoProgress
+    }
+
+    /// Greater is better, if it were to fail in `reproduced` reruns.
+    fn merit(&self, reproduced: usize) -> impl Ord + use<E> {
+        let is_known = self.failure.cause.is_known();
+        (reproduced >= CONFIRMING_RERUNS, is_known, reproduced, Reverse(self.plan.faults.len()))
+    }
+}
+
+/// The failures with one cause.
+struct Group<E> {
+    kind: ViolationKind,
+    cause: Cause,
+    /// The indexes of the plans that failed.
+    plans: Vec<usize>,
+    waiting: VecDeque<Candidate<E>>,
+    rerunning: Option<Candidate<E>>,
+    best: Option<Candidate<E>>,
+    /// Number of candidates whose reruns have started.
+    attempts: usize,
+}
+
+/// What a call has changed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Change {
+    /// The plan with this index has its result.
+    Plan(usize),
+    /// The finding with this number is new, or has a better explanation.
+    Finding(usize),
+}
+
+pub(crate) struct Search<E> {
+    singles: Vec<Fault>,
+    combinations: Combinations,
+    limits: Limits,
+    /// One for each single fault, and then one for each combination that was started.
+    pub(crate) results: Vec<PlanResult>,
+    /// Number of plans that were started.
+    started: usize,
+    /// Number of completed runs of any purpose.
+    pub(crate) runs: usize,
+    /// The ids of the faults that fail alone, and so would only hide the others in a combination.
+    failing: BTreeSet<usize>,
+    urgent: VecDeque<Task>,
+    shrinking: BTreeMap<usize, Candidate<E>>,
+    groups: Vec<Group<E>>,
+    /// The group of each finding.
+    findings: Vec<usize>,
+    end: Option<End>,
+}
+
+fn not_run(plan: &Plan) -> PlanResult {
+    PlanResult {
+        description: plan.to_string(),
+        category: plan.category(),
+        outcome: Outcome::NotRun,
+        finding: None,
+        reason: String::new(),
+        time: Duration::ZERO,
+    }
+}
+
+impl<E> Search<E> {
+    pub(crate) fn new(singles: Vec<Fault>, seed: u64, limits: Limits) -> Self {
+        Self {
+            combinations: Combinations::new(&singles, seed),
+            results: singles.iter().map(|it| not_run(&Plan { faults: vec![it.clone()] })).collect(),
+            singles,
+            limits,
+            started: 0,
+            runs: 0,
+            failing: BTreeSet::new(),
+            urgent: VecDeque::new(),
+            shrinking: BTreeMap::new(),
+            groups: Vec::new(),
+            findings: Vec::new(),
+            end: None,
+        }
+    }
+
+    /// Number of plans that will be run if time allows. `None` if only time limits them.
+    pub(crate) fn planned(&self) -> Option<usize> {
+        let default = self.singles.len() + DEFAULT_COMBINATIONS;
+        self.limits.runs.or((!self.limits.is_open_ended).then_some(default))
+    }
+
+    /// Starts no further plan. Shrinking and reruns go on.
+    pub(crate) fn stop(&mut self, end: End) {
+        self.end.get_or_insert(end);
+    }
+
+    /// Whether the runs in progress are of no more use.
+    pub(crate) fn has_enough_findings(&self) -> bool {
+        self.limits.findings.is_some_and(|limit| self.findings.len() >= limit)
+    }
+
+    pub(crate) fn finding_count(&self) -> usize {
+        self.findings.len()
+    }
+
+    /// Number of failures that are being shrunk or rerun.
+    pub(crate) fn candidate_count(&self) -> usize {
+        self.shrinking.len() + self.groups.iter().filter(|it| it.rerunning.is_some()).count()
+    }
+
+    /// Returns `None` if nothing can start before another run has finished.
+    pub(crate) fn next_task(&mut self) -> Option<Task> {
+        if let Some(task) = self.urgent.pop_front() {
+            return Some(task);
+        }
+        if self.planned() == Some(self.started) {
+            self.stop(self.limits.runs.map_or(End::Complete, End::Runs));
+        }
+        if self.end.is_some() {
+            return None;
+        }
+        let plan = match self.singles.get(self.started) {
+            Some(fault) => Plan { faults: vec![fault.clone()] },
+            None => {
+                let Some(plan) = self.combinations.next(&self.failing) else {
+                    self.stop(End::Complete);
+                    return None;
+                };
+                self.results.push(not_run(&plan));
+                plan
+            }
+        };
+        self.started += 1;
+        Some(Task { plan, purpose: Purpose::Try(self.started - 1) })
+    }
+
+    pub(crate) fn record(&mut self, task: Task, trial: Trial<E>, time: Duration) -> Option<Change> {
+        self.runs += 1;
+        match task.purpose {
+            Purpose::Try(index) => {
+                let (outcome, reason) = match trial {
+                    Trial::Passed => (Outcome::Passed, String::new()),
+                    Trial::NotHit => (Outcome::NotHit, String::new()),
+                    Trial::Inconclusive(reason) => (Outcome::Inconclusive, reason),
+                    Trial::Failed(failure) => {
+                        self.shrink(Candidate::new(index, task.plan, failure));
+                        (Outcome::Failed, String::new())
+                    }
+                };
+                let result = &mut self.results[index];
+                (result.outcome, result.reason, result.time) = (outcome, reason, time);
+                Some(Change::Plan(index))
+            }
+            Purpose::Shrink(index) => {
+                let mut candidate = self.shrinking.remove(&index)?;
+                match trial {
+                    Trial::Failed(failure) if failure.kind == candidate.failure.kind => {
+                        candidate = Candidate::new(index, task.plan, failure);
+                    }
+                    _ => candidate.needed += 1,
+                }
+                self.shrink(candidate);
+                None
+            }
+            Purpose::Rerun(group) => self.record_rerun(group, &trial),
+        }
+    }
+
+    /// Tries the candidate without its next fault, or groups it if every fault is needed.
+    fn shrink(&mut self, candidate: Candidate<E>) {
+        let faults = &candidate.plan.faults;
+        if faults.len() > 1 && candidate.needed < faults.len() {
+            let mut plan = candidate.plan.clone();
+            plan.faults.remove(candidate.needed);
+            self.urgent.push_back(Task { plan, purpose: Purpose::Shrink(candidate.origin) });
+            self.shrinking.insert(candidate.origin, candidate);
+            return;
+        }
+        if let [fault] = faults.as_slice() {
+            self.failing.insert(fault.id);
+        }
+        let index = self.join_group(candidate);
+        self.rerun_next(index);
+    }
+
+    /// A failure without a known cause most likely has that of another with the same violation.
+    fn join_group(&mut self, candidate: Candidate<E>) -> usize {
+        let Failure { kind, cause, .. } = candidate.failure;
+        let is_similar =
+            |it: &Group<E>| it.kind == kind && !(it.cause.is_known() && cause.is_known());
+        let same = self.groups.iter().position(|group| group.cause == cause);
+        let index = same.or_else(|| self.groups.iter().position(is_similar)).unwrap_or_else(|| {
+            let (plans, waiting) = (Vec::new(), VecDeque::new());
+            let (rerunning, best) = (None, None);
+            self.groups.push(Group { kind, cause, plans, waiting, rerunning, best, attempts: 0 });
+            self.groups.len() - 1
+        });
+        let group = &mut self.groups[index];
+        if cause.is_known() {
+            group.cause = cause;
+        }
+        group.plans.push(candidate.origin);
+        group.waiting.push_back(candidate);
+        index
+    }
+
+    /// Starts the reruns of a group's next candidate that could be better than its best.
+    fn rerun_next(&mut self, index: usize) {
+        let group = &mut self.groups[index];
+        if group.rerunning.is_some() {
+            return;
+        }
+        let is_out_of_time = matches!(self.end, Some(End::Time(_)));
+        let best = group.best.as_ref();
+        if group.attempts == MAX_CANDIDATES || (is_out_of_time && best.is_some()) {
+            group.waiting.clear();
+        }
+        group
+            .waiting
+            .retain(|it| best.is_none_or(|best| it.merit(RERUNS) > best.merit(best.reproduced)));
+        let Some(candidate) = group.waiting.pop_front() else { return };
+        let task = || Task { plan: candidate.plan.clone(), purpose: Purpose::Rerun(index) };
+        self.urgent.extend(std::iter::repeat_with(task).take(RERUNS));
+        group.attempts += 1;
+        group.rerunning = Some(candidate);
+    }
+
+    fn record_rerun(&mut self, index: usize, trial: &Trial<E>) -> Option<Change> {
+        let group = &mut self.groups[index];
+        let candidate = group.rerunning.as_mut()?;
+        candidate.reruns += 1;
+        candidate.reproduced += usize::from(matches!(trial, Trial::Failed(_)));
+        let candidate = group.rerunning.take_if(|candidate| candidate.reruns == RERUNS)?;
+        let old_cause = group.best.as_ref().map(|best| best.failure.cause);
+        let merit = |it: &Candidate<E>| it.merit(it.reproduced);
+        let best = match group.best.take() {
+            Some(best) if merit(&best) >= merit(&candidate) => best,
+            _ => candidate,
+        };
+        let (is_confirmed, has_new_cause) =
+            (best.is_confirmed(), old_cause != Some(best.failure.cause));
+        group.best = Some(best);
+        self.rerun_next(index);
+        match self.findings.iter().position(|group| *group == index) {
+            Some(position) => has_new_cause.then_some(Change::Finding(position + 1)),
+            None if is_confirmed => {
+                self.findings.push(index);
+                Some(Change::Finding(self.findings.len()))
+            }
+            None => None,
+        }
+    }
+
+    /// Ends the search. Returns why it ended, and the numbers of the findings that had not been
+    /// reported because they reproduce rarely or their reruns were interrupted.
+    pub(crate) fn finish(&mut self, is_interrupted: bool) -> (End, Vec<usize>) {
+        let end = match self.limits.findings {
+            _ if is_interrupted => End::Interrupted,
+            Some(limit) if self.has_enough_findings() => End::Findings(limit),
+            _ => self.end.unwrap_or(End::Complete),
+        };
+        for candidate in std::mem::take(&mut self.shrinking).into_values() {
+            self.join_group(candidate);
+        }
+        let reported = self.findings.len();
+        for index in 0..self.groups.len() {
+            let is_wanted = !self.has_enough_findings() && !self.findings.contains(&index);
+            let group = &mut self.groups[index];
+            let unfinished = group.rerunning.take().or_else(|| group.waiting.pop_front());
+            let Some(best) = group.best.take().or(unfinished) else { continue };
+            if is_wanted && best.is_credible() {
+                self.findings.push(index);
+            }
+            let number = self.findings.iter().position(|it| *it == index).map(|it| it + 1);
+            for plan in &group.plans {
+                let result = &mut self.results[*plan];
+                result.finding = number;
+                if !best.is_credible() {
+                    result.outcome = Outcome::Inconclusive;
+                    result.reason = format!(
+                        "the program made no progress, but that happened in only {} of {} reruns",
+                        best.reproduced, best.reruns
+                    );
+                }
+            }
+            group.best = Some(best);
+        }
+        (end, (reported + 1..=self.findings.len()).collect())
+    }
+
+    /// A finding's best candidate, and the descriptions of the other plans with its cause.
+    pub(crate) fn finding(&self, number: usize) -> Option<(&Candidate<E>, Vec<String>)> {
+        let group = &self.groups[*self.findings.get(number.checked_sub(1)?)?];
+        let best = group.best.as_ref()?;
+        let others = group.plans.iter().filter(|plan| **plan != best.origin);
+        Some((best, others.map(|plan| self.results[*plan].description.clone()).collect()))
+    }
+}

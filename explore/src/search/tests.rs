@@ -1,0 +1,113 @@
+//! Searches of imaginary programs, whose results are a function of the plan.
+
+use super::*;
+use crate::plan::tests::copier_faults;
+
+fn fails(plan: &Plan, kind: ViolationKind, cause: Cause) -> Trial<()> {
+    Trial::Failed(Failure { kind, cause, hits: vec![true; plan.faults.len()], evidence: () })
+}
+
+fn unexplained(plan: &Plan, kind: ViolationKind) -> Trial<()> {
+    fails(plan, kind, Cause::Unexplained(kind))
+}
+
+fn has(plan: &Plan, fault: &Fault) -> bool {
+    plan.faults.iter().any(|it| it.id == fault.id)
+}
+
+/// Performs every run, one at a time. Returns the search, and why it ended.
+fn search(limits: Limits, mut program: impl FnMut(&Plan) -> Trial<()>) -> (Search<()>, End) {
+    let mut search = Search::new(copier_faults(), 1, limits);
+    while !search.has_enough_findings()
+        && let Some(task) = search.next_task()
+    {
+        let trial = program(&task.plan);
+        search.record(task, trial, Duration::ZERO);
+    }
+    let (end, _) = search.finish(false);
+    (search, end)
+}
+
+#[test]
+fn a_correct_program_gets_as_many_distinct_runs_as_requested() {
+    let mut plans = BTreeSet::new();
+    let (search, end) = search(Limits { runs: Some(300), ..Limits::default() }, |plan| {
+        plans.insert(plan.to_string());
+        Trial::Passed
+    });
+    assert_eq!((plans.len(), search.runs, search.finding_count()), (300, 300, 0));
+    assert_eq!(end, End::Runs(300));
+}
+
+#[test]
+fn a_failure_is_confirmed_before_the_next_plan_starts() {
+    let limits = Limits { findings: Some(1), ..Limits::default() };
+    let (search, end) = search(limits, |plan| unexplained(plan, ViolationKind::Lost));
+    assert_eq!((search.runs, end), (1 + RERUNS, End::Findings(1)));
+    assert_eq!(search.results[0].finding, Some(1));
+    assert!(search.results[1..].iter().all(|result| result.outcome == Outcome::NotRun));
+}
+
+#[test]
+fn a_combination_is_shrunk_to_the_faults_that_it_needs() {
+    let mut combinations = Combinations::new(&copier_faults(), 1);
+    let mut drawn = std::iter::from_fn(|| combinations.next(&BTreeSet::new()));
+    let triple = drawn.find(|plan| plan.faults.len() == 3).unwrap();
+    let needed = [triple.faults[0].clone(), triple.faults[2].clone()];
+    let (search, _) = search(Limits::default(), |plan| {
+        let is_broken = needed.iter().all(|fault| plan.faults.contains(fault));
+        if is_broken { unexplained(plan, ViolationKind::Lost) } else { Trial::Passed }
+    });
+    let (best, _) = search.finding(1).unwrap();
+    assert_eq!((best.plan.faults.as_slice(), best.reproduced), (needed.as_slice(), RERUNS));
+}
+
+#[test]
+fn failures_with_one_cause_are_one_finding_with_the_most_reliable_plan() {
+    let (faults, mut flaky_runs) = (copier_faults(), 0);
+    let known = Cause::CommitBeforeOutput;
+    let (search, _) = search(Limits::default(), |plan| {
+        if plan.faults == faults[..1] {
+            flaky_runs += 1;
+            if flaky_runs == 2 { Trial::Passed } else { fails(plan, ViolationKind::Lost, known) }
+        } else if plan.faults == faults[1..2] {
+            fails(plan, ViolationKind::Lost, known)
+        } else if plan.faults == faults[2..3] {
+            unexplained(plan, ViolationKind::Lost)
+        } else if has(plan, &faults[3]) {
+            unexplained(plan, ViolationKind::Reordered)
+        } else {
+            Trial::Passed
+        }
+    });
+    assert_eq!(search.finding_count(), 2);
+    let (best, others) = search.finding(1).unwrap();
+    assert_eq!((best.plan.faults.as_slice(), best.reproduced), (&faults[1..2], RERUNS));
+    assert_eq!(others, [faults[0].to_string(), faults[2].to_string()]);
+    let combinations = &search.results[faults.len()..];
+    assert!(combinations.iter().all(|result| result.outcome == Outcome::Passed));
+}
+
+#[test]
+fn wrong_output_counts_even_once_but_silence_only_if_it_reproduces() {
+    for (kind, findings, outcome) in [
+        (ViolationKind::Lost, 1, Outcome::Failed),
+        (ViolationKind::NoProgress, 0, Outcome::Inconclusive),
+    ] {
+        let mut is_first = true;
+        let (search, _) = search(Limits::default(), |plan| {
+            if std::mem::take(&mut is_first) { unexplained(plan, kind) } else { Trial::Passed }
+        });
+        assert_eq!((search.finding_count(), search.results[0].outcome), (findings, outcome));
+    }
+}
+
+#[test]
+fn an_interruption_keeps_a_failure_that_was_not_yet_rerun() {
+    let mut search = Search::new(copier_faults(), 1, Limits::default());
+    let task = search.next_task().unwrap();
+    let trial = unexplained(&task.plan, ViolationKind::Lost);
+    search.record(task, trial, Duration::ZERO);
+    assert_eq!(search.finish(true), (End::Interrupted, vec![1]));
+    assert_eq!(search.finding(1).unwrap().0.reruns, 0);
+}

@@ -1,0 +1,268 @@
+//! Runs a search: observes the program, performs the runs on threads, and writes the results.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc;
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+
+use crate::files::{OutputDirectory, finding_file_name, finding_text};
+use crate::observe::{Observed, observe, run_count};
+use crate::plan::{Topology, single_faults};
+use crate::runner::{Evidence, Runner};
+use crate::search::{Change, Limits, Search, Trial};
+use crate::{Coverage, End, Error, Finding, Options, Outcome, PlanResult, Summary};
+
+/// The longest time between two [`Event::Progress`].
+const TICK: Duration = Duration::from_millis(200);
+
+/// What a search reports while it runs.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum Event<'a> {
+    /// This many runs without faults are starting.
+    Observing(usize),
+    /// They have ended, and the runs with faults are starting.
+    Started(&'a Start),
+    /// Something that the user should know, as a sentence.
+    Notice(&'a str),
+    /// Sent several times a second.
+    Progress(Progress),
+    /// A plan has its result.
+    Plan(&'a PlanResult),
+    /// A finding's files have been written. It is sent again if its explanation improves.
+    Finding(&'a Finding),
+}
+
+/// What a search is about to do.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Start {
+    /// See [`Summary::observed`].
+    pub observed: String,
+    /// Number of single faults.
+    pub faults: usize,
+    /// Number of runs at a time.
+    pub jobs: usize,
+    /// The time after which no further plan starts.
+    pub time_limit: Option<Duration>,
+}
+
+/// How far a search has come.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Progress {
+    /// The time since it began.
+    pub elapsed: Duration,
+    /// Number of plans that have a result.
+    pub finished: usize,
+    /// Number of plans that will be run if time allows. `None` if only time limits them.
+    pub planned: Option<usize>,
+    /// Number of confirmed findings.
+    pub findings: usize,
+    /// Number of failures that are being shrunk or rerun.
+    pub candidates: usize,
+}
+
+/// Searches for faults that break a program, and writes the findings and the report.
+///
+/// # Errors
+/// The options are invalid, the runs without faults fail or disagree, or a file cannot be written.
+pub fn run(options: &Options<'_>, listener: &mut dyn FnMut(Event<'_>)) -> Result<Summary, Error> {
+    let began = Instant::now();
+    let mut jobs = options.job_count()?;
+    let mut runner = Runner::new(options)?;
+    let directory = OutputDirectory::open(&options.out)?;
+    listener(Event::Observing(run_count(jobs)));
+    let observed = observe(&runner, options, jobs)?;
+    if observed.must_run_alone {
+        jobs = 1;
+        listener(Event::Notice(
+            "The program failed beside other copies of itself, so only one runs at a time.",
+        ));
+    }
+    if observed.behavior.consumes() {
+        runner.expected["restart"] = true.into();
+    }
+    let records = &observed.baseline.expectation.records;
+    if !records.is_empty() {
+        runner.expected["records"] = json!(records);
+    }
+    let topology = Topology {
+        input: &runner.input,
+        behavior: &observed.behavior,
+        unclean_elections: options.unclean_elections,
+        power_loss: options.power_loss,
+    };
+    let singles = single_faults(topology);
+    if singles.is_empty() {
+        return Err(Error::Observation(
+            "the program neither produced nor consumed, so there is no request to aim a fault at; \
+             pass a scenario file with its topics and input"
+                .to_owned(),
+        ));
+    }
+    if let Some(path) = directory.move_earlier_files()? {
+        let notice = format!("The findings of an earlier search are now in {}.", path.display());
+        listener(Event::Notice(&notice));
+    }
+    listener(Event::Started(&Start {
+        observed: observed.description.clone(),
+        faults: singles.len(),
+        jobs,
+        time_limit: options.time_limit(),
+    }));
+    let limits = Limits {
+        runs: options.runs.map(Into::into),
+        findings: options.max_findings.map(Into::into),
+        is_open_ended: options.time.is_some(),
+    };
+    let search = Search::new(singles, options.seed, limits);
+    let mut session =
+        Session { options, runner: &runner, directory: &directory, search, began, listener };
+    session.perform_runs(jobs)?;
+    session.finish(not_checked(&observed, topology), observed.description.clone())
+}
+
+fn not_checked(observed: &Observed, topology: Topology<'_>) -> Vec<String> {
+    let mut phrases = observed.baseline.not_checked.clone();
+    phrases.extend(topology.not_planned());
+    if observed.is_partial {
+        phrases.push("the program's first requests, which did not fit in the journal".to_owned());
+    }
+    phrases
+        .push("code that this input does not reach, and other timings of these faults".to_owned());
+    phrases
+}
+
+struct Session<'a> {
+    options: &'a Options<'a>,
+    runner: &'a Runner,
+    directory: &'a OutputDirectory,
+    search: Search<Evidence>,
+    began: Instant,
+    listener: &'a mut dyn FnMut(Event<'_>),
+}
+
+impl Session<'_> {
+    /// Returns when every cluster and program has stopped.
+    fn perform_runs(&mut self, jobs: usize) -> Result<(), Error> {
+        let (runner, cancelled) = (self.runner, &AtomicBool::new(false));
+        let (sender, finished) = mpsc::channel();
+        std::thread::scope(|scope| {
+            let mut running = 0;
+            let result = loop {
+                while running < jobs
+                    && let Some(task) = self.search.next_task()
+                {
+                    running += 1;
+                    let sender = sender.clone();
+                    scope.spawn(move || {
+                        let start = Instant::now();
+                        let run = AssertUnwindSafe(|| runner.trial(&task.plan, cancelled));
+                        let trial = catch_unwind(run)
+                            .unwrap_or_else(|_| Trial::Inconclusive("Highwater panicked".into()));
+                        let _ = sender.send((task, trial, start.elapsed()));
+                    });
+                }
+                if running == 0 {
+                    break Ok(());
+                }
+                let received = finished.recv_timeout(TICK);
+                // The signal may have reached the run's processes too, so its result is void.
+                if self.options.is_interrupted() {
+                    break Ok(());
+                }
+                if let Some(limit) =
+                    self.options.time_limit().filter(|it| self.began.elapsed() >= *it)
+                {
+                    self.search.stop(End::Time(limit));
+                }
+                if let Ok((task, trial, time)) = received {
+                    running -= 1;
+                    let change = self.search.record(task, trial, time);
+                    let reported = change.map_or(Ok(()), |change| self.report(change));
+                    if reported.is_err() || self.search.has_enough_findings() {
+                        break reported;
+                    }
+                }
+                self.report_progress();
+            };
+            cancelled.store(true, Ordering::SeqCst);
+            result
+        })
+    }
+
+    fn report_progress(&mut self) {
+        let results = self.search.results.iter();
+        (self.listener)(Event::Progress(Progress {
+            elapsed: self.began.elapsed(),
+            finished: results.filter(|result| result.outcome != Outcome::NotRun).count(),
+            planned: self.search.planned(),
+            findings: self.search.finding_count(),
+            candidates: self.search.candidate_count(),
+        }));
+    }
+
+    fn report(&mut self, change: Change) -> Result<(), Error> {
+        match change {
+            Change::Plan(index) => (self.listener)(Event::Plan(&self.search.results[index])),
+            Change::Finding(number) => {
+                if let Some(finding) = self.finding(number) {
+                    self.directory.write_finding(&finding)?;
+                    (self.listener)(Event::Finding(&finding));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn finding(&self, number: usize) -> Option<Finding> {
+        let (best, same_cause) = self.search.finding(number)?;
+        let Evidence { explanation, run } = best.failure.evidence.clone();
+        let file_name = finding_file_name(number);
+        let path = self.options.out.join(&file_name);
+        let Runner { input, expected, .. } = self.runner;
+        let draft = input.scenario(&explanation.title, &best.plan, expected).draft;
+        let mut finding = Finding {
+            number,
+            file_name,
+            explanation,
+            faults: best.plan.faults.iter().map(ToString::to_string).collect(),
+            reruns: best.reruns,
+            reproduced: best.reproduced,
+            same_cause,
+            replay: self.options.replay(&path),
+            scenario: String::new(),
+            run,
+        };
+        finding.scenario = finding_text(&finding, &self.options.replay_outline(&path), &draft);
+        Some(finding)
+    }
+
+    fn finish(mut self, not_checked: Vec<String>, observed: String) -> Result<Summary, Error> {
+        let (end, unreported) = self.search.finish(self.options.is_interrupted());
+        unreported.into_iter().try_for_each(|number| self.report(Change::Finding(number)))?;
+        let numbers = 1..=self.search.finding_count();
+        let summary = Summary {
+            command: self.options.command_line(),
+            file: self.options.file.as_ref().map(|file| file.origin().to_owned()),
+            guarantee: self.options.guarantee,
+            seed: self.options.seed,
+            elapsed: self.began.elapsed(),
+            observed,
+            findings: numbers.filter_map(|number| self.finding(number)).collect(),
+            coverage: Coverage {
+                runs: self.search.runs,
+                plans: self.search.results,
+                end,
+                not_checked,
+            },
+        };
+        // A finding may have gained a better plan since it was reported.
+        summary.findings.iter().try_for_each(|finding| self.directory.write_finding(finding))?;
+        self.directory.write_report(&summary)?;
+        Ok(summary)
+    }
+}

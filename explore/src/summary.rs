@@ -1,0 +1,220 @@
+//! The result of a search: its findings, and what it did and did not cover.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use scenarios::file::ProgramRun;
+use scenarios::output::Guarantee;
+
+use crate::Category;
+use crate::explain::Explanation;
+
+/// The result of a search.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Summary {
+    /// The program, quoted for a shell.
+    pub command: String,
+    /// The path of the user's scenario file.
+    pub file: Option<String>,
+    /// What the output was checked for.
+    pub guarantee: Guarantee,
+    /// The seed of the combinations.
+    pub seed: u64,
+    /// The duration of the whole search.
+    pub elapsed: Duration,
+    /// What the program does without faults, as a predicate: `reads orders, ...`.
+    pub observed: String,
+    /// One finding per cause, in the order of their numbers.
+    pub findings: Vec<Finding>,
+    /// What was tried.
+    pub coverage: Coverage,
+}
+
+/// A way to break the program.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Finding {
+    /// Counted from 1.
+    pub number: usize,
+    /// The name of its scenario file in the output directory.
+    pub file_name: String,
+    /// The cause and the remedy.
+    pub explanation: Explanation,
+    /// The faults that it needs, one phrase each. Empty if the program failed without any.
+    pub faults: Vec<String>,
+    /// Number of further runs of these faults. It is 0 only after an interruption.
+    pub reruns: usize,
+    /// Number of those runs that failed.
+    pub reproduced: usize,
+    /// The other plans that failed with this cause.
+    pub same_cause: Vec<String>,
+    /// The shell command that replays it.
+    pub replay: String,
+    /// The text of its scenario file.
+    pub scenario: String,
+    /// The run that the explanation describes.
+    pub run: ProgramRun,
+}
+
+/// What a search tried.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Coverage {
+    /// Number of completed runs with faults, including shrinking and reruns.
+    pub runs: usize,
+    /// Every single fault, whether or not it was run, and then the combinations that were started.
+    pub plans: Vec<PlanResult>,
+    /// Why the search ended.
+    pub end: End,
+    /// What the search cannot see, one phrase each.
+    pub not_checked: Vec<String>,
+}
+
+/// One plan and its result.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct PlanResult {
+    /// The plan's faults.
+    pub description: String,
+    /// Their kind.
+    pub category: Category,
+    /// The result.
+    pub outcome: Outcome,
+    /// The number of the finding that explains a failure.
+    pub finding: Option<usize>,
+    /// Why the run was inconclusive. Empty for any other outcome.
+    pub reason: String,
+    /// The duration of the run.
+    pub time: Duration,
+}
+
+/// The result of one plan.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Outcome {
+    /// Every fault was hit, and the output was correct.
+    Passed,
+    /// The output was wrong.
+    Failed,
+    /// The output was correct, but the program never sent a request that a fault was aimed at.
+    NotHit,
+    /// The run gave no verdict.
+    Inconclusive,
+    /// The search ended first.
+    NotRun,
+}
+
+/// Why a search ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum End {
+    /// No plan was left.
+    Complete,
+    /// This time limit was reached.
+    Time(Duration),
+    /// This number of plans was run.
+    Runs(usize),
+    /// This number of findings was confirmed.
+    Findings(usize),
+    /// The user interrupted it.
+    Interrupted,
+}
+
+/// The number of plans in one category with each outcome.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Row {
+    /// The kind of fault.
+    pub category: Category,
+    /// See [`Outcome::Passed`].
+    pub passed: usize,
+    /// See [`Outcome::Failed`].
+    pub failed: usize,
+    /// See [`Outcome::NotHit`].
+    pub not_hit: usize,
+    /// See [`Outcome::Inconclusive`].
+    pub inconclusive: usize,
+    /// See [`Outcome::NotRun`].
+    pub not_run: usize,
+}
+
+impl Summary {
+    /// The verdict, such as `2 findings in 41 runs`.
+    pub fn headline(&self) -> String {
+        let runs = count(self.coverage.runs, "run");
+        match self.findings.len() {
+            0 if !self.coverage.is_conclusive() => format!("no verdict after {runs}"),
+            0 => format!("no finding in {runs}"),
+            findings => format!("{} in {runs}", count(findings, "finding")),
+        }
+    }
+}
+
+impl Coverage {
+    /// Number of plans with this outcome.
+    pub fn count(&self, outcome: Outcome) -> usize {
+        self.plans.iter().filter(|plan| plan.outcome == outcome).count()
+    }
+
+    /// Whether the absence of findings means anything: more plans passed than were inconclusive.
+    pub fn is_conclusive(&self) -> bool {
+        self.count(Outcome::Passed) > self.count(Outcome::Inconclusive)
+    }
+
+    /// The outcomes of each category that has a plan.
+    pub fn by_category(&self) -> Vec<Row> {
+        let mut outcomes = BTreeMap::<Category, Vec<Outcome>>::new();
+        for plan in &self.plans {
+            outcomes.entry(plan.category).or_default().push(plan.outcome);
+        }
+        let row = |(category, outcomes): (Category, Vec<Outcome>)| {
+            let count = |outcome| outcomes.iter().filter(|it| **it == outcome).count();
+            Row {
+                category,
+                passed: count(Outcome::Passed),
+                failed: count(Outcome::Failed),
+                not_hit: count(Outcome::NotHit),
+                inconclusive: count(Outcome::Inconclusive),
+                not_run: count(Outcome::NotRun),
+            }
+        };
+        outcomes.into_iter().map(row).collect()
+    }
+}
+
+impl Outcome {
+    /// Every outcome, in the order of a [`Row`].
+    pub const ALL: [Self; 5] =
+        [Self::Passed, Self::Failed, Self::NotHit, Self::Inconclusive, Self::NotRun];
+}
+
+impl fmt::Display for Outcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Passed => "passed",
+            Self::Failed => "failed",
+            Self::NotHit => "not hit",
+            Self::Inconclusive => "inconclusive",
+            Self::NotRun => "not run",
+        })
+    }
+}
+
+impl fmt::Display for End {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Complete => f.write_str("every plan was run"),
+            Self::Time(time) => write!(f, "--seconds {} ran out", time.as_secs()),
+            Self::Runs(runs) => write!(f, "--runs {runs} was reached"),
+            Self::Findings(findings) => write!(f, "--max-findings {findings} was reached"),
+            Self::Interrupted => f.write_str("interrupted"),
+        }
+    }
+}
+
+/// Formats a number with its noun, as in `1 run` and `2 runs`.
+pub fn count(number: usize, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
