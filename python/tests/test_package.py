@@ -113,6 +113,17 @@ def test_topics_and_waits(highwater: Cluster) -> None:
         highwater.leader("t")
 
 
+def test_a_discarded_pause_never_applies_its_request(highwater: Cluster) -> None:
+    highwater.create_topic("t")
+    fault = highwater.client_fault("pause", api="Produce", count=1)
+    pending = {"topic": "t", "values": ["a"], "pending": True, "error": "NETWORK_EXCEPTION"}
+    highwater.perform({"produce": pending})
+    fault.wait()
+    fault.remove(discard=True)
+    highwater.perform("await-produce")
+    assert highwater.produce("t", ["b"]) == 0
+
+
 def test_node_faults(highwater: Cluster) -> None:
     def state(node: int) -> str:
         return highwater.snapshot()["nodes"][node - 1]["state"]

@@ -1,21 +1,22 @@
 //! Client faults on real nodes: across processes, under TLS, with librdkafka, and through HTTP and
 //! the command line.
 
+use std::io::{Error, ErrorKind};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use protocol::ErrorCode;
-use protocol::messages::ApiVersionsRequest;
+use protocol::messages::{ApiVersionsRequest, FetchRequest};
+use protocol::{ApiKey, ErrorCode};
 use serde_json::{Value, json};
-use testkit::client::{Client, batch_of, metadata_request, produce_request};
+use testkit::client::{Client, batch_of, fetch_request, metadata_request, produce_request};
 use testkit::model::{Action, ClientFault, Condition};
 use testkit::real::Cluster;
 use testkit::real::control::ControlClient;
 
 use crate::support::certificates::Certificates;
 use crate::support::clients::kcat;
-use crate::support::model::inject;
+use crate::support::model::{inject, log_on};
 use crate::support::process::{Process, highwater, stdout_of, text};
 use crate::support::topics::{connect_to_leader, produce};
 use crate::support::{BINARY, Presets, TIMEOUT, cluster, env_var, permit, retry, wait_for};
@@ -132,6 +133,99 @@ fn connections_are_muted_held_and_freed_and_sendfile_is_kept() -> Result<()> {
         cluster.metrics(1)?.sum("highwater_network_sent_bytes_total", &[("way", "sendfile")]);
     let has_sendfile = cfg!(target_os = "linux") && env_var("HIGHWATER_PORTABLE_IO").is_none();
     assert_eq!((sent >= 200_000.0, hits(&cluster, id)), (has_sendfile, 1), "{sent}");
+    Ok(())
+}
+
+#[test]
+fn a_discarded_request_and_those_behind_it_are_never_applied() -> Result<()> {
+    let _permit = permit::shared();
+    let mut cluster = cluster().brokers(1).in_one_process().with_faults(true).start()?;
+    cluster.perform(&Action::create_topic(TOPIC, &[&[1]], &[]))?;
+    let mut end = 0;
+    for (fault, is_client_gone, lost, paused, applied) in [
+        (ClientFault::pause(), false, true, 0, 0),
+        (ClientFault::pause(), true, true, 0, 0),
+        (ClientFault::pause().after(), true, true, 1, 1),
+        (ClientFault::pause(), false, false, 0, 3),
+        (ClientFault::pause().after(), false, false, 1, 3),
+    ] {
+        let id = add(&mut cluster, fault.api("Produce").count(1));
+        let mut client = cluster.client(1)?;
+        for _ in 0..3 {
+            client.send(12, produce_request(TOPIC, 0, 1, batch_of(&[b"a"])?, TIMEOUT).into())?;
+        }
+        wait_for("the pause", || hits(&cluster, id) == 1);
+        let client = Some(client).filter(|_| !is_client_gone);
+        let mut other = cluster.client(1)?;
+        assert_eq!(other.list_offset(TOPIC, 0, -1)?, (0, end + paused));
+        cluster.perform(&Action::from_json(json!({"release": {"id": id, "lost": lost}}))?)?;
+        if let Some(mut client) = client {
+            assert_eq!((0..3).all(|_| client.read_frame().is_ok()), !lost);
+        }
+        assert_eq!(produce(&mut other, TOPIC, 0, &[b"b"]), end + applied);
+        end += applied + 1;
+    }
+    cluster.perform(&Action::stop(1))?;
+    assert_eq!(log_on(&mut cluster, 1, TOPIC)?.len() as i64, end);
+    Ok(())
+}
+
+fn is_reset<T>(result: Result<T>) -> bool {
+    let is_reset = |error: &Error| error.kind() == ErrorKind::ConnectionReset;
+    result.is_err_and(|error| error.chain().any(|it| it.downcast_ref().is_some_and(is_reset)))
+}
+
+#[test]
+fn unreachable_and_older_brokers_reset_only_the_connections_of_clients() -> Result<()> {
+    let _permit = permit::shared();
+    let mut cluster = cluster().brokers(2).in_one_process().with_faults(true).start()?;
+    cluster.perform(&Action::create_topic(TOPIC, &[&[1, 2]], &[]))?;
+    let (mut idle, mut waiting) = (cluster.client(1)?, cluster.client(1)?);
+    let (mut internal, mut elsewhere) = (cluster.client(1)?.internal(), cluster.client(2)?);
+    for client in [&mut idle, &mut waiting, &mut internal, &mut elsewhere] {
+        client.metadata()?;
+    }
+    let fetch = FetchRequest { max_wait_ms: 600_000, min_bytes: 1, ..fetch_request(TOPIC, 0, 0) };
+    waiting.send(12, fetch.into())?;
+    let id = add(&mut cluster, ClientFault::unreachable().node(1));
+    assert!(is_reset(idle.read_frame()) && is_reset(waiting.read_frame()));
+    assert!(is_reset(cluster.client(1)?.metadata()));
+    assert!(hits(&cluster, id) >= 1);
+    elsewhere.metadata()?;
+    assert_eq!(produce(&mut internal, TOPIC, 0, &[b"replicated"]), 0);
+    cluster.wait(Condition::on(TOPIC, 0).isr(&[1, 2]).values(&["replicated"]))?;
+    cluster.perform(&Action::Heal)?;
+
+    add(&mut cluster, ClientFault::max_version("Metadata", 9));
+    assert!(is_reset(elsewhere.read_frame()));
+    let mut client = cluster.client(1)?;
+    let versions = client.call(0, ApiVersionsRequest::default())?.api_keys;
+    let metadata = versions.iter().find(|it| it.api_key == ApiKey::Metadata.to_i16());
+    assert_eq!(metadata.map(|it| it.max_version), Some(9));
+    // A later fault does not reset the connection again.
+    add(&mut cluster, ClientFault::disconnect().api("Heartbeat"));
+    client.call(9, metadata_request(None))?;
+    assert!(client.metadata().is_err());
+    internal.metadata()?;
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs kcat"]
+fn librdkafka_falls_back_to_the_versions_of_an_older_broker() -> Result<()> {
+    let _permit = permit::shared();
+    let mut cluster = cluster().brokers(1).with_faults(true).start()?;
+    cluster.perform(&Action::create_topic(TOPIC, &[&[1]], &[]))?;
+    for (api, version) in [("ApiVersions", 2), ("Produce", 4), ("Fetch", 5), ("Metadata", 2)] {
+        add(&mut cluster, ClientFault::max_version(api, version));
+    }
+    let mut command = kcat(&cluster.bootstrap(), &["debug=protocol".into()]);
+    let mut producer = Process::spawn(command.args(["-P", "-t", TOPIC]).stdin(Stdio::piped()));
+    producer.finish_with_input("old\n");
+    let is_sent = |version| producer.stderr().contains(&format!("Sent ProduceRequest (v{version}"));
+    assert!(is_sent(3) || is_sent(4), "{}", producer.stderr());
+    let mut consumer = kcat(&cluster.bootstrap(), &[]);
+    assert_eq!(stdout_of(consumer.args(["-C", "-t", TOPIC, "-o", "beginning", "-eq"])), "old\n");
     Ok(())
 }
 

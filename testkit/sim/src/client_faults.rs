@@ -1,7 +1,7 @@
 //! Client faults in the simulator. Brokers apply them as on real nodes; this module installs them,
 //! and stands in for the connection state that they need: client ids and muting.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,6 +28,8 @@ pub(super) struct SimClientFaults {
     /// The client ids that [`Simulation::send_as`] has chosen, by RPC id.
     client_ids: BTreeMap<u64, String>,
     muted: BTreeMap<ConnectionKey, Instant>,
+    /// The requests whose connection was reset. Their responses could overtake the reset.
+    pub(super) reset: BTreeSet<u64>,
 }
 
 impl SimClientFaults {
@@ -153,6 +155,7 @@ impl Simulation {
             let Some((client_id, ..)) = self.connection_of(rpc) else { continue };
             if resets.iter().any(|filter| filter.matches_connection(id.get(), &client_id)) {
                 self.respond(rpc, RpcOutcome::Broken);
+                self.client_faults.reset.insert(rpc);
                 connections.gone(rpc);
             }
         }

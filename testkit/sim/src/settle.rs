@@ -217,6 +217,7 @@ impl Simulation {
                         process.peer_calls.insert(rpc, reply);
                     }
                 }
+                Action::Respond(rpc, _) if self.client_faults.reset.remove(&rpc) => {}
                 Action::Respond(rpc, outcome) => {
                     if let Outcome::Throttled(_, throttle) = &outcome {
                         self.mute(rpc, *throttle);

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use protocol::{ErrorCode, NodeId, ResponseBody};
+use serde_json::json;
 use testkit::client::{INTERNAL_CLIENT_ID, metadata_request};
 use testkit::model::{Action, ClientFault, Condition, Target};
 use testkit::sim::disk::CrashKind;
@@ -137,5 +138,114 @@ fn stale_metadata_names_a_dead_leader_even_after_a_restart() -> Result<()> {
     assert_eq!(reported_leader(&mut simulation, 1)?, (1, true));
     simulation.remove_client_fault(id)?;
     assert_eq!(reported_leader(&mut simulation, 1)?, (leader, true));
+    Ok(())
+}
+
+fn perform(simulation: &mut Simulation, action: serde_json::Value) -> Result<String> {
+    Ok(simulation.perform(&Action::from_json(action)?)?.summary)
+}
+
+#[test]
+fn a_pause_after_is_hit_only_once_the_write_is_committed() -> Result<()> {
+    let mut simulation = three_replicas()?;
+    let id = simulation.inject_client_fault(&ClientFault::pause().after().count(1))?;
+    simulation.freeze(NodeId(3));
+    let sent = send(&mut simulation, 1, -1, &["a"])?;
+    simulation.run_for(Duration::from_millis(200))?;
+    assert_eq!(hits(&simulation, id), Some(0));
+    simulation.thaw(NodeId(3))?;
+    perform(&mut simulation, json!({"wait": {"fault": id.to_string(), "hits": 1}}))?;
+    assert_eq!(offsets(&simulation, 1), (1, 1));
+    simulation.run_for(Duration::from_secs(5))?;
+    assert!(simulation.take_response(sent).is_none());
+    simulation.perform(&Action::Heal)?;
+    assert_eq!(produced(&mut simulation, sent)?, (0, 0));
+    Ok(())
+}
+
+#[test]
+fn a_broker_that_was_frozen_during_a_discard_and_a_heal_never_applies_the_request() -> Result<()> {
+    let mut simulation = three_replicas()?;
+    let id = simulation.inject_client_fault(&ClientFault::pause().count(1))?;
+    let sent = send(&mut simulation, 1, 1, &["a"])?;
+    perform(&mut simulation, json!({"wait": {"fault": id.to_string(), "hits": 1}}))?;
+    simulation.freeze(NodeId(1));
+    perform(&mut simulation, json!({"release": {"id": id, "lost": true}}))?;
+    simulation.perform(&Action::Heal)?;
+    simulation.thaw(NodeId(1))?;
+    assert!(produced(&mut simulation, sent).is_err());
+    assert_eq!(produce(&mut simulation, 1, -1, &["b"])?, (0, 0));
+    Ok(())
+}
+
+#[test]
+fn an_unreachable_broker_breaks_waiting_clients_but_still_replicates() -> Result<()> {
+    let mut simulation = three_replicas()?;
+    let waiting = json!({"topic": TOPIC, "offset": 0, "node": 2, "pending": true, "error": "NETWORK_EXCEPTION"});
+    perform(&mut simulation, json!({"consume": waiting}))?;
+    simulation.run_for(Duration::from_millis(50))?;
+    simulation.inject_client_fault(&ClientFault::unreachable().node(2))?;
+    simulation.perform(&Action::AwaitConsume)?;
+    assert!(reported_leader(&mut simulation, 2).is_err());
+    assert_eq!(produce(&mut simulation, 1, -1, &["a"])?, (0, 0));
+    simulation.inject_client_fault(&ClientFault::unreachable())?;
+    simulation.perform(&Action::move_leader(TOPIC, 0, Some(2)))?;
+    simulation.wait_until_all_live()?;
+    assert!((1..=3).all(|node| reported_leader(&mut simulation, node).is_err()));
+    simulation.perform(&Action::Heal)?;
+    assert_eq!(produce(&mut simulation, 2, -1, &["b"])?, (0, 1));
+    Ok(())
+}
+
+#[test]
+fn an_older_broker_rejects_newer_requests_but_not_its_followers() -> Result<()> {
+    let mut simulation = three_replicas()?;
+    simulation.inject_client_fault(&ClientFault::max_version("Metadata", 9).node(1))?;
+    simulation.inject_client_fault(&ClientFault::max_version("Fetch", 4))?;
+    assert!(reported_leader(&mut simulation, 1).is_err());
+    simulation.call(NodeId(1), 9, metadata_request(None))?;
+    assert_eq!(reported_leader(&mut simulation, 2)?, (1, true));
+    assert_eq!(produce(&mut simulation, 1, -1, &["a"])?, (0, 0));
+    assert_eq!(isr(&simulation), [1, 2, 3]);
+    Ok(())
+}
+
+#[test]
+fn client_actions_negotiate_with_an_older_broker() -> Result<()> {
+    let mut simulation = three_replicas()?;
+    for (api, version) in [("PRODUCE", 3), ("Fetch", 4), ("ListOffsets", 1)] {
+        simulation.perform(&Action::ClientFault(ClientFault::max_version(api, version)))?;
+    }
+    simulation.perform(&Action::produce(TOPIC, &["a"]))?;
+    perform(&mut simulation, json!({"consume": {"topic": TOPIC, "values": ["a"]}}))?;
+    perform(
+        &mut simulation,
+        json!({"list-offsets": {"topic": TOPIC, "at": "latest", "offset": 1}}),
+    )?;
+    let newer = json!({"topic": TOPIC, "version": 5, "error": "NETWORK_EXCEPTION"});
+    perform(&mut simulation, json!({"consume": newer})).map(drop)
+}
+
+#[test]
+fn a_broker_keeps_its_new_address_across_restarts_until_a_reset() -> Result<()> {
+    fn port_of_2(simulation: &mut Simulation) -> Result<Option<i32>> {
+        let response = simulation.call(NodeId(1), 12, metadata_request(None))?;
+        let ResponseBody::Metadata(metadata) = response else { anyhow::bail!("{response:?}") };
+        Ok(metadata.brokers.iter().find(|it| it.node_id == 2).map(|it| it.port))
+    }
+    let mut simulation = three_replicas()?;
+    let summary = perform(&mut simulation, json!({"change-address": {"node": 2}}))?;
+    assert_eq!(summary, "node 2 is running at node2:9094");
+    assert_eq!(port_of_2(&mut simulation)?, Some(9094));
+    simulation.perform(&Action::RollingRestart)?;
+    assert_eq!(port_of_2(&mut simulation)?, Some(9094));
+    simulation.perform(&Action::freeze(2))?;
+    let error = simulation.perform(&Action::change_address(2)).unwrap_err();
+    assert!(error.message.contains("thaw it first"), "{error}");
+    simulation.perform(&Action::kill(2))?;
+    simulation.perform(&Action::change_address(2))?;
+    assert_eq!(port_of_2(&mut simulation)?, Some(9096));
+    simulation.perform(&Action::Reset)?;
+    assert_eq!(port_of_2(&mut simulation)?, Some(9092));
     Ok(())
 }

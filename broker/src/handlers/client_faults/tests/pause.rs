@@ -18,20 +18,15 @@ fn a_pause_ends_only_with_its_removal_which_resumes_or_discards() {
         (Effect::PauseAfter, 1, false, 1),
         (Effect::PauseAfter, 1, true, 1),
     ] {
-        for is_client_gone in [false, true] {
-            let (broker, _) = leader();
-            let counter = inject(&broker, 1, &[(any(), effect.clone())]);
-            let inbox = broker.send(12, write(1));
-            if is_client_gone {
-                inbox.disconnect();
-            }
-            pass(&broker, 600_000);
-            assert!(inbox.is_empty(), "{effect:?}");
-            assert_eq!((counter.total(), log_ends(&broker)), (1, [paused_end; 2]), "{effect:?}");
-            publish(&broker, Vec::new(), &[if is_discarded { 1 } else { 7 }]);
-            assert_eq!(matches!(inbox.take().expect("an outcome"), Outcome::Close), is_discarded);
-            assert_eq!(log_ends(&broker), [end; 2], "{effect:?}");
-        }
+        let (broker, _) = leader();
+        let counter = inject(&broker, 1, &[(any(), effect.clone())]);
+        let inbox = broker.send(12, write(1));
+        pass(&broker, 600_000);
+        assert!(inbox.is_empty(), "{effect:?}");
+        assert_eq!((counter.total(), log_ends(&broker)), (1, [paused_end; 2]), "{effect:?}");
+        publish(&broker, Vec::new(), &[if is_discarded { 1 } else { 7 }]);
+        assert_eq!(matches!(inbox.take().expect("an outcome"), Outcome::Close), is_discarded);
+        assert_eq!(log_ends(&broker), [end; 2], "{effect:?}");
     }
 }
 
