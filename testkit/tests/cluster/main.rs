@@ -3,6 +3,7 @@
 mod compat;
 mod faults;
 mod historical_bugs;
+mod journal;
 mod metrics;
 mod node_threads;
 mod supervision;
