@@ -10,6 +10,7 @@ use anyhow::{Result, bail};
 use clap::Args;
 use testkit::invariants::Violation;
 use testkit::online::{PollReport, Watcher};
+use testkit::real::foreground::Ready;
 
 use crate::connection::ConnectionArguments;
 use crate::{history_file, output};
@@ -102,9 +103,10 @@ pub fn run(arguments: &CheckArguments) -> Result<()> {
 
 /// Checks the cluster on a background thread until the process exits, printing violations to
 /// standard error and sending them to `lab`.
-pub fn spawn_background(bootstrap: String, lab: Option<Sender<Violation>>) {
+pub fn spawn_background(ready: &Ready<'_>, lab: Option<Sender<Violation>>) {
+    let (bootstrap, security) = (ready.local_brokers.join(","), ready.local_security.clone());
     std::thread::spawn(move || {
-        let mut watcher = Watcher::new(&bootstrap, []);
+        let mut watcher = Watcher::new(&bootstrap, []).with_security(security);
         let mut delay = Duration::ZERO;
         let polls = std::iter::repeat_with(|| {
             std::thread::sleep(std::mem::replace(&mut delay, BACKGROUND_INTERVAL));

@@ -235,7 +235,7 @@ impl Observer for Console<'_> {
             text += &format!("ready lab={url}\n");
         }
         if self.arguments.check {
-            crate::check::spawn_background(ready.local_brokers.join(","), self.violations.take());
+            crate::check::spawn_background(ready, self.violations.take());
         }
         if !self.arguments.quiet {
             logging::show_events(true);
@@ -253,7 +253,8 @@ impl Observer for Console<'_> {
         }
         if !self.arguments.quiet {
             let first = &ready.brokers[0];
-            let topic = format!("--bootstrap-server {first} --topic greetings");
+            let login = if ready.is_secured { " --command-config client.properties" } else { "" };
+            let topic = format!("--bootstrap-server {first}{login} --topic greetings");
             text += &format!("  produce: echo hello | highwater produce {topic}\n");
             text += &format!("  consume: highwater consume {topic} --from-beginning\n");
             if !ready.metrics_urls.is_empty() {

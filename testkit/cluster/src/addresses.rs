@@ -36,6 +36,8 @@ impl AddressChanges {
 
     fn with_new_ports(&mut self, mut layout: NodeLayout) -> Result<NodeLayout> {
         (layout.client_port, layout.ssl_port) = (self.next_port()?, self.next_port()?);
+        // The engine waits until the brokers report the new port of the listener that it uses.
+        layout.supervisor_port = self.next_port()?;
         if let Some(external) = &mut layout.external {
             let (old, new) = (external.bound.port(), self.next_port()?);
             external.bound.set_port(new);
@@ -47,7 +49,7 @@ impl AddressChanges {
 
 fn client_ports(layout: &NodeLayout) -> impl Iterator<Item = u16> {
     let external = layout.external.as_ref().map(|external| external.bound.port());
-    [layout.client_port, layout.ssl_port].into_iter().chain(external)
+    [layout.client_port, layout.ssl_port, layout.supervisor_port].into_iter().chain(external)
 }
 
 /// Replaces old ports with new ones in a list of addresses. The fault proxy's port is ephemeral, so

@@ -61,7 +61,7 @@ impl Cluster {
         self.plan.node(node).map_or(0, |node| node.controller_port)
     }
 
-    fn layout(&self, node: NodeId) -> &NodeLayout {
+    pub(crate) fn layout(&self, node: NodeId) -> &NodeLayout {
         self.plan.node(node).unwrap_or_else(|| panic!("no node {node} in this cluster"))
     }
 

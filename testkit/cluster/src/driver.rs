@@ -8,6 +8,7 @@ use broker::host::agent::EXPIRE;
 use parking_lot::Mutex;
 use protocol::ResponseBody;
 use storage::{DynDisk, RealDisk};
+use testkit_client::ClientSecurity;
 use testkit_model::driver::{
     Expiry, LinkFault, NodeFiles, NodeOperation, Pending, Process, Request,
 };
@@ -238,8 +239,10 @@ impl Driver for ClusterDriver<'_> {
 
     fn send(&mut self, request: Request) -> Result<Pending> {
         let node = request.node;
-        let address = self.with(|cluster| cluster.address(node));
-        send(&address, request, &mut || {
+        let (address, security) = self.with(|it| {
+            (it.plan.supervisor_address(it.layout(node)), it.plan.supervisor_security())
+        });
+        send(&address, &security, request, &mut || {
             self.refresh().is_ok() && self.with(|cluster| cluster.state(node)) == NodeState::Runs
         })
     }
@@ -367,7 +370,7 @@ impl Driver for KafkaDriver<'_> {
 
     fn send(&mut self, request: Request) -> Result<Pending> {
         let is_running = self.0.state(request.node) == NodeState::Runs;
-        send(&self.0.address(request.node), request, &mut || is_running)
+        send(&self.0.address(request.node), &ClientSecurity::default(), request, &mut || is_running)
     }
 
     fn receive(&mut self, pending: Pending) -> Result<Option<ResponseBody>> {

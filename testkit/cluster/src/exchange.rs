@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use parking_lot::Mutex;
 use protocol::{ApiKey, ResponseBody};
-use testkit_client::Client;
+use testkit_client::{Client, ClientSecurity};
 use testkit_model::driver::{Pending, Request};
 
 const CONNECT_BACKOFF: Duration = Duration::from_millis(10);
@@ -24,12 +24,13 @@ struct InFlight {
 /// Sends a request. A node that was just started gets until the request's timeout to listen.
 pub(crate) fn send(
     address: &str,
+    security: &ClientSecurity,
     request: Request,
     is_running: &mut dyn FnMut() -> bool,
 ) -> Result<Pending> {
     let deadline = Instant::now() + request.timeout;
     let client = loop {
-        match Client::connect(address, request.timeout) {
+        match Client::connect_with(address, request.timeout, security) {
             Ok(client) => break client,
             Err(error) if Instant::now() > deadline || !is_running() => return Err(error),
             Err(_) => std::thread::sleep(CONNECT_BACKOFF),

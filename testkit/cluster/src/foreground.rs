@@ -4,6 +4,7 @@
 //! metadata) makes the run fail. The other nodes continue while a broker and a majority of the
 //! controllers remain. In the other modes an exit may be part of an experiment, and is only reported.
 
+use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
@@ -15,7 +16,7 @@ use anyhow::{Context, Result, bail, ensure};
 use broker::config::{BrokerConfig, merge};
 use broker::http_server::AllowedHosts;
 use parking_lot::Mutex;
-use testkit_client::Client;
+use testkit_client::{Client, ClientSecurity};
 use testkit_model::driver::NodeOperation;
 
 use crate::control::{ControlServer, Site};
@@ -61,6 +62,10 @@ pub struct Ready<'a> {
     pub brokers: Vec<String>,
     /// The addresses at which this process reaches the brokers.
     pub local_brokers: Vec<String>,
+    /// The credentials for `local_brokers`.
+    pub local_security: ClientSecurity,
+    /// Whether the clients of `brokers` need TLS or SASL.
+    pub is_secured: bool,
     /// The metrics URL of every node, if metrics are enabled.
     pub metrics_urls: Vec<String>,
     /// The directory that contains all nodes' data.
@@ -81,8 +86,9 @@ pub fn run(
     stop: &Receiver<()>,
     observer: &mut dyn Observer,
 ) -> Result<()> {
-    let plan = Plan::new(spec)?;
+    let mut plan = Plan::new(spec)?;
     if spec.remote.is_none() {
+        plan.add_supervisor_listener()?;
         check_settings(&plan, observer)?;
     }
     let reserved = reserve_ports(&plan)?;
@@ -120,18 +126,33 @@ pub fn run(
     supervised.and(stopped)
 }
 
+/// Validates every node's configuration, and reports the warnings that hold for the whole cluster.
 fn check_settings(plan: &Plan, observer: &mut dyn Observer) -> Result<()> {
-    let mut reported = Vec::new();
+    let mut nodes = Vec::new();
     for node in &plan.nodes {
-        let (_, warnings) = BrokerConfig::from_settings(&merge([&plan.settings(node)]))?;
-        for warning in warnings.iter().map(ToString::to_string) {
-            if !reported.contains(&warning) {
-                observer.warning(&warning);
-                reported.push(warning);
-            }
+        let settings = plan.settings(node);
+        let (_, warnings) = BrokerConfig::from_settings(&merge([&settings]))?;
+        nodes.push((settings, Vec::from_iter(warnings.iter().map(ToString::to_string))));
+    }
+    // A dedicated controller has no use for a broker's keys, and a broker none for a controller's.
+    let is_used = |key: &str| {
+        nodes.iter().any(|(settings, warnings)| {
+            settings.contains_key(key) && warnings.iter().all(|it| unused_key(it) != Some(key))
+        })
+    };
+    let mut reported = BTreeSet::new();
+    for warning in nodes.iter().flat_map(|(_, warnings)| warnings) {
+        let key = unused_key(warning);
+        if !key.is_some_and(is_used) && reported.insert(key.unwrap_or(warning)) {
+            observer.warning(warning);
         }
     }
     Ok(())
+}
+
+/// The key that has no effect on a node, if `warning` is about one.
+fn unused_key(warning: &str) -> Option<&str> {
+    Some(warning.strip_prefix("configuration ")?.split_once(" has no effect")?.0)
 }
 
 /// Binds the cluster's ports, each with its purpose, to report conflicts before any node starts.
@@ -220,7 +241,8 @@ fn wait_until_ready(
             return Ok(false);
         }
     }
-    let brokers = endpoints(&cluster.plan, None).local_brokers;
+    let Ready { local_brokers: brokers, local_security: security, .. } =
+        endpoints(&cluster.plan, None);
     let (started, timeout) = (Instant::now(), cluster.plan.spec.timeout);
     let nodes: Vec<_> = cluster.plan.brokers().map(|node| node.id).collect();
     for (node, address) in nodes.into_iter().zip(&brokers) {
@@ -228,7 +250,9 @@ fn wait_until_ready(
         loop {
             // If one of our nodes has exited, another cluster may be responding on its port.
             check_started(cluster)?;
-            let Err(error) = probe(&mut connection, address, brokers.len()) else { break };
+            let Err(error) = probe(&mut connection, address, &security, brokers.len()) else {
+                break;
+            };
             if started.elapsed() > timeout {
                 return Err(error).context(format!("{address} is not ready after {timeout:?}"));
             }
@@ -253,10 +277,16 @@ fn check_started(cluster: &mut Cluster) -> Result<()> {
 }
 
 /// Checks that a broker sees `expected` live brokers, keeping the connection for the next attempt.
-fn probe(connection: &mut Option<Client>, address: &str, expected: usize) -> Result<()> {
-    let mut client = connection
-        .take()
-        .map_or_else(|| Client::connect(address, PROBE_TIMEOUT).map(Client::internal), Ok)?;
+fn probe(
+    connection: &mut Option<Client>,
+    address: &str,
+    security: &ClientSecurity,
+    expected: usize,
+) -> Result<()> {
+    let mut client = connection.take().map_or_else(
+        || Client::connect_with(address, PROBE_TIMEOUT, security).map(Client::internal),
+        Ok,
+    )?;
     let live = client.metadata()?.brokers.len();
     *connection = Some(client);
     ensure!(live >= expected, "{live} of {expected} brokers are live");
@@ -268,7 +298,9 @@ fn endpoints(plan: &Plan, control: Option<SocketAddr>) -> Ready<'_> {
     let urls = with_metrics.map(|node| format!("http://{}/metrics", metrics_address(plan, node)));
     Ready {
         brokers: plan.brokers().map(|node| node.advertised_address()).collect(),
-        local_brokers: plan.brokers().map(|node| node.client_address()).collect(),
+        local_brokers: plan.brokers().map(|node| plan.supervisor_address(node)).collect(),
+        local_security: plan.supervisor_security(),
+        is_secured: plan.brokers().any(|node| plan.needs_credentials(node)),
         metrics_urls: urls.collect(),
         data_dir: &plan.directory,
         control,

@@ -50,6 +50,7 @@ mod sessions;
 mod spec;
 mod stored_topology;
 mod supervisor;
+mod supervisor_listener;
 mod task;
 mod thread;
 mod waits;

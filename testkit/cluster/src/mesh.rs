@@ -14,7 +14,7 @@ use super::proxy::{Faults, LinkTls, Proxy};
 /// The name of the inter-broker listener behind the proxy.
 pub(crate) const LISTENER: &str = "REPLICATION";
 pub(crate) const VOTERS: &str = "controller.quorum.voters";
-const MAP: &str = "listener.security.protocol.map";
+pub(crate) const MAP: &str = "listener.security.protocol.map";
 
 /// A fault proxy with listeners for every link of a cluster.
 #[derive(Debug)]
@@ -63,13 +63,9 @@ impl Mesh {
                 let original = tls.listeners.get(node);
                 let protocol = original.map_or("PLAINTEXT", |original| original.protocol.name());
                 let proxy_address = proxy.to_broker(*node, &own, link)?;
-                let mut add = |key: &str, value: String| {
-                    let all = settings.entry(key.into()).or_default();
-                    *all = if all.is_empty() { value } else { format!("{all},{value}") };
-                };
-                add("listeners", format!("{LISTENER}://{own}"));
-                add("advertised.listeners", format!("{LISTENER}://{proxy_address}"));
-                add(MAP, format!("{LISTENER}:{protocol}"));
+                append(settings, "listeners", &format!("{LISTENER}://{own}"));
+                append(settings, "advertised.listeners", &format!("{LISTENER}://{proxy_address}"));
+                append(settings, MAP, &format!("{LISTENER}:{protocol}"));
                 if let Some(original) = original {
                     copy_listener_settings(settings, &original.listener);
                 }
@@ -108,6 +104,12 @@ impl Encrypted {
         }
         Ok(encrypted)
     }
+}
+
+/// Adds an entry to the comma-separated list in `key`.
+pub(crate) fn append(settings: &mut BTreeMap<String, String>, key: &str, entry: &str) {
+    let all = settings.entry(key.into()).or_default();
+    *all = if all.is_empty() { entry.to_owned() } else { format!("{all},{entry}") };
 }
 
 /// The TLS identities for links to a node, from one node or (with `None`) from all.

@@ -19,13 +19,15 @@ use crate::process::CLUSTER_ID;
 use crate::sessions::METRICS_LISTENER;
 use crate::spec::Settings;
 use crate::stored_topology::StoredTopology;
+use crate::supervisor_listener::SupervisorListener;
 use crate::{
     Cluster, ClusterSpec, Hosting, Mesh, NetworkNamespaces, NodeId, NodeLaunch, Quorum, RunMode,
     Supervisor, find_binary,
 };
 
-/// Client, controller, replication, TLS, metrics, and loopback beside an external listener.
-const PORTS_PER_NODE: usize = 6;
+/// Client, controller, replication, TLS, metrics, loopback beside an external listener, and the
+/// supervisor's beside a secured one.
+const PORTS_PER_NODE: usize = 7;
 
 /// A node's roles, host and ports. Ports of features that are off are assigned but never bound.
 #[derive(Clone, Debug)]
@@ -42,6 +44,7 @@ pub(crate) struct NodeLayout {
     pub(crate) replication_port: u16,
     pub(crate) ssl_port: u16,
     pub(crate) metrics_port: u16,
+    pub(crate) supervisor_port: u16,
 }
 
 impl NodeLayout {
@@ -67,6 +70,7 @@ pub(crate) struct Plan {
     pub(crate) nodes: Vec<NodeLayout>,
     pub(crate) directory: PathBuf,
     pub(crate) namespaces: Option<NetworkNamespaces>,
+    pub(crate) supervisor_listener: Option<SupervisorListener>,
     topology: Topology,
     stored_cluster_id: Option<String>,
     _temporary: Option<TempDir>,
@@ -118,6 +122,7 @@ impl Plan {
             nodes,
             directory,
             namespaces,
+            supervisor_listener: None,
             topology,
             stored_cluster_id: stored.cluster_id,
             _temporary: temporary,
@@ -150,6 +155,9 @@ impl Plan {
         let overrides = self.spec.node_settings.get(&node.id).into_iter().flatten();
         for (key, value) in self.spec.settings.iter().chain(overrides) {
             set(key, value);
+        }
+        if let Some(listener) = &self.supervisor_listener {
+            listener.configure(node, &mut settings);
         }
         settings
     }
@@ -332,6 +340,7 @@ fn lay_out(
             replication_port: port(first + 2 * count + index, is_broker && spec.fault_proxy)?,
             ssl_port: port(first + 3 * count + index, is_broker && spec.encryption.is_some())?,
             metrics_port: port(first_metrics + index, spec.metrics)?,
+            supervisor_port: port(first + 6 * count + index, false)?,
         });
     }
     Ok(nodes)

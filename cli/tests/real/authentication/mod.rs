@@ -3,4 +3,5 @@
 mod between_nodes;
 mod clients;
 mod principals;
+mod up;
 mod wire;
