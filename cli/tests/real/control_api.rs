@@ -16,7 +16,7 @@ use crate::support::{BINARY, TIMEOUT, permit, retry, wait_for};
 pub(super) struct Up {
     pub process: Process,
     pub control: String,
-    bootstrap: String,
+    pub bootstrap: String,
 }
 
 fn up(more: &[&str]) -> Up {
