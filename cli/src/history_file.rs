@@ -61,9 +61,13 @@ pub fn check_file(path: &Path, out: &mut dyn Write) -> Result<()> {
     }
     let unchecked: Vec<_> = history.unchecked_rules().iter().map(|it| format!("`{it}`")).collect();
     if !unchecked.is_empty() {
+        let cause = match skipped {
+            Some(_) => "skipped lines may have written or read records",
+            None => "some writes were not recorded",
+        };
         writeln!(
             out,
-            "not checked, because skipped lines may have written or read records: {}, and gaps between polls",
+            "not checked, because {cause}: {}, and gaps between polls",
             unchecked.join(", ")
         )?;
     }

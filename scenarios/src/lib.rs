@@ -31,6 +31,8 @@ pub mod lesson;
 mod library;
 pub mod output;
 #[cfg(feature = "host")]
+mod requests;
+#[cfg(feature = "host")]
 mod runner;
 #[cfg(feature = "host")]
 mod scenario;

@@ -1,6 +1,7 @@
 //! Runs a scenario's script, checks its assertions and writes the transcript.
 
 use std::fmt;
+use std::time::Duration;
 
 use anyhow::{Result, bail};
 use testkit::harness::{ErrorCode, EventSummary, Harness, Host, PendingRequest};
@@ -10,6 +11,7 @@ use testkit::sim::Simulation;
 
 use crate::ScenarioSpec;
 use crate::file::Finished;
+use crate::requests::{self, Excerpt, Requests};
 use crate::steps::error_name;
 
 /// The topic that the scripts use.
@@ -75,6 +77,10 @@ pub struct Runner<'a> {
     pub(crate) pending_writes: Vec<(PendingRequest, String)>,
     /// What the run has left unchecked so far.
     pub(crate) omissions: Vec<String>,
+    /// Whether a user's program runs beside the scenario.
+    pub(crate) has_program: bool,
+    /// Its requests, if the backend has a client journal.
+    pub(crate) requests: Option<Requests>,
     text: String,
     pub(crate) events: Vec<EventSummary>,
 }
@@ -135,6 +141,7 @@ impl<'a> Runner<'a> {
         let mut columns = heading.columns.to_vec();
         columns.sort_unstable();
         columns.dedup();
+        let requests = cluster.journal().map(|it| Requests::new(it, cluster.journal_origin()));
         let mut runner = Runner {
             cluster,
             listener,
@@ -143,6 +150,8 @@ impl<'a> Runner<'a> {
             watched: Vec::new(),
             pending_writes: Vec::new(),
             omissions: Vec::new(),
+            has_program: requests.is_some(),
+            requests,
             text: String::new(),
             events: Vec::new(),
         };
@@ -154,6 +163,7 @@ impl<'a> Runner<'a> {
         }
         let tally = runner.print_count();
         runner.note_durability(tally);
+        runner.cluster.finish_history();
         let result = match result {
             Ok(()) => {
                 runner.line("result: PASSED");
@@ -201,6 +211,9 @@ impl<'a> Runner<'a> {
         for line in LEGEND {
             self.line(line);
         }
+        if self.requests.is_some() {
+            self.line(requests::LEGEND);
+        }
         let names: Vec<(NodeId, String)> =
             self.columns.iter().map(|node| (*node, format!("b{node}"))).collect();
         let cells: Vec<(NodeId, &str)> =
@@ -208,17 +221,39 @@ impl<'a> Runner<'a> {
         self.row("time", "controller", &cells);
     }
 
-    /// Prints the events since the last call, then the replica states if they changed.
-    pub(crate) fn flush(&mut self) -> Result<()> {
-        for event in self.cluster.events() {
+    /// Prints the events and the program's requests since the last call, in order of time.
+    fn print_events(&mut self) {
+        let events = self.cluster.events();
+        let Excerpt { lines, folded } =
+            self.requests.as_mut().map(|it| it.excerpt(&events)).unwrap_or_default();
+        let mut lines = lines.into_iter().peekable();
+        let mut print_requests = |runner: &mut Self, until: Duration| {
+            while let Some((at, text)) = lines.next_if(|(at, _)| *at <= until) {
+                runner.line(&format!("{:>8.3} > {text}", at.as_secs_f64()));
+            }
+        };
+        for event in &events {
+            if self.requests.is_some() && requests::is_folded(event) {
+                continue;
+            }
+            print_requests(self, event.at);
             let time = format!("{:.3}", event.at.as_secs_f64());
             if event.node == 0 {
                 self.row(&time, &event.text, &[]);
             } else if self.columns.contains(&event.node) {
                 self.row(&time, "", &[(event.node, &event.text)]);
             }
-            self.events.push(event);
         }
+        print_requests(self, Duration::MAX);
+        if let Some(folded) = folded {
+            self.line(&format!("{:>8} {folded}", "..."));
+        }
+        self.events.extend(events);
+    }
+
+    /// Prints the events since the last call, then the replica states if they changed.
+    pub(crate) fn flush(&mut self) -> Result<()> {
+        self.print_events();
         let (snapshot, mut has_changed) = (self.cluster.snapshot(false)?, false);
         for at in 0..self.watched.len() {
             let (topic, partition) = (self.watched[at].topic.clone(), self.watched[at].partition);

@@ -225,3 +225,24 @@ fn a_long_wait_on_real_nodes_reports_what_it_waits_for() {
     );
     assert_eq!(run.stop(Signal::INT).code(), Some(130));
 }
+
+#[test]
+fn the_transcript_the_count_and_the_history_include_the_programs_records() {
+    let _permit = permit::shared();
+    let steps = "- client-fault: {action: drop-response, api: Produce, count: 1}
+- start-command
+- wait-for-command
+- lose-records: {topic: t, count: 1}
+- expect: {topic: t, lost: [c], duplicated: [a]}";
+    let project = Project::new(&[("a.yaml", &with_steps(steps))]);
+    let script = r#"for value in a b a c; do
+        echo $value | "$0" produce --bootstrap-server $HIGHWATER_BOOTSTRAP --topic t || exit
+    done"#;
+    let printed = project.run("scenario run a.yaml --real --history h.jsonl", Some(script), 0);
+    let count = "records: 4 acknowledged, 1 lost, 1 duplicated\n";
+    assert_contains(&printed, &["(drop-response)", "(retry)", "replication events", count]);
+    assert!(!printed.contains("append [0,1)"), "{printed}");
+    let checked = project.run("check --history h.jsonl", None, 1);
+    let lost = r#"VIOLATION lost: t-0: "c" was acknowledged at offset 3"#;
+    assert_contains(&checked, &[lost, "5 records sent, 4 acknowledged", "violations found: 1"]);
+}

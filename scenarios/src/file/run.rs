@@ -122,6 +122,7 @@ impl ScenarioFile {
             columns: &self.columns(),
         };
         Ok(Runner::run_with(&heading, cluster, false, listener, &mut |runner| {
+            runner.has_program |= options.command.is_some();
             if let Some(notice) = self.cluster.ignored_notice(kind) {
                 runner.line(&notice);
             }

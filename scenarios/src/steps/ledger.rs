@@ -37,7 +37,28 @@ impl Runner<'_> {
             Err(error) => format!("cannot be counted: {error}"),
         };
         self.line(&format!("records: {count}"));
-        tally.ok()
+        let tally = tally.ok();
+        self.note_program(tally);
+        tally
+    }
+
+    /// Says how far the closing count covers the records of a user's program.
+    fn note_program(&mut self, tally: Option<Tally>) {
+        let Some(tally) = tally.filter(|_| self.has_program) else { return };
+        if self.requests.is_none() {
+            let notice =
+                "not counted: the program's records, because the backend has no client journal";
+            self.line(&format!("         {notice}"));
+            self.omissions.push(notice.to_owned());
+            return;
+        }
+        self.line(&format!(
+            "         acknowledged to the program: {}; output that it never sent is not counted as lost",
+            tally.from_program
+        ));
+        let unchecked = tally.unchecked_records();
+        self.omissions
+            .extend(unchecked.map(|it| format!("not counted, of the program's records: {it}")));
     }
 
     /// Adds an omission unless the invariants or the closing count show that no committed record

@@ -1,6 +1,7 @@
 //! Remembers what was produced and acknowledged, to find lost and duplicated records.
 
 mod audit;
+mod program;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -8,6 +9,7 @@ use std::fmt;
 use crate::Record;
 use audit::Audit;
 pub(crate) use audit::Findings;
+use program::Program;
 
 /// The number of acknowledged, lost and duplicated records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -22,15 +24,47 @@ pub struct Tally {
     /// Acknowledged records that are missing where compaction may have removed them. They may also
     /// have been lost, but `lost` does not include them.
     pub uncounted: usize,
+    /// The part of `acknowledged` that a program wrote, according to the client journal.
+    pub from_program: usize,
+    /// Distinct records that a program sent, and for which it never got an acknowledgement.
+    pub unacknowledged: usize,
+    /// A program's records in transactions that were aborted or are open.
+    pub uncommitted: usize,
+    /// A program's records that were not checked: tombstones, those that exceed a size limit, and
+    /// those of a transaction whose outcome is unknown.
+    pub unchecked: usize,
+    /// Journal entries that were dropped, with any records that they held.
+    pub missed_entries: u64,
+}
+
+impl Tally {
+    /// Describes a program's records that `lost` and `duplicated` should cover but do not.
+    pub fn unchecked_records(&self) -> Option<String> {
+        let entries = match self.missed_entries {
+            0 => None,
+            1 => Some("those in 1 dropped journal entry".to_owned()),
+            count => Some(format!("those in {count} dropped journal entries")),
+        };
+        let records =
+            (self.unchecked > 0).then(|| format!("{} that cannot be checked", self.unchecked));
+        records.into_iter().chain(entries).reduce(|all, next| format!("{all}, {next}"))
+    }
 }
 
 impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { acknowledged, lost, duplicated, uncounted } = self;
+        let Self { acknowledged, lost, duplicated, .. } = self;
         write!(f, "{acknowledged} acknowledged, {lost} lost, {duplicated} duplicated")?;
-        match uncounted {
-            0 => Ok(()),
-            _ => write!(f, "; not counted: {uncounted} that compaction may have removed"),
+        let omitted = [
+            (self.uncounted, "that compaction may have removed"),
+            (self.unacknowledged, "never acknowledged"),
+            (self.uncommitted, "in transactions that did not commit"),
+        ];
+        let omitted = omitted.iter().filter(|(count, _)| *count > 0);
+        let omitted = omitted.map(|(count, what)| format!("{count} {what}"));
+        match Vec::from_iter(omitted.chain(self.unchecked_records())).join(", ") {
+            omitted if omitted.is_empty() => Ok(()),
+            omitted => write!(f, "; not counted: {omitted}"),
         }
     }
 }
@@ -68,6 +102,7 @@ pub struct Ledger {
     compacted: BTreeSet<String>,
     /// What repeated checks of a partition have established so far.
     audits: BTreeMap<(String, i32), Audit>,
+    program: Program,
 }
 
 impl Ledger {
@@ -91,14 +126,25 @@ impl Ledger {
     /// Notes a batch that was acknowledged at offset `base`. A repeated acknowledgement of the same
     /// records counts once.
     pub fn acknowledged(&mut self, topic: &str, partition: i32, base: i64, values: &[String]) {
-        if let Some(audit) = self.audits.get_mut(&(topic.to_owned(), partition)) {
-            audit.unconfirmed.extend((base..).zip(values.iter().cloned()));
-        }
-        let produced = self.entry(topic, partition);
+        self.entry(topic, partition);
         for (offset, value) in (base..).zip(values) {
-            let is_new = produced.acknowledged.insert((offset, value.clone()));
-            *produced.expected.entry(value.clone()).or_default() += usize::from(is_new);
+            let is_new = self.note_durable((topic, partition), offset, value.clone());
+            let expected = &mut self.entry(topic, partition).expected;
+            *expected.entry(value.clone()).or_default() += usize::from(is_new);
         }
+    }
+
+    /// Notes a record that must stay in the log, and returns whether it is new.
+    fn note_durable(
+        &mut self,
+        (topic, partition): (&str, i32),
+        offset: i64,
+        value: String,
+    ) -> bool {
+        if let Some(audit) = self.audits.get_mut(&(topic.to_owned(), partition)) {
+            audit.unconfirmed.insert((offset, value.clone()));
+        }
+        self.entry(topic, partition).acknowledged.insert((offset, value))
     }
 
     pub(crate) fn mark_transactional(&mut self, topic: &str, partition: i32) {
@@ -128,6 +174,7 @@ impl Ledger {
         self.partitions.retain(|(name, _), _| name != topic);
         self.audits.retain(|(name, _), _| name != topic);
         self.compacted.remove(topic);
+        self.program.forget(topic);
     }
 
     /// The counts of deleted topics, whose records were acknowledged but are not lost.
@@ -160,12 +207,14 @@ impl Ledger {
     }
 
     /// The surplus copies in `log`: those of a value beyond the first, and beyond the number of
-    /// its acknowledgements. This includes values from other producers.
+    /// its acknowledgements. This includes values from other producers, but not those of a
+    /// transaction that the client journal shows as uncommitted.
     pub fn duplicated(&self, topic: &str, partition: i32, log: &[Record]) -> Vec<String> {
         let produced = self.get(topic, partition);
         let mut copies: BTreeMap<&String, usize> = BTreeMap::new();
         let mut surplus = Vec::new();
-        for value in log.iter().filter_map(|record| record.value.as_ref()) {
+        let visible = log.iter().filter(|record| !self.is_uncommitted(topic, partition, record));
+        for value in visible.filter_map(|record| record.value.as_ref()) {
             let seen = copies.entry(value).or_default();
             *seen += 1;
             if *seen > allowed_copies(produced, value) {
@@ -206,7 +255,7 @@ mod tests {
         values.iter().map(ToString::to_string).collect()
     }
 
-    fn log(values: &[&str]) -> Vec<Record> {
+    pub(super) fn log(values: &[&str]) -> Vec<Record> {
         let record = |(offset, value)| Record { offset, value: Some(value), ..Record::default() };
         (0..).zip(strings(values)).map(record).collect()
     }

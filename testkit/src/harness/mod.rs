@@ -28,6 +28,7 @@ mod events;
 mod fetch;
 mod host;
 mod journal;
+mod program_history;
 #[cfg(feature = "host")]
 mod real;
 pub(crate) mod recording;
@@ -149,7 +150,8 @@ impl<H: Host + ?Sized> Harness<H> {
         host::drive(&mut self.host, call)
     }
 
-    /// Records subsequent client operations in `recorder`.
+    /// Records subsequent client operations in `recorder`. Those of a program need the client
+    /// journal, and [`Harness::finish_history`] at the end.
     pub fn record_history(&mut self, recorder: Recorder) {
         self.history.attach(recorder);
     }
@@ -321,6 +323,7 @@ impl<H: Host + ?Sized> Harness<H> {
         if let Some(delegate) = self.host.delegate_mut() {
             return delegate.events();
         }
+        self.record_program(false);
         let events = host::drive(&mut self.host, |driver| driver.trace_events(self.events_read));
         self.events_read += events.len();
         let events = events.into_iter();

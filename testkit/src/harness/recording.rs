@@ -9,6 +9,7 @@ use protocol::messages::{FetchRequest, FetchResponse, ProduceRequest};
 use protocol::records::Batches;
 use protocol::{ErrorCode, RequestBody, ResponseBody};
 
+use super::program_history::ProgramHistory;
 use crate::client::{read_batches, read_records};
 use crate::history::{Action, Phase, Recorder, name_of, phase_of};
 use crate::model::{Observer, Record};
@@ -28,6 +29,7 @@ pub(crate) struct HistoryWriter {
     transactions: BTreeMap<(i64, i16), (u32, bool)>,
     /// Whether the history uses the driver's time instead of its own clock.
     is_simulated: bool,
+    pub(super) program: ProgramHistory,
     /// Whether an action has given up committed records.
     #[cfg(feature = "host")]
     pub(super) loses_data: bool,
@@ -39,7 +41,7 @@ impl HistoryWriter {
     }
 
     /// The recorder, and its time for the driver's time `at`.
-    fn recorder(&self, at: Duration) -> Option<(&Recorder, Duration)> {
+    pub(super) fn recorder(&self, at: Duration) -> Option<(&Recorder, Duration)> {
         let history = self.history.as_ref()?;
         Some((history, if self.is_simulated { at } else { history.elapsed() }))
     }
@@ -89,7 +91,7 @@ impl HistoryWriter {
     }
 
     /// Names a producer's current transaction. The first write after EndTxn starts the next one.
-    fn transaction(&mut self, (id, epoch): (i64, i16), ends: bool) -> String {
+    pub(super) fn transaction(&mut self, (id, epoch): (i64, i16), ends: bool) -> String {
         let (number, has_ended) = self.transactions.entry((id, epoch)).or_insert((1, false));
         *number += u32::from(*has_ended && !ends);
         *has_ended = ends;
@@ -192,9 +194,11 @@ impl Observer for HistoryWriter {
     }
 
     fn on_read(&mut self, at: Duration, topic: &str, partition: i32, records: &[Record]) {
-        let pair = |record: &Record| (record.offset, record.value.clone().unwrap_or_default());
         self.begin_read(at, topic, partition);
-        self.end_read(at, &Ok(records.iter().map(pair).collect()));
+        if let Some((history, at)) = self.recorder(at) {
+            let named = records.iter().map(|record| (record.offset, record.value.clone()));
+            history.end(at, READER, Phase::Ok, Action::poll(0).read(named.collect()), None);
+        }
     }
 
     #[cfg(feature = "host")]

@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 
 use super::check::check_with;
-use super::{Action, Operation, Phase, RecordName, Report, Rule};
+use super::{Action, NOT_RECORDED, Operation, Phase, RecordName, Report, Rule};
 use crate::json_lines;
 
 /// One line of a history. Field order determines key order in the output.
@@ -68,7 +68,7 @@ pub struct History {
     pub operations: Vec<Operation>,
     /// The number of other lines, by their `f`.
     pub skipped: BTreeMap<String, u64>,
-    /// Whether a skipped line may have written or read records.
+    /// Whether a skipped line may have written or read records, or a line says that some are missing.
     is_partial: bool,
 }
 
@@ -212,6 +212,7 @@ fn read_lines(from: impl BufRead) -> Result<History> {
             continue;
         }
         let (mut operation, acks) = parse(text).with_context(invalid)?;
+        is_partial |= operation.error.as_ref().is_some_and(|it| it.starts_with(NOT_RECORDED));
         let process = operation.process;
         if operation.phase == Phase::Invoke {
             ensure!(

@@ -22,6 +22,9 @@ pub use recorder::Recorder;
 
 use protocol::ErrorCode;
 
+/// How the `error` of a `send` starts if it stands for records that the history does not list.
+pub const NOT_RECORDED: &str = "not recorded";
+
 /// A record's identity in a history, derived from its value; `None` for a tombstone.
 pub type RecordName = Option<String>;
 

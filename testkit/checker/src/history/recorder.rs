@@ -1,6 +1,7 @@
 //! Records the invocations and completions of client operations.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -19,6 +20,8 @@ pub struct Recorder {
 #[derive(Debug, Default)]
 struct Inner {
     operations: Vec<Operation>,
+    /// Operations that were recorded after their end. They get their indexes when they are merged.
+    inserted: Vec<Operation>,
     clients: BTreeMap<String, Process>,
     next_process: u64,
 }
@@ -115,13 +118,73 @@ impl Recorder {
         self.end(at, client, Phase::Ok, act, None);
     }
 
+    /// Records an operation that has ended already, as a process of its own. The history lists it
+    /// by its times. `done` is the action with its results, and `error` explains a phase but `Ok`.
+    pub fn insert(
+        &self,
+        during: Range<Duration>,
+        (client, partition): (&str, &str),
+        done: Action,
+        (phase, error): (Phase, Option<String>),
+    ) {
+        let mut inner = self.inner.lock();
+        let invocation = Operation {
+            index: 0,
+            time: nanos(during.start),
+            process: inner.next_process,
+            client: client.to_owned(),
+            phase: Phase::Invoke,
+            partition: partition.to_owned(),
+            act: done.clone().sent_at(-1).read(Vec::new()),
+            error: None,
+        };
+        let time = nanos(during.end).max(invocation.time);
+        let completion = Operation { time, phase, act: done, error, ..invocation.clone() };
+        inner.next_process += 1;
+        inner.inserted.extend([invocation, completion]);
+    }
+
     /// Returns a copy of the history so far.
     pub fn operations(&self) -> Vec<Operation> {
-        self.inner.lock().operations.clone()
+        let inner = self.inner.lock();
+        let mut operations = inner.operations.clone();
+        if !inner.inserted.is_empty() {
+            operations.extend(inner.inserted_before_reads());
+            operations.sort_by_key(|operation| operation.time);
+            (0..).zip(&mut operations).for_each(|(index, operation)| operation.index = index);
+        }
+        operations
     }
 }
 
+fn nanos(at: Duration) -> u64 {
+    u64::try_from(at.as_nanos()).unwrap_or(u64::MAX)
+}
+
 impl Inner {
+    /// The inserted operations. Their times are late by the delay of their observer, so a record's
+    /// first send may have to move before the first poll that returned it.
+    fn inserted_before_reads(&self) -> Vec<Operation> {
+        let mut first_reads = BTreeMap::new();
+        for operation in &self.operations {
+            let Action::Poll { records, .. } = &operation.act else { continue };
+            for (_, name) in records {
+                first_reads.entry((&operation.partition, name)).or_insert(operation.time);
+            }
+        }
+        let moved = self.inserted.iter().map(|operation| {
+            let mut time = operation.time;
+            if let Action::Send { records, .. } = &operation.act {
+                let reads = records
+                    .iter()
+                    .filter_map(|(_, name)| first_reads.remove(&(&operation.partition, name)));
+                time = reads.fold(time, |time, read| time.min(read.saturating_sub(1)));
+            }
+            Operation { time, ..operation.clone() }
+        });
+        moved.collect()
+    }
+
     fn write(
         &mut self,
         at: Duration,
@@ -133,7 +196,7 @@ impl Inner {
     ) {
         self.operations.push(Operation {
             index: self.operations.len() as u64,
-            time: u64::try_from(at.as_nanos()).unwrap_or(u64::MAX),
+            time: nanos(at),
             process,
             client: client.to_owned(),
             phase,

@@ -13,7 +13,7 @@ use crate::ledger::Findings;
 use crate::log_files::ReplicaFiles;
 use crate::snapshot::{Partition, Replica, State};
 use crate::text::{count, list, quote};
-use crate::{BackendKind, Condition, NodeId, Outcome, Record, Snapshot, Target, Who};
+use crate::{BackendKind, Condition, NodeId, Outcome, Record, Snapshot, Tally, Target, Who};
 
 /// The result of evaluating a condition once.
 #[derive(Default)]
@@ -172,6 +172,7 @@ impl Run<'_> {
     }
 
     fn evaluate(&mut self, condition: &Condition, is_wait: bool) -> Result<Evaluation> {
+        self.engine.follow_journal(self.driver);
         let mut result = Evaluation::default();
         if let Some((fault, expected)) = condition.fault.as_ref().zip(condition.hits) {
             let hits = self.hits(fault)?;
@@ -422,6 +423,13 @@ impl Run<'_> {
             result.warning = unchecked.map(|what| {
                 format!("not checked in {topic}-{index}: {what} that compaction may have removed")
             });
+        }
+        let mut tally = Tally::default();
+        self.engine.ledger().count_program(&mut tally);
+        if let Some(records) = tally.unchecked_records() {
+            let earlier = result.warning.take().map_or(String::new(), |it| format!("{it}; "));
+            result.warning =
+                Some(format!("{earlier}not covered, of the program's records: {records}"));
         }
         for (field, expected) in [("lost", &condition.lost), ("duplicated", &condition.duplicated)]
         {

@@ -161,6 +161,7 @@ impl Engine {
         action.validate()?;
         driver.kind().check(action)?;
         driver.check(action)?;
+        self.follow_journal(driver);
         Run { engine: self, driver, observer, progress: self.announce(action) }.perform(action)
     }
 
@@ -220,6 +221,13 @@ impl Engine {
     /// Reads the cluster's state outside any action.
     fn inspect<T>(&self, driver: &mut dyn Driver, read: impl FnOnce(&mut Run<'_>) -> T) -> T {
         read(&mut Run { engine: self, driver, observer: &mut (), progress: Arc::default() })
+    }
+
+    /// Adds what programs have written to the ledger, if the client journal is on.
+    fn follow_journal(&self, driver: &mut dyn Driver) {
+        if let Some(journal) = driver.journal() {
+            self.ledger().follow(&journal);
+        }
     }
 
     fn next_request_number(&self) -> u64 {

@@ -12,7 +12,7 @@ use crate::driver::NodeOperation;
 use crate::error::{Error, Result};
 use crate::snapshot::{Node, State};
 use crate::text::{count, list, quote};
-use crate::{BackendKind, Ledger, NodeId, Outcome, Role, Snapshot, Target};
+use crate::{BackendKind, NodeId, Outcome, Role, Snapshot, Target};
 
 /// The states in which an operation is possible. An empty list allows all.
 fn required_states(operation: NodeOperation) -> &'static [State] {
@@ -205,7 +205,8 @@ impl Run<'_> {
             })?;
         }
         *self.engine.injected() = Injected::default();
-        *self.engine.ledger() = Ledger::default();
+        self.engine.follow_journal(self.driver);
+        self.engine.ledger().clear();
         let deleted = topics.iter().filter(|topic| !INTERNAL_TOPICS.contains(topic)).count();
         Ok(outcome(format!("all nodes are running; deleted {}", count(deleted, "topic"))))
     }

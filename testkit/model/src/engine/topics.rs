@@ -371,6 +371,7 @@ impl Run<'_> {
     }
 
     pub(super) fn tally(&mut self) -> Result<Tally> {
+        self.engine.follow_journal(self.driver);
         let snapshot = self.driver.snapshot(true)?;
         let mut ledger = self.engine.ledger();
         for (topic, index) in ledger.partitions() {
@@ -379,7 +380,9 @@ impl Run<'_> {
             }
         }
         let (mut tally, produced) = (ledger.deleted(), ledger.partitions());
+        ledger.count_program(&mut tally);
         drop(ledger);
+        let mut seen = BTreeMap::new();
         let brokers: Vec<NodeId> =
             snapshot.nodes.iter().filter(|node| node.broker).map(|node| node.id).collect();
         for (topic, index) in produced {
@@ -387,7 +390,7 @@ impl Run<'_> {
 
             // Without a leader, a record is not lost as long as the best replica has it.
             let leader = known.filter(|it| serving(&snapshot, it).is_ok()).map(|it| it.leader);
-            let mut best: Option<Tally> = None;
+            let mut best: Option<(Tally, Vec<Record>)> = None;
             for node in brokers.iter().filter(|node| leader.is_none_or(|it| it == **node)) {
                 let from = known.map_or(0, |partition| log_start(partition, *node));
                 let Ok(log) = self.read_log(*node, &topic, index, from)? else { continue };
@@ -402,10 +405,15 @@ impl Run<'_> {
                 let mut candidate = tally;
                 self.engine.ledger().count(&mut candidate, (&topic, index), from, &log);
                 let missing = |tally: &Tally| (tally.lost, tally.uncounted);
-                best = best.filter(|best| missing(best) <= missing(&candidate)).or(Some(candidate));
+                best = best
+                    .filter(|(best, _)| missing(best) <= missing(&candidate))
+                    .or(Some((candidate, log)));
             }
             let unknown = || Error::wrong_state(format!("no log of {topic}-{index} is readable"));
-            tally = best.ok_or_else(unknown)?;
+            let (counted, log) = best.ok_or_else(unknown)?;
+            tally = counted;
+            tally.duplicated +=
+                self.engine.ledger().count_program_copies((&topic, index), &log, &mut seen);
         }
         Ok(tally)
     }

@@ -15,6 +15,7 @@
 //! assert!(journal.read(page.next).entries.is_empty());
 //! ```
 
+mod cursor;
 mod display;
 mod entry;
 mod retries;
@@ -33,6 +34,7 @@ pub use broker::core::journal::{
 };
 use parking_lot::Mutex;
 
+pub use self::cursor::Cursor;
 pub use self::entry::{Entry, Event, Page, ProgramChange};
 use self::store::Store;
 use crate::NodeId;

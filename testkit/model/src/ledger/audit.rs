@@ -73,10 +73,15 @@ impl Ledger {
             wanted.map(|(_, value)| value.clone()).collect()
         };
         let is_compacted = self.is_compacted(topic);
+        let mut duplicated = audit.suspects.clone();
+        if !duplicated.is_empty() && produced.is_some_and(|it| it.is_transactional) {
+            // Which copies are committed can change without a new record.
+            duplicated = BTreeSet::from_iter(self.duplicated(topic, partition, &audit.log));
+        }
         let findings = Findings {
             lost: values(&|offset| !(is_compacted && is_gap(offset))),
             gaps: values(&is_gap),
-            duplicated: audit.suspects.iter().cloned().collect(),
+            duplicated: Vec::from_iter(duplicated),
             #[cfg(test)]
             examined,
         };
