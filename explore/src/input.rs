@@ -88,9 +88,11 @@ impl Input {
         let mut draft = self.draft.clone();
         draft.title = title.to_owned();
         let mut fault_steps = Vec::new();
-        for fault in &plan.faults {
+        // A request that one fault hits is hidden from those injected after it, so the fault that
+        // counts the most requests goes first.
+        for fault in plan.faults.iter().rev() {
             draft.script.extend(fault.setup.iter().cloned());
-            fault_steps.push(draft.script.len());
+            fault_steps.insert(0, draft.script.len());
             draft.script.push(fault.step());
         }
         draft.script.extend(self.beside.iter().cloned());

@@ -54,10 +54,13 @@ pub(crate) fn observe(
             joined.map(|it| it.unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
         });
     }
-    // Copies of a program may compete for a port or a lock, which only one of them gets.
-    let must_run_alone = reports.iter().any(is_usable) && !reports.iter().all(is_usable);
-    if must_run_alone {
-        reports.clear();
+    let mut must_run_alone = false;
+    if reports.iter().any(is_usable) {
+        // Copies of a program may compete for a port or a lock, which only one of them gets. Any
+        // other failure of some runs is most likely due to the load, so they are only repeated.
+        let runs = reports.iter().filter_map(|report| report.program.as_ref());
+        must_run_alone = runs.flat_map(|run| &run.instances).any(|it| failure(it).is_some());
+        reports.retain(|report| !must_run_alone && is_usable(report));
     }
     while reports.len() < run_count(1) && reports.iter().all(is_usable) && !options.is_interrupted()
     {

@@ -31,8 +31,12 @@ fn exclusive_resource(fault: &Fault) -> Option<&'static str> {
     }
 }
 
+fn has_same_api(a: &Fault, b: &Fault) -> bool {
+    a.arguments["api"] == b.arguments["api"]
+}
+
 fn conflict(a: &Fault, b: &Fault) -> bool {
-    let is_same_request = a.skip == b.skip && a.arguments["api"] == b.arguments["api"];
+    let is_same_request = a.skip == b.skip && has_same_api(a, b);
     is_same_request || exclusive_resource(a).is_some_and(|it| exclusive_resource(b) == Some(it))
 }
 
@@ -50,8 +54,11 @@ impl Combinations {
         }
         (0..MAX_DRAWS).find_map(|_| {
             let size = if self.rng.random_ratio(2, 3) { 2 } else { 3 };
-            let mut faults: Vec<Fault> = (0..size).map(|_| self.draw()).collect();
-            faults.sort_by_key(|fault| (fault.id, fault.skip));
+            let mut faults = Vec::new();
+            for _ in 0..size {
+                faults.push(self.draw(&faults));
+            }
+            faults.sort_by_key(|fault| (fault.skip, fault.id));
             let is_valid = faults.iter().enumerate().all(|(index, fault)| {
                 !faults[..index].iter().any(|earlier| conflict(earlier, fault))
             });
@@ -62,13 +69,12 @@ impl Combinations {
         })
     }
 
-    /// Prefers likely faults. One more request than usual is in reach, since another fault causes
-    /// retries.
-    fn draw(&mut self) -> Fault {
+    /// Prefers likely faults. Each `earlier` fault for the same API may cause a retry to aim at.
+    fn draw(&mut self, earlier: &[Fault]) -> Fault {
         let count = self.faults.len() as u64;
         let index = self.rng.random_range(0..count).min(self.rng.random_range(0..count));
         let fault = &self.faults[index as usize];
-        let is_retry = self.rng.random_ratio(1, 8);
-        fault.skipping(self.rng.random_range(0..fault.requests) + u64::from(is_retry))
+        let retries = earlier.iter().filter(|other| has_same_api(fault, other)).count() as u64;
+        fault.skipping(self.rng.random_range(0..fault.requests + retries))
     }
 }

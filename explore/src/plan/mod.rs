@@ -116,7 +116,7 @@ impl fmt::Display for Fault {
     }
 }
 
-/// The faults of one run.
+/// The faults of one run, in ascending order of `skip`.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Plan {
     pub(crate) faults: Vec<Fault>,

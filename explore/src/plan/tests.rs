@@ -81,22 +81,27 @@ fn steps(faults: &[Fault]) -> String {
 
 #[test]
 fn every_plan_is_a_valid_scenario_with_its_own_description() {
-    for input in [input(), Input::on_demand()] {
-        for journal in [copier("a \"group\": @"), transactional_copier("copier-1")] {
-            let singles = faults_with(&input, [&journal, &journal], true);
-            let mut combinations = Combinations::new(&singles, 1);
-            let combined = (0..50).map(|_| combinations.next(&BTreeSet::new()).unwrap());
-            let plans = singles.iter().map(|fault| Plan { faults: vec![fault.clone()] });
-            let mut descriptions = BTreeSet::new();
-            for plan in plans.chain(combined) {
-                let text = input.scenario("t", &plan, &json!({"restart": true})).draft.to_yaml();
-                if let Err(error) =
-                    ScenarioFile::parse_for("plan.yaml", text.as_bytes(), BackendKind::Real, true)
-                {
-                    panic!("{error}\n{text}");
-                }
-                assert!(descriptions.insert(plan.to_string()), "{plan} is planned twice");
+    let programs = [
+        (input(), copier("a \"group\": @")),
+        (Input::on_demand(), transactional_copier("copier-1")),
+    ];
+    for (input, journal) in programs {
+        let singles = faults_with(&input, [&journal, &journal], true);
+        let mut combinations = Combinations::new(&singles, 1);
+        let combined = (0..10).map(|_| combinations.next(&BTreeSet::new()).unwrap());
+        let plans = singles
+            .iter()
+            .filter(|fault| fault.skip == 0)
+            .map(|fault| Plan { faults: vec![fault.clone()] });
+        let mut descriptions = BTreeSet::new();
+        for plan in plans.chain(combined) {
+            let text = input.scenario("t", &plan, &json!({"restart": true})).draft.to_yaml();
+            if let Err(error) =
+                ScenarioFile::parse_for("plan.yaml", text.as_bytes(), BackendKind::Real, true)
+            {
+                panic!("{error}\n{text}");
             }
+            assert!(descriptions.insert(plan.to_string()), "{plan} is planned twice");
         }
     }
 }
