@@ -32,10 +32,12 @@ fn a_pause_ends_only_with_its_removal_which_resumes_or_discards() {
 
 /// Keeps its verdicts, as a supervisor does whose response is still on its way.
 #[derive(Default)]
-struct SlowArbiter(Mutex<Vec<Box<dyn FnOnce(Verdict) + Send>>>);
+struct SlowArbiter(Mutex<Vec<OnVerdict>>);
+
+type OnVerdict = Box<dyn FnOnce(Verdict) + Send>;
 
 impl Arbiter for SlowArbiter {
-    fn claim(&self, _: u64, reply: Box<dyn FnOnce(Verdict) + Send>) {
+    fn claim(&self, _: u64, reply: OnVerdict) {
         self.0.lock().push(reply);
     }
 }
