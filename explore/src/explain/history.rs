@@ -151,6 +151,8 @@ pub(super) struct History<'a> {
     /// In the order of their arrival.
     pub(super) calls: Vec<Call<'a>>,
     pub(super) interruptions: Vec<Interruption>,
+    /// The offset commits that took effect, in order.
+    pub(super) commits: Vec<Part<'a>>,
     attempts: BTreeMap<RecordId, Vec<Attempt<'a>>>,
     sources: BTreeMap<RecordId, Source>,
 }
@@ -192,7 +194,17 @@ impl<'a> History<'a> {
             }
         }
         let sources = sources::trace(expectation, journal);
-        Self { recording, calls, interruptions, attempts, sources }
+        let mut history =
+            Self { recording, calls, interruptions, commits: Vec::new(), attempts, sources };
+        let takes_effect = |call: &&Call<'a>| match call.api.as_str() {
+            "OffsetCommit" => true,
+            "TxnOffsetCommit" => history.is_committed(**call),
+            _ => false,
+        };
+        let commits = history.calls.iter().filter(takes_effect).flat_map(|call| call.parts());
+        let commits = commits.filter(|commit| commit.partition.applied).collect();
+        history.commits = commits;
+        history
     }
 
     pub(super) fn requests(&self, api: &str) -> impl DoubleEndedIterator<Item = Call<'a>> {
@@ -243,8 +255,9 @@ impl<'a> History<'a> {
 
     /// The EndTxn requests that follow `call` for its producer and epoch.
     pub(super) fn endings(&self, call: Call<'a>) -> impl Iterator<Item = Call<'a>> {
-        self.requests("EndTxn").filter(move |end| {
-            end.started() >= call.started()
+        let later = &self.calls[self.calls.partition_point(|it| it.started() < call.started())..];
+        later.iter().copied().filter(move |end| {
+            end.api == "EndTxn"
                 && (&end.transactional_id, end.producer_id, end.producer_epoch)
                     == (&call.transactional_id, call.producer_id, call.producer_epoch)
         })
@@ -259,15 +272,6 @@ impl<'a> History<'a> {
         self.ending(call).is_some_and(|end| end.commit == Some(true))
     }
 
-    /// The offset commits that took effect, in order.
-    pub(super) fn commits(&self) -> Vec<Part<'a>> {
-        let transactional = self.parts("TxnOffsetCommit").filter(|it| self.is_committed(it.call));
-        let mut commits: Vec<Part<'a>> = self.parts("OffsetCommit").chain(transactional).collect();
-        commits.retain(|commit| commit.partition.applied);
-        commits.sort_by_key(|commit| commit.call.started());
-        commits
-    }
-
     /// The last commit before `time`, of the partition of `source` if that is known.
     pub(super) fn commit_before(
         &self,
@@ -275,6 +279,6 @@ impl<'a> History<'a> {
         time: Duration,
     ) -> Option<Part<'a>> {
         let is_relevant = |it: &Part<'_>| source.is_none_or(|source| it.is_of(source));
-        self.commits().into_iter().rfind(|it| it.call.started() <= time && is_relevant(it))
+        self.commits.iter().copied().rfind(|it| it.call.started() <= time && is_relevant(it))
     }
 }

@@ -82,8 +82,9 @@ impl<'a> Missing<'_, 'a> {
     fn covering_commit(&self) -> Option<Part<'a>> {
         let source = self.source?;
         self.history
-            .commits()
-            .into_iter()
+            .commits
+            .iter()
+            .copied()
             .find(|it| it.is_of(source) && it.offset() > source.offset)
     }
 
@@ -343,8 +344,8 @@ fn commit_before_output(missing: &Missing<'_, '_>) -> Option<Match> {
         title: "Offsets are committed before the output is written",
         text,
         remedy: Some(
-            "Commit after flushing, and only the offsets whose output was acknowledged. Automatic \
-             commits do not wait for that, so set enable.auto.commit=false.",
+            "Commit after flushing, and only if every send succeeded. If the client commits \
+             automatically, turn that off.",
         ),
         evidence,
     })

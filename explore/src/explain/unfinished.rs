@@ -3,23 +3,14 @@
 use std::time::Duration;
 
 use scenarios::output::{End, Violation, ViolationKind, count, listed};
-use testkit::model::journal::{Applied, Delivery, Event, ProgramChange};
+use testkit::model::journal::{Applied, Event, ProgramChange};
 
 use super::history::{Call, History};
-use super::{Cause, MAX_TRIED_RECORDS, Match};
+use super::{Cause, MAX_TRIED_RECORDS, Match, has_failed};
 
 /// Requests that say nothing about a program's work, unless they fail.
 const HOUSEKEEPING: [&str; 4] =
     ["ApiVersions", "Metadata", "FindCoordinator", "GetTelemetrySubscriptions"];
-
-/// The last request that failed, other than a poll that was waiting when its client left.
-fn last_failure<'a>(history: &History<'a>) -> Option<Call<'a>> {
-    let has_failed = |call: &Call<'_>| !call.errors.is_empty() || call.delivery == Delivery::Closed;
-    let calls = history.calls.iter().copied();
-    calls
-        .filter(|call| call.api != "ApiVersions")
-        .rfind(|call| has_failed(call) || !call.faults.is_empty() && !call.succeeded())
-}
 
 fn describe(call: Call<'_>) -> String {
     format!("{} to {} {}", call.api, call.broker(), call.outcome())
@@ -42,7 +33,7 @@ pub(super) fn open_transaction(history: &History<'_>, violation: &Violation) -> 
             && it.partition.applied
             && it.call.started() >= since
     });
-    let failure = own().rfind(|it| it.started() >= since && !it.succeeded());
+    let failure = own().rfind(|it| it.started() >= since && has_failed(it));
     let mut text = format!("Transaction {id} was neither committed nor aborted");
     text += &failure.map_or(".".to_owned(), |it| format!(" after its {}.", describe(it)));
     if let Some(batch) = written {
@@ -62,7 +53,7 @@ pub(super) fn open_transaction(history: &History<'_>, violation: &Violation) -> 
 }
 
 pub(super) fn no_progress(history: &History<'_>, violation: &Violation) -> Match {
-    let failure = last_failure(history);
+    let failure = history.calls.iter().copied().rfind(|call| has_failed(call));
     let mut evidence: Vec<usize> = failure.iter().map(|call| call.position).collect();
     let mut text = sentence(violation);
     if let Some(failure) = failure {

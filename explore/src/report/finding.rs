@@ -71,7 +71,7 @@ fn differences(violation: &Violation) -> Markup {
             div.scrolls tabindex="0" role="region" aria-label=(heading) {
                 table {
                     thead {
-                        tr { th { "Topic" } @if has_keys { th { "Key" } } th { "Id" } th.number { "Expected" } th { "Found" } }
+                        tr { th { "Topic" } @if has_keys { th { "Key" } } th { "Id" } th { "Expected" } th { "Found" } }
                     }
                     tbody { @for it in violation.records.iter().take(MAX_RECORDS) { (row(it, has_keys)) } }
                 }
@@ -97,7 +97,7 @@ fn row(difference: &Difference, has_keys: bool) -> Markup {
             td { (record.topic) }
             @if has_keys { td { code { (record.key.as_deref().unwrap_or_default()) } } }
             td { code { (record.id) } }
-            td.number { (expected) }
+            td { (expected) }
             td { (found.len()) @if !found.is_empty() { span.muted { ", at " (listed(locations)) } } }
         }
     }

@@ -58,17 +58,15 @@ fn routine_requests_are_folded_unless_they_are_evidence() {
         json!({"event": "step", "text": MARKUP}),
     ];
     let page = timeline_of(entries, &[3]);
-    let (folded, unfolded) = page.split_once("</details>").unwrap();
-    assert!(folded.contains("<summary>2 requests: ApiVersions and Heartbeat</summary>"), "{page}");
-    for class in ["failure", "evidence", "fault"] {
-        assert_eq!(unfolded.matches(&format!("class=\"row {class}\"")).count(), 1, "{page}");
-    }
+    let classes = page.split("class=\"row ").skip(1).map(|rest| rest.split('"').next().unwrap());
+    assert_eq!(Vec::from_iter(classes), ["folded", "folded", "failure", "evidence", "fault"]);
+    assert!(page.contains("Show 2 routine events"), "{page}");
     assert!(!page.contains("<img"));
 }
 
 #[test]
 fn a_long_timeline_is_bounded_but_keeps_its_evidence() {
     let page = timeline_of(vec![request("Produce", &["NOT_ENOUGH_REPLICAS"]); 2000], &[1999]);
-    assert_eq!(page.matches("class=\"row").count(), 301);
-    assert!(page.contains("Of the remaining 1700 entries") && page.contains(">evidence</span>"));
+    assert_eq!(page.matches("class=\"row").count(), 401);
+    assert!(page.contains("Of 2000 entries, 1599 later ones") && page.contains(">evidence</span>"));
 }

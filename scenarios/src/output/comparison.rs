@@ -183,9 +183,10 @@ impl Expectation {
         for (topic, groups) in &self.records {
             let unordered = groups.iter().filter(|it| it.ids.len() > 1 && !it.ordered);
             let keys = unordered.filter(|it| it.key.is_some()).count();
-            if groups.iter().all(|it| it.key.is_none()) {
+            let has_key = |record: &Record| record.topic == *topic && record.key.is_some();
+            if groups.iter().all(|it| it.key.is_none()) && observation.records.iter().any(has_key) {
                 phrases.push(format!(
-                    "keys and order in {topic}, which has no keys that every run repeats"
+                    "the keys and the order of the records in {topic}, whose keys vary"
                 ));
             } else if groups.iter().any(|it| it.key.is_none()) {
                 phrases.push(format!("the order of the records without a key in {topic}"));
