@@ -231,9 +231,7 @@ impl Tap {
                 };
                 let is_data = !matches!(batch.part, TxnPart::Marker { .. });
                 let text = |bytes: Option<&[u8]>| {
-                    bytes
-                        .filter(|_| is_data)
-                        .map(|bytes| String::from_utf8_lossy(bytes).into_owned())
+                    bytes.filter(|_| is_data).map(testkit::model::action::Payload::text_of)
                 };
                 let records = batch.records.iter().map(|record| RecordView {
                     offset: record.offset.get(),

@@ -203,7 +203,9 @@ fn step(action: &impl Serialize) -> String {
 }
 
 fn entry(key: &str, value: &Value) -> String {
-    format!("{}: {}", scalar(key), flow(value))
+    // In a record, a null is a tombstone and not a default.
+    let text = if key == "records" && value.is_array() { verbatim(value) } else { flow(value) };
+    format!("{}: {text}", scalar(key))
 }
 
 fn flow(value: &Value) -> String {

@@ -146,7 +146,7 @@ fn parse(text: &str, key: &str, pointer: &str, names: &[String]) -> Result<Refer
 
 fn holds_node(key: &str) -> bool {
     let endings = ["offset", "epoch", "before", "log_start", "log_end", "watermark", "aborted"];
-    !endings.iter().any(|ending| key.ends_with(ending))
+    key != "committed" && !endings.iter().any(|ending| key.ends_with(ending))
 }
 
 /// Makes the published JSON Schema accept references where the parser does.

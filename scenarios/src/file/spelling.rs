@@ -50,6 +50,8 @@ fn rewrite(node: &Node, schema: &Value, name: &str) -> Node {
         Kind::List(items) if schema["items"].is_object() => {
             Kind::List(items.iter().map(|item| rewrite(item, &schema["items"], "")).collect())
         }
+        // A record's data is kept as it is written.
+        _ if schema["anyOf"].is_array() => return node.clone(),
         // The value of a lesson's choice.
         Kind::List(items) if name == "value" && items.is_empty() => {
             return with_text(node, Some("none".into()));

@@ -249,6 +249,26 @@ fn a_draft_keeps_the_steps_of_a_file() {
 }
 
 #[test]
+fn records_keep_their_text_and_nulls_also_in_a_draft() {
+    let produce =
+        |records: &str| with_steps(&format!("- produce: {{topic: orders, records: {records}}}"));
+    let text =
+        produce("[{value: null, key: {hex: 00ff}}, {value: 007, headers: {x-a_ms: 1s, b: }}]");
+    let records = serde_json::json!([
+        { "key": { "hex": "00ff" }, "value": null },
+        { "value": "007", "headers": [{ "key": "x-a_ms", "value": "1s" }, { "key": "b", "value": null }] },
+    ]);
+    assert_eq!(actions(&text)[0].arguments()["records"], records);
+    let mut draft = Draft::of(&parse(&text).unwrap());
+    (draft.steps, draft.script) = (actions(&text), Vec::new());
+    assert_eq!(actions(draft.to_yaml()), draft.steps);
+    assert_mistakes(&[
+        (produce("[{value: [a, b]}]"), "6:46", "{hex: DIGITS}"),
+        (produce("[{key: a}]"), "6:38", "has no `value`"),
+    ]);
+}
+
+#[test]
 fn limits() {
     let mut bomb = String::from("a0: &a0 [x, x, x, x, x, x, x, x, x, x]\n");
     for level in 1..12 {

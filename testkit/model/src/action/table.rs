@@ -331,9 +331,9 @@ actions! {
             argument_not_on("delayed_fetches", Kafka), argument_not_on("own_isr", Kafka);
         /// Fails unless a condition holds.
         ///
-        /// A replica learns of a change a moment after the controller or its leader. Replica state
-        /// and records are therefore rechecked for up to 2 s, and other conditions for 250 ms. In
-        /// the simulator these times are 1 s and zero, and on Apache Kafka both are 3 s.
+        /// A replica learns of a change a moment after the controller or its leader. Replica state,
+        /// records and group offsets are therefore rechecked for up to 2 s, and other conditions for
+        /// 250 ms. In the simulator these times are 1 s and zero, and on Apache Kafka both are 3 s.
         /// `timeout_ms` overrides them.
         Expect(Condition) = "expect" where Condition::validate,
             positional(&["topic"]), argument_not_on("fault", Kafka),
