@@ -1,7 +1,7 @@
 //! Adds a program's operations to a history, from the client journal.
 //!
 //! The journal has no fetched records, so the program's polls have an unknown result. A final read
-//! of each partition that it wrote shows what became of its records.
+//! of each partition that it used shows what became of the records.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -25,7 +25,8 @@ pub(super) struct ProgramHistory {
     cursor: Cursor,
     /// One moment on the clocks of the history and of the journal.
     clocks: Option<(Duration, Duration)>,
-    written: BTreeSet<(String, i32)>,
+    /// The partitions that the program has written or read.
+    partitions: BTreeSet<(String, i32)>,
     size_bytes: usize,
     is_partial: bool,
 }
@@ -63,7 +64,7 @@ impl ProgramHistory {
             }
         }
         if batch.applied {
-            self.written.insert((batch.topic.clone(), batch.partition));
+            self.partitions.insert((batch.topic.clone(), batch.partition));
         }
         Action::Send { acks: request.acks.unwrap_or(-1), records, may_repeat: false, transaction }
     }
@@ -132,6 +133,7 @@ impl HistoryWriter {
                     let Some((from, end)) = partition.offset.zip(partition.end_offset) else {
                         continue;
                     };
+                    self.program.partitions.insert((partition.topic.clone(), partition.partition));
                     let is_committed = request.read_committed == Some(true);
                     let poll = if is_committed {
                         Action::poll_committed(from)
@@ -165,17 +167,17 @@ impl<H: Host + ?Sized> Harness<H> {
     }
 
     /// Completes the history of a run with the client journal, after the program has ended. It adds
-    /// the remaining requests, and a `read_committed` read of each partition that the program wrote.
+    /// the remaining requests, and a `read_committed` read of each partition that the program used.
     pub fn finish_history(&mut self) {
         self.record_program(true);
-        let mut written = std::mem::take(&mut self.history.program.written);
+        let mut used = std::mem::take(&mut self.history.program.partitions);
         // The checker would report the gaps in a compacted log as losses.
-        written.retain(|(topic, _)| !self.engine.ledger().is_compacted(topic));
-        if written.is_empty() {
+        used.retain(|(topic, _)| !self.engine.ledger().is_compacted(topic));
+        if used.is_empty() {
             return;
         }
         let Ok(snapshot) = self.snapshot(false) else { return };
-        for (topic, index) in written {
+        for (topic, index) in used {
             let Some((from, log_end)) = bounds(&snapshot, &topic, index) else { continue };
             let Ok(read) = self.read_committed(&topic, index, from, MAX_FINAL_RECORDS) else {
                 continue;

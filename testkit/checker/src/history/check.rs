@@ -77,8 +77,8 @@ pub struct Report {
     pub sent: usize,
     /// Number of records acknowledged with acks=-1.
     pub acknowledged: usize,
-    /// Acknowledged records that no poll returned. They are not necessarily lost: consumers may not
-    /// have reached them.
+    /// Acknowledged records that no poll returned, except aborted ones. They are not necessarily
+    /// lost: consumers may not have reached them.
     pub unseen: usize,
     /// Number of successful polls.
     pub polls: usize,
@@ -305,8 +305,11 @@ impl<'a> Partition<'a> {
             self.check_committed(poll, &mut found);
             self.check_gaps(poll, &known, &read, &mut lost, &mut found);
         }
-        let is_seen = |record: &&DurableRecord<'_>| match record.offset {
-            Some(offset) => read.contains(&(offset, record.name)),
+        let is_seen = |record: &&DurableRecord<'a>| match record.offset {
+            Some(offset) => {
+                read.contains(&(offset, record.name))
+                    || self.transactions.is_aborted((name, offset, record.name))
+            }
             None => read.iter().any(|(_, name)| *name == record.name),
         };
         report.sent += self.sent.len();

@@ -206,3 +206,30 @@ impl Inner {
         });
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history::check;
+
+    #[test]
+    fn inserted_operations_are_merged_by_time_and_before_their_reads() {
+        let (history, at) = (Recorder::new(), Duration::from_millis);
+        history.begin(at(5), "reader", "t-0", Action::poll(1));
+        let read = Action::poll(1).read(vec![(1, Some("late".into()))]);
+        history.end(at(6), "reader", Phase::Ok, read, None);
+        let abort = Action::End { transaction: "x".into(), commit: false };
+        for (start, partition, done) in [
+            (1, "t-0", Action::send(-1, &["aborted"]).within("x").sent_at(0)),
+            (3, "", abort),
+            (7, "t-0", Action::send(-1, &["late"]).sent_at(1)),
+        ] {
+            history.insert(at(start)..at(start + 1), ("app", partition), done, (Phase::Ok, None));
+        }
+        let operations = history.operations();
+        let names = Vec::from_iter(operations.iter().map(|it| it.act.to_string()));
+        assert_eq!(names, ["send", "send", "abort", "abort", "poll", "send", "poll", "send"]);
+        let report = check(&operations);
+        assert_eq!((report.broken, report.acknowledged, report.unseen), (Vec::new(), 2, 0));
+    }
+}

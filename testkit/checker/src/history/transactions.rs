@@ -116,6 +116,12 @@ impl<'a> Transactions<'a> {
         first.filter(|_| others.iter().all(|(other, _)| other == first))
     }
 
+    /// Whether the record is in a transaction whose abort was acknowledged.
+    pub(super) fn is_aborted(&self, record: LocatedRecord<'a>) -> bool {
+        let outcome = self.only_transaction(record).and_then(|name| self.outcomes.get(name));
+        outcome.is_some_and(|outcome| outcome.aborted.is_some())
+    }
+
     /// Returns the numbers of acknowledged commits and aborts.
     pub(super) fn ended(&self) -> (usize, usize) {
         let count =
