@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use testkit::model::journal::{Applied, Delivery, Entry, Event, ProgramChange, Request};
 
+use crate::output::is_fatal_produce_error;
+
 /// A topic and a partition index.
 pub(super) type PartitionId = (String, i32);
 
@@ -14,6 +16,9 @@ const WRITES: [&str; 4] = ["Produce", "OffsetCommit", "TxnOffsetCommit", "EndTxn
 /// The requests that an idle program does not send.
 const WORK: [&str; 6] =
     ["Produce", "JoinGroup", "SyncGroup", "LeaveGroup", "InitProducerId", "AddPartitionsToTxn"];
+
+/// A rebalance that takes longer may be waiting for a member that no client remembers.
+const REBALANCE_TIME: Duration = Duration::from_secs(2);
 
 /// A summary of the journal. Times are those that the caller passed with the entries.
 #[derive(Debug, Default)]
@@ -28,10 +33,14 @@ pub(super) struct Activity {
     pub(super) longest_pause: Duration,
     /// When the newest instance first connected.
     pub(super) connected_at: Option<Duration>,
+    /// Since when a running instance has been waiting for a rebalance.
+    pub(super) joining_since: Option<Duration>,
     /// The number of fault hits and of advances of a committed offset.
     pub(super) milestones: u64,
     /// Whether the program has fetched since it last started from nothing.
     pub(super) has_fetched: bool,
+    /// Whether the program has written or read any record.
+    pub(super) has_worked: bool,
     /// Whether a step has acted on the cluster while the program was connected.
     pub(super) has_seen_step: bool,
     /// Whether the last instance to end exited with 0, or was told to stop.
@@ -46,14 +55,17 @@ pub(super) struct Activity {
     pub(super) groups: BTreeSet<String>,
     /// The topics that the program has sent records to.
     pub(super) written: BTreeSet<String>,
-    /// The APIs in [`WRITES`] whose last request failed.
-    unretried: BTreeSet<String>,
+    /// The APIs in [`WRITES`] whose last request failed, and whether the error was retriable. Produce
+    /// has an entry for each partition.
+    unretried: BTreeMap<(String, Option<PartitionId>), bool>,
     last_write: Option<Duration>,
     /// The highest position and the highest committed offset in the whole run.
     furthest: BTreeMap<PartitionId, (i64, i64)>,
     transactions: BTreeMap<String, Transaction>,
     /// The connection on which each group's members were last seen.
     members: BTreeMap<(String, String), u64>,
+    /// The groups that may have a member whose id no client has received.
+    lost_joins: BTreeSet<String>,
     open_connections: BTreeSet<u64>,
     /// The connections that were open, or already closed, when an instance last died.
     before_death: BTreeSet<u64>,
@@ -102,18 +114,24 @@ impl Activity {
         }
     }
 
-    /// Takes account of a request that has not completed. Returns whether it can still change a log.
-    pub(super) fn observe_pending(&mut self, entry: &Entry, now: Duration) -> bool {
-        let Some(request) = entry.request().filter(|_| entry.is_from_program()) else {
-            return false;
-        };
-        self.has_fetched |= request.api == "Fetch";
-        self.groups.extend(request.group.clone());
-        let is_write = WRITES.contains(&&*request.api);
-        if is_write || WORK.contains(&&*request.api) {
-            self.last_active = now;
+    /// Takes account of all requests that have not completed. Returns whether one can still change a
+    /// log.
+    pub(super) fn observe_pending(&mut self, entries: &[Entry], now: Duration) -> bool {
+        let (mut is_writing, mut is_joining) = (false, false);
+        for entry in entries.iter().filter(|it| it.is_from_program()) {
+            let Some(request) = entry.request() else { continue };
+            let api = request.api.as_str();
+            self.has_fetched |= api == "Fetch";
+            self.on_member(request, entry.connection);
+            is_writing |= WRITES.contains(&api);
+            is_joining |= self.alive > 0 && matches!(api, "JoinGroup" | "SyncGroup");
+            // An idle program may commit the same offsets so often that one commit is always pending.
+            if WORK.contains(&api) {
+                self.last_active = now;
+            }
         }
-        is_write
+        self.joining_since = is_joining.then(|| self.joining_since.unwrap_or(now));
+        is_writing
     }
 
     /// Restarts the clocks, because something was done to the program or its cluster.
@@ -124,6 +142,11 @@ impl Activity {
     /// Whether the last Produce, commit or EndTxn failed, so that the program may repeat it.
     pub(super) fn expects_retry(&self) -> bool {
         !self.unretried.is_empty()
+    }
+
+    /// Whether one of those failures is retriable, so that the client may be in its backoff.
+    pub(super) fn is_backing_off(&self) -> bool {
+        self.unretried.values().any(|is_retriable| *is_retriable)
     }
 
     /// Whether a transaction has records or new offsets, and the program has not ended it.
@@ -137,10 +160,18 @@ impl Activity {
         Some(self.transactions.get(id)?.connection.is_some_and(|it| self.is_orphaned(it)))
     }
 
-    /// The groups and ids of the members that nobody has used since an instance died.
-    pub(super) fn orphaned_members(&self) -> Vec<(String, String)> {
-        let orphans = self.members.iter().filter(|(_, connection)| self.is_orphaned(**connection));
-        orphans.map(|(member, _)| member.clone()).collect()
+    /// The groups and ids of the members that nobody has used since an instance died. A lost
+    /// JoinGroup response also leaves a member behind, which shows when it holds up a rebalance. If
+    /// its id was in that response only, all members of the group are returned as `None`.
+    pub(super) fn orphaned_members(&self, now: Duration) -> Vec<(String, Option<String>)> {
+        let is_blocked = self.joining_since.is_some_and(|since| now >= since + REBALANCE_TIME);
+        let orphans = self.members.iter().filter(|(_, connection)| {
+            self.is_orphaned(**connection)
+                || (is_blocked && !self.open_connections.contains(connection))
+        });
+        let named = orphans.map(|((group, member), _)| (group.clone(), Some(member.clone())));
+        let unnamed = self.lost_joins.iter().filter(|_| is_blocked).map(|it| (it.clone(), None));
+        named.chain(unnamed).collect()
     }
 
     /// The journal does not say which instance a connection belongs to. Those of a dead instance
@@ -155,6 +186,7 @@ impl Activity {
 
     /// Forgets a member, or all members of the group.
     pub(super) fn forget_members(&mut self, group: &str, member: Option<&str>) {
+        self.lost_joins.retain(|it| it != group || member.is_some());
         self.members.retain(|it, _| it.0 != group || member.is_some_and(|member| member != it.1));
     }
 
@@ -187,8 +219,7 @@ impl Activity {
 
     fn on_request(&mut self, request: &Request, connection: Option<u64>, now: Duration) {
         let api = request.api.as_str();
-        let is_failed = !request.errors.is_empty()
-            || matches!(request.delivery, Delivery::Closed | Delivery::BrokerStopped);
+        let is_failed = !request.errors.is_empty() || is_lost(request);
         if !request.faults.is_empty() {
             self.milestones += 1;
             self.disturb(now);
@@ -198,13 +229,24 @@ impl Activity {
         if WORK.contains(&api) || request.assignment.is_some() || (is_failed && !is_lookup) {
             self.last_active = now;
         }
-        if WRITES.contains(&api) && is_failed {
-            self.unretried.insert(api.to_owned());
-        } else {
-            self.unretried.remove(api);
+        if WRITES.contains(&api) {
+            self.on_write(request);
         }
-        self.groups.extend(request.group.clone());
         self.subscribed.extend(request.assignment.iter().flatten().map(|it| it.topic.clone()));
+        self.on_member(request, connection);
+        self.on_partitions(request, now);
+        self.on_transaction(request, connection, now);
+    }
+
+    fn on_member(&mut self, request: &Request, connection: Option<u64>) {
+        let api = request.api.as_str();
+        self.groups.extend(request.group.clone());
+        if api == "JoinGroup"
+            && is_lost(request)
+            && request.member.as_ref().is_none_or(String::is_empty)
+        {
+            self.lost_joins.extend(request.group.clone());
+        }
         if let (Some(group), Some(member), Some(connection)) =
             (&request.group, &request.member, connection)
         {
@@ -215,13 +257,30 @@ impl Activity {
                 self.members.insert((group.clone(), member.clone()), connection);
             }
         }
-        self.on_partitions(request, now);
-        self.on_transaction(request, connection, now);
+    }
+
+    fn on_write(&mut self, request: &Request) {
+        let mut parts = vec![(None, request.errors.first())];
+        if request.api == "Produce" {
+            let partitions = request.partitions.iter();
+            parts = partitions
+                .map(|it| (Some((it.topic.clone(), it.partition)), it.error.as_ref()))
+                .collect();
+        }
+        for (partition, error) in parts {
+            let key = (request.api.clone(), partition);
+            if error.is_some() || is_lost(request) {
+                self.unretried.insert(key, !error.is_some_and(|it| is_fatal_produce_error(it)));
+            } else {
+                self.unretried.remove(&key);
+            }
+        }
     }
 
     fn on_partitions(&mut self, request: &Request, now: Duration) {
         self.has_fetched |= request.api == "Fetch";
         for it in &request.partitions {
+            self.has_worked |= it.end_offset.is_some();
             let (id, group) = ((it.topic.clone(), it.partition), request.group.as_deref());
             let is_received = request.acknowledged(it);
             match (request.api.as_str(), group) {
@@ -303,6 +362,11 @@ impl Activity {
     }
 }
 
+/// Whether the client waited for a response that never came.
+fn is_lost(request: &Request) -> bool {
+    matches!(request.delivery, Delivery::Closed | Delivery::BrokerStopped)
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
@@ -357,6 +421,19 @@ mod tests {
     }
 
     #[test]
+    fn a_client_backs_off_until_it_has_written_to_the_partition_that_failed() {
+        let produce = |partition: i32, error: Option<&str>| {
+            let partitions = json!([{ "topic": "t", "partition": partition, "error": error }]);
+            on(1, json!({ "api": "Produce", "partitions": partitions }))
+        };
+        let failed = produce(0, Some("NOT_ENOUGH_REPLICAS"));
+        assert!(observed(&[failed.clone(), produce(1, None)]).is_backing_off());
+        assert!(!observed(&[failed, produce(0, None)]).expects_retry());
+        let rejected = observed(&[produce(0, Some("TOPIC_AUTHORIZATION_FAILED"))]);
+        assert!(rejected.expects_retry() && !rejected.is_backing_off());
+    }
+
+    #[test]
     fn a_transaction_commits_its_offsets_only_when_it_commits() {
         let send = json!({
             "api": "TxnOffsetCommit", "transactional_id": "x", "group": "g", "partitions": at(4),
@@ -368,6 +445,27 @@ mod tests {
             assert!(!activity.has_open_transaction());
             assert_eq!(activity.committed.len(), usize::from(commit));
         }
+    }
+
+    #[test]
+    fn a_forgotten_member_is_an_orphan_once_it_holds_up_a_rebalance() {
+        let join = |connection, member| {
+            on(connection, json!({ "api": "JoinGroup", "group": "g", "member": member }))
+        };
+        let connected = on(2, json!({ "event": "connected" }));
+        let mut activity =
+            observed(&[program(json!("started")), join(1, "a"), join(1, "b"), connected]);
+        let now = Duration::from_secs(10);
+        activity.observe_pending(&[serde_json::from_value(join(2, "b")).expect("valid")], now);
+        assert_eq!(activity.orphaned_members(now), []);
+        assert_eq!(
+            activity.orphaned_members(now + REBALANCE_TIME),
+            [("g".to_owned(), Some("a".to_owned()))]
+        );
+        activity.forget_members("g", Some("a"));
+        let lost = on(3, json!({ "api": "JoinGroup", "group": "g", "delivery": "closed" }));
+        activity.observe(&serde_json::from_value(lost).expect("valid"), now);
+        assert_eq!(activity.orphaned_members(now + REBALANCE_TIME), [("g".to_owned(), None)]);
     }
 
     #[test]
@@ -390,6 +488,9 @@ mod tests {
         let activity = observed(&[&first[..], &[started], &work(2, "b"), &killed].concat());
         let orphaned = ["a", "b", "c"].map(|id| activity.is_orphaned_transaction(id));
         assert_eq!(orphaned, [Some(true), Some(false), None]);
-        assert_eq!(activity.orphaned_members(), [("g".to_owned(), "a".to_owned())]);
+        assert_eq!(
+            activity.orphaned_members(Duration::ZERO),
+            [("g".to_owned(), Some("a".to_owned()))]
+        );
     }
 }

@@ -87,6 +87,8 @@ pub(super) struct Situation {
     /// The longest time that the program has taken between two writes.
     pub(super) longest_pause: Duration,
     pub(super) no_progress_timeout: Duration,
+    /// Whether the program has written or read any record.
+    pub(super) has_worked: bool,
     pub(super) may_restart: bool,
     /// The restarts since a fault last hit, was repaired, or an offset was committed.
     pub(super) futile_restarts: usize,
@@ -97,6 +99,8 @@ pub(super) struct Situation {
     pub(super) has_open_transaction: bool,
     /// Whether the last write or commit failed.
     pub(super) expects_retry: bool,
+    /// Whether that failure is one that clients retry by themselves.
+    pub(super) is_backing_off: bool,
     pub(super) has_unreached_fault: bool,
     /// Whether the program has effects outside Kafka, whose completion the logs do not show.
     pub(super) has_check: bool,
@@ -169,14 +173,16 @@ impl Situation {
         use Input::{Committed, Fetched, Uncommitted, Unread};
         let own_pace = |timeout: Duration| timeout.max(2 * self.longest_pause);
         let timeout = match (self.output, self.input) {
-            _ if self.life == Life::Starting => return None,
+            _ if self.life == Life::Starting || !self.has_worked => return None,
             _ if self.has_open_transaction => own_pace(LONG),
+            (Output::Incomplete, Committed) if self.is_backing_off => own_pace(LONG),
             (Output::Incomplete, Committed) => own_pace(LOST),
             (Output::Incomplete, Fetched) => own_pace(LONG),
             (Output::Incomplete, _) => return None,
             (_, Unread) if self.has_check => return None,
             (_, Unread) => own_pace(LONG),
             (_, Uncommitted) if self.has_check => own_pace(LONG),
+            (Output::Unknown, _) if self.is_backing_off => own_pace(LONG),
             (Output::Unknown, Committed) => own_pace(OBSERVED),
             (Output::Unknown, _) => own_pace(AUTO_COMMIT),
             (Output::Complete, Committed) if self.expects_retry => OBSERVED,
@@ -202,12 +208,14 @@ mod tests {
         stalled: Duration::ZERO,
         longest_pause: Duration::ZERO,
         no_progress_timeout: NO_PROGRESS_TIMEOUT,
+        has_worked: true,
         may_restart: true,
         futile_restarts: 0,
         is_broken: false,
         is_unsettled: false,
         has_open_transaction: false,
         expects_retry: false,
+        is_backing_off: false,
         has_unreached_fault: false,
         has_check: false,
     };
@@ -250,6 +258,15 @@ mod tests {
             Some((Stuck, 35_000))
         );
         assert_eq!(outcome(INCOMPLETE), Some((Finished, 4000)));
+        let backing_off = Situation { is_backing_off: true, ..INCOMPLETE };
+        assert_eq!(outcome(backing_off), Some((Finished, 15_000)));
+    }
+
+    #[test]
+    fn a_program_that_has_only_connected_is_not_idle() {
+        let observed = Situation { output: Output::Unknown, input: Input::None, ..SERVICE };
+        assert_eq!(outcome(observed), Some((Finished, 6000)));
+        assert_eq!(outcome(Situation { has_worked: false, ..observed }), Some((Stuck, 35_000)));
     }
 
     #[test]

@@ -42,8 +42,9 @@ const STOP_TIMEOUTS: [Duration; 2] = [Duration::from_secs(10), Duration::from_se
 const READ_INTERVALS: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(1)];
 /// Once the program has ended, the time for the logs to replicate and to end transactions.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// A longer tick means that this process was not scheduled, so the program may not have been either.
-const MAX_TICK: Duration = Duration::from_millis(250);
+/// A longer tick means that this process was not scheduled, so the program and the nodes may not
+/// have been either.
+const MAX_TICK: Duration = Duration::from_millis(50);
 /// While the program computes or waits for a processor, the clock runs this many times slower.
 const BUSY_SLOWDOWN: u32 = 3;
 
@@ -182,7 +183,7 @@ impl Supervisor<'_, '_, '_> {
     fn wait_for_decision(&mut self) -> Result<(Decision, Situation)> {
         let limit = self.session.instances()?.command.timeout;
         // An explicit timeout must be able to expire first.
-        let limit = limit.max(self.step.timeout().map_or(limit, |it| it + MAX_TICK * 4));
+        let limit = limit.max(self.step.timeout().map_or(limit, |it| it + READ_INTERVALS[1]));
         loop {
             self.tick()?;
             self.repair()?;
@@ -191,7 +192,7 @@ impl Supervisor<'_, '_, '_> {
             let mut situation = self.situation();
             let [shortest, longest] = READ_INTERVALS;
             let interval = match situation.life {
-                Life::Succeeded | Life::Failed => POLL_INTERVAL,
+                Life::Succeeded | Life::Failed if situation.is_unsettled => POLL_INTERVAL,
                 _ if situation.idle < shortest => longest,
                 _ => (situation.idle / 4).clamp(shortest, longest),
             };
@@ -242,7 +243,7 @@ impl Supervisor<'_, '_, '_> {
         if self.activity.milestones != self.milestones {
             (self.milestones, self.futile_restarts) = (self.activity.milestones, 0);
         }
-        page.pending.iter().filter(|entry| self.activity.observe_pending(entry, now)).count() > 0
+        self.activity.observe_pending(&page.pending, now)
     }
 
     fn expected_topics(&self) -> BTreeSet<String> {
@@ -307,9 +308,11 @@ impl Supervisor<'_, '_, '_> {
                 false => Output::Incomplete,
             },
             idle: since(activity.last_active),
-            stalled: since(activity.last_progress),
+            // A program that waits for its coordinator is not at fault.
+            stalled: since(activity.joining_since.map_or(activity.last_progress, |_| self.now)),
             longest_pause: activity.longest_pause,
             no_progress_timeout: self.step.timeout().unwrap_or(NO_PROGRESS_TIMEOUT),
+            has_worked: activity.has_worked,
             may_restart: self.step.restart,
             futile_restarts: self.futile_restarts,
             is_broken: self.outage_since.is_some() || self.has_endless_fault,
@@ -319,6 +322,7 @@ impl Supervisor<'_, '_, '_> {
                 || alive.iter().any(|it| it.is_frozen),
             has_open_transaction: !reading.open_transactions.is_empty(),
             expects_retry: activity.expects_retry(),
+            is_backing_off: activity.is_backing_off(),
             has_unreached_fault: session.state.injected.client_faults.iter().any(|it| it.hits == 0),
             has_check: session.options.check.is_some(),
         }
@@ -388,10 +392,12 @@ impl Supervisor<'_, '_, '_> {
             return Ok(());
         }
         let is_alive = matches!(life, Life::Starting | Life::Running);
-        for (group, member) in self.activity.orphaned_members().into_iter().filter(|_| is_alive) {
+        for (group, member) in
+            self.activity.orphaned_members(self.now).into_iter().filter(|_| is_alive)
+        {
             let arguments = json!({ "group": group, "member": member });
             self.session.perform(&Action::from_parts("expire-member", arguments)?, None)?;
-            self.activity.forget_members(&group, Some(&member));
+            self.activity.forget_members(&group, member.as_deref());
         }
         if !is_alive || self.activity.connected_at.is_some_and(|at| self.now >= at + FENCING_TIME) {
             for id in std::mem::take(&mut self.reading.orphans) {
