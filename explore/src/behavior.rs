@@ -192,7 +192,7 @@ impl Site {
             Api::Produce => format!("Produce to {subject}{partition}"),
             Api::Fetch => format!("Fetch of records from {subject}{partition}"),
             _ if self.api.is_for_group_coordinator() => format!("{api} of group {subject}"),
-            _ => format!("{api} of {subject}"),
+            _ => format!("{api} of producer {subject}"),
         }
     }
 }

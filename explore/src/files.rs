@@ -165,6 +165,12 @@ mod tests {
     }
 
     #[test]
+    fn a_recording_starts_with_its_marker() {
+        let text = serde_json::to_string(&crate::plan::tests::recording()).unwrap();
+        assert!(text.starts_with(RECORDING_MARKER));
+    }
+
+    #[test]
     fn a_file_that_no_search_wrote_is_never_overwritten() {
         for name in [REPORT_FILE_NAME, "finding-1.yaml", "finding-2.json"] {
             let temporary = tempfile::tempdir().unwrap();

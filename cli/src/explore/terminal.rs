@@ -79,6 +79,12 @@ impl<'a> Terminal<'a> {
             let (path, title) = (out.join(file_name), printable(&explanation.title));
             text += &format!("  {}  {title} (reproduced {reproduced}/{reruns})\n", path.display());
         }
+        if summary.findings.is_empty()
+            && !coverage.is_conclusive()
+            && coverage.end != End::Interrupted
+        {
+            text += "Too few runs passed to rely on. If the machine is busy, lower --jobs.\n";
+        }
         let not_run = coverage.count(Outcome::NotRun);
         if not_run > 0 && matches!(coverage.end, End::Time(_)) {
             let (left, all) = (count(not_run, "less likely fault"), coverage.plans.len());

@@ -396,23 +396,17 @@ impl Catalog<'_> {
             // With gathered leaders, the request may be for any partition.
             let gathered = (std::mem::take(&mut self.setup), self.partition.replace(partition));
             let lose = json!({"topic": topic, "partition": partition, "count": 1});
-            let text = "lose the last record in an unclean election just after @";
-            let steps = json!([{"lose-records": lose}]);
-            self.trigger(5, Category::UncleanElection, text, Pause::After, steps);
+            let text = "lose the last record in an unclean election after the response to @";
+            let steps = vec![json!({"lose-records": lose})];
+            self.after_response(5, Category::UncleanElection, text, steps);
             (self.setup, self.partition) = gathered;
         }
         if self.topology.power_loss {
-            let text = "cut the leader's power just after @";
-            self.trigger(
-                8,
-                Category::PowerLoss,
-                text,
-                Pause::After,
-                json!([{"power-loss": leader}]),
-            );
+            let text = "the leader loses power after the response to @";
+            self.after_response(8, Category::PowerLoss, text, vec![json!({"power-loss": leader})]);
             let steps = self.topology.brokers().map(|node| json!({"power-loss": node})).collect();
-            let text = "cut the power of all brokers just after @";
-            self.trigger(5, Category::PowerLoss, text, Pause::After, steps);
+            let text = "all brokers lose power after the response to @";
+            self.after_response(5, Category::PowerLoss, text, steps);
         }
     }
 }
@@ -457,6 +451,14 @@ impl Catalog<'_> {
         if matches!(pause, Pause::BeforeAndDiscard | Pause::AfterAndDiscard) {
             effect["discard"] = true.into();
         }
+        self.add(rank, category, text, "trigger", effect);
+    }
+
+    /// Runs `steps` once the client has its response, so that it has no reason to retry.
+    fn after_response(&mut self, rank: usize, category: Category, text: &str, steps: Vec<Value>) {
+        let deliver = vec![json!({"release": {"name": "response"}}), json!({"sleep": 200})];
+        let steps = [deliver, steps].concat();
+        let effect = json!({"when": "after", "name": "response", "steps": steps});
         self.add(rank, category, text, "trigger", effect);
     }
 

@@ -8,7 +8,8 @@ use testkit::model::BackendKind;
 use testkit::model::journal::Entry;
 
 use super::*;
-use crate::behavior::Behavior;
+use crate::behavior::{Api, Behavior};
+use crate::explain::Recording;
 use crate::input::Input;
 
 fn journal(requests: &[Value]) -> Vec<Entry> {
@@ -75,6 +76,11 @@ pub(crate) fn copier_faults() -> Vec<Fault> {
     faults(&copier("billing"))
 }
 
+/// A finding of `examples/explore/python/commit_before_flush.py`, as the search wrote it.
+pub(crate) fn recording() -> Recording {
+    serde_json::from_str(include_str!("../../testdata/commit-before-flush.json")).unwrap()
+}
+
 fn steps(faults: &[Fault]) -> String {
     faults.iter().map(|fault| fault.step().to_string()).collect()
 }
@@ -104,6 +110,23 @@ fn every_plan_is_a_valid_scenario_with_its_own_description() {
             assert!(descriptions.insert(plan.to_string()), "{plan} is planned twice");
         }
     }
+}
+
+#[test]
+fn a_recorded_journal_has_the_sites_of_the_program_and_not_of_its_input() {
+    let behavior = Behavior::of(&[&recording().journal]);
+    let sites = behavior.sites.iter().map(|it| (it.api, it.subject.as_deref(), it.requests));
+    let expected = [
+        (Api::JoinGroup, Some("billing"), 4),
+        (Api::InitProducerId, None, 2),
+        (Api::SyncGroup, Some("billing"), 2),
+        (Api::OffsetFetch, Some("billing"), 2),
+        (Api::Fetch, Some("orders"), 3),
+        (Api::OffsetCommit, Some("billing"), 2),
+        (Api::Produce, Some("invoices"), 4),
+    ];
+    assert_eq!(Vec::from_iter(sites), expected);
+    assert!(behavior.consumes() && !behavior.has_random_names);
 }
 
 #[test]
