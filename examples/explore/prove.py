@@ -4,13 +4,15 @@ The parts are:
   bugs     searches each faulty program with the default options, and replays every finding three
            times as it is and once with the repair
   correct  divides --runs among the repaired programs and the copiers
-  busy     does the same with another seed, while every core is busy
+  busy     does the same with keyed input, while every core is busy
+  deep     tries every single fault, and some combinations, on a few correct programs
 """
 
 import argparse
 import json
 import math
 import os
+import re
 import shlex
 import shutil
 import subprocess
@@ -24,8 +26,9 @@ from pathlib import Path
 from typing import Any
 
 HERE = Path(__file__).resolve().parent
-PARTS = ("bugs", "correct", "busy")
+PARTS = ("bugs", "correct", "busy", "deep")
 REPLAYS = 3
+VIOLATION = re.compile(r"FAILED: .*; read \d+ record", re.DOTALL)
 
 
 @dataclass(frozen=True)
@@ -36,6 +39,12 @@ class Program:
     # The violation that the planted bug causes. A copier has none.
     violation: str | None = None
     has_database: bool = False
+    id: str = "value"
+    # Enough runs to get past the single faults, if the program is in the part `deep`.
+    deep_runs: int = 0
+
+    def is_in(self, part: str) -> bool:
+        return {"bugs": self.violation is not None, "deep": self.deep_runs > 0}.get(part, True)
 
     def command(self, *, repaired: bool) -> list[str]:
         """The options that searches and replays share, and the program."""
@@ -48,21 +57,22 @@ class Program:
 
 
 PROGRAMS = [
-    Program("commit_before_flush.py", violation="lost"),
+    Program("commit_before_flush.py", violation="lost", deep_runs=110),
     Program("auto_commit.py", violation="lost"),
-    Program("ignored_delivery_errors.py", file=None, violation="lost"),
+    Program("ignored_delivery_errors.py", file=None, violation="lost", deep_runs=40),
     Program("acks_one.py", file=None, violation="lost"),
     Program("database_after_commit.py", violation="check-failed", has_database=True),
     Program("OffsetsOutsideTransaction.java", guarantee="exactly-once", violation="duplicated"),
     Program("AbortWithoutRewind.java", guarantee="exactly-once", violation="lost"),
-    Program("ReorderedRetries.java", file=None, violation="reordered"),
+    Program("ReorderedRetries.java", file="documents.yaml", violation="reordered"),
     Program("swallowed_exception.js", violation="lost"),
     Program("duplicated_retries.js", file=None, guarantee="exactly-once", violation="duplicated"),
     Program("StreamsCopier.java", guarantee="exactly-once"),
     Program("librdkafka_copier.py", guarantee="exactly-once"),
     Program("aiokafka_copier.py", guarantee="exactly-once"),
     Program("kafkajs_copier.js", guarantee="exactly-once"),
-    Program("franz_copier.go", guarantee="exactly-once"),
+    Program("franz_copier.go", guarantee="exactly-once", deep_runs=160),
+    Program("dead_letter_copier.py", id="/order"),
 ]
 
 
@@ -92,7 +102,7 @@ class Workspace:
 
     def explore(self, program: Program, options: list[str], *, repaired: bool) -> dict[str, Any]:
         file = [str(HERE / program.file)] if program.file else []
-        options = [*file, "--guarantee", program.guarantee, "--json", *options]
+        options = [*file, "--guarantee", program.guarantee, "--id", program.id, "--json", *options]
         status = self.run(["explore", *options, *program.command(repaired=repaired)])
         if status not in (0, 1):
             raise ProofError(f"the search exited with {status}")
@@ -105,8 +115,8 @@ class Workspace:
         """Replays a finding. A run that fails for another reason than its output is an error."""
         command = program.command(repaired=repaired)
         status = self.run(["scenario", "run", str(file), "--real", *command])
-        printed = "".join((self.directory / name).read_text() for name in ("stdout", "stderr"))
-        if status != 0 and (status != 1 or "expected record" not in printed):
+        printed = (self.directory / "stdout").read_text(errors="replace")
+        if status != 0 and (status != 1 or not VIOLATION.search(printed)):
             raise ProofError(f"{self.directory.name} ended without a verdict on the output")
         return status == 1
 
@@ -145,18 +155,19 @@ def replay(workspace: Workspace, program: Program, finding: str) -> int:
     return sum(results)
 
 
-def find_nothing(workspace: Workspace, program: Program, runs: int, seed: int) -> tuple[str, int]:
-    """Returns the result, and how many runs passed with all their faults hit."""
+def find_nothing(workspace: Workspace, program: Program, runs: int) -> tuple[str, list[str]]:
+    """Returns the result, and the category of each run that passed with all its faults hit."""
     started = time.monotonic()
-    options = ["--runs", str(runs), "--seed", str(seed)]
+    options = ["--runs", str(runs)]
     summary = workspace.explore(program, options, repaired=program.violation is not None)
     if summary["findings"]:
         raise ProofError("; ".join(finding["title"] for finding in summary["findings"]))
     coverage = summary["coverage"]
-    if coverage["passed"] * 2 < runs:
-        raise ProofError(f"only {coverage['passed']} of {runs} runs tested anything")
+    passed = [plan["category"] for plan in coverage["plans"] if plan["outcome"] == "passed"]
+    if len(passed) * 2 < runs:
+        raise ProofError(f"only {len(passed)} of {runs} runs tested anything")
     counts = ", ".join(f"{coverage[key]} {key}" for key in ("passed", "not_hit", "inconclusive"))
-    return f"no finding: {counts} in {time.monotonic() - started:.0f} s", coverage["passed"]
+    return f"no finding: {counts} in {time.monotonic() - started:.0f} s", passed
 
 
 @contextmanager
@@ -177,18 +188,26 @@ def run_part(part: str, root: Workspace, programs: list[Program], args: argparse
     started, failures, passed = time.monotonic(), 0, 0
     for index, program in enumerate(programs):
         workspace = root.at(f"{part}/{program.name}")
+        if part == "busy" and program.file == "copier.yaml":
+            program = replace(program, file="keyed.yaml")
         try:
             if part == "bugs":
                 result = find_bug(workspace, program, ["--max-findings=1"] if args.first else [])
+            elif part == "deep":
+                result, categories = find_nothing(workspace, program, program.deep_runs)
+                if "combinations" not in categories:
+                    raise ProofError("no combination of faults was tested; raise deep_runs")
+                passed += len(categories)
             else:
                 # A run that tested nothing does not count, so later programs make up for it.
                 runs = max(1, math.ceil((args.runs - passed) / (len(programs) - index)))
-                result, count = find_nothing(workspace, program, runs, seed=PARTS.index(part))
-                passed += count
+                result, categories = find_nothing(workspace, program, runs)
+                passed += len(categories)
         except ProofError as error:
             result = f"FAILED: {error}; see {workspace.directory}"
             failures += 1
-            passed += 0 if part == "bugs" else args.runs // len(programs)
+            # Later programs need not make up for this one.
+            passed += args.runs // len(programs)
         print(f"{part} {program.name}: {result}", flush=True)
     total = "" if part == "bugs" or failures else f", {passed} runs passed"
     seconds = time.monotonic() - started
@@ -203,18 +222,22 @@ def main() -> None:
     parser.add_argument("names", nargs="*", metavar="PART|PROGRAM", help="default: all")
     parser.add_argument("--binary", type=Path, required=True, help="the highwater binary")
     parser.add_argument("--out", type=Path, default=HERE.parents[1] / "target/explore/proof")
-    parser.add_argument("--runs", type=int, default=300, help="of correct programs, in each part")
+    parser.add_argument("--runs", type=int, default=300, help="in `correct`, and in `busy`")
     parser.add_argument("--first", action="store_true", help="end a search at its first finding")
-    args = parser.parse_args()
+    args = parser.parse_intermixed_args()
     known = [*PARTS, *(program.name for program in PROGRAMS)]
     if unknown := [name for name in args.names if name not in known]:
         parser.error(f"unknown name {unknown[0]}; the names are: {' '.join(known)}")
 
     root = Workspace(args.binary.resolve(), args.out.resolve())
     selected = [program for program in PROGRAMS if program.name in args.names] or PROGRAMS
+    parts = [part for part in PARTS if part in args.names] or list(PARTS)
+    parts = [part for part in parts if any(program.is_in(part) for program in selected)]
+    if not parts:
+        parser.error("none of these programs is in these parts")
     failures = 0
-    for part in [part for part in PARTS if part in args.names] or PARTS:
-        programs = [program for program in selected if program.violation or part != "bugs"]
+    for part in parts:
+        programs = [program for program in selected if program.is_in(part)]
         with busy_cores((os.cpu_count() or 2) if part == "busy" else 0):
             failures += run_part(part, root, programs, args)
     sys.exit(1 if failures else 0)

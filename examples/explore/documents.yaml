@@ -1,0 +1,7 @@
+version: 1
+title: A producer publishes the revisions of a document
+description: A topic that is created on demand can reject a first batch, so this one exists already.
+cluster: {preset: fast}
+topics:
+  documents: {partitions: 1}
+steps: []
