@@ -90,6 +90,13 @@ pub fn run(
     if spec.remote.is_none() {
         plan.add_supervisor_listener()?;
         check_settings(&plan, observer)?;
+        let is_secured = plan.brokers().any(|node| plan.needs_credentials(node));
+        if is_secured && control.is_some() && spec.control_token.is_none() {
+            observer.warning(
+                "the control API and the lab can read and write every topic without the clients' \
+                 credentials or ACLs; set HIGHWATER_CONTROL_TOKEN to require a token",
+            );
+        }
     }
     let reserved = reserve_ports(&plan)?;
     let names = spec.advertised.iter().chain(&spec.remote).cloned();

@@ -548,6 +548,9 @@ fn write_properties(spec: &NodeLaunch) -> Result<PathBuf> {
         writeln!(text, "{key}={value}")?;
     }
     let properties = spec.dir.join("server.properties");
-    std::fs::write(&properties, text)?;
+    // It can hold passwords. A new temporary file is private to its owner from the start.
+    let file = tempfile::NamedTempFile::new_in(&spec.dir)?;
+    std::fs::write(&file, text)?;
+    file.persist(&properties)?;
     Ok(properties)
 }

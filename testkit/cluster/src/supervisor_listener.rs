@@ -3,8 +3,7 @@
 //! The supervisor has none of the user's credentials, so the readiness probe, the actions and the
 //! online checker connect here. So do the other brokers, unless the user has configured their link.
 //!
-//! With an authorizer, the listener requires the login of a super user with a random password.
-//! Making `User:ANONYMOUS` a super user would also exempt TLS clients without a certificate.
+//! The listener has one user, with a random password. With an authorizer, that is a super user.
 
 use std::fmt;
 
@@ -25,8 +24,8 @@ const INTER_BROKER_KEYS: [&str; 3] =
 
 /// The supervisor's listener on every broker.
 pub(crate) struct SupervisorListener {
-    /// Set if the cluster has an authorizer.
-    password: Option<String>,
+    password: String,
+    has_authorizer: bool,
 }
 
 impl fmt::Debug for SupervisorListener {
@@ -38,7 +37,7 @@ impl fmt::Debug for SupervisorListener {
 impl SupervisorListener {
     /// Adds the listener to a node's configuration, which already has the user's settings.
     pub(crate) fn configure(&self, node: &NodeLayout, settings: &mut Settings) {
-        if self.password.is_some() {
+        if self.has_authorizer {
             let users = settings.entry("super.users".into()).or_default();
             *users = format!("User:{USER};{users}");
         }
@@ -48,16 +47,12 @@ impl SupervisorListener {
         let endpoint = format!("{LISTENER}://{}", node.address(node.supervisor_port));
         append(settings, "listeners", &endpoint);
         append(settings, "advertised.listeners", &endpoint);
-        let protocol = if self.password.is_some() { "SASL_PLAINTEXT" } else { "PLAINTEXT" };
-        append(settings, MAP, &format!("{LISTENER}:{protocol}"));
-        let is_inter_broker = !INTER_BROKER_KEYS.iter().any(|key| settings.contains_key(*key));
-        if is_inter_broker {
+        append(settings, MAP, &format!("{LISTENER}:SASL_PLAINTEXT"));
+        if !INTER_BROKER_KEYS.iter().any(|key| settings.contains_key(*key)) {
             settings.insert(INTER_BROKER_LISTENER.into(), LISTENER.into());
-        }
-        let Some(password) = &self.password else { return };
-        if is_inter_broker {
             settings.insert(INTER_BROKER_MECHANISM.into(), "PLAIN".into());
         }
+        let password = &self.password;
         let jaas = format!(
             r#"PlainLoginModule required username="{USER}" password="{password}" "user_{USER}"="{password}";"#
         );
@@ -87,8 +82,8 @@ impl Plan {
                 self.brokers().all(|node| node.supervisor_port != 0),
                 "the supervisor's listeners need ports above 65535; choose a lower first port"
             );
-            let password = has_authorizer.then(|| format!("{:032x}", rand::random::<u128>()));
-            self.supervisor_listener = Some(SupervisorListener { password });
+            let password = format!("{:032x}", rand::random::<u128>());
+            self.supervisor_listener = Some(SupervisorListener { password, has_authorizer });
         }
         Ok(())
     }
@@ -126,7 +121,7 @@ impl Plan {
 
     /// The credentials for [`Plan::supervisor_address`].
     pub(crate) fn supervisor_security(&self) -> ClientSecurity {
-        let password = self.supervisor_listener.as_ref().and_then(|it| it.password.as_deref());
+        let password = self.supervisor_listener.as_ref().map(|it| &it.password);
         let mut security = ClientSecurity::default();
         security.login = password.map(|password| Login::new(Mechanism::Plain, USER, password));
         security
@@ -173,8 +168,7 @@ mod tests {
         assert!(settings["listeners"].ends_with(",SUPERVISOR://127.0.0.1:9098"));
         assert_eq!(settings[INTER_BROKER_LISTENER], "PLAINTEXT");
         assert_eq!(settings["super.users"], "User:highwater-supervisor;User:admin");
-        let password =
-            plan.supervisor_listener.as_ref().and_then(|it| it.password.as_ref()).unwrap();
+        let password = &plan.supervisor_listener.as_ref().unwrap().password;
         assert!(!format!("{plan:?} {:?}", plan.supervisor_security()).contains(password));
     }
 }

@@ -1,5 +1,8 @@
 //! `highwater up` with TLS or SASL on its client listener.
 
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
 use protocol::ErrorCode;
 use serde_json::json;
 use testkit::client::{Client, ClientSecurity, ClientTls, Login, Mechanism, metadata_request};
@@ -66,6 +69,7 @@ fn inject_faults(up: &Up, security: &ClientSecurity) -> Client {
 fn stop(up: Process) {
     let output = up.output();
     assert!(["no effect", "hush", "VIOLATION"].iter().all(|it| !output.contains(it)), "{output}");
+    assert!(output.contains("set HIGHWATER_CONTROL_TOKEN"), "{output}");
     up.interrupt();
 }
 
@@ -77,6 +81,10 @@ fn sasl_needs_no_login_for_the_brokers_or_the_actions() {
     let up = start("SASL_PLAINTEXT", &["--lab"], &settings);
     let scram = credentials(None, Some(Mechanism::ScramSha256));
     Client::connect_with(&up.bootstrap, TIMEOUT, &scram).unwrap().metadata().unwrap();
+    let first_port: u16 = up.bootstrap.rsplit(':').next().unwrap().parse().unwrap();
+    let mut supervisor =
+        Client::connect(&format!("127.0.0.1:{}", first_port + 18), TIMEOUT).unwrap();
+    assert!(supervisor.metadata().is_err(), "the supervisor's listener needs no login");
     inject_faults(&up, &credentials(None, Some(Mechanism::Plain)));
     stop(up.process);
 }
@@ -91,5 +99,9 @@ fn acls_apply_to_tls_clients_but_not_to_the_brokers_or_the_actions() {
     let mut anonymous = inject_faults(&up, &credentials(Some(tls), None));
     let topics = anonymous.call(12, metadata_request(Some(&["t"]))).unwrap().topics;
     assert_eq!(topics[0].error_code, ErrorCode::TopicAuthorizationFailed.code());
+    let cluster = ControlClient::new(&up.control).get("/cluster").unwrap();
+    let log_dir = Path::new(cluster["nodes"][0]["log_dirs"][0]["path"].as_str().unwrap());
+    let properties = log_dir.with_file_name("server.properties").metadata().unwrap();
+    assert_eq!(properties.permissions().mode() & 0o077, 0, "others can read the password");
     stop(up.process);
 }

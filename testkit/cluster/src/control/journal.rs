@@ -86,7 +86,12 @@ fn start(api: &Api, request: &ApiRequest) -> ApiResult {
 }
 
 fn stop(api: &Api, _: &ApiRequest) -> ApiResult {
+    let journal = ClusterDriver::shared(&api.cluster).journal();
     let cluster = api.cluster.lock();
     cluster.supervisor.agents().and_then(|it| it.stop_journal()).map_err(ApiError::internal)?;
+    if let Some(journal) = journal {
+        // The conditions on records still cover what was written while it was on.
+        cluster.engine().ledger().follow(&journal);
+    }
     json(&JournalState { on: false, next: 0 })
 }

@@ -79,7 +79,8 @@ impl Ledger {
 
     /// Notes what programs have written since the last call. It must precede a read of the logs,
     /// which would otherwise lack the latest acknowledged records.
-    pub(crate) fn follow(&mut self, journal: &Journal) {
+    #[doc(hidden)]
+    pub fn follow(&mut self, journal: &Journal) {
         let entries = self.program.cursor.advance(journal).entries;
         for request in
             entries.iter().filter(|it| it.is_from_program()).filter_map(|it| it.request())

@@ -111,3 +111,13 @@ fn the_count_names_what_the_journal_lacks() {
     ledger.follow(&journal);
     assert!(ledger.partitions().is_empty());
 }
+
+#[test]
+fn a_journal_that_was_started_again_is_read_from_its_start() {
+    let mut ledger =
+        ledger_of([produce((0, 0), "a", Value::Null), produce((0, 1), "b", Value::Null)]);
+    let journal = Journal::new(|| Duration::from_secs(1));
+    record(&journal, produce((0, 2), "c", Value::Null));
+    ledger.follow(&journal);
+    assert_eq!(tally(&ledger, &[&["a", "b"]]), "3 acknowledged, 1 lost, 0 duplicated");
+}
