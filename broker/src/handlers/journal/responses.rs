@@ -41,6 +41,11 @@ pub(super) fn note_own(
     let errors = response.map(errors).unwrap_or_default();
     let is_commit =
         matches!(response, Some(ResponseBody::OffsetCommit(_) | ResponseBody::TxnOffsetCommit(_)));
+    // A coordinator also returns these once it has appended the record, which the next one may load.
+    let may_be_stored = (is_commit || matches!(response, Some(ResponseBody::EndTxn(_))))
+        && errors
+            .iter()
+            .any(|it| matches!(it, ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable));
     let mut has_success = errors.is_empty();
     if let Some(response) = response {
         visit_partitions(summary, response, metadata, &mut |partition, codes, returned| {
@@ -55,7 +60,7 @@ pub(super) fn note_own(
         Some(_) if request.partitions.iter().any(|it| it.applied) => request.applied,
         Some(_) => Applied::No,
         None if has_success => Applied::Yes,
-        None if errors.contains(&ErrorCode::RequestTimedOut) => Applied::Unknown,
+        None if may_be_stored || errors.contains(&ErrorCode::RequestTimedOut) => Applied::Unknown,
         None => Applied::No,
     };
 }

@@ -2,12 +2,12 @@
 
 use parking_lot::Mutex;
 use protocol::messages::{
-    ApiVersionsRequest, FetchRequest, SaslAuthenticateRequest, fetch_request,
+    ApiVersionsRequest, EndTxnRequest, FetchRequest, SaslAuthenticateRequest, fetch_request,
 };
 use protocol::{Records, ResponseBody};
 
 use super::*;
-use crate::core::journal::{JournalSink, Report, Request};
+use crate::core::journal::{Applied, JournalSink, Report, Request};
 use crate::handlers::testing::{Inbox, TestBroker, keyed_batch, produce};
 use crate::handlers::{authorization, handle_request};
 
@@ -61,6 +61,14 @@ fn a_request_that_is_dropped_is_reported() {
     broker.send(12, produce(-1, "t", &[(1, keyed_batch(&[(b"k", Some(b"v"))]))]));
     broker.core.drop_pending_requests();
     assert_eq!(sink.store()[1].delivery, Delivery::BrokerStopped);
+}
+
+#[test]
+fn a_commit_that_loses_its_coordinator_may_have_been_applied() {
+    let (broker, sink) = journaled();
+    broker.send(3, EndTxnRequest { transactional_id: "x".into(), ..Default::default() });
+    let ended = &sink.store()[1];
+    assert_eq!(ended.applied, Applied::Unknown, "{:?}", ended.errors);
 }
 
 #[test]

@@ -10,6 +10,8 @@ use crate::NodeId;
 
 pub(super) const MAX_ENTRIES: usize = 100_000;
 pub(super) const MAX_BYTES: usize = 64 << 20;
+/// The most record data that pending requests keep. Further records are only counted.
+pub(super) const MAX_PENDING_BYTES: usize = 32 << 20;
 /// The most pending requests, coordinators or runs of idle requests that are tracked.
 const MAX_TRACKED: usize = 10_000;
 
@@ -27,6 +29,8 @@ pub(super) struct Store {
     lost: u64,
     /// The requests that have not ended, by their broker and its id for them.
     pending: BTreeMap<(NodeId, u64), Entry>,
+    /// The size of their records.
+    pending_bytes: usize,
     /// The `Connected` entry of each open connection, by its broker and its id for it.
     connections: BTreeMap<(NodeId, u64), Entry>,
     last_connection: u64,
@@ -72,6 +76,10 @@ impl Store {
             Report::Received { id, connection, client_id, mut request } => {
                 let connection = connection.and_then(|id| self.connect(node, id, &client_id));
                 self.retries.on_received(client_id.as_deref(), &mut request);
+                if self.pending_bytes + record_bytes(&request) > MAX_PENDING_BYTES {
+                    request.partitions.iter_mut().for_each(|it| it.records = Vec::new());
+                }
+                self.pending_bytes += record_bytes(&request);
                 let (at_us, event) = (self.now_us, Event::Request(Box::new(request)));
                 let entry =
                     Entry { index: 0, at_us, node: Some(node), connection, client_id, event };
@@ -138,6 +146,7 @@ impl Store {
 
     fn end(&mut self, entry: Entry) {
         let Some(request) = entry.request() else { return };
+        self.pending_bytes = self.pending_bytes.saturating_sub(record_bytes(request));
         self.retries.on_ended(entry.client_id.as_deref(), request);
         if self.fold(&entry, request) {
             return;
@@ -195,6 +204,10 @@ fn is_repeat(first: &Request, next: &Request) -> bool {
         && (first.partitions == next.partitions || next.partitions.iter().all(is_known))
 }
 
+fn record_bytes(request: &Request) -> usize {
+    request.partitions.iter().flat_map(|it| &it.records).map(Record::size_bytes).sum()
+}
+
 /// The approximate memory that an entry takes.
 fn size_bytes(entry: &Entry) -> usize {
     let text = |text: &Option<String>| text.as_ref().map_or(0, String::len);
@@ -205,16 +218,14 @@ fn size_bytes(entry: &Entry) -> usize {
         | Event::Program { name: text, .. }
         | Event::Step { text } => text.len(),
         Event::Request(request) => {
-            let partitions = request.partitions.iter().map(|it| {
-                let records: usize = it.records.iter().map(Record::size_bytes).sum();
-                size_of_val(it) + it.topic.len() + records
-            });
+            let partitions = request.partitions.iter().map(|it| size_of_val(it) + it.topic.len());
             let assigned = request.assignment.iter().flatten();
             let assigned = assigned.map(|it| it.topic.len() + size_of_val(&it.partitions[..]));
             let keys = request.coordinators.iter().map(|it| &it.key);
             let names = keys.chain(&request.topics).map(|name| size_of_val(name) + name.len());
             let ids = [&request.group, &request.member, &request.transactional_id].map(text);
-            size_of::<Request>() + partitions.chain(assigned).chain(names).chain(ids).sum::<usize>()
+            let parts: usize = partitions.chain(assigned).chain(names).chain(ids).sum();
+            size_of::<Request>() + parts + record_bytes(request)
         }
     };
     size_of::<Entry>() + text(&entry.client_id) + own

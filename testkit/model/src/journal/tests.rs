@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::store::{MAX_BYTES, MAX_ENTRIES};
+use super::store::{MAX_BYTES, MAX_ENTRIES, MAX_PENDING_BYTES};
 use super::*;
 
 fn journal() -> Journal {
@@ -42,6 +42,21 @@ fn the_oldest_entries_are_evicted_and_counted() {
     let large = Event::Step { text: "x".repeat(MAX_BYTES / 4) };
     (0..5).for_each(|_| journal.add(large.clone()));
     assert_eq!(journal.read_at_most(0, 0).dropped, MAX_ENTRIES as u64 + 7, "three are left");
+}
+
+#[test]
+fn pending_requests_keep_a_bounded_amount_of_records() {
+    let journal = journal();
+    let request = produce(&"x".repeat(MAX_PENDING_BYTES * 2 / 3), "pending");
+    let kept = || -> Vec<usize> {
+        let pending = journal.read(u64::MAX).pending;
+        pending.iter().map(|it| it.request().unwrap().partitions[0].records.len()).collect()
+    };
+    (1..=2).for_each(|node| receive(&journal, node, &request));
+    assert_eq!(kept(), [1, 0]);
+    journal.on_node_stopped(1);
+    receive(&journal, 3, &request);
+    assert_eq!(kept(), [0, 1]);
 }
 
 #[test]
