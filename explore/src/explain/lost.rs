@@ -9,7 +9,7 @@ use testkit::model::journal::{Applied, Delivery};
 
 use super::history::{Attempt, Call, History, Part};
 use super::sources::{Source, name, offsets};
-use super::{Cause, MAX_TRIED_RECORDS, Match};
+use super::{Cause, MAX_TRIED_RECORDS, Match, has_failed};
 
 type Rule = fn(&Missing<'_, '_>) -> Option<Match>;
 
@@ -221,13 +221,23 @@ fn failed_transaction(missing: &Missing<'_, '_>) -> Option<Match> {
         Some(_) => format!("Transaction {id}, which held {record},"),
         None => format!("Transaction {id}"),
     };
+    let failure = history.calls.iter().copied().find(|call| {
+        let is_within = call.started() >= member.started()
+            && ending.is_none_or(|end| call.started() < end.started());
+        is_within
+            && call.transactional_id == member.transactional_id
+            && !call.errors.is_empty()
+            && has_failed(call)
+    });
+    let reason =
+        failure.map(|it| format!(" after its {} {}", it.api, it.outcome())).unwrap_or_default();
     let fate = match ending {
-        Some(end) if end.commit == Some(false) => "was aborted".to_owned(),
+        Some(end) if end.commit == Some(false) => format!("was aborted{reason}"),
         Some(end) => format!("did not commit: its EndTxn {}", end.outcome()),
-        None => "never committed".to_owned(),
+        None => format!("never committed{reason}"),
     };
     let mut evidence = vec![member.position];
-    evidence.extend(ending.map(|end| end.position));
+    evidence.extend(ending.into_iter().chain(failure).map(|call| call.position));
     let commit = missing.covering_commit();
     evidence.extend(commit.map(|commit| commit.call.position));
     let interruption = history.interruption_after(member.started());

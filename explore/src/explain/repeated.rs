@@ -25,7 +25,11 @@ fn writer<'a>(
     difference: &Difference,
     location: (i32, i64),
 ) -> Option<Attempt<'a>> {
-    history.attempts(&difference.record).iter().copied().find(|it| it.location() == location)
+    let there = history.attempts(&difference.record).iter().filter(|it| it.location() == location);
+    // An earlier copy at this offset was truncated, unless the broker recognized the later one.
+    let is_repeated =
+        |it: &Attempt<'_>| it.batch.partition.retry && it.batch.partition.sequence.is_some();
+    there.copied().reduce(|earlier, later| if is_repeated(&later) { earlier } else { later })
 }
 
 pub(super) fn duplicated(history: &History<'_>, difference: &Difference) -> Option<Match> {
@@ -120,8 +124,8 @@ impl Copies<'_, '_> {
                     unknown.outcome()
                 ),
                 remedy: Some(
-                    "When the outcome of a commit is unknown, retry the commit itself. If you start \
-                     over instead, continue from the group's committed offsets.",
+                    "When the outcome of a commit is unknown, retry the commit itself. A consumer \
+                     that starts over instead must continue from its committed offsets.",
                 ),
                 evidence,
             });

@@ -1,4 +1,7 @@
-//! The rules, on journals that were recorded from `examples/explore` and on written ones.
+//! The rules, on journals that are written here and on recorded ones.
+
+use std::path::Path;
+use std::{env, fs};
 
 use scenarios::output::{CheckResult, End, Expectation, Observation, Record};
 use serde_json::{Value, json};
@@ -323,7 +326,7 @@ fn unfinished_runs_say_what_the_client_did_last() {
                  OffsetCommit to broker 1 failed with NOT_COORDINATOR.";
     let run = failed().request("Heartbeat", json!({})).program(json!("stopped")).commit(2);
     let text = format!(
-        "{start} The last request that did work was Produce, 0.0 s into the run. After that, it sent only Heartbeat and OffsetCommit."
+        "{start} Apart from routine polling, its last request was OffsetCommit, 0 s before the run ended."
     );
     assert_explains(&run.recording("ab", |it| it.end = End::Stalled), "stall", &text);
 
@@ -349,4 +352,30 @@ fn no_cause_is_claimed_without_evidence() {
     let explanation = incomplete.explain().unwrap();
     assert_eq!(explanation.cause.to_string(), "unexplained-lost");
     assert!(explanation.text.ends_with("The journal lacks 7 entries, so no cause was derived."));
+}
+
+/// Each file in `recorded/` is a `finding-N.json` of a real client, without its routine entries.
+/// `HIGHWATER_UPDATE_TRANSCRIPTS=1` rewrites the explanations.
+#[test]
+fn recorded_findings_are_explained() {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/explain/recorded");
+    let mut paths = Vec::from_iter(fs::read_dir(&directory).unwrap().map(|it| it.unwrap().path()));
+    paths.retain(|path| path.extension().is_some_and(|it| it == "json"));
+    paths.sort();
+    let mut text = String::new();
+    for path in paths {
+        let recording: Recording = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+        let explanation = recording.explain().unwrap();
+        let name = path.file_stem().unwrap().display();
+        assert!(explanation.cause.is_known(), "{name}: {explanation}");
+        text += &format!("{name}: {}\n  {}\n", explanation.cause, explanation.text);
+        for position in explanation.evidence {
+            text += &format!("  > {}\n", recording.journal[position].event);
+        }
+    }
+    let expected = directory.join("explanations.txt");
+    if env::var_os("HIGHWATER_UPDATE_TRANSCRIPTS").is_some() {
+        fs::write(&expected, &text).unwrap();
+    }
+    assert!(fs::read_to_string(expected).unwrap() == text, "the explanations are now:\n{text}");
 }

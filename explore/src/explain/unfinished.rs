@@ -2,15 +2,21 @@
 
 use std::time::Duration;
 
-use scenarios::output::{End, Violation, ViolationKind, count, listed};
-use testkit::model::journal::{Applied, Event, ProgramChange};
+use scenarios::output::{End, Violation, ViolationKind, count};
+use testkit::model::journal::{Applied, Entry, Event, ProgramChange};
 
 use super::history::{Call, History};
 use super::{Cause, MAX_TRIED_RECORDS, Match, has_failed};
 
 /// Requests that say nothing about a program's work, unless they fail.
-const HOUSEKEEPING: [&str; 4] =
-    ["ApiVersions", "Metadata", "FindCoordinator", "GetTelemetrySubscriptions"];
+const HOUSEKEEPING: [&str; 6] = [
+    "ApiVersions",
+    "Metadata",
+    "FindCoordinator",
+    "GetTelemetrySubscriptions",
+    "Heartbeat",
+    "ConsumerGroupHeartbeat",
+];
 
 fn describe(call: Call<'_>) -> String {
     format!("{} to {} {}", call.api, call.broker(), call.outcome())
@@ -83,31 +89,23 @@ pub(super) fn no_progress(history: &History<'_>, violation: &Violation) -> Match
         };
     }
     // Whatever follows SIGTERM is the shutdown, not the stall.
-    let stopped = history.recording.journal.iter().rfind(|entry| {
+    let journal = &history.recording.journal;
+    let stopped = journal.iter().rfind(|entry| {
         matches!(entry.event, Event::Program { change: ProgramChange::Stopped, .. })
     });
-    let until = stopped.map_or(Duration::MAX, |entry| entry.at());
-    let calls = || history.calls.iter().copied().filter(|call| call.started() < until);
-    let is_work = |call: &Call<'_>| !call.is_idle() && !HOUSEKEEPING.contains(&call.api.as_str());
-    match calls().rfind(|call| is_work(call) && call.succeeded()) {
-        Some(last) => {
-            evidence.push(last.position);
-            let mut later: Vec<&str> = (calls().filter(|it| it.started() > last.started()))
-                .map(|it| it.request.api.as_str())
-                .collect();
-            later.sort_unstable();
-            later.dedup();
-            text += &format!(
-                " The last request that did work was {}, {:.1} s into the run.",
-                last.api,
-                last.started().as_secs_f64()
-            );
-            text += &match later[..] {
-                [] => " It sent no other kind of request after that.".to_owned(),
-                _ => format!(" After that, it sent only {}.", listed(later)),
-            };
-        }
-        None => text += " None of its requests did any work.",
+    let until = stopped.or(journal.last()).map_or(Duration::ZERO, Entry::at);
+    let is_work = |call: &&Call<'_>| match call.api.as_str() {
+        _ if has_failed(call) => true,
+        "Fetch" => call.partitions.iter().any(|it| it.end_offset.is_some()),
+        api => !HOUSEKEEPING.contains(&api),
+    };
+    if let Some(last) = history.calls.iter().filter(is_work).rfind(|it| it.started() <= until) {
+        evidence.push(last.position);
+        text += &format!(
+            " Apart from routine polling, its last request was {}, {} s before the run ended.",
+            last.api,
+            (until - last.started()).as_secs()
+        );
     }
     Match {
         cause: Cause::Stall,

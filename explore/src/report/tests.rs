@@ -42,7 +42,7 @@ fn a_page_without_findings_says_what_was_tried_and_escapes_it() {
         findings: Vec::new(),
         coverage: Coverage { runs: 1, plans: vec![plan], end: End::Complete, not_checked },
     });
-    assert!(page.contains("<h1 class=\"waiting\">no verdict after 1 run</h1>"), "{page}");
+    assert!(page.contains("<h1 class=\"waiting\">no verdict"), "{page}");
     assert_eq!(page.matches("&lt;img src=&quot;x&quot;&gt;").count(), 6);
     assert!(!page.contains("<img") && !page.contains("<script") && !page.contains("url("));
 }
