@@ -21,6 +21,7 @@ mod disk_faults;
 mod drop_in;
 mod eligible_leaders;
 mod event_log;
+mod explore;
 mod failover;
 mod faults;
 mod fetch;
