@@ -17,6 +17,9 @@ const WRITES: [&str; 4] = ["Produce", "OffsetCommit", "TxnOffsetCommit", "EndTxn
 const WORK: [&str; 6] =
     ["Produce", "JoinGroup", "SyncGroup", "LeaveGroup", "InitProducerId", "AddPartitionsToTxn"];
 
+/// The errors after which a producer cannot even abort its transaction.
+const FATAL_TO_TRANSACTION: [&str; 3] =
+    ["TRANSACTIONAL_ID_AUTHORIZATION_FAILED", "CLUSTER_AUTHORIZATION_FAILED", "INVALID_TXN_STATE"];
 /// A rebalance that takes longer may be waiting for a member that no client remembers.
 const REBALANCE_TIME: Duration = Duration::from_secs(2);
 
@@ -53,6 +56,8 @@ pub(super) struct Activity {
     /// The topics of which a group has assigned partitions.
     pub(super) subscribed: BTreeSet<String>,
     pub(super) groups: BTreeSet<String>,
+    /// The topics that any instance has tried to fetch.
+    pub(super) fetched: BTreeSet<String>,
     /// The topics that the program has sent records to.
     pub(super) written: BTreeSet<String>,
     /// The APIs in [`WRITES`] whose last request failed, and whether the error was retriable. Produce
@@ -81,6 +86,8 @@ struct Transaction {
     /// The connection on which it was last used.
     connection: Option<u64>,
     has_records: bool,
+    /// Whether its last request got one of [`FATAL_TO_TRANSACTION`].
+    is_abandoned: bool,
     /// The new offsets that it commits, with their groups.
     offsets: Vec<(PartitionId, String, i64)>,
 }
@@ -154,10 +161,14 @@ impl Activity {
         self.transactions.values().any(Transaction::is_open)
     }
 
-    /// Whether nobody has used a transactional id since an instance died, or `None` if it is not the
-    /// program's.
+    /// Whether a transactional id's producer has died or failed for good, or `None` if the id is not
+    /// the program's.
     pub(super) fn is_orphaned_transaction(&self, id: &str) -> Option<bool> {
-        Some(self.transactions.get(id)?.connection.is_some_and(|it| self.is_orphaned(it)))
+        let transaction = self.transactions.get(id)?;
+        Some(
+            transaction.is_abandoned
+                || transaction.connection.is_some_and(|it| self.is_orphaned(it)),
+        )
     }
 
     /// The groups and ids of the members that nobody has used since an instance died. A lost
@@ -281,6 +292,9 @@ impl Activity {
         self.has_fetched |= request.api == "Fetch";
         for it in &request.partitions {
             self.has_worked |= it.end_offset.is_some();
+            if request.api == "Fetch" {
+                self.fetched.insert(it.topic.clone());
+            }
             let (id, group) = ((it.topic.clone(), it.partition), request.group.as_deref());
             let is_received = request.acknowledged(it);
             match (request.api.as_str(), group) {
@@ -332,6 +346,8 @@ impl Activity {
         let Some(id) = &request.transactional_id else { return };
         let mut transaction = self.transactions.remove(id).unwrap_or_default();
         let was_open = transaction.is_open();
+        transaction.is_abandoned =
+            request.errors.iter().any(|it| FATAL_TO_TRANSACTION.contains(&it.as_str()));
         let group = request.group.clone().unwrap_or_default();
         for it in request.partitions.iter().filter(|it| it.applied) {
             let id = (it.topic.clone(), it.partition);
@@ -466,6 +482,16 @@ mod tests {
         let lost = on(3, json!({ "api": "JoinGroup", "group": "g", "delivery": "closed" }));
         activity.observe(&serde_json::from_value(lost).expect("valid"), now);
         assert_eq!(activity.orphaned_members(now + REBALANCE_TIME), [("g".to_owned(), None)]);
+    }
+
+    #[test]
+    fn a_transaction_that_cannot_be_aborted_is_an_orphan() {
+        for (error, is_orphan) in
+            [("TRANSACTIONAL_ID_AUTHORIZATION_FAILED", true), ("NOT_COORDINATOR", false)]
+        {
+            let end = json!({ "api": "EndTxn", "transactional_id": "x", "applied": "no", "errors": [error] });
+            assert_eq!(observed(&[on(1, end)]).is_orphaned_transaction("x"), Some(is_orphan));
+        }
     }
 
     #[test]

@@ -29,6 +29,11 @@ impl<'c, 'h> Logs<'c, 'h> {
         !self.snapshot.stale && partitions.all(|partition| self.leader(partition).is_some())
     }
 
+    /// A node that has exited by itself.
+    pub(super) fn failed_node(&self) -> Option<i32> {
+        self.snapshot.nodes.iter().find(|node| node.state == State::Failed).map(|node| node.id)
+    }
+
     fn leader<'p>(&self, partition: &'p Partition) -> Option<&'p Replica> {
         let is_running = self.snapshot.node(partition.leader)?.state == State::Running;
         partition.replica(partition.leader).filter(|it| is_running && it.role == Some(Role::Leader))
@@ -82,13 +87,23 @@ impl<'c, 'h> Logs<'c, 'h> {
         Ok((records, false))
     }
 
-    /// `consumes` is whether the program is known to have input, even if it has fetched none.
-    pub(super) fn input(&mut self, activity: &Activity, consumes: bool) -> Result<Input> {
+    /// `consumes` is whether the program is known to have input, even if it has fetched none. While
+    /// its output `is_incomplete`, it may not have reached a partition whose leader was down.
+    pub(super) fn input(
+        &mut self,
+        activity: &Activity,
+        consumes: bool,
+        is_incomplete: bool,
+    ) -> Result<Input> {
         let mut grouped: BTreeSet<PartitionId> = activity.committed.keys().cloned().collect();
         grouped.extend(self.partitions(&activity.subscribed).map(|(id, _)| id));
         // A program may read its own output without a group, as Kafka Streams restores a store.
         let fetched = activity.positions.keys().filter(|id| !activity.written.contains(&id.0));
-        let inputs: BTreeSet<&PartitionId> = grouped.iter().chain(fetched).collect();
+        let topics = &activity.fetched - &activity.written;
+        let mut unreached: Vec<PartitionId> = self.partitions(&topics).map(|(id, _)| id).collect();
+        unreached.retain(|_| is_incomplete && grouped.is_empty());
+        let inputs: BTreeSet<&PartitionId> =
+            grouped.iter().chain(fetched).chain(&unreached).collect();
         if inputs.is_empty() && !consumes && activity.groups.is_empty() {
             return Ok(Input::None);
         } else if inputs.is_empty() || !activity.has_fetched {

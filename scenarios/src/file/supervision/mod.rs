@@ -254,18 +254,22 @@ impl Supervisor<'_, '_, '_> {
         let expected = self.expected_topics();
         let written = &expected | &self.activity.written;
         let mut logs = Logs::of(self.session.runner.cluster)?;
+        if let Some(node) = logs.failed_node().filter(|_| self.outage_since.is_none()) {
+            bail!("node {node} exited unexpectedly, so the output says nothing about the command");
+        }
         let reading = &mut self.reading;
         (reading.at, reading.is_available) = (Some(self.now), logs.is_available());
         if !reading.is_available {
             (reading.is_settled, self.last_unavailable) = (false, self.now);
             return Ok(());
         }
-        reading.input = Some(logs.input(&self.activity, self.step.restart)?);
         let offsets = Some(logs.offsets(&expected));
         if offsets != reading.offsets {
             reading.is_complete = self.expectation.is_complete(&logs.read(&expected)?.0);
             reading.offsets = offsets;
         }
+        let is_incomplete = !expected.is_empty() && !reading.is_complete;
+        reading.input = Some(logs.input(&self.activity, self.step.restart, is_incomplete)?);
         let offsets = logs.offsets(&written);
         let is_stable = offsets.iter().all(|[_, stable, watermark, _]| stable == watermark);
         let is_replicated = offsets.iter().all(|[_, _, watermark, end]| watermark == end);
