@@ -178,7 +178,8 @@ fn partition_expectations(
         let log = files.and_then(|files| files.read_last(log_start, usize::MAX >> 1).ok());
         let mut own = on().node(replica.node).log_end(log_end);
         own.high_watermark = replica.high_watermark;
-        let values = log.iter().flatten().map(|record| record.value.clone().unwrap_or_default());
+        let values =
+            log.iter().flatten().map(|record| record.value_text().cloned().unwrap_or_default());
         own.values = texts(values.collect()).filter(|_| log.is_some());
         conditions.push(own);
         if let Some(log) = log.filter(|_| replica.node == partition.leader) {

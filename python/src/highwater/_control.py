@@ -1,7 +1,7 @@
 """Typed methods for the actions of the control API."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Literal, TypeAlias
 
 from ._http import HighwaterError, HttpClient, resolve_token
@@ -28,12 +28,18 @@ ClientFaultAction: TypeAlias = Literal[
 
 @dataclass(frozen=True)
 class Record:
-    """A record in a replica's log. A key or value that is not UTF-8 is "0x" and its hex digits."""
+    """A record in a replica's log. Keys and values are decoded as UTF-8.
+
+    One that is not UTF-8 is also in `key_hex` or `value_hex`, as "0x" and its hex digits.
+    """
 
     offset: int
     leader_epoch: int
     key: str | None
     value: str | None
+    key_hex: str | None = field(default=None, compare=False)
+    value_hex: str | None = field(default=None, compare=False)
+    headers: tuple[tuple[str, bytes | None], ...] = field(default=(), compare=False)
 
 
 class ClientFault:
@@ -260,6 +266,20 @@ class Control:
 
 def _records(outcome: Mapping[str, Any]) -> list[Record]:
     return [
-        Record(record["offset"], record["leader_epoch"], record["key"], record["value"])
+        Record(
+            record["offset"],
+            record["leader_epoch"],
+            record["key"],
+            record["value"],
+            record.get("key_hex"),
+            record.get("value_hex"),
+            tuple((it["key"], _payload(it["value"])) for it in record.get("headers", ())),
+        )
         for record in outcome["records"]
     ]
+
+
+def _payload(value: str | Mapping[str, str] | None) -> bytes | None:
+    if value is None:
+        return None
+    return value.encode() if isinstance(value, str) else bytes.fromhex(value["hex"])

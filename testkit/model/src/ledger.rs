@@ -214,7 +214,7 @@ impl Ledger {
         let mut copies: BTreeMap<&String, usize> = BTreeMap::new();
         let mut surplus = Vec::new();
         let visible = log.iter().filter(|record| !self.is_uncommitted(topic, partition, record));
-        for value in visible.filter_map(|record| record.value.as_ref()) {
+        for value in visible.filter_map(Record::value_text) {
             let seen = copies.entry(value).or_default();
             *seen += 1;
             if *seen > allowed_copies(produced, value) {
@@ -240,7 +240,7 @@ impl Ledger {
 
 fn is_lost((offset, value): &(i64, String), log_start: i64, log: &[Record]) -> bool {
     let found = log.binary_search_by_key(offset, |record| record.offset);
-    *offset >= log_start && !found.is_ok_and(|at| log[at].value.as_ref() == Some(value))
+    *offset >= log_start && !found.is_ok_and(|at| log[at].value_text() == Some(value))
 }
 
 fn allowed_copies(produced: Option<&Produced>, value: &str) -> usize {

@@ -17,30 +17,40 @@ pub struct Record {
     pub offset: i64,
     /// The epoch of the leader that appended it.
     pub leader_epoch: i32,
-    /// Its key as text, or as `0x` and hexadecimal digits if it is not UTF-8.
+    /// Its key, decoded as UTF-8. Invalid bytes are replaced.
     pub key: Option<String>,
-    /// Its value, in the same form as the key.
+    /// Its value, decoded as UTF-8. Invalid bytes are replaced.
     pub value: Option<String>,
-    /// Whether the key is not UTF-8.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub key_is_binary: bool,
-    /// Whether the value is not UTF-8.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub value_is_binary: bool,
+    /// The exact key as `0x` and hexadecimal digits, if it is not UTF-8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_hex: Option<String>,
+    /// The exact value as `0x` and hexadecimal digits, if it is not UTF-8.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value_hex: Option<String>,
     /// Its headers, in order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub headers: Vec<Header>,
 }
 
 impl Record {
+    /// The key as conditions and histories write it: `key_hex`, or else `key`.
+    pub fn key_text(&self) -> Option<&String> {
+        self.key_hex.as_ref().or(self.key.as_ref())
+    }
+
+    /// The value as conditions and histories write it: `value_hex`, or else `value`.
+    pub fn value_text(&self) -> Option<&String> {
+        self.value_hex.as_ref().or(self.value.as_ref())
+    }
+
     /// The key as it is stored.
     pub fn key_bytes(&self) -> Option<Cow<'_, [u8]>> {
-        Some(bytes_of(self.key.as_ref()?, self.key_is_binary))
+        Some(bytes_of(self.key_text()?, self.key_hex.is_some()))
     }
 
     /// The value as it is stored, or `None` for a tombstone.
     pub fn value_bytes(&self) -> Option<Cow<'_, [u8]>> {
-        Some(bytes_of(self.value.as_ref()?, self.value_is_binary))
+        Some(bytes_of(self.value_text()?, self.value_hex.is_some()))
     }
 
     /// Decodes the data records of `batches` at or after offset `from`.
@@ -50,7 +60,8 @@ impl Record {
         mut on_record: impl FnMut(Self),
     ) -> anyhow::Result<()> {
         let mut buffer = ReadBuffer::default();
-        let is_binary = |bytes: &[u8]| str::from_utf8(bytes).is_err();
+        let lossy = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        let hex = |bytes: &[u8]| str::from_utf8(bytes).is_err().then(|| Payload::text_of(bytes));
         for batch in batches.iter().filter(|batch| !batch.is_control()) {
             for record in batch.records(&mut buffer, ReadLimits::default().batch_bytes)? {
                 let record = record?;
@@ -64,10 +75,10 @@ impl Record {
                 on_record(Self {
                     offset: record.offset.get(),
                     leader_epoch: batch.partition_leader_epoch().get(),
-                    key: record.key.map(Payload::text_of),
-                    value: record.value.map(Payload::text_of),
-                    key_is_binary: record.key.is_some_and(is_binary),
-                    value_is_binary: record.value.is_some_and(is_binary),
+                    key: record.key.map(lossy),
+                    value: record.value.map(lossy),
+                    key_hex: record.key.and_then(hex),
+                    value_hex: record.value.and_then(hex),
                     headers: headers.collect(),
                 });
             }

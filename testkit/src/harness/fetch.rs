@@ -223,7 +223,7 @@ fn fetched_partition(data: PartitionData, offset: i64) -> Result<FetchResult> {
 
 /// Converts records to the offset and value pairs that scenarios compare.
 pub(crate) fn as_text(records: Vec<ReadRecord>) -> Vec<(i64, String)> {
-    let text = |value: Vec<u8>| crate::model::action::Payload::text_of(&value);
+    let text = |value: Vec<u8>| String::from_utf8_lossy(&value).into_owned();
     records
         .into_iter()
         .map(|record| (record.offset, text(record.value.unwrap_or_default())))

@@ -184,7 +184,8 @@ impl<H: Host + ?Sized> Harness<H> {
             };
             // An open transaction or a lagging high watermark hides records that are not lost.
             let is_final = read.next_offset >= log_end;
-            let records = read.records.into_iter().map(|it| (it.offset, it.value)).collect();
+            let records =
+                read.records.iter().map(|it| (it.offset, it.value_text().cloned())).collect();
             let now = self.drive(|driver| driver.now());
             if let Some((history, at)) = self.history.recorder(now) {
                 let poll = Action::Poll { from, records, is_final, read_committed: true };

@@ -196,7 +196,7 @@ impl Observer for HistoryWriter {
     fn on_read(&mut self, at: Duration, topic: &str, partition: i32, records: &[Record]) {
         self.begin_read(at, topic, partition);
         if let Some((history, at)) = self.recorder(at) {
-            let named = records.iter().map(|record| (record.offset, record.value.clone()));
+            let named = records.iter().map(|record| (record.offset, record.value_text().cloned()));
             history.end(at, READER, Phase::Ok, Action::poll(0).read(named.collect()), None);
         }
     }

@@ -20,6 +20,8 @@ fn keys_headers_tombstones_and_binary_values_are_read_back_exactly() {
     let values: Vec<_> = read.iter().map(|it| it.value_bytes().map(Vec::from)).collect();
     assert_eq!(values, [Some(vec![0xff, 0]), None, Some(b"0xff00".to_vec()), Some(vec![0xfe, 0])]);
     assert_eq!((read[0].key_bytes().unwrap()[0], read[1].key.as_deref()), (0xfe, Some("k")));
+    assert_eq!(read[0].value.as_deref(), Some("\u{fffd}\0"));
+    assert_eq!((read[0].value_hex.as_deref(), &read[2].value_hex), (Some("0xff00"), &None));
     let shared = json!({ "key": "a", "value": "1" });
     assert_eq!(json!(read[0].headers), json!([shared, { "key": "b", "value": { "hex": "ff" } }]));
     assert_eq!(json!(read[1].headers), json!([shared, { "key": "a", "value": null }]));

@@ -379,7 +379,7 @@ impl Run<'_> {
         };
         match log {
             Ok(records) => {
-                let values = records.into_iter().map(|record| record.value.unwrap_or_default());
+                let values = records.iter().map(|it| it.value_text().cloned().unwrap_or_default());
                 result.values(&field, expected, values.collect(), false);
             }
             Err(state) => result.mismatch(&field, list(expected), format!("unknown: {state}")),

@@ -62,7 +62,8 @@ pub(super) fn decode(
 }
 
 pub(super) fn expect_values(expected: &Option<Vec<Text>>, records: &[Record]) -> Result<()> {
-    let values: Vec<&str> = records.iter().map(|it| it.value.as_deref().unwrap_or("")).collect();
+    let values: Vec<&str> =
+        records.iter().map(|it| it.value_text().map_or("", String::as_str)).collect();
     match expected {
         Some(expected) if !expected.iter().map(|it| it.0.as_str()).eq(values.iter().copied()) => {
             Err(mismatch("values", &list(expected), &list(&values)))
@@ -206,7 +207,7 @@ impl Run<'_> {
             self.observer.on_read(self.driver.now(), &consume.topic, consume.partition, &records);
         }
         if let Some(key) = &consume.key {
-            records.retain(|record| record.key.as_ref() == Some(&key.0));
+            records.retain(|record| record.key_text() == Some(&key.0));
         }
         expect_values(&consume.values, &records)?;
         let summary = redirection.unwrap_or_else(|| {

@@ -135,7 +135,7 @@ impl Run<'_> {
     ) -> Result<Observed<Findings>> {
         let mut visible = observed!(self.read_committed_log(node, (topic, index), from)?);
         let mut copies: BTreeMap<String, usize> = BTreeMap::new();
-        for value in visible.iter().filter_map(|record| record.value.clone()) {
+        for value in visible.iter().filter_map(|record| record.value_text().cloned()) {
             *copies.entry(value).or_default() += 1;
         }
         // An acknowledgement permits one copy, and that of a hidden record has used it up.
@@ -150,7 +150,7 @@ impl Run<'_> {
         let log = observed!(self.read_log(node, topic, index, from)?);
         for written in &self.engine.injected().uncommitted {
             let found = log.binary_search_by_key(&written.offset, |record| record.offset);
-            let is_kept = found.is_ok_and(|at| log[at].value.as_ref() == Some(&written.value));
+            let is_kept = found.is_ok_and(|at| log[at].value_text() == Some(&written.value));
             if (written.topic.as_str(), written.partition) == (topic, index)
                 && written.offset >= from
                 && !is_kept

@@ -58,7 +58,7 @@ impl Ledger {
         if audit.log.len() + records.len() > max_records {
             return Ok(None);
         }
-        for value in records.iter().filter_map(|record| record.value.as_ref()) {
+        for value in records.iter().filter_map(Record::value_text) {
             *audit.copies.entry(value.clone()).or_default() += 1;
             audit.suspects.insert(value.clone());
         }

@@ -156,7 +156,7 @@ impl Ledger {
 
     fn sent_by_program(&self, topic: &str, record: &Record) -> Option<(&Identity, &Sent)> {
         let of_topic = self.program.sent.get(topic)?;
-        of_topic.get_key_value(&(record.key.clone(), record.value.clone()?))
+        of_topic.get_key_value(&(record.key_text().cloned(), record.value_text()?.clone()))
     }
 
     /// Whether a record of a log is from a transaction of the program that has not committed.

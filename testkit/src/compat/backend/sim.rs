@@ -124,8 +124,6 @@ impl Released for Simulation {
 
     fn log_values(&self, node: Node, topic: &str) -> Result<Vec<(i64, String)>> {
         let values = self.values(NodeId(node), topic, 0).into_iter();
-        Ok(values
-            .map(|(at, value)| (at.get(), crate::model::action::Payload::text_of(&value)))
-            .collect())
+        Ok(values.map(|(at, value)| (at.get(), String::from_utf8_lossy(&value).into())).collect())
     }
 }
