@@ -76,7 +76,7 @@ pub(crate) struct Site {
 pub(crate) struct Behavior {
     /// In the order of their first requests.
     pub(crate) sites: Vec<Site>,
-    /// The topics that the program received records from and does not write.
+    /// The topics that the program received records from, unless it only reads back its own.
     pub(crate) inputs: BTreeSet<String>,
     /// The first group that it joins, if every run has the same.
     pub(crate) group: Option<String>,
@@ -126,7 +126,7 @@ fn sites(journal: &[Entry], stable: &BTreeSet<&str>) -> Vec<Site> {
         for subject in subjects {
             let known = sites.iter().position(|it| it.api == api && it.subject == subject);
             let index = known.unwrap_or_else(|| {
-                let is_shared = is_sent_by_steps(journal, api, subject.as_deref());
+                let is_shared = is_sent_by_steps(since_start(journal), api, subject.as_deref());
                 sites.push(Site {
                     api,
                     subject: subject.clone(),
@@ -160,7 +160,7 @@ fn since_start(journal: &[Entry]) -> &[Entry] {
 }
 
 fn is_sent_by_steps(journal: &[Entry], api: Api, topic: Option<&str>) -> bool {
-    let own = since_start(journal).iter().filter(|entry| !entry.is_from_program());
+    let own = journal.iter().filter(|entry| !entry.is_from_program());
     let mut own = own.filter_map(Entry::request).filter(|request| request.api == api.name());
     own.any(|request| partitions(api, request).any(|it| Some(it.topic.as_str()) == topic))
 }
@@ -216,7 +216,10 @@ impl Behavior {
         };
         let group = subjects(&[Api::JoinGroup, Api::ConsumerGroupHeartbeat]).into_iter().next();
         let (written, mut inputs) = (subjects(&[Api::Produce]), subjects(&[Api::Fetch]));
-        inputs.retain(|topic| !written.contains(topic));
+        inputs.retain(|topic| {
+            !written.contains(topic)
+                || journals.iter().any(|it| is_sent_by_steps(it, Api::Produce, Some(topic)))
+        });
         let all = journals.iter().flat_map(|journal| requests(journal));
         let creations = all.filter(|request| request.api == "CreateTopics");
         Self {

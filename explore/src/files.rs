@@ -27,7 +27,7 @@ pub(crate) fn finding_file_name(number: usize) -> String {
 }
 
 /// A finding's scenario, after comments that explain it.
-pub(crate) fn finding_text(finding: &Finding, replay: &str, draft: &Draft) -> String {
+pub(crate) fn finding_text(finding: &Finding, draft: &Draft) -> String {
     let Finding { reproduced, reruns, .. } = finding;
     let faults: Vec<String> = finding.faults.iter().map(|it| format!("Fault: {it}.")).collect();
     let paragraphs = [finding.explanation.to_string()].into_iter().chain(faults).chain([format!(
@@ -39,7 +39,7 @@ pub(crate) fn finding_text(finding: &Finding, replay: &str, draft: &Draft) -> St
     for paragraph in paragraphs {
         text += &format!("#\n{}\n", textwrap::fill(&printable(&paragraph), &layout));
     }
-    format!("{text}#\n#   {}\n{}", printable(replay), draft.to_yaml())
+    format!("{text}#\n#   {}\n{}", printable(&finding.replay), draft.to_yaml())
 }
 
 /// The marker that a search puts in a file of this name, if it writes such files.

@@ -31,6 +31,25 @@ pub(crate) struct Observed {
     pub(crate) must_run_alone: bool,
     /// Whether a journal has lost its oldest entries.
     pub(crate) is_partial: bool,
+    first: ProgramRun,
+}
+
+impl Observed {
+    /// Explains why `later`, a run in which no fault was hit, has failed.
+    pub(crate) fn disagreement(&self, later: &ProgramRun, options: &Options<'_>) -> Error {
+        let outputs = [&self.first, later]
+            .into_iter()
+            .filter_map(|run| Some((&run.output.as_ref()?.observation, run.journal.as_slice())));
+        let difference = match derive(options.guarantee, &options.id, &Vec::from_iter(outputs)) {
+            Err(error) => error.to_string(),
+            Ok(_) => later.output.iter().map(|it| printable(&it.comparison.to_string())).collect(),
+        };
+        Error::Observation(format!(
+            "a later run without faults differs from the first ones: {difference}\n\n\
+             If the output holds the time, pick an identity without it with --id. If the program \
+             keeps state between runs, put that in HIGHWATER_RUN_DIR, or clear it with --reset."
+        ))
+    }
 }
 
 /// Number of runs without faults. A third is free if it runs beside the others.
@@ -79,6 +98,7 @@ pub(crate) fn observe(
     Ok(Observed {
         description: describe(&behavior, &baseline, runs[0].0),
         is_partial: runs.iter().any(|(run, _)| run.dropped_entries > 0),
+        first: runs[0].0.clone(),
         behavior,
         baseline,
         must_run_alone,

@@ -111,15 +111,17 @@ impl Options<'_> {
         self.interrupted.is_some_and(|flag| flag.load(Ordering::SeqCst))
     }
 
-    /// The program, quoted for a shell.
-    pub(crate) fn command_line(&self) -> String {
-        let words = self.command.iter().map(|word| shell_word(&word.to_string_lossy()));
-        words.collect::<Vec<_>>().join(" ")
+    /// The program and the files that follow it, as in `python app.py ...`. Other arguments may hold
+    /// passwords.
+    pub(crate) fn program_name(&self) -> String {
+        let files = self.command.iter().skip(1).take_while(|word| Path::new(word).is_file());
+        let (shown, hidden) = self.command.split_at((1 + files.count()).min(self.command.len()));
+        quote(shown) + if hidden.is_empty() { "" } else { " ..." }
     }
 
     /// The shell command that replays `file`.
     pub(crate) fn replay(&self, file: &Path) -> String {
-        self.replay_with(file, shell_word, &self.command_line())
+        self.replay_with(file, shell_word, &quote(&self.command))
     }
 
     /// Like [`Options::replay`], but without the user's commands, which may hold passwords.
@@ -139,6 +141,10 @@ impl Options<'_> {
         ];
         words.into_iter().flatten().collect::<Vec<_>>().join(" ")
     }
+}
+
+fn quote(words: &[OsString]) -> String {
+    Vec::from_iter(words.iter().map(|word| shell_word(&word.to_string_lossy()))).join(" ")
 }
 
 #[cfg(test)]
@@ -163,6 +169,14 @@ mod tests {
             options.replay_outline(file),
             format!("{start} --check COMMAND --port 9092 -- PROGRAM")
         );
+    }
+
+    #[test]
+    fn a_script_of_several_lines_is_replayed_as_it_is_and_named_in_no_report() {
+        let command = ["sh", "-c", "a 'b'\n\\n"].map(OsString::from).into();
+        let options = Options { command, ..options() };
+        assert_eq!(quote(&options.command), r"sh -c $'a \'b\'\n\\n'");
+        assert_eq!(options.program_name(), "sh ...");
     }
 
     #[test]

@@ -70,22 +70,25 @@ impl Runner {
         (report, hits)
     }
 
-    pub(crate) fn trial(&self, plan: &Plan, stop: &AtomicBool) -> Trial<Evidence> {
+    /// Returns the result, and what a run that passed did not check.
+    pub(crate) fn trial(&self, plan: &Plan, stop: &AtomicBool) -> (Trial<Evidence>, Vec<String>) {
         let (report, hits) = self.report(plan, Some(stop));
         let recording = report.program.as_ref().and_then(Recording::of);
         let (Some(run), Some(recording)) = (report.program, recording) else {
-            return Trial::Inconclusive(without_position(&report.reason).to_owned());
+            return (Trial::Inconclusive(without_position(&report.reason).to_owned()), Vec::new());
         };
-        match recording.explain() {
+        let trial = match recording.explain() {
             Some(explanation) => Trial::Failed(Failure {
                 kind: explanation.kind,
                 cause: explanation.cause,
                 hits,
+                assumes_idle: run.instances.iter().any(|instance| instance.was_stopped),
                 evidence: Evidence { explanation, run },
             }),
             None if hits.contains(&false) => Trial::NotHit,
-            None => Trial::Passed,
-        }
+            None => return (Trial::Passed, recording.comparison.not_checked),
+        };
+        (trial, Vec::new())
     }
 }
 

@@ -1,5 +1,6 @@
 //! Runs a search: observes the program, performs the runs on threads, and writes the results.
 
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
@@ -12,7 +13,7 @@ use crate::observe::{Observed, observe, run_count};
 use crate::plan::{Topology, single_faults};
 use crate::runner::{Evidence, Runner};
 use crate::search::{Change, Limits, Search, Trial};
-use crate::{Coverage, End, Error, Finding, Options, Outcome, PlanResult, Summary};
+use crate::{Coverage, End, Error, Finding, Options, Outcome, PlanResult, Summary, count};
 
 /// The longest time between two [`Event::Progress`].
 const TICK: Duration = Duration::from_millis(200);
@@ -119,28 +120,28 @@ pub fn run(options: &Options<'_>, listener: &mut dyn FnMut(Event<'_>)) -> Result
         is_open_ended: options.time.is_some(),
     };
     let search = Search::new(singles, options.seed, limits);
-    let mut session =
-        Session { options, runner: &runner, directory: &directory, search, began, listener };
+    let mut session = Session {
+        options,
+        runner: &runner,
+        observed: &observed,
+        directory: &directory,
+        search,
+        omissions: BTreeMap::new(),
+        began,
+        listener,
+    };
     session.perform_runs(jobs)?;
-    session.finish(not_checked(&observed, topology), observed.description.clone())
-}
-
-fn not_checked(observed: &Observed, topology: Topology<'_>) -> Vec<String> {
-    let mut phrases = observed.baseline.not_checked.clone();
-    phrases.extend(topology.not_planned());
-    if observed.is_partial {
-        phrases.push("the program's first requests, which did not fit in the journal".to_owned());
-    }
-    phrases
-        .push("code that this input does not reach, and other timings of these faults".to_owned());
-    phrases
+    session.finish(topology)
 }
 
 struct Session<'a> {
     options: &'a Options<'a>,
     runner: &'a Runner,
+    observed: &'a Observed,
     directory: &'a OutputDirectory,
     search: Search<Evidence>,
+    /// The number of runs that passed without checking each of these.
+    omissions: BTreeMap<String, usize>,
     began: Instant,
     listener: &'a mut dyn FnMut(Event<'_>),
 }
@@ -161,8 +162,9 @@ impl Session<'_> {
                     scope.spawn(move || {
                         let start = Instant::now();
                         let run = AssertUnwindSafe(|| runner.trial(&task.plan, cancelled));
-                        let trial = catch_unwind(run)
-                            .unwrap_or_else(|_| Trial::Inconclusive("Highwater panicked".into()));
+                        let panicked =
+                            |_| (Trial::Inconclusive("Highwater panicked".into()), Vec::new());
+                        let trial = catch_unwind(run).unwrap_or_else(panicked);
                         let _ = sender.send((task, trial, start.elapsed()));
                     });
                 }
@@ -179,7 +181,10 @@ impl Session<'_> {
                 {
                     self.search.stop(End::Time(limit));
                 }
-                if let Ok((task, trial, time)) = received {
+                if let Ok((task, (trial, omissions), time)) = received {
+                    for phrase in omissions {
+                        *self.omissions.entry(phrase).or_default() += 1;
+                    }
                     running -= 1;
                     let change = self.search.record(task, trial, time);
                     let reported = change.map_or(Ok(()), |change| self.report(change));
@@ -205,9 +210,12 @@ impl Session<'_> {
         }));
     }
 
-    fn report(&mut self, change: Change) -> Result<(), Error> {
+    fn report(&mut self, change: Change<Evidence>) -> Result<(), Error> {
         match change {
             Change::Plan(index) => (self.listener)(Event::Plan(&self.search.results[index])),
+            Change::Disagreement(it) => {
+                return Err(self.observed.disagreement(&it.run, self.options));
+            }
             Change::Finding(number) => {
                 if let Some(finding) = self.finding(number) {
                     self.directory.write_finding(&finding)?;
@@ -233,25 +241,42 @@ impl Session<'_> {
             reruns: best.reruns,
             reproduced: best.reproduced,
             same_cause,
-            replay: self.options.replay(&path),
+            replay: self.options.replay_outline(&path),
+            full_replay: self.options.replay(&path),
             scenario: String::new(),
             run,
         };
-        finding.scenario = finding_text(&finding, &self.options.replay_outline(&path), &draft);
+        finding.scenario = finding_text(&finding, &draft);
         Some(finding)
     }
 
-    fn finish(mut self, not_checked: Vec<String>, observed: String) -> Result<Summary, Error> {
+    fn not_checked(&self, topology: Topology<'_>) -> Vec<String> {
+        let always = &self.observed.baseline.not_checked;
+        let sometimes = self.omissions.iter().filter(|(phrase, _)| !always.contains(phrase));
+        let mut phrases = always.clone();
+        phrases.extend(
+            sometimes.map(|(phrase, runs)| format!("in {}: {phrase}", count(*runs, "run"))),
+        );
+        phrases.extend(topology.not_planned());
+        if self.observed.is_partial {
+            phrases.push("the program's first requests, which did not fit in the journal".into());
+        }
+        phrases.push("code that this input does not reach, and other timings of faults".into());
+        phrases
+    }
+
+    fn finish(mut self, topology: Topology<'_>) -> Result<Summary, Error> {
+        let not_checked = self.not_checked(topology);
         let (end, unreported) = self.search.finish(self.options.is_interrupted());
         unreported.into_iter().try_for_each(|number| self.report(Change::Finding(number)))?;
         let numbers = 1..=self.search.finding_count();
         let summary = Summary {
-            command: self.options.command_line(),
+            command: self.options.program_name(),
             file: self.options.file.as_ref().map(|file| file.origin().to_owned()),
             guarantee: self.options.guarantee,
             seed: self.options.seed,
             elapsed: self.began.elapsed(),
-            observed,
+            observed: self.observed.description.clone(),
             findings: numbers.filter_map(|number| self.finding(number)).collect(),
             coverage: Coverage {
                 runs: self.search.runs,

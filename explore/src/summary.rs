@@ -14,7 +14,7 @@ use crate::explain::Explanation;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Summary {
-    /// The program, quoted for a shell.
+    /// The program, without the arguments that may hold passwords.
     pub command: String,
     /// The path of the user's scenario file.
     pub file: Option<String>,
@@ -42,16 +42,19 @@ pub struct Finding {
     pub file_name: String,
     /// The cause and the remedy.
     pub explanation: Explanation,
-    /// The faults that it needs, one phrase each. Empty if the program failed without any.
+    /// The faults that it needs, one phrase each.
     pub faults: Vec<String>,
     /// Number of further runs of these faults. It is 0 only after an interruption.
     pub reruns: usize,
-    /// Number of those runs that failed.
+    /// Number of those runs that failed in the same way.
     pub reproduced: usize,
     /// The other plans that failed with this cause.
     pub same_cause: Vec<String>,
-    /// The shell command that replays it.
+    /// The shell command that replays it, with placeholders for the user's commands. Those may hold
+    /// passwords, so they are written to no file.
     pub replay: String,
+    /// The same with the user's commands.
+    pub full_replay: String,
     /// The text of its scenario file.
     pub scenario: String,
     /// The run that the explanation describes.
@@ -94,7 +97,7 @@ pub struct PlanResult {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Outcome {
-    /// Every fault was hit, and the output was correct.
+    /// Every fault was hit, and no violation was found. [`Coverage::not_checked`] has the exceptions.
     Passed,
     /// The output was wrong.
     Failed,
@@ -141,14 +144,24 @@ pub struct Row {
 }
 
 impl Summary {
-    /// The verdict, such as `2 findings in 41 runs`.
+    /// The verdict, such as `2 findings in 41 runs` or `no finding in 40 runs, 1 more inconclusive`.
     pub fn headline(&self) -> String {
-        let runs = count(self.coverage.runs, "run");
-        match self.findings.len() {
-            0 if !self.coverage.is_conclusive() => format!("no verdict after {runs}"),
-            0 => format!("no finding in {runs}"),
-            findings => format!("{} in {runs}", count(findings, "finding")),
+        let coverage = &self.coverage;
+        if !self.findings.is_empty() {
+            let findings = count(self.findings.len(), "finding");
+            return format!("{findings} in {}", count(coverage.runs, "run"));
         }
+        let passed = count(coverage.count(Outcome::Passed), "run");
+        let mut text = match coverage.is_conclusive() {
+            true => format!("no finding in {passed}"),
+            false => format!("no verdict: {passed} passed"),
+        };
+        for outcome in [Outcome::NotHit, Outcome::Inconclusive] {
+            if let runs @ 1.. = coverage.count(outcome) {
+                text += &format!(", {runs} more {outcome}");
+            }
+        }
+        text
     }
 }
 
@@ -158,9 +171,11 @@ impl Coverage {
         self.plans.iter().filter(|plan| plan.outcome == outcome).count()
     }
 
-    /// Whether the absence of findings means anything: more plans passed than were inconclusive.
+    /// Whether the absence of findings means anything: more plans passed than were not hit, and
+    /// at most one was inconclusive for every five that passed.
     pub fn is_conclusive(&self) -> bool {
-        self.count(Outcome::Passed) > self.count(Outcome::Inconclusive)
+        let passed = self.count(Outcome::Passed);
+        passed > self.count(Outcome::NotHit) && passed >= 5 * self.count(Outcome::Inconclusive)
     }
 
     /// The outcomes of each category that has a plan.

@@ -32,7 +32,7 @@ pub(super) fn json(summary: &Summary, times: &[Duration], out: &Path) -> Value {
             "faults": finding.faults,
             "reruns": finding.reruns,
             "reproduced": finding.reproduced,
-            "replay": finding.replay,
+            "replay": finding.full_replay,
             "seconds": times.get(finding.number - 1).copied().map(seconds),
         })
     };
@@ -80,9 +80,10 @@ pub(super) fn cases(result: Result<&Summary, &anyhow::Error>) -> Vec<Case> {
         let finding = summary.findings.iter().find(|it| Some(it.number) == plan.finding);
         let (verdict, reason) = match plan.outcome {
             Outcome::Passed => (Verdict::Passed, String::new()),
-            Outcome::Failed => {
-                (Verdict::Failed, finding.map_or("not yet confirmed".to_owned(), describe_finding))
-            }
+            Outcome::Failed => (
+                Verdict::Failed,
+                finding.map_or("not yet confirmed".into(), |it| describe_finding(it, &it.replay)),
+            ),
             Outcome::Inconclusive => (Verdict::Skipped, format!("inconclusive: {}", plan.reason)),
             Outcome::NotRun => (Verdict::Skipped, format!("not run: {}", summary.coverage.end)),
             _ => (Verdict::Skipped, "not hit: the program never sent that request".to_owned()),

@@ -63,7 +63,7 @@ impl<'a> Terminal<'a> {
                 if finding.number > self.finding_times.len() {
                     self.finding_times.push(self.began.elapsed());
                 }
-                self.print(&format!("\n{}", describe_finding(finding)));
+                self.print(&format!("\n{}", describe_finding(finding, &finding.full_replay)));
             }
             _ => {}
         }
@@ -127,15 +127,12 @@ fn describe_plan(plan: &PlanResult) -> String {
     format!("{prefix}{}{separator}{}\n", plan.description, printable(&plan.reason))
 }
 
-pub(super) fn describe_finding(finding: &Finding) -> String {
+pub(super) fn describe_finding(finding: &Finding, replay: &str) -> String {
     let explanation = &finding.explanation;
     let field = |name: &str, text: &str| paragraph(&format!("  {name:<12}"), text);
     let mut text = format!("Finding {}: {}\n\n", finding.number, printable(&explanation.title));
     text += &paragraph("  ", &explanation.to_string());
     text += "\n";
-    if finding.faults.is_empty() {
-        text += &field("Fault", "none; the program's output varies by itself");
-    }
     text.extend(finding.faults.iter().map(|fault| field("Fault", fault)));
     if let Some(output) = &finding.run.output {
         text += &field("Result", &output.comparison.to_string());
@@ -145,7 +142,7 @@ pub(super) fn describe_finding(finding: &Finding) -> String {
         reruns => field("Reproduced", &format!("in {} of {reruns} reruns", finding.reproduced)),
     };
     // A command stays on one line, so that it can be copied.
-    text + &format!("  {:<12}{}\n", "Replay", finding.replay)
+    text + &format!("  {:<12}{replay}\n", "Replay")
 }
 
 /// A table of what was tried, the inconclusive runs, and what was not checked.

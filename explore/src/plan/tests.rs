@@ -174,6 +174,14 @@ fn a_program_that_consumes_nothing_is_never_crashed_or_started_again() {
 }
 
 #[test]
+fn a_topic_that_the_program_writes_is_input_if_the_file_produces_to_it() {
+    let fetch = json!({"api": "Fetch", "partitions": [{"topic": "invoices", "end_offset": 1}]});
+    let mut input = produce(-1);
+    input["client_id"] = "testkit".into();
+    assert!(Behavior::of(&[&journal(&[input, fetch, produce(-1)])]).consumes());
+}
+
+#[test]
 fn errors_fit_the_acks_of_the_request() {
     let steps = |acks| steps(&faults(&journal(&[produce(acks)])));
     assert!(steps(-1).contains("NOT_ENOUGH_REPLICAS"));

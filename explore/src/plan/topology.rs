@@ -69,8 +69,8 @@ impl Topology<'_> {
             (!self.behavior.consumes(), "crashes of the program, since it consumes nothing"),
             (
                 self.behavior.has_random_names,
-                "timeouts and coordinator failures for a group or transactional id that changes \
-                 with each run",
+                "rebalances, zombies, timeouts and coordinator failures of a group or \
+                 transactional id that changes with each run",
             ),
             (!single.is_empty(), elections.as_str()),
             (!self.unclean_elections, "unclean elections (add --unclean-elections)"),

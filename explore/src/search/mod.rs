@@ -2,7 +2,8 @@
 //!
 //! A failed plan is a *candidate*. It is shrunk, one fault at a time, and joins the group of its
 //! cause. A group reruns its candidates until one reproduces every time, and keeps the best. That
-//! work comes before any new plan, so a finding is reported early.
+//! work comes before any new plan, so a finding is reported early. Beside a group's first reruns, a
+//! *control* runs without faults: if that fails too, the output depends on the time or on earlier runs.
 //!
 //! `E` is the evidence of a failed run, which this module only keeps.
 
@@ -40,6 +41,8 @@ pub(crate) struct Failure<E> {
     pub(crate) cause: Cause,
     /// Whether each of the plan's faults was hit.
     pub(crate) hits: Vec<bool>,
+    /// Whether the verdict rests on an idle service having finished.
+    pub(crate) assumes_idle: bool,
     pub(crate) evidence: E,
 }
 
@@ -57,6 +60,8 @@ enum Purpose {
     Shrink(usize),
     /// The current candidate of the group with this index.
     Rerun(usize),
+    /// The control of that group.
+    Control(usize),
 }
 
 /// When to stop.
@@ -92,7 +97,13 @@ impl<E> Candidate<E> {
 
     /// Wrong output is a fact even if it is rare, whereas silence may be a slow machine.
     fn is_credible(&self) -> bool {
-        self.is_confirmed() || self.failure.kind != ViolationKind::NoProgress
+        match self.failure.kind {
+            ViolationKind::NoProgress => self.is_confirmed(),
+            ViolationKind::Lost | ViolationKind::OpenTransaction | ViolationKind::CheckFailed => {
+                self.reproduced > 0 || !self.failure.assumes_idle
+            }
+            _ => true,
+        }
     }
 
     /// Greater is better, if it were to fail in `reproduced` reruns.
@@ -113,15 +124,17 @@ struct Group<E> {
     best: Option<Candidate<E>>,
     /// Number of candidates whose reruns have started.
     attempts: usize,
+    awaits_control: bool,
 }
 
 /// What a call has changed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Change {
+pub(crate) enum Change<E> {
     /// The plan with this index has its result.
     Plan(usize),
     /// The finding with this number is new, or has a better explanation.
     Finding(usize),
+    /// A run without any fault has failed, so no other failure means anything.
+    Disagreement(E),
 }
 
 pub(crate) struct Search<E> {
@@ -132,7 +145,7 @@ pub(crate) struct Search<E> {
     pub(crate) results: Vec<PlanResult>,
     /// Number of plans that were started.
     started: usize,
-    /// Number of completed runs of any purpose.
+    /// Number of completed runs other than controls.
     pub(crate) runs: usize,
     /// The ids of the faults that fail alone, and so would only hide the others in a combination.
     failing: BTreeSet<usize>,
@@ -224,8 +237,23 @@ impl<E> Search<E> {
         Some(Task { plan, purpose: Purpose::Try(self.started - 1) })
     }
 
-    pub(crate) fn record(&mut self, task: Task, trial: Trial<E>, time: Duration) -> Option<Change> {
-        self.runs += 1;
+    pub(crate) fn record(
+        &mut self,
+        task: Task,
+        trial: Trial<E>,
+        time: Duration,
+    ) -> Option<Change<E>> {
+        self.runs += usize::from(!task.plan.faults.is_empty());
+        let trial = match trial {
+            Trial::Failed(failure) if !failure.hits.contains(&true) => {
+                let is_control = matches!(task.purpose, Purpose::Control(index) if self.groups[index].kind == failure.kind);
+                if failure.kind != ViolationKind::NoProgress || is_control {
+                    return Some(Change::Disagreement(failure.evidence));
+                }
+                Trial::Inconclusive("the program made no progress before any fault".to_owned())
+            }
+            trial => trial,
+        };
         match task.purpose {
             Purpose::Try(index) => {
                 let (outcome, reason) = match trial {
@@ -252,7 +280,19 @@ impl<E> Search<E> {
                 self.shrink(candidate);
                 None
             }
-            Purpose::Rerun(group) => self.record_rerun(group, &trial),
+            Purpose::Rerun(index) => {
+                let candidate = self.groups[index].rerunning.as_mut()?;
+                let Failure { kind, cause, .. } = candidate.failure;
+                let is_same =
+                    matches!(trial, Trial::Failed(it) if it.kind == kind || it.cause == cause);
+                candidate.reruns += 1;
+                candidate.reproduced += usize::from(is_same);
+                self.end_reruns(index)
+            }
+            Purpose::Control(index) => {
+                self.groups[index].awaits_control = false;
+                self.end_reruns(index)
+            }
         }
     }
 
@@ -280,9 +320,16 @@ impl<E> Search<E> {
             |it: &Group<E>| it.kind == kind && !(it.cause.is_known() && cause.is_known());
         let same = self.groups.iter().position(|group| group.cause == cause);
         let index = same.or_else(|| self.groups.iter().position(is_similar)).unwrap_or_else(|| {
-            let (plans, waiting) = (Vec::new(), VecDeque::new());
-            let (rerunning, best) = (None, None);
-            self.groups.push(Group { kind, cause, plans, waiting, rerunning, best, attempts: 0 });
+            self.groups.push(Group {
+                kind,
+                cause,
+                plans: Vec::new(),
+                waiting: VecDeque::new(),
+                rerunning: None,
+                best: None,
+                attempts: 0,
+                awaits_control: false,
+            });
             self.groups.len() - 1
         });
         let group = &mut self.groups[index];
@@ -311,16 +358,19 @@ impl<E> Search<E> {
         let Some(candidate) = group.waiting.pop_front() else { return };
         let task = || Task { plan: candidate.plan.clone(), purpose: Purpose::Rerun(index) };
         self.urgent.extend(std::iter::repeat_with(task).take(RERUNS));
+        if group.attempts == 0 {
+            self.urgent.push_back(Task { plan: Plan::default(), purpose: Purpose::Control(index) });
+            group.awaits_control = true;
+        }
         group.attempts += 1;
         group.rerunning = Some(candidate);
     }
 
-    fn record_rerun(&mut self, index: usize, trial: &Trial<E>) -> Option<Change> {
+    /// Keeps the better of a group's candidates, once the current one has all its results.
+    fn end_reruns(&mut self, index: usize) -> Option<Change<E>> {
         let group = &mut self.groups[index];
-        let candidate = group.rerunning.as_mut()?;
-        candidate.reruns += 1;
-        candidate.reproduced += usize::from(matches!(trial, Trial::Failed(_)));
-        let candidate = group.rerunning.take_if(|candidate| candidate.reruns == RERUNS)?;
+        let candidate =
+            group.rerunning.take_if(|it| it.reruns == RERUNS && !group.awaits_control)?;
         let old_cause = group.best.as_ref().map(|best| best.failure.cause);
         let merit = |it: &Candidate<E>| it.merit(it.reproduced);
         let best = match group.best.take() {
@@ -368,7 +418,7 @@ impl<E> Search<E> {
                 if !best.is_credible() {
                     result.outcome = Outcome::Inconclusive;
                     result.reason = format!(
-                        "the program made no progress, but that happened in only {} of {} reruns",
+                        "the program fell silent before it was done, but in only {} of {} reruns",
                         best.reproduced, best.reruns
                     );
                 }

@@ -4,7 +4,8 @@ use super::*;
 use crate::plan::tests::copier_faults;
 
 fn fails(plan: &Plan, kind: ViolationKind, cause: Cause) -> Trial<()> {
-    Trial::Failed(Failure { kind, cause, hits: vec![true; plan.faults.len()], evidence: () })
+    let hits = vec![true; plan.faults.len()];
+    Trial::Failed(Failure { kind, cause, hits, assumes_idle: false, evidence: () })
 }
 
 fn unexplained(plan: &Plan, kind: ViolationKind) -> Trial<()> {
@@ -15,13 +16,13 @@ fn has(plan: &Plan, fault: &Fault) -> bool {
     plan.faults.iter().any(|it| it.id == fault.id)
 }
 
-/// Performs every run, one at a time. Returns the search, and why it ended.
+/// Performs every run, one at a time. Controls pass. Returns the search, and why it ended.
 fn search(limits: Limits, mut program: impl FnMut(&Plan) -> Trial<()>) -> (Search<()>, End) {
     let mut search = Search::new(copier_faults(), 1, limits);
     while !search.has_enough_findings()
         && let Some(task) = search.next_task()
     {
-        let trial = program(&task.plan);
+        let trial = if task.plan.faults.is_empty() { Trial::Passed } else { program(&task.plan) };
         search.record(task, trial, Duration::ZERO);
     }
     let (end, _) = search.finish(false);
@@ -100,6 +101,31 @@ fn wrong_output_counts_even_once_but_silence_only_if_it_reproduces() {
         });
         assert_eq!((search.finding_count(), search.results[0].outcome), (findings, outcome));
     }
+}
+
+#[test]
+fn a_loss_by_an_idle_service_counts_only_if_it_happens_again() {
+    for (later, findings) in [(ViolationKind::Lost, 1), (ViolationKind::NoProgress, 0)] {
+        let mut kinds = [ViolationKind::Lost, later].into_iter();
+        let (search, _) = search(Limits::default(), |plan| {
+            match kinds.next().map(|kind| unexplained(plan, kind)) {
+                Some(Trial::Failed(it)) => Trial::Failed(Failure { assumes_idle: true, ..it }),
+                _ => Trial::Passed,
+            }
+        });
+        assert_eq!(search.finding_count(), findings, "{later}");
+    }
+}
+
+#[test]
+fn output_that_has_changed_since_the_first_runs_is_no_finding() {
+    let mut search = Search::new(copier_faults(), 1, Limits::default());
+    let disagrees = (0..=RERUNS + 1).any(|_| {
+        let task = search.next_task().unwrap();
+        let trial = unexplained(&task.plan, ViolationKind::Unexpected);
+        matches!(search.record(task, trial, Duration::ZERO), Some(Change::Disagreement(())))
+    });
+    assert!(disagrees && search.finding_count() == 0);
 }
 
 #[test]

@@ -138,10 +138,12 @@ pub fn printable(text: &str) -> String {
 pub fn shell_word(text: &str) -> String {
     let is_plain = |c: char| c.is_alphanumeric() || "/._-".contains(c);
     if !text.is_empty() && text.chars().all(is_plain) {
-        text.to_owned()
-    } else {
-        format!("'{}'", printable(text).replace('\'', r"'\''"))
+        return text.to_owned();
+    } else if printable(text) == text {
+        return format!("'{}'", text.replace('\'', r"'\''"));
     }
+    // Only `$'...'` can spell a newline or a control character on one line.
+    format!("$'{}'", text.as_bytes().escape_ascii())
 }
 
 /// Whether a character looks like a space, or like nothing, but is not white space in YAML.
