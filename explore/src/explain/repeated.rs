@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use scenarios::output::{Difference, Violation};
-use testkit::model::journal::ProgramChange;
+use testkit::model::journal::{Delivery, ProgramChange};
 
 use super::history::{Attempt, History, Redelivery};
 use super::lost::offsets_outside_transaction;
@@ -192,18 +192,9 @@ fn sent_again(
 ) -> Match {
     let how = match (first.batch.partition.sequence, second.batch.partition.sequence) {
         (None, None) if !first.batch.is_acknowledged() => {
-            return Match {
-                cause: Cause::RetryWithoutIdempotence,
-                title: "The producer retries without idempotence",
-                text: format!(
-                    "{outcome}. The producer sent it again without idempotence, {result}."
-                ),
-                remedy: Some(
-                    "Set enable.idempotence=true and leave retries to the client. The broker then \
-                     discards duplicates and keeps the batches that are in flight in order.",
-                ),
-                evidence,
-            };
+            let text =
+                format!("{outcome}. The producer sent it again without idempotence, {result}.");
+            return retry_without_idempotence(text, evidence);
         }
         (None, _) | (_, None) => "",
         _ if first.call.producer_id != second.call.producer_id => " with a new producer id",
@@ -219,6 +210,19 @@ fn sent_again(
         remedy: Some(
             "Idempotence covers only the client's own retries. Do not send a record again after a \
              timeout or an error: raise delivery.timeout.ms and wait for its result, or use a transaction.",
+        ),
+        evidence,
+    }
+}
+
+fn retry_without_idempotence(text: String, evidence: Vec<usize>) -> Match {
+    Match {
+        cause: Cause::RetryWithoutIdempotence,
+        title: "The producer retries without idempotence",
+        text,
+        remedy: Some(
+            "Set enable.idempotence=true and leave retries to the client. The broker then \
+             discards duplicates and keeps the batches that are in flight in order.",
         ),
         evidence,
     }
@@ -255,27 +259,42 @@ pub(super) fn reordered(history: &History<'_>, violation: &Violation) -> Option<
     pairs.iter().take(MAX_TRIED_RECORDS).find_map(|[late, early]| {
         let retry = writer(history, late, *late.found.first()?)?;
         let overtaker = writer(history, early, *early.found.first()?)?;
-        let failed = *history.attempts(&late.record).first()?;
-        let is_overtaken = failed.call.started() <= overtaker.call.started()
-            && failed.call.position != retry.call.position
-            && !failed.batch.is_acknowledged();
-        let is_interrupted =
-            history.interruption_after(failed.call.started()).is_some_and(|it| it.at < retry.call.started());
-        if !is_overtaken || is_interrupted || failed.call.transactional_id.is_some() {
+        let first = *history.attempts(&late.record).first()?;
+        let is_interrupted = |since: Duration| {
+            history.interruption_after(since).is_some_and(|it| it.at < retry.call.started())
+        };
+        if first.call.transactional_id.is_some() {
             return None;
         }
-        let outcome = format!(
-            "The Produce of {} to {} {}, while {}, a later record of key {}, was appended at offset {}",
-            name(&late.record),
-            failed.batch,
-            failed.call.outcome(),
+        let (late_name, batch) = (name(&late.record), retry.batch);
+        let overtaking = format!(
+            "{}, a later record of key {}, was appended at offset {}",
             name(&early.record),
             late.record.key.as_deref()?,
             overtaker.offset
         );
-        let result = format!("so {} follows at offset {}", name(&late.record), retry.offset);
-        let evidence = [failed, overtaker, retry].map(|it| it.call.position).to_vec();
-        Some(sent_again(failed, retry, &outcome, &result, evidence))
+        let result = format!("so {late_name} follows at offset {}", retry.offset);
+        let mut evidence = [first, overtaker, retry].map(|it| it.call.position).to_vec();
+        if first.call.started() <= overtaker.call.started() && !first.batch.is_acknowledged() {
+            let outcome = format!("The Produce of {late_name} to {batch} {}, while {overtaking}", first.call.outcome());
+            let found = sent_again(first, retry, &outcome, &result, evidence);
+            return (!is_interrupted(first.call.started())).then_some(found);
+        }
+        // A broker never reads the requests behind one whose connection it closes.
+        let closed = history.parts("Produce").find(|it| {
+            matches!(it.call.delivery, Delivery::Closed | Delivery::BrokerStopped)
+                && it.has_partition_of(batch)
+                && it.call.started() <= overtaker.call.started()
+        })?;
+        evidence.push(closed.call.position);
+        let text = format!(
+            "The connection closed during a Produce to {batch}, which also fails the requests in flight \
+             behind it. The producer carried on without idempotence: {overtaking}, and {late_name} \
+             only at offset {}.",
+            retry.offset
+        );
+        (batch.partition.sequence.is_none() && !is_interrupted(closed.call.started()))
+            .then(|| retry_without_idempotence(text, evidence))
     })
 }
 
