@@ -78,7 +78,7 @@ fn a_failure_names_the_step_in_the_trigger() {
 }
 
 #[test]
-fn a_step_that_cannot_be_interrupted_says_so() {
+fn a_step_that_cannot_be_interrupted_reports_it() {
     let report = run("- trigger: {api: Fetch}\n- consume: {topic: t}");
     assert!(report.reason.contains("use `pending: true`"), "{}", report.reason);
 }
