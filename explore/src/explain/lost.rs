@@ -14,7 +14,7 @@ use super::{Cause, MAX_TRIED_RECORDS, Match, has_failed};
 type Rule = fn(&Missing<'_, '_>) -> Option<Match>;
 
 /// The rules that also explain why a program that is still running will never write a record.
-const SKIPPED: [Rule; 3] = [acknowledged, reset_to_latest, failed_transaction];
+const SKIP_RULES: [Rule; 3] = [acknowledged, reset_to_latest, failed_transaction];
 
 /// One missing record.
 struct Missing<'h, 'a> {
@@ -29,11 +29,11 @@ struct Missing<'h, 'a> {
 
 pub(super) fn explain(history: &History<'_>, violation: &Violation) -> Option<Match> {
     let rules: [Rule; 2] = [commit_before_output, failed_send];
-    first_match(history, violation, &[&SKIPPED[..], &rules].concat())
+    first_match(history, violation, &[&SKIP_RULES[..], &rules].concat())
 }
 
 pub(super) fn explain_skipped(history: &History<'_>, violation: &Violation) -> Option<Match> {
-    first_match(history, violation, &SKIPPED)
+    first_match(history, violation, &SKIP_RULES)
 }
 
 fn first_match(history: &History<'_>, violation: &Violation, rules: &[Rule]) -> Option<Match> {

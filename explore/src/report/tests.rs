@@ -22,7 +22,7 @@ fn timeline_of(entries: Vec<Value>, evidence: &[usize]) -> String {
 }
 
 #[test]
-fn a_page_without_findings_says_what_was_tried_and_escapes_it() {
+fn a_page_without_findings_reports_what_was_tried_and_escapes_it() {
     let plan = PlanResult {
         description: MARKUP.into(),
         category: Category::Crash,
