@@ -12,6 +12,7 @@ use crate::plan::Plan;
 use crate::runner::{Runner, without_position};
 use crate::{Error, Options, count};
 
+const MAX_REPLACED_RUNS: usize = 3;
 const SHOWN_LINES: usize = 15;
 const SHOWN_LINE_CHARS: usize = 300;
 const SHOWN_TOPICS: usize = 4;
@@ -46,8 +47,8 @@ impl Observed {
         };
         Error::Observation(format!(
             "a later run without faults differs from the first ones: {difference}\n\n\
-             If the output holds the time, pick an identity without it with --id. If the program \
-             keeps state between runs, put that in HIGHWATER_RUN_DIR, or clear it with --reset."
+             If the program keeps state between runs, put that in HIGHWATER_RUN_DIR, or clear it \
+             with --reset."
         ))
     }
 }
@@ -84,6 +85,15 @@ pub(crate) fn observe(
     while reports.len() < run_count(1) && reports.iter().all(is_usable) && !options.is_interrupted()
     {
         reports.push(run());
+    }
+    // A new topic may not have its leader yet, and the retries can change the order of the output.
+    for _ in 0..MAX_REPLACED_RUNS {
+        let index = reports.iter().position(has_failed_produce);
+        let Some(index) = index.filter(|_| reports.iter().all(is_usable)) else { break };
+        reports.remove(index);
+        if reports.len() < run_count(1) {
+            reports.push(run());
+        }
     }
     if options.is_interrupted() {
         return Err(Error::Interrupted);
@@ -134,6 +144,12 @@ fn usable<'a>(
         (None, Some(output)) => return Ok((run, output)),
     };
     Err(problem + &last_lines(&instance.output))
+}
+
+fn has_failed_produce(report: &Report) -> bool {
+    let entries = report.program.iter().flat_map(|run| &run.journal);
+    let mut requests = entries.filter(|entry| entry.is_from_program()).filter_map(Entry::request);
+    requests.any(|request| request.api == "Produce" && !request.errors.is_empty())
 }
 
 fn failure(instance: &Instance) -> Option<ExitStatus> {
