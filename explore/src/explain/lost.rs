@@ -212,7 +212,7 @@ fn failed_transaction(missing: &Missing<'_, '_>) -> Option<Match> {
             let since =
                 delivery.filter(|_| source.is_some()).map_or(Duration::ZERO, |it| it.call.ended());
             let mut endings = history.requests("EndTxn").filter(|end| end.started() >= since);
-            let end = endings.find(|end| end.commit == Some(false))?;
+            let end = endings.rfind(|end| end.commit == Some(false))?;
             (end, Some(end))
         }
     };
@@ -281,7 +281,7 @@ fn failed_transaction(missing: &Missing<'_, '_>) -> Option<Match> {
         }
         None => (
             "A failed transaction is not repeated",
-            format!("The program did not send {record} again, and reported no failure"),
+            format!("The program did not send {record} again, and did not exit with an error"),
             "After an abort, send the transaction's records again, or exit with an error.",
         ),
     };
@@ -348,6 +348,10 @@ fn commit_before_output(missing: &Missing<'_, '_>) -> Option<Match> {
             && it.call.position > commit.call.position
             && it.offset() >= offset
     });
+    // Without a source, only a restart from this commit shows that it skipped the record.
+    if source.is_none() && resumed.is_none() {
+        return None;
+    }
     evidence.extend(resumed.map(|it| it.call.position));
     Some(Match {
         cause: Cause::CommitBeforeOutput,
@@ -418,7 +422,7 @@ fn failed_send(missing: &Missing<'_, '_>) -> Option<Match> {
             commit.offset()
         ),
         None if history.interruption_after(failed.started()).is_some() => return None,
-        None => "The program reported no failure".to_owned(),
+        None => "The program did not exit with an error".to_owned(),
     };
     evidence.extend(commit.map(|commit| commit.call.position));
     Some(Match {

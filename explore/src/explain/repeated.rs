@@ -113,7 +113,10 @@ impl Copies<'_, '_> {
         let mut endings =
             history.endings(first.call).take_while(|it| it.started() < second.call.started());
         let unknown = endings.find(|it| it.commit == Some(true) && !it.succeeded());
-        if let Some(unknown) = unknown.filter(|_| interruption.is_none()) {
+        let was_learned = history.endings(first.call).any(|it| {
+            it.started() < second.call.started() && it.commit == Some(true) && it.succeeded()
+        });
+        if let Some(unknown) = unknown.filter(|_| interruption.is_none() && !was_learned) {
             evidence.push(unknown.position);
             return Some(Match {
                 cause: Cause::RedoAfterCommit,
@@ -221,7 +224,7 @@ fn retry_without_idempotence(text: String, evidence: Vec<usize>) -> Match {
         title: "The producer retries without idempotence",
         text,
         remedy: Some(
-            "Set enable.idempotence=true and leave retries to the client. The broker then \
+            "Enable idempotence (enable.idempotence=true), and leave retries to the client. The broker then \
              discards duplicates and keeps the batches that are in flight in order.",
         ),
         evidence,

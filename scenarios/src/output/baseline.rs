@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use testkit::model::journal::Entry;
 
 use super::identity::label;
-use super::observation::consumed_partitions;
+use super::observation::{consumed_partitions, program_requests};
 use super::text::{count, listed};
 use super::{
     End, Expectation, Guarantee, Identity, KeyRecords, Observation, OutputError, Record,
@@ -40,7 +40,10 @@ pub fn derive(
     id: &Identity,
     runs: &[(&Observation, &[Entry])],
 ) -> Result<Baseline, OutputError> {
-    runs.iter().try_for_each(|(observation, _)| check_end(observation))?;
+    for (observation, journal) in runs {
+        check_end(observation)?;
+        check_input_is_consumed(journal)?;
+    }
     let is_observable = |run: &Observation| !run.records.is_empty() || run.check.is_some();
     let Some((first, journal)) = runs.iter().find(|(run, _)| is_observable(run)) else {
         return Err(OutputError(
@@ -83,9 +86,7 @@ fn check_end(run: &Observation) -> Result<(), OutputError> {
             let ids = printable(&listed(&run.open_transactions));
             format!("the program leaves transaction {ids} open")
         }
-        (End::Stalled, _) if run.records.is_empty() && run.check.is_none() => {
-            "the program makes no progress".to_owned()
-        }
+        (End::Stalled, _) => "the program stops making progress".to_owned(),
         (_, Some(check)) if !check.passed => match check.output.trim().lines().last() {
             Some(line) => format!("--check fails ({})", printable(line)),
             None => "--check fails".to_owned(),
@@ -93,6 +94,31 @@ fn check_end(run: &Observation) -> Result<(), OutputError> {
         _ => return Ok(()),
     };
     Err(OutputError(format!("{problem} even without faults; repair that first")))
+}
+
+/// After a restart, a program that stops early would rightly write records that are not expected.
+fn check_input_is_consumed(journal: &[Entry]) -> Result<(), OutputError> {
+    let commits = program_requests(journal).filter(|it| it.api.ends_with("OffsetCommit"));
+    let committed: BTreeMap<(&str, i32), i64> = (commits.flat_map(|it| &it.partitions))
+        .filter(|it| it.applied)
+        .filter_map(|it| Some(((it.topic.as_str(), it.partition), it.offset?)))
+        .collect();
+    let consumed = consumed_partitions(journal);
+    // Some programs commit the last processed offset instead of the next one.
+    let is_left = |record: &Record| {
+        let partition = (record.topic.as_str(), record.partition);
+        consumed.contains(&partition)
+            && committed.keys().any(|(topic, _)| *topic == record.topic)
+            && committed.get(&partition).is_none_or(|offset| *offset < record.offset)
+    };
+    match input_records(journal).into_iter().find(is_left) {
+        Some(Record { topic, partition, offset, .. }) => Err(OutputError(format!(
+            "without faults, the program ended before it committed offset {offset} of \
+             {topic}-{partition}, so its whole output is unknown. Give it only as much input as \
+             it processes, and commit before it exits"
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// The ids of each key in one run, in order.

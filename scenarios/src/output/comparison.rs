@@ -10,7 +10,7 @@ use super::observation::{is_internal, program_requests, written_batches};
 use super::text::{count, listed};
 use super::{
     Difference, End, Expectation, Guarantee, MAX_READ_RECORDS, Observation, OutputError, Record,
-    RecordId, Violation, ViolationKind, is_fatal_produce_error,
+    RecordId, Violation, ViolationKind, input_records, is_fatal_produce_error,
 };
 
 /// The partition and offset of each copy of each record.
@@ -165,12 +165,19 @@ impl Expectation {
     fn remove_diverted(&self, missing: &mut Vec<Difference>, journal: &[Entry]) -> usize {
         let is_other = |topic: &String| !self.records.contains_key(topic) && !is_internal(topic);
         let batches = written_batches(journal).filter(|batch| is_other(&batch.topic));
-        let letters: Vec<Record> = batches.flat_map(Record::of_batch).collect();
-        let ids: BTreeSet<String> = letters.iter().filter_map(|it| self.id.of(it).ok()).collect();
-        let before = missing.len();
-        missing.retain(|Difference { record, .. }| {
-            !ids.contains(&record.id) && !letters.iter().any(|it| it.contains(record.id.as_bytes()))
-        });
+        let (before, input) = (missing.len(), input_records(journal));
+        // A letter stands for one record. It holds either that record or the input behind it.
+        for letter in batches.flat_map(Record::of_batch) {
+            let id = self.id.of(&letter).ok();
+            let position = (missing.iter().position(|it| id.as_ref() == Some(&it.record.id)))
+                .or_else(|| missing.iter().position(|it| letter.contains(it.record.id.as_bytes())))
+                .or_else(|| {
+                    missing.len().checked_sub(1).filter(|_| !letter.quoted(&input).is_empty())
+                });
+            if let Some(position) = position {
+                missing.remove(position);
+            }
+        }
         before - missing.len()
     }
 

@@ -209,3 +209,22 @@ fn ids_are_short_printable_distinct_and_stable() {
     // Findings that users have stored contain these hashes.
     assert_eq!(labels[2], "\\xff...#d6bcec3c6b29d72e");
 }
+
+#[test]
+fn input_is_needed_to_recognize_its_dead_letter_and_an_early_end() {
+    let input = json!({"topic": "in", "applied": true, "offset": 0,
+        "records": [{"value": "x1"}, {"value": "x2"}, {"value": "x3"}]});
+    let fetch = request("app", "Fetch", json!({"topic": "in", "end_offset": 3}));
+    let start = [request(testkit::client::CLIENT_ID, "Produce", input), fetch];
+    let then = |entry| [&start[..], &[entry]].concat();
+
+    let journal = then(produce("app", "dead", 0, "k", "x2"));
+    assert_eq!(violations(&expecting("a b c"), &output("a c"), &journal), "");
+    assert!(violations(&expecting("a b c"), &output("a"), &journal).starts_with("1 record lost"));
+
+    for (offset, is_usable) in [(1, false), (3, true)] {
+        let commit = json!({"topic": "in", "applied": true, "offset": offset});
+        let journal = then(request("app", "OffsetCommit", commit));
+        assert_eq!(derived("value", &[output("a"), output("a")], &journal).is_ok(), is_usable);
+    }
+}
