@@ -8,7 +8,7 @@ mod terminal;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{BufWriter, Write};
-use std::num::{NonZeroU16, NonZeroU32, NonZeroUsize};
+use std::num::{IntErrorKind, NonZeroU16, NonZeroU32, NonZeroUsize, ParseIntError};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -60,19 +60,19 @@ pub struct ExploreArguments {
     #[arg(long, value_name = "COMMAND")]
     reset: Option<String>,
     /// The first broker's port, for a program that always connects to the same one.
-    #[arg(long)]
+    #[arg(long, value_parser = at_least_one::<NonZeroU16>)]
     port: Option<NonZeroU16>,
     /// Run this many plans, not counting shrinking and reruns.
-    #[arg(long, value_name = "COUNT")]
+    #[arg(long, value_name = "COUNT", value_parser = at_least_one::<NonZeroUsize>)]
     runs: Option<NonZeroUsize>,
     /// Start no plan after this time. The default is 90, or no limit with --runs.
-    #[arg(long)]
+    #[arg(long, value_parser = at_least_one::<NonZeroU32>)]
     seconds: Option<NonZeroU32>,
     /// Stop after this many findings.
-    #[arg(long, value_name = "COUNT")]
+    #[arg(long, value_name = "COUNT", value_parser = at_least_one::<NonZeroUsize>)]
     max_findings: Option<NonZeroUsize>,
     /// Runs at a time. The default is two per core up to 8, or one with --port, --check or --reset.
-    #[arg(long, value_name = "COUNT")]
+    #[arg(long, value_name = "COUNT", value_parser = at_least_one::<NonZeroUsize>)]
     jobs: Option<NonZeroUsize>,
     /// Random seed for the combinations of faults.
     #[arg(long, default_value_t = 1)]
@@ -84,7 +84,7 @@ pub struct ExploreArguments {
     #[arg(long)]
     power_loss: bool,
     /// The longest time that COMMAND may keep working in one run.
-    #[arg(long, value_name = "SECONDS", default_value = "60")]
+    #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = at_least_one::<NonZeroU32>)]
     command_timeout: NonZeroU32,
     /// The directory for the findings and report.html. Earlier findings move to DIR/earlier.
     #[arg(long, value_name = "DIR", default_value = "findings")]
@@ -158,6 +158,13 @@ fn search(arguments: &ExploreArguments) -> Result<Searched> {
 fn read_input(path: &Path) -> Result<ScenarioFile> {
     let bytes = read_file(path)?;
     Ok(ScenarioFile::parse_for(&path.to_string_lossy(), &bytes, BackendKind::Real, true)?)
+}
+
+fn at_least_one<T: std::str::FromStr<Err = ParseIntError>>(text: &str) -> Result<T, String> {
+    text.parse().map_err(|error: ParseIntError| match error.kind() {
+        IntErrorKind::Zero => "it must be at least 1".to_owned(),
+        _ => error.to_string(),
+    })
 }
 
 impl ExploreArguments {

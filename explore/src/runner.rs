@@ -58,8 +58,10 @@ impl Runner {
         options.interrupted = stop;
         let run = || file.report_real(self.cluster.clone(), &options, &mut |_| {});
         let mut report = run();
-        // Another process may have taken a port that the cluster had chosen.
-        if report.program.is_none() && !stop.is_some_and(|flag| flag.load(Ordering::SeqCst)) {
+        // Another process may have taken a port that the cluster had chosen, or a loaded machine may
+        // have shrunk an ISR while the input was written.
+        let was_started = report.program.as_ref().is_some_and(|run| !run.instances.is_empty());
+        if !was_started && !stop.is_some_and(|flag| flag.load(Ordering::SeqCst)) {
             report = run();
         }
         let was_hit = |step: &usize| {

@@ -148,13 +148,12 @@ fn the_likeliest_faults_come_first() {
 #[test]
 fn each_kind_of_request_gets_each_kind_of_fault() {
     let faults = faults(&transactional_copier("copier-1"));
-    let apis: BTreeSet<String> = faults.iter().map(|it| it.arguments["api"].to_string()).collect();
+    let apis: BTreeSet<&str> =
+        faults.iter().filter_map(|it| it.arguments["api"].as_str()).collect();
     assert_eq!(apis.len(), 10, "{apis:?}");
     for api in apis {
         let has = |category| {
-            faults
-                .iter()
-                .any(|it| it.category == category && it.arguments["api"].to_string() == api)
+            faults.iter().any(|it| it.category == category && it.arguments["api"] == api)
         };
         let kinds =
             [Category::Connection, Category::RetriableError, Category::FatalError, Category::Crash];

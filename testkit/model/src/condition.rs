@@ -97,7 +97,7 @@ arguments! {
         /// The replica's last stable offset.
         pub last_stable_offset: Option<i64>,
         /// The whole log of `node`, in order. Without `node`, the leader's values below its high
-        /// watermark.
+        /// watermark. A tombstone is the empty string here.
         pub values: Option<Vec<Text>>,
         /// The values, in any order, that a `produce` action had acknowledged and that the leader
         /// no longer has at their offset. Records below the log start were deleted, not lost.
