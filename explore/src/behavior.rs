@@ -3,55 +3,31 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use protocol::ApiKey;
 use scenarios::file::printable;
-use testkit::model::journal::{Entry, Event, Partition, Request};
+use testkit::model::journal::{Entry, Event, Partition, Request, program_requests};
 
-/// The requests that faults are aimed at.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum Api {
-    Produce,
-    Fetch,
-    OffsetCommit,
-    TxnOffsetCommit,
-    OffsetFetch,
-    JoinGroup,
-    SyncGroup,
-    ConsumerGroupHeartbeat,
-    InitProducerId,
-    AddPartitionsToTxn,
-    AddOffsetsToTxn,
-    EndTxn,
-}
+/// The requests to a group coordinator that faults are aimed at.
+const GROUP_APIS: [ApiKey; 6] = [
+    ApiKey::OffsetCommit,
+    ApiKey::TxnOffsetCommit,
+    ApiKey::OffsetFetch,
+    ApiKey::JoinGroup,
+    ApiKey::SyncGroup,
+    ApiKey::ConsumerGroupHeartbeat,
+];
+/// The same for a transaction coordinator.
+const TRANSACTION_APIS: [ApiKey; 4] =
+    [ApiKey::InitProducerId, ApiKey::AddPartitionsToTxn, ApiKey::AddOffsetsToTxn, ApiKey::EndTxn];
 
-impl Api {
-    const ALL: [Self; 12] = [
-        Self::Produce,
-        Self::Fetch,
-        Self::OffsetCommit,
-        Self::TxnOffsetCommit,
-        Self::OffsetFetch,
-        Self::JoinGroup,
-        Self::SyncGroup,
-        Self::ConsumerGroupHeartbeat,
-        Self::InitProducerId,
-        Self::AddPartitionsToTxn,
-        Self::AddOffsetsToTxn,
-        Self::EndTxn,
-    ];
-
-    pub(crate) fn name(self) -> String {
-        format!("{self:?}")
-    }
-
-    pub(crate) fn is_for_group_coordinator(self) -> bool {
-        (Self::OffsetCommit..=Self::ConsumerGroupHeartbeat).contains(&self)
-    }
+pub(crate) fn is_for_group_coordinator(api: ApiKey) -> bool {
+    GROUP_APIS.contains(&api)
 }
 
 /// One kind of request: an API with one topic, group or transactional id.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Site {
-    pub(crate) api: Api,
+    pub(crate) api: ApiKey,
     /// The topic of a Produce or Fetch, and otherwise the group or transactional id. `None` if that
     /// differs between runs.
     pub(crate) subject: Option<String>,
@@ -88,21 +64,18 @@ pub(crate) struct Behavior {
     pub(crate) busy_time: Duration,
 }
 
-fn requests(journal: &[Entry]) -> impl Iterator<Item = &Request> {
-    journal.iter().filter(|entry| entry.is_from_program()).filter_map(Entry::request)
-}
-
 /// The groups and transactional ids in a journal.
 fn names(journal: &[Entry]) -> BTreeSet<&str> {
-    let names = requests(journal).flat_map(|it| it.group.iter().chain(&it.transactional_id));
+    let names =
+        program_requests(journal).flat_map(|it| it.group.iter().chain(&it.transactional_id));
     names.map(String::as_str).collect()
 }
 
 /// The partitions that a Produce writes, or that a Fetch returns records of.
-fn partitions(api: Api, request: &Request) -> impl Iterator<Item = &Partition> {
+fn partitions(api: ApiKey, request: &Request) -> impl Iterator<Item = &Partition> {
     request.partitions.iter().filter(move |partition| match api {
-        Api::Produce => true,
-        Api::Fetch => partition.end_offset.is_some(),
+        ApiKey::Produce => true,
+        ApiKey::Fetch => partition.end_offset.is_some(),
         _ => false,
     })
 }
@@ -113,15 +86,14 @@ fn sites(journal: &[Entry], stable: &BTreeSet<&str>) -> Vec<Site> {
     let mut sites: Vec<Site> = Vec::new();
     for entry in journal.iter().filter(|entry| entry.is_from_program()) {
         let Some(request) = entry.request() else { continue };
-        let Some(api) = Api::ALL.into_iter().find(|api| api.name() == request.api) else {
-            continue;
-        };
+        let Some(api) = request.api_key() else { continue };
         let subjects: BTreeSet<Option<String>> = match api {
-            Api::Produce | Api::Fetch => {
+            ApiKey::Produce | ApiKey::Fetch => {
                 partitions(api, request).map(|it| Some(it.topic.clone())).collect()
             }
-            _ if api.is_for_group_coordinator() => [if_stable(&request.group)].into(),
-            _ => [if_stable(&request.transactional_id)].into(),
+            _ if is_for_group_coordinator(api) => [if_stable(&request.group)].into(),
+            _ if TRANSACTION_APIS.contains(&api) => [if_stable(&request.transactional_id)].into(),
+            _ => continue,
         };
         for subject in subjects {
             let known = sites.iter().position(|it| it.api == api && it.subject == subject);
@@ -159,7 +131,7 @@ fn since_start(journal: &[Entry]) -> &[Entry] {
     &journal[start.unwrap_or(0)..]
 }
 
-fn is_sent_by_steps(journal: &[Entry], api: Api, topic: Option<&str>) -> bool {
+fn is_sent_by_steps(journal: &[Entry], api: ApiKey, topic: Option<&str>) -> bool {
     let own = journal.iter().filter(|entry| !entry.is_from_program());
     let mut own = own.filter_map(Entry::request).filter(|request| request.api == api.name());
     own.any(|request| partitions(api, request).any(|it| Some(it.topic.as_str()) == topic))
@@ -186,12 +158,12 @@ impl Site {
     /// Names the request after an ordinal: `Produce to invoices`.
     pub(crate) fn describe(&self, partition: Option<i32>) -> String {
         let api = self.api.name();
-        let Some(subject) = self.subject.as_deref().map(printable) else { return api };
+        let Some(subject) = self.subject.as_deref().map(printable) else { return api.to_owned() };
         let partition = partition.map_or(String::new(), |index| format!("-{index}"));
         match self.api {
-            Api::Produce => format!("Produce to {subject}{partition}"),
-            Api::Fetch => format!("Fetch of records from {subject}{partition}"),
-            _ if self.api.is_for_group_coordinator() => format!("{api} of group {subject}"),
+            ApiKey::Produce => format!("Produce to {subject}{partition}"),
+            ApiKey::Fetch => format!("Fetch of records from {subject}{partition}"),
+            _ if is_for_group_coordinator(self.api) => format!("{api} of group {subject}"),
             _ => format!("{api} of producer {subject}"),
         }
     }
@@ -210,17 +182,18 @@ impl Behavior {
                 other.map(|other| site.intersect(other)).is_some()
             });
         }
-        let subjects = |apis: &[Api]| -> Vec<String> {
+        let subjects = |apis: &[ApiKey]| -> Vec<String> {
             let sites = sites.iter().filter(|site| apis.contains(&site.api));
             sites.filter_map(|site| site.subject.clone()).collect()
         };
-        let group = subjects(&[Api::JoinGroup, Api::ConsumerGroupHeartbeat]).into_iter().next();
-        let (written, mut inputs) = (subjects(&[Api::Produce]), subjects(&[Api::Fetch]));
+        let group =
+            subjects(&[ApiKey::JoinGroup, ApiKey::ConsumerGroupHeartbeat]).into_iter().next();
+        let (written, mut inputs) = (subjects(&[ApiKey::Produce]), subjects(&[ApiKey::Fetch]));
         inputs.retain(|topic| {
             !written.contains(topic)
-                || journals.iter().any(|it| is_sent_by_steps(it, Api::Produce, Some(topic)))
+                || journals.iter().any(|it| is_sent_by_steps(it, ApiKey::Produce, Some(topic)))
         });
-        let all = journals.iter().flat_map(|journal| requests(journal));
+        let all = journals.iter().flat_map(|journal| program_requests(journal));
         let creations = all.filter(|request| request.api == "CreateTopics");
         Self {
             inputs: inputs.into_iter().collect(),
@@ -237,7 +210,7 @@ impl Behavior {
         !self.inputs.is_empty()
     }
 
-    pub(crate) fn sends(&self, api: Api) -> bool {
+    pub(crate) fn sends(&self, api: ApiKey) -> bool {
         self.sites.iter().any(|site| site.api == api)
     }
 }

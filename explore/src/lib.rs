@@ -49,4 +49,4 @@ pub use files::REPORT_FILE_NAME;
 pub use options::Options;
 pub use plan::Category;
 pub use session::{Event, Progress, Start, run};
-pub use summary::{Coverage, End, Finding, Outcome, PlanResult, Row, Summary, count};
+pub use summary::{Coverage, End, Finding, Outcome, PlanResult, Row, Summary};

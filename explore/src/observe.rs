@@ -1,21 +1,20 @@
 //! Runs the program without faults, to learn its requests and its output.
 
-use std::collections::BTreeSet;
 use std::process::ExitStatus;
 
+use protocol::ApiKey;
 use scenarios::file::{Instance, OutputCheck, ProgramRun, Report, printable};
-use scenarios::output::{Baseline, derive, written_topics};
-use testkit::model::journal::Entry;
+use scenarios::output::{Baseline, count, derive, listed, written_topics};
+use testkit::model::journal::{Entry, program_requests};
 
-use crate::behavior::{Api, Behavior};
+use crate::behavior::Behavior;
 use crate::plan::Plan;
 use crate::runner::{Runner, without_position};
-use crate::{Error, Options, count};
+use crate::{Error, Options};
 
 const MAX_REPLACED_RUNS: usize = 3;
 const SHOWN_LINES: usize = 15;
 const SHOWN_LINE_CHARS: usize = 300;
-const SHOWN_TOPICS: usize = 4;
 const ADDRESS_HELP: &str = "\
 Each run has its own cluster. Give the program its address in one of these ways:
   - read the environment variable HIGHWATER_BOOTSTRAP or KAFKA_BOOTSTRAP_SERVERS
@@ -147,8 +146,7 @@ fn usable<'a>(
 }
 
 fn has_failed_produce(report: &Report) -> bool {
-    let entries = report.program.iter().flat_map(|run| &run.journal);
-    let mut requests = entries.filter(|entry| entry.is_from_program()).filter_map(Entry::request);
+    let mut requests = report.program.iter().flat_map(|run| program_requests(&run.journal));
     requests.any(|request| request.api == "Produce" && !request.errors.is_empty())
 }
 
@@ -157,13 +155,13 @@ fn failure(instance: &Instance) -> Option<ExitStatus> {
 }
 
 fn no_output(behavior: &Behavior, has_file: bool) -> String {
-    let is_consumer = [Api::JoinGroup, Api::ConsumerGroupHeartbeat, Api::OffsetFetch];
+    let is_consumer = [ApiKey::JoinGroup, ApiKey::ConsumerGroupHeartbeat, ApiKey::OffsetFetch];
     if behavior.consumes() {
         format!(
             "the program read {} but wrote nothing to Kafka, so there is no output to compare.\n\n\
              If it writes elsewhere, such as to a database, pass `--check COMMAND` to verify that \
              after each run, and `--reset COMMAND` to clear it before.",
-            list(&behavior.inputs)
+            listed(&behavior.inputs)
         )
     } else if !has_file {
         "the program connected, but read and wrote no record.\n\n\
@@ -195,22 +193,11 @@ fn last_lines(output: &str) -> String {
     format!("\n\nIts last output:{}", shown.collect::<String>())
 }
 
-fn list(topics: &BTreeSet<String>) -> String {
-    let mut names: Vec<String> = topics.iter().take(SHOWN_TOPICS).cloned().collect();
-    if topics.len() > SHOWN_TOPICS {
-        names.push(count(topics.len() - SHOWN_TOPICS, "more topic"));
-    }
-    match names.split_last() {
-        Some((last, others @ [_, ..])) => format!("{} and {last}", others.join(", ")),
-        _ => names.concat(),
-    }
-}
-
 fn describe(behavior: &Behavior, baseline: &Baseline, run: &ProgramRun) -> String {
     let mut text = String::new();
     if behavior.consumes() {
         let group = behavior.group.as_deref().map(|it| format!(" in group {}", printable(it)));
-        text = format!("reads {}{}, ", list(&behavior.inputs), group.unwrap_or_default());
+        text = format!("reads {}{}, ", listed(&behavior.inputs), group.unwrap_or_default());
     }
     let records = &baseline.expectation.records;
     text += &match records.values().flatten().map(|key| key.ids.len()).sum() {
@@ -218,8 +205,8 @@ fn describe(behavior: &Behavior, baseline: &Baseline, run: &ProgramRun) -> Strin
         total => format!(
             "writes {} to {}{}",
             count(total, "record"),
-            list(&records.keys().cloned().collect()),
-            if behavior.sends(Api::EndTxn) { " in transactions" } else { "" }
+            listed(records.keys()),
+            if behavior.sends(ApiKey::EndTxn) { " in transactions" } else { "" }
         ),
     };
     let is_service = run.instances.iter().any(|instance| instance.was_stopped);

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
+use scenarios::output::count;
 use serde_json::json;
 
 use crate::files::{OutputDirectory, finding_file_name, finding_text};
@@ -13,7 +14,7 @@ use crate::observe::{Observed, observe, run_count};
 use crate::plan::{Topology, single_faults};
 use crate::runner::{Evidence, Runner};
 use crate::search::{Change, Limits, Search, Trial};
-use crate::{Coverage, End, Error, Finding, Options, Outcome, PlanResult, Summary, count};
+use crate::{Coverage, End, Error, Finding, Options, Outcome, PlanResult, Summary};
 
 /// The longest time between two [`Event::Progress`].
 const TICK: Duration = Duration::from_millis(200);

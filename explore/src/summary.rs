@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use scenarios::file::ProgramRun;
-use scenarios::output::Guarantee;
+use scenarios::output::{Guarantee, count};
 
 use crate::Category;
 use crate::explain::Explanation;
@@ -227,9 +227,4 @@ impl fmt::Display for End {
             Self::Interrupted => f.write_str("interrupted"),
         }
     }
-}
-
-/// Formats a number with its noun, as in `1 run` and `2 runs`.
-pub fn count(number: usize, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }

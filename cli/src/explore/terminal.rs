@@ -5,9 +5,10 @@ use std::time::{Duration, Instant};
 
 use explore::{
     Coverage, End, Event, Finding, Options, Outcome, PlanResult, Progress, REPORT_FILE_NAME, Start,
-    Summary, count,
+    Summary,
 };
 use scenarios::file::printable;
+use scenarios::output::count;
 
 use crate::output::Stdout;
 use crate::progress::StatusLine;

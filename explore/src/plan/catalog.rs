@@ -6,10 +6,11 @@
 //!
 //! The number next to a fault is its rank. Lower ranks run first.
 
+use protocol::ApiKey;
 use serde_json::{Value, json};
 
 use super::{Category, Fault, Topology};
-use crate::behavior::{Api, Site};
+use crate::behavior::{Site, is_for_group_coordinator};
 
 /// Faults below this rank are also aimed at the last request and at one in the middle.
 const EVERY_POSITION_BELOW: usize = 10;
@@ -55,11 +56,11 @@ pub(crate) fn single_faults(topology: Topology<'_>) -> Vec<Fault> {
             ranked: &mut ranked,
         };
         match site.api {
-            Api::Produce => catalog.produce(),
-            Api::Fetch => catalog.fetch(),
-            Api::OffsetCommit | Api::TxnOffsetCommit => catalog.commit(),
-            Api::EndTxn => catalog.end_transaction(),
-            api if api.is_for_group_coordinator() => catalog.join(),
+            ApiKey::Produce => catalog.produce(),
+            ApiKey::Fetch => catalog.fetch(),
+            ApiKey::OffsetCommit | ApiKey::TxnOffsetCommit => catalog.commit(),
+            ApiKey::EndTxn => catalog.end_transaction(),
+            api if is_for_group_coordinator(api) => catalog.join(),
             _ => catalog.begin_transaction(),
         }
     }
@@ -133,7 +134,7 @@ impl Catalog<'_> {
 
     fn commit(&mut self) {
         // EndTxn decides what a transaction's commit means, so it is the likelier place.
-        let is_plain = self.site.api == Api::OffsetCommit;
+        let is_plain = self.site.api == ApiKey::OffsetCommit;
         let base = if is_plain { 0 } else { 10 };
         self.crash_before(base + 1);
         self.crash_after(base + 3);
@@ -141,7 +142,7 @@ impl Catalog<'_> {
         self.expire_transaction(21);
         self.lose_response(base + 16);
         self.fatal(15, "GROUP_AUTHORIZATION_FAILED");
-        if is_plain && self.topology.behavior.sends(Api::JoinGroup) {
+        if is_plain && self.topology.behavior.sends(ApiKey::JoinGroup) {
             self.fatal(18, "REBALANCE_IN_PROGRESS");
         }
         self.retriable_after(38, "COORDINATOR_NOT_AVAILABLE");
@@ -167,7 +168,7 @@ impl Catalog<'_> {
     /// The requests with which a consumer joins its group and finds its position.
     fn join(&mut self) {
         match (self.site.api, &self.site.subject) {
-            (Api::SyncGroup | Api::OffsetFetch, _) => self.lose_response(33),
+            (ApiKey::SyncGroup | ApiKey::OffsetFetch, _) => self.lose_response(33),
             // The client never learns its member id, so the group waits until that member's
             // session expires, which takes 45 s by default.
             (_, Some(group)) => {
@@ -179,7 +180,7 @@ impl Catalog<'_> {
         }
         self.fatal(39, "GROUP_AUTHORIZATION_FAILED");
         self.crash_after(45);
-        if matches!(self.site.api, Api::SyncGroup | Api::OffsetFetch) {
+        if matches!(self.site.api, ApiKey::SyncGroup | ApiKey::OffsetFetch) {
             self.expire_members(36);
         }
         self.fail_coordinator(40);
@@ -193,8 +194,8 @@ impl Catalog<'_> {
         }
         self.retriable(37, "CONCURRENT_TRANSACTIONS", FEW_ERRORS);
         match self.site.api {
-            Api::AddPartitionsToTxn => self.fatal(25, "TOPIC_AUTHORIZATION_FAILED"),
-            Api::AddOffsetsToTxn => {
+            ApiKey::AddPartitionsToTxn => self.fatal(25, "TOPIC_AUTHORIZATION_FAILED"),
+            ApiKey::AddOffsetsToTxn => {
                 self.fatal(25, "GROUP_AUTHORIZATION_FAILED");
                 self.expire_transaction(23);
             }
@@ -281,7 +282,7 @@ impl Catalog<'_> {
     fn group(&self) -> Option<String> {
         let behavior = self.topology.behavior;
         let joined = behavior.group.clone().filter(|_| behavior.consumes())?;
-        if self.site.api.is_for_group_coordinator() {
+        if is_for_group_coordinator(self.site.api) {
             self.site.subject.clone()
         } else {
             Some(joined)
@@ -328,7 +329,7 @@ impl Catalog<'_> {
         self.retriable(rank + 4, "COORDINATOR_LOAD_IN_PROGRESS", FEW_ERRORS);
         self.retriable(rank + 12, "COORDINATOR_NOT_AVAILABLE", MANY_ERRORS);
         let Some(name) = &self.site.subject else { return };
-        let (role, key) = if self.site.api.is_for_group_coordinator() {
+        let (role, key) = if is_for_group_coordinator(self.site.api) {
             (format!("coordinator:{name}"), "group")
         } else {
             (format!("transaction-coordinator:{name}"), "transaction")
@@ -417,8 +418,8 @@ impl Catalog<'_> {
     fn filtered(&self, effect: Value) -> Value {
         let site = self.site;
         let subject = match site.api {
-            Api::Produce | Api::Fetch => "topic",
-            api if api.is_for_group_coordinator() => "group",
+            ApiKey::Produce | ApiKey::Fetch => "topic",
+            api if is_for_group_coordinator(api) => "group",
             _ => "transaction",
         };
         let mut arguments = json!({
@@ -429,7 +430,7 @@ impl Catalog<'_> {
         });
         // Only its response shows whether a Fetch matters, and reading changes nothing.
         let fetch =
-            (site.api == Api::Fetch).then(|| json!({"with_records": true, "when": "after"}));
+            (site.api == ApiKey::Fetch).then(|| json!({"with_records": true, "when": "after"}));
         if let Some(fields) = arguments.as_object_mut() {
             fields.retain(|_, value| !value.is_null());
             let more = fetch.iter().chain([&effect]).filter_map(Value::as_object).flatten();
@@ -474,7 +475,7 @@ impl Catalog<'_> {
         let requests = match self.partition {
             Some(partition) => self.site.partitions.get(&partition).copied().unwrap_or(0),
             // The journal folds plain heartbeats, so their number is unknown.
-            None if self.site.api == Api::ConsumerGroupHeartbeat => 1,
+            None if self.site.api == ApiKey::ConsumerGroupHeartbeat => 1,
             None => self.site.requests,
         };
         let fault = Fault {

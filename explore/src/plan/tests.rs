@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use protocol::ApiKey;
 use scenarios::file::ScenarioFile;
 use serde_json::{Value, json};
 use testkit::model::BackendKind;
 use testkit::model::journal::Entry;
 
 use super::*;
-use crate::behavior::{Api, Behavior};
+use crate::behavior::Behavior;
 use crate::explain::Recording;
 use crate::input::Input;
 
@@ -117,13 +118,13 @@ fn a_recorded_journal_has_the_sites_of_the_program_and_not_of_its_input() {
     let behavior = Behavior::of(&[&recording().journal]);
     let sites = behavior.sites.iter().map(|it| (it.api, it.subject.as_deref(), it.requests));
     let expected = [
-        (Api::JoinGroup, Some("billing"), 4),
-        (Api::InitProducerId, None, 2),
-        (Api::SyncGroup, Some("billing"), 2),
-        (Api::OffsetFetch, Some("billing"), 2),
-        (Api::Fetch, Some("orders"), 3),
-        (Api::OffsetCommit, Some("billing"), 2),
-        (Api::Produce, Some("invoices"), 4),
+        (ApiKey::JoinGroup, Some("billing"), 4),
+        (ApiKey::InitProducerId, None, 2),
+        (ApiKey::SyncGroup, Some("billing"), 2),
+        (ApiKey::OffsetFetch, Some("billing"), 2),
+        (ApiKey::Fetch, Some("orders"), 3),
+        (ApiKey::OffsetCommit, Some("billing"), 2),
+        (ApiKey::Produce, Some("invoices"), 4),
     ];
     assert_eq!(Vec::from_iter(sites), expected);
     assert!(behavior.consumes() && !behavior.has_random_names);

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use protocol::ApiKey;
 use testkit::model::{BackendKind, NodeId};
 
-use crate::behavior::{Api, Behavior};
+use crate::behavior::Behavior;
 use crate::input::Input;
 
 /// The cluster, as far as it decides what to plan.
@@ -59,7 +60,7 @@ impl Topology<'_> {
     /// The faults that are left out, one phrase each.
     pub(crate) fn not_planned(&self) -> Vec<String> {
         let sites = self.behavior.sites.iter();
-        let sites = sites.filter(|site| matches!(site.api, Api::Produce | Api::Fetch));
+        let sites = sites.filter(|site| matches!(site.api, ApiKey::Produce | ApiKey::Fetch));
         let topics = sites.filter_map(|site| site.subject.as_deref());
         let single: BTreeSet<&str> =
             topics.filter(|topic| self.replication_factor(topic) == Some(1)).collect();

@@ -3,10 +3,10 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use testkit::model::journal::Entry;
+use testkit::model::journal::{Entry, program_requests};
 
 use super::identity::label;
-use super::observation::{consumed_partitions, program_requests};
+use super::observation::consumed_partitions;
 use super::text::{count, listed};
 use super::{
     End, Expectation, Guarantee, Identity, KeyRecords, Observation, OutputError, Record,

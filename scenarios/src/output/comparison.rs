@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use testkit::model::journal::{Entry, Event, ProgramChange};
+use testkit::model::journal::{Entry, Event, ProgramChange, program_requests};
 
-use super::observation::{is_internal, program_requests, written_batches};
+use super::observation::{is_internal, written_batches};
 use super::text::{count, listed};
 use super::{
     Difference, End, Expectation, Guarantee, MAX_READ_RECORDS, Observation, OutputError, Record,

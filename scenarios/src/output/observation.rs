@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use testkit::harness::ErrorCode;
-use testkit::model::journal::{Data, Entry, Partition, Request};
+use testkit::model::journal::{Data, Entry, Partition, program_requests};
 
 /// The most records that are read from all output topics together.
 pub const MAX_READ_RECORDS: usize = 100_000;
@@ -14,7 +14,7 @@ pub fn is_fatal_produce_error(name: &str) -> bool {
     let mut errors = (0..=i16::from(u8::MAX)).map(ErrorCode::from_code);
     // An idempotent producer gets this error for the batches behind one that failed, and retries.
     name != "OUT_OF_ORDER_SEQUENCE_NUMBER"
-        && !errors.any(|error| error.is_retriable() && error.to_string() == name)
+        && !errors.any(|error| error.is_retriable() && error.kafka_name() == name)
 }
 
 /// A record of a topic.
@@ -107,10 +107,6 @@ pub struct Observation {
     pub open_transactions: Vec<String>,
     /// `None` if no check was run.
     pub check: Option<CheckResult>,
-}
-
-pub(super) fn program_requests(journal: &[Entry]) -> impl Iterator<Item = &Request> {
-    journal.iter().filter(|entry| entry.is_from_program()).filter_map(Entry::request)
 }
 
 /// The batches that the program got into a log.

@@ -22,9 +22,9 @@ impl Cursor {
         if journal.started() != self.started {
             *self = Self { started: journal.started(), evicted: self.missed(), ..Self::default() };
         }
-        let start = journal.read_at_most(0, 0);
-        self.lost = start.dropped - start.next;
-        let page = journal.read(self.next);
+        let store = journal.store.lock();
+        self.lost = store.lost;
+        let page = store.read(self.next, usize::MAX);
         let first = page.entries.first().map_or(page.next, |first| first.index);
         self.evicted += first.saturating_sub(self.next);
         self.next = page.next;

@@ -39,6 +39,11 @@ pub use self::entry::{Entry, Event, Page, ProgramChange};
 use self::store::Store;
 use crate::NodeId;
 
+/// The requests of the program under test. See [`Entry::is_from_program`].
+pub fn program_requests(entries: &[Entry]) -> impl Iterator<Item = &Request> {
+    entries.iter().filter(|entry| entry.is_from_program()).filter_map(Entry::request)
+}
+
 /// A handle to a cluster's client journal. Clones share it, and it can outlive the cluster.
 ///
 /// It keeps the latest 100,000 entries, within about 64 MiB.

@@ -26,7 +26,7 @@ pub(super) struct Store {
     size_bytes: usize,
     /// The number of evicted entries, which is also the index of the first that is kept.
     evicted: u64,
-    lost: u64,
+    pub(super) lost: u64,
     /// The requests that have not ended, by their broker and its id for them.
     pending: BTreeMap<(NodeId, u64), Entry>,
     /// The size of their records.
