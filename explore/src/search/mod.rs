@@ -4,6 +4,7 @@
 //! cause. A group reruns its candidates until one reproduces every time, and keeps the best. That
 //! work comes before any new plan, so a finding is reported early. Beside a group's first reruns, a
 //! *control* runs without faults: if that fails too, the output depends on the time or on earlier runs.
+//! A group whose controls give no verdict has no finding.
 //!
 //! `E` is the evidence of a failed run, which this module only keeps.
 
@@ -23,6 +24,8 @@ use crate::{End, Outcome, PlanResult};
 const RERUNS: usize = 3;
 /// A candidate that fails in this many reruns is confirmed.
 const CONFIRMING_RERUNS: usize = 2;
+/// A control that gives no verdict is repeated, up to this many runs in all.
+const MAX_CONTROLS: usize = 3;
 /// A group reruns at most this many candidates.
 const MAX_CANDIDATES: usize = 4;
 /// Number of combinations in a search without limits of the user's.
@@ -125,6 +128,26 @@ struct Group<E> {
     /// Number of candidates whose reruns have started.
     attempts: usize,
     awaits_control: bool,
+    /// Number of controls that gave no verdict.
+    inconclusive_controls: usize,
+}
+
+impl<E> Group<E> {
+    /// Why `best`, the group's best candidate, is no finding.
+    fn doubt(&self, best: &Candidate<E>) -> Option<String> {
+        if self.inconclusive_controls == MAX_CONTROLS {
+            Some("the run failed, but later runs without faults gave no verdict".to_owned())
+        } else if best.is_credible() {
+            None
+        } else if best.reruns == 0 {
+            Some("the program fell silent, and the search ended before a rerun".to_owned())
+        } else {
+            Some(format!(
+                "the program fell silent before it was done, but in only {} of {} reruns",
+                best.reproduced, best.reruns
+            ))
+        }
+    }
 }
 
 /// What a call has changed.
@@ -290,7 +313,15 @@ impl<E> Search<E> {
                 self.end_reruns(index)
             }
             Purpose::Control(index) => {
-                self.groups[index].awaits_control = false;
+                let group = &mut self.groups[index];
+                if !matches!(trial, Trial::Passed) {
+                    group.inconclusive_controls += 1;
+                    if group.inconclusive_controls < MAX_CONTROLS {
+                        self.urgent.push_back(task);
+                        return None;
+                    }
+                }
+                group.awaits_control = false;
                 self.end_reruns(index)
             }
         }
@@ -329,6 +360,7 @@ impl<E> Search<E> {
                 best: None,
                 attempts: 0,
                 awaits_control: false,
+                inconclusive_controls: 0,
             });
             self.groups.len() - 1
         });
@@ -377,8 +409,8 @@ impl<E> Search<E> {
             Some(best) if merit(&best) >= merit(&candidate) => best,
             _ => candidate,
         };
-        let (is_confirmed, has_new_cause) =
-            (best.is_confirmed(), old_cause != Some(best.failure.cause));
+        let is_confirmed = best.is_confirmed() && group.doubt(&best).is_none();
+        let has_new_cause = old_cause != Some(best.failure.cause);
         group.best = Some(best);
         self.rerun_next(index);
         match self.findings.iter().position(|group| *group == index) {
@@ -408,19 +440,16 @@ impl<E> Search<E> {
             let group = &mut self.groups[index];
             let unfinished = group.rerunning.take().or_else(|| group.waiting.pop_front());
             let Some(best) = group.best.take().or(unfinished) else { continue };
-            if is_wanted && best.is_credible() {
+            let doubt = group.doubt(&best);
+            if is_wanted && doubt.is_none() {
                 self.findings.push(index);
             }
             let number = self.findings.iter().position(|it| *it == index).map(|it| it + 1);
             for plan in &group.plans {
                 let result = &mut self.results[*plan];
                 result.finding = number;
-                if !best.is_credible() {
-                    result.outcome = Outcome::Inconclusive;
-                    result.reason = format!(
-                        "the program fell silent before it was done, but in only {} of {} reruns",
-                        best.reproduced, best.reruns
-                    );
+                if let Some(doubt) = &doubt {
+                    (result.outcome, result.reason) = (Outcome::Inconclusive, doubt.clone());
                 }
             }
             group.best = Some(best);

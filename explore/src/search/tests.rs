@@ -129,6 +129,28 @@ fn output_that_has_changed_since_the_first_runs_is_no_finding() {
 }
 
 #[test]
+fn a_finding_needs_a_later_run_without_faults_that_passes() {
+    for (inconclusive_controls, findings, outcome) in
+        [(1, 1, Outcome::Failed), (usize::MAX, 0, Outcome::Inconclusive)]
+    {
+        let limits = Limits { runs: Some(1), ..Limits::default() };
+        let (mut search, mut controls) = (Search::new(copier_faults(), 1, limits), 0);
+        while let Some(task) = search.next_task() {
+            controls += usize::from(task.plan.faults.is_empty());
+            let trial = match task.plan.faults.is_empty() {
+                true if controls > inconclusive_controls => Trial::Passed,
+                true => Trial::Inconclusive("no leader".to_owned()),
+                false => unexplained(&task.plan, ViolationKind::Lost),
+            };
+            search.record(task, trial, Duration::ZERO);
+        }
+        search.finish(false);
+        assert_eq!((search.finding_count(), search.results[0].outcome), (findings, outcome));
+        assert!(controls > 1);
+    }
+}
+
+#[test]
 fn an_interruption_keeps_a_failure_that_was_not_yet_rerun() {
     let mut search = Search::new(copier_faults(), 1, Limits::default());
     let task = search.next_task().unwrap();
