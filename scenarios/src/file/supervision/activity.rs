@@ -20,6 +20,8 @@ const WORK: [&str; 6] =
 /// The errors after which a producer cannot even abort its transaction.
 const FATAL_TO_TRANSACTION: [&str; 3] =
     ["TRANSACTIONAL_ID_AUTHORIZATION_FAILED", "CLUSTER_AUTHORIZATION_FAILED", "INVALID_TXN_STATE"];
+/// After this many aborts in a row, a transactional id's writes are no progress until it commits.
+const MAX_ABORTS: usize = 3;
 /// A rebalance that takes longer may be waiting for a member that no client remembers.
 const REBALANCE_TIME: Duration = Duration::from_secs(2);
 
@@ -46,7 +48,7 @@ pub(super) struct Activity {
     pub(super) has_worked: bool,
     /// Whether a step has acted on the cluster while the program was connected.
     pub(super) has_seen_step: bool,
-    /// Whether the last instance to end exited with 0, or was told to stop.
+    /// Whether the last instance to end exited with 0, or was sent SIGTERM.
     pub(super) has_succeeded: bool,
     /// The next offset that a fetch would read, since the program last started from nothing.
     pub(super) positions: BTreeMap<PartitionId, i64>,
@@ -86,6 +88,8 @@ struct Transaction {
     /// The connection on which it was last used.
     connection: Option<u64>,
     has_records: bool,
+    /// The transactions with records that were aborted since the last commit.
+    aborts: usize,
     /// Whether its last request got one of [`FATAL_TO_TRANSACTION`].
     is_abandoned: bool,
     /// The new offsets that it commits, with their groups.
@@ -144,6 +148,7 @@ impl Activity {
     /// Restarts the clocks, because something was done to the program or its cluster.
     pub(super) fn disturb(&mut self, now: Duration) {
         (self.last_disturbance, self.last_write) = (now, None);
+        self.transactions.values_mut().for_each(|transaction| transaction.aborts = 0);
     }
 
     /// Whether the last Produce, commit or EndTxn failed, so that the program may repeat it.
@@ -290,6 +295,9 @@ impl Activity {
 
     fn on_partitions(&mut self, request: &Request, now: Duration) {
         self.has_fetched |= request.api == "Fetch";
+        let transaction =
+            request.transactional_id.as_ref().and_then(|id| self.transactions.get(id));
+        let is_futile = transaction.is_some_and(|it| it.aborts >= MAX_ABORTS);
         for it in &request.partitions {
             self.has_worked |= it.end_offset.is_some();
             if request.api == "Fetch" {
@@ -300,7 +308,7 @@ impl Activity {
             match (request.api.as_str(), group) {
                 ("Produce", _) => {
                     self.written.insert(id.0);
-                    if it.applied {
+                    if it.applied && !is_futile {
                         let pause = now.saturating_sub(self.last_write.replace(now).unwrap_or(now));
                         self.longest_pause = self.longest_pause.max(pause);
                         self.last_progress = now;
@@ -367,7 +375,11 @@ impl Activity {
             self.last_active = now;
         }
         if request.applied == Applied::Yes && matches!(&*request.api, "EndTxn" | "InitProducerId") {
-            transaction.has_records = false;
+            match (std::mem::take(&mut transaction.has_records), request.commit) {
+                (true, Some(true)) => (transaction.aborts, self.last_progress) = (0, now),
+                (true, _) => transaction.aborts += 1,
+                (false, _) => {}
+            }
             let offsets = std::mem::take(&mut transaction.offsets);
             for (id, group, offset) in offsets.into_iter().filter(|_| request.commit == Some(true))
             {
@@ -461,6 +473,21 @@ mod tests {
             assert!(!activity.has_open_transaction());
             assert_eq!(activity.committed.len(), usize::from(commit));
         }
+    }
+
+    #[test]
+    fn writes_are_no_progress_while_every_transaction_aborts() {
+        let write =
+            on(1, json!({ "api": "Produce", "transactional_id": "x", "partitions": at(0) }));
+        let end =
+            |commit| on(1, json!({ "api": "EndTxn", "transactional_id": "x", "commit": commit }));
+        let mut entries = Vec::new();
+        (0..10).for_each(|_| entries.extend([write.clone(), end(false)]));
+        assert_eq!(observed(&entries).last_progress, Duration::from_secs(5));
+        entries.extend([write.clone(), end(true)]);
+        assert_eq!(observed(&entries).last_progress, Duration::from_secs(22));
+        entries.push(write);
+        assert_eq!(observed(&entries).last_progress, Duration::from_secs(23));
     }
 
     #[test]
