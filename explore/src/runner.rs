@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use scenarios::file::{ProgramRun, Report, RunOptions, ScenarioFile, UserCommand, Verdict};
+use scenarios::output::End;
 use serde_json::{Value, json};
 use testkit::real::ClusterBuilder;
 
@@ -87,6 +88,9 @@ impl Runner {
                 assumes_idle: run.instances.iter().any(|instance| instance.was_stopped),
                 evidence: Evidence { explanation, run },
             }),
+            None if hits.is_empty() && recording.comparison.end == End::Failed => {
+                Trial::Inconclusive("the program exited with an error".to_owned())
+            }
             None if hits.contains(&false) => Trial::NotHit,
             None => return (Trial::Passed, recording.comparison.not_checked),
         };

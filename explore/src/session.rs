@@ -281,6 +281,7 @@ impl Session<'_> {
             findings: numbers.filter_map(|number| self.finding(number)).collect(),
             coverage: Coverage {
                 runs: self.search.runs,
+                has_unverified_failure: self.search.has_unverified_failure(),
                 plans: self.search.results,
                 end,
                 not_checked,

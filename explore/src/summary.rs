@@ -67,6 +67,8 @@ pub struct Finding {
 pub struct Coverage {
     /// Number of completed runs with faults, including shrinking and reruns.
     pub runs: usize,
+    /// Whether a plan failed, but the later runs without faults gave no verdict to compare with.
+    pub has_unverified_failure: bool,
     /// Every single fault, whether or not it was run, and then the combinations that were started.
     pub plans: Vec<PlanResult>,
     /// Why the search ended.
@@ -171,11 +173,13 @@ impl Coverage {
         self.plans.iter().filter(|plan| plan.outcome == outcome).count()
     }
 
-    /// Whether the absence of findings means anything: more plans passed than were not hit, and
-    /// at most one was inconclusive for every five that passed.
+    /// Whether the absence of findings means anything: more plans passed than were not hit, at
+    /// most one was inconclusive for every five that passed, and no failure is unverified.
     pub fn is_conclusive(&self) -> bool {
         let passed = self.count(Outcome::Passed);
-        passed > self.count(Outcome::NotHit) && passed >= 5 * self.count(Outcome::Inconclusive)
+        passed > self.count(Outcome::NotHit)
+            && passed >= 5 * self.count(Outcome::Inconclusive)
+            && !self.has_unverified_failure
     }
 
     /// The outcomes of each category that has a plan.

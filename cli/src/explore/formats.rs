@@ -32,7 +32,7 @@ pub(super) fn json(summary: &Summary, times: &[Duration], out: &Path) -> Value {
             "faults": finding.faults,
             "reruns": finding.reruns,
             "reproduced": finding.reproduced,
-            "replay": finding.full_replay,
+            "replay": finding.replay,
             "seconds": times.get(finding.number - 1).copied().map(seconds),
         })
     };

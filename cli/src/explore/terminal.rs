@@ -84,7 +84,10 @@ impl<'a> Terminal<'a> {
             && !coverage.is_conclusive()
             && coverage.end != End::Interrupted
         {
-            text += "Too few runs passed to rely on. If the machine is busy, lower --jobs.\n";
+            text += match coverage.has_unverified_failure {
+                true => "A run failed, but the program no longer finishes without faults either.\n",
+                false => "Too few runs passed to rely on. If the machine is busy, lower --jobs.\n",
+            };
         }
         let not_run = coverage.count(Outcome::NotRun);
         if not_run > 0 && matches!(coverage.end, End::Time(_)) {

@@ -14,7 +14,7 @@ use super::{Cause, MAX_TRIED_RECORDS, Match, has_failed};
 type Rule = fn(&Missing<'_, '_>) -> Option<Match>;
 
 /// The rules that also explain why a program that is still running will never write a record.
-const SKIP_RULES: [Rule; 3] = [acknowledged, reset_to_latest, failed_transaction];
+const SKIP_RULES: [Rule; 4] = [reused_sequence, acknowledged, reset_to_latest, failed_transaction];
 
 /// One missing record.
 struct Missing<'h, 'a> {
@@ -94,6 +94,38 @@ impl<'a> Missing<'_, 'a> {
             self.violation.records.iter().filter_map(|it| self.history.source(&it.record));
         sources.filter(|it| end.is_of(it) && it.offset < end.offset()).map(|it| it.offset).collect()
     }
+}
+
+/// The broker took the record's batch for a retry of another.
+fn reused_sequence(missing: &Missing<'_, '_>) -> Option<Match> {
+    let Attempt { batch, call, .. } = *missing.attempts.last()?;
+    let sequence = batch.partition.sequence.filter(|_| batch.is_acknowledged())?;
+    let earlier = missing.history.parts("Produce").find(|it| {
+        it.call.position < call.position
+            && it.has_partition_of(batch)
+            && (it.call.producer_id, it.call.producer_epoch)
+                == (call.producer_id, call.producer_epoch)
+            && (it.partition.sequence, it.partition.applied) == (Some(sequence), true)
+            && it.offset() == batch.offset()
+            && it.partition.records != batch.partition.records
+    })?;
+    Some(Match {
+        cause: Cause::SequenceReused,
+        title: "The client reuses a sequence number",
+        text: format!(
+            "The producer sent {} to {batch} with sequence {sequence}, which it had used for other \
+             records in a Produce that {}. The broker acknowledged the batch as a duplicate, and did \
+             not append it. {}",
+            missing.name(),
+            earlier.call.outcome(),
+            missing.total()
+        ),
+        remedy: Some(
+            "This is a bug in the client library. If it chooses a new partition when it retries, \
+             give each record a key or a partition.",
+        ),
+        evidence: vec![earlier.call.position, call.position],
+    })
 }
 
 /// The producer took the record for written.

@@ -59,6 +59,8 @@ pub enum Cause {
     WeakAcks,
     /// The cluster lost a record that all in-sync replicas had.
     AcknowledgedWriteLost,
+    /// An idempotent producer used one sequence number for different batches.
+    SequenceReused,
     /// A producer without idempotence sent a batch again.
     RetryWithoutIdempotence,
     /// A record was sent again as a new one, which idempotence cannot detect.

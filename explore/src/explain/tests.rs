@@ -280,6 +280,23 @@ fn an_abort_without_a_rewind_explains_a_loss_and_a_stall() {
     let text = format!("{start}. In all, 4 records are missing from the output.");
     assert_explains(&stalled(aborted()), "abort-without-redo", &text);
     assert_eq!(stalled(aborted().fetch(0)).explain().unwrap().cause, Cause::Stall);
+
+    let again = |run: Run, _| run.fetch(0).transaction("tx", ("ab", 0), Some(2), false);
+    let explanation = stalled((0..3).fold(aborted(), again).fetch(0)).explain().unwrap();
+    assert!(explanation.to_string().contains("Its last 4 transactions were all aborted."));
+}
+
+#[test]
+fn a_batch_with_the_sequence_of_another_is_explained_as_the_client_s_bug() {
+    let send = |run: Run, values, offset| {
+        let producer = json!({"producer_id": 1, "producer_epoch": 0});
+        run.produce(values, offset).with(producer).with_partition(json!({"sequence": offset}))
+    };
+    let run = send(send(send(Run::new(), "a", 0).without_response(), "b", 0), "cd", 1);
+    let text = "The producer sent `b` to invoices-0 with sequence 0, which it had used for other records \
+                in a Produce that got no response. The broker acknowledged the batch as a duplicate, and \
+                did not append it. The record is missing from the output.";
+    assert_explains(&run.gives("acd"), "sequence-reused", text);
 }
 
 #[test]

@@ -18,6 +18,9 @@ const HOUSEKEEPING: [&str; 6] = [
     "ConsumerGroupHeartbeat",
 ];
 
+/// This many aborts after the last commit explain a lack of progress.
+const MIN_REPEATED_ABORTS: usize = 3;
+
 fn describe(call: Call<'_>) -> String {
     format!("{} to {} {}", call.api, call.broker(), call.outcome())
 }
@@ -85,6 +88,19 @@ pub(super) fn no_progress(history: &History<'_>, violation: &Violation) -> Match
             remedy: Some(
                 "Look in the program's output for the error that a restart does not clear.",
             ),
+            evidence,
+        };
+    }
+    let ends = history.requests("EndTxn").rev().filter(|it| it.applied == Applied::Yes);
+    let aborts: Vec<Call<'_>> = ends.take_while(|it| it.commit == Some(false)).collect();
+    if aborts.len() >= MIN_REPEATED_ABORTS {
+        evidence.extend(aborts.iter().take(MIN_REPEATED_ABORTS).map(|it| it.position));
+        text += &format!(" Its last {} transactions were all aborted.", aborts.len());
+        return Match {
+            cause: Cause::Stall,
+            title: "The program aborts every transaction",
+            text,
+            remedy: Some("Look for state that an abort does not reset, or exit with an error."),
             evidence,
         };
     }

@@ -40,7 +40,13 @@ fn a_page_without_findings_reports_what_was_tried_and_escapes_it() {
         elapsed: Duration::ZERO,
         observed: MARKUP.into(),
         findings: Vec::new(),
-        coverage: Coverage { runs: 1, plans: vec![plan], end: End::Complete, not_checked },
+        coverage: Coverage {
+            runs: 1,
+            has_unverified_failure: false,
+            plans: vec![plan],
+            end: End::Complete,
+            not_checked,
+        },
     });
     assert!(page.contains("<h1 class=\"waiting\">no verdict"), "{page}");
     assert_eq!(page.matches("&lt;img src=&quot;x&quot;&gt;").count(), 6);

@@ -229,6 +229,11 @@ impl<E> Search<E> {
         self.findings.len()
     }
 
+    /// Whether a failure is no finding only because its controls gave no verdict.
+    pub(crate) fn has_unverified_failure(&self) -> bool {
+        self.groups.iter().any(|group| group.inconclusive_controls == MAX_CONTROLS)
+    }
+
     /// Number of failures that are being shrunk or rerun.
     pub(crate) fn candidate_count(&self) -> usize {
         self.shrinking.len() + self.groups.iter().filter(|it| it.rerunning.is_some()).count()

@@ -146,6 +146,7 @@ fn a_finding_needs_a_later_run_without_faults_that_passes() {
         }
         search.finish(false);
         assert_eq!((search.finding_count(), search.results[0].outcome), (findings, outcome));
+        assert_eq!(search.has_unverified_failure(), findings == 0);
         assert!(controls > 1);
     }
 }

@@ -42,7 +42,7 @@ pub fn derive(
 ) -> Result<Baseline, OutputError> {
     for (observation, journal) in runs {
         check_end(observation)?;
-        check_input_is_consumed(journal)?;
+        check_input_is_consumed(observation, journal)?;
     }
     let is_observable = |run: &Observation| !run.records.is_empty() || run.check.is_some();
     let Some((first, journal)) = runs.iter().find(|(run, _)| is_observable(run)) else {
@@ -97,21 +97,29 @@ fn check_end(run: &Observation) -> Result<(), OutputError> {
 }
 
 /// After a restart, a program that stops early would rightly write records that are not expected.
-fn check_input_is_consumed(journal: &[Entry]) -> Result<(), OutputError> {
+fn check_input_is_consumed(run: &Observation, journal: &[Entry]) -> Result<(), OutputError> {
     let commits = program_requests(journal).filter(|it| it.api.ends_with("OffsetCommit"));
     let committed: BTreeMap<(&str, i32), i64> = (commits.flat_map(|it| &it.partitions))
         .filter(|it| it.applied)
         .filter_map(|it| Some(((it.topic.as_str(), it.partition), it.offset?)))
         .collect();
     let consumed = consumed_partitions(journal);
-    // Some programs commit the last processed offset instead of the next one.
+    let Sources { input, searches_values, .. } = Sources::of(journal, run.records.len());
+    let is_quoted = |record: &Record| {
+        run.records.iter().any(|it| !it.quoted(std::slice::from_ref(record)).is_empty())
+    };
+    let quotes_input = searches_values && input.iter().any(is_quoted);
     let is_left = |record: &Record| {
         let partition = (record.topic.as_str(), record.partition);
         consumed.contains(&partition)
             && committed.keys().any(|(topic, _)| *topic == record.topic)
-            && committed.get(&partition).is_none_or(|offset| *offset < record.offset)
+            && committed.get(&partition).is_none_or(|offset| {
+                // Some programs commit the last processed offset instead of the next one.
+                *offset < record.offset
+                    || (*offset == record.offset && quotes_input && !is_quoted(record))
+            })
     };
-    match input_records(journal).into_iter().find(is_left) {
+    match input.iter().find(|record| is_left(record)) {
         Some(Record { topic, partition, offset, .. }) => Err(OutputError(format!(
             "without faults, the program ended before it committed offset {offset} of \
              {topic}-{partition}, so its whole output is unknown. Give it only as much input as \

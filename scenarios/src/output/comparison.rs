@@ -166,16 +166,24 @@ impl Expectation {
         let is_other = |topic: &String| !self.records.contains_key(topic) && !is_internal(topic);
         let batches = written_batches(journal).filter(|batch| is_other(&batch.topic));
         let (before, input) = (missing.len(), input_records(journal));
-        // A letter stands for one record. It holds either that record or the input behind it.
-        for letter in batches.flat_map(Record::of_batch) {
-            let id = self.id.of(&letter).ok();
-            let position = (missing.iter().position(|it| id.as_ref() == Some(&it.record.id)))
-                .or_else(|| missing.iter().position(|it| letter.contains(it.record.id.as_bytes())))
-                .or_else(|| {
-                    missing.len().checked_sub(1).filter(|_| !letter.quoted(&input).is_empty())
-                });
-            if let Some(position) = position {
-                missing.remove(position);
+        let mut letters: Vec<Record> = batches.flat_map(Record::of_batch).collect();
+        let mut seen = BTreeSet::new();
+        letters.retain(|it| seen.insert((it.topic.clone(), it.key.clone(), it.value.clone())));
+        // A letter holds either an output record or the input behind it. It stands for one record in
+        // each output topic, since the program may have skipped the rest of that input's work.
+        for letter in &letters {
+            let (id, quotes_input) = (self.id.of(letter).ok(), !letter.quoted(&input).is_empty());
+            let holds = |it: &Difference| letter.contains(it.record.id.as_bytes());
+            let is_letter = quotes_input
+                || missing.iter().any(|it| id.as_ref() == Some(&it.record.id) || holds(it));
+            for topic in self.records.keys().filter(|_| is_letter) {
+                let own = || missing.iter().enumerate().filter(|(_, it)| it.record.topic == *topic);
+                let found = (own().find(|(_, it)| id.as_ref() == Some(&it.record.id)))
+                    .or_else(|| own().find(|(_, it)| holds(it)))
+                    .or_else(|| own().next_back());
+                if let Some(position) = found.map(|(position, _)| position) {
+                    missing.remove(position);
+                }
             }
         }
         before - missing.len()

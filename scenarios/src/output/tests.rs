@@ -222,9 +222,24 @@ fn input_is_needed_to_recognize_its_dead_letter_and_an_early_end() {
     assert_eq!(violations(&expecting("a b c"), &output("a c"), &journal), "");
     assert!(violations(&expecting("a b c"), &output("a"), &journal).starts_with("1 record lost"));
 
-    for (offset, is_usable) in [(1, false), (3, true)] {
+    let retried = [&journal[..], &journal[2..]].concat();
+    assert!(violations(&expecting("a b c"), &output("a"), &retried).starts_with("1 record lost"));
+
+    let with_copy = |text| {
+        let mut run = output(text);
+        run.records.extend(
+            output(text).records.into_iter().map(|it| Record { topic: "copy".into(), ..it }),
+        );
+        run
+    };
+    let both = derived("value", &[with_copy("a b"), with_copy("a b")], &[]).unwrap().expectation;
+    assert_eq!(violations(&both, &with_copy("a"), &journal), "");
+
+    for (offset, text, is_usable) in
+        [(1, "a", false), (3, "a", true), (2, "x1 x2 x3", true), (2, "x1 x2", false)]
+    {
         let commit = json!({"topic": "in", "applied": true, "offset": offset});
         let journal = then(request("app", "OffsetCommit", commit));
-        assert_eq!(derived("value", &[output("a"), output("a")], &journal).is_ok(), is_usable);
+        assert_eq!(derived("value", &[output(text), output(text)], &journal).is_ok(), is_usable);
     }
 }

@@ -308,10 +308,12 @@ impl Activity {
             match (request.api.as_str(), group) {
                 ("Produce", _) => {
                     self.written.insert(id.0);
-                    if it.applied && !is_futile {
+                    if it.applied {
                         let pause = now.saturating_sub(self.last_write.replace(now).unwrap_or(now));
                         self.longest_pause = self.longest_pause.max(pause);
-                        self.last_progress = now;
+                        if !is_futile {
+                            self.last_progress = now;
+                        }
                     }
                 }
                 ("Fetch", _) if it.error.is_none() => {
