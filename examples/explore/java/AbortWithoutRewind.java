@@ -1,8 +1,12 @@
 import java.time.Duration;
+import java.util.HashMap;
 import java.util.List;
+import java.util.Map;
 import org.apache.kafka.clients.consumer.Consumer;
+import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.KafkaException;
+import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.errors.ProducerFencedException;
 
 /** A service that copies orders to invoices in transactions, and carries on after an abort. */
@@ -21,7 +25,9 @@ public final class AbortWithoutRewind {
                     for (var order : orders) {
                         producer.send(new ProducerRecord<>("invoices", order.key(), order.value()));
                     }
-                    producer.sendOffsetsToTransaction(orders.nextOffsets(), consumer.groupMetadata());
+                    var polledOnly = List.of(arguments).contains("--polled-offsets");
+                    var offsets = polledOnly ? orders.nextOffsets() : positions(consumer);
+                    producer.sendOffsetsToTransaction(offsets, consumer.groupMetadata());
                     producer.commitTransaction();
                 } catch (ProducerFencedException fenced) {
                     throw fenced;
@@ -35,6 +41,18 @@ public final class AbortWithoutRewind {
                 }
             }
         }
+    }
+
+    /**
+     * The positions in all assigned partitions. If a transaction's offsets omit a partition of an aborted one, the
+     * producer can repeat its TxnOffsetCommit without end.
+     */
+    private static Map<TopicPartition, OffsetAndMetadata> positions(Consumer<String, String> consumer) {
+        var positions = new HashMap<TopicPartition, OffsetAndMetadata>();
+        for (var partition : consumer.assignment()) {
+            positions.put(partition, new OffsetAndMetadata(consumer.position(partition)));
+        }
+        return positions;
     }
 
     private static void rewind(Consumer<String, String> consumer) {

@@ -2,6 +2,10 @@
 
 import { kafka, subscribe } from "./common.js";
 
+// KafkaJS chooses a new partition when it retries a record without a key, and then reuses a sequence
+// number. A fixed partition avoids that.
+const anyPartition = process.argv.includes("--any-partition");
+
 const producer = kafka.producer({
   transactionalId: "billing",
   idempotent: true,
@@ -15,7 +19,8 @@ await consumer.run({
   eachMessage: async ({ topic, partition, message: { key, value, offset } }) => {
     try {
       const transaction = await producer.transaction();
-      await transaction.send({ topic: "invoices", messages: [{ key, value }] });
+      const invoice = anyPartition ? { key, value } : { key, value, partition };
+      await transaction.send({ topic: "invoices", messages: [invoice] });
       const partitions = [{ partition, offset: `${BigInt(offset) + 1n}` }];
       await transaction.sendOffsets({
         consumerGroupId: "billing",
