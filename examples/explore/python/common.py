@@ -26,9 +26,10 @@ def subscribe(topic: str) -> Consumer:
 
 
 def is_record(message: Message) -> bool:
-    """False for an event, such as the end of a partition. Raises a fatal error."""
+    """False at the end of a partition. Raises any other error."""
     error = message.error()
-    if error and error.fatal():
+    # After some errors that are not fatal, such as a failed OffsetFetch, the client never fetches.
+    if error and error.code() != KafkaError._PARTITION_EOF:
         raise KafkaException(error)
     return error is None
 
