@@ -5,7 +5,7 @@ import { controlsView } from "./controls.js";
 import { find, h, render } from "./dom.js";
 import { openFile, openLocation } from "./files.js";
 import { applyTheme, headerView } from "./header.js";
-import { inspectorView } from "./inspector.js";
+import { inspectorView, syncInspector } from "./inspector.js";
 import { onKey } from "./keys.js";
 import { lessonView, syncLesson } from "./lesson.js";
 import { overlays, syncOverlays } from "./overlays.js";
@@ -13,7 +13,6 @@ import { paneView } from "./pane.js";
 import { playbackView, syncMarks } from "./playback.js";
 import { enqueue, runClock } from "./session.js";
 import { activePane, can, onUpdate, state, update } from "./state.js";
-import { syncTimeline } from "./timeline.js";
 import { call } from "./transport.js";
 import { button, icon } from "./widgets.js";
 
@@ -47,6 +46,7 @@ function draw() {
           state.inspector && "with-inspector",
           state.panes.length > 1 && "compared",
         ],
+        "data-panel": state.inspector,
         "aria-busy": state.commands > 0,
       },
       h(
@@ -69,7 +69,7 @@ function draw() {
     );
   syncOverlays();
   syncLesson();
-  syncTimeline();
+  syncInspector();
   syncMarks();
 }
 

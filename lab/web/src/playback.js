@@ -2,9 +2,10 @@
 
 /** @import { Mark } from "../api.js" */
 import { h, valueOf } from "./dom.js";
+import { VIEWS, openView, toggleView } from "./inspector.js";
 import { openMenu } from "./overlays.js";
 import { Poller } from "./poller.js";
-import { fork, inspect, seek, span, step, toEnd, togglePlay, viewOf } from "./session.js";
+import { fork, seek, span, step, toEnd, togglePlay, viewOf } from "./session.js";
 import { activePane, can, state, update } from "./state.js";
 import { selectEvent } from "./timeline.js";
 import { call } from "./transport.js";
@@ -34,7 +35,6 @@ export function playbackView() {
     checked: speed === state.speed,
     choose: () => update({ speed }),
   }));
-  const showsTable = state.inspector !== null && state.inspector !== "events";
   return h(
     "footer.playback",
     {},
@@ -77,18 +77,14 @@ export function playbackView() {
           kind: "quiet",
           title: "Copy the run up to here, and try something else (F)",
         }),
-      button("Events", () => inspect(state.inspector === "events" ? null : "events"), {
-        icon: "events",
-        kind: "quiet",
-        pressed: state.inspector === "events",
-        title: "Every event, with its cause and rule (E)",
-      }),
-      button("Internals", () => inspect(showsTable ? null : "messages"), {
-        icon: "table",
-        kind: "quiet",
-        pressed: showsTable,
-        title: "Messages, epoch cache, purgatory and fetch sessions (I)",
-      }),
+      VIEWS.map(({ tab, label, icon: name, hint }) =>
+        button(label, () => toggleView(tab), {
+          icon: name,
+          kind: "quiet",
+          pressed: openView() === tab,
+          title: hint,
+        }),
+      ),
     ),
   );
 }

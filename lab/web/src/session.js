@@ -2,7 +2,8 @@
 
 /** @import { Action, Change, Cursor, Open, RunId, Shown, View } from "../api.js" */
 /** @import { Pane } from "./state.js" */
-import { activePane, can, notify, state, update } from "./state.js";
+import { allowsPanel } from "./elements.js";
+import { activePane, can, notify, showsInternals, state, update } from "./state.js";
 import { SourceError, call } from "./transport.js";
 import { seconds } from "./widgets.js";
 
@@ -55,12 +56,11 @@ export function report(error) {
  * @returns {View}
  */
 export function viewOf(pane) {
-  const panels = state.inspector !== null && state.inspector !== "events";
   return {
     partition: state.partition,
     columns: pane?.columns,
     from_offset: pane?.fromOffset,
-    panels,
+    panels: showsInternals(),
   };
 }
 
@@ -383,6 +383,7 @@ export function selectPartition(name) {
 
 /** @param {typeof state.inspector} inspector */
 export function inspect(inspector) {
+  if (inspector && !allowsPanel(inspector)) return;
   update({ inspector });
   refresh();
 }

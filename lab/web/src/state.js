@@ -13,6 +13,7 @@
  * @property {boolean} [pinned] Whether it stays at its end instead of following the cursor.
  */
 
+/** @typedef {PanelId | "events" | "sequence" | "clients" | "overview"} Tab */
 /** @typedef {{label: string, hint?: string, checked?: boolean, choose: () => unknown}} MenuItem */
 /** @typedef {{title: string, items: MenuItem[], anchor: DOMRect, opener: Element | null}} Menu */
 /** @typedef {{title: string, kind?: string, body: () => Child, sync?: () => void}} Dialog */
@@ -43,7 +44,7 @@ const initial = {
   speed: 1,
   /** The open lesson. It is kept while the user experiments in a fork. `id` is null for a file. */
   lesson: /** @type {{id: string | null, run: RunId} | null} */ (null),
-  inspector: /** @type {PanelId | "events" | null} */ (null),
+  inspector: /** @type {Tab | null} */ (null),
   level: /** @type {Level} */ ("major"),
   acks: /** @type {Acks} */ ("all"),
   /** The text in the record value field. */
@@ -82,6 +83,11 @@ export function update(changes) {
 
 export function activePane() {
   return state.panes[state.active];
+}
+
+/** Whether the inspector shows one of `Frame.panels`. */
+export function showsInternals() {
+  return ["messages", "epochs", "purgatory", "sessions"].includes(state.inspector ?? "");
 }
 
 /** @param {keyof Hello["capabilities"]} capability */

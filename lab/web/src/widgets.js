@@ -45,6 +45,11 @@ const ICONS = {
   consumer: "M3 13l3-8h12l3 8v6H3zM3 13h5l1.5 2.5h5L16 13h5",
   quorum: "M12 3l8 3v6c0 4.5-3.5 7.5-8 9c-4.5-1.5-8-4.5-8-9V6z",
   up: "M12 20V5M6 11l6-6l6 6",
+  sequence: "M5 3v18M19 3v18M5 7l14 3M19 14L5 17",
+  clients: "M3 7h7M14 7h7M3 12h12M19 12h2M3 17h3M10 17h11",
+  overview: "M4 4h6.5v6.5H4zM13.5 4H20v6.5h-6.5zM4 13.5h6.5V20H4zM13.5 13.5H20V20h-6.5z",
+  present: "M3 4h18M5 4v11h14V4M12 15v3M8 21l4-3l4 3",
+  goal: "M5 21V4M5 4h13l-3 4.5l3 4.5H5",
 };
 
 /** @typedef {keyof typeof ICONS} IconName */
@@ -133,17 +138,18 @@ export function ring({ remaining_ms, total_ms }) {
 }
 
 /**
- * Paragraphs of plain text, in which only `backticks` have a meaning.
+ * Plain text, in which each line is a paragraph and only `backticks` have a meaning.
  * @param {string} text
+ * @param {string} [selector] The element of a paragraph. A button cannot contain a `p`.
  */
-export function prose(text) {
+export function prose(text, selector = "p") {
   /** @param {string} paragraph */
   const spans = (paragraph) =>
     paragraph.split(/`([^`\n]+)`/).map((part, index) => (index % 2 ? h("code", {}, part) : part));
   return text
     .trim()
-    .split(/\n\s*\n/)
-    .map((paragraph) => h("p", {}, spans(paragraph)));
+    .split(/\n\s*/)
+    .map((paragraph) => h(selector, {}, spans(paragraph)));
 }
 
 /** @param {number} us */

@@ -53,6 +53,16 @@ export class LabPage {
     await this.click("Pause");
   }
 
+  /** Opens a view of the inspector, which a lesson keeps in a menu. */
+  async inspect(name) {
+    if (await this.button("More").count()) await this.menu(this.button("More"), name);
+    else await this.click(name, this.page.getByRole("contentinfo"));
+  }
+
+  async openLesson(url, id, parameters = "") {
+    await this.goto(`${url}/#lesson=${id}${parameters}`);
+  }
+
   async menu(opener, item) {
     await opener.click();
     await this.page.getByRole("menu").getByText(item, { exact: true }).click();

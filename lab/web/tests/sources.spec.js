@@ -94,6 +94,7 @@ test("an offline file works without a network", async ({ lab, page, context }, i
     .last()
     .click();
   await expect(page.getByRole("region", { name: "Selected event" })).toContainText(/Cause.*Rule/s);
+  await page.getByRole("tab", { name: "Internals" }).click();
   await page.getByRole("tab", { name: "Epochs" }).click();
   await expect(page.getByRole("table")).toContainText("Start offset");
   await lab.click("Close the panel");

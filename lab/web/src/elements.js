@@ -1,0 +1,44 @@
+// What the lesson's current page hides, spotlights and allows. Outside a lesson, everything shows.
+
+/** @import { Tab } from "./state.js" */
+import { activePane } from "./state.js";
+
+/** The page that is being read. A finished lesson has none. */
+function currentPage() {
+  const lesson = activePane()?.shown.lesson;
+  return lesson && !lesson.done ? lesson.page : null;
+}
+
+/** @param {string | number} name An element, such as `isr`, or a node id. */
+export function isShown(name) {
+  return !currentPage()?.hidden?.includes(String(name));
+}
+
+/**
+ * Returns the class of something that belongs to any of these elements, or null if the page has no
+ * spotlight.
+ * @param {(string | number)[]} names
+ */
+export function emphasis(...names) {
+  const spotlight = currentPage()?.spotlight ?? [];
+  if (spotlight.length === 0) return null;
+  return names.some((name) => spotlight.includes(String(name))) ? "spotlit" : "dimmed";
+}
+
+export function isQuestion() {
+  return currentPage()?.kind === "question";
+}
+
+/**
+ * A panel could give a question's answer away, so only the one that the lesson opened is allowed.
+ * @param {Tab} tab
+ */
+export function allowsPanel(tab) {
+  return !isQuestion() || currentPage()?.panel === tab;
+}
+
+/** @param {string} action An action's name, such as `produce`. A challenge allows only some. */
+export function isAllowed(action) {
+  const challenge = currentPage() && activePane().shown.lesson?.challenge;
+  return challenge?.controls.includes(action) ?? true;
+}
