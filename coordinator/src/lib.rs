@@ -91,6 +91,7 @@ pub mod transactions;
 pub use compat::root::*;
 pub use record::{Record, RecordError};
 pub use shard::{
-    Caller, MigrationPolicy, Response, Session, Shard, ShardConfig, ShardOutput, Token, Topics,
-    Write, append_error, fail_response, reject_request, validate_request,
+    Caller, GroupView, MemberView, MigrationPolicy, Response, Session, Shard, ShardConfig,
+    ShardOutput, Token, Topics, Write, append_error, fail_response, reject_request,
+    validate_request,
 };

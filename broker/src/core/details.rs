@@ -1,5 +1,9 @@
 //! What a broker holds for one partition beyond its [`super::view`]: the epoch cache, producers,
-//! delayed requests, fetch sessions, committed offsets and records. The lab's panels show these.
+//! delayed requests, fetch sessions, committed offsets and records. The lab's panels show these,
+//! and the broker's groups.
+
+mod contents;
+mod groups;
 
 use controller::ConfigResource;
 use protocol::records::{BatchView, Batches, EndTransactionMarker, ReadBuffer};
@@ -7,6 +11,8 @@ use protocol::{Offset, TopicPartition, Uuid};
 use serde::{Deserialize, Serialize};
 use storage::AbortedTransaction;
 
+pub use self::contents::{RecordContents, read_contents};
+pub use self::groups::{CoordinatorView, GroupView, MemberView, ShardView};
 use super::Broker;
 use super::partition::Partition;
 use super::settings::broker_layers;

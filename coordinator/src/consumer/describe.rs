@@ -16,7 +16,7 @@ use super::member::{Member, partitions_of};
 use super::target;
 use crate::assignor::Partitions;
 use crate::group::Groups;
-use crate::shard::{Call, Context, Topics};
+use crate::shard::{Call, Context, MemberView, Topics};
 
 /// The first OffsetCommit version that supports member epochs.
 const MEMBER_EPOCHS: i16 = 9;
@@ -116,6 +116,18 @@ fn assignment(partitions: &Partitions, topics: &dyn Topics) -> Assignment {
 }
 
 impl ConsumerGroup {
+    /// The group epoch, and each member with the partitions that it holds.
+    pub(crate) fn epoch_and_members(&self, topics: &dyn Topics) -> (i32, Vec<MemberView>) {
+        let named = |(topic, partition): (Uuid, i32)| Some((topics.topic_name(topic)?, partition));
+        let members = self.members().iter().map(|(id, member)| MemberView {
+            id: id.to_string(),
+            client_id: member.client_id.clone(),
+            instance_id: member.instance_id.clone(),
+            assignment: Some(member.holds().filter_map(named).collect()),
+        });
+        (self.epoch, members.collect())
+    }
+
     /// Validates the member of an OffsetCommit with this `version`. An older epoch passes here and
     /// is validated by [`ConsumerGroup::check_commit_partition`].
     pub(crate) fn check_commit(

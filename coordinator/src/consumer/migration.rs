@@ -156,15 +156,19 @@ fn versioned(bytes: &Bytes) -> Option<(i16, Decoder)> {
     (version >= 0).then(|| (version, Decoder::new(rest).with_budget(DEFAULT_BUDGET_BYTES)))
 }
 
-/// Decodes a classic assignment, dropping unknown topics. Empty input is an empty assignment.
-fn read_assignment(bytes: &Bytes, topics: &dyn Topics) -> Result<Partitions, UpgradeError> {
+/// Decodes a classic assignment. Empty input is an empty assignment.
+pub(crate) fn decode_assignment(bytes: &Bytes) -> Option<ConsumerProtocolAssignment> {
     if bytes.is_empty() {
-        return Ok(Partitions::new());
+        return Some(ConsumerProtocolAssignment::default());
     }
-    let (version, mut decoder) = versioned(bytes).ok_or(UpgradeError::Malformed)?;
+    let (version, mut decoder) = versioned(bytes)?;
     let version = version.min(*ConsumerProtocolAssignment::VERSIONS.end());
-    let assignment = ConsumerProtocolAssignment::decode(&mut decoder, version)
-        .map_err(|_| UpgradeError::Malformed)?;
+    ConsumerProtocolAssignment::decode(&mut decoder, version).ok()
+}
+
+/// The partitions of a classic assignment, dropping unknown topics.
+fn read_assignment(bytes: &Bytes, topics: &dyn Topics) -> Result<Partitions, UpgradeError> {
+    let assignment = decode_assignment(bytes).ok_or(UpgradeError::Malformed)?;
     if assignment.user_data.is_some_and(|data| !data.is_empty()) {
         return Err(UpgradeError::CustomAssignor);
     }

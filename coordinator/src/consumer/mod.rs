@@ -65,6 +65,7 @@ pub(crate) use classic::{classic_heartbeat, join, leave, sync};
 pub(crate) use describe::describe;
 pub(crate) use group::ConsumerGroup;
 pub(crate) use heartbeat::{heartbeat, validate_heartbeat};
+pub(crate) use migration::decode_assignment;
 
 use crate::group::{Group, GroupKind, Groups};
 use crate::record::Record;

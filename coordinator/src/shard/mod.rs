@@ -12,6 +12,7 @@ mod sessions;
 mod timers;
 mod topics;
 mod validation;
+mod view;
 
 use std::time::Duration;
 
@@ -30,6 +31,7 @@ pub use sessions::Session;
 pub(crate) use timers::{TimerKey, Timers};
 pub use topics::Topics;
 pub use validation::validate_request;
+pub use view::{GroupView, MemberView};
 
 use crate::classic;
 use crate::consumer;

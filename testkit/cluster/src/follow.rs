@@ -6,8 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use broker::host::agent::{PARTITION, PartitionReport, PartitionRequest, TRACE, TraceBatch};
+use broker::core::details::{CoordinatorView, RecordContents};
+use broker::host::agent::{
+    CONTENTS, GROUPS, PARTITION, PartitionReport, PartitionRequest, TRACE, TraceBatch,
+};
 use parking_lot::Mutex;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use testkit_model::driver::LinkFault;
 use testkit_model::{Action, Engine, Error, Outcome, Snapshot};
 
@@ -66,7 +71,30 @@ impl SharedCluster {
         nodes: &[NodeId],
         request: &PartitionRequest,
     ) -> BTreeMap<NodeId, PartitionReport> {
-        let reports = self.agents.call_all(nodes, PARTITION, request, REPORT_TIMEOUT);
+        self.reports(nodes, PARTITION, request)
+    }
+
+    /// The requested records in the replicas of those `nodes` that respond.
+    pub fn contents(
+        &self,
+        nodes: &[NodeId],
+        request: &PartitionRequest,
+    ) -> BTreeMap<NodeId, Vec<RecordContents>> {
+        self.reports(nodes, CONTENTS, request)
+    }
+
+    /// The groups that each of `nodes` coordinates, if it responds.
+    pub fn groups(&self, nodes: &[NodeId]) -> BTreeMap<NodeId, CoordinatorView> {
+        self.reports(nodes, GROUPS, &())
+    }
+
+    fn reports<T: DeserializeOwned>(
+        &self,
+        nodes: &[NodeId],
+        name: &str,
+        request: &impl Serialize,
+    ) -> BTreeMap<NodeId, T> {
+        let reports = self.agents.call_all(nodes, name, request, REPORT_TIMEOUT);
         reports.into_iter().filter_map(|(node, report)| Some((node, report.ok()?))).collect()
     }
 

@@ -34,7 +34,7 @@ use self::link::{Connection, Handler, Link, MAX_BODY_BYTES, Request, decode, enc
 use self::trace::TraceQueue;
 pub use self::trace::{StreamedEvent, TRACE, TraceBatch};
 pub(super) use self::view::serve_view;
-pub use self::view::{PARTITION, PartitionReport, PartitionRequest};
+pub use self::view::{CONTENTS, GROUPS, PARTITION, PartitionReport, PartitionRequest};
 use crate::config::BrokerConfig;
 
 /// The configuration key of the supervisor's address.

@@ -14,7 +14,9 @@ use tokio::runtime::Handle;
 use super::{Agent, VIEW};
 use crate::config::BrokerConfig;
 use crate::core::Broker;
-use crate::core::details::{PartitionDetails, RecordView, read_records};
+use crate::core::details::{
+    CoordinatorView, MAX_RECORDS, PartitionDetails, RecordView, read_contents, read_records,
+};
 use crate::core::view::{LocalController, NodeView};
 
 /// How long to wait for a controller that is blocked on its disk, before using older metadata.
@@ -22,6 +24,10 @@ const IMAGE_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The request for a [`PartitionReport`]. Its argument is a [`PartitionRequest`].
 pub const PARTITION: &str = "partition";
+/// The request for a list of [`crate::core::details::RecordContents`], with a [`PartitionRequest`].
+pub const CONTENTS: &str = "contents";
+/// The request for a [`CoordinatorView`]. It has no argument.
+pub const GROUPS: &str = "groups";
 
 /// Selects a partition and a range of its records.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -53,7 +59,7 @@ struct Controller {
     image: Arc<Mutex<ClusterImage>>,
 }
 
-/// Responds to [`VIEW`] and [`PARTITION`] requests for a node with these roles.
+/// Responds to [`VIEW`], [`PARTITION`], [`CONTENTS`] and [`GROUPS`] for a node with these roles.
 pub(in crate::host) fn serve_view(
     agent: &Agent,
     config: &BrokerConfig,
@@ -69,6 +75,18 @@ pub(in crate::host) fn serve_view(
             records: read_records(&broker, &name, request.from, request.max_records),
         });
         Ok(report.unwrap_or_default())
+    });
+    let core = broker.clone();
+    agent.serve(CONTENTS, move |request: PartitionRequest| {
+        let name = TopicPartition::new(request.topic, request.partition);
+        let end = request.from.saturating_add(request.max_records.min(MAX_RECORDS) as i64);
+        let broker = core.as_ref().and_then(Weak::upgrade);
+        Ok(broker.map(|it| read_contents(&it, &name, request.from..end)).unwrap_or_default())
+    });
+    let core = broker.clone();
+    agent.serve(GROUPS, move |(): ()| {
+        let broker = core.as_ref().and_then(Weak::upgrade);
+        Ok(broker.as_deref().map(CoordinatorView::of).unwrap_or_default())
     });
     let controller = controller.map(|controller| Controller {
         handle: controller.handle(),

@@ -22,6 +22,7 @@ use replication::time::Instant;
 use security::acl::Access;
 
 use super::runtime::Runtime;
+use crate::core::details::ShardView;
 use crate::core::host::Host;
 use crate::core::internal_topics::GROUP_TOPIC;
 use crate::core::replica_manager::ReplicaManager;
@@ -153,6 +154,19 @@ impl GroupCoordinator {
         let read =
             |shard: &GroupShard| shard.machine.committed_offsets(&name.topic, name.partition);
         self.runtime.all().iter().filter_map(|handle| handle.read(read).ok()).flatten().collect()
+    }
+
+    /// The groups of each active shard.
+    pub(crate) fn shard_views(&self) -> Vec<ShardView> {
+        let topics = self.topics();
+        let views = self.runtime.all().into_iter().filter_map(|handle| {
+            Some(ShardView {
+                partition: handle.partition.id().topic_partition.partition,
+                leader_epoch: handle.initial_epoch.get(),
+                groups: handle.read(|shard| shard.machine.group_views(&topics).collect()).ok()?,
+            })
+        });
+        views.collect()
     }
 
     /// Handles a request whose groups are all stored in `partition`. ListGroups covers every group
