@@ -21,6 +21,8 @@ jobs:
         with:
           persist-credentials: false
       - uses: dtolnay/rust-toolchain@stable
+        with:
+          targets: wasm32-unknown-unknown
       - run: tools/release/archive
       - run: tools/release/test target/dist/*.tar.gz
       - uses: actions/upload-artifact@v4

@@ -10,21 +10,26 @@
 //! | `api`, `request`, `responses`, `error` | the JSON API |
 //! | `recording` | the bounded history of a run, from any source |
 //! | `frame` | cells, arrows, counters, panels and the explanation at one moment |
+//! | `overview`, `record` | all partitions and groups, and the contents of one record |
 //! | `timeline`, `rules`, `pace` | events with their causes, rule texts, and slow motion |
 //! | `actions` | where a button's action goes, and its text |
 //! | `sim` | simulated runs: act, fork, compare, share, export and lessons |
+//! | `course` | the simulator with a teacher's own files |
 //! | `live`, `archive` | a real cluster, and the data of an offline page |
 //! | `host` | the embedded page, with the simulator, a real cluster or a trace file as its source |
 
 mod actions;
 mod api;
 mod archive;
+mod course;
 mod error;
 mod frame;
 #[cfg(feature = "host")]
 pub mod host;
 mod live;
+mod overview;
 mod pace;
+mod record;
 mod recording;
 mod request;
 mod responses;
@@ -36,7 +41,9 @@ mod text;
 mod timeline;
 
 pub use api::Lab;
+pub use course::Course;
 pub use live::LiveCluster;
+pub use overview::journal_overview;
 pub use recording::Recording;
 
 /// The size limit of a request. It leaves room for the largest scenario file as a JSON string.

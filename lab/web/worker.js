@@ -8,28 +8,44 @@
  * @property {(length: number) => void} reserve
  * @property {() => number} buffer_address
  * @property {() => number} buffer_length
+ * @property {() => void} load_course
  * @property {() => void} handle
  */
 
-const url = new URL("lab.wasm", import.meta.url);
-
 /**
- * Streaming compilation would need the server to send the WebAssembly content type.
- * @returns {Promise<WebAssembly.Module>}
+ * @param {string} name
+ * @returns {Promise<Response>}
  */
-async function download() {
-  const response = await fetch(url);
-  if (!response.ok) throw new Error(`HTTP status ${response.status}`);
-  return WebAssembly.compile(await response.arrayBuffer());
+async function download(name) {
+  // A teacher may have published the site again since the last visit.
+  const response = await fetch(new URL(name, import.meta.url), { cache: "no-cache" });
+  if (!response.ok) throw new Error(`${name}: HTTP status ${response.status}`);
+  return response;
+}
+
+/** @returns {Promise<Simulator>} */
+async function instantiate() {
+  const [module, course] = await downloaded;
+  const { exports } = await WebAssembly.instantiate(module);
+  const simulator = /** @type {Simulator} */ (/** @type {unknown} */ (exports));
+  const error = exchange(simulator, "load_course", course);
+  if (error) throw new Error(error);
+  return simulator;
 }
 
 /**
- * @param {WebAssembly.Module} module
- * @returns {Promise<Simulator>}
+ * Calls an export that replaces the text in the buffer.
+ * @param {Simulator} simulator
+ * @param {"load_course" | "handle"} name
+ * @param {string} text
+ * @returns {string}
  */
-async function instantiate(module) {
-  const { exports } = await WebAssembly.instantiate(module);
-  return /** @type {Simulator} */ (/** @type {unknown} */ (exports));
+function exchange(simulator, name, text) {
+  const bytes = new TextEncoder().encode(text);
+  simulator.reserve(bytes.length);
+  buffer(simulator).set(bytes);
+  simulator[name]();
+  return new TextDecoder().decode(buffer(simulator));
 }
 
 /**
@@ -43,8 +59,12 @@ function buffer(simulator) {
   return new Uint8Array(simulator.memory.buffer, address, simulator.buffer_length());
 }
 
-const compiled = download();
-let instance = compiled.then(instantiate);
+const downloaded = Promise.all([
+  // Streaming compilation would need the server to send the WebAssembly content type.
+  download("lab.wasm").then(async (response) => WebAssembly.compile(await response.arrayBuffer())),
+  download("course.json").then((response) => response.text()),
+]);
+let instance = instantiate();
 
 /**
  * @param {string} request
@@ -56,19 +76,13 @@ async function call(request) {
   try {
     simulator = await instance;
   } catch (error) {
-    return {
-      failure: `The simulator could not be loaded from ${url} (${error}). Reload the page.`,
-    };
+    return { failure: `The simulator could not be loaded (${error}). Reload the page.` };
   }
   try {
-    const bytes = new TextEncoder().encode(request);
-    simulator.reserve(bytes.length);
-    buffer(simulator).set(bytes);
-    simulator.handle();
-    return { response: new TextDecoder().decode(buffer(simulator)) };
+    return { response: exchange(simulator, "handle", request) };
   } catch (error) {
     // A trap leaves the module's state inconsistent, so later requests get a new instance.
-    instance = compiled.then(instantiate);
+    instance = instantiate();
     const cause = new TextDecoder().decode(buffer(simulator)) || String(error);
     return { failure: `The simulator crashed and its runs are gone. Reload the page. (${cause})` };
   }

@@ -1,12 +1,14 @@
 //! `highwater lab`, `up --lab` and `trace --to html`, through the requests that the page sends.
 
+use std::net::TcpStream;
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::ensure;
 use serde_json::{Value, json};
 use testkit::metrics::{HttpResponse, http};
 
-use crate::support::process::{Process, highwater, text};
+use crate::support::process::{Process, highwater, stdout_of, text};
 use crate::support::topics::{connect_to_leader, produce};
 use crate::support::{BINARY, TIMEOUT, permit, retry};
 
@@ -100,6 +102,54 @@ fn lab_serves_its_page_a_file_and_a_teachers_lessons() {
         let output = highwater(&[&["lab", "--port", "0"], option, &[path]].concat());
         assert!(!output.status.success() && text(&output.stderr).contains("mine.yaml:6"));
     }
+}
+
+/// Writes a lesson and a stand-in for the built site, and returns `highwater lab` with both.
+fn teachers_command(dir: &Path) -> Command {
+    for file in ["built/lab.wasm", "built/index.html", "built/worker.js", "built/src/main.js"] {
+        std::fs::create_dir_all(dir.join(file).parent().unwrap()).unwrap();
+        std::fs::write(dir.join(file), file).unwrap();
+    }
+    std::fs::create_dir_all(dir.join("private")).unwrap();
+    std::fs::write(dir.join("private/mine.yaml"), SCENARIO).unwrap();
+    let mut command = Command::new(BINARY);
+    command.env("HIGHWATER_SITE", dir.join("built"));
+    command.args(["lab", "--lessons"]).arg(dir.join("private"));
+    command
+}
+
+#[test]
+fn a_static_site_has_the_teachers_lessons_and_replaces_only_an_earlier_site() {
+    let dir = tempfile::tempdir().unwrap();
+    let (out, other) = (dir.path().join("out"), dir.path().join("private"));
+    for _ in 0..2 {
+        stdout_of(teachers_command(dir.path()).arg("--site").arg(&out));
+    }
+    let read = |file| std::fs::read_to_string(out.join(file)).unwrap();
+    assert_eq!(read("src/main.js"), "built/src/main.js");
+    assert!(!read("course.json").contains("private"), "{}", read("course.json"));
+    let mut course = lab::Course::from_json(&read("course.json")).unwrap();
+    let opened = course.handle(r#"{"op": "open", "lesson": "custom-mine"}"#);
+    assert_eq!(serde_json::from_str::<Value>(&opened).unwrap()["run"]["title"], "Mine <b>");
+
+    let refused = teachers_command(dir.path()).arg("--site").arg(&other).output().unwrap();
+    assert!(text(&refused.stderr).contains("holds no earlier site"), "{refused:?}");
+    assert_eq!(std::fs::read_dir(other).unwrap().count(), 1);
+}
+
+#[test]
+fn a_class_gets_only_the_static_site_however_many_connect() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut command = teachers_command(dir.path());
+    let mut lab = Process::spawn(command.args(["--listen", "127.0.0.1", "--port", "0"]));
+    let page = Page::of(&mut lab);
+    let _others: Vec<_> = (0..100).map(|_| TcpStream::connect(&page.0).unwrap()).collect();
+    let index = http(&page.0, "GET / HTTP/1.1\r\nHost: teacher.example\r\n\r\n").unwrap();
+    assert_eq!(index.body, "built/index.html");
+    assert!(page.send("GET /course.json", "", "").body.contains("Mine <b>"));
+    assert_eq!(page.send("GET /../private/mine.yaml", "", "").status, 404);
+    assert_eq!(page.send("POST /api", "", "").status, 405);
+    lab.interrupt();
 }
 
 #[test]

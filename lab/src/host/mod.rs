@@ -1,8 +1,9 @@
-//! The lab in the `highwater` binary: the embedded page with one of three sources.
+//! The lab in the `highwater` binary: the page with one of four sources.
 //!
 //! | source | entry point | command |
 //! |---|---|---|
 //! | the simulator | [`simulator_site`] | `highwater lab` |
+//! | the simulator in the browser | [`StaticSite`] | `highwater lab --site`, `--listen` |
 //! | a real cluster | [`live_site`] | `highwater up --lab` |
 //! | a trace file | [`trace_page`] | `highwater trace --to html` |
 
@@ -12,12 +13,14 @@ mod live;
 mod node_states;
 mod offline;
 mod simulator;
+mod static_site;
 mod trace_file;
 
 use testkit::real::control::{Site, SiteApi};
 
 pub use live::live_site;
 pub use simulator::simulator_site;
+pub use static_site::StaticSite;
 pub use trace_file::trace_page;
 
 /// The page loads only its own files, and no other page may frame it.

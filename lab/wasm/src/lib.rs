@@ -11,13 +11,13 @@
 
 use std::cell::RefCell;
 
-use lab::Lab;
+use lab::Course;
 
 thread_local! {
     static BUFFER: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
-    static LAB: RefCell<Lab> = {
+    static COURSE: RefCell<Course> = {
         std::panic::set_hook(Box::new(|panic| BUFFER.set(panic.to_string().into_bytes())));
-        RefCell::new(Lab::new())
+        RefCell::default()
     };
 }
 
@@ -39,11 +39,22 @@ pub extern "C" fn buffer_length() -> usize {
     BUFFER.with_borrow(Vec::len)
 }
 
+/// Takes the site's `course.json` from the buffer, and leaves there the error, if there is one.
+#[unsafe(no_mangle)]
+pub extern "C" fn load_course() {
+    let text = BUFFER.take();
+    COURSE.with_borrow_mut(|course| match Course::from_json(&String::from_utf8_lossy(&text)) {
+        Ok(loaded) => *course = loaded,
+        Err(error) => BUFFER.set(format!("{error:#}").into_bytes()),
+    });
+}
+
 /// Replaces the request in the buffer with its response.
 #[unsafe(no_mangle)]
 pub extern "C" fn handle() {
     let request = BUFFER.take();
-    let response = LAB.with_borrow_mut(|lab| lab.handle(&String::from_utf8_lossy(&request)));
+    let response =
+        COURSE.with_borrow_mut(|course| course.handle(&String::from_utf8_lossy(&request)));
     BUFFER.set(response.into_bytes());
 }
 

@@ -72,7 +72,7 @@ impl ControlServer {
         if let Some(site) = site {
             router = site.router(token).fallback_service(router);
         }
-        Self::serve(listener, router, hosts)
+        Self::serve(listener, router, hosts, MAX_CONNECTIONS)
     }
 
     /// Serves `router` at `hosts`, or at any host if that is `None`.
@@ -80,6 +80,7 @@ impl ControlServer {
         listener: std::net::TcpListener,
         router: Router,
         hosts: Option<AllowedHosts>,
+        max_connections: usize,
     ) -> Result<Self> {
         let router = match hosts {
             Some(hosts) => router.layer(from_fn_with_state(hosts, require_allowed_host)),
@@ -90,7 +91,7 @@ impl ControlServer {
         runtime.spawn(broker::http_server::serve(
             listener,
             router,
-            MAX_CONNECTIONS,
+            max_connections,
             CONNECTION_TIMEOUT,
         ));
         Ok(Self { _runtime: runtime })

@@ -4,6 +4,7 @@
 //! page look like its own, so it relies on the server's check of the `Host` header.
 
 use std::borrow::Cow;
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use anyhow::Result;
@@ -13,10 +14,11 @@ use axum::http::header::{
     ALLOW, AUTHORIZATION, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HOST, HeaderName,
     ORIGIN, REFERRER_POLICY, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS,
 };
-use axum::http::{HeaderValue, Method, StatusCode};
+use axum::http::{HeaderValue, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
-use axum::routing::any;
+use axum::routing::{any, get};
 use broker::http_server::AllowedHosts;
+use bytes::Bytes;
 use tokio::sync::Mutex;
 
 use super::ControlToken;
@@ -24,7 +26,11 @@ use super::error::ApiError;
 use super::server::{ControlServer, json_response, read_body, require_json};
 
 const API_PATH: &str = "/api";
+const NO_FILE: &str = "there is no such file";
 const PATHS: [&str; 4] = ["/", "/index.html", "/src/{name}", API_PATH];
+
+/// Enough for a class that loads the page at once, with six connections for each browser.
+const MAX_CONNECTIONS: usize = 1024;
 
 /// Returns the media type and text of the file at a relative path, if the site has it.
 pub type SiteFiles = fn(&str) -> Option<(&'static str, Cow<'static, str>)>;
@@ -48,6 +54,40 @@ pub struct SiteServer {
     _server: ControlServer,
 }
 
+impl SiteServer {
+    /// Serves fixed files, each given as its relative path, media type and content. They are public
+    /// and there is no API, so any host name is accepted.
+    ///
+    /// # Errors
+    /// As [`Site::serve`].
+    pub fn for_files(
+        listener: std::net::TcpListener,
+        files: impl IntoIterator<Item = (String, &'static str, Vec<u8>)>,
+    ) -> Result<Self> {
+        let files = files.into_iter().map(|(path, media_type, content)| {
+            let headers = [(CONTENT_TYPE, media_type), (X_CONTENT_TYPE_OPTIONS, "nosniff")];
+            (path, (headers, Bytes::from(content)))
+        });
+        let files: Arc<HashMap<_, _>> = Arc::new(files.collect());
+        let route = get(async move |uri: Uri| {
+            files.get(file_path(&uri)).cloned().ok_or(ApiError::not_found(NO_FILE))
+        });
+        Self::start(listener, Router::new().fallback_service(route), None)
+    }
+
+    fn start(
+        listener: std::net::TcpListener,
+        router: Router,
+        hosts: Option<AllowedHosts>,
+    ) -> Result<Self> {
+        Ok(Self { _server: ControlServer::serve(listener, router, hosts, MAX_CONNECTIONS)? })
+    }
+}
+
+fn file_path(uri: &Uri) -> &str {
+    uri.path().strip_prefix('/').filter(|path| !path.is_empty()).unwrap_or("index.html")
+}
+
 impl Site {
     /// Serves only this site.
     ///
@@ -55,7 +95,7 @@ impl Site {
     /// The server's thread cannot be started, or the socket has failed.
     pub fn serve(self, listener: std::net::TcpListener) -> Result<SiteServer> {
         let hosts = Some(AllowedHosts::default());
-        Ok(SiteServer { _server: ControlServer::serve(listener, self.router(None), hosts)? })
+        SiteServer::start(listener, self.router(None), hosts)
     }
 
     /// The site's routes.
@@ -98,10 +138,9 @@ impl Routes {
         if let Some(refusal) = refusal {
             return Ok(refusal);
         }
-        let path = head.uri.path();
-        if path != API_PATH {
-            let file = (self.files)(if path == "/" { "index.html" } else { &path[1..] });
-            let (media_type, text) = file.ok_or(ApiError::not_found("there is no such file"))?;
+        if head.uri.path() != API_PATH {
+            let file = (self.files)(file_path(&head.uri));
+            let (media_type, text) = file.ok_or(ApiError::not_found(NO_FILE))?;
             return Ok(([(CONTENT_TYPE, media_type)], text).into_response());
         }
         let body = String::from_utf8(body?.into())
@@ -161,7 +200,7 @@ mod tests {
         let address = listener.local_addr().unwrap().to_string();
         let hosts = token.is_none().then(|| AllowedHosts::new(["kafka.example:9080".to_owned()]));
         let router = site().router(token.map(|token| token.parse().unwrap()));
-        let server = ControlServer::serve(listener, router, hosts).unwrap();
+        let server = SiteServer::start(listener, router, hosts).unwrap();
         move |line, headers, body| {
             let (_server, length) = (&server, body.len());
             let head = format!("{line} HTTP/1.1\r\n{headers}\r\nContent-Length: {length}");
