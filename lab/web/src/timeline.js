@@ -1,6 +1,6 @@
 // The list of events, and the cause and rule of the selected one.
 
-/** @import { EventDetail, EventView, Level } from "../api.js" */
+/** @import { EventDetail, EventPage, EventView, Level } from "../api.js" */
 import { h } from "./dom.js";
 import { ruleView } from "./overlays.js";
 import { report, seek, span, viewOf } from "./session.js";
@@ -29,9 +29,6 @@ let selected = null;
 
 /** The number of listed events at or before the cursor. */
 let reached = 0;
-
-/** The row to scroll to after the next draw. */
-let pendingRow = -1;
 
 /** The run, partition and level that the list was last loaded for. Empty while it is closed. */
 let listed = "";
@@ -112,31 +109,28 @@ export function syncTimeline() {
     listed = "";
     return;
   }
-  if (pendingRow >= 0) list.reveal(pendingRow);
-  pendingRow = -1;
   const { run, frame } = activePane().shown;
   const { level } = state;
   const subject = JSON.stringify([run.id, state.partition, level]);
-  list.sync([subject, listed, run.event_count, frame.at_us], async (from, count) => {
-    const page = await call("events", {
-      run: run.id,
-      view: viewOf(),
-      level,
-      at_us: frame.at_us,
-      from,
-      count,
-    });
-    // During playback the list follows the cursor, unless the user has scrolled away from it.
-    const follows = !state.playing || list.isVisible(reached - 1);
-    const chosen = page.events.some(
-      (event) => event.id === selected?.id && event.at_us === frame.at_us,
-    );
-    if (listed !== subject || (page.reached !== reached && follows && !chosen)) {
-      pendingRow = Math.max(0, page.reached - 1);
-      list.cursor = page.reached - 1;
-    }
-    listed = subject;
-    reached = page.reached;
-    return { total: page.total, from: page.from, items: page.events };
+  /** @type {(from: number, count: number) => Promise<EventPage & {items: EventView[]}>} */
+  const load = async (from, count) => {
+    const request = { run: run.id, view: viewOf(), level, at_us: frame.at_us, from, count };
+    const page = await call("events", request);
+    return { ...page, items: page.events };
+  };
+  list.sync([subject, listed, run.event_count, frame.at_us], load, {
+    follow(page) {
+      // During playback the list follows the cursor, unless the user has scrolled away from it.
+      const follows = !state.playing || list.isVisible(reached - 1);
+      const chosen = page.events.some(
+        (event) => event.id === selected?.id && event.at_us === frame.at_us,
+      );
+      const moves = listed !== subject || (page.reached !== reached && follows && !chosen);
+      return moves ? Math.max(0, page.reached - 1) : -1;
+    },
+    shown(page) {
+      listed = subject;
+      reached = page.reached;
+    },
   });
 }

@@ -20,6 +20,8 @@ export class VirtualList {
   #poller = new Poller(200);
   /** Whether the cursor has moved to a row that `moved` has not received yet. */
   #moving = false;
+  /** The row to scroll to once the loaded rows have been drawn, or -1. */
+  #pendingRow = -1;
 
   /**
    * @param {object} options
@@ -80,17 +82,34 @@ export class VirtualList {
 
   /**
    * Loads the visible rows, if they or `inputs` changed.
+   * @template {{total: number, from: number, items: T[]}} Page
    * @param {unknown[]} inputs
-   * @param {(from: number, count: number) => Promise<{total: number, from: number, items: T[]}>} load
+   * @param {(from: number, count: number) => Promise<Page>} load
+   * @param {object} [hooks]
+   * @param {(page: Page) => number} [hooks.follow] Returns the row to scroll to, or -1.
+   * @param {(page: Page) => void} [hooks.shown] Called when the page replaces the previous one.
    */
-  sync(inputs, load) {
+  sync(inputs, load, { follow, shown } = {}) {
     const element = this.#element;
     if (!element) return;
     const { rowHeight, moved } = this.options;
-    const from = Math.max(0, Math.floor(element.scrollTop / rowHeight / BLOCK - 0.5) * BLOCK);
+    if (this.#pendingRow >= 0) this.reveal(this.#pendingRow);
+    this.#pendingRow = -1;
+    const from = this.#firstRow(element.scrollTop);
     const count = Math.min(200, Math.ceil(element.clientHeight / rowHeight) + 2 * BLOCK);
     this.#poller.poll([...inputs, from, count], async () => {
-      ({ total: this.total, from: this.#from, items: this.#items } = await load(from, count));
+      let page = await load(from, count);
+      let row = follow?.(page) ?? -1;
+      // The rows must be there before the list scrolls to them. One that grows quickly would
+      // otherwise always have scrolled past those that it has loaded.
+      const next = row < 0 ? from : this.#firstRow(this.#scrollTopFor(element, row));
+      if (next !== from) {
+        page = await load(next, count);
+        row = follow?.(page) ?? -1;
+      }
+      ({ total: this.total, from: this.#from, items: this.#items } = page);
+      if (row >= 0) this.cursor = this.#pendingRow = row;
+      shown?.(page);
     });
     const item = this.#current();
     if (this.#moving && item) {
@@ -113,13 +132,25 @@ export class VirtualList {
   /** @param {number} index */
   reveal(index) {
     const element = this.#element;
+    if (element) element.scrollTop = this.#scrollTopFor(element, index);
+  }
+
+  /**
+   * The nearest scroll position at which a row is visible.
+   * @param {HTMLElement} element
+   * @param {number} index
+   */
+  #scrollTopFor({ scrollTop, clientHeight }, index) {
     const { rowHeight } = this.options;
-    if (element)
-      element.scrollTop = clamp(
-        element.scrollTop,
-        (index + 1) * rowHeight - element.clientHeight,
-        index * rowHeight,
-      );
+    return clamp(scrollTop, (index + 1) * rowHeight - clientHeight, index * rowHeight);
+  }
+
+  /**
+   * The first row to load for a scroll position.
+   * @param {number} scrollTop
+   */
+  #firstRow(scrollTop) {
+    return Math.max(0, Math.floor(scrollTop / this.options.rowHeight / BLOCK - 0.5) * BLOCK);
   }
 
   /** @param {KeyboardEvent} event */
