@@ -1,6 +1,6 @@
 //! Packs a recording's frames and events into the data of an offline page.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use base64::Engine;
@@ -8,9 +8,10 @@ use base64::engine::general_purpose::STANDARD;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::frame::{self, View};
+use crate::overview::PartitionRow;
 use crate::recording::{PartitionIndex, Recording};
 use crate::responses::{RunInfo, Source, hello};
 use crate::rules;
@@ -56,12 +57,14 @@ impl Recording {
             is_sampled.then_some("The trace is long, so stepping skips some events."),
         ];
         run.description = notes.into_iter().flatten().map(String::from).reduce(|a, b| a + " " + &b);
+        let overview = self.archive_overview(&partitions, is_sampled);
         let slot = |index| slots.get(&index).copied().unwrap_or(-2);
         json!({
             "version": 1,
             "hello": hello(Source::Trace),
             "run": run,
             "chunk_size": CHUNK_SIZE,
+            "overview": overview,
             "partitions": partitions.into_iter().map(|(_, json)| json).collect::<Vec<_>>(),
             "events": {
                 "at_us": self.events.iter().map(|it| it.at_us).collect::<Vec<_>>(),
@@ -74,11 +77,31 @@ impl Recording {
         .to_string()
     }
 
+    /// The rows of each partition: at its frames, and wherever the controller changes it.
+    fn archive_overview(&self, entries: &[(PartitionIndex, Value)], is_sampled: bool) -> Value {
+        let mut entries: Vec<&(PartitionIndex, Value)> = entries.iter().collect();
+        entries.sort_by_key(|(index, _)| &self.partitions[*index].name);
+        let changes = entries.iter().map(|(index, entry)| {
+            let frames = entry["at_us"].as_array().into_iter().flatten().filter_map(Value::as_u64);
+            let decisions = self.partitions[*index].decided.change_times_us();
+            let times: BTreeSet<u64> = frames.chain(decisions.map(|it| self.clamp(it))).collect();
+            let rows = times.into_iter().map(|at| (at, frame::partition_row(self, *index, at)));
+            let mut rows: Vec<(u64, Option<PartitionRow>)> = rows.collect();
+            rows.dedup_by(|later, earlier| later.1 == earlier.1);
+            rows
+        });
+        let rows = serde_json::to_vec(&changes.collect::<Vec<_>>()).expect("rows serialize");
+        let mut totals = self.partitions.iter().filter_map(|it| it.totals.last());
+        let is_partial = is_sampled || totals.any(|totals| totals.is_incomplete);
+        let note = "The trace is long, so offsets and lag can be older than the cursor.";
+        json!({ "rows": pack(&rows), "notes": Vec::from_iter(is_partial.then_some(note)) })
+    }
+
     /// Returns each partition's entry, and whether some moments have no frame.
     fn archive_partitions(
         &self,
         majors: &Majors,
-    ) -> (Vec<(PartitionIndex, serde_json::Value)>, bool) {
+    ) -> (Vec<(PartitionIndex, Value)>, bool) {
         let of = |partition| majors.get(&partition).map_or(&[][..], Vec::as_slice);
         let mut order: Vec<PartitionIndex> = (0..self.partitions.len()).collect();
         order.sort_by_key(|index| self.partitions[*index].is_internal());

@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use broker::core::details::RecordContents;
 use parking_lot::Mutex;
 use protocol::TopicPartition;
 use testkit::model::Action;
@@ -27,6 +28,11 @@ pub trait LiveCluster: Send {
 
     /// Reports what a page is showing, so that its details and record values can be recorded.
     fn focus(&mut self, partition: &TopicPartition, offsets: Range<i64>);
+
+    /// Returns the record at an offset in each running replica that has one. The default is none.
+    fn read_record(&mut self, _partition: &TopicPartition, _offset: i64) -> Vec<RecordContents> {
+        Vec::new()
+    }
 }
 
 pub(crate) struct Live {

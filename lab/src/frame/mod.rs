@@ -8,8 +8,10 @@
 //! | `replicas` | the rows of cells and ghosts |
 //! | `nodes` | nodes, the quorum and faults |
 //! | `arrows`, `decode`, `clients` | messages, their text, and the clients that exchange them |
+//! | `payload` | the records that a message carries |
 //! | `explain` | the sentence that says what is happening, and why |
 //! | `choices` | node menus and suggested actions |
+//! | `overview` | all partitions and groups, which the page requests separately |
 //! | `panels` | messages, epoch caches, purgatories and fetch sessions |
 
 mod arrows;
@@ -19,7 +21,9 @@ mod counters;
 mod decode;
 mod explain;
 mod nodes;
+mod overview;
 mod panels;
+mod payload;
 mod replicas;
 mod scene;
 mod types;
@@ -29,6 +33,7 @@ use crate::{rules, timeline};
 use scene::{Moment, Scene};
 use types::{Counters, Explanation, ViolationView};
 
+pub(crate) use overview::{overview, partition_row};
 pub(crate) use types::{Frame, PartitionSummary, Tone, View};
 
 /// Draws the frame at `at_us`, or at the nearest recorded moment. `can_act` adds the buttons.
@@ -78,15 +83,7 @@ pub(crate) fn summary(
 ) -> Option<PartitionSummary> {
     let scene = Scene::of(Moment::at(recording, at_us), index)?;
     let decided = scene.decided;
-    let (health, tone) = if decided.leader.is_none() {
-        ("no leader", Tone::Danger)
-    } else if scene.min_isr().is_some_and(|min| decided.isr.len() < min) {
-        ("below min ISR", Tone::Danger)
-    } else if decided.isr.len() < decided.replicas.len() {
-        ("under-replicated", Tone::Waiting)
-    } else {
-        ("healthy", Tone::Ok)
-    };
+    let (health, tone) = scene.health();
     Some(PartitionSummary {
         name: scene.history.name.to_string(),
         leader: decided.leader,

@@ -10,7 +10,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use anyhow::Result;
-use broker::core::details::MAX_RECORDS;
+use broker::core::details::{CoordinatorView, MAX_RECORDS, RecordContents};
 use broker::host::agent::{PartitionReport, PartitionRequest};
 use parking_lot::Mutex;
 use protocol::TopicPartition;
@@ -64,6 +64,11 @@ pub fn live_site(cluster: SharedCluster, violations: mpsc::Receiver<Violation>) 
     Ok(super::site(Box::new(move |request| lab.handle(request))))
 }
 
+fn running_brokers(snapshot: &Snapshot) -> Vec<NodeId> {
+    let brokers = snapshot.nodes.iter().filter(|it| it.broker && it.state == State::Running);
+    brokers.map(|node| node.id).collect()
+}
+
 fn unix_time_us() -> u64 {
     UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64
 }
@@ -101,6 +106,7 @@ struct Poll {
     /// The nodes that have changed state since the previous poll.
     changes: Vec<String>,
     reports: Vec<(TopicPartition, BTreeMap<NodeId, PartitionReport>)>,
+    coordinators: BTreeMap<NodeId, CoordinatorView>,
 }
 
 struct Follower {
@@ -145,8 +151,8 @@ impl Follower {
 
     fn poll(&self) -> Poll {
         let (at_us, snapshot) = (self.clock.now_us(), self.cluster.snapshot(false));
-        let brokers = snapshot.nodes.iter().filter(|it| it.broker && it.state == State::Running);
-        let brokers: Vec<NodeId> = brokers.map(|node| node.id).collect();
+        let brokers = running_brokers(&snapshot);
+        let coordinators = self.cluster.groups(&brokers);
         let mut focus = self.focus.lock().clone();
         // The last partition is kept, so that its records are known when the page returns.
         let shown = focus.iter().filter(|focus| focus.at.elapsed() < FOCUS_TIMEOUT).count();
@@ -162,7 +168,7 @@ impl Follower {
             (partition, self.cluster.partition(&brokers, &request))
         });
         let changes = self.node_states.lock().update(&snapshot);
-        Poll { at_us, reports: reports.collect(), snapshot, changes }
+        Poll { at_us, reports: reports.collect(), snapshot, changes, coordinators }
     }
 
     /// Records the events so far, and `poll` at its place among them.
@@ -206,6 +212,7 @@ impl Follower {
 impl Poll {
     fn record(self, recording: &mut Recording) {
         recording.snapshot(self.at_us, &self.snapshot);
+        recording.coordinators(self.at_us, &self.coordinators);
         self.changes.iter().for_each(|text| recording.note(self.at_us, text, false));
         for (partition, reports) in self.reports {
             for (node, report) in reports {
@@ -243,6 +250,14 @@ impl LiveCluster for Live {
         focus.retain(|other| other.partition != *partition);
         focus.insert(0, Focus { partition: partition.clone(), offsets, at: Instant::now() });
         focus.truncate(MAX_FOCUSED_PARTITIONS);
+    }
+
+    fn read_record(&mut self, partition: &TopicPartition, offset: i64) -> Vec<RecordContents> {
+        let (topic, partition) = (partition.topic.to_string(), partition.partition);
+        let request = PartitionRequest { topic, partition, from: offset, max_records: 1 };
+        let cluster = &self.follower.cluster;
+        let brokers = running_brokers(&cluster.snapshot(false));
+        cluster.contents(&brokers, &request).into_values().flatten().collect()
     }
 }
 

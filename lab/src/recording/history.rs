@@ -19,6 +19,11 @@ impl<T: Clone + Default + PartialEq> History<T> {
         self.versions.back().map(|(_, value)| value)
     }
 
+    /// When each value was set.
+    pub(crate) fn change_times_us(&self) -> impl Iterator<Item = u64> {
+        self.versions.iter().map(|(since, _)| *since)
+    }
+
     /// When the newest value was set.
     pub(super) fn last_change_us(&self) -> u64 {
         self.versions.back().map_or(0, |(since, _)| *since)

@@ -7,9 +7,11 @@
 //! | `slots` | gives each partition a position, and reuses those of deleted partitions |
 //! | `events` | applies trace events, which are enough to draw a frame |
 //! | `snapshots` | applies snapshots, node details and record values |
+//! | `groups` | consumer groups, from the reports of their coordinators |
 //! | `messages` | requests and responses, and the acknowledgements and positions that they imply |
 
 mod events;
+mod groups;
 mod history;
 pub(crate) mod messages;
 pub(crate) mod partition;
@@ -82,10 +84,11 @@ pub struct Recording {
     pub(crate) configs: BTreeMap<Arc<str>, History<TopicConfig>>,
     /// When each broker's session with the controller expires, if the source knows it.
     pub(crate) sessions: BTreeMap<i32, History<u64>>,
+    pub(crate) groups: groups::Groups,
     pub(crate) violations: Vec<Violation>,
     /// Whether the source reports messages itself. Otherwise they are derived from events.
     pub(crate) sees_messages: bool,
-    has_snapshots: bool,
+    pub(crate) has_snapshots: bool,
     /// Counts major events and messages, so that a source can stop at the next one.
     pub(crate) majors: u64,
     inputs: usize,
@@ -356,6 +359,7 @@ impl Recording {
     fn for_each_history(&mut self, visit: &mut dyn FnMut(&mut dyn Trim)) {
         visit(&mut self.cluster);
         visit(&mut self.faults);
+        self.groups.for_each_history(visit);
         self.configs.values_mut().for_each(|history| visit(history));
         self.sessions.values_mut().for_each(|history| visit(history));
         self.partitions.iter_mut().for_each(|partition| partition.for_each_history(visit));

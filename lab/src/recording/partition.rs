@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use broker::core::details::{PartitionDetails, RecordKind};
+use broker::core::details::{PartitionDetails, RecordContents, RecordKind};
 use protocol::TopicPartition;
 
 use super::history::{History, Trim};
@@ -102,6 +102,8 @@ pub(crate) struct Record {
     /// A hash of the whole value, to find duplicates.
     pub(crate) hash: u64,
     pub(crate) kind: RecordKind,
+    /// The whole record, if the source reads it when it is appended.
+    pub(crate) contents: Option<Box<RecordContents>>,
     pub(crate) producer_id: i64,
 }
 

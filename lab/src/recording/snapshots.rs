@@ -3,7 +3,7 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
-use broker::core::details::{PartitionDetails, RecordView};
+use broker::core::details::{PartitionDetails, RecordContents, RecordView};
 use protocol::TopicPartition;
 use testkit::model::snapshot::{Node, Partition, Replica, State};
 use testkit::model::{Role, Snapshot};
@@ -13,7 +13,7 @@ use super::replica::{Follower, ReplicaState};
 use super::{MAX_NODES, NodeState, Recording};
 use crate::text::shortened;
 
-const MAX_VALUE_CHARS: usize = 64;
+pub(super) const MAX_VALUE_CHARS: usize = 64;
 /// A countdown's end is derived from the time of each snapshot. A smaller shift is only jitter.
 const JITTER_US: u64 = 100_000;
 
@@ -96,6 +96,18 @@ impl Recording {
         }
     }
 
+    /// Adds the contents to records whose values are recorded.
+    pub(crate) fn contents(&mut self, partition: &TopicPartition, records: Vec<RecordContents>) {
+        let Some(index) = self.index_of(partition) else { return };
+        let history = &mut self.partitions[index];
+        for contents in records {
+            let key = (history.generation(), contents.offset, contents.epoch);
+            if let Some(record) = history.records.get_mut(&key) {
+                record.contents = Some(Box::new(contents));
+            }
+        }
+    }
+
     /// Records the values of records in any replica of a partition.
     pub fn records(&mut self, partition: &TopicPartition, records: &[RecordView]) {
         let Some(index) = self.index_of(partition) else { return };
@@ -109,6 +121,7 @@ impl Recording {
                 value: record.value.as_deref().map(|value| shortened(value, MAX_VALUE_CHARS)),
                 hash: hasher.finish(),
                 kind: record.kind,
+                contents: None,
                 producer_id: record.producer_id,
             };
             history.records.insert((generation, record.offset, record.epoch), stored);

@@ -16,7 +16,7 @@ use testkit::model::snapshot::LogDir;
 use testkit::sim::{MessageBody, RpcOutcome, SimMessage, SimProbe, Simulation};
 
 use super::wire::{Decoder, failed};
-use super::{MAX_RUN_US, micros};
+use super::{MAX_RUN_US, inspect, micros};
 use crate::recording::Recording;
 use crate::recording::messages::{Api, Message, Part};
 
@@ -139,6 +139,7 @@ impl Tap {
             || now_us >= self.snapshot_us + interval_us
         {
             recording.snapshot(now_us, &snapshot(simulation));
+            recording.coordinators(now_us, &inspect::coordinators(simulation));
             (self.has_changed, self.snapshot_us) = (false, now_us);
         }
         if after_action {
@@ -245,6 +246,8 @@ impl Tap {
                 });
                 self.recording.lock().records(&name, &records.collect::<Vec<_>>());
             }
+            let contents = inspect::appended(simulation, node, &name, from.get()..end.get());
+            self.recording.lock().contents(&name, contents);
         }
     }
 

@@ -1,6 +1,6 @@
 // Responds to the page's requests from the recording in an offline file.
 
-/** @import { Archive, ArchivedEvent, Chunk, Frame, Level, PartitionView, Request, Shown, View } from "../api.js" */
+/** @import { Archive, ArchivedEvent, ArchivedRow, Chunk, Frame, Level, PartitionView, Request, Shown, View } from "../api.js" */
 import { clamp } from "./widgets.js";
 
 /** The number of decompressed chunks to keep. */
@@ -23,6 +23,8 @@ class Reader {
   #chunks = new Map();
   /** The ids of the events that pass the last filter. */
   #filtered = { filter: "", ids: /** @type {number[]} */ ([]) };
+  /** @type {Promise<unknown[]> | undefined} */
+  #rows;
   /** The real time since playback reached the current frame. */
   #shownMs = 0;
 
@@ -64,6 +66,10 @@ class Reader {
           .filter(({ name }) => name.includes(query));
         return { total: found.length, from, partitions: found.slice(from, from + count) };
       }
+      case "overview":
+        return this.#overview(request.at_us ?? Infinity);
+      case "record":
+        return { contents: null, unavailable: "A trace has no record contents.", excerpt: null };
       case "rule":
         return (
           archive.rules[request.id] ??
@@ -131,6 +137,16 @@ class Reader {
         : countUpTo(ids.length, time, at_us - 1) - 1;
     if (index >= ids.length) return this.#show(run.end_us, view, "This is the end of the trace.");
     return this.#show(index < 0 ? run.start_us : time(index), view);
+  }
+
+  /** @param {number} at_us */
+  async #overview(at_us) {
+    const { rows, notes } = this.archive.overview;
+    const all = /** @type {ArchivedRow[][]} */ (await (this.#rows ??= inflate(rows)));
+    const partitions = all.flatMap(
+      (rows) => rows[countUpTo(rows.length, (index) => rows[index][0], at_us) - 1]?.[1] ?? [],
+    );
+    return { partitions, groups: null, notes };
   }
 
   /** @param {Request<"events">} request */
