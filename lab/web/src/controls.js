@@ -2,9 +2,10 @@
 
 /** @import { Acks, Action, NodeId, PartitionView } from "../api.js" */
 import { h, valueOf } from "./dom.js";
+import { isAllowed } from "./elements.js";
 import { openMenu } from "./overlays.js";
 import { act } from "./session.js";
-import { activePane, state, update } from "./state.js";
+import { activePane, can, state, update } from "./state.js";
 import { button, segmented } from "./widgets.js";
 
 /** @type {[Acks, string][]} */
@@ -51,6 +52,12 @@ export function consume() {
   if (partition) act([{ consume: { topic: partition.topic, partition: partition.index } }]);
 }
 
+/** Whether the user is in charge of the cluster: in free play, or in a challenge. */
+export function showsControls() {
+  const { lesson } = activePane().shown;
+  return can("act") && (!lesson || Boolean(lesson.challenge));
+}
+
 export function controlsView() {
   const { partition } = activePane().shown.frame;
   if (!partition) return null;
@@ -69,49 +76,58 @@ export function controlsView() {
   return h(
     "div.controls",
     { role: "group", "aria-label": "Actions" },
-    h(
-      "form.control-group",
-      { on: { submit } },
-      h("input.field.record-value", {
-        "aria-label": "Record value",
-        placeholder: `m${nextIndex(partition)}`,
-        value: state.value,
-        maxlength: 1000,
-        autocomplete: "off",
-        on: { input: (event) => update({ value: valueOf(event) }) },
-      }),
-      h("span.control-name", { "aria-hidden": true }, "acks"),
-      segmented("acks", ACKS, state.acks, (acks) => update({ acks })),
-      button("Produce", produce, { icon: "producer", title: "Produce one record (P)" }),
-      button("Consume", consume, { icon: "consumer", title: "Read the committed records (C)" }),
-    ),
-    h(
-      "div.control-group",
-      {},
-      button(
-        `Min ISR ${partition.min_isr ?? ""}`,
-        (event) => openMenu(event, "min.insync.replicas", minIsr),
-        { kind: "quiet", menu: true },
-      ),
+    isAllowed("produce") &&
       h(
-        "button.button.quiet",
-        {
-          type: "button",
-          role: "switch",
-          title: "unclean.leader.election.enable",
-          "aria-checked": partition.unclean_election,
-          on: {
-            click: () =>
-              configure({ "unclean.leader.election.enable": String(!partition.unclean_election) }),
-          },
-        },
-        h("span.switch"),
-        "Unclean election",
+        "form.control-group",
+        { on: { submit } },
+        h("input.field.record-value", {
+          "aria-label": "Record value",
+          placeholder: `m${nextIndex(partition)}`,
+          value: state.value,
+          maxlength: 1000,
+          autocomplete: "off",
+          on: { input: (event) => update({ value: valueOf(event) }) },
+        }),
+        h("span.control-name", { "aria-hidden": true }, "acks"),
+        segmented("acks", ACKS, state.acks, (acks) => update({ acks })),
+        button("Produce", produce, { icon: "producer", title: "Produce one record (P)" }),
       ),
-    ),
+    isAllowed("consume") &&
+      button("Consume", consume, { icon: "consumer", title: "Read the committed records (C)" }),
+    activePane().shown.lesson &&
+      isAllowed("heal") &&
+      button("Heal", () => act(["heal"]), { icon: "ok", title: "Repair the network" }),
+    isAllowed("set-config") &&
+      h(
+        "div.control-group",
+        {},
+        button(
+          `Min ISR ${partition.min_isr ?? ""}`,
+          (event) => openMenu(event, "min.insync.replicas", minIsr),
+          { kind: "quiet", menu: true },
+        ),
+        h(
+          "button.button.quiet",
+          {
+            type: "button",
+            role: "switch",
+            title: "unclean.leader.election.enable",
+            "aria-checked": partition.unclean_election,
+            on: {
+              click: () =>
+                configure({
+                  "unclean.leader.election.enable": String(!partition.unclean_election),
+                }),
+            },
+          },
+          h("span.switch"),
+          "Unclean election",
+        ),
+      ),
     state.panes.length > 1
       ? targets()
-      : h("p.control-hint", {}, "Click a broker or a link to break it"),
+      : !activePane().shown.lesson &&
+          h("p.control-hint", {}, "Click a broker or a link to break it"),
   );
 }
 

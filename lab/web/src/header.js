@@ -1,21 +1,14 @@
-// The top bar, and the dialogs that it opens: lessons, comparisons and help.
+// The top bar, and the dialogs that it opens: comparisons and help.
 
 /** @import { Acks } from "../api.js" */
-/** @import { Child } from "./dom.js" */
+import { togglePresenter } from "./address.js";
 import { h } from "./dom.js";
-import {
-  chooseFile,
-  clearLocation,
-  exportScenario,
-  fileInput,
-  newCluster,
-  openLesson,
-  share,
-} from "./files.js";
-import { isCompleted, resumeLesson } from "./lesson.js";
+import { chooseFile, clearLocation, exportScenario, newCluster, share } from "./files.js";
 import { closeDialog } from "./overlays.js";
+import { resumeLesson } from "./reading.js";
 import { compare, enqueue, vary } from "./session.js";
 import { activePane, can, preference, state, update } from "./state.js";
+import { showLessons, tile } from "./welcome.js";
 import { badge, button, icon } from "./widgets.js";
 
 const SOURCES = { simulator: "Simulator", live: "Live cluster", trace: "Recording" };
@@ -51,15 +44,17 @@ const GLOSSARY = [
 
 const KEYS = [
   ["Space", "Play or pause"],
-  ["← →", "Step back or forward"],
+  ["← →", "Step back or forward. In a lesson, turn the page, or step with Shift"],
+  ["PgUp PgDn", "Turn the page"],
+  ["A B C", "Choose a prediction"],
   ["Home End", "Go to the start or the end"],
   ["− +", "Change the speed"],
-  ["N", "Next action or lesson page"],
-  ["1 2 3", "Choose a prediction"],
+  ["N", "Next action or page"],
   ["P C", "Produce or consume"],
   ["F", "Fork"],
-  ["E I", "Events or internals"],
+  ["E S I", "Events, sequence or internals"],
   ["L", "Lessons"],
+  ["Z", "Presenter mode"],
   ["?", "This help"],
 ];
 
@@ -76,11 +71,44 @@ function toggleTheme() {
 }
 
 export function headerView() {
-  const { run, lesson } = activePane().shown;
+  const shown = state.welcome ? null : activePane().shown;
+  const isFree = shown !== null && !shown.lesson;
   return h(
     "header.header",
-    {},
+    { class: [shown && state.presenting && "hidden-label"] },
     h("h1.brand", {}, icon("logo"), h("span", {}, "Highwater ", h("span.muted", {}, "Lab"))),
+    isFree && runLabels(),
+    !(shown && state.presenting) &&
+      h(
+        "nav.tools",
+        { "aria-label": "Lab" },
+        shown &&
+          can("simulate") && [
+            button("Lessons", showLessons, { icon: "lessons", kind: "quiet secondary" }),
+            isFree && runTools(),
+            button("Share", share, {
+              icon: "share",
+              kind: "quiet optional",
+              title: "Get a link to this moment",
+            }),
+          ],
+        (shown || state.presenting) &&
+          button("Present", togglePresenter, {
+            icon: "present",
+            kind: isFree ? "quiet bare present" : "quiet optional present",
+            pressed: state.presenting,
+            title: "Presenter mode, with large type (Z)",
+          }),
+        button("Switch between light and dark", toggleTheme, { icon: "theme", kind: "quiet bare" }),
+        button("Help", showHelp, { icon: "help", kind: "quiet bare" }),
+      ),
+  );
+}
+
+/** What is running. A lesson omits this, because it could give an answer away. */
+function runLabels() {
+  const { run } = activePane().shown;
+  return [
     state.hello &&
       badge(SOURCES[state.hello.source], "plain", undefined, {
         title: run.seed === null ? null : `Seed ${run.seed}`,
@@ -88,90 +116,41 @@ export function headerView() {
     h(
       "p.run-title",
       { title: run.description },
-      !lesson && !can("follow") && run.title,
-      !lesson && !can("follow") && run.description && ` · ${run.description}`,
+      !can("follow") && run.title,
+      !can("follow") && run.description && ` · ${run.description}`,
     ),
     state.panes.length === 1 && run.bugs.map((bug) => badge(`Bug: ${bug}`, "danger", "danger")),
-    state.lesson &&
-      !lesson &&
-      button("Back to the lesson", resumeLesson, { icon: "reply", kind: "small" }),
-    h(
-      "nav.tools",
-      { "aria-label": "Lab" },
-      can("simulate") && [
-        button("Lessons", showLessons, { icon: "lessons", kind: "quiet" }),
-        button("Compare", showComparisons, { icon: "compare", kind: "quiet" }),
-        h("span.divider"),
-        button("New", newCluster, {
-          icon: "restart",
-          kind: "quiet optional",
-          title: "Start a new cluster",
-        }),
-        button("Open", chooseFile, {
-          icon: "open",
-          kind: "quiet optional",
-          title: "Open a scenario or lesson file",
-        }),
-        button("Export", exportScenario, {
-          icon: "export",
-          kind: "quiet optional",
-          title: "Save the run as a scenario file",
-        }),
-        button("Share", share, {
-          icon: "share",
-          kind: "quiet optional",
-          title: "Get a link to this moment",
-        }),
-        h("span.divider"),
-        fileInput(),
-      ],
-      button("Switch between light and dark", toggleTheme, { icon: "theme", kind: "quiet bare" }),
-      button("Help", showHelp, { icon: "help", kind: "quiet bare" }),
-    ),
-  );
-}
-
-/**
- * @param {{title: string, summary: string}} entry
- * @param {() => unknown} click
- * @param {Child} [mark]
- */
-function tile({ title, summary }, click, mark) {
-  return h(
-    "button.tile",
-    { type: "button", title: summary, on: { click } },
-    mark,
-    h("span.tile-text", {}, h("b", {}, title), h("span.tile-summary", {}, summary)),
-  );
-}
-
-export function showLessons() {
-  const body = () => [
-    h(
-      "div.tiles",
-      {},
-      state.hello?.lessons.map((lesson, index) => {
-        const done = isCompleted(lesson.id);
-        const mark = h(
-          "span.tile-number",
-          { class: [done && "done"] },
-          done ? [icon("check"), h("span.hidden-label", {}, "Completed")] : index + 1,
-        );
-        return tile(lesson, () => openLesson(lesson.id), mark);
-      }),
-    ),
-    h(
-      "div.dialog-actions",
-      {},
-      h(
-        "p.muted",
-        {},
-        "Each takes about five minutes. You predict what happens, and the cluster shows the answer.",
-      ),
-      button("Open your own lesson", chooseFile, { icon: "open" }),
-    ),
+    !state.presenting && resumeButton(),
   ];
-  update({ dialog: { title: "Lessons", kind: "wide", body } });
+}
+
+/** Returns from an experiment to the lesson that it was forked from. */
+export function resumeButton() {
+  return (
+    state.lesson && button("Back to the lesson", resumeLesson, { icon: "reply", kind: "small" })
+  );
+}
+
+function runTools() {
+  return [
+    button("Compare", showComparisons, { icon: "compare", kind: "quiet secondary" }),
+    h("span.divider"),
+    button("New", newCluster, {
+      icon: "restart",
+      kind: "quiet optional",
+      title: "Start a new cluster",
+    }),
+    button("Open", chooseFile, {
+      icon: "open",
+      kind: "quiet optional",
+      title: "Open a scenario or lesson file",
+    }),
+    button("Export", exportScenario, {
+      icon: "export",
+      kind: "quiet optional",
+      title: "Save the run as a scenario file",
+    }),
+  ];
 }
 
 function showComparisons() {

@@ -1,9 +1,10 @@
 // Starts the page, and draws it after every change of state.
 
 import { syncBoard } from "./board.js";
-import { controlsView } from "./controls.js";
+import { controlsView, showsControls } from "./controls.js";
 import { find, h, render } from "./dom.js";
-import { openFile, openLocation } from "./files.js";
+import { isShown } from "./elements.js";
+import { fileInput, openFile, openLocation } from "./files.js";
 import { applyTheme, headerView } from "./header.js";
 import { inspectorView, syncInspector } from "./inspector.js";
 import { onKey } from "./keys.js";
@@ -14,6 +15,7 @@ import { playbackView, syncMarks } from "./playback.js";
 import { enqueue, runClock } from "./session.js";
 import { activePane, can, onUpdate, state, update } from "./state.js";
 import { call } from "./transport.js";
+import { welcomeView } from "./welcome.js";
 import { button, icon } from "./widgets.js";
 
 const root = /** @type {HTMLElement} */ (find("#app"));
@@ -22,11 +24,8 @@ const root = /** @type {HTMLElement} */ (find("#app"));
 let announced = "";
 
 function draw() {
-  if (state.panes.length === 0) return render(root, [splash()]);
-  const { run, lesson, frame } = activePane().shown;
-  /** @param {string} text */
-  const timeless = (text) => text.replace(/[\d.]+ m?s\b/g, "");
-  if (timeless(frame.explanation.text) !== timeless(announced)) announced = frame.explanation.text;
+  document.documentElement.toggleAttribute("data-presenter", state.presenting);
+  if (!state.welcome && state.panes.length === 0) return render(root, [splash()]);
   render(root, [
     headerView(),
     state.disconnected &&
@@ -36,6 +35,29 @@ function draw() {
         icon("danger"),
         "The lab server does not respond. Check that highwater is still running. Retrying…",
       ),
+    state.welcome ? welcomeView() : runView(),
+    can("simulate") && fileInput(),
+    overlays(),
+  ]);
+  syncOverlays();
+  if (state.welcome) return;
+  root
+    .querySelectorAll(".pane")
+    .forEach((element, index) =>
+      syncBoard(/** @type {HTMLElement} */ (element), state.panes[index]),
+    );
+  syncLesson();
+  syncInspector();
+  syncMarks();
+}
+
+function runView() {
+  const { run, lesson, frame } = activePane().shown;
+  /** @param {string} text */
+  const timeless = (text) => text.replace(/[\d.]+ m?s\b/g, "");
+  const sentence = isShown("banner") ? frame.explanation.text : "";
+  if (timeless(sentence) !== timeless(announced)) announced = sentence;
+  return [
     run.ignored &&
       h("aside.ignored.waiting", { "aria-label": "Ignored keys", tabindex: 0 }, run.ignored),
     h(
@@ -53,24 +75,15 @@ function draw() {
         "div.stage",
         {},
         h("div.panes", {}, state.panes.map(paneView)),
-        can("act") && !lesson && controlsView(),
+        showsControls() && controlsView(),
       ),
       lesson && lessonView(lesson),
       inspectorView(),
       h("p.hidden-label", { "aria-live": "polite" }, announced),
     ),
-    playbackView(),
-    overlays(),
-  ]);
-  root
-    .querySelectorAll(".pane")
-    .forEach((element, index) =>
-      syncBoard(/** @type {HTMLElement} */ (element), state.panes[index]),
-    );
-  syncOverlays();
-  syncLesson();
-  syncInspector();
-  syncMarks();
+    // A presenter turns a lesson's pages with keys, and the picture gets the room.
+    !(state.presenting && lesson && !lesson.challenge) && playbackView(),
+  ];
 }
 
 function splash() {
@@ -89,8 +102,8 @@ function splash() {
 
 async function start() {
   update({ hello: await call("hello", {}) });
-  await openLocation();
-  addEventListener("hashchange", () => enqueue(openLocation));
+  await openLocation(location.hash);
+  addEventListener("hashchange", ({ newURL }) => enqueue(() => openLocation(new URL(newURL).hash)));
   runClock();
 }
 

@@ -1,11 +1,14 @@
 // The bar that moves through time: play, step, speed, the scrubber and the latest event.
 
 /** @import { Mark } from "../api.js" */
+import { togglePresenter } from "./address.js";
 import { h, valueOf } from "./dom.js";
+import { allowsPanel, isShown } from "./elements.js";
+import { resumeButton } from "./header.js";
 import { VIEWS, openView, toggleView } from "./inspector.js";
 import { openMenu } from "./overlays.js";
 import { Poller } from "./poller.js";
-import { fork, seek, span, step, toEnd, togglePlay, viewOf } from "./session.js";
+import { fork, inspect, seek, span, step, toEnd, togglePlay, viewOf } from "./session.js";
 import { activePane, can, state, update } from "./state.js";
 import { selectEvent } from "./timeline.js";
 import { call } from "./transport.js";
@@ -44,7 +47,7 @@ export function playbackView() {
       button("Step back", () => step(-1), {
         icon: "back",
         kind: "quiet bare",
-        title: "Step back (←)",
+        title: "Step back (Shift+←)",
       }),
       button(state.playing ? "Pause" : "Play", togglePlay, {
         icon: state.playing ? "pause" : "play",
@@ -54,7 +57,7 @@ export function playbackView() {
       button("Step forward", () => step(1), {
         icon: "forward",
         kind: "quiet bare",
-        title: "Step to the next event (→)",
+        title: "Step to the next event (Shift+→)",
       }),
       can("follow")
         ? button(state.following ? "Live" : "Go live", toEnd, {
@@ -71,22 +74,45 @@ export function playbackView() {
     h(
       "div.transport.wide-labels",
       {},
-      can("simulate") &&
-        button("Fork", fork, {
-          icon: "fork",
-          kind: "quiet",
-          title: "Copy the run up to here, and try something else (F)",
-        }),
-      VIEWS.map(({ tab, label, icon: name, hint }) =>
-        button(label, () => toggleView(tab), {
-          icon: name,
-          kind: "quiet",
-          pressed: openView() === tab,
-          title: hint,
-        }),
-      ),
+      activePane().shown.lesson ? lessonTools() : tools(),
+      state.presenting &&
+        !activePane().shown.lesson && [
+          resumeButton(),
+          button("Stop presenting", togglePresenter, { icon: "close", kind: "quiet bare" }),
+        ],
     ),
   );
+}
+
+const FORK_HINT = "Copy the run up to here, and try something else";
+
+function tools() {
+  return [
+    can("simulate") && button("Fork", fork, { icon: "fork", kind: "quiet", title: FORK_HINT }),
+    ...VIEWS.map(({ tab, label, icon: name, hint }) =>
+      button(label, () => toggleView(tab), {
+        icon: name,
+        kind: "quiet",
+        pressed: openView() === tab,
+        title: hint,
+      }),
+    ),
+  ];
+}
+
+/** A lesson keeps the same tools in a menu, where they do not distract a beginner. */
+function lessonTools() {
+  const items = VIEWS.filter(({ tab }) => allowsPanel(tab)).map(({ tab, label, hint }) => ({
+    label,
+    hint,
+    choose: () => inspect(tab),
+  }));
+  const { lesson } = activePane().shown;
+  const panel = lesson?.page.panel;
+  if (panel && items.length === 0)
+    items.push({ label: "Panel", hint: "The table for this page", choose: () => inspect(panel) });
+  if (!lesson?.challenge) items.unshift({ label: "Experiment", hint: FORK_HINT, choose: fork });
+  return button("More", (event) => openMenu(event, "More", items), { kind: "quiet", menu: true });
 }
 
 function scrubber() {
@@ -94,7 +120,10 @@ function scrubber() {
   const now = clamp(state.scrub_us ?? state.at_us, start, end);
   /** @param {number} time */
   const fraction = (time) => (end > start ? (time - start) / (end - start) : 1).toFixed(4);
-  const latest = activePane().shown.frame.recent.findLast((event) => event.at_us >= start);
+  // Events are commentary, like the banner, and could give a question's answer away.
+  const comments = isShown("banner") && allowsPanel("events");
+  const latest =
+    comments && activePane().shown.frame.recent.findLast((event) => event.at_us >= start);
   /** @param {KeyboardEvent} event */
   const keydown = (event) => {
     const direction = { ArrowLeft: -1, ArrowDown: -1, ArrowRight: 1, ArrowUp: 1 }[event.key];
@@ -128,7 +157,7 @@ function scrubber() {
         "div.marks",
         { "aria-hidden": true },
         marks
-          .filter((mark) => mark.at_us >= start && mark.at_us <= end)
+          .filter((mark) => comments && mark.at_us >= start && mark.at_us <= end)
           .map((mark) =>
             h("span.mark", {
               key: mark.id,

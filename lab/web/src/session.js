@@ -150,14 +150,37 @@ export async function open(...requests) {
   for (const request of requests)
     runs.push({ shown: await settle(await call("open", { ...request, view }), view) });
   const { lesson, run } = runs[0].shown;
-  arrange(runs, runs.length > 1);
+  const { choices = [], ...source } = { ...requests[0], page: undefined };
+  if (lesson) arrange([...(await previousVariant(runs[0].shown)), runs[0]]);
+  else arrange(runs, runs.length > 1);
   update({
+    welcome: false,
     partition: undefined,
-    lesson: lesson && { id: requests[0].lesson ?? null, run: run.id },
+    lesson: lesson && { source, run: run.id, choices, revealed: 0 },
     inspector: lesson ? null : state.inspector,
-    playing: can("act") && requests[0].link === undefined,
+    playing: lesson ? Boolean(lesson.challenge) : can("act") && source.link === undefined,
     following: can("follow"),
   });
+}
+
+/**
+ * Shows a page of the open lesson.
+ * @param {Shown} shown
+ */
+export async function showLesson(shown) {
+  shown = await settle(shown, viewOf(activePane()));
+  arrange([...(await previousVariant(shown)), { shown }]);
+}
+
+/**
+ * Returns a pane with the end of the lesson's previous variant, if there is one.
+ * @param {Shown} shown
+ */
+async function previousVariant({ lesson }) {
+  const run = lesson?.previous_run ?? null;
+  if (run === null || lesson?.challenge) return [];
+  const view = { columns: state.panes[0]?.columns };
+  return [{ shown: await call("frame", { run, view }), pinned: true }];
 }
 
 /** Plays for as long as the page is open. A hidden page makes no requests. */
@@ -272,7 +295,8 @@ export function act(actions, target) {
   enqueue(async () => {
     if (can("follow")) await moveTo(undefined);
     const chosen = target && !target.pinned ? target : activePane();
-    const resumes = can("follow") || chosen.shown.lesson !== null;
+    const { lesson } = chosen.shown;
+    const resumes = can("follow") || (lesson !== null && !lesson.challenge);
     if (!resumes && !state.playing && !explainedPause) {
       explainedPause = true;
       notify("Time is paused. Step forward or play to see the effect.", "info", {
@@ -366,7 +390,7 @@ export function vary(change) {
 export async function compare(id) {
   const { left, right } = await call("compare", { id });
   arrange([{ shown: await settle(left, {}) }, { shown: await settle(right, {}) }], true);
-  update({ partition: undefined, lesson: null, playing: true });
+  update({ welcome: false, partition: undefined, lesson: null, playing: true });
 }
 
 /** @param {Pane} pane The pane to keep. */

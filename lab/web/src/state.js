@@ -1,6 +1,6 @@
 // Everything that the page shows. Views read it, and whoever changes it calls `update`.
 
-/** @import { Acks, Hello, Level, PanelId, RunId, Shown, Tone } from "../api.js" */
+/** @import { Acks, Hello, Level, Open, PanelId, RunId, Shown, Tone } from "../api.js" */
 /** @import { Child } from "./dom.js" */
 
 /**
@@ -11,6 +11,19 @@
  * @property {number} [fromOffset] Set while the user looks at older offsets.
  * @property {string} [label] Its name in a comparison, if the run has no variant.
  * @property {boolean} [pinned] Whether it stays at its end instead of following the cursor.
+ */
+
+/**
+ * The reader's progress through the open lesson.
+ * @typedef {object} Reading
+ * @property {Open} source Opens the lesson again.
+ * @property {RunId} run
+ * @property {(number | null)[]} choices The prediction for each question, or null if it was skipped.
+ * @property {number} revealed The number of questions whose answer the reader has seen.
+ * @property {number} [entered] The page that the address and the inspector were last set for.
+ * @property {number} [reached] The last page whose moment the cursor reached.
+ * @property {Tab | null} [panel] The panel that the page opened, which the next page closes.
+ * @property {boolean} [showsHint]
  */
 
 /** @typedef {PanelId | "events" | "sequence" | "clients" | "overview"} Tab */
@@ -42,8 +55,11 @@ const initial = {
   /** Whether the cursor stays at the present of a live cluster. */
   following: false,
   speed: 1,
-  /** The open lesson. It is kept while the user experiments in a fork. `id` is null for a file. */
-  lesson: /** @type {{id: string | null, run: RunId} | null} */ (null),
+  /** The open lesson. It is kept while the user experiments in a fork. */
+  lesson: /** @type {Reading | null} */ (null),
+  /** Whether the first screen is shown instead of a run. */
+  welcome: false,
+  presenting: false,
   inspector: /** @type {Tab | null} */ (null),
   level: /** @type {Level} */ ("major"),
   acks: /** @type {Acks} */ ("all"),

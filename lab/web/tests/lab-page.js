@@ -37,9 +37,11 @@ export class LabPage {
     await this.page.waitForFunction(() => document.querySelector("main")?.ariaBusy === "false");
   }
 
+  /** Opens an address. From the first screen, it goes on to free play. */
   async goto(url) {
     await this.page.goto(url);
     await this.idle();
+    if (await this.button("Free play").count()) await this.click("Free play");
   }
 
   async click(name, scope) {
@@ -60,7 +62,20 @@ export class LabPage {
   }
 
   async openLesson(url, id, parameters = "") {
+    await this.page.goto("about:blank");
     await this.goto(`${url}/#lesson=${id}${parameters}`);
+  }
+
+  async reload() {
+    await this.page.reload();
+    await this.idle();
+  }
+
+  async press(...keys) {
+    for (const key of keys) {
+      await this.page.keyboard.press(key);
+      await this.idle();
+    }
   }
 
   async menu(opener, item) {
@@ -82,7 +97,7 @@ export class LabPage {
   /** Steps forward until the locator matches something. */
   async stepUntil(locator) {
     for (let steps = 0; steps < 120 && (await locator.count()) === 0; steps++) {
-      await this.page.keyboard.press("ArrowRight");
+      await this.page.keyboard.press("Shift+ArrowRight");
       await this.idle();
     }
     await expect(locator.first()).toBeVisible({ timeout: 5000 });
@@ -130,7 +145,10 @@ export class LabPage {
     }
   }
 
-  /** Completes the open lesson, calling `visit` on each page. It rotates through the choices. */
+  /**
+   * Reads the open lesson to its end or its challenge, calling `visit` on each page. It rotates
+   * through the choices.
+   */
   async completeLesson(visit = () => {}) {
     const score = { asked: 0, right: 0 };
     let predicted;
@@ -148,6 +166,7 @@ export class LabPage {
         score.right += Number(correct);
       }
       await visit(kind);
+      if (kind === "challenge") return score;
       await this.button(kind === "question" ? "Run and reveal" : "Continue", this.lesson).click();
     }
     await expect(this.lesson).toContainText(`You predicted ${score.right} of ${score.asked}`);
@@ -157,7 +176,11 @@ export class LabPage {
   /** Checks that neither the page nor a board scrolls, and that the bars fit in the window. */
   async expectToFit() {
     const overflowing = () =>
-      [...document.querySelectorAll("html, .header, .playback, .stage, .board-scroll")]
+      [
+        ...document.querySelectorAll(
+          "html, .tools, .playback, .stage, .board-scroll, .lesson, .lesson-body",
+        ),
+      ]
         .filter(
           (element) =>
             element.scrollHeight > element.clientHeight + 2 ||

@@ -1,4 +1,4 @@
-// Completes every built-in lesson.
+// Completes every built-in lesson, and opens every challenge.
 
 import { readFileSync, readdirSync } from "node:fs";
 import { join } from "node:path";
@@ -15,15 +15,16 @@ for (const [index, file] of FILES.entries()) {
     await lab.goto(simulator);
     await lab.click("Lessons");
     const tiles = lab.dialog.locator(".tile");
-    await expect(tiles).toHaveCount(12);
+    await expect(tiles).toHaveCount(FILES.length);
     await tiles.nth(index).click();
 
     const { asked } = await lab.completeLesson(() => lab.expectToFit());
-    expect(asked).toBe(
-      readFileSync(join(DIRECTORY, file), "utf8").match(/^\s+(- )?predict:/gm).length,
-    );
+    const text = readFileSync(join(DIRECTORY, file), "utf8");
+    expect(asked).toBe(text.match(/^\s+(- )?predict:/gm)?.length ?? 0);
     await lab.click("Lessons");
-    await expect(tiles.nth(index)).toContainText("Completed");
+    // Reading a challenge does not complete it.
+    const completed = tiles.nth(index).filter({ hasText: "Completed" });
+    await expect(completed).toHaveCount(/^\s+(- )?challenge:/m.test(text) ? 0 : 1);
   });
 }
 
@@ -46,7 +47,8 @@ test("an earlier page can be read again, but its prediction stays", async ({
   await expect(lab.clock).toHaveText(time);
   await page.keyboard.press("2");
   await expect(choices.first()).toHaveAttribute("aria-pressed", "true");
-  await lab.click("Continue");
+  await lab.click("Run and reveal");
+  await lab.lessonPage();
   await expect(lab.lesson).toHaveText(revealed);
 });
 
@@ -62,6 +64,6 @@ test("a student can experiment in the middle of a lesson, and return to it", asy
   await lab.fault(1, "Crash");
   await expect(lab.broker(1)).toContainText("Down");
   await lab.click("Back to the lesson");
-  await expect(lab.broker(1)).toContainText("leader");
+  await expect(lab.broker(1)).not.toContainText("Down");
   await expect(lab.lesson).toHaveText(text);
 });

@@ -127,6 +127,9 @@ test("a bad link is reported, and the default cluster runs", async ({ lab, page,
     [link.slice(0, -12), /link/],
     [`${simulator}/#run=%%%`, /link/],
     [`${simulator}/#lesson=missing`, /missing/],
+    [`${simulator}/#lesson=isr&page=first`, /page is not a number/],
+    [`${simulator}/#lesson=isr&page=999`, /page/],
+    [`${simulator}/#lesson=isr&page=2&choices=a`, /choices/],
     [`${simulator}/#ru`, /copied completely/],
   ]) {
     await page.goto("about:blank");
