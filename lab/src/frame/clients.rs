@@ -68,11 +68,7 @@ impl Scene<'_> {
             }
         };
         let kind = if client.is_consumer { "consumer" } else { "producer" };
-        let label = match (client.is_own() || client.name.is_empty(), client.reads_committed) {
-            (true, true) => "Consumer (read_committed)".to_owned(),
-            (true, false) => capitalized(kind),
-            (false, _) => client.name.to_string(),
-        };
+        let label = label_of(client);
         let (node, position, read_committed) = (state.node, state.position, client.reads_committed);
         ClientView {
             id,
@@ -104,6 +100,14 @@ impl Scene<'_> {
             tone: Tone::Info,
             parked: None,
         })
+    }
+}
+
+pub(super) fn label_of(client: &Client) -> String {
+    match (client.is_own() || client.name.is_empty(), client.reads_committed) {
+        (true, true) => "Consumer (read_committed)".to_owned(),
+        (true, false) => if client.is_consumer { "Consumer" } else { "Producer" }.to_owned(),
+        (false, _) => client.name.to_string(),
     }
 }
 
