@@ -16,7 +16,7 @@ use crate::responses::{Busy, Shown, Source, hello};
 use crate::sim::{self, Runs};
 use crate::text::shortened;
 use crate::timeline::{self, Filter};
-use crate::{pace, rules};
+use crate::{pace, record, rules};
 
 /// How far a simulator runs to find the next meaningful event.
 const STEP_HORIZON_US: u64 = 30_000_000;
@@ -108,8 +108,21 @@ impl Lab {
             (Op::Frame, _) => to_json(&self.seek(request.run()?, request.at_us(), view)?),
             (Op::Play, _) => to_json(&self.play(request)?),
             (Op::Step, _) => to_json(&self.step(request)?),
-            (Op::Events | Op::Event | Op::Marks | Op::Partitions, _) => {
+            (Op::Events | Op::Event | Op::Sequence | Op::Marks | Op::Partitions, _) => {
                 list(&self.recording(request.run()?)?.lock(), request)
+            }
+            (Op::Overview, _) => {
+                let (recording, at_us) = (self.recording(request.run()?)?, request.at_us());
+                let overview = frame::overview(&recording.lock(), at_us.unwrap_or(u64::MAX));
+                to_json(&overview)
+            }
+            (Op::Record, _) => {
+                let recording = self.recording(request.run()?)?;
+                let cluster: Option<&mut dyn LiveCluster> = match &mut self.backend {
+                    Backend::Simulator(_) => None,
+                    Backend::Live(live) => Some(live.cluster.as_mut()),
+                };
+                to_json(&record::find(&recording, cluster, request)?)
             }
             (_, Backend::Simulator(_)) => self.simulate(request),
             (Op::Close, Backend::Live(_)) => to_json(&json!({})),
@@ -138,12 +151,13 @@ impl Lab {
             Op::Vary => runs.vary(cursor()?, required(request.change.as_ref(), "change")?)?,
             Op::Answer => runs.answer(cursor()?, required(request.choice, "choice")?)?,
             Op::Continue => runs.turn_page(cursor()?)?,
+            Op::Restart => runs.restart(request.run()?)?,
             Op::Compare => {
                 let [left, right] = runs.compare(request.text_id()?)?;
                 let (left, right) = (runs.show(left, 0, view)?, runs.show(right, 0, view)?);
                 return to_json(&json!({ "left": left, "right": right }));
             }
-            Op::Share => return to_json(&json!({ "link": runs.share(cursor()?)? })),
+            Op::Share => return to_json(&json!({ "link": runs.share(cursor()?, request.page)? })),
             Op::Export => {
                 let (file_name, text) = runs.export(cursor()?)?;
                 return to_json(&json!({ "file_name": file_name, "text": text }));
@@ -229,7 +243,9 @@ impl Lab {
         self.extend(run, horizon_us, &|recording| next(recording).is_some())?;
         let found = next(&recording.lock());
         let mut shown = self.show(run, found.unwrap_or(u64::MAX), &request.view)?;
-        if found.is_none() && shown.lesson.as_ref().is_none_or(|lesson| lesson.done) {
+        if found.is_none()
+            && shown.lesson.as_ref().is_none_or(|it| it.done || it.challenge.is_some())
+        {
             shown.notice = Some(match self.source() {
                 Source::Simulator if shown.run.open_ended => {
                     "Nothing happens: the cluster is idle. Produce a record or break something."
@@ -277,6 +293,7 @@ fn list(recording: &Recording, request: &Request) -> Result<String> {
             let rule = event.rule.as_deref().and_then(rules::find);
             to_json(&json!({ "event": event, "rule": rule, "caused_by": caused_by }))
         }
+        Op::Sequence => to_json(&frame::sequence::draw(recording, partition, at_us)),
         Op::Marks => to_json(&json!({ "marks": timeline::marks(recording, partition) })),
         _ => {
             let query = request.query.as_deref().unwrap_or("").trim().to_lowercase();

@@ -30,10 +30,14 @@ pub(crate) enum Op {
     Events,
     Event,
     Marks,
+    Sequence,
     Partitions,
+    Overview,
+    Record,
     Rule,
     Answer,
     Continue,
+    Restart,
     Digest,
 }
 
@@ -76,7 +80,12 @@ pub(crate) struct Request {
     pub(crate) from: Option<usize>,
     pub(crate) count: Option<usize>,
     pub(crate) query: Option<String>,
+    pub(crate) offset: Option<i64>,
+    pub(crate) epoch: Option<i32>,
     pub(crate) choice: Option<usize>,
+    pub(crate) page: Option<usize>,
+    #[serde(default)]
+    pub(crate) choices: Vec<Option<usize>>,
 }
 
 pub(crate) fn required<T>(value: Option<T>, name: &str) -> Result<T> {

@@ -53,8 +53,12 @@ export interface Operations {
   vary: { request: Cursor & { change: Change }; response: Shown };
   /** Opens both runs of an entry in `Hello.comparisons`, at their start. */
   compare: { request: { id: string; view?: View }; response: { left: Shown; right: Shown } };
-  /** Returns a URL-safe string for `open`, which restores the run and the cursor. */
-  share: { request: Cursor; response: { link: string } };
+  /**
+   * Returns a URL-safe string for `open`, which restores the run and the cursor. In a lesson it has
+   * the whole file and `page` (default: the current one), and in a challenge also the user's actions
+   * up to the cursor. It never has answers.
+   */
+  share: { request: Cursor & { page?: number }; response: { link: string } };
   /** Returns the run up to the cursor as a scenario file that passes `highwater scenario run`. */
   export: { request: Cursor; response: { file_name: string; text: string } };
   /**
@@ -74,6 +78,8 @@ export interface Operations {
   };
   /** Returns one event with its rule, and the event that led to it. */
   event: { request: { run: RunId; id: number }; response: EventDetail };
+  /** Returns the sequence diagram around the cursor. An offline file has none. */
+  sequence: { request: Cursor; response: Sequence };
   /** Returns up to 200 notable events, for the scrubber. */
   marks: { request: { run: RunId; view?: View }; response: { marks: Mark[] } };
   /** Returns up to `count` (at most 200) partitions whose name contains `query`. */
@@ -81,6 +87,10 @@ export interface Operations {
     request: { run: RunId; at_us?: number; query?: string; from?: number; count?: number };
     response: { total: number; from: number; partitions: PartitionSummary[] };
   };
+  /** Returns all partitions and groups at a time, or at the newest one if `at_us` is omitted. */
+  overview: { request: { run: RunId; at_us?: number }; response: Overview };
+  /** Returns the contents of a `Cell` of the viewed partition, which its offset and epoch identify. */
+  record: { request: Cursor & { offset: number; epoch: number | null }; response: RecordDetail };
   /** Returns a rule or invariant, such as `H03` or `INV-I2`. */
   rule: { request: { id: string }; response: Rule };
   /** Answers the lesson's current question. Call `continue` to run the steps and reveal. */
@@ -90,6 +100,8 @@ export interface Operations {
    * `LessonView.ready` is set. If the lesson's next variant starts, the run id changes.
    */
   continue: { request: Cursor; response: Shown };
+  /** Starts a challenge again, as a new run. */
+  restart: { request: Cursor; response: Shown };
   /** Runs a random fault plan and returns a digest of its trace, to compare builds. */
   digest: { request: { seed: number }; response: { events: number; digest: string } };
 }
@@ -140,6 +152,10 @@ export interface Open {
   /** The file's name, for messages. */
   name?: string;
   seed?: number;
+  /** The page of a lesson, from 1. The one after the last is the summary. It overrides a link's. */
+  page?: number;
+  /** One entry for each question, in order. Null skips it, and those after `page` are ignored. */
+  choices?: (number | null)[];
 }
 
 export type Change = { acks: Acks } | { bug: string; on: boolean };
@@ -173,7 +189,9 @@ export interface Hello {
     /** Time passes by itself: poll `frame` without `at_us`. */
     follow: boolean;
   };
-  lessons: { id: string; title: string; summary: string }[];
+  lessons: { id: string; title: string; summary: string; kind: "lesson" | "challenge" }[];
+  /** `open` without arguments opens a file that the user named. */
+  opens_file?: boolean;
   comparisons: { id: string; title: string; summary: string }[];
   bugs: { name: string; origin: string; summary: string }[];
   limits: Limits;
@@ -233,15 +251,36 @@ export interface LessonView {
   ready: boolean;
   /** The choice that was sent to `answer`. */
   chosen: number | null;
+  /** The choice for each question so far, as `open` takes them. */
+  choices: (number | null)[];
   /** Whether the lesson is over. `page` is then its last page. */
   done: boolean;
   score: { right: number; asked: number };
   /** The run of the previous variant, to show side by side. */
   previous_run: RunId | null;
+  /** Set on a challenge's page, also once the lesson is done. */
+  challenge: Challenge | null;
+}
+
+/**
+ * Time runs freely in a challenge, and `act` stays in it, also when it forks. `fork` and `vary` leave
+ * it, and `continue` ends it.
+ */
+export interface Challenge {
+  goal: string;
+  hint: string | null;
+  /** The names of the actions that `act` accepts. A frame's own buttons are filtered already. */
+  controls: string[];
+  /** Whether the condition has held at or before the cursor. */
+  solved: boolean;
+  /** Null until it is solved. */
+  success: string | null;
+  /** The page's moment. An action at an earlier cursor starts here. */
+  start_us: number;
 }
 
 export interface LessonPage {
-  kind: "narration" | "question" | "reveal";
+  kind: "narration" | "question" | "reveal" | "challenge";
   /** Counted from 1, up to `count`. */
   number: number;
   count: number;
@@ -249,12 +288,16 @@ export interface LessonPage {
   restarted: boolean;
   /** The steps that ran since the previous page. */
   steps: string[];
-  /** Paragraphs are separated by blank lines. */
+  /** Blank lines separate paragraphs, here and in definitions, feedback and a `Challenge`. */
   text: string;
   terms: { term: string; definition: string }[];
   choices: string[];
   /** The panel that the text refers to. */
-  panel: PanelId | null;
+  panel: PanelId | "sequence" | "clients" | "overview" | null;
+  /** The elements (docs/learning/teaching.md) and node ids to leave out. Never `all`. */
+  hidden: string[];
+  /** Those to draw attention to. None of them is hidden. */
+  spotlight: string[];
   reveal: {
     chosen: number | null;
     answer: number;
@@ -452,6 +495,19 @@ export interface Arrow {
   tone: Tone;
   /** The decoded message. */
   fields: [name: string, value: string][];
+  /** The first few of the partition's records in a produce request or a fetch response. */
+  records: ArrowRecord[];
+  record_count: number;
+}
+
+/** A record in a message. In a produce request, it has no offset or epoch yet. */
+export interface ArrowRecord {
+  offset: number | null;
+  /** As in `Cell`. */
+  value: string | null;
+  epoch: number | null;
+  /** Set if the record is a transaction marker. */
+  marker: "commit" | "abort" | null;
 }
 
 /** A network or client fault. Process and disk faults are in `NodeView`. */
@@ -480,6 +536,56 @@ export interface Panel {
   /** Shown if there are no rows. */
   empty: string;
 }
+
+// The sequence diagram
+
+export interface Sequence {
+  /** The cursor. */
+  at_us: number;
+  /** From left to right: the replicas, and whoever else has a row. */
+  lifelines: Lifeline[];
+  /** In order of time: at most 80 up to the cursor, and 20 after it. Idle fetches are left out. */
+  rows: SequenceRow[];
+  /** Whether the run goes back further than the rows. */
+  earlier: boolean;
+  /** Whether the messages are derived from responses, so that lost ones are missing. */
+  derived: boolean;
+}
+
+export interface Lifeline {
+  /** Dedicated controllers share the lifeline `controller`. */
+  id: Endpoint;
+  label: string;
+  /** The lesson element that hides it. */
+  element: string;
+  replica: boolean;
+  /** Whether it leads the partition at the cursor. */
+  leader: boolean;
+}
+
+export type SequenceRow = {
+  at_us: number;
+  /** A message's sender and receiver, or an event's node. An event without one spans the diagram. */
+  lifelines: Endpoint[];
+  /** The lesson elements that hide it, besides those of its lifelines. */
+  elements: string[];
+  /** The nodes that are down or frozen at that time. */
+  down: NodeId[];
+} & (
+  | {
+      /** Its `state` is that at the cursor. `progress` and `parked` have no meaning here. */
+      message: Arrow;
+      /** How often it was sent up to the cursor, with no key event in between. */
+      count: number;
+      /** How long a produce was parked, once it has ended, if that was long. */
+      waited_ms: number | null;
+    }
+  | {
+      event: EventView;
+      /** A few words to show instead of the event's sentence. */
+      label: string | null;
+    }
+);
 
 // Events
 
@@ -543,6 +649,100 @@ export interface PartitionSummary {
   tone: Tone;
 }
 
+// The overview. Unless a field says otherwise, null means that the source does not know it.
+
+export interface Overview {
+  /** Up to 5,000, by topic and index. */
+  partitions: PartitionRow[];
+  /** Those with members come first. */
+  groups: GroupRow[] | null;
+  /** Sentences on what is missing or out of date. */
+  notes: string[];
+}
+
+export interface PartitionRow {
+  name: string;
+  internal: boolean;
+  /** Null for an offline partition. */
+  leader: NodeId | null;
+  isr: NodeId[] | null;
+  /** The leader's. */
+  high_watermark: number | null;
+  /** `lag` is the leader's log end minus the follower's last fetch offset. */
+  followers: { node: NodeId; lag: number | null; outage: "down" | "frozen" | null }[] | null;
+  /** "healthy", "under-replicated", "below min ISR", "leader down", "leader frozen" or "offline". */
+  health: string | null;
+  tone: Tone;
+}
+
+export interface GroupRow {
+  id: string;
+  /** As ListGroups names it, such as "Stable". */
+  state: string | null;
+  tone: Tone;
+  /** The generation, or the group epoch (KIP-848). */
+  generation: number | null;
+  coordinator: NodeId | null;
+  /** Whether its coordinator is unavailable, so that this is its last known state. */
+  stale: boolean;
+  /** Up to 100. `assignment` is such as "orders 0–2, 5", and empty if the member has no partition. */
+  members: { id: string; label: string; assignment: string | null }[];
+  member_count: number;
+  /** Those that are assigned or have a committed offset. If not all fit, those that lag most. */
+  partitions: {
+    name: string;
+    /** The label of its owner, or null if it has none. */
+    member: string | null;
+    /** Null before the first commit. */
+    committed: number | null;
+    high_watermark: number | null;
+    /** The high watermark minus the committed offset, and at least 0. */
+    lag: number | null;
+  }[];
+  partition_count: number;
+  /** The sum of the known lags. */
+  lag: number | null;
+  /** Whether the lag of a partition is unknown. */
+  lag_incomplete: boolean;
+}
+
+// Records
+
+export interface RecordDetail {
+  contents: RecordContents | null;
+  /** Why there are no contents. */
+  unavailable: string | null;
+  /** Without contents, the start of the value, if it was seen earlier. */
+  excerpt: string | null;
+}
+
+/** Null means that the record has none. 64-bit numbers are decimal strings. */
+export interface RecordContents {
+  timestamp_ms: string | null;
+  timestamp_type: "CreateTime" | "LogAppendTime";
+  /** The codec of its batch, or "none". */
+  compression: string;
+  producer_id: string | null;
+  producer_epoch: number | null;
+  sequence: number | null;
+  /** Whether it is a control record, such as a transaction marker. */
+  control: boolean;
+  key: Bytes | null;
+  value: Bytes | null;
+  /** The first 100. */
+  headers: [name: Bytes, value: Bytes | null][];
+  header_count: number;
+}
+
+/** The first 16 KiB of a key, a value or a part of a header. */
+export interface Bytes {
+  /** `hex` has two digits for each byte, with spaces between bytes. */
+  encoding: "text" | "hex";
+  data: string;
+  shown_bytes: number;
+  size_bytes: number;
+}
+
 // Offline files
 
 /** A JSON array, compressed with gzip and encoded in base64. */
@@ -559,6 +759,8 @@ export interface Archive {
   run: RunInfo;
   /** The number of items in each chunk but the last. */
   chunk_size: number;
+  /** For each partition, `rows` has a list of `ArchivedRow` in order of time. */
+  overview: { rows: Chunk; notes: string[] };
   /** The first one is the default. */
   partitions: {
     summary: PartitionSummary;
@@ -579,5 +781,8 @@ export interface Archive {
   };
   rules: Record<string, Rule>;
 }
+
+/** A partition's row from a time on. It is null while the partition does not exist. */
+export type ArchivedRow = [at_us: number, row: PartitionRow | null];
 
 export type ArchivedEvent = EventView & { caused_by: number | null };

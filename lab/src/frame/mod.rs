@@ -9,6 +9,7 @@
 //! | `nodes` | nodes, the quorum and faults |
 //! | `arrows`, `decode`, `clients` | messages, their text, and the clients that exchange them |
 //! | `payload` | the records that a message carries |
+//! | `sequence` | the messages and key events around a moment, as a sequence diagram |
 //! | `explain` | the sentence that says what is happening, and why |
 //! | `choices` | node menus and suggested actions |
 //! | `overview` | all partitions and groups, which the page requests separately |
@@ -26,6 +27,7 @@ mod panels;
 mod payload;
 mod replicas;
 mod scene;
+pub(crate) mod sequence;
 mod types;
 
 use crate::recording::{PartitionIndex, Recording};

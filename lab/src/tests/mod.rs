@@ -1,10 +1,14 @@
 //! Tests of the JSON API, which they use as the page does.
 
+mod arrows;
 mod churn;
 mod controls;
 mod explanations;
 mod files;
 mod frames;
+mod lessons;
+mod overview;
+mod sequence;
 mod sources;
 
 use serde_json::{Value, json};
