@@ -81,6 +81,7 @@ pub(crate) fn checks_response(action: &Action) -> bool {
         Action::AwaitProduce
         | Action::AwaitConsume
         | Action::AwaitPoll
+        | Action::CommitOffsets(_)
         | Action::ListOffsets(_)
         | Action::EpochEnd(_)
         | Action::Elect(_)

@@ -22,6 +22,8 @@ mod authentication;
 mod compat;
 #[cfg(feature = "host")]
 mod connection;
+#[doc(hidden)]
+pub mod consumer_protocol;
 mod damage;
 #[cfg(feature = "host")]
 pub mod group;

@@ -238,11 +238,15 @@ impl Driver for ClusterDriver<'_> {
     }
 
     fn send(&mut self, request: Request) -> Result<Pending> {
+        self.send_as(testkit_client::CLIENT_ID, request)
+    }
+
+    fn send_as(&mut self, client_id: &str, request: Request) -> Result<Pending> {
         let node = request.node;
         let (address, security) = self.with(|it| {
             (it.plan.supervisor_address(it.layout(node)), it.plan.supervisor_security())
         });
-        send(&address, &security, request, &mut || {
+        send(&address, &security, client_id, request, &mut || {
             self.refresh().is_ok() && self.with(|cluster| cluster.state(node)) == NodeState::Runs
         })
     }
@@ -369,8 +373,13 @@ impl Driver for KafkaDriver<'_> {
     }
 
     fn send(&mut self, request: Request) -> Result<Pending> {
+        self.send_as(testkit_client::CLIENT_ID, request)
+    }
+
+    fn send_as(&mut self, client_id: &str, request: Request) -> Result<Pending> {
         let is_running = self.0.state(request.node) == NodeState::Runs;
-        send(&self.0.address(request.node), &ClientSecurity::default(), request, &mut || is_running)
+        let address = self.0.address(request.node);
+        send(&address, &ClientSecurity::default(), client_id, request, &mut || is_running)
     }
 
     fn receive(&mut self, pending: Pending) -> Result<Option<ResponseBody>> {

@@ -25,6 +25,7 @@ struct InFlight {
 pub(crate) fn send(
     address: &str,
     security: &ClientSecurity,
+    client_id: &str,
     request: Request,
     is_running: &mut dyn FnMut() -> bool,
 ) -> Result<Pending> {
@@ -36,7 +37,7 @@ pub(crate) fn send(
             Err(_) => std::thread::sleep(CONNECT_BACKOFF),
         }
     };
-    send_with(client, request)
+    send_with(client.with_client_id(client_id), request)
 }
 
 /// Sends a request on a new connection.

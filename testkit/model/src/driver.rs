@@ -193,12 +193,22 @@ pub trait Driver {
     /// Sends a request on a new connection.
     fn send(&mut self, request: Request) -> Result<Pending>;
 
+    /// Like [`Driver::send`], with this `client.id` if the driver can set one.
+    fn send_as(&mut self, _client_id: &str, request: Request) -> Result<Pending> {
+        self.send(request)
+    }
+
     /// Waits for the response to a request, or returns `None` if the broker sends none.
     fn receive(&mut self, pending: Pending) -> Result<Option<ResponseBody>>;
 
     /// Whether [`Driver::receive`] is known to return without waiting.
     fn has_response(&mut self, _pending: &Pending) -> bool {
         false
+    }
+
+    /// A copy of the response, if it is known to have arrived. [`Driver::receive`] still returns it.
+    fn peek(&mut self, _pending: &Pending) -> Option<ResponseBody> {
+        None
     }
 
     /// Pipelines a request on the connection of `first`.

@@ -27,6 +27,8 @@ pub(super) struct SimClientFaults {
     is_used: bool,
     /// The client ids that [`Simulation::send_as`] has chosen, by RPC id.
     client_ids: BTreeMap<u64, String>,
+    /// The client id of the request that [`Simulation::send_as`] is sending.
+    sender: Option<String>,
     muted: BTreeMap<ConnectionKey, Instant>,
     /// The requests whose connection was reset. Their responses could overtake the reset.
     pub(super) reset: BTreeSet<u64>,
@@ -126,9 +128,17 @@ impl Simulation {
         version: i16,
         body: impl Into<RequestBody>,
     ) -> u64 {
+        self.client_faults.sender = Some(client_id.to_owned());
         let rpc = self.send(to, version, body);
+        self.client_faults.sender = None;
         self.client_faults.client_ids.insert(rpc, client_id.to_owned());
         rpc
+    }
+
+    /// For a probe, the client id of the request that [`Simulation::send_as`] is sending.
+    #[doc(hidden)]
+    pub fn sender(&self) -> Option<&str> {
+        self.client_faults.sender.as_deref()
     }
 
     fn publish_client_faults(&mut self) -> Result<()> {

@@ -197,6 +197,10 @@ impl Driver for SimDriver<'_> {
 
     fn send(&mut self, request: Request) -> Result<Pending> {
         let client_id = if request.is_client { CLIENT_ID } else { INTERNAL_CLIENT_ID };
+        self.send_as(client_id, request)
+    }
+
+    fn send_as(&mut self, client_id: &str, request: Request) -> Result<Pending> {
         let rpc = self.0.send_as(client_id, NodeId(request.node), request.version, request.body);
         Ok(Box::new(InFlight { rpc, timeout: request.timeout }))
     }
@@ -222,6 +226,13 @@ impl Driver for SimDriver<'_> {
     fn has_response(&mut self, pending: &Pending) -> bool {
         let sent = pending.downcast_ref::<InFlight>();
         sent.is_some_and(|sent| self.0.raw_responses.contains_key(&sent.rpc))
+    }
+
+    fn peek(&mut self, pending: &Pending) -> Option<ResponseBody> {
+        match self.0.raw_responses.get(&pending.downcast_ref::<InFlight>()?.rpc)? {
+            RpcOutcome::Kafka(body) => Some(body.clone()),
+            _ => None,
+        }
     }
 
     fn disconnect(&mut self, pending: Pending) -> Result<()> {

@@ -28,6 +28,7 @@ mod io_faults;
 mod kip848_groups;
 mod log_dirs;
 mod lost_logs;
+mod member_actions;
 mod racks;
 mod random_runs;
 mod record_actions;

@@ -1,4 +1,4 @@
-//! The arguments of actions by clients that keep state: polling consumers and transactions.
+//! The arguments of actions by clients that keep state: consumers and transactions.
 
 use super::{Text, arguments};
 use crate::Target;
@@ -55,6 +55,36 @@ impl Poll {
             return Err(Error::invalid("min_bytes", message));
         }
         super::requests::error_alone(&self.error, self.values.is_some())
+    }
+}
+
+arguments! {
+    /// Adds a polling consumer to a group.
+    #[derive(Default)]
+    pub struct JoinGroup {
+        /// Topic name.
+        pub topic: String,
+        /// The group id.
+        pub group: String,
+        /// The consumer's name in `poll`, which becomes its `client.id`.
+        pub consumer: String,
+    }
+
+    /// Commits a group member's positions.
+    #[derive(Default)]
+    pub struct CommitOffsets {
+        /// Topic name.
+        pub topic: String,
+        /// The consumer's name in `join-group`.
+        pub consumer: String,
+        /// The Kafka error that is expected. By default, the request must succeed.
+        pub error: Option<String>,
+    }
+}
+
+impl JoinGroup {
+    pub(super) fn validate(&self) -> Result<()> {
+        super::coordinators::coordinator_key("group", &self.group)
     }
 }
 

@@ -298,6 +298,20 @@ actions! {
         Poll(Poll) = "poll" where Poll::validate, positional(&["topic"]);
         /// Waits for the response to a pending `poll`, and checks it.
         AwaitPoll = "await-poll";
+        /// Adds a `poll` consumer to a group with the classic protocol, and completes the rebalance.
+        ///
+        /// The earlier members rejoin, and the partitions are assigned round-robin. Each member then
+        /// polls only its own, from the group's committed offsets or else the log start. The group
+        /// must have no other clients. Members send no heartbeats between actions, and their
+        /// sessions last 30 minutes. One that `expire-member` has removed keeps its partitions and
+        /// positions until it joins again, like a consumer that has stalled.
+        JoinGroup(JoinGroup) = "join-group" where JoinGroup::validate,
+            positional(&["topic", "group", "consumer"]);
+        /// Commits a group member's positions in the generation that it last joined, and checks the
+        /// response.
+        ///
+        /// The outcome's `offset` is that of its first partition.
+        CommitOffsets(CommitOffsets) = "commit-offsets", positional(&["topic", "consumer"]);
         /// Fetches a partition up to its high watermark, and checks the response.
         ///
         /// Reads at most 100,000 records. As for `produce`, `error` can be `NETWORK_EXCEPTION` or

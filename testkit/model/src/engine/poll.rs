@@ -8,9 +8,11 @@ use protocol::ApiKey;
 use protocol::ErrorCode;
 use protocol::messages::fetch_request::{FetchPartition, ForgottenTopic};
 use protocol::messages::{FetchRequest, FetchResponse};
-use testkit_client::fetch_request;
+use testkit_client::{CLIENT_ID, fetch_request};
 
 use super::consume::{decode, expect_values};
+use super::coordinators::Offsets;
+use super::members::Member;
 use super::requests::{REQUEST_TIMEOUT, expect, expect_error};
 use super::topics::log_start;
 use super::{Run, outcome};
@@ -24,7 +26,7 @@ use crate::{FetchSummary, NodeId, Outcome, Record};
 const DEFAULT_MAX_WAIT_MS: u64 = 500;
 
 /// The next offset to fetch, by partition.
-type Positions = BTreeMap<i32, i64>;
+pub(super) type Positions = BTreeMap<i32, i64>;
 
 /// The consumers, by name and topic, and the poll that `await-poll` completes.
 #[derive(Debug, Default)]
@@ -38,6 +40,7 @@ struct Consumer {
     positions: Positions,
     /// Unset while a request is in flight, so that any failure leads to a full request.
     session: Option<Session>,
+    member: Option<Member>,
 }
 
 #[derive(Debug)]
@@ -76,6 +79,26 @@ impl Consumers {
 
     fn of(&mut self, poll: &Poll) -> &mut Consumer {
         self.known.entry((poll.consumer.clone(), poll.topic.clone())).or_default()
+    }
+
+    /// The consumers that have joined a group.
+    pub(super) fn members(&self, group: &str) -> Vec<Member> {
+        let members = self.known.values().filter_map(|consumer| consumer.member.as_ref());
+        members.filter(|member| member.group == group).cloned().collect()
+    }
+
+    /// Restarts a consumer at the committed offsets of the partitions that a rebalance gave it.
+    pub(super) fn assign(&mut self, member: Member, committed: &Offsets) {
+        let offset = |index: &i32| Some((*index, *committed.get(&(member.topic.clone(), *index))?));
+        let positions = member.partitions.iter().filter_map(offset).collect();
+        let key = (Some(member.name.clone()), member.topic.clone());
+        self.known.insert(key, Consumer { positions, session: None, member: Some(member) });
+    }
+
+    /// A consumer's membership and positions, if it has joined a group.
+    pub(super) fn progress(&self, name: &str, topic: &str) -> Option<(Member, Positions)> {
+        let consumer = self.known.get(&(Some(name.to_owned()), topic.to_owned()))?;
+        Some((consumer.member.clone()?, consumer.positions.clone()))
     }
 
     /// Forgets the positions in a topic that was deleted.
@@ -128,13 +151,16 @@ impl Run<'_> {
         if positions.is_empty() {
             positions.insert(0, 0);
         }
-        let session = {
+        let (session, client_id) = {
             let mut injected = self.engine.injected();
             let consumer = injected.consumers.of(poll);
+            let member = consumer.member.as_ref();
+            positions.retain(|index, _| member.is_none_or(|it| it.partitions.contains(index)));
+            let client_id = member.map_or(CLIENT_ID, |it| &it.name).to_owned();
             for (partition, offset) in &mut positions {
                 *offset = consumer.positions.get(partition).copied().unwrap_or(*offset);
             }
-            consumer.session.take().filter(|session| poll.session && session.node == node)
+            (consumer.session.take().filter(|it| poll.session && it.node == node), client_id)
         };
         let request = request_for(poll, &positions, session.as_ref());
         let version = self.negotiate(node, ApiKey::Fetch, FETCH_BY_NAME);
@@ -145,13 +171,16 @@ impl Run<'_> {
             session_epoch: request.session_epoch,
             requested_partitions: request.topics.iter().map(|it| it.partitions.len()).sum(),
             sent_at: self.driver.now(),
-            pending: self.driver.send(Request {
-                node,
-                is_client: true,
-                version,
-                timeout: Duration::from_millis(request.max_wait_ms as u64) + REQUEST_TIMEOUT,
-                body: request.into(),
-            })?,
+            pending: self.driver.send_as(
+                &client_id,
+                Request {
+                    node,
+                    is_client: true,
+                    version,
+                    timeout: Duration::from_millis(request.max_wait_ms as u64) + REQUEST_TIMEOUT,
+                    body: request.into(),
+                },
+            )?,
         };
         if !poll.pending {
             return self.complete_poll(sent);

@@ -21,7 +21,7 @@ use protocol::messages::{
 use protocol::{ErrorCode, NodeId, RequestBody, ResponseBody};
 use replication::time::Instant;
 use testkit_checker::invariants::GroupEvent;
-use testkit_client::CoordinatorType;
+use testkit_client::{CoordinatorType, consumer_protocol};
 
 use super::requests::{self, Caller};
 use super::{Effect, Ownership, REQUEST_TIMEOUT};
@@ -344,7 +344,9 @@ impl SimMember {
                 name: protocol.into(),
                 metadata: match self.settings.language {
                     EmbeddedProtocol::Opaque => Bytes::new(),
-                    EmbeddedProtocol::Consumer => requests::subscription(&self.settings.topic),
+                    EmbeddedProtocol::Consumer => {
+                        consumer_protocol::subscription(&self.settings.topic, None)
+                    }
                 },
                 ..JoinGroupRequestProtocol::default()
             }],
@@ -381,7 +383,7 @@ impl SimMember {
             match self.settings.language {
                 EmbeddedProtocol::Opaque => own.map(|partition| partition as u8).collect(),
                 EmbeddedProtocol::Consumer => {
-                    requests::assignment(&self.settings.topic, own.collect())
+                    consumer_protocol::assignment(&self.settings.topic, own.collect())
                 }
             }
         };
@@ -416,7 +418,7 @@ impl SimMember {
             EmbeddedProtocol::Opaque => {
                 response.assignment.iter().map(|at| i32::from(*at)).collect()
             }
-            EmbeddedProtocol::Consumer => requests::assigned(&response.assignment),
+            EmbeddedProtocol::Consumer => consumer_protocol::assigned(&response.assignment),
         };
         self.owned = partitions.iter().map(|partition| (*partition, None)).collect();
         if self.settings.language == EmbeddedProtocol::Consumer {

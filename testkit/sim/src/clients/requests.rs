@@ -1,19 +1,16 @@
-//! Requests shared by the simulated clients (FindCoordinator, OffsetFetch, OffsetCommit), and the
-//! classic consumer protocol's payloads.
+//! Requests shared by the simulated clients (FindCoordinator, OffsetFetch, OffsetCommit).
 
 use std::collections::BTreeMap;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
-use protocol::messages::consumer_protocol_assignment::TopicPartition;
 use protocol::messages::offset_commit_request::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
 use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::messages::{
-    ConsumerProtocolAssignment, ConsumerProtocolSubscription, FindCoordinatorResponse,
-    OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest, OffsetFetchResponse,
+    FindCoordinatorResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest,
+    OffsetFetchResponse,
 };
-use protocol::{ErrorCode, Message, NodeId};
+use protocol::{ErrorCode, NodeId};
 use testkit_checker::invariants::GroupEvent;
 use testkit_client::{CoordinatorType, find_coordinator_request};
 
@@ -22,8 +19,6 @@ use super::{Effect, REQUEST_TIMEOUT};
 const FIND_VERSION: i16 = 4;
 const COMMIT_VERSION: i16 = 9;
 const FETCH_VERSION: i16 = 9;
-/// Version of the consumer protocol's subscription and assignment payloads.
-const CONSUMER_VERSION: i16 = 1;
 
 /// The group member sending an offset request.
 #[derive(Clone, Copy, Debug)]
@@ -121,37 +116,4 @@ pub(super) fn committed(
 ) -> impl Iterator<Item = (i32, ErrorCode)> + '_ {
     let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     partitions.map(|result| (result.partition_index, ErrorCode::from_code(result.error_code)))
-}
-
-/// Encodes the subscription of an eager consumer, which owns no partitions when it joins.
-pub(super) fn subscription(topic: &str) -> Bytes {
-    let subscription =
-        ConsumerProtocolSubscription { topics: vec![topic.to_owned()], ..Default::default() };
-    versioned(subscription.to_bytes(CONSUMER_VERSION).unwrap_or_default())
-}
-
-/// Encodes an assignment, as the leader of a classic group does.
-pub(super) fn assignment(topic: &str, partitions: Vec<i32>) -> Bytes {
-    let topic = TopicPartition { topic: topic.to_owned(), partitions };
-    let assignment =
-        ConsumerProtocolAssignment { assigned_partitions: vec![topic], user_data: None };
-    versioned(assignment.to_bytes(CONSUMER_VERSION).unwrap_or_default())
-}
-
-/// Decodes an assignment. An empty or malformed payload has no partitions.
-pub(super) fn assigned(bytes: &Bytes) -> Vec<i32> {
-    let mut rest = bytes.clone();
-    if rest.len() < 2 {
-        return Vec::new();
-    }
-    let version = rest.get_i16();
-    let read = ConsumerProtocolAssignment::from_bytes(rest, version).unwrap_or_default();
-    read.assigned_partitions.into_iter().flat_map(|topic| topic.partitions).collect()
-}
-
-fn versioned(message: Bytes) -> Bytes {
-    let mut bytes = BytesMut::new();
-    bytes.put_i16(CONSUMER_VERSION);
-    bytes.put(message);
-    bytes.freeze()
 }
