@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use testkit_model::driver::LinkFault;
+use testkit_model::journal::Journal;
 use testkit_model::{Action, Engine, Error, Outcome, Snapshot};
 
 use crate::agent::Agents;
@@ -57,6 +58,15 @@ impl SharedCluster {
             Ok(())
         });
         self.agents.publish_all(TRACE, &true)
+    }
+
+    /// Makes the brokers report their clients' requests to `journal`, or stops that. The journal of
+    /// the control API is separate, and is not affected.
+    ///
+    /// # Errors
+    /// A running node does not confirm the change.
+    pub fn observe_clients(&self, journal: Option<Journal>) -> Result<()> {
+        self.agents.observe_clients(journal)
     }
 
     /// See [`Cluster::snapshot`].

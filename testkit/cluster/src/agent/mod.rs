@@ -20,7 +20,6 @@ use broker::host::agent::{ADDRESS_KEY, PUBLISH, State, TOKEN_KEY};
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use testkit_model::journal::Journal;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
 
@@ -52,7 +51,7 @@ pub(crate) struct Agents {
     /// The published values. Locked only while `peers` is.
     state: Arc<Mutex<State>>,
     handlers: Arc<Mutex<BTreeMap<&'static str, Handler<NodeId>>>>,
-    journal: Arc<Mutex<Option<Journal>>>,
+    journals: Arc<journal::Journals>,
 }
 
 impl fmt::Debug for Agents {
@@ -77,7 +76,7 @@ impl AgentServer {
             peers: Arc::default(),
             state: Arc::default(),
             handlers: Arc::default(),
-            journal: Arc::default(),
+            journals: Arc::default(),
         };
         let runtime = single_worker_runtime("agent-links")?;
         let listener = listen_on(&runtime, listener)?;
@@ -218,7 +217,7 @@ impl Agents {
         connection.write_line(&state).await.ok()?;
         let agents = self.clone();
         driver.run(connection, Box::new(move |request| agents.on_request(node, request))).await;
-        self.journal()?.on_node_stopped(node);
+        self.journals.all().for_each(|journal| journal.on_node_stopped(node));
         Some(())
     }
 

@@ -51,6 +51,11 @@ impl Entry {
         Self { index: 0, at_us: 0, node: None, connection: None, client_id: None, event }
     }
 
+    /// A request that ended at `at_us`, for a source that has no journal.
+    pub fn of_request(at_us: u64, node: NodeId, client_id: Option<String>, it: Request) -> Self {
+        Self { at_us, node: Some(node), client_id, ..Self::new(Event::Request(Box::new(it))) }
+    }
+
     /// Another event of the same broker, connection and client.
     pub(super) fn with_event(&self, event: Event) -> Self {
         let (node, connection, client_id) = (self.node, self.connection, self.client_id.clone());

@@ -22,6 +22,7 @@ mod retries;
 mod store;
 #[cfg(test)]
 mod tests;
+pub mod timeline;
 
 use std::fmt;
 use std::sync::Arc;
@@ -42,6 +43,25 @@ use crate::NodeId;
 /// The requests of the program under test. See [`Entry::is_from_program`].
 pub fn program_requests(entries: &[Entry]) -> impl Iterator<Item = &Request> {
     entries.iter().filter(|entry| entry.is_from_program()).filter_map(Entry::request)
+}
+
+/// Whether a request failed in a way that it does not on a healthy, new cluster.
+pub fn has_failed(request: &Request) -> bool {
+    let is_routine = |error: &String| {
+        matches!(
+            (request.api.as_str(), error.as_str()),
+            ("ApiVersions", "UNSUPPORTED_VERSION")
+                | ("JoinGroup", "MEMBER_ID_REQUIRED")
+                | ("FindCoordinator", "COORDINATOR_NOT_AVAILABLE")
+                | ("Metadata", "LEADER_NOT_AVAILABLE" | "UNKNOWN_TOPIC_OR_PARTITION")
+                | (_, "COORDINATOR_LOAD_IN_PROGRESS" | "CONCURRENT_TRANSACTIONS")
+        )
+    };
+    match request.delivery {
+        _ if !request.faults.is_empty() => !request.succeeded(),
+        Delivery::Closed | Delivery::BrokerStopped => true,
+        _ => !request.errors.iter().all(is_routine),
+    }
 }
 
 /// A handle to a cluster's client journal. Clones share it, and it can outlive the cluster.

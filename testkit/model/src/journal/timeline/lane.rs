@@ -1,0 +1,434 @@
+//! The facts of one client, and what each of its requests adds to them.
+
+use std::collections::BTreeMap;
+
+use super::fact::{Fact, Kind, STALL_US, fold};
+use super::sentences::{self, broker, group, name, offsets, records};
+use super::view::Role;
+use crate::NodeId;
+use crate::journal::{Applied, Delivery, Entry, Partition, Record, Request, has_failed};
+use crate::text::quote;
+
+/// Beyond this, the older half is folded, and then the oldest facts are dropped.
+pub(super) const MAX_FACTS: usize = 2000;
+/// The most partitions whose position, and the most batches whose failed attempt, is remembered.
+const MAX_TRACKED: usize = 1000;
+/// A producer that has not used a broker for this long is not affected by its outage.
+const RECENT_US: u64 = 5_000_000;
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Identity {
+    pub(super) name: String,
+    pub(super) role: Role,
+    pub(super) transactional_id: Option<String>,
+}
+
+impl Identity {
+    pub(super) fn of(entry: &Entry, request: &Request) -> Self {
+        let role = match request.api.as_str() {
+            _ if request.transactional_id.is_some() => Role::Producer,
+            "Produce" => Role::Producer,
+            "Fetch" => Role::Consumer,
+            _ if request.group.is_some() => Role::Consumer,
+            _ => Role::Client,
+        };
+        let name = entry.client_id.clone().unwrap_or_default();
+        Self { name, role, transactional_id: request.transactional_id.clone() }
+    }
+
+    /// Whether this is the client that performs actions.
+    pub(super) fn is_own(&self) -> bool {
+        self.name == testkit_client::CLIENT_ID
+    }
+}
+
+/// Whether a slow response holds up its client. A fetch is meant to wait, unless a fault delays it.
+pub(super) fn blocks_client(request: &Request) -> bool {
+    request.api != "Fetch" || !request.faults.is_empty()
+}
+
+/// A wait that has not ended.
+#[derive(Debug)]
+pub(super) struct Wait {
+    pub(super) since_us: u64,
+    pub(super) cause: String,
+    /// Whether only a fetch ends it. Heartbeats go on while a consumer's leader is down.
+    needs_fetch: bool,
+}
+
+/// A batch that was not acknowledged, but may be in the log.
+#[derive(Debug)]
+struct Attempt {
+    first_record: Option<Record>,
+    node: Option<NodeId>,
+    /// Its offset, if the broker is known to have appended it.
+    offset: Option<i64>,
+    record_count: usize,
+    /// Whether the whole ISR had it, so that a new leader has it too.
+    is_committed: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Lane {
+    pub(super) identity: Identity,
+    /// In order of `at_us`.
+    pub(super) facts: Vec<Fact>,
+    /// The amount of each kind in the facts that were dropped, and the time of the last one.
+    pub(super) dropped: BTreeMap<Kind, usize>,
+    pub(super) dropped_until_us: Option<u64>,
+    pub(super) first_us: u64,
+    pub(super) last_us: u64,
+    pub(super) group: Option<String>,
+    /// The wait since a failure or an outage.
+    pub(super) trouble: Option<Wait>,
+    /// The wait for the oldest request that has not ended.
+    pub(super) pending: Option<Wait>,
+    is_scripted: bool,
+    in_transaction: bool,
+    /// The broker of each open connection that it has used.
+    connections: BTreeMap<u64, Option<NodeId>>,
+    /// When it last used each broker, and whether it has fetched from it.
+    brokers: BTreeMap<NodeId, (u64, bool)>,
+    /// The offset below which it has fetched each partition.
+    positions: BTreeMap<(String, i32), i64>,
+    /// By topic and partition.
+    attempts: BTreeMap<(String, i32), Vec<Attempt>>,
+}
+
+impl Lane {
+    pub(super) fn new(identity: Identity, is_scripted: bool, at_us: u64) -> Self {
+        Self {
+            identity,
+            facts: Vec::new(),
+            dropped: BTreeMap::new(),
+            dropped_until_us: None,
+            first_us: at_us,
+            last_us: at_us,
+            group: None,
+            trouble: None,
+            pending: None,
+            is_scripted,
+            in_transaction: false,
+            connections: BTreeMap::new(),
+            brokers: BTreeMap::new(),
+            positions: BTreeMap::new(),
+            attempts: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn uses(&self, connection: Option<u64>) -> bool {
+        connection.is_some_and(|id| self.connections.contains_key(&id))
+    }
+
+    pub(super) fn has_exited(&self) -> bool {
+        self.facts.last().is_some_and(|fact| fact.kind == Kind::Exit)
+    }
+
+    pub(super) fn on_pending(&mut self, entry: &Entry, request: &Request) {
+        let since_us = entry.at_us.saturating_sub(request.latency_us);
+        if self.pending.as_ref().is_none_or(|wait| since_us < wait.since_us) {
+            self.pending = Some(Wait { since_us, cause: slow(entry, request), needs_fetch: false });
+        }
+    }
+
+    pub(super) fn on_outage(&mut self, at_us: u64, node: NodeId, what: &str) {
+        let Some((used_us, needs_fetch)) = self.brokers.remove(&node) else { return };
+        // An idle consumer's requests are folded, so only its connection shows that it is there.
+        let is_polling = self.identity.role == Role::Consumer
+            && self.connections.values().any(|it| *it == Some(node));
+        let is_using = is_polling || at_us.saturating_sub(used_us) <= RECENT_US;
+        if is_using && !self.is_scripted && !self.has_exited() {
+            self.push(Fact::new(Kind::Outage, at_us, format!("Lost broker {node}, which {what}")));
+            self.begin_trouble(at_us, format!("broker {node} {what}"), needs_fetch);
+        }
+    }
+
+    /// `is_last` means that its client id has no connection left, in any role.
+    pub(super) fn on_disconnected(&mut self, at_us: u64, id: u64, by_client: bool, is_last: bool) {
+        // A client in trouble closes a connection in order to open another.
+        let is_done = self.connections.remove(&id).is_some() && self.trouble.is_none();
+        let has_left = by_client && self.connections.is_empty() && (is_done || is_last);
+        if has_left && !self.is_scripted && !self.has_exited() {
+            self.end_trouble(at_us);
+            let open = if self.in_transaction { ", with its transaction open" } else { "" };
+            self.push(Fact::new(Kind::Exit, at_us, format!("Disconnected{open}")));
+        }
+    }
+
+    pub(super) fn on_gap(&mut self, at_us: u64) {
+        self.end_trouble(at_us);
+        (self.pending, self.in_transaction) = (None, false);
+        self.connections.clear();
+        self.brokers.clear();
+        self.attempts.clear();
+    }
+
+    pub(super) fn on_request(&mut self, entry: &Entry, request: &Request, is_evidence: bool) {
+        let (at_us, is_fetch) = (entry.at_us, request.api == "Fetch");
+        self.note_use(entry, request);
+        let mut facts = Vec::new();
+        let has_ended = request.delivery != Delivery::Pending;
+        if has_ended && blocks_client(request) && request.latency_us >= STALL_US {
+            let since_us = at_us.saturating_sub(request.latency_us);
+            self.push(Fact::stall(since_us, at_us, slow(entry, request)));
+        }
+        let is_abandoned = request.delivery == Delivery::ClientGone && blocks_client(request);
+        let is_rebalancing = request.errors.iter().any(|it| it == "REBALANCE_IN_PROGRESS")
+            && !request.api.ends_with("Commit");
+        let is_failure = has_ended && !is_rebalancing && (has_failed(request) || is_abandoned);
+        for partition in &request.partitions {
+            match request.api.as_str() {
+                "Produce" => self.on_batch(entry, request, partition, &mut facts),
+                "Fetch" => self.on_fetched(entry, request, partition, &mut facts),
+                _ => {}
+            }
+        }
+        if request.succeeded() {
+            facts.extend(self.on_success(at_us, request));
+        }
+        if self.is_progress(request, &facts) {
+            self.end_trouble(at_us);
+        }
+        let note = |text| Fact::new(Kind::Note, at_us, text);
+        if is_failure {
+            facts.push(Fact::new(Kind::Error, at_us, sentences::failure(entry, request)));
+            // An admin request with the same client id may be another client's.
+            if Identity::of(entry, request).role != Role::Client {
+                self.begin_trouble(at_us, sentences::cause(request), is_fetch);
+            }
+        } else if is_rebalancing {
+            facts.push(note(format!("Learned that {} is rebalancing", group(request))));
+        } else if !request.faults.is_empty() || (is_evidence && facts.is_empty()) {
+            let (subject, broker) = (sentences::subject(request), broker(entry));
+            facts.insert(
+                0,
+                note(format!("Sent {subject} to {broker}{}", sentences::injected(request))),
+            );
+        }
+        if let Some(last) = facts.last_mut().filter(|_| is_evidence) {
+            last.evidence = Some(entry.event.to_string());
+        }
+        facts.into_iter().for_each(|fact| self.push(fact));
+    }
+
+    fn note_use(&mut self, entry: &Entry, request: &Request) {
+        self.last_us = self.last_us.max(entry.at_us);
+        self.first_us = self.first_us.min(entry.at_us.saturating_sub(request.latency_us));
+        if request.group.is_some() && self.identity.role == Role::Consumer {
+            self.group.clone_from(&request.group);
+        }
+        if request.delivery == Delivery::Delivered || request.delivery == Delivery::NotExpected {
+            self.connections.extend(entry.connection.map(|id| (id, entry.node)));
+            if let Some(node) = entry.node {
+                let (used_us, has_fetched) = self.brokers.entry(node).or_default();
+                (*used_us, *has_fetched) = (entry.at_us, *has_fetched || request.api == "Fetch");
+            }
+            // A client that reconnects at once had not exited.
+            if self.has_exited() {
+                self.facts.pop_if(|exit| entry.at_us.saturating_sub(exit.at_us) < STALL_US);
+            }
+        }
+        if self.connections.len().max(self.brokers.len()) > MAX_TRACKED {
+            self.connections.pop_first();
+            self.brokers.pop_first();
+        }
+    }
+
+    /// Whether a request, which led to `facts`, shows that the client is working again.
+    fn is_progress(&self, request: &Request, facts: &[Fact]) -> bool {
+        let is_work = |it: &Fact| matches!(it.kind, Kind::Write | Kind::Read | Kind::Duplicate);
+        let needs_fetch = self.trouble.as_ref().is_some_and(|wait| wait.needs_fetch);
+        let is_success = match (self.identity.role, request.api.as_str()) {
+            (Role::Producer, api) => ["Produce", "EndTxn", "InitProducerId"].contains(&api),
+            (_, api) => api == "Fetch" || !needs_fetch,
+        };
+        (is_success && request.succeeded()) || facts.iter().any(is_work)
+    }
+
+    fn on_batch(
+        &mut self,
+        entry: &Entry,
+        request: &Request,
+        batch: &Partition,
+        facts: &mut Vec<Fact>,
+    ) {
+        let (at_us, name, records) = (entry.at_us, name(batch), records(batch));
+        if batch.retry {
+            let text = format!("Sent {records} to {name} again, on {}", broker(entry));
+            facts.push(Fact::new(Kind::Retry, at_us, text));
+        }
+        let is_written = request.acknowledged(batch) || request.delivery == Delivery::NotExpected;
+        let offset = batch.offset.filter(|_| batch.applied || is_written);
+        let key = (batch.topic.clone(), batch.partition);
+        let is_same = |it: &Attempt| it.first_record.as_ref() == batch.records.first();
+        let attempts = self.attempts.get_mut(&key).filter(|_| batch.retry && offset.is_some());
+        let earlier = attempts.and_then(|all| Some(all.remove(all.iter().position(is_same)?)));
+        let repetition = offset.zip(earlier).and_then(|(at, it)| repetition(entry, batch, at, &it));
+        if is_written {
+            self.in_transaction = request.transactional_id.is_some();
+            let location = offset.map(|from| format!(" at {}", offsets(from, batch.end_offset)));
+            let unconfirmed = if request.acks == Some(0) { ", unconfirmed (acks=0)" } else { "" };
+            let text =
+                format!("Wrote {records} to {name}{}{unconfirmed}", location.unwrap_or_default());
+            let summary = format!("Wrote {{}} records to {}{unconfirmed}", quote(&batch.topic));
+            let amount = batch.record_count;
+            facts.push(Fact { amount, ..Fact::routine(Kind::Write, at_us, text, summary) });
+        } else if batch.applied || request.applied == Applied::Unknown {
+            if self.attempts.values().map(Vec::len).sum::<usize>() >= MAX_TRACKED {
+                self.attempts.pop_first();
+            }
+            self.attempts.entry(key).or_default().push(Attempt {
+                first_record: batch.records.first().cloned(),
+                node: entry.node,
+                offset,
+                record_count: batch.record_count,
+                is_committed: request.applied == Applied::Yes && request.acks == Some(-1),
+            });
+        }
+        facts.extend(repetition);
+    }
+
+    fn on_fetched(
+        &mut self,
+        entry: &Entry,
+        request: &Request,
+        read: &Partition,
+        facts: &mut Vec<Fact>,
+    ) {
+        let Some(from) = read.offset.filter(|_| request.acknowledged(read)) else { return };
+        if self.positions.len() > MAX_TRACKED {
+            self.positions.pop_first();
+        }
+        let position = self.positions.entry((read.topic.clone(), read.partition)).or_insert(from);
+        if read.end_offset.is_none() {
+            *position = from.max(*position);
+            return;
+        }
+        // The end of a fetch is only an upper bound, so just its first offset is certain.
+        let passed = std::mem::replace(position, from.saturating_add(1));
+        let (at_us, name) = (entry.at_us, name(read));
+        if from < passed && !self.identity.is_own() {
+            let text = format!("Went back to offset {from} of {name}, which it had fetched before");
+            facts.push(Fact::new(Kind::Rewind, at_us, text));
+        }
+        let text = format!("Fetched {} of {name}", offsets(from, read.end_offset));
+        let summary = format!("Fetched {{}} times from {}", quote(&read.topic));
+        facts.push(Fact::routine(Kind::Read, at_us, text, summary));
+    }
+
+    /// What a successful request to a coordinator achieved.
+    fn on_success(&mut self, at_us: u64, request: &Request) -> Option<Fact> {
+        let fact = |kind, text| Some(Fact::new(kind, at_us, text));
+        let routine = |kind, text, summary| Some(Fact::routine(kind, at_us, text, summary));
+        let (positions, group) = (|| sentences::positions(request), || group(request));
+        if request.api == "EndTxn" || request.api == "InitProducerId" {
+            self.in_transaction = false;
+        }
+        match request.api.as_str() {
+            "EndTxn" if request.commit == Some(true) => routine(
+                Kind::Commit,
+                "Committed its transaction".to_owned(),
+                "Committed {} transactions".to_owned(),
+            ),
+            "EndTxn" => fact(Kind::Abort, "Aborted its transaction".to_owned()),
+            "OffsetCommit" => routine(
+                Kind::Commit,
+                format!("Committed {} for {}", positions()?, group()),
+                format!("Committed offsets {{}} times for {}", group()),
+            ),
+            "TxnOffsetCommit" => routine(
+                Kind::Note,
+                format!("Added {} to its transaction, for {}", positions()?, group()),
+                format!("Added offsets to {{}} transactions, for {}", group()),
+            ),
+            "OffsetFetch" => {
+                fact(Kind::Note, format!("Found that {} is at {}", group(), positions()?))
+            }
+            "InitProducerId" => {
+                let (id, epoch) = (request.producer_id?, request.producer_epoch?);
+                fact(Kind::Note, format!("Got producer id {id} with epoch {epoch}"))
+            }
+            "LeaveGroup" => fact(Kind::Note, format!("Left {}", group())),
+            "ConsumerGroupHeartbeat" if request.generation.is_some_and(|epoch| epoch < 0) => {
+                fact(Kind::Note, format!("Left {}", group()))
+            }
+            _ if request.assignment.is_some() => {
+                fact(Kind::Rebalance, sentences::assignment(request))
+            }
+            _ => None,
+        }
+    }
+
+    fn begin_trouble(&mut self, since_us: u64, cause: String, needs_fetch: bool) {
+        if !self.is_scripted {
+            let wait = self.trouble.get_or_insert(Wait { since_us, cause, needs_fetch });
+            wait.needs_fetch |= needs_fetch;
+        }
+    }
+
+    fn end_trouble(&mut self, at_us: u64) {
+        if let Some(wait) = self.trouble.take()
+            && at_us.saturating_sub(wait.since_us) >= STALL_US
+        {
+            self.push(Fact::stall(wait.since_us, at_us, wait.cause));
+        }
+    }
+
+    fn push(&mut self, mut fact: Fact) {
+        fact.at_us = fact.at_us.max(self.facts.last().map_or(0, |last| last.at_us));
+        fact.in_transaction = self.in_transaction;
+        self.facts.push(fact);
+        if self.facts.len() > MAX_FACTS {
+            self.compact();
+        }
+    }
+
+    /// Folds the older half. If that frees too little, drops the oldest facts too.
+    fn compact(&mut self) {
+        let newer = self.facts.split_off(MAX_FACTS / 2);
+        let mut older = fold(self.facts.iter(), u64::MAX);
+        older.sort_by_key(|fact| fact.at_us);
+        let excess = older.len().saturating_sub(MAX_FACTS / 4);
+        for fact in older.extract_if(..excess, |fact| fact.evidence.is_none()) {
+            *self.dropped.entry(fact.kind).or_default() += fact.amount;
+            self.dropped_until_us = self.dropped_until_us.max(Some(fact.at_us));
+        }
+        self.facts = older;
+        self.facts.extend(newer);
+    }
+}
+
+fn slow(entry: &Entry, request: &Request) -> String {
+    format!("waiting for {} to respond to {}", broker(entry), sentences::subject(request))
+}
+
+/// What became of a batch whose retry was appended, or found, at `offset`.
+fn repetition(entry: &Entry, batch: &Partition, offset: i64, earlier: &Attempt) -> Option<Fact> {
+    let (name, amount) = (name(batch), earlier.record_count.min(batch.record_count));
+    let fact = |kind, text| Some(Fact { amount, ..Fact::new(kind, entry.at_us, text) });
+    let is_idempotent = batch.sequence.is_some();
+    match earlier.offset {
+        Some(first) if first == offset && is_idempotent => {
+            let text = format!("No duplicate: {name} has this sequence once, at offset {first}");
+            fact(Kind::Note, text)
+        }
+        Some(first)
+            if first < offset
+                && (earlier.is_committed || (earlier.node == entry.node && !is_idempotent)) =>
+        {
+            let text = format!(
+                "The retry is a duplicate: {name} has the batch at offsets {first} and {offset}"
+            );
+            fact(Kind::Duplicate, text)
+        }
+        // The first copy was truncated, or the broker would have recognized the sequence.
+        Some(first) if first >= offset => None,
+        _ if is_idempotent => None,
+        _ => fact(
+            Kind::PossibleDuplicate,
+            format!(
+                "Offset {offset} of {name} may be a duplicate: the first attempt may also be in the log"
+            ),
+        ),
+    }
+}

@@ -1,0 +1,187 @@
+//! Turns journal entries into one timeline for each client: its writes, reads, errors, retries,
+//! stalls, duplicates, rebalances and commits. The lab and `explore`'s report draw the result.
+//!
+//! | module | responsibility |
+//! |---|---|
+//! | `fact` | one thing that happened, and how repetitions are folded |
+//! | `lane` | the facts of one client, and what each of its requests adds |
+//! | `sentences` | the words for requests and errors |
+//! | `view` | the timelines at one moment |
+//!
+//! ```
+//! use testkit_model::journal::timeline::Timelines;
+//!
+//! let entry = r#"{"event": "request", "node": 1, "client_id": "app", "api": "EndTxn",
+//!     "transactional_id": "pay", "commit": true}"#;
+//! let mut timelines = Timelines::default();
+//! timelines.add(&serde_json::from_str(entry)?);
+//! let view = timelines.view(0, 0, Vec::new());
+//! assert_eq!(view.clients[0].items[0].text, "Committed its transaction");
+//! # Ok::<(), serde_json::Error>(())
+//! ```
+
+mod fact;
+mod lane;
+mod sentences;
+#[cfg(test)]
+mod tests;
+mod view;
+
+use std::collections::{BTreeMap, VecDeque};
+
+pub use self::fact::{Kind, Tone};
+use self::lane::{Identity, Lane};
+pub use self::view::{Client, Item, Mark, MarkKind, Role, State, Status, View};
+use super::{Delivery, Entry, Event, Request, has_failed};
+use crate::NodeId;
+use crate::text::quote;
+
+/// A further client replaces the one that has been silent longest.
+const MAX_LANES: usize = 64;
+const MAX_MARKS: usize = 1000;
+const MAX_CONNECTIONS: usize = 10_000;
+
+/// The timelines of a cluster's clients. Memory is bounded, however many entries are added.
+///
+/// A client is a `client.id` in one role, and a producer is also its transactional id.
+#[derive(Debug, Default)]
+pub struct Timelines {
+    /// In the order of their first request.
+    lanes: Vec<Lane>,
+    /// The client id of each open connection.
+    connections: BTreeMap<u64, String>,
+    marks: VecDeque<Mark>,
+    is_scripted: bool,
+    dropped_lanes: usize,
+    dropped_marks: usize,
+}
+
+impl Timelines {
+    /// For clients that send only what a script says. They do not retry by themselves, so silence
+    /// after a failure is not a stall.
+    pub fn scripted() -> Self {
+        Self { is_scripted: true, ..Self::default() }
+    }
+
+    /// Adds the next entry.
+    pub fn add(&mut self, entry: &Entry) {
+        self.add_entry(entry, false);
+    }
+
+    /// Adds an entry that explains a finding. It is highlighted, and never folded or dropped.
+    pub fn add_evidence(&mut self, entry: &Entry) {
+        self.add_entry(entry, true);
+    }
+
+    /// Replaces the requests that have not ended.
+    pub fn set_pending(&mut self, pending: &[Entry]) {
+        self.lanes.iter_mut().for_each(|lane| lane.pending = None);
+        pending.iter().for_each(|entry| self.add_pending(entry));
+    }
+
+    /// Records that a broker has stopped or is frozen, as `what` says. The journal itself shows
+    /// only connections that close.
+    pub fn add_outage(&mut self, at_us: u64, node: NodeId, what: &str) {
+        self.lanes.iter_mut().for_each(|lane| lane.on_outage(at_us, node, what));
+    }
+
+    /// Records that entries are missing from `at_us` on, so that no stall is inferred across them.
+    pub fn add_gap(&mut self, at_us: u64) {
+        self.connections.clear();
+        self.lanes.iter_mut().for_each(|lane| lane.on_gap(at_us));
+    }
+
+    fn add_entry(&mut self, entry: &Entry, is_evidence: bool) {
+        let name = entry.client_id.as_deref().unwrap_or_default();
+        let mark =
+            |kind, text| Mark { evidence: is_evidence, ..Mark::new(entry.at_us, kind, text) };
+        match &entry.event {
+            Event::Connected => {
+                self.connections.extend(entry.connection.map(|id| (id, name.to_owned())));
+                if self.connections.len() > MAX_CONNECTIONS {
+                    self.connections.pop_first();
+                }
+            }
+            Event::Disconnected { reason } => self.on_disconnected(entry, name, reason),
+            Event::Request(request) => {
+                if request.delivery == Delivery::Pending {
+                    self.add_pending(entry);
+                }
+                let is_notable = is_evidence || has_failed(request) || !request.faults.is_empty();
+                if let Some(lane) = self.lane_of(entry, request, is_notable) {
+                    lane.on_request(entry, request, is_evidence);
+                }
+            }
+            Event::CoordinatorMoved { .. } => {
+                self.add_mark(mark(MarkKind::Leader, sentences::of_event(&entry.event)));
+            }
+            Event::Program { name, change } => {
+                self.add_mark(mark(MarkKind::Program, format!("Program {} {change}", quote(name))));
+            }
+            Event::Step { .. } => {
+                self.add_mark(mark(MarkKind::Action, sentences::of_event(&entry.event)));
+            }
+        }
+    }
+
+    fn add_mark(&mut self, mark: Mark) {
+        self.marks.push_back(mark);
+        if self.marks.len() > MAX_MARKS
+            && let Some(oldest) = self.marks.iter().position(|mark| !mark.evidence)
+        {
+            self.marks.remove(oldest);
+            self.dropped_marks += 1;
+        }
+    }
+
+    fn add_pending(&mut self, entry: &Entry) {
+        if let Some(request) = entry.request().filter(|request| lane::blocks_client(request))
+            && let Some(lane) = self.lane_of(entry, request, !request.faults.is_empty())
+        {
+            lane.on_pending(entry, request);
+        }
+    }
+
+    fn on_disconnected(&mut self, entry: &Entry, name: &str, reason: &str) {
+        let (Some(connection), Some(node)) = (entry.connection, entry.node) else { return };
+        self.connections.remove(&connection);
+        let is_last = self.connections.values().all(|other| other != name);
+        let is_outage =
+            ["the broker stopped", "the node was killed", "server shutdown"].contains(&reason);
+        // A process that is killed resets its connections.
+        let by_client =
+            reason.starts_with("closed by the client") || reason.starts_with("read failed");
+        for lane in self.lanes.iter_mut().filter(|lane| lane.identity.name == name) {
+            if is_outage {
+                lane.on_outage(entry.at_us, node, "stopped");
+            }
+            lane.on_disconnected(entry.at_us, connection, by_client, is_last);
+        }
+    }
+
+    /// Finds or starts the lane of a request. One that has no role, such as Metadata, matters only
+    /// if it `is_notable`, and then belongs to the lane that used its connection or was active last.
+    fn lane_of(&mut self, entry: &Entry, request: &Request, is_notable: bool) -> Option<&mut Lane> {
+        let identity = Identity::of(entry, request);
+        let mut lanes = self.lanes.iter().enumerate();
+        let found = match identity.role {
+            Role::Client if !is_notable => return None,
+            Role::Client => lanes
+                .filter(|(_, lane)| lane.identity.name == identity.name)
+                .max_by_key(|(_, lane)| (lane.uses(entry.connection), lane.last_us)),
+            _ => lanes.find(|(_, lane)| lane.identity == identity),
+        };
+        if let Some(index) = found.map(|(index, _)| index) {
+            return self.lanes.get_mut(index);
+        }
+        if self.lanes.len() >= MAX_LANES {
+            let lanes = self.lanes.iter().enumerate();
+            let (index, _) = lanes.min_by_key(|(_, lane)| (!lane.has_exited(), lane.last_us))?;
+            self.lanes.remove(index);
+            self.dropped_lanes += 1;
+        }
+        let is_scripted = self.is_scripted || identity.is_own();
+        self.lanes.push(Lane::new(identity, is_scripted, entry.at_us));
+        self.lanes.last_mut()
+    }
+}

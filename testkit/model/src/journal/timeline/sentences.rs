@@ -1,0 +1,163 @@
+//! The words for requests and errors. Text that a client chose is quoted and shortened.
+
+use crate::journal::{Applied, CoordinatorKind, Delivery, Entry, Event, Partition, Request};
+use crate::text::{count, quote};
+
+/// Further partitions or values are only counted.
+const MAX_LISTED: usize = 3;
+
+pub(super) fn broker(entry: &Entry) -> String {
+    entry.node.map_or("the broker".to_owned(), |node| format!("broker {node}"))
+}
+
+pub(super) fn duration(us: u64) -> String {
+    match us / 1_000_000 {
+        0..10 => format!("{:.1} s", us as f64 / 1e6),
+        seconds @ 10..120 => format!("{seconds} s"),
+        seconds => format!("{} min", seconds / 60),
+    }
+}
+
+/// "a", "a and b" or "a, b, c and 2 more".
+pub(super) fn listed(items: impl Iterator<Item = String>, total: usize) -> String {
+    let mut shown: Vec<String> = items.take(MAX_LISTED).collect();
+    if total > shown.len() {
+        shown.push(format!("{} more", total - shown.len()));
+    }
+    match shown.split_last() {
+        Some((last, rest @ [_, ..])) => format!("{} and {last}", rest.join(", ")),
+        _ => shown.concat(),
+    }
+}
+
+pub(super) fn name(partition: &Partition) -> String {
+    format!("{}-{}", quote(&partition.topic), partition.partition)
+}
+
+/// "offset 3" or "offsets 3 to 5". `end` is exclusive.
+pub(super) fn offsets(from: i64, end: Option<i64>) -> String {
+    match end.map(|end| end.saturating_sub(1)) {
+        Some(last) if last > from => format!("offsets {from} to {last}"),
+        _ => format!("offset {from}"),
+    }
+}
+
+/// The values of a small batch, or the number of its records.
+pub(super) fn records(batch: &Partition) -> String {
+    let values = batch.records.iter().filter_map(|record| record.value.as_ref());
+    match batch.record_count {
+        0 => "a batch".to_owned(),
+        total if total <= MAX_LISTED && values.clone().count() == total => {
+            listed(values.map(ToString::to_string), total)
+        }
+        total => count(total, "record"),
+    }
+}
+
+pub(super) fn group(request: &Request) -> String {
+    format!("group {}", quote(request.group.as_deref().unwrap_or_default()))
+}
+
+/// "offset 4 of orders-0", for each partition that has an offset and no error.
+pub(super) fn positions(request: &Request) -> Option<String> {
+    let stored = request.partitions.iter().filter(|it| it.error.is_none());
+    let stored = stored.filter_map(|it| Some((it.offset.filter(|offset| *offset >= 0)?, it)));
+    let total = stored.clone().count();
+    let phrases = stored.map(|(offset, it)| format!("offset {offset} of {}", name(it)));
+    (total > 0).then(|| listed(phrases, total))
+}
+
+pub(super) fn assignment(request: &Request) -> String {
+    let assigned = || request.assignment.iter().flatten();
+    let total: usize = assigned().map(|it| it.partitions.len()).sum();
+    let names = assigned().flat_map(|it| {
+        it.partitions.iter().map(move |index| format!("{}-{index}", quote(&it.topic)))
+    });
+    let names = if total == 0 { "no partitions".to_owned() } else { listed(names, total) };
+    let counter = if request.api == "SyncGroup" { "generation" } else { "member epoch" };
+    let generation = request.generation.map(|it| format!(" ({counter} {it})"));
+    format!("Was assigned {names} in {}{}", group(request), generation.unwrap_or_default())
+}
+
+/// "Produce to orders-0" or "EndTxn (commit)".
+pub(super) fn subject(request: &Request) -> String {
+    let api = quote(&request.api);
+    let has_errors = request.partitions.iter().any(|it| it.error.is_some());
+    let named = request.partitions.iter().filter(|it| it.error.is_some() || !has_errors);
+    let names = listed(named.clone().map(name), named.count());
+    match (request.api.as_str(), request.commit) {
+        ("Produce", _) if !names.is_empty() => format!("{api} to {names}"),
+        ("Fetch", _) if !names.is_empty() => format!("{api} from {names}"),
+        (_, Some(true)) => format!("{api} (commit)"),
+        (_, Some(false)) => format!("{api} (abort)"),
+        _ if request.group.is_some() => format!("{api} for {}", group(request)),
+        _ => api,
+    }
+}
+
+/// Why the client is waiting after a failed request.
+pub(super) fn cause(request: &Request) -> String {
+    match request.errors.first().filter(|_| request.delivery == Delivery::Delivered) {
+        Some(error) => format!("{} failed with {}", subject(request), quote(error)),
+        None => format!("{} got no response", subject(request)),
+    }
+}
+
+pub(super) fn failure(entry: &Entry, request: &Request) -> String {
+    let (cause, broker) = (cause(request), broker(entry));
+    let mut text = match request.delivery {
+        Delivery::Closed => format!("{cause}: {broker} closed the connection"),
+        Delivery::BrokerStopped => format!("{cause}: {broker} stopped"),
+        Delivery::ClientGone => format!("{cause}: the client disconnected from {broker} first"),
+        _ => match request.errors.first().and_then(|error| meaning(error)) {
+            Some(meaning) => format!("{cause} on {broker}: {meaning}"),
+            None => format!("{cause} on {broker}"),
+        },
+    };
+    text += &injected(request);
+    let was_applied = request.partitions.iter().any(|it| it.applied && !request.acknowledged(it));
+    match request.api.as_str() {
+        "Produce" if was_applied => text += ". The broker had appended the records",
+        "OffsetCommit" | "TxnOffsetCommit" if was_applied => text += ". The offsets were stored",
+        "EndTxn" if request.applied == Applied::Yes => text += ". It took effect",
+        _ => {}
+    }
+    text
+}
+
+/// " (injected fault: delay)", or nothing.
+pub(super) fn injected(request: &Request) -> String {
+    let fault = request.faults.last();
+    fault.map(|it| format!(" (injected fault: {})", quote(&it.action))).unwrap_or_default()
+}
+
+fn meaning(error: &str) -> Option<&'static str> {
+    Some(match error {
+        "NOT_LEADER_OR_FOLLOWER" => "it is not the leader",
+        "FENCED_LEADER_EPOCH" => "the client's leader epoch is out of date",
+        "NOT_ENOUGH_REPLICAS" | "NOT_ENOUGH_REPLICAS_AFTER_APPEND" => {
+            "the ISR is smaller than min.insync.replicas"
+        }
+        "REQUEST_TIMED_OUT" | "NETWORK_EXCEPTION" => "the outcome is unknown",
+        "NOT_COORDINATOR" => "it is not the coordinator",
+        "OFFSET_OUT_OF_RANGE" => "the log does not have that offset",
+        "UNKNOWN_MEMBER_ID" => "the client is no longer a member of the group",
+        "ILLEGAL_GENERATION" | "FENCED_MEMBER_EPOCH" | "STALE_MEMBER_EPOCH" => {
+            "the group has rebalanced since"
+        }
+        "PRODUCER_FENCED" | "INVALID_PRODUCER_EPOCH" => "the producer's epoch is out of date",
+        "OUT_OF_ORDER_SEQUENCE_NUMBER" => "an earlier batch is missing",
+        _ => return None,
+    })
+}
+
+/// The sentence for a step or a coordinator's move.
+pub(super) fn of_event(event: &Event) -> String {
+    match event {
+        Event::CoordinatorMoved { kind, key, from, to } => {
+            let noun = if *kind == CoordinatorKind::Group { "group" } else { "transaction" };
+            format!("The coordinator of {noun} {} moved from broker {from} to {to}", quote(key))
+        }
+        _ => event.to_string().replacen("step", "Step", 1),
+    }
+}

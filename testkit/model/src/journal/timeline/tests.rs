@@ -1,0 +1,183 @@
+//! Tests of the timelines on entries written as JSON.
+
+use serde_json::{Value, json};
+
+use super::lane::MAX_FACTS;
+use super::*;
+
+/// An entry of client `app` on broker 1, unless `fields` says otherwise.
+fn entry(at_ms: u64, base: Value, fields: &Value) -> Entry {
+    let mut all = json!({"at_us": at_ms * 1000, "node": 1, "connection": 1, "client_id": "app"});
+    for more in [&base, fields] {
+        all.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    }
+    serde_json::from_value(all).unwrap()
+}
+
+fn request(at_ms: u64, api: &str, fields: Value) -> Entry {
+    entry(at_ms, json!({"event": "request", "api": api, "applied": "yes"}), &fields)
+}
+
+fn closed(at_ms: u64, reason: &str) -> Entry {
+    entry(at_ms, json!({"event": "disconnected", "reason": reason}), &json!({}))
+}
+
+/// Writes "a" at `offset`. A null `offset` means that the broker did not report an append.
+fn produce(at_ms: u64, offset: Option<i64>, retry: bool, mut fields: Value) -> Entry {
+    fields["acks"] = json!(-1);
+    fields["partitions"] = json!([{"topic": "t", "offset": offset, "applied": offset.is_some(),
+        "retry": retry, "record_count": 1, "records": [{"value": "a"}], "sequence": fields["sequence"]}]);
+    request(at_ms, "Produce", fields)
+}
+
+fn fetch(at_ms: u64, from: i64, end: i64) -> Entry {
+    request(
+        at_ms,
+        "Fetch",
+        json!({"partitions": [{"topic": "t", "offset": from, "end_offset": end}]}),
+    )
+}
+
+fn timelines(entries: &[Entry]) -> Timelines {
+    let mut timelines = Timelines::default();
+    entries.iter().for_each(|entry| timelines.add(entry));
+    timelines
+}
+
+fn client(timelines: &Timelines, at_ms: u64) -> Client {
+    timelines.view(0, at_ms * 1000, Vec::new()).clients.remove(0)
+}
+
+fn texts(client: &Client) -> Vec<&str> {
+    client.items.iter().map(|item| item.text.as_str()).collect()
+}
+
+fn totals(client: &Client) -> Vec<&str> {
+    client.totals.iter().map(|(.., text)| text.as_str()).collect()
+}
+
+#[test]
+fn a_retry_is_a_duplicate_only_if_the_log_has_both_copies() {
+    let lost = json!({"delivery": "closed", "faults": [{"id": 1, "action": "drop-response"}]});
+    let entries = [produce(0, Some(0), false, lost), produce(100, Some(1), true, json!({}))];
+    let expected = [
+        "Produce to t-0 got no response: broker 1 closed the connection (injected fault: \
+         drop-response). The broker had appended the records",
+        "Sent \"a\" to t-0 again, on broker 1",
+        "Wrote \"a\" to t-0 at offset 1",
+        "The retry is a duplicate: t-0 has the batch at offsets 0 and 1",
+    ];
+    assert_eq!(texts(&client(&timelines(&entries), 100)), expected);
+    assert_eq!(totals(&client(&timelines(&entries), 99)), ["1 error"]);
+
+    let outcome = |first: Option<i64>, second: i64, sequence: Option<i32>| {
+        let stopped =
+            json!({"delivery": "broker-stopped", "applied": "unknown", "sequence": sequence});
+        let retry = produce(100, Some(second), true, json!({"node": 2, "sequence": sequence}));
+        let client = client(&timelines(&[produce(0, first, false, stopped), retry]), 100);
+        totals(&client)[2..].concat()
+    };
+    assert_eq!(outcome(None, 1, None), "1 possible duplicate");
+    assert_eq!(outcome(Some(0), 1, None), "1 possible duplicate");
+    assert_eq!(outcome(Some(1), 1, None), "", "the first copy was truncated");
+    assert_eq!(outcome(None, 1, Some(0)) + &outcome(Some(1), 1, Some(0)), "");
+}
+
+#[test]
+fn a_producer_is_stalled_from_an_outage_until_its_next_write() {
+    let write = |at_ms, node: i32| produce(at_ms, Some(0), false, json!({"node": node}));
+    let mut timelines = timelines(&[write(0, 1), closed(100, "the broker stopped")]);
+    let stalled = "Stalled for 3.0 s: broker 1 stopped";
+    assert_eq!(client(&timelines, 3100).status.text, stalled);
+    timelines.add(&write(4100, 2));
+    assert_eq!(client(&timelines, 3100).status.text, stalled, "the past does not change");
+    let recovered = client(&timelines, 4200);
+    assert_eq!((recovered.status.tone, totals(&recovered)), (Tone::Ok, vec!["1 stall"]));
+    assert_eq!(texts(&recovered)[2], "Stalled for 4.0 s: broker 1 stopped");
+
+    timelines.add_outage(60_000_000, 2, "is frozen");
+    assert_eq!(client(&timelines, 64_100).status.text, "Idle for 60 s");
+}
+
+#[test]
+fn a_pending_request_and_a_silent_open_transaction_are_stalls() {
+    let mut timelines =
+        timelines(&[produce(0, Some(0), false, json!({"transactional_id": "pay"}))]);
+    assert!(client(&timelines, 5000).status.text.starts_with("Its transaction is open"));
+    let commit = json!({"transactional_id": "pay", "commit": true, "delivery": "pending"});
+    timelines.set_pending(&[request(100, "EndTxn", commit)]);
+    let status = timelines.status("app", Role::Producer, 2_100_000).unwrap();
+    assert_eq!(
+        status.text,
+        "Stalled for 2.0 s: waiting for broker 1 to respond to EndTxn (commit)"
+    );
+}
+
+#[test]
+fn a_consumer_rebalances_commits_and_goes_back() {
+    let assigned = json!({"group": "g", "generation": 2, "assignment": [{"topic": "t", "partitions": [0, 1]}]});
+    let entries = [
+        fetch(0, 0, 2),
+        fetch(10, 2, 4),
+        request(
+            20,
+            "OffsetCommit",
+            json!({"group": "g", "partitions": [{"topic": "t", "offset": 2}]}),
+        ),
+        request(30, "Heartbeat", json!({"group": "g", "errors": ["REBALANCE_IN_PROGRESS"]})),
+        request(40, "SyncGroup", assigned),
+        fetch(50, 2, 4),
+    ];
+    let client = client(&timelines(&entries), 50);
+    let expected = [
+        "Fetched 2 times from t",
+        "Committed offset 2 of t-0 for group g",
+        "Learned that group g is rebalancing",
+        "Was assigned t-0 and t-1 in group g (generation 2)",
+        "Went back to offset 2 of t-0, which it had fetched before",
+        "Fetched offsets 2 to 3 of t-0",
+    ];
+    assert_eq!((texts(&client), &*client.description), (expected.to_vec(), "consumer in group g"));
+    assert_eq!(totals(&client), ["1 rewind", "1 rebalance", "1 commit"]);
+}
+
+#[test]
+fn exited_clients_come_last_and_make_room() {
+    let write = |name: &str, id: u64| {
+        produce(id, Some(0), false, json!({"client_id": name, "connection": id}))
+    };
+    let mut timelines =
+        timelines(&[write("app", 1), write("b", 2), closed(3, "closed by the client")]);
+    let names = |view: &View| Vec::from_iter(view.clients.iter().map(|it| it.name.clone()));
+    assert_eq!(names(&timelines.view(0, 2000, Vec::new())), ["app", "b"]);
+    assert_eq!(names(&timelines.view(0, 3000, Vec::new())), ["b", "app"]);
+    (0..MAX_LANES as u64 - 1)
+        .for_each(|index| timelines.add(&write(&index.to_string(), 4 + index)));
+    let view = timelines.view(0, 1_000_000, Vec::new());
+    assert_eq!((view.clients.len(), &*view.clients[0].name), (MAX_LANES, "b"));
+    assert_eq!(view.omissions, ["Left out: 1 client that had been silent longest."]);
+}
+
+#[test]
+fn a_long_run_keeps_its_totals_and_evidence_within_bounds() {
+    let failure = |at_ms, error: &str| request(at_ms, "Produce", json!({"errors": [error]}));
+    let mut timelines = timelines(&[failure(0, "FIRST")]);
+    let mut write = produce(0, Some(0), false, json!({}));
+    for index in 0..3 * MAX_FACTS as u64 {
+        write.at_us = index * 1000;
+        timelines.add(&write);
+    }
+    let steady = client(&timelines, 6000);
+    assert_eq!(
+        texts(&steady),
+        ["Produce failed with FIRST on broker 1", "Wrote 6000 records to t"]
+    );
+
+    timelines.add_evidence(&failure(6000, "EVIDENCE"));
+    (0..2 * MAX_FACTS).for_each(|index| timelines.add(&failure(6001, &format!("E{index}"))));
+    let view = timelines.view(0, 6_001_000, Vec::new());
+    assert!(timelines.lanes[0].facts.len() <= MAX_FACTS && view.clients[0].items.len() <= 201);
+    assert_eq!(totals(&view.clients[0]), ["4002 errors"]);
+    assert!(view.clients[0].items[0].evidence);
+    assert_eq!(view.omissions, ["The oldest events of app (producer) are left out."]);
+}
