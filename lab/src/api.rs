@@ -16,7 +16,7 @@ use crate::responses::{Busy, Shown, Source, hello};
 use crate::sim::{self, Runs};
 use crate::text::shortened;
 use crate::timeline::{self, Filter};
-use crate::{pace, record, rules};
+use crate::{clients, pace, record, rules};
 
 /// How far a simulator runs to find the next meaningful event.
 const STEP_HORIZON_US: u64 = 30_000_000;
@@ -110,6 +110,17 @@ impl Lab {
             (Op::Step, _) => to_json(&self.step(request)?),
             (Op::Events | Op::Event | Op::Sequence | Op::Marks | Op::Partitions, _) => {
                 list(&self.recording(request.run()?)?.lock(), request)
+            }
+            (Op::Clients, backend) => {
+                let is_simulated = matches!(backend, Backend::Simulator(_));
+                let recording = self.recording(request.run()?)?;
+                let mut recording = recording.lock();
+                // A live cluster's thread reads its journal, and a simulator's waits until now.
+                if is_simulated {
+                    recording.read_journal();
+                }
+                let at_us = request.at_us().unwrap_or(u64::MAX);
+                to_json(&clients::view(&recording, at_us, request.span_us))
             }
             (Op::Overview, _) => {
                 let (recording, at_us) = (self.recording(request.run()?)?, request.at_us());

@@ -14,14 +14,16 @@ use crate::frame::{self, View};
 use crate::overview::PartitionRow;
 use crate::recording::{PartitionIndex, Recording};
 use crate::responses::{RunInfo, Source, hello};
-use crate::rules;
 use crate::timeline::{self, EventView};
+use crate::{clients, rules};
 
 const CHUNK_SIZE: usize = 200;
 /// The most frames of all partitions together. Each partition gets at least two.
 const MAX_FRAMES: usize = 10_000;
 /// The most marks of all partitions together.
 const MAX_MARKS: usize = 10_000;
+/// The size of all views of the clients' timelines together, before compression.
+const MAX_CLIENTS_BYTES: usize = 4 << 20;
 
 #[derive(Serialize)]
 struct ArchivedEvent {
@@ -64,6 +66,7 @@ impl Recording {
             "hello": hello(Source::Trace),
             "run": run,
             "chunk_size": CHUNK_SIZE,
+            "clients": self.archive_clients(),
             "overview": overview,
             "partitions": partitions.into_iter().map(|(_, json)| json).collect::<Vec<_>>(),
             "events": {
@@ -75,6 +78,20 @@ impl Recording {
             "rules": rules::all().map(|rule| (rule.id.clone(), rule)).collect::<BTreeMap<_, _>>(),
         })
         .to_string()
+    }
+
+    /// Views of the clients' timelines, at a sample of the times of their items and marks.
+    fn archive_clients(&self) -> Value {
+        let last = clients::view(self, self.end_us, None);
+        let items = last.clients.iter().flat_map(|client| &client.items);
+        let times = items.flat_map(|item| [item.from_us, item.at_us]);
+        let times = times.chain(last.marks.iter().map(|mark| mark.at_us)).chain([0]);
+        let times: BTreeSet<u64> = times.map(|at_us| self.clamp(at_us)).collect();
+        let most = (MAX_CLIENTS_BYTES / json!(last).to_string().len()).clamp(2, CHUNK_SIZE - 1);
+        let sampled = times.iter().step_by(times.len().div_ceil(most)).copied();
+        let times: Vec<u64> = sampled.chain([self.end_us]).collect();
+        let views = chunks(times.iter().map(|at_us| clients::view(self, *at_us, None)));
+        json!({ "at_us": times, "views": views })
     }
 
     /// The rows of each partition: at its frames, and wherever the controller changes it.
@@ -98,10 +115,7 @@ impl Recording {
     }
 
     /// Returns each partition's entry, and whether some moments have no frame.
-    fn archive_partitions(
-        &self,
-        majors: &Majors,
-    ) -> (Vec<(PartitionIndex, Value)>, bool) {
+    fn archive_partitions(&self, majors: &Majors) -> (Vec<(PartitionIndex, Value)>, bool) {
         let of = |partition| majors.get(&partition).map_or(&[][..], Vec::as_slice);
         let mut order: Vec<PartitionIndex> = (0..self.partitions.len()).collect();
         order.sort_by_key(|index| self.partitions[*index].is_internal());

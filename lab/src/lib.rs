@@ -10,6 +10,7 @@
 //! | `api`, `request`, `responses`, `error` | the JSON API |
 //! | `recording` | the bounded history of a run, from any source |
 //! | `frame` | cells, arrows, counters, panels and the explanation at one moment |
+//! | `clients` | each client's timeline, with the cluster's faults and elections |
 //! | `overview`, `record` | all partitions and groups, and the contents of one record |
 //! | `timeline`, `rules`, `pace` | events with their causes, rule texts, and slow motion |
 //! | `actions` | where a button's action goes, and its text |
@@ -21,6 +22,7 @@
 mod actions;
 mod api;
 mod archive;
+mod clients;
 mod course;
 mod error;
 mod frame;

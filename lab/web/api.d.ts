@@ -91,6 +91,8 @@ export interface Operations {
   overview: { request: { run: RunId; at_us?: number }; response: Overview };
   /** Returns the contents of a `Cell` of the viewed partition, which its offset and epoch identify. */
   record: { request: Cursor & { offset: number; epoch: number | null }; response: RecordDetail };
+  /** Returns each client's timeline up to `at_us`: all of it, or the last `span_us`. */
+  clients: { request: { run: RunId; at_us?: number; span_us?: number }; response: ClientTimelines };
   /** Returns a rule or invariant, such as `H03` or `INV-I2`. */
   rule: { request: { id: string }; response: Rule };
   /** Answers the lesson's current question. Call `continue` to run the steps and reveal. */
@@ -324,6 +326,10 @@ export interface Frame {
     duplicated: number;
     /** Whether events were dropped, so that every count but `committed` may be too low. */
     incomplete: boolean;
+    /** Why a count could not be checked in full. It is then a lower bound, and 0 means unknown. */
+    unchecked: { acknowledged?: string; lost?: string; duplicated?: string };
+    /** Set if duplicates were looked for only in this many of the last offsets. */
+    searched_offsets: number | null;
   };
   /** The invariants violated so far, oldest first. */
   violations: Violation[];
@@ -462,6 +468,8 @@ export interface ClientView {
   /** The next offset that a consumer reads. */
   position: number | null;
   read_committed: boolean;
+  /** Whether it has closed its connections. Such clients come last. */
+  exited: boolean;
   /** Such as "Waiting for offset 3 to be committed (acks=all)". */
   text: string;
   tone: Tone;
@@ -743,6 +751,65 @@ export interface Bytes {
   size_bytes: number;
 }
 
+// Client timelines
+
+/** What happened to the clients from `from_us` to `at_us`. explore's report embeds one too. */
+export interface ClientTimelines {
+  from_us: number;
+  at_us: number;
+  /** Those that have exited come last. */
+  clients: ClientTimeline[];
+  marks: ClusterMark[];
+  /** What the timelines do not cover, one sentence each. */
+  omissions: string[];
+}
+
+export interface ClientTimeline {
+  id: string;
+  /** Its `client.id`. */
+  name: string;
+  role: "producer" | "consumer" | "client";
+  /** Such as "consumer in group billing". */
+  description: string;
+  status: { state: "stalled" | "active" | "idle" | "exited"; text: string; tone: Tone };
+  /** Such as "2 errors", since the client appeared. A kind that did not occur is left out. */
+  totals: [kind: ClientItem["kind"], tone: Tone, text: string][];
+  items: ClientItem[];
+}
+
+/** Something that happened once, or repeatedly from `from_us` to `at_us`. */
+export interface ClientItem {
+  kind:
+    | "error"
+    | "retry"
+    | "stall"
+    | "duplicate"
+    | "possible-duplicate"
+    | "rewind"
+    | "rebalance"
+    | "commit"
+    | "abort"
+    | "write"
+    | "read"
+    | "outage"
+    | "exit"
+    | "note";
+  tone: Tone;
+  from_us: number;
+  at_us: number;
+  text: string;
+  detail: string | null;
+  /** Whether it explains one of explore's findings. */
+  evidence: boolean;
+}
+
+export interface ClusterMark {
+  at_us: number;
+  kind: "action" | "leader" | "program";
+  text: string;
+  evidence: boolean;
+}
+
 // Offline files
 
 /** A JSON array, compressed with gzip and encoded in base64. */
@@ -779,6 +846,8 @@ export interface Archive {
     /** Chunks of `EventView`, each with the id of the event that led to it. */
     chunks: Chunk[];
   };
+  /** Chunks of `ClientTimelines`, and the time of each. Show the last one up to the cursor. */
+  clients: { at_us: number[]; views: Chunk[] };
   rules: Record<string, Rule>;
 }
 

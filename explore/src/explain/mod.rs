@@ -24,7 +24,7 @@ use std::fmt;
 use scenarios::file::{ProgramRun, printable};
 use scenarios::output::{Comparison, Violation, ViolationKind};
 use serde::{Deserialize, Serialize};
-use testkit::model::journal::{Delivery, Entry, Request};
+use testkit::model::journal::{Entry, has_failed};
 
 use self::history::History;
 
@@ -164,25 +164,6 @@ impl Recording {
         evidence.dedup();
         let (title, remedy) = (title.to_owned(), remedy.map(str::to_owned));
         Some(Explanation { kind, cause, title, text: printable(&text), remedy, evidence })
-    }
-}
-
-/// Whether a request failed in a way that it does not on a healthy, new cluster.
-pub(crate) fn has_failed(request: &Request) -> bool {
-    let is_routine = |error: &String| {
-        matches!(
-            (request.api.as_str(), error.as_str()),
-            ("ApiVersions", "UNSUPPORTED_VERSION")
-                | ("JoinGroup", "MEMBER_ID_REQUIRED")
-                | ("FindCoordinator", "COORDINATOR_NOT_AVAILABLE")
-                | ("Metadata", "LEADER_NOT_AVAILABLE" | "UNKNOWN_TOPIC_OR_PARTITION")
-                | (_, "COORDINATOR_LOAD_IN_PROGRESS" | "CONCURRENT_TRANSACTIONS")
-        )
-    };
-    match request.delivery {
-        _ if !request.faults.is_empty() => !request.succeeded(),
-        Delivery::Closed | Delivery::BrokerStopped => true,
-        _ => !request.errors.iter().all(is_routine),
     }
 }
 

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use scenarios::file::{Instance, printable};
 use scenarios::output::{Difference, Violation, ViolationKind, count, listed};
 
-use super::timeline;
+use super::views;
 use crate::summary::Finding;
 
 /// Further differing records of a violation are only counted.
@@ -48,8 +48,10 @@ pub(super) fn render(finding: &Finding) -> Markup {
                 }
             }
             @for violation in violations { (differences(violation)) }
-            h3 { "Timeline" }
-            (timeline::render(&run.journal, &explanation.evidence, run.dropped_entries))
+            h3 { "What happened to the clients" }
+            (views::clients(&run.journal, &explanation.evidence, run.dropped_entries))
+            h3 { "Partitions and groups at the end" }
+            (views::overview(&run.journal))
             h3 { "The program's output" }
             @for (index, instance) in run.instances.iter().enumerate() { (output(index + 1, instance)) }
         }

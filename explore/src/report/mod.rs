@@ -1,11 +1,11 @@
-//! Renders a search as one HTML page, which needs no network and has no script. `maud` escapes
-//! every value.
+//! Renders a search as one HTML page, which needs no other file. `maud` escapes every value.
 
 mod finding;
 #[cfg(test)]
 mod tests;
-mod timeline;
+mod views;
 
+use lab::host::Scripts;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use scenarios::output::count;
 
@@ -20,6 +20,8 @@ pub(crate) fn render(summary: &Summary) -> String {
         [] => "waiting",
         _ => "danger",
     };
+    let scripts = (!summary.findings.is_empty()).then(Scripts::for_report).and_then(Result::ok);
+    let sources = scripts.as_ref().map_or("'none'", |scripts| &scripts.sources);
     let page = html! {
         (DOCTYPE)
         html lang="en" {
@@ -28,7 +30,7 @@ pub(crate) fn render(summary: &Summary) -> String {
                 meta name="generator" content="highwater explore";
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 meta http-equiv="Content-Security-Policy"
-                    content="default-src 'none'; style-src 'unsafe-inline'";
+                    content={ "default-src 'none'; style-src 'unsafe-inline'; script-src " (sources) };
                 title { (summary.headline()) " - highwater explore" }
                 style { (PreEscaped(STYLE)) }
             }
@@ -47,6 +49,7 @@ pub(crate) fn render(summary: &Summary) -> String {
                         ul.phrases { @for phrase in &summary.coverage.not_checked { li { (phrase) } } }
                     }
                 }
+                @if let Some(scripts) = &scripts { (PreEscaped(&scripts.html)) }
             }
         }
     };

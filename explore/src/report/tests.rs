@@ -1,4 +1,4 @@
-//! The page keeps user text as text, and its timeline folds and stays bounded.
+//! The page keeps user text as text, and its timeline is bounded but keeps the evidence.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ fn request(api: &str, errors: &[&str]) -> Value {
 
 fn timeline_of(entries: Vec<Value>, evidence: &[usize]) -> String {
     let journal: Vec<Entry> = serde_json::from_value(entries.into()).unwrap();
-    timeline::render(&journal, evidence, 0).into_string()
+    views::clients(&journal, evidence, 3).into_string()
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn a_page_without_findings_reports_what_was_tried_and_escapes_it() {
 }
 
 #[test]
-fn routine_requests_are_folded_unless_they_are_evidence() {
+fn routine_requests_are_left_out_unless_they_are_evidence() {
     let routine = || request("Heartbeat", &[]);
     let entries = vec![
         request("ApiVersions", &["UNSUPPORTED_VERSION"]),
@@ -63,16 +63,19 @@ fn routine_requests_are_folded_unless_they_are_evidence() {
         routine(),
         json!({"event": "step", "text": MARKUP}),
     ];
-    let page = timeline_of(entries, &[3]);
-    let classes = page.split("class=\"row ").skip(1).map(|rest| rest.split('"').next().unwrap());
-    assert_eq!(Vec::from_iter(classes), ["folded", "folded", "failure", "evidence", "fault"]);
-    assert!(page.contains("Show 2 routine events"), "{page}");
-    assert!(!page.contains("<img"));
+    let page = timeline_of(entries, &[3]).replace("&quot;", "'");
+    assert_eq!(page.matches("'kind':'note'").count(), 2, "{page}");
+    assert_eq!(page.matches("'evidence':true").count(), 1, "{page}");
+    assert!(page.contains("is rebalancing") && page.contains("Step: &lt;img"), "{page}");
+    assert!(page.contains("The journal has lost 3"), "{page}");
+    assert!(!page.contains("<img") && !page.contains("ApiVersions"));
 }
 
 #[test]
 fn a_long_timeline_is_bounded_but_keeps_its_evidence() {
-    let page = timeline_of(vec![request("Produce", &["NOT_ENOUGH_REPLICAS"]); 2000], &[1999]);
-    assert_eq!(page.matches("class=\"row").count(), 401);
-    assert!(page.contains("Of 2000 entries, 1599 later ones") && page.contains(">evidence</span>"));
+    let entries = (0..3000).map(|index| request("Heartbeat", &[&format!("E{index}")]));
+    let page = timeline_of(entries.collect(), &[0]).replace("&quot;", "'");
+    assert_eq!(page.matches("'evidence':").count(), 201);
+    assert!(page.contains("with E0 on") && page.contains("3000 errors"));
+    assert!(page.contains("The oldest events of"));
 }

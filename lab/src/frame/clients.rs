@@ -1,5 +1,7 @@
 //! Draws a partition's producers and consumers.
 
+use testkit::model::journal::timeline::{Role, State};
+
 use super::arrows::client_id;
 use super::scene::Scene;
 use super::types::{Arrow, ArrowState, ClientView, EndpointId, Tone};
@@ -8,6 +10,8 @@ use crate::recording::partition::ClientState;
 use crate::text::{acks_name, capitalized, count, error_name, offsets, produce_error_meaning};
 
 const MAX_GROUPS: usize = 8;
+/// A success that is older than this no longer shows that its client is working.
+const RECENT_US: u64 = 3_000_000;
 
 impl Scene<'_> {
     pub(super) fn clients(&self, arrows: &[Arrow]) -> Vec<ClientView> {
@@ -35,7 +39,9 @@ impl Scene<'_> {
         }
         clients.sort_by(|a, b| a.0.cmp(&b.0));
         let views = clients.iter().map(|(client, state)| self.client_view(client, state, arrows));
-        views.chain(self.groups()).collect()
+        let mut views: Vec<ClientView> = views.chain(self.groups()).collect();
+        views.sort_by_key(|view| view.exited);
+        views
     }
 
     fn client_view(&self, client: &Client, state: &ClientState, arrows: &[Arrow]) -> ClientView {
@@ -69,6 +75,7 @@ impl Scene<'_> {
         };
         let kind = if client.is_consumer { "consumer" } else { "producer" };
         let label = label_of(client);
+        let (text, tone, exited) = self.present_status(client, state, (text, tone));
         let (node, position, read_committed) = (state.node, state.position, client.reads_committed);
         ClientView {
             id,
@@ -77,9 +84,43 @@ impl Scene<'_> {
             node,
             position,
             read_committed,
+            exited,
             text,
             tone,
             parked: parked.first().copied(),
+        }
+    }
+
+    /// Corrects the last response of a program's client, which does not show that it has since
+    /// stalled, gone idle or exited. A scripted client does only what it is told.
+    fn present_status(
+        &self,
+        client: &Client,
+        state: &ClientState,
+        (text, tone): (String, Tone),
+    ) -> (String, Tone, bool) {
+        let (recording, at_us) = (self.moment.recording, self.moment.at_us);
+        if client.is_own() || recording.sees_messages {
+            return (text, tone, false);
+        }
+        let role = if client.is_consumer { Role::Consumer } else { Role::Producer };
+        match recording.clients.timelines.status(&client.name, role, at_us) {
+            Some(it) if it.state == State::Stalled => return (it.text, Tone::Waiting, false),
+            Some(it) if it.state == State::Exited => {
+                return (format!("Disconnected. {text}"), Tone::Info, true);
+            }
+            _ => {}
+        }
+        let leader = state.node.filter(|node| self.decided.leader.is_none_or(|it| it == *node));
+        let outage = leader.and_then(|node| Some((node, self.moment.outage(node)?)));
+        let earlier = self.history.clients.get(client).zip(at_us.checked_sub(RECENT_US));
+        let is_old = earlier.and_then(|(history, at_us)| history.at(at_us)) == Some(state);
+        match (tone, outage) {
+            (Tone::Ok, Some((node, outage))) => {
+                (format!("Its leader, broker {node}, {outage}"), Tone::Waiting, false)
+            }
+            (Tone::Ok, None) if is_old => (format!("Idle. {text}"), Tone::Info, false),
+            _ => (text, tone, false),
         }
     }
 
@@ -89,6 +130,8 @@ impl Scene<'_> {
             self.details().flat_map(|(.., details)| &details.committed).collect();
         committed.sort_by_key(|it| (&it.group, std::cmp::Reverse(it.offset)));
         committed.dedup_by_key(|it| &it.group);
+        let (groups, at_us) = (&self.moment.recording.groups, self.moment.at_us);
+        committed.sort_by_key(|it| !groups.has_members(&it.group, at_us));
         committed.into_iter().take(MAX_GROUPS).map(|committed| ClientView {
             id: format!("group:{}", committed.group),
             kind: "consumer",
@@ -96,6 +139,7 @@ impl Scene<'_> {
             node: None,
             position: Some(committed.offset),
             read_committed: false,
+            exited: false,
             text: format!("Committed offset {}", committed.offset),
             tone: Tone::Info,
             parked: None,

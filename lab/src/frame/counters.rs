@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 use broker::core::details::RecordKind;
 
 use super::scene::Scene;
-use super::types::Counters;
+use super::types::{Counters, Unchecked};
 use crate::recording::partition::{Record, Write};
 use crate::recording::replica::ReplicaState;
 
 /// Duplicates are looked for among this many of the last committed offsets.
 const DUPLICATE_WINDOW: i64 = 2000;
+/// A live cluster's records are read within this time after their commit.
+const READ_DELAY_US: u64 = 3_000_000;
 
 impl<'a> Scene<'a> {
     pub(super) fn counters(&self) -> Counters {
@@ -26,7 +28,47 @@ impl<'a> Scene<'a> {
         let markers = self.records(log, 0, high_watermark).filter(|(.., record)| is_marker(record));
         counters.committed = high_watermark - markers.count() as i64;
         counters.duplicated = self.duplicated(log, high_watermark);
+        counters.unchecked = self.unchecked(log, high_watermark, counters.incomplete);
+        counters.searched_offsets =
+            (high_watermark - log.log_start > DUPLICATE_WINDOW).then_some(DUPLICATE_WINDOW);
         counters
+    }
+
+    fn unchecked(&self, log: &'a ReplicaState, high_watermark: i64, has_gaps: bool) -> Unchecked {
+        let (recording, from) = (self.moment.recording, window_start(log, high_watermark));
+        let lacks_responses = !recording.has_snapshots && !recording.clients.has_responses;
+        let writes = if has_gaps {
+            Some("Events were dropped, so some writes are unknown.")
+        } else {
+            (lacks_responses && log.log_end > 0).then_some("The trace has no produce responses.")
+        };
+        let earlier_us = self.moment.at_us.saturating_sub(READ_DELAY_US);
+        let earlier = self.history.replicas.values().filter_map(|replica| replica.at(earlier_us));
+        let read_until = earlier.map(|replica| replica.high_watermark).max().unwrap_or(0);
+        let duplicated = if from >= high_watermark {
+            None
+        } else if !recording.has_snapshots {
+            Some("A trace has no record values to compare.")
+        } else if self.history.writes_from.is_none_or(|known_from| known_from > from) {
+            Some("The lab did not see every write.")
+        } else {
+            let mut unread = self.unread(log, from, read_until.min(high_watermark));
+            unread.next().map(|_| "The lab has not read every record's value.")
+        };
+        Unchecked { acknowledged: writes, lost: writes, duplicated }
+    }
+
+    /// The offsets in `from..end` whose records are unknown.
+    fn unread(&self, log: &'a ReplicaState, from: i64, end: i64) -> impl Iterator<Item = i64> {
+        let mut known = self.records(log, from, end).map(|(offset, ..)| offset).peekable();
+        (from..end).filter(move |offset| known.next_if_eq(offset).is_none())
+    }
+
+    /// The offsets whose records the counters need, and a source has yet to read.
+    #[cfg(feature = "host")]
+    pub(super) fn unread_offsets(&self) -> Vec<i64> {
+        let Some((log, end)) = self.committed_log() else { return Vec::new() };
+        self.unread(log, window_start(log, end), end).collect()
     }
 
     /// The known records of a log in `from..end`, with their offsets and epochs.
@@ -93,16 +135,35 @@ impl<'a> Scene<'a> {
     /// successfully. These are retries of a write that had reached the log.
     fn duplicated(&self, log: &'a ReplicaState, high_watermark: i64) -> i64 {
         let Some(known_from) = self.history.writes_from else { return 0 };
-        let from = known_from.max(log.log_start).max(high_watermark - DUPLICATE_WINDOW);
+        let from = known_from.max(window_start(log, high_watermark));
         let mut copies: BTreeMap<u64, (i64, i64)> = BTreeMap::new();
+        // The records of each open transaction, which count once it commits.
+        let mut open: BTreeMap<i64, Vec<(u64, bool)>> = BTreeMap::new();
         for (offset, epoch, record) in self.records(log, from, high_watermark) {
-            // A broker removes the duplicates of a producer that has an id.
-            if record.value.is_some() && record.producer_id < 0 {
-                let (all, successful) = copies.entry(record.hash).or_default();
+            let is_successful = self.write_of(offset, epoch).is_some();
+            let copy = record.value.as_ref().map(|_| (record.hash, is_successful));
+            let visible = match record.kind {
+                RecordKind::Transactional => {
+                    open.entry(record.producer_id).or_default().extend(copy);
+                    continue;
+                }
+                RecordKind::Abort => {
+                    open.remove(&record.producer_id);
+                    continue;
+                }
+                RecordKind::Commit => open.remove(&record.producer_id).unwrap_or_default(),
+                _ => Vec::from_iter(copy),
+            };
+            for (hash, is_successful) in visible {
+                let (all, successful) = copies.entry(hash).or_default();
                 *all += 1;
-                *successful += i64::from(self.write_of(offset, epoch).is_some());
+                *successful += i64::from(is_successful);
             }
         }
         copies.values().map(|(all, successful)| all - successful.max(&1)).sum()
     }
+}
+
+fn window_start(log: &ReplicaState, high_watermark: i64) -> i64 {
+    log.log_start.max(high_watermark - DUPLICATE_WINDOW)
 }

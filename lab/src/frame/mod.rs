@@ -77,6 +77,16 @@ pub(crate) fn draw(recording: &Recording, at_us: u64, view: &View, can_act: bool
     frame
 }
 
+/// A partition's leader, and the committed offsets whose records the counters still need.
+#[cfg(feature = "host")]
+pub(crate) fn unread_offsets(
+    recording: &Recording,
+    name: &protocol::TopicPartition,
+) -> Option<(i32, Vec<i64>)> {
+    let scene = Scene::of(Moment::at(recording, recording.end_us), *recording.names.get(name)?)?;
+    Some((scene.leader()?.0, scene.unread_offsets()))
+}
+
 /// A partition's row in the list of partitions, if it exists at `at_us`.
 pub(crate) fn summary(
     recording: &Recording,

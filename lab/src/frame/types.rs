@@ -59,6 +59,19 @@ pub(super) struct Counters {
     pub(super) lost: i64,
     pub(super) duplicated: i64,
     pub(super) incomplete: bool,
+    pub(super) unchecked: Unchecked,
+    pub(super) searched_offsets: Option<i64>,
+}
+
+/// Why a counter is only a lower bound.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub(super) struct Unchecked {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) acknowledged: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) lost: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) duplicated: Option<&'static str>,
 }
 
 #[derive(Debug, Serialize)]
@@ -162,6 +175,7 @@ pub(super) struct ClientView {
     pub(super) node: Option<i32>,
     pub(super) position: Option<i64>,
     pub(super) read_committed: bool,
+    pub(super) exited: bool,
     pub(super) text: String,
     pub(super) tone: Tone,
     pub(super) parked: Option<Countdown>,
@@ -200,6 +214,16 @@ pub(super) struct Arrow {
     pub(super) major: bool,
     pub(super) tone: Tone,
     pub(super) fields: Vec<(&'static str, String)>,
+    pub(super) records: Vec<ArrowRecord>,
+    pub(super) record_count: i64,
+}
+
+#[derive(Clone, Debug, Default, Serialize)]
+pub(super) struct ArrowRecord {
+    pub(super) offset: Option<i64>,
+    pub(super) value: Option<String>,
+    pub(super) epoch: Option<i32>,
+    pub(super) marker: Option<&'static str>,
 }
 
 #[derive(Debug, Serialize)]

@@ -1,7 +1,8 @@
 //! A real cluster as the page's source.
 //!
 //! One thread polls the nodes' state, merges it with their streamed events and fills the
-//! [`Recording`]. The page's requests only read that, so no node ever waits for a browser.
+//! [`Recording`]. The page's requests only read that, so no node ever waits for a browser. The
+//! same thread reads the client journal.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -20,9 +21,10 @@ use testkit::model::{Action, NodeId, Snapshot};
 use testkit::real::control::Site;
 use testkit::real::follow::SharedCluster;
 
+use super::client_journal::ClientJournal;
 use super::inbox::Inbox;
 use super::node_states::NodeStates;
-use crate::{Lab, LiveCluster, Recording};
+use crate::{Lab, LiveCluster, Recording, frame};
 
 /// The time between two updates of the recording.
 const TICK: Duration = Duration::from_millis(80);
@@ -38,6 +40,8 @@ const FOCUS_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_FOCUSED_PARTITIONS: usize = 4;
 /// Records beyond the page's window that are read too, because the window follows the log end.
 const READ_AHEAD_RECORDS: usize = 32;
+/// The time between two reads of records that are off screen, and that the counters need.
+const BACKFILL_INTERVAL: Duration = Duration::from_millis(300);
 const MAX_RUNNING_ACTIONS: usize = 16;
 
 /// Starts following `cluster`, and returns the lab on it. Dropping the site stops that. The page
@@ -51,8 +55,16 @@ pub fn live_site(cluster: SharedCluster, violations: mpsc::Receiver<Violation>) 
     cluster.stream_trace(move |node, batch| receiver.lock().push(node, batch, unix_time_us()))?;
     let recording = Arc::new(Mutex::new(Recording::default()));
     let (focus, node_states) = Default::default();
-    let follower =
-        Follower { cluster, recording: recording.clone(), inbox, clock, focus, node_states };
+    let journal = Mutex::new(ClientJournal::new(clock.0));
+    let follower = Follower {
+        cluster,
+        recording: recording.clone(),
+        inbox,
+        clock,
+        focus,
+        node_states,
+        journal,
+    };
     // The page's first frame needs the nodes.
     follower.record(Some(follower.poll()));
     let (follower, (stop, stopped)) = (Arc::new(follower), mpsc::channel());
@@ -117,11 +129,13 @@ struct Follower {
     /// The most recently shown partitions, newest first.
     focus: Mutex<Vec<Focus>>,
     node_states: Mutex<NodeStates>,
+    journal: Mutex<ClientJournal>,
 }
 
 impl Follower {
     fn run(&self, stopped: &mpsc::Receiver<()>, violations: &mpsc::Receiver<Violation>) {
         let (mut polled, mut cost) = (Instant::now(), Duration::ZERO);
+        let (mut backfilled, mut next_unread) = (Instant::now(), 0);
         loop {
             let newest = self.focus.lock().first().map(|focus| focus.at);
             let is_shown = newest.is_some_and(|at| at.elapsed() < FOCUS_TIMEOUT);
@@ -133,6 +147,10 @@ impl Follower {
                 cost = polled.elapsed();
                 poll
             });
+            if is_shown && backfilled.elapsed() >= BACKFILL_INTERVAL.max(interval) {
+                next_unread = self.backfill(next_unread).unwrap_or(0);
+                backfilled = Instant::now();
+            }
             // The events that precede the poll arrive during this wait.
             if stopped.recv_timeout(TICK) != Err(mpsc::RecvTimeoutError::Timeout) {
                 return;
@@ -171,6 +189,21 @@ impl Follower {
         Poll { at_us, reports: reports.collect(), snapshot, changes, coordinators }
     }
 
+    /// Reads the shown partition's first unread records from offset `from` on, and returns where to
+    /// continue. A compacted offset stays unread, so starting over each time could get no further.
+    fn backfill(&self, from: i64) -> Option<i64> {
+        let name = self.focus.lock().first()?.partition.clone();
+        let (leader, mut unread) = frame::unread_offsets(&self.recording.lock(), &name)?;
+        unread.retain(|offset| *offset >= from);
+        let (from, last) = (*unread.first()?, *unread.last()?);
+        let max_records = usize::try_from(last - from + 1).ok()?.min(MAX_RECORDS);
+        let (topic, partition) = (name.topic.to_string(), name.partition);
+        let request = PartitionRequest { topic, partition, from, max_records };
+        let records = self.cluster.partition(&[leader], &request).remove(&leader)?.records;
+        self.recording.lock().records(&name, &records);
+        Some(records.last()?.offset + 1)
+    }
+
     /// Records the events so far, and `poll` at its place among them.
     fn record(&self, mut poll: Option<Poll>) {
         let (links, clients) = (self.cluster.link_faults(), self.cluster.client_faults());
@@ -180,6 +213,8 @@ impl Follower {
             let mut inbox = self.inbox.lock();
             (inbox.take_events(origin_us + until_us), inbox.take_gaps())
         };
+        // The journal shows which of these responses reached their clients.
+        self.journal.lock().update(&self.cluster, &self.recording);
         let mut recording = self.recording.lock();
         for (node, event) in events {
             let at_us = event.at_us.saturating_sub(origin_us);

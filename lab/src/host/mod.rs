@@ -7,6 +7,7 @@
 //! | a real cluster | [`live_site`] | `highwater up --lab` |
 //! | a trace file | [`trace_page`] | `highwater trace --to html` |
 
+mod client_journal;
 mod files;
 mod inbox;
 mod live;
@@ -19,6 +20,7 @@ mod trace_file;
 use testkit::real::control::{Site, SiteApi};
 
 pub use live::live_site;
+pub use offline::Scripts;
 pub use simulator::simulator_site;
 pub use static_site::StaticSite;
 pub use trace_file::trace_page;

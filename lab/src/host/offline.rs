@@ -17,6 +17,44 @@ const SCRIPT: (&str, &str) = (r#"<script type="module" src="src/"#, r#""></scrip
 const RELATIVE_IMPORT: &str = r#"from "./"#;
 const MAPPED_IMPORT: &str = r#"from "lab/"#;
 
+/// The styles of the views in `explore`'s report.
+const REPORT_STYLES: [&str; 3] = ["src/base.css", "src/clients.css", "src/overview.css"];
+
+/// Inline scripts that need no other file.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Scripts {
+    /// The `script` elements.
+    pub html: String,
+    /// The value of `script-src` that a page's content security policy needs for them.
+    pub sources: String,
+}
+
+impl Scripts {
+    /// The scripts that draw the lab's views in another page. They fill each element whose
+    /// `data-view` is `clients` or `overview` from the JSON in its `data-json`.
+    ///
+    /// # Errors
+    /// A file of the page is missing.
+    pub fn for_report() -> Result<Self> {
+        let styles: Result<String> = REPORT_STYLES.into_iter().map(file).collect();
+        Self::inline("report.js", "lab-styles", &json!(styles?).to_string())
+    }
+
+    /// Runs the module `name`, which finds `json` in the element `id`.
+    fn inline(name: &str, id: &str, json: &str) -> Result<Self> {
+        let (imports, entry) = (import_map(name)?, format!("import \"lab/{name}\";"));
+        // In JSON, `<` occurs only in strings. Without it, nothing can end the element.
+        let json = json.replace('<', "\\u003c");
+        let html = format!(
+            "<script type=\"application/json\" id=\"{id}\">{json}</script>\n\
+             <script type=\"importmap\">{imports}</script>\n\
+             <script type=\"module\">{entry}</script>\n"
+        );
+        Ok(Self { html, sources: format!("data:{}{}", hash(&imports), hash(&entry)) })
+    }
+}
+
 /// Returns the page. `archive` is JSON, and `fallback` is the HTML to show without JavaScript.
 pub(super) fn page(archive: &str, fallback: &str) -> Result<String> {
     let (mut page, mut scripts, mut styles) = (String::new(), String::new(), String::new());
@@ -26,15 +64,9 @@ pub(super) fn page(archive: &str, fallback: &str) -> Result<String> {
             styles += &hash(&style);
             page += &format!("<style>{style}</style>\n");
         } else if let Some(name) = between(line, SCRIPT) {
-            let (imports, entry) = (import_map(name)?, format!("import \"lab/{name}\";"));
-            scripts += &(hash(&imports) + &hash(&entry));
-            // In JSON, `<` occurs only in strings. Without it, nothing can end the element.
-            let archive = archive.replace('<', "\\u003c");
-            page += &format!(
-                "<script type=\"application/json\" id=\"lab-recording\">{archive}</script>\n\
-                 <script type=\"importmap\">{imports}</script>\n\
-                 <script type=\"module\">{entry}</script>\n"
-            );
+            let inlined = Scripts::inline(name, "lab-recording", archive)?;
+            scripts = inlined.sources;
+            page += &inlined.html;
         } else {
             page += &line.replace("</noscript>", &format!("{fallback}</noscript>"));
             page.push('\n');
@@ -42,7 +74,7 @@ pub(super) fn page(archive: &str, fallback: &str) -> Result<String> {
     }
     let policy = format!(
         "{CHARSET}\n<meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; \
-         script-src data:{scripts}; style-src{styles}; img-src data:; base-uri 'none'; \
+         script-src {scripts}; style-src{styles}; img-src data:; base-uri 'none'; \
          form-action 'none'\">"
     );
     let (before, after) = page.split_once(CHARSET).context("index.html declares no charset")?;

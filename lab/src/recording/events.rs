@@ -29,12 +29,15 @@ impl Recording {
                 self.infer_assignment(at_us, index, node, event);
             }
             if !self.sees_messages {
-                self.derive_messages(at_us, node, index, event, request);
+                let event = self.clients.as_received(node, event);
+                self.clients.on_event(at_us, node, &event, request);
+                self.derive_messages(at_us, node, index, &event, request);
             }
         } else if event.partition().is_some() {
             return;
         } else {
             self.apply_to_cluster(at_us, event);
+            self.note_outages();
         }
         let is_major = match event {
             // A source with snapshots reports the action behind these.

@@ -8,8 +8,10 @@
 //! | `events` | applies trace events, which are enough to draw a frame |
 //! | `snapshots` | applies snapshots, node details and record values |
 //! | `groups` | consumer groups, from the reports of their coordinators |
+//! | `clients` | feeds the clients' timelines, from the client journal or from events |
 //! | `messages` | requests and responses, and the acknowledgements and positions that they imply |
 
+mod clients;
 mod events;
 mod groups;
 mod history;
@@ -85,6 +87,7 @@ pub struct Recording {
     /// When each broker's session with the controller expires, if the source knows it.
     pub(crate) sessions: BTreeMap<i32, History<u64>>,
     pub(crate) groups: groups::Groups,
+    pub(crate) clients: clients::Clients,
     pub(crate) violations: Vec<Violation>,
     /// Whether the source reports messages itself. Otherwise they are derived from events.
     pub(crate) sees_messages: bool,

@@ -15,6 +15,7 @@ use testkit::model::{self, Action, Condition, Outcome};
 use testkit::sim::Simulation;
 use testkit::sim::bugs;
 
+use super::attempt::Attempt;
 use super::tap::{SharedTap, Tap};
 use super::{MAX_RUN_US, micros};
 use crate::actions;
@@ -26,7 +27,7 @@ const SLICE_WORK: u64 = 10_000;
 /// The most work in one request, since an action cannot be interrupted.
 const REQUEST_WORK: u64 = 400_000;
 /// The most work in one run, which also bounds a replay.
-const RUN_WORK: u64 = 2_000_000;
+pub(super) const RUN_WORK: u64 = 2_000_000;
 
 /// An action that succeeded. Time passes between entries.
 #[derive(Clone, Debug)]
@@ -63,6 +64,8 @@ pub(super) struct Run {
     pub(super) acks: Option<Acks>,
     /// Why the run cannot continue. The simulation may then be ahead of the entries.
     pub(super) halted: Option<String>,
+    /// Set from the page of a lesson's challenge on.
+    pub(super) attempt: Option<Attempt>,
 }
 
 /// The time that an action lets pass, if it does nothing else.
@@ -87,6 +90,7 @@ impl Run {
         simulation.attach_probe(Box::new(tap.clone()));
         simulation.continue_after_violations();
         simulation.wait_until_all_live()?;
+        recording.lock().follow_journal(simulation.start_journal());
         tap.0.lock().record(&simulation, true);
         recording.lock().hide_past();
         Ok(Self {
@@ -103,6 +107,7 @@ impl Run {
             wakes_us: 0,
             acks: None,
             halted: None,
+            attempt: None,
         })
     }
 
@@ -128,7 +133,7 @@ impl Run {
         Ok(())
     }
 
-    fn allow_work(&mut self, work: u64) {
+    pub(super) fn allow_work(&mut self, work: u64) {
         let mut tap = self.tap.0.lock();
         tap.work_limit = (tap.work + work).min(RUN_WORK);
     }
@@ -192,7 +197,7 @@ impl Run {
                 ))
             } else {
                 let until_us = target_us.min(self.script_due_us()).min(MAX_RUN_US);
-                self.pass(until_us, pause_at).map_err(Error::from)
+                self.pass(until_us.min(self.next_check_us()), pause_at).map_err(Error::from)
             };
             if let Err(error) = result {
                 self.halt(error.message);
@@ -219,14 +224,16 @@ impl Run {
             self.simulation.run_to(after(passed_us.max(1)), |_| false)?;
         }
         self.recording.lock().advance(self.now_us());
+        self.check_attempt();
         Ok(())
     }
 
-    fn pass_to(&mut self, until_us: u64) -> anyhow::Result<()> {
-        let wanted_us = until_us.saturating_sub(self.now_us());
-        if wanted_us > 0 {
+    pub(super) fn pass_to(&mut self, until_us: u64) -> anyhow::Result<()> {
+        while self.now_us() < until_us {
+            let wanted_us = until_us.min(self.next_check_us()) - self.now_us();
             self.simulation.run_for(Duration::from_micros(wanted_us))?;
             self.recording.lock().advance(self.now_us());
+            self.check_attempt();
         }
         Ok(())
     }
@@ -276,6 +283,7 @@ impl Run {
             self.recording.lock().hide_past();
         }
         self.entries.push(Entry { action: action.clone(), start_us, end_us: self.now_us() });
+        self.check_attempt();
         Ok(outcome)
     }
 
@@ -343,6 +351,13 @@ impl Run {
             if run.shown_from_us < self.shown_from_us && at_us >= self.shown_from_us {
                 run.pass_to(self.shown_from_us)?;
                 run.hide_past();
+            }
+            if let Some(attempt) = self.attempt.as_ref().filter(|_| run.attempt.is_none())
+                && run.entries.len() == attempt.first_entry
+                && at_us >= attempt.start_us
+            {
+                run.pass_to(attempt.start_us)?;
+                run.attempt = Some(attempt.repeat(run));
             }
             run.pass_to(at_us)
         };

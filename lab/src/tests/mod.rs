@@ -2,6 +2,7 @@
 
 mod arrows;
 mod churn;
+mod clients;
 mod controls;
 mod explanations;
 mod files;

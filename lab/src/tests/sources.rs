@@ -19,7 +19,7 @@ use crate::recording::MAX_EVENTS;
 use crate::{Lab, LiveCluster, Recording};
 
 #[derive(Clone, Default)]
-struct Calls(Arc<Mutex<Vec<String>>>);
+pub(super) struct Calls(Arc<Mutex<Vec<String>>>);
 
 impl LiveCluster for Calls {
     fn perform(&mut self, actions: Vec<Action>) -> Result<(), String> {
@@ -32,7 +32,7 @@ impl LiveCluster for Calls {
     }
 }
 
-fn show(recording: Recording, calls: &Calls) -> Page {
+pub(super) fn show(recording: Recording, calls: &Calls) -> Page {
     let lab = Lab::live("Live", Arc::new(Mutex::new(recording)), Box::new(calls.clone()));
     let mut page = Page { lab, shown: Value::Null };
     page.go("open", json!({}));
@@ -47,7 +47,7 @@ fn simulate(text: &str) -> Simulation {
 }
 
 /// Records only the trace. Old traces have no events for responses.
-fn record_trace(simulation: &Simulation, has_responses: bool) -> Recording {
+pub(super) fn record_trace(simulation: &Simulation, has_responses: bool) -> Recording {
     let mut recording = Recording::default();
     for (index, entry) in simulation.events_since(0).iter().enumerate() {
         if has_responses || !entry.event.is_request() {
@@ -59,7 +59,7 @@ fn record_trace(simulation: &Simulation, has_responses: bool) -> Recording {
     recording
 }
 
-fn lossy_simulation() -> Simulation {
+pub(super) fn lossy_simulation() -> Simulation {
     let mut page = Page::default_run();
     lose_a_write(&mut page, "1");
     simulate(page.call("export", json!({}))["text"].as_str().unwrap())

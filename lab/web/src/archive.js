@@ -66,6 +66,11 @@ class Reader {
           .filter(({ name }) => name.includes(query));
         return { total: found.length, from, partitions: found.slice(from, from + count) };
       }
+      case "clients": {
+        const { at_us: times, views } = archive.clients;
+        const reached = countUpTo(times.length, (i) => times[i], request.at_us ?? Infinity);
+        return /** @type {object} */ (await this.#item(views, Math.max(0, reached - 1)));
+      }
       case "overview":
         return this.#overview(request.at_us ?? Infinity);
       case "record":

@@ -15,7 +15,8 @@ const CRATE_LAYERS: &[&[&str]] = &[
     &["testkit/sim", "testkit/cluster"],
     &["testkit"],
     &["scenarios"],
-    &["explore", "lab"],
+    &["lab"],
+    &["explore"],
     &["cli", "bench"],
 ];
 

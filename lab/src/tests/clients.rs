@@ -1,0 +1,142 @@
+//! What the clients experienced: their timelines, their status on the board, and duplicates.
+
+use broker::core::journal::Report;
+use protocol::NodeId;
+use replication::trace::{Event, RequestInfo, Why};
+use serde_json::{Value, json};
+use testkit::model::journal::{Journal, Request};
+
+use super::sources::{Calls, lossy_simulation, record_trace, show};
+use super::{Page, column, find, items};
+use crate::Recording;
+
+fn totals(client: &Value) -> Vec<&str> {
+    items(&client["totals"]).iter().map(|total| total[2].as_str().unwrap()).collect()
+}
+
+#[test]
+fn the_timeline_of_a_lost_acknowledgement_follows_the_cursor() {
+    let mut page = Page::default_run();
+    page.act(
+        json!([{ "client-fault": { "action": "drop-response", "api": "Produce", "count": 1 } }]),
+    );
+    let failed_us = page.produce("x", "all").pass_ms(100).at_us();
+    page.pass_ms(10).produce("x", "all").pass_ms(100);
+    let view = page.call("clients", json!({}));
+    assert_eq!(totals(&view["clients"][0]), ["1 error", "1 retry", "1 duplicate"]);
+    assert_eq!(view["omissions"], json!([]));
+    assert!(view["marks"][0]["text"].as_str().unwrap().contains("drop-response"), "{view}");
+    assert_eq!(page.frame()["counters"]["unchecked"], json!({}));
+    let earlier = page.call("clients", json!({ "at_us": failed_us }));
+    assert_eq!(totals(&earlier["clients"][0]), ["1 error"]);
+}
+
+#[test]
+fn a_trace_names_what_it_cannot_count() {
+    let simulation = lossy_simulation();
+    let unchecked = |page: &Page| -> Vec<String> {
+        page.frame()["counters"]["unchecked"].as_object().unwrap().keys().cloned().collect()
+    };
+    let mut page = show(record_trace(&simulation, true), &Calls::default());
+    assert_eq!(unchecked(&page), ["duplicated"]);
+    let view = page.call("clients", json!({}));
+    assert!(view["omissions"][0].as_str().unwrap().contains("duplicates, rebalances"), "{view}");
+    find(&view["clients"][0]["items"], "kind", "write");
+    find(&view["marks"], "text", "Broker 2 becomes the leader of orders-0");
+
+    let mut old = unchecked(&show(record_trace(&simulation, false), &Calls::default()));
+    old.sort();
+    assert_eq!(old, ["acknowledged", "duplicated", "lost"]);
+}
+
+fn event(mut fields: Value) -> Event {
+    (fields["partition"], fields["why"]) = (json!("t-0"), json!(Why::OperatorRequest));
+    serde_json::from_value(fields).unwrap()
+}
+
+/// Broker 1 appends a record, and responds to `client`.
+fn write(recording: &mut Recording, at_us: u64, client: &str, offset: i64) {
+    let appended = json!({ "event": "AppendedAsLeader", "base_offset": offset,
+        "log_end": offset + 1, "leader_epoch": 0 });
+    let responded =
+        json!({ "event": "ProduceAnswered", "base_offset": offset, "acks": -1, "error_code": 0 });
+    recording.event(at_us, 1, &event(appended), None);
+    recording.event(at_us, 1, &event(responded), Some(&RequestInfo::from_client(Some(client))));
+}
+
+/// Adds an entry of `client` on broker 1 to the timelines.
+fn report(recording: &mut Recording, at_us: u64, client: &str, mut entry: Value) {
+    (entry["at_us"], entry["client_id"]) = (json!(at_us), json!(client));
+    (entry["node"], entry["connection"]) = (json!(1), json!(client.len()));
+    recording.clients.timelines.add(&serde_json::from_value(entry).unwrap());
+}
+
+#[test]
+fn a_stalled_or_idle_producer_is_not_green_and_an_exited_one_comes_last() {
+    let mut recording = Recording::default();
+    recording.follow_journal(Journal::new(Default::default));
+    for (offset, client) in [(0, "a"), (1, "idle"), (2, "stalled")] {
+        write(&mut recording, 0, client, offset);
+        report(
+            &mut recording,
+            0,
+            client,
+            json!({ "event": "request", "api": "Produce",
+            "partitions": [{ "topic": "t" }] }),
+        );
+    }
+    report(
+        &mut recording,
+        1,
+        "a",
+        json!({ "event": "disconnected", "reason": "closed by the client" }),
+    );
+    report(
+        &mut recording,
+        1,
+        "stalled",
+        json!({ "event": "request", "api": "EndTxn", "commit": true,
+        "transactional_id": "pay", "delivery": "broker-stopped" }),
+    );
+    recording.advance(5_000_001);
+    let mut page = show(recording, &Calls::default());
+    let expected = json!([
+        "Idle. Offset 1 acknowledged (acks=all)",
+        "Stalled for 5.0 s: EndTxn (commit) got no response",
+        "Disconnected. Offset 0 acknowledged (acks=all)",
+    ]);
+    assert_eq!(column(&page.frame()["clients"], "text"), expected);
+    assert_eq!(column(&page.frame()["clients"], "tone"), json!(["info", "waiting", "info"]));
+    assert_eq!(column(&page.seek(0).frame()["clients"], "tone"), json!(["ok", "ok", "ok"]));
+}
+
+#[test]
+fn a_producer_in_a_trace_stalls_when_its_broker_crashes() {
+    let mut recording = Recording::default();
+    write(&mut recording, 0, "app", 0);
+    recording.event(
+        10,
+        1,
+        &Event::NodeCrashed { crashed: NodeId(1), loses_unsynced: false, why: Why::FaultInjected },
+        None,
+    );
+    recording.advance(2_000_010);
+    let page = show(recording, &Calls::default());
+    assert_eq!(page.frame()["clients"][0]["text"], "Stalled for 2.0 s: broker 1 stopped");
+}
+
+#[test]
+fn a_response_to_a_client_that_has_left_is_no_acknowledgement() {
+    let (mut recording, journal) = (Recording::default(), Journal::new(Default::default));
+    recording.follow_journal(journal.clone());
+    let partitions = json!([{ "topic": "t", "offset": 0, "applied": true }]);
+    let request = json!({ "api": "Produce", "delivery": "client-gone", "partitions": partitions });
+    let request: Request = serde_json::from_value(request).unwrap();
+    let received =
+        Report::Received { id: 1, connection: None, client_id: None, request: request.clone() };
+    journal.on_report(1, received, 0);
+    journal.on_report(1, Report::Updated { id: 1, request }, 0);
+    recording.read_journal();
+    (0..2).for_each(|offset| write(&mut recording, 0, "app", offset));
+    assert_eq!(show(recording, &Calls::default()).counters()[0], 1);
+}
