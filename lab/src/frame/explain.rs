@@ -197,7 +197,7 @@ impl Scene<'_> {
                 count(self.decided.isr.len() as i64, "member")
             );
             let detail = format!(
-                "Until a follower rejoins, {uncommitted} cannot be committed, and acks=all writes are rejected."
+                "Until a follower rejoins, acks=all writes are rejected, and since KIP-966 {uncommitted} cannot be committed."
             );
             return Some(
                 Explanation { tone: Tone::Danger, ..waiting(rest) }
@@ -298,7 +298,7 @@ impl Scene<'_> {
             "Writes with acks=all are rejected: the ISR is {isr}, but min.insync.replicas is {min}."
         );
         let detail = format!(
-            "The high watermark stays at {} until a follower rejoins.",
+            "Since KIP-966, the high watermark also stays at {} until a follower rejoins.",
             leader.high_watermark
         );
         Some(Explanation::new(Tone::Danger, text).about(&self.outside_isr()).because("H06", detail))
@@ -370,6 +370,12 @@ impl Scene<'_> {
             "Broker {node} has diverged: the leader does not have its {} at {records}.",
             plural((replica.log_end - from) as usize, "record", "records")
         );
+        let explanation = Explanation::new(Tone::Waiting, text).about(&[node]);
+        // A difference below the high watermark survives the old rule, and is left to the fetch.
+        if self.moment.recording.truncates_to_high_watermark && replica.high_watermark <= from {
+            let detail = "Under the rule from before KIP-101, it truncates to its own high watermark without asking the leader.";
+            return Some(explanation.because("T01", detail));
+        }
         let detail = match self.trouble(node) {
             Some(trouble) => format!(
                 "It {trouble}. Its next fetch will reveal that, and it will truncate its log to offset {from}."
@@ -378,7 +384,7 @@ impl Scene<'_> {
                 "The leader's fetch response says where their last common epoch ends, and it truncates to offset {from}."
             ),
         };
-        Some(Explanation::new(Tone::Waiting, text).about(&[node]).because("T05", detail))
+        Some(explanation.because("T05", detail))
     }
 
     fn open_transaction(&self, leader: &ReplicaState) -> Option<Explanation> {
@@ -411,7 +417,7 @@ impl Scene<'_> {
             ),
             None => (
                 "H09",
-                "It has every record, so it is not lagging. Produce a record to see the high watermark wait for it.".to_owned(),
+                "It has every record, so it stays until the next write. Its lag then counts from its last caught-up fetch.".to_owned(),
             ),
         };
         let text = format!("Broker {node} {trouble}, but is still in the ISR.");

@@ -91,6 +91,8 @@ pub struct Recording {
     pub(crate) violations: Vec<Violation>,
     /// Whether the source reports messages itself. Otherwise they are derived from events.
     pub(crate) sees_messages: bool,
+    /// Whether followers use the truncation rule from before KIP-101, which only a simulator knows.
+    pub(crate) truncates_to_high_watermark: bool,
     pub(crate) has_snapshots: bool,
     /// Counts major events and messages, so that a source can stop at the next one.
     pub(crate) majors: u64,

@@ -85,6 +85,8 @@ impl Run {
     pub(super) fn boot(file: Arc<ScenarioFile>, seed: u64) -> anyhow::Result<Self> {
         let mut simulation = file.sim_setup(seed).start()?;
         let recording = Arc::new(Mutex::new(Recording::with_messages()));
+        recording.lock().truncates_to_high_watermark =
+            file.historical_bugs().contains(&testkit::HistoricalBug::TruncateToHighWatermark);
         let tap = SharedTap(Arc::new(Mutex::new(Tap::new(recording.clone()))));
         tap.0.lock().work_limit = REQUEST_WORK;
         simulation.attach_probe(Box::new(tap.clone()));

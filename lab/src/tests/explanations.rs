@@ -4,6 +4,10 @@ use serde_json::json;
 
 use super::{Page, find, items};
 
+fn detail(page: &Page) -> &str {
+    page.frame()["explanation"]["detail"].as_str().unwrap()
+}
+
 #[test]
 fn healthy_replication_is_explained_step_by_step() {
     let mut page = Page::default_run();
@@ -72,6 +76,39 @@ fn changing_the_minimum_isr_is_an_event_and_no_violation() {
     assert_eq!(changed["text"], "The controller sets min.insync.replicas to 3 for topic orders");
     assert_eq!(page.pass_ms(100).frame()["violations"], json!([]));
     assert_eq!(page.frame()["partition"]["min_isr"], 3);
+}
+
+#[test]
+fn a_stopped_high_watermark_is_attributed_to_kip_966() {
+    let mut page = Page::default_run();
+    page.act(json!([{ "stop": 2 }, { "stop": 3 }])).pass_ms(5000);
+    assert!(detail(&page).contains("KIP-966"), "{}", detail(&page));
+    page.produce("a", "1").pass_ms(10).explains("the ISR has 1 member");
+    assert!(detail(&page).contains("KIP-966"), "{}", detail(&page));
+}
+
+#[test]
+fn lag_counts_from_the_last_caught_up_fetch() {
+    let mut page = Page::default_run();
+    page.act(json!([{ "cut": { "from": 3, "to": 1, "plane": "data" } }])).pass_ms(10_000);
+    page.explains("Broker 3 cannot reach the leader, but is still in the ISR.");
+    assert!(detail(&page).contains("from its last caught-up fetch"), "{}", detail(&page));
+    // The limit is 6 seconds, and the leader checks every 3.
+    page.produce("a", "all").pass_ms(3100).explains("is out of the ISR");
+}
+
+#[test]
+fn a_divergence_is_explained_by_the_truncation_rule_of_its_run() {
+    for (on, rule, text) in
+        [(true, "T01", "its own high watermark"), (false, "T05", "Its next fetch")]
+    {
+        let mut page = Page::default_run();
+        page.go("vary", json!({ "change": { "bug": "truncate-to-high-watermark", "on": on } }));
+        page.act(json!([{ "cut": { "from": 1, "plane": "data" } }])).produce("x", "0").pass_ms(100);
+        page.act(json!([{ "kill": 1 }, "heal"])).pass_ms(7000).explains("Broker 1 has diverged");
+        assert_eq!(page.frame()["explanation"]["rule"], rule);
+        assert!(detail(&page).contains(text), "{}", detail(&page));
+    }
 }
 
 #[test]
