@@ -108,6 +108,12 @@ arguments! {
         /// was written twice but acknowledged once thus counts, and so does one that another client
         /// wrote twice.
         pub duplicated: Option<Vec<Text>>,
+        /// At least this many records are `lost`. A `pending` produce counts once its
+        /// acknowledgement has arrived in the simulator, and elsewhere once it has been awaited.
+        pub min_lost: Option<usize>,
+        /// The `duplicated` values have at least this many surplus copies together. The copy of a
+        /// produce that is still in flight does not count yet.
+        pub min_duplicated: Option<usize>,
         /// Whether to check what a `read_committed` consumer reads. `values` and `duplicated` then
         /// omit aborted records and stop at the last stable offset. `lost` omits what `produce`
         /// wrote in a transaction that was not committed. `lag` counts the records left to read.

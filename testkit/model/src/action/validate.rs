@@ -369,6 +369,13 @@ impl Condition {
         self.node.as_ref().filter(|_| has_view)
     }
 
+    /// Whether a field compares the leader's log with what was produced.
+    pub(crate) fn is_on_ledger(&self) -> bool {
+        self.lost.is_some()
+            || self.duplicated.is_some()
+            || self.min_lost.or(self.min_duplicated).is_some()
+    }
+
     /// Whether a field needs the state of one replica.
     pub(crate) fn is_on_replica(&self) -> bool {
         let offsets = [self.log_start, self.log_end, self.high_watermark, self.last_stable_offset];
@@ -389,8 +396,7 @@ impl Condition {
             || self.isr.is_some()
             || self.elr.is_some()
             || self.last_known.is_some()
-            || self.lost.is_some()
-            || self.duplicated.is_some()
+            || self.is_on_ledger()
             || self.committed.is_some();
         self.validate_consumer(is_on_partition)?;
         let has_both = self.fault.is_some() == self.hits.is_some();
@@ -437,8 +443,7 @@ impl Condition {
             "partition",
             "`lag` is a sum over all partitions; omit `partition`, or use `committed`"
         );
-        let checks_records =
-            [&self.values, &self.lost, &self.duplicated].into_iter().any(Option::is_some);
+        let checks_records = self.values.is_some() || self.is_on_ledger();
         require!(
             !self.read_committed || checks_records || self.lag.is_some(),
             "read_committed",

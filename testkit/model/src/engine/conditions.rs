@@ -67,6 +67,14 @@ impl Evaluation {
         }
     }
 
+    fn at_least(&mut self, field: &str, least: Option<usize>, actual: Result<usize, &String>) {
+        match (least, actual) {
+            (Some(least), Ok(actual)) if actual < least => self.mismatch(field, least, actual),
+            (Some(least), Err(state)) => self.mismatch(field, least, format!("unknown: {state}")),
+            _ => {}
+        }
+    }
+
     fn values(&mut self, field: &str, expected: &[Text], mut actual: Vec<String>, is_set: bool) {
         let mut expected: Vec<String> = expected.iter().map(|value| value.0.clone()).collect();
         if is_set {
@@ -108,8 +116,7 @@ impl Run<'_> {
     /// An expectation is about the present, but a replica learns of a change a moment after the
     /// controller or its leader. It gets that moment, which is too short for a failover.
     pub(super) fn expect(&mut self, condition: &Condition) -> Result<Outcome> {
-        let has_records =
-            condition.lost.is_some() || condition.duplicated.is_some() || condition.group.is_some();
+        let has_records = condition.is_on_ledger() || condition.group.is_some();
         let grace = match self.driver.kind() {
             _ if condition.is_on_replica() || has_records => self.lag(),
             BackendKind::Simulated => Duration::ZERO,
@@ -119,6 +126,12 @@ impl Run<'_> {
         let grace = condition.timeout_ms.map_or(grace, Duration::from_millis);
         let holds = self.poll_condition(condition, grace, false)?;
         holds.map_err(|state| Error::new(ErrorKind::ExpectationFailed, state))
+    }
+
+    pub(super) fn mismatch_now(&mut self, condition: &Condition) -> Result<Option<String>> {
+        self.note_arrived_acknowledgements();
+        let evaluation = self.evaluate(condition, false)?;
+        Ok((!evaluation.mismatches.is_empty()).then(|| evaluation.report()))
     }
 
     fn poll_condition(
@@ -395,8 +408,11 @@ impl Run<'_> {
         seen: &Partition,
         result: &mut Evaluation,
     ) -> Result<()> {
-        if condition.lost.is_none() && condition.duplicated.is_none() {
+        if !condition.is_on_ledger() {
             return Ok(());
+        }
+        if condition.min_lost.or(condition.min_duplicated).is_some() {
+            self.note_arrived_acknowledgements();
         }
         let (index, from) = (seen.partition, log_start(seen, seen.leader));
         let log_end = seen.replica(seen.leader).and_then(|replica| replica.log_end);
@@ -442,6 +458,10 @@ impl Run<'_> {
                 Err(state) => result.mismatch(field, list(expected), format!("unknown: {state}")),
             }
         }
+        let found = findings.as_ref();
+        result.at_least("min_lost", condition.min_lost, found.map(|it| it.lost.len()));
+        let copies = found.map(|it| self.count_settled(topic, index, &it.duplicated));
+        result.at_least("min_duplicated", condition.min_duplicated, copies);
         Ok(())
     }
 }
@@ -455,7 +475,7 @@ fn allow_for_compaction(condition: &Condition, found: &mut Findings) -> Option<S
         found.lost.extend(listed.cloned());
         unchecked.push(count(found.gaps.len(), "acknowledged record"));
     }
-    if condition.duplicated.is_some() {
+    if condition.duplicated.is_some() || condition.min_duplicated.is_some() {
         unchecked.push("duplicates".to_owned());
     }
     (!unchecked.is_empty()).then(|| unchecked.join(" and "))

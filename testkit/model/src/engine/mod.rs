@@ -9,6 +9,7 @@
 //! | `requests` | offset lookups, `elect`, `reassign` and deletions |
 //! | `consume` | fetches without a session |
 //! | `poll`, `transactions` | consumers and transactional producers that keep state |
+//! | `members` | `join-group` and `commit-offsets` |
 //! | `coordinators`, `expiry` | `move-coordinator`, offsets and transaction states, and expiring them |
 //! | `consumer_view` | `read_committed` records and lag |
 //! | `corruption` | `corrupt-records` |
@@ -37,6 +38,7 @@ mod corruption;
 mod expiry;
 mod faults;
 mod leaders;
+mod members;
 mod metadata;
 mod nodes;
 mod poll;
@@ -59,7 +61,7 @@ pub use self::progress::Progress;
 use crate::action::validate_target;
 use crate::driver::NodeOperation;
 use crate::error::Result;
-use crate::{Action, Driver, Ledger, NodeId, Outcome, Record, Tally, Target};
+use crate::{Action, Condition, Driver, Ledger, NodeId, Outcome, Record, Tally, Target};
 
 /// Receives what a client history or an external checker needs to know about an action.
 pub trait Observer {
@@ -171,6 +173,20 @@ impl Engine {
     /// The cluster's state cannot be read.
     pub fn tally(&self, driver: &mut dyn Driver) -> Result<Tally> {
         self.inspect(driver, |run| run.tally())
+    }
+
+    /// Describes how the cluster differs from a condition at this instant, or returns `None` if the
+    /// condition holds. Unlike `expect`, it does not wait for a replica, and it counts the
+    /// acknowledgements that pending produces have received.
+    ///
+    /// # Errors
+    /// The cluster's state cannot be read.
+    pub fn mismatch(
+        &self,
+        driver: &mut dyn Driver,
+        condition: &Condition,
+    ) -> Result<Option<String>> {
+        self.inspect(driver, |run| run.mismatch_now(condition))
     }
 
     /// Returns the node that has an id or a role now.
@@ -286,6 +302,8 @@ impl Run<'_> {
             Action::Abort(end) => self.end_transaction(&end.transaction, false),
             Action::Poll(poll) => self.send_poll(poll),
             Action::AwaitPoll => self.await_poll(),
+            Action::JoinGroup(join) => self.join_group(join),
+            Action::CommitOffsets(commit) => self.commit_offsets(commit),
             Action::Consume(request) => self.consume(request),
             Action::AwaitConsume => self.await_consume(),
             Action::Campaign(node) => self.campaign(node),

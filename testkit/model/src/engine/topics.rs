@@ -246,6 +246,39 @@ impl Run<'_> {
         expect_leader(produce.current_leader, leader, &endpoints).map(|()| outcome)
     }
 
+    /// Adds the acknowledgements of pending produces to the ledger, and leaves their responses for
+    /// `await-produce`. A transaction's records wait for that, because they may yet be aborted.
+    pub(super) fn note_arrived_acknowledgements(&mut self) {
+        let mut acknowledged = Vec::new();
+        for InFlight { produce, pending, .. } in &self.engine.injected().pending {
+            let response = pending.as_ref().ok().and_then(|pending| self.driver.peek(pending));
+            let response = response.and_then(|body| responses::of_produce(body).ok());
+            let response =
+                response.filter(|it| it.error_code == 0 && produce.transaction.is_none());
+            acknowledged.extend(response.map(|it| (produce.clone(), it.base_offset)));
+        }
+        for (produce, base_offset) in acknowledged {
+            self.note_acknowledged(&produce, base_offset);
+        }
+    }
+
+    /// Counts the surplus copies that no produce in flight can yet turn into acknowledged writes.
+    pub(super) fn count_settled(&mut self, topic: &str, index: i32, surplus: &[String]) -> usize {
+        let mut copies: BTreeMap<&String, usize> = BTreeMap::new();
+        surplus.iter().for_each(|value| *copies.entry(value).or_default() += 1);
+        for sent in &self.engine.injected().pending {
+            let is_open = self.driver.now() < sent.deadline && !sent.has_response(self.driver);
+            if is_open && sent.produce.topic == topic && sent.produce.partition == index {
+                for (_, value) in sent.produce.value_texts() {
+                    if let Some(count) = copies.get_mut(&value) {
+                        *count = count.saturating_sub(1);
+                    }
+                }
+            }
+        }
+        copies.values().sum()
+    }
+
     fn note_acknowledged(&self, produce: &Produce, base_offset: i64) {
         let (topic, partition) = (&produce.topic, produce.partition);
         for (position, value) in produce.value_texts() {

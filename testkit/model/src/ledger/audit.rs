@@ -25,7 +25,7 @@ pub(super) struct Audit {
     suspects: BTreeSet<String>,
 }
 
-/// The values that [`Ledger::lost`] and, without repetitions, [`Ledger::duplicated`] would return.
+/// The values that [`Ledger::lost`] and, in any order, [`Ledger::duplicated`] would return.
 #[derive(Debug)]
 pub(crate) struct Findings {
     pub(crate) lost: Vec<String>,
@@ -73,15 +73,19 @@ impl Ledger {
             wanted.map(|(_, value)| value.clone()).collect()
         };
         let is_compacted = self.is_compacted(topic);
-        let mut duplicated = audit.suspects.clone();
+        let mut duplicated = Vec::new();
+        for value in &audit.suspects {
+            let surplus = audit.copies[value] - allowed_copies(produced, value);
+            duplicated.extend(std::iter::repeat_n(value.clone(), surplus));
+        }
         if !duplicated.is_empty() && produced.is_some_and(|it| it.is_transactional) {
             // Which copies are committed can change without a new record.
-            duplicated = BTreeSet::from_iter(self.duplicated(topic, partition, &audit.log));
+            duplicated = self.duplicated(topic, partition, &audit.log);
         }
         let findings = Findings {
             lost: values(&|offset| !(is_compacted && is_gap(offset))),
             gaps: values(&is_gap),
-            duplicated: Vec::from_iter(duplicated),
+            duplicated,
             #[cfg(test)]
             examined,
         };
@@ -142,8 +146,9 @@ mod tests {
             let findings = self.ledger.audit(("t", 0), &files, from, 1000).unwrap().unwrap();
             let log = files.read_last(from, 1000).unwrap();
             assert_eq!(findings.lost, self.ledger.lost("t", 0, from, &log));
-            let duplicated = BTreeSet::from_iter(self.ledger.duplicated("t", 0, &log));
-            assert_eq!(findings.duplicated, Vec::from_iter(duplicated));
+            let mut duplicated = self.ledger.duplicated("t", 0, &log);
+            duplicated.sort_unstable();
+            assert_eq!(findings.duplicated, duplicated);
             findings
         }
     }
