@@ -17,7 +17,7 @@ use reader::Reader;
 /// Subcommands of `lesson`.
 #[derive(Debug, Subcommand)]
 pub enum LessonCommand {
-    /// List the built-in lessons.
+    /// List the built-in lessons and challenges.
     List,
     /// Take a built-in lesson, or one from a file.
     Run(RunArguments),
@@ -61,7 +61,8 @@ pub fn run(command: &LessonCommand) -> Result<()> {
 fn list(out: &mut dyn Write) -> io::Result<()> {
     let width = lesson::list().iter().map(|it| it.name.len()).max().unwrap_or(0);
     for (number, lesson) in (1..).zip(lesson::list()) {
-        writeln!(out, "{number:>2}  {:<width$}  {}", lesson.name, lesson.title)?;
+        let kind = if lesson.is_challenge() { " (challenge)" } else { "" };
+        writeln!(out, "{number:>2}  {:<width$}  {}{kind}", lesson.name, lesson.title)?;
     }
     Ok(())
 }

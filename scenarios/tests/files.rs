@@ -2,8 +2,12 @@
 //!
 //! `HIGHWATER_UPDATE_TRANSCRIPTS=1` rewrites the schema.
 
+#[path = "files/challenges.rs"]
+mod challenges;
 #[path = "files/lessons.rs"]
 mod lessons;
+#[path = "files/quizzes.rs"]
+mod quizzes;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -207,4 +211,9 @@ fn every_expected_response_is_checked() -> Result<()> {
 #[test]
 fn records_and_coordinator_actions_run_from_a_file() -> Result<()> {
     run_seeds(&sample("records-and-coordinators.yaml")?, 2)
+}
+
+#[test]
+fn group_members_share_partitions_and_resume_from_committed_offsets() -> Result<()> {
+    run_seeds(&sample("group-members.yaml")?, 2)
 }

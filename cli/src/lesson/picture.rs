@@ -1,20 +1,67 @@
 //! Draws the replicas of one partition as rows of text.
 
 use scenarios::file::printable;
+use scenarios::lesson::Page;
 use testkit::model::log_files::ReplicaFiles;
 use testkit::model::snapshot::{Partition, Replica, State};
 use testkit::model::{Driver, Record, Role, Snapshot};
 use testkit::sim::Simulation;
 
-pub(super) const LEGEND: &str = "In the pictures, a:0 is record a from leader epoch 0, | is the \
-    replica's high watermark, and # is an offset without a data record, such as a transaction marker.";
+/// The symbols, each after the element that introduces it.
+const SYMBOLS: [(&str, &str); 3] = [
+    ("epochs", "a:0 is record a from leader epoch 0"),
+    ("high-watermark", "| is the replica's high watermark"),
+    ("#", "# is an offset without a data record, such as a transaction marker"),
+];
+/// The elements that a picture can have, besides the brokers.
+const DRAWN: [(&str, &str); 7] = [
+    ("roles", "the roles"),
+    ("offsets", "the offsets"),
+    ("high-watermark", "the high watermark"),
+    ("last-stable-offset", "the last stable offset"),
+    ("isr", "the ISR"),
+    ("elr", "the ELR"),
+    ("epochs", "the leader epochs"),
+];
 /// Only the last offsets are shown, so that a row fits on a line.
 const MAX_OFFSETS: i64 = 7;
 const VALUE_CHARS: usize = 4;
 const CELL: usize = 7;
 
-/// Partition 0 of `topic`, or else of the first topic. Empty if there is none.
-pub(super) fn picture(cluster: &mut Simulation, topic: Option<&str>) -> String {
+/// The symbols that have been explained.
+#[derive(Default)]
+pub(super) struct Legend(Vec<&'static str>);
+
+impl Legend {
+    /// Explains the symbols that `page` is the first to show.
+    pub(super) fn news(&mut self, page: &Page, picture: &str) -> Option<String> {
+        let is_whole = page.shows("epochs") && page.shows("high-watermark");
+        let is_shown = |element: &str| match element {
+            "#" => is_whole || picture.contains('#'),
+            _ => page.shows(element),
+        };
+        let news = SYMBOLS.into_iter().filter(|(it, _)| is_shown(it) && !self.0.contains(it));
+        let (elements, texts): (Vec<_>, Vec<_>) = news.filter(|_| page.shows("legend")).unzip();
+        self.0.extend(elements);
+        Some(match texts.split_last()? {
+            (only, []) => format!("In the pictures, {only}."),
+            (last, others) => format!("In the pictures, {}, and {last}.", others.join(", ")),
+        })
+    }
+}
+
+/// Names the parts of `picture` that the page spotlights.
+pub(super) fn spotlight(page: &Page, picture: &str) -> Option<String> {
+    let name = |element: &String| match DRAWN.iter().find(|(drawn, _)| drawn == element) {
+        Some((_, name)) => Some((*name).to_owned()),
+        None => Some(format!("broker {element}")).filter(|it| picture.contains(&format!("{it} "))),
+    };
+    let names: Vec<String> = page.spotlight.iter().filter_map(name).collect();
+    (!names.is_empty()).then(|| format!("Look at {}.", names.join(", ")))
+}
+
+/// What `page` shows of partition 0 of `topic`, or else of the first topic. Empty if there is none.
+pub(super) fn picture(cluster: &mut Simulation, topic: Option<&str>, page: &Page) -> String {
     let snapshot = cluster.snapshot(false);
     let named = snapshot.topics.iter().find(|it| Some(it.name.as_str()) == topic);
     let Some(topic) = named.or(snapshot.topics.first()) else { return String::new() };
@@ -26,16 +73,24 @@ pub(super) fn picture(cluster: &mut Simulation, topic: Option<&str>) -> String {
     };
     let logs: Vec<Vec<Record>> =
         partition.replicas.iter().map(|replica| read(replica).unwrap_or_default()).collect();
-    let rows = || partition.replicas.iter().zip(&logs);
+    let rows =
+        || partition.replicas.iter().zip(&logs).filter(|(it, _)| page.shows(&it.node.to_string()));
     let end = rows().map(|(replica, log)| log_end(replica, log)).max().unwrap_or(0);
     let first = (end - MAX_OFFSETS).max(0);
     let offsets: String = (first..end).map(|offset| format!(" {offset:^CELL$}")).collect();
-    let mut lines = vec![heading(&topic.name, partition), format!("{:<19}{offsets}", "offset")];
+    let mut lines = vec![heading(&topic.name, partition, page)];
+    lines.extend(page.shows("offsets").then(|| format!("{:<19}{offsets}", "offset")));
     for (replica, log) in rows() {
-        let mut line = format!("broker {:<2} {:<9}", replica.node, role(&snapshot, replica));
+        let role = match role(&snapshot, replica) {
+            "leader" | "follower" if !page.shows("roles") => "",
+            role => role,
+        };
+        let high_watermark = replica.high_watermark.filter(|_| page.shows("high-watermark"));
+        let mut line = format!("broker {:<2} {role:<9}", replica.node);
         for offset in first..=end {
-            line.push(if replica.high_watermark == Some(offset) { '|' } else { ' ' });
+            line.push(if high_watermark == Some(offset) { '|' } else { ' ' });
             let cell = match log.iter().find(|record| record.offset == offset) {
+                Some(record) if !page.shows("epochs") => value(record),
                 Some(record) => format!("{}:{}", value(record), record.leader_epoch),
                 None if offset < log_end(replica, log) => "#".to_owned(),
                 None => String::new(),
@@ -60,23 +115,25 @@ fn value(record: &Record) -> String {
 }
 
 /// The controller's view of the partition.
-fn heading(topic: &str, partition: &Partition) -> String {
+fn heading(topic: &str, partition: &Partition, page: &Page) -> String {
     let nodes = |ids: &[i32]| ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
     let leader = match partition.leader {
         ..0 => "no leader".to_owned(),
         leader => format!("leader {leader}"),
     };
-    let (epoch, isr) = (partition.leader_epoch, nodes(&partition.isr));
-    let mut text = format!("{topic}-0: {leader}, epoch {epoch}, ISR {{{isr}}}");
-    if !partition.elr.is_empty() {
-        text += &format!(", ELR {{{}}}", nodes(&partition.elr));
-    }
-    let leader = partition.replica(partition.leader);
-    let with_open_transaction = leader.filter(|it| it.last_stable_offset < it.high_watermark);
-    if let Some(offset) = with_open_transaction.and_then(|leader| leader.last_stable_offset) {
-        text += &format!(", last stable offset {offset}");
-    }
-    text
+    let own = partition.replica(partition.leader);
+    let with_open_transaction = own.filter(|it| it.last_stable_offset < it.high_watermark);
+    let last_stable = with_open_transaction.and_then(|leader| leader.last_stable_offset);
+    let facts = [
+        ("roles", Some(leader)),
+        ("epochs", Some(format!("epoch {}", partition.leader_epoch))),
+        ("isr", Some(format!("ISR {{{}}}", nodes(&partition.isr)))),
+        ("elr", (!partition.elr.is_empty()).then(|| format!("ELR {{{}}}", nodes(&partition.elr)))),
+        ("last-stable-offset", last_stable.map(|offset| format!("last stable offset {offset}"))),
+    ];
+    let shown = facts.into_iter().filter(|(element, _)| page.shows(element));
+    let shown: Vec<String> = shown.filter_map(|(_, fact)| fact).collect();
+    format!("{topic}-0{}{}", if shown.is_empty() { "" } else { ": " }, shown.join(", "))
 }
 
 /// What the broker itself believes, which may differ from the heading.

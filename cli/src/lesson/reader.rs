@@ -3,10 +3,10 @@
 use std::io::{BufRead, Read, Write};
 
 use anyhow::Result;
-use scenarios::file::{ScenarioFile, printable};
+use scenarios::file::{Challenge, ScenarioFile, printable};
 use scenarios::lesson::{Lesson, Page, PageKind};
 
-use super::picture::{LEGEND, picture};
+use super::picture::{Legend, picture, spotlight};
 
 const WIDTH: usize = 80;
 /// Longer input lines are read in pieces, none of which is an answer.
@@ -39,15 +39,33 @@ impl Reader<'_> {
         for line in lesson.file().description.iter().flat_map(|text| text.lines()) {
             self.paragraph("", &printable(line))?;
         }
-        writeln!(self.out)?;
-        self.paragraph("", LEGEND)?;
-        let (mut shown, mut has_answered) = (String::new(), false);
+        let (mut shown, mut legend, mut has_answered) = (String::new(), Legend::default(), false);
         while let Some(page) = lesson.advance(&mut cluster)? {
-            let current = picture(&mut cluster, topic.as_deref());
-            let is_news = current != shown || page.restarted;
-            self.page(&page, if is_news { &current } else { "" })?;
+            let current = picture(&mut cluster, topic.as_deref(), &page);
+            let mut symbols = legend.news(&page, &current);
+            if let Some(symbols) = symbols.take_if(|_| page.number == 1) {
+                self.paragraphs(&symbols)?;
+            }
+            let captions = Vec::from_iter(symbols.into_iter().chain(spotlight(&page, &current)));
+            let is_news = current != shown || page.restarted || !captions.is_empty();
+            self.page(&page, if is_news { &current } else { "" }, &captions)?;
             shown = current;
-            match self.reply(&page)? {
+            let challenge = lesson.file().challenge().filter(|_| page.kind == PageKind::Challenge);
+            if let Some(challenge) = challenge.cloned() {
+                if !self.pose(&challenge)? {
+                    return Ok(());
+                }
+                lesson.advance(&mut cluster)?;
+                self.heading("A solution ", lesson.solution())?;
+                write!(self.out, "\n{}", picture(&mut cluster, topic.as_deref(), &page))?;
+                self.paragraphs(&challenge.success)?;
+                break;
+            }
+            let choices = if page.kind == PageKind::Question { page.choices.len() } else { 0 };
+            if choices == 0 && page.number == page.count {
+                continue;
+            }
+            match self.reply(choices, "continue")? {
                 Reply::Continue => {}
                 Reply::Choice(choice) => {
                     lesson.answer(choice)?;
@@ -62,19 +80,36 @@ impl Reader<'_> {
         Ok(())
     }
 
-    fn page(&mut self, page: &Page, picture: &str) -> Result<()> {
+    /// Prints the rest of a challenge's page. Returns whether the reader wants to see the solution.
+    fn pose(&mut self, challenge: &Challenge) -> Result<bool> {
+        self.paragraphs(&format!(
+            "Controls: {}.\nTo try it yourself, open it in `highwater lab`, which checks your run.",
+            challenge.controls.join(", ")
+        ))?;
+        if let Some(hint) = &challenge.hint {
+            if matches!(self.reply(0, "see a hint")?, Reply::Quit) {
+                return Ok(false);
+            }
+            self.paragraphs(&format!("Hint: {hint}"))?;
+        }
+        Ok(!matches!(self.reply(0, "see a solution")?, Reply::Quit))
+    }
+
+    /// Starts a page, and lists what was done before it.
+    fn heading(&mut self, title: &str, steps: &[String]) -> Result<()> {
+        writeln!(self.out, "\n{:-<WIDTH$}", format!("--- {title}"))?;
+        steps.iter().try_for_each(|step| self.paragraph("  * ", step))
+    }
+
+    fn page(&mut self, page: &Page, picture: &str, captions: &[String]) -> Result<()> {
         let variant = page.variant.as_ref().map_or(String::new(), |title| format!("{title} "));
-        let heading = format!("--- {}/{} {variant}", page.number, page.count);
-        writeln!(self.out, "\n{heading:-<WIDTH$}")?;
-        if page.restarted {
-            self.paragraph("  * ", "a new cluster starts")?;
-        }
-        for step in &page.steps {
-            self.paragraph("  * ", step)?;
-        }
+        let restart = page.restarted.then(|| "a new cluster starts".to_owned());
+        let steps = Vec::from_iter(restart.into_iter().chain(page.steps.clone()));
+        self.heading(&format!("{}/{} {variant}", page.number, page.count), &steps)?;
         if !picture.is_empty() {
             write!(self.out, "\n{picture}")?;
         }
+        captions.iter().try_for_each(|caption| self.paragraph("  ", caption))?;
         if let Some(reveal) = &page.reveal {
             let verdict = match reveal.chosen {
                 Some(_) if reveal.correct => "Right. ",
@@ -85,23 +120,35 @@ impl Reader<'_> {
             writeln!(self.out)?;
             self.paragraph("", &format!("{verdict}The answer is {answer}) {text}"))?;
             self.paragraph("", &format!("(In this run, {})", reveal.observed))?;
-            reveal.feedback.iter().try_for_each(|feedback| self.paragraph("", feedback))?;
+            if let Some(feedback) = &reveal.feedback {
+                let (first, rest) = feedback.split_once('\n').unwrap_or((feedback, ""));
+                self.paragraph("", first)?;
+                self.paragraphs(rest)?;
+            }
         }
-        for paragraph in page.text.lines() {
-            writeln!(self.out)?;
-            self.paragraph("", paragraph)?;
-        }
+        self.paragraphs(&page.text)?;
         if !page.terms.is_empty() {
             writeln!(self.out)?;
         }
         for term in &page.terms {
-            self.paragraph("  - ", &format!("{}: {}", term.term, term.definition))?;
+            for (index, line) in format!("{}: {}", term.term, term.definition).lines().enumerate() {
+                self.paragraph(if index == 0 { "  - " } else { "    " }, line)?;
+            }
         }
         if page.kind == PageKind::Question {
             writeln!(self.out)?;
             for (index, choice) in page.choices.iter().enumerate() {
                 self.paragraph(&format!("  {}) ", letter(index)), choice)?;
             }
+        }
+        Ok(())
+    }
+
+    /// Prints each line of `text` as a paragraph, after a blank line.
+    fn paragraphs(&mut self, text: &str) -> Result<()> {
+        for paragraph in text.lines() {
+            writeln!(self.out)?;
+            self.paragraph("", paragraph)?;
         }
         Ok(())
     }
@@ -120,13 +167,13 @@ impl Reader<'_> {
         Ok(writeln!(self.out, "{line}")?)
     }
 
-    fn reply(&mut self, page: &Page) -> Result<Reply> {
-        let choices = if page.kind == PageKind::Question { page.choices.len() } else { 0 };
-        if choices == 0 && (!self.is_interactive || page.number == page.count) {
+    /// Reads one of `choices` letters. Without any, a terminal waits for Enter to do `next`.
+    fn reply(&mut self, choices: usize, next: &str) -> Result<Reply> {
+        if choices == 0 && !self.is_interactive {
             return Ok(Reply::Continue);
         }
         let expected = match choices {
-            0 => "Enter to continue, q to quit".to_owned(),
+            0 => format!("Enter to {next}, q to quit"),
             _ => format!("A to {}, Enter to skip, q to quit", letter(choices - 1)),
         };
         loop {
@@ -175,8 +222,14 @@ steps:
   - reveal: The first replica.
 "#;
 
+    const CHALLENGE: &str = include_str!("../../../testdata/scenarios/challenge.yaml");
+
     fn take(typed: &str, is_interactive: bool) -> Result<String> {
-        let (file, mut out) = (ScenarioFile::parse("t.yaml", LESSON.as_bytes())?, Vec::new());
+        take_file(LESSON, typed, is_interactive)
+    }
+
+    fn take_file(text: &str, typed: &str, is_interactive: bool) -> Result<String> {
+        let (file, mut out) = (ScenarioFile::parse("t.yaml", text.as_bytes())?, Vec::new());
         Reader { input: &mut typed.as_bytes(), out: &mut out, is_interactive }.take(file, 1)?;
         Ok(String::from_utf8(out)?)
     }
@@ -201,6 +254,48 @@ steps:
         assert!(unanswered.ends_with("\nEnd of the lesson.\n"), "{unanswered}");
         let error = take("7\n", false).expect_err("not a letter").to_string();
         assert!(error.starts_with("\"7\" is not an answer; expected A to B"), "{error}");
+        Ok(())
+    }
+
+    #[test]
+    fn the_picture_has_only_what_the_page_shows() -> Result<()> {
+        let text = take_file(CHALLENGE, "", false)?;
+        let pages: Vec<&str> = text.split("\n--- ").collect();
+        let rows = |page: &str| -> Vec<String> {
+            let rows = page.lines().filter(|line| line.starts_with("  ") && !line.contains('*'));
+            rows.map(|row| Vec::from_iter(row.split_whitespace()).join(" ")).collect()
+        };
+        assert!(!pages[0].contains("In the pictures"), "{text}");
+        assert_eq!(rows(pages[1]), ["t-0", "broker 1 a"]);
+        assert_eq!(rows(pages[2])[1], "broker 1 a |");
+        assert_eq!(rows(pages[2])[4..], ["Look at the high watermark."]);
+        assert_eq!(
+            rows(pages[3])[..3],
+            ["t-0: leader 1, epoch 0, ISR {1,2,3}", "offset 0", "broker 1 leader a:0 |"]
+        );
+        assert!(pages[3].contains("a:0 is record a"), "{text}");
+        Ok(())
+    }
+
+    #[test]
+    fn a_challenge_shows_its_hint_and_solution_only_on_request() -> Result<()> {
+        for (typed, expected) in [("\n\nq\n", 0), ("\n\n\nq\n", 1), ("\n\n\n\n", 3)] {
+            let text = take_file(CHALLENGE, typed, true)?;
+            assert!(text.contains("Controls: produce, cut, kill, heal."), "{text}");
+            let parts = ["Hint: Who has", "  * write b with acks=1", "Only the old leader had it."];
+            assert_eq!(parts.iter().filter(|it| text.contains(*it)).count(), expected, "{text}");
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn a_line_break_starts_a_paragraph() -> Result<()> {
+        let lesson =
+            LESSON.replace("It follows.", r#""One.\nTwo.""#).replace(" position", r"\nmore");
+        let text =
+            take_file(&lesson.replace("The first replica.", r#""Three.\nFour.""#), "b\n", false)?;
+        assert!(text.contains("\nOne.\n\nTwo.\n\nThree.\n\nFour.\n"), "{text}");
+        assert!(text.contains("\n    more\n"), "{text}");
         Ok(())
     }
 

@@ -46,6 +46,11 @@ impl ScenarioFile {
                     report.add(step.position, error.message, help);
                     continue;
                 }
+                StepAction::Challenge(_) if backend != BackendKind::Simulated => {
+                    let message = "a challenge runs only in the simulator";
+                    report.add(step.position, message, format!("omit --{backend}"));
+                    continue;
+                }
                 StepAction::Trigger(_) if is_kafka => ("cannot pause a request", "simulated, real"),
                 StepAction::Events(EventStep::Expect(_)) if is_kafka => {
                     ("reports no events", "simulated, real")
@@ -108,7 +113,7 @@ impl ScenarioFile {
         }
     }
 
-    /// The steps that run on `backend`, each followed by its own if it is a trigger.
+    /// The steps that run on `backend`, each followed by its nested ones.
     pub(super) fn steps_on(&self, backend: BackendKind) -> impl Iterator<Item = &Step> {
         let steps = self.steps.iter().filter(move |step| step.runs_on(backend));
         steps.flat_map(with_nested).filter(move |step| step.runs_on(backend))
@@ -127,7 +132,7 @@ impl ScenarioFile {
             .any(|step| matches!(&step.action, StepAction::Output(it) if it.check))
     }
 
-    /// The actions of the steps and of the triggers' steps, on whichever backend they run.
+    /// The actions of the steps, of triggers and of a challenge's solution, on whichever backend they run.
     pub fn actions(&self) -> impl Iterator<Item = &Action> {
         self.steps.iter().flat_map(with_nested).filter_map(|step| match &step.action {
             StepAction::Cluster(action) => Some(action),

@@ -12,8 +12,19 @@ use super::schema::{list, reference, resolve, steps};
 use super::yaml::{Kind, Node, typography_help};
 
 /// The keys whose text is only displayed, so that typographic quotes in it are harmless.
-const PROSE: [&str; 8] =
-    ["title", "description", "note", "explain", "reveal", "question", "text", "feedback"];
+const PROSE: [&str; 11] = [
+    "title",
+    "description",
+    "note",
+    "explain",
+    "reveal",
+    "question",
+    "text",
+    "feedback",
+    "goal",
+    "hint",
+    "success",
+];
 
 /// Converts the value of the key `name`. Returns `None` after reporting at least one mistake.
 pub(super) fn convert(

@@ -41,10 +41,12 @@
 //! | `unawaited` | finds the steps whose responses no later step reads |
 //! | `playback` | runs the steps one at a time in the simulator |
 //!
-//! `narration`, `variants` and `answer` add what [lessons](crate::lesson) need. `draft` writes a file.
+//! `narration`, `variants`, `answer` and `challenge` add what [lessons](crate::lesson) need. `draft`
+//! writes a file.
 
 mod answer;
 mod backends;
+mod challenge;
 #[cfg(feature = "host")]
 mod command;
 mod command_step;
@@ -93,6 +95,7 @@ use testkit::model::{Action, BackendKind, ClusterSetup};
 pub use answer::Answer;
 #[cfg(feature = "host")]
 pub(crate) use answer::checks_response;
+pub use challenge::Challenge;
 #[cfg(feature = "host")]
 pub use command::{BOOTSTRAP_VARIABLE, UserCommand};
 pub use command_step::{CommandStep, InstanceName, MAIN_INSTANCE, WaitForCommand};
@@ -103,6 +106,7 @@ pub use injected::FaultUse;
 #[cfg(feature = "host")]
 pub use instances::Instance;
 pub use mistake::{Mistake, Mistakes, printable, shell_word};
+pub(crate) use narration::{ALL_ELEMENTS, ELEMENTS};
 pub use narration::{Choice, LessonStep, Observable, Panel, Question, Term};
 pub use output_step::ExpectOutput;
 pub use playback::{Performer, Playback, Played};
@@ -215,6 +219,8 @@ pub enum StepAction {
     Trigger(Trigger),
     /// Checks the output of the user's program.
     Output(ExpectOutput),
+    /// Lets the reader of a lesson act.
+    Challenge(Challenge),
 }
 
 impl ScenarioFile {
@@ -301,9 +307,13 @@ impl Step {
         matches!(self.action, StepAction::Output(_))
     }
 
-    /// The steps of a trigger.
+    /// The steps of a trigger, or of a challenge's solution.
     fn nested(&self) -> &[Step] {
-        if let StepAction::Trigger(trigger) = &self.action { &trigger.steps } else { &[] }
+        match &self.action {
+            StepAction::Trigger(trigger) => &trigger.steps,
+            StepAction::Challenge(challenge) => &challenge.solution,
+            _ => &[],
+        }
     }
 
     /// Whether the step's `only` allows a backend.

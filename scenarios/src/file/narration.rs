@@ -1,12 +1,41 @@
 //! The parts of a file that make it a lesson: narration, terms and questions.
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 use testkit::model::NodeId;
 use testkit::model::action::Text;
 use utoipa::ToSchema;
 
 use super::mistake::printable;
+
+/// The parts of the picture that a lesson can hide, besides the nodes.
+pub(crate) const ELEMENTS: [&str; 21] = [
+    "producer",
+    "consumer",
+    "controller",
+    "banner",
+    "messages",
+    "roles",
+    "offsets",
+    "log-start",
+    "log-end",
+    "high-watermark",
+    "last-stable-offset",
+    "isr",
+    "min-isr",
+    "elr",
+    "lag",
+    "epochs",
+    "acknowledgements",
+    "purgatory",
+    "counters",
+    "client-status",
+    "legend",
+];
+/// Stands for every element and node.
+pub(crate) const ALL_ELEMENTS: &str = "all";
+/// The steps whose argument is a list of elements.
+pub(super) const ELEMENT_STEPS: [&str; 3] = ["hide", "show", "spotlight"];
 
 /// A step that addresses the reader and leaves the cluster alone.
 #[derive(Clone, PartialEq, Debug, Deserialize, ToSchema)]
@@ -21,6 +50,12 @@ pub enum LessonStep {
     Reveal(String),
     /// Opens a panel of the lab, until another `panel` step.
     Panel(Panel),
+    /// Removes elements from the picture, until a `show` or `spotlight` step names them.
+    Hide(Vec<String>),
+    /// Returns hidden elements to the picture.
+    Show(Vec<String>),
+    /// Shows elements, and draws attention to them on the next page.
+    Spotlight(Vec<String>),
 }
 
 /// A panel of the lab.
@@ -34,6 +69,9 @@ pub enum Panel {
     Purgatory,
     Sessions,
     Messages,
+    Sequence,
+    Clients,
+    Overview,
 }
 
 /// A multiple-choice question about one value of the run.
@@ -117,7 +155,11 @@ impl LessonStep {
     /// Returns `None` if `name` is not a lesson step. The arguments must match the schema.
     pub(super) fn from_parts(name: &str, arguments: &Value) -> Option<Self> {
         let text = || arguments.as_str().map(paragraphs);
+        let elements = || Vec::deserialize(arguments).ok();
         match name {
+            "hide" => elements().map(Self::Hide),
+            "show" => elements().map(Self::Show),
+            "spotlight" => elements().map(Self::Spotlight),
             "explain" => text().map(Self::Explain),
             "reveal" => text().map(Self::Reveal),
             "panel" => Panel::deserialize(arguments).ok().map(Self::Panel),
@@ -126,7 +168,7 @@ impl LessonStep {
                 question.question = paragraphs(&question.question);
                 for choice in &mut question.choices {
                     choice.text = prose(&choice.text);
-                    choice.feedback = choice.feedback.as_deref().map(prose);
+                    choice.feedback = choice.feedback.as_deref().map(paragraphs);
                 }
                 Some(Self::Predict(question))
             }
@@ -135,12 +177,26 @@ impl LessonStep {
     }
 }
 
+/// The names that [`ELEMENT_STEPS`] accept, besides node ids.
+pub(super) fn element_names() -> Vec<&'static str> {
+    [&[ALL_ELEMENTS][..], &ELEMENTS].concat()
+}
+
+/// The JSON Schema of a list of elements.
+pub(super) fn elements_schema() -> Value {
+    let element = json!({
+        "oneOf": [{ "type": "integer" }, { "type": "string", "enum": element_names() }],
+        "description": "a node id, or the name of an element such as `isr`",
+    });
+    json!({ "type": "array", "items": element, "minItems": 1 })
+}
+
 /// Text on one line that cannot control a terminal.
 pub(super) fn prose(text: &str) -> String {
     printable(&text.split_whitespace().collect::<Vec<_>>().join(" "))
 }
 
 /// Like [`prose`], with one line per paragraph.
-fn paragraphs(text: &str) -> String {
+pub(super) fn paragraphs(text: &str) -> String {
     text.lines().map(prose).filter(|line| !line.is_empty()).collect::<Vec<_>>().join("\n")
 }

@@ -9,21 +9,22 @@ use testkit::model::{self, Action, BackendKind, ClusterSetup};
 
 use super::convert::{check_keys, check_length, convert, unknown_name_help, wrong_type};
 use super::mistake::{Mistakes, Report, quoted};
-use super::narration::prose;
+use super::narration::{paragraphs, prose};
 use super::references::{ConfigKind, Scope, check_config};
 use super::results::{Template, check_name};
 use super::schema::{self, Header, SCHEMA};
 use super::source::{Position, Source};
 use super::yaml::{self, Kind, Node};
 use super::{
-    CommandStep, EventStep, ExpectOutput, LessonStep, MAX_TERMS, Question, ScenarioFile, Step,
-    StepAction, Term, Trigger, VERSION, variants,
+    Challenge, CommandStep, EventStep, ExpectOutput, LessonStep, MAX_TERMS, Question, ScenarioFile,
+    Step, StepAction, Term, Trigger, VERSION, variants,
 };
 
 /// The keys that a step can have besides its action.
 pub(super) const STEP_OPTIONS: [&str; 4] = ["note", "only", "variants", "as"];
 /// The steps that cannot run at a moment that a client chooses.
-const NOT_IN_TRIGGER: [&str; 4] = [Trigger::NAME, ExpectOutput::NAME, "predict", "reveal"];
+const NOT_IN_TRIGGER: [&str; 5] =
+    [Trigger::NAME, ExpectOutput::NAME, Challenge::NAME, "predict", "reveal"];
 const SEE_DOCS: &str = "see docs/reference/actions.md for the arguments";
 
 /// Returns the valid parts of a file and the mistakes in the others. Fails if the file is not a
@@ -70,6 +71,7 @@ pub(super) fn parse(origin: &str, bytes: &[u8]) -> Result<(ScenarioFile, Report)
     // An invalid step is missing from the list, so its partner would be reported as well.
     if report.count() == 0 {
         variants::check_questions(&file, &mut report);
+        file.check_challenge(&mut report);
     }
     Ok((file, report))
 }
@@ -121,7 +123,7 @@ fn terms(root: &Node, report: &mut Report) -> Vec<Term> {
     top_level(root, "terms", report);
     let term = |(term, text): &(Node, Node)| Term {
         term: prose(term.name()),
-        definition: prose(text.name()),
+        definition: paragraphs(text.name()),
     };
     entries.iter().map(term).collect()
 }
@@ -190,10 +192,20 @@ fn topics(root: &Node, scope: &mut Scope, report: &mut Report) -> Vec<CreateTopi
 fn steps(owner: &Node, scope: &mut Scope, report: &mut Report) -> Vec<Step> {
     let Some(node) = owner.get("steps") else { return Vec::new() };
     let owner = if scope.is_in_trigger { &SCHEMA["$defs"]["Trigger"] } else { &SCHEMA };
-    let schema = &owner["properties"]["steps"];
+    step_list(node, &owner["properties"]["steps"], "steps", scope, report)
+}
+
+/// Reads the steps that are the value of the key `name`.
+pub(super) fn step_list(
+    node: &Node,
+    schema: &Value,
+    name: &str,
+    scope: &mut Scope,
+    report: &mut Report,
+) -> Vec<Step> {
     if !matches!(node.kind, Kind::List(_)) {
-        wrong_type(node, schema, "steps", report);
-    } else if check_length(node, schema, "steps", report) {
+        wrong_type(node, schema, name, report);
+    } else if check_length(node, schema, name, report) {
         return node.items().iter().filter_map(|node| step(node, scope, report)).collect();
     }
     Vec::new()
@@ -220,12 +232,17 @@ fn step(node: &Node, scope: &mut Scope, report: &mut Report) -> Option<Step> {
         return None;
     }
     let before = report.count();
+    let (note, position) = (note.as_ref().and_then(Value::as_str).map(one_line), key.position);
+    let result_name = node.get("as").and_then(|given| check_name(given, name, report));
+    if name == Challenge::NAME {
+        let action = StepAction::Challenge(Challenge::parse(&arguments, scope, report)?);
+        return Some(Step { action, note, only, variants, result_name, template: None, position });
+    }
     let mut template = Template::default();
     let own = if name == Trigger::NAME { arguments.without("steps") } else { arguments.clone() };
     let concrete = template.extract((name, ""), &own, schema, &scope.results, report);
     let value = convert(&concrete, schema, name, report);
     scope.check_step(name, &arguments, schema, is_conditional, report);
-    let result_name = node.get("as").and_then(|given| check_name(given, name, report));
     scope.results.extend(result_name.clone());
     let value = value.filter(|_| report.count() == before);
     let mut nested = Vec::new();
@@ -256,8 +273,7 @@ fn step(node: &Node, scope: &mut Scope, report: &mut Report) -> Option<Step> {
             None => StepAction::Cluster(action(name, value, key, &arguments, report)?),
         },
     };
-    let note = note.as_ref().and_then(Value::as_str).map(one_line);
-    Some(Step { action, note, only, variants, result_name, template, position: key.position })
+    Some(Step { action, note, only, variants, result_name, template, position })
 }
 
 /// Returns whether a step, whose action is `key`, can be one of a trigger's.
@@ -364,7 +380,7 @@ fn find_action<'a>(
 }
 
 /// Builds and validates an action.
-fn action(
+pub(super) fn action(
     name: &str,
     value: Value,
     key: &Node,

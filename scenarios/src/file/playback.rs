@@ -3,14 +3,16 @@
 use anyhow::{Context, Result, bail, ensure};
 use testkit::harness::{EventFormatter, EventSummary};
 use testkit::model::action::CreateTopic;
-use testkit::model::{self, Action, BackendKind, Outcome};
+use testkit::model::{self, Action, BackendKind, Driver, Engine, Outcome};
 use testkit::sim::Simulation;
 use testkit::sim::bugs;
 
 use super::answer::{Answer, Checker, Evidence};
 use super::mistake::printable;
 use super::results::Results;
-use super::{EventStep, LessonStep, MAX_WATCHED, ScenarioFile, Step, StepAction, partitions_of};
+use super::{
+    Challenge, EventStep, LessonStep, MAX_WATCHED, ScenarioFile, Step, StepAction, partitions_of,
+};
 
 /// The owner of a simulation, which can record what a [`Playback`] does to it.
 pub trait Performer {
@@ -60,7 +62,7 @@ pub struct Played {
     pub answer: Option<Answer>,
 }
 
-/// A position in a file's steps.
+/// A position in a file's steps. Those of a challenge's solution follow the challenge.
 ///
 /// ```
 /// use scenarios::file::{Playback, ScenarioFile};
@@ -116,6 +118,10 @@ impl Playback {
     pub fn new(file: &ScenarioFile) -> Self {
         let mut file = file.runs().swap_remove(0);
         file.steps.retain(|step| step.runs_on(BackendKind::Simulated));
+        let solution = file.challenge().into_iter().flat_map(|it| it.solution.clone());
+        let solution: Vec<Step> =
+            solution.filter(|it| it.runs_on(BackendKind::Simulated)).collect();
+        file.steps.extend(solution);
         let has_events = file.steps.iter().any(|step| matches!(step.action, StepAction::Events(_)));
         Self {
             file,
@@ -134,7 +140,8 @@ impl Playback {
     /// Runs the next step, or returns `None` after the last.
     ///
     /// # Errors
-    /// Fails if the step fails, or if the run ends without the violation that the file expects.
+    /// Fails if the step fails, or if the run ends with an unsolved challenge or without the
+    /// violation that the file expects.
     pub fn step(&mut self, cluster: &mut dyn Performer) -> Result<Option<Played>> {
         // The selection belongs to the thread, which may also run other simulations.
         bugs::enable(&self.file.historical_bugs());
@@ -147,6 +154,11 @@ impl Playback {
                 Some(step) => step.clone(),
                 None => {
                     let origin = printable(self.file.origin());
+                    for step in &self.file.steps {
+                        let Some(challenge) = step.challenge() else { continue };
+                        inspect(cluster, challenge, Challenge::check_solved)
+                            .with_context(|| format!("{origin}:{}", step.line()))?;
+                    }
                     self.file.check_violations(cluster.simulation()).context(origin)?;
                     return Ok(None);
                 }
@@ -202,6 +214,9 @@ impl Playback {
                 played.answer =
                     Some(self.checker.reveal(&mut Evidence { snapshot, engine, read })?);
             }
+            (StepAction::Challenge(challenge), _) => {
+                inspect(cluster, challenge, Challenge::check_unsolved)?;
+            }
             (StepAction::Trigger(_), _) => {
                 bail!("a trigger cannot be played step by step; use `highwater scenario run`")
             }
@@ -212,6 +227,16 @@ impl Playback {
         }
         Ok(())
     }
+}
+
+fn inspect(
+    cluster: &mut dyn Performer,
+    challenge: &Challenge,
+    check: fn(&Challenge, &Engine, &mut dyn Driver) -> Result<()>,
+) -> Result<()> {
+    let simulation = cluster.simulation();
+    let engine = simulation.engine().clone();
+    check(challenge, &engine, &mut simulation.driver())
 }
 
 impl ScenarioFile {

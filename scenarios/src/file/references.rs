@@ -11,7 +11,8 @@ use serde_json::Value;
 use testkit::model::config::{Rejection, check_broker_setting, check_topic_setting};
 use testkit::model::{ClusterSetup, NodeId, Target, did_you_mean};
 
-use super::mistake::{Report, quoted};
+use super::mistake::{Report, quoted, suggest};
+use super::narration::{ELEMENT_STEPS, element_names};
 use super::schema::{reference, resolve};
 use super::yaml::Node;
 use super::{CommandStep, MAX_PARTITIONS, MAX_TOTAL_MS, Trigger};
@@ -129,6 +130,7 @@ impl Scope {
             ("campaign", _) => {
                 self.check_controller(arguments.get("node").unwrap_or(arguments), report)
             }
+            _ if ELEMENT_STEPS.contains(&action) => self.check_elements(arguments, report),
             ("sleep", _) => self.add_time(arguments, report),
             _ if reference(schema) == Some("Target") => self.check_target(arguments, false, report),
             (_, Some(topic)) => {
@@ -198,13 +200,29 @@ impl Scope {
             (Ok(Target::Node(_)), Some(cluster)) if needs_broker => {
                 check_id(node, "broker", &[cluster.broker_ids()], report);
             }
-            (Ok(Target::Node(_)), Some(cluster)) => {
-                let mut ids = vec![cluster.broker_ids(), cluster.controller_ids()];
-                ids.dedup();
-                check_id(node, "node", &ids, report);
-            }
+            (Ok(Target::Node(_)), _) => self.check_node(node, report),
             _ => {}
         }
+    }
+
+    fn check_elements(&self, list: &Node, report: &mut Report) {
+        let names = element_names();
+        for node in list.items() {
+            let Some(name) = node.text().filter(|_| !report.is_full()) else { continue };
+            if name.parse::<NodeId>().is_ok() {
+                self.check_node(node, report);
+            } else if !names.contains(&name) {
+                let help = suggest(name, &names).replace("one of", "a node id or one of");
+                report.add(node.position, format!("unknown element {}", quoted(name)), help);
+            }
+        }
+    }
+
+    fn check_node(&self, node: &Node, report: &mut Report) {
+        let Some(cluster) = &self.cluster else { return };
+        let mut ids = vec![cluster.broker_ids(), cluster.controller_ids()];
+        ids.dedup();
+        check_id(node, "node", &ids, report);
     }
 
     fn check_brokers(&self, node: &Node, report: &mut Report) {

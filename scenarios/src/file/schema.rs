@@ -10,12 +10,13 @@ use testkit::model::action::ActionSpec;
 use testkit::model::{Action, BackendKind, ClusterSetup};
 use utoipa::{PartialSchema, ToSchema};
 
+use super::narration::{ELEMENT_STEPS, elements_schema};
 use super::results::{NAME_PATTERN, allow_references};
 use super::variants::MAX_VARIANTS;
 use super::yaml::Node;
 use super::{
-    CommandStep, EventStep, ExpectOutput, LessonStep, MAX_STEPS, MAX_TERMS, Trigger, VERSION,
-    Variant,
+    Challenge, CommandStep, EventStep, ExpectOutput, LessonStep, MAX_STEPS, MAX_TERMS, Trigger,
+    VERSION, Variant,
 };
 
 /// The top-level keys that describe a scenario.
@@ -44,12 +45,19 @@ pub(super) struct Header {
     pub(super) expect_violation: bool,
 }
 
+/// The lists that a file can also write as their only item.
+pub(super) const ONE_OR_MORE: [&str; 3] = ["Conditions", "Controls", "Elements"];
+
 pub(super) static SCHEMA: LazyLock<Value> = LazyLock::new(generate);
 
 /// Returns the JSON Schema of scenario files.
 pub fn json_schema() -> String {
     let mut schema = SCHEMA.clone();
     allow_references(&mut schema["$defs"]);
+    for name in ONE_OR_MORE {
+        let list = &mut schema["$defs"][name];
+        *list = json!({ "anyOf": [list["items"].clone(), list.clone()] });
+    }
     format!("{schema:#}\n")
 }
 
@@ -133,6 +141,8 @@ fn generate() -> Value {
     definitions.insert("ResultName".into(), name);
     definitions.values_mut().for_each(simplify);
     definitions.insert("Trigger".into(), Trigger::schema(&definitions["ClientFault"]));
+    definitions.insert("Elements".into(), elements_schema());
+    definitions.extend(Challenge::definitions().map(|(name, schema)| (name.to_owned(), schema)));
     definitions.insert("Step".into(), step());
     definitions["Topic"]["type"] = json!(["object", "null"]);
     definitions.sort_keys();
@@ -190,12 +200,13 @@ fn step() -> Value {
     };
     let trigger = other(Trigger::NAME, "Trigger", Trigger::DESCRIPTION);
     let output = other(ExpectOutput::NAME, "ExpectOutput", "Checks the command's output.");
+    let challenge = other(Challenge::NAME, "Challenge", Challenge::DESCRIPTION);
     for mut variants in [
         json!(Action::schema()),
         json!(EventStep::schema()),
         json!(LessonStep::schema()),
         json!(CommandStep::schema()),
-        json!({ "oneOf": [trigger, output] }),
+        json!({ "oneOf": [trigger, output, challenge] }),
     ] {
         simplify(&mut variants);
         for variant in list(&variants["oneOf"]) {
@@ -210,6 +221,8 @@ fn step() -> Value {
                 arguments = json!({ "$ref": "#/$defs/InstanceName" });
             } else if is_unit {
                 arguments = json!({ "type": ["object", "null"], "additionalProperties": false });
+            } else if ELEMENT_STEPS.contains(&key) {
+                arguments = json!({ "$ref": "#/$defs/Elements" });
             }
             if let Some(spec) = ActionSpec::find(key).filter(|spec| spec.is_scalar) {
                 remove(&mut arguments, "description");

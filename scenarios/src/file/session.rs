@@ -18,8 +18,8 @@ use super::results::Results;
 use super::supervision::{self, OutputCheck};
 use super::unawaited::Unawaited;
 use super::{
-    CommandStep, EventStep, ExpectEvents, LessonStep, MAIN_INSTANCE, MAX_WATCHED, RunOptions,
-    ScenarioFile, Step, StepAction, Trigger, WaitForCommand, partitions_of,
+    Challenge, CommandStep, EventStep, ExpectEvents, LessonStep, MAIN_INSTANCE, MAX_WATCHED,
+    RunOptions, ScenarioFile, Step, StepAction, Trigger, WaitForCommand, partitions_of,
 };
 use crate::output::CheckResult;
 use crate::runner::Runner;
@@ -177,6 +177,7 @@ impl<'s, 'r> Session<'s, 'r> {
             StepAction::Events(EventStep::Mark) => self.runner.mark().map(|mark| self.mark = mark),
             StepAction::Events(EventStep::Expect(expected)) => self.expect_events(expected, note),
             StepAction::Lesson(step) => self.narrate(step),
+            StepAction::Challenge(challenge) => self.solve(challenge),
             StepAction::Command(command) => self.run_command(command, note),
             StepAction::Trigger(trigger) => self.arm(step.line(), trigger, note),
             StepAction::Output(expected) => {
@@ -377,8 +378,24 @@ impl<'s, 'r> Session<'s, 'r> {
                 self.runner.assert(&answer.observed, true)?;
                 text
             }
-            LessonStep::Panel(_) => return Ok(()),
+            _ => return Ok(()),
         };
+        self.comment(text)
+    }
+
+    /// Runs a challenge's solution, and checks that it is what makes the condition hold.
+    fn solve(&mut self, challenge: &Challenge) -> Result<()> {
+        let engine = self.runner.cluster.engine().clone();
+        self.comment(&challenge.goal)?;
+        self.runner.cluster.drive(|driver| challenge.check_unsolved(&engine, driver))?;
+        self.runner.assert("the challenge is not solved at its start", true)?;
+        self.run_list(&challenge.solution)?;
+        self.runner.cluster.drive(|driver| challenge.check_solved(&engine, driver))?;
+        self.runner.assert("the solution solves the challenge", true)?;
+        self.comment(&challenge.success)
+    }
+
+    fn comment(&mut self, text: &str) -> Result<()> {
         text.lines().try_for_each(|line| self.runner.report(&format!("# {line}"), ()))
     }
 

@@ -4,11 +4,12 @@
 use serde_json::Value;
 use testkit::model::config::{check_broker_setting, check_topic_setting};
 
-use super::schema::{self, SCHEMA, reference, resolve};
+use super::schema::{self, ONE_OR_MORE, SCHEMA, reference, resolve};
 use super::yaml::{Kind, Node};
 
 /// The keys for which a missing value means "none". Elsewhere it may be a forgotten expectation.
-const MAY_BE_EMPTY: [&str; 6] = ["description", "note", "feedback", "rules", "aliases", "bugs"];
+const MAY_BE_EMPTY: [&str; 7] =
+    ["description", "note", "feedback", "hint", "rules", "aliases", "bugs"];
 const UNITS_MS: [(&[&str], f64); 4] = [
     (&["ms", "millisecond", "milliseconds"], 1.0),
     (&["s", "sec", "second", "seconds"], 1e3),
@@ -23,8 +24,12 @@ pub(super) fn normalize(root: &Node) -> Node {
 
 /// Rewrites the value of the key `name`.
 fn rewrite(node: &Node, schema: &Value, name: &str) -> Node {
+    let may_be_single = reference(schema).is_some_and(|it| ONE_OR_MORE.contains(&it));
     let (is_step, schema) = (reference(schema) == Some("Step"), resolve(schema));
     let kind = match &node.kind {
+        Kind::Map(_) | Kind::Scalar { .. } if may_be_single => {
+            Kind::List([rewrite(node, &schema["items"], "")].into())
+        }
         Kind::Map(entries) if is_step || !schema["type"].is_null() => {
             let entry = |(key, value): &(Node, Node)| {
                 let step = schema::steps().find(|(step, _)| is_step && *step == key.name());

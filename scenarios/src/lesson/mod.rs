@@ -19,6 +19,7 @@
 //! format.
 
 mod library;
+mod visibility;
 
 use anyhow::{Context, Result, ensure};
 use serde::Serialize;
@@ -28,6 +29,8 @@ use crate::file::{
     Answer, LessonStep, Panel, Performer, Playback, Played, Question, ScenarioFile, StepAction,
     Term, printable,
 };
+
+use visibility::Visibility;
 
 pub use library::{BuiltIn, built_in, find, list};
 
@@ -42,6 +45,8 @@ pub enum PageKind {
     Question,
     /// The answer to the last question.
     Reveal,
+    /// A goal to reach by acting. It is the last page, and [`ScenarioFile::challenge`] has the rest.
+    Challenge,
 }
 
 /// One stop in a lesson. All text is plain, and has no control characters but line feeds.
@@ -60,7 +65,7 @@ pub struct Page {
     pub restarted: bool,
     /// What was done since the previous page, apart from waits and checks without a note.
     pub steps: Vec<String>,
-    /// The narration, question or explanation, with one line per paragraph.
+    /// The narration, question, explanation or goal, with one line per paragraph.
     pub text: String,
     /// The terms that the lesson uses here for the first time.
     pub terms: Vec<Term>,
@@ -70,6 +75,17 @@ pub struct Page {
     pub panel: Option<Panel>,
     /// The answer, on a reveal.
     pub reveal: Option<Reveal>,
+    /// The elements and node ids that the picture leaves out.
+    pub hidden: Vec<String>,
+    /// Those that it draws attention to. None of them is hidden.
+    pub spotlight: Vec<String>,
+}
+
+impl Page {
+    /// Whether the picture has an element, such as `isr` or a node id.
+    pub fn shows(&self, element: &str) -> bool {
+        self.hidden.iter().all(|hidden| hidden != element)
+    }
 }
 
 /// The reader's prediction, next to what happened.
@@ -102,6 +118,9 @@ pub struct Lesson {
     /// The terms that no page has defined yet.
     terms: Vec<Term>,
     panel: Option<Panel>,
+    visibility: Visibility,
+    /// What the solution has done, from the challenge's page on.
+    solution: Option<Vec<String>>,
     /// The open question and the reader's choice.
     question: Option<(Question, Option<usize>)>,
     /// Whether the current page is that question. Later, the reader may have seen the answer.
@@ -110,31 +129,38 @@ pub struct Lesson {
 }
 
 impl ScenarioFile {
-    /// Whether the file has narration or questions.
+    /// Whether the file has narration, questions or a challenge.
     pub fn is_lesson(&self) -> bool {
         pages(self).next().is_some()
+    }
+}
+
+impl BuiltIn {
+    /// Whether the lesson ends with a challenge. This does not parse the file.
+    pub fn is_challenge(&self) -> bool {
+        self.source.lines().any(|line| line.trim_start_matches([' ', '-']) == "challenge:")
     }
 }
 
 /// The text of each page of a run.
 fn pages(file: &ScenarioFile) -> impl Iterator<Item = String> {
     let steps = file.steps.iter().filter(|step| step.runs_on(BackendKind::Simulated));
-    steps.filter_map(|step| match &step.action {
-        StepAction::Lesson(step) => searched_text(step),
-        _ => None,
-    })
+    steps.filter_map(|step| searched_text(&step.action))
 }
 
 /// The text of a page in lower case, or `None` if the step is not a page.
-fn searched_text(step: &LessonStep) -> Option<String> {
+fn searched_text(step: &StepAction) -> Option<String> {
     match step {
-        LessonStep::Explain(text) | LessonStep::Reveal(text) => Some(text.to_lowercase()),
-        LessonStep::Predict(question) => {
+        StepAction::Lesson(LessonStep::Explain(text) | LessonStep::Reveal(text)) => {
+            Some(text.to_lowercase())
+        }
+        StepAction::Lesson(LessonStep::Predict(question)) => {
             let mut text = question.question.clone();
             question.choices.iter().for_each(|choice| text.extend(["\n", &choice.text]));
             Some(text.to_lowercase())
         }
-        LessonStep::Panel(_) => None,
+        StepAction::Challenge(challenge) => Some(challenge.goal.to_lowercase()),
+        _ => None,
     }
 }
 
@@ -170,6 +196,8 @@ impl Lesson {
             page_count: runs.iter().flat_map(pages).count(),
             terms: file.terms.clone(),
             panel: None,
+            visibility: Visibility::new(&file.cluster),
+            solution: None,
             question: None,
             accepts_answer: false,
             score: (0, 0),
@@ -188,6 +216,11 @@ impl Lesson {
         self.score
     }
 
+    /// The steps of the challenge's solution, once [`Lesson::advance`] has run them.
+    pub fn solution(&self) -> &[String] {
+        self.solution.as_deref().unwrap_or_default()
+    }
+
     /// Records a prediction: the index of one of the current page's choices.
     ///
     /// # Errors
@@ -201,10 +234,11 @@ impl Lesson {
         Ok(())
     }
 
-    /// Runs the steps up to the next page and returns it, or returns `None` at the end.
+    /// Runs the steps up to the next page and returns it, or returns `None` at the end. After a
+    /// challenge's page, the remaining steps are its solution.
     ///
     /// # Errors
-    /// Fails if a step fails, or if a stated answer disagrees with the run.
+    /// Fails if a step fails, or if a stated answer or the solution disagrees with the run.
     pub fn advance(&mut self, cluster: &mut dyn Performer) -> Result<Option<Page>> {
         self.accepts_answer = false;
         let (mut steps, mut restarted) = (Vec::new(), false);
@@ -213,22 +247,35 @@ impl Lesson {
                 let Some(next) = self.runs.get(self.run + 1) else { return Ok(None) };
                 cluster.start(next, self.seed)?;
                 (self.run, self.playback, self.panel) = (self.run + 1, Playback::new(next), None);
+                self.visibility = Visibility::new(&next.cluster);
                 (steps, restarted) = (Vec::new(), true);
                 continue;
             };
-            match played.action {
+            match &played.action {
                 StepAction::Lesson(LessonStep::Panel(panel)) => {
-                    self.panel = Some(panel).filter(|panel| *panel != Panel::None);
+                    self.panel = Some(*panel).filter(|panel| *panel != Panel::None);
                 }
-                StepAction::Lesson(step) => {
-                    return Ok(Some(Page { steps, restarted, ..self.page(step, played.answer) }));
+                StepAction::Lesson(LessonStep::Hide(names)) => self.visibility.hide(names),
+                StepAction::Lesson(LessonStep::Show(names)) => self.visibility.show(names),
+                StepAction::Lesson(LessonStep::Spotlight(names)) => {
+                    self.visibility.spotlight(names)
                 }
-                _ => steps.extend(describe(played)),
+                StepAction::Lesson(_) | StepAction::Challenge(_) => {
+                    let page = self.page(played.action, played.answer);
+                    return Ok(Some(Page { steps, restarted, ..page }));
+                }
+                // Someone who repeats a solution also needs to know when to wait.
+                _ => match &mut self.solution {
+                    Some(solution) => solution.push(played.text),
+                    None => steps.extend(describe(played)),
+                },
             }
         }
     }
 
-    fn page(&mut self, step: LessonStep, answer: Option<Answer>) -> Page {
+    fn page(&mut self, step: StepAction, answer: Option<Answer>) -> Page {
+        let is_question = matches!(step, StepAction::Lesson(LessonStep::Predict(_)));
+        let (hidden, spotlight) = self.visibility.take_page(is_question);
         self.pages_shown += 1;
         let mut page = Page {
             kind: PageKind::Narration,
@@ -242,16 +289,24 @@ impl Lesson {
             choices: Vec::new(),
             panel: self.panel,
             reveal: None,
+            hidden,
+            spotlight,
         };
         let choices = |it: &Question| it.choices.iter().map(|choice| choice.text.clone()).collect();
         match step {
-            LessonStep::Explain(text) | LessonStep::Reveal(text) => page.text = text,
-            LessonStep::Predict(question) => {
+            StepAction::Lesson(LessonStep::Explain(text) | LessonStep::Reveal(text)) => {
+                page.text = text
+            }
+            StepAction::Lesson(LessonStep::Predict(question)) => {
                 (page.kind, page.choices) = (PageKind::Question, choices(&question));
                 page.text.clone_from(&question.question);
                 (self.question, self.accepts_answer) = (Some((question, None)), true);
             }
-            LessonStep::Panel(_) => {}
+            StepAction::Challenge(challenge) => {
+                (page.kind, page.text) = (PageKind::Challenge, challenge.goal);
+                self.solution = Some(Vec::new());
+            }
+            _ => {}
         }
         if let Some(Answer { choice: answer, observed }) = answer
             && let Some((question, chosen)) = self.question.take()

@@ -14,12 +14,12 @@ use super::{path, run, run_seeds, sample};
 
 const SEEDS: u64 = 4;
 
-fn parse(text: &str) -> Result<ScenarioFile> {
+pub(super) fn parse(text: &str) -> Result<ScenarioFile> {
     Ok(ScenarioFile::parse("test.yaml", text.as_bytes())?)
 }
 
 /// Reads a lesson to its end, always with the first choice.
-fn read(file: &ScenarioFile, seed: u64) -> Result<Vec<Page>> {
+pub(super) fn read(file: &ScenarioFile, seed: u64) -> Result<Vec<Page>> {
     let mut cluster = file.simulation(seed)?;
     let (mut lesson, mut pages) = (Lesson::start(file.clone(), seed, &mut cluster)?, Vec::new());
     while let Some(page) = lesson.advance(&mut cluster)? {
@@ -38,10 +38,12 @@ fn every_lesson_has_the_stated_answers_with_several_seeds() -> Result<()> {
         let (name, file) = (built_in.name, lesson::find(built_in.name)?);
         assert_eq!(file.title, built_in.title);
         assert_eq!(file.description.as_deref(), Some(built_in.summary));
+        assert_eq!(file.challenge().is_some(), built_in.is_challenge(), "{name}");
         for seed in 1..=SEEDS {
             let pages = read(&file, seed).with_context(|| format!("{name}, seed {seed}"))?;
             assert!(pages.iter().all(|page| page.count == pages.len()), "{name}");
-            assert!(pages.iter().filter(|page| page.reveal.is_some()).count() >= 4, "{name}");
+            let questions = pages.iter().filter(|page| page.reveal.is_some()).count();
+            assert!(questions >= 4 || built_in.is_challenge(), "{name}");
             let terms = pages.iter().flat_map(|page| &page.terms);
             assert_eq!(terms.count(), file.terms.len(), "{name}");
         }
@@ -100,6 +102,48 @@ fn pages_define_each_term_where_it_is_first_used() -> Result<()> {
 }
 
 #[test]
+fn elements_stay_hidden_until_shown_and_a_spotlight_lasts_one_page() -> Result<()> {
+    let text = "
+version: 1
+title: t
+cluster: {controllers: 1}
+variants: [{name: a}, {name: b}]
+topics: {t: {}}
+steps:
+  - {hide: [isr, 02, controller, epochs], variants: [a]}
+  - explain: one
+  - show: 3000
+  - spotlight: isr
+  - spotlight: lag
+  - predict:
+      question: two
+      observe: log_end
+      choices: [{text: a, value: 0, correct: true}, {text: b, value: 1}]
+  - reveal: three
+  - {hide: all, variants: [a]}
+  - {show: [1, controller], variants: [a]}
+  - {explain: four, variants: [a]}
+";
+    let pages = read(&parse(text)?, 1)?;
+    let seen = |at: usize| [&pages[at].hidden, &pages[at].spotlight].map(|names| names.join(" "));
+    assert_eq!(seen(0), ["2 3000 controller epochs isr", ""]);
+    assert_eq!(seen(1), ["2 banner client-status epochs", "isr lag"]);
+    assert_eq!(seen(2), ["2 epochs", ""]);
+    let shown = ["1", "3000", "controller", "all", "2", "3", "legend"].map(|it| pages[3].shows(it));
+    assert_eq!(shown, [true, true, true, true, false, false, false]);
+    assert_eq!(seen(4), ["", ""], "a new variant shows everything");
+    Ok(())
+}
+
+#[test]
+fn a_file_without_element_steps_hides_only_what_predicts_an_answer() -> Result<()> {
+    let pages = read(&parse(&sample("lesson.yaml")?)?, 1)?;
+    let hidden: Vec<String> = pages.iter().map(|page| page.hidden.join(" ")).collect();
+    assert_eq!(hidden, ["", "banner client-status lag", ""]);
+    Ok(())
+}
+
+#[test]
 fn a_stated_answer_that_the_run_contradicts_fails_in_both_runners() -> Result<()> {
     let text = sample("lesson.yaml")?.replace(", correct: true", "");
     let text = text.replace("stops.}", "stops., correct: true}");
@@ -149,6 +193,12 @@ fn mistakes_in_a_lesson_are_found_before_it_runs() -> Result<()> {
         ("- reveal:", "- explain:", "the question has no `reveal`"),
         ("- explain:", "- reveal:", "no question is open"),
         ("- stop: 3", "- {stop: 3, variants: [old]}", "unknown variant `old`"),
+        ("- panel: epochs", "- hide: [isr, epoch]", "test.yaml:11:17: error: unknown element"),
+        ("- panel: epochs", "- spotlight: high_watermark", "did you mean `high-watermark`?"),
+        ("- panel: epochs", "- show: zzz", "expected a node id or one of: all, producer"),
+        ("- panel: epochs", "- show: [4]", "there is no node 4"),
+        ("- panel: epochs", "- hide:", "expected a list for `hide`"),
+        ("- panel: epochs", "- panel: sequenc", "did you mean `sequence`?"),
         ("terms:", "variants: [{name: a}, {name: a}]\nterms:", "duplicate variant `a`"),
         ("terms:", "bugs: [no-epoch-fencin]\nterms:", "did you mean `no-epoch-fencing`?"),
         ("ISR: The in-sync replicas.", "ISR:", "expected text for `ISR`"),
