@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::Lab;
+use crate::responses::lesson_entry;
 
 /// A [`Lab`] that opens a given file first, and lists more lessons before the built-in ones.
 #[derive(Debug, Default)]
@@ -115,5 +116,5 @@ fn id(lesson: &ScenarioFile) -> String {
 /// An element of `Hello.lessons`.
 fn entry(lesson: &ScenarioFile) -> Value {
     let summary = lesson.description.as_deref().unwrap_or_default();
-    json!({ "id": id(lesson), "title": lesson.title, "summary": summary })
+    lesson_entry(&id(lesson), &lesson.title, summary, lesson.challenge().is_some())
 }

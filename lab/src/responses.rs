@@ -55,9 +55,21 @@ pub(crate) struct LessonView {
     pub(crate) page: Page,
     pub(crate) ready: bool,
     pub(crate) chosen: Option<usize>,
+    pub(crate) choices: Vec<Option<usize>>,
     pub(crate) done: bool,
     pub(crate) score: Score,
     pub(crate) previous_run: Option<u64>,
+    pub(crate) challenge: Option<ChallengeView>,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct ChallengeView {
+    pub(crate) goal: String,
+    pub(crate) hint: Option<String>,
+    pub(crate) controls: Vec<String>,
+    pub(crate) solved: bool,
+    pub(crate) success: Option<String>,
+    pub(crate) start_us: u64,
 }
 
 #[derive(Debug, Serialize)]
@@ -79,10 +91,18 @@ impl RunInfo {
     }
 }
 
+/// An element of `Hello.lessons`.
+pub(crate) fn lesson_entry(id: &str, title: &str, summary: &str, is_challenge: bool) -> Value {
+    let kind = if is_challenge { "challenge" } else { "lesson" };
+    json!({ "id": id, "title": title, "summary": summary, "kind": kind })
+}
+
 pub(crate) fn hello(source: Source) -> Value {
     let simulates = source == Source::Simulator;
     let entry = |id, title, summary| json!({ "id": id, "title": title, "summary": summary });
-    let lessons = lesson::list().iter().map(|it| entry(it.name, it.title, it.summary));
+    let lessons = lesson::list()
+        .iter()
+        .map(|it| lesson_entry(it.name, it.title, it.summary, it.is_challenge()));
     let comparisons = COMPARISONS.iter().map(|it| entry(it.id, it.title, it.summary));
     let bugs = HistoricalBug::ALL.iter().map(|bug| {
         let description = bug.description();

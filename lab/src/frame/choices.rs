@@ -5,13 +5,36 @@ use testkit::model::snapshot::State;
 use testkit::model::{Action, Role};
 
 use super::scene::{Moment, Scene};
-use super::types::Choice;
+use super::types::{Choice, Frame};
 use crate::recording::{Fault, NodeState};
 
 const MAX_SUGGESTIONS: usize = 3;
 
 fn choice(label: impl Into<String>, hint: &'static str, actions: Vec<Action>) -> Choice {
     Choice { label: label.into(), hint, actions }
+}
+
+fn heal() -> Choice {
+    let hint = "Removes the network faults, so that replicas can catch up.";
+    choice("Heal the network", hint, vec![Action::Heal])
+}
+
+impl Frame {
+    /// Removes the buttons that would send an action which is not allowed.
+    pub(crate) fn restrict(&mut self, allows: &dyn Fn(&Action) -> bool) {
+        // Only a suggestion heals, and better ones may have displaced it.
+        if !self.faults.is_empty() && self.suggestions.iter().all(|it| it.actions != [Action::Heal])
+        {
+            self.suggestions.push(heal());
+        }
+        let menus = self.nodes.iter_mut().map(|node| &mut node.menu);
+        for choices in menus.chain([&mut self.suggestions]) {
+            choices.retain(|choice| choice.actions.iter().all(allows));
+        }
+        for fault in self.faults.iter_mut().filter(|fault| !fault.remove.iter().all(allows)) {
+            fault.remove.clear();
+        }
+    }
 }
 
 impl Moment<'_> {
@@ -74,8 +97,7 @@ impl Moment<'_> {
         }
         // Healing does not start or resume a node, so it comes after those repairs.
         if !self.faults.is_empty() {
-            let hint = "Removes the network faults, so that replicas can catch up.";
-            repairs.push(choice("Heal the network", hint, vec![Action::Heal]));
+            repairs.push(heal());
         }
         let mut suggestions = match scene {
             Some(scene) => scene.suggestions(repairs),

@@ -5,9 +5,11 @@
 //! | `run` | one run: passing time, actions and replays |
 //! | `tap`, `wire` | record a simulation's events, state and messages |
 //! | `export`, `link` | a run as a scenario file, and as a link |
-//! | `reading` | lessons |
+//! | `reading`, `attempt` | lessons, and their challenges |
 
+mod attempt;
 mod export;
+mod inspect;
 mod link;
 mod reading;
 mod run;
@@ -32,6 +34,8 @@ use crate::recording::Recording;
 use crate::request::{Change, Request};
 use crate::responses::{RunInfo, Shown};
 use crate::text::shortened;
+use attempt::Attempt;
+use link::{Bookmark, Position};
 use reading::Reading;
 use run::{Entry, Run, Script};
 
@@ -90,7 +94,12 @@ struct Session {
 impl Session {
     /// Whether only the lesson may let time pass.
     fn is_in_lesson(&self) -> bool {
-        self.reading.as_ref().is_some_and(|reading| !reading.is_done)
+        self.run.attempt.is_none() && self.reading.as_ref().is_some_and(|reading| !reading.is_done)
+    }
+
+    /// The challenge that the user is working on.
+    fn open_attempt(&self) -> Option<Attempt> {
+        self.run.attempt.clone().filter(|_| self.reading.as_ref().is_some_and(|it| !it.is_done))
     }
 }
 
@@ -102,7 +111,9 @@ pub(crate) struct Runs {
 }
 
 impl Runs {
-    fn add(&mut self, run: Run, reading: Option<Reading>) -> u64 {
+    fn add(&mut self, mut run: Run, reading: Option<Reading>) -> u64 {
+        // A copy that leaves the lesson also leaves its challenge.
+        run.attempt.take_if(|_| reading.is_none());
         self.last_id += 1;
         self.sessions.push(Session { id: self.last_id, run, reading });
         self.evict();
@@ -139,7 +150,9 @@ impl Runs {
     }
 
     pub(crate) fn open(&mut self, request: &Request) -> Result<Cursor> {
-        let (file, at_us) = match (&request.lesson, &request.link, &request.text) {
+        let start = Position::Time(0);
+        let (file, position) = match (&request.lesson, &request.link, &request.text) {
+            (None, None, None) if request.page.is_some() => return Err(no_lesson()),
             (None, None, None) => {
                 let file = parse("default.yaml", include_str!("default.yaml"))?;
                 let mut run = Run::open(&file, request.seed.unwrap_or(DEFAULT_SEED))?;
@@ -149,24 +162,61 @@ impl Runs {
             }
             (Some(name), None, None) => {
                 let found = lesson::find(&shortened(name, 100));
-                (found.map_err(|error| Error::invalid(error.to_string()))?, 0)
+                (found.map_err(|error| Error::invalid(error.to_string()))?, start)
             }
             (None, Some(link), None) => {
-                let (at_us, text) = link::decode(link)?;
-                (parse("link", &text)?, at_us)
+                let (position, text) = link::decode(link)?;
+                (parse("link", &text)?, position)
             }
             (None, None, Some(text)) => {
-                (parse(request.name.as_deref().unwrap_or("scenario.yaml"), text)?, 0)
+                (parse(request.name.as_deref().unwrap_or("scenario.yaml"), text)?, start)
             }
             _ => return Err(Error::invalid("open takes only one of `lesson`, `link` and `text`")),
         };
         let seed = request.seed.or(file.seed).unwrap_or(DEFAULT_SEED);
-        if file.is_lesson() {
-            let (reading, run) = Reading::start(file, seed)?;
-            let page_us = run.now_us();
-            return Ok((self.add(run, Some(reading)), page_us));
+        let bookmark = match position {
+            Position::Page(bookmark) => {
+                Bookmark { seed: request.seed.unwrap_or(bookmark.seed), ..bookmark }
+            }
+            Position::Time(_) if file.is_lesson() => {
+                Bookmark { seed, page: 1, ..Bookmark::default() }
+            }
+            Position::Time(_) if request.page.is_some() => return Err(no_lesson()),
+            Position::Time(at_us) => {
+                return Ok((self.add(Run::open(&file.runs().swap_remove(0), seed)?, None), at_us));
+            }
+        };
+        self.open_lesson(file, bookmark, request)
+    }
+
+    /// Reads a lesson up to the request's page, or else the bookmark's.
+    fn open_lesson(
+        &mut self,
+        file: ScenarioFile,
+        bookmark: Bookmark,
+        request: &Request,
+    ) -> Result<Cursor> {
+        let (reading, run) = Reading::start(file, bookmark.seed)?;
+        let page = reading.check_page(request.page.unwrap_or(bookmark.page))?;
+        let mut id = self.add(run, Some(reading));
+        loop {
+            let Session { reading, run, .. } = self.get(id)?;
+            let reading = reading.as_mut().ok_or_else(no_lesson)?;
+            reading.recall(&request.choices)?;
+            let mut at_us = run.now_us();
+            if run.attempt.is_some() && !reading.is_done && page >= bookmark.page {
+                run.repeat_moves(bookmark.moves.clone())?;
+                at_us = at_us.saturating_add(bookmark.after_us).min(MAX_RUN_US);
+            }
+            if reading.is_done || reading.page.number == page {
+                return Ok((id, at_us));
+            }
+            if run.attempt.is_some() {
+                // The attempt ends with the page, so its remaining time passes first.
+                run.pass_to(at_us)?;
+            }
+            id = self.turn_page((id, at_us))?.0;
         }
-        Ok((self.add(Run::open(&file.runs().swap_remove(0), seed)?, None), at_us))
     }
 
     pub(crate) fn compare(&mut self, id: &str) -> Result<[u64; 2]> {
@@ -191,6 +241,7 @@ impl Runs {
 
     pub(crate) fn show(&mut self, id: u64, at_us: u64, view: &View) -> Result<Shown> {
         let session = self.get(id)?;
+        let attempt = session.open_attempt();
         let (is_in_lesson, run) = (session.is_in_lesson(), &mut session.run);
         let viewed: Option<TopicPartition> = {
             let recording = run.recording.lock();
@@ -214,7 +265,11 @@ impl Runs {
         if is_in_lesson || info.scripted {
             frame.suggestions.clear();
         }
-        let lesson = session.reading.as_ref().map(|it| it.view(frame.at_us >= recording.end_us));
+        if let Some(attempt) = attempt {
+            frame.restrict(&|action| attempt.challenge.allows(action));
+        }
+        let view = |it: &Reading| it.view(run.attempt.as_ref(), frame.at_us, recording.end_us);
+        let lesson = session.reading.as_ref().map(view);
         Ok(Shown { run: info, frame, busy: None, notice: None, lesson })
     }
 
@@ -227,6 +282,10 @@ impl Runs {
 
     pub(crate) fn act(&mut self, (id, at_us): Cursor, actions: Vec<Action>) -> Result<Cursor> {
         let session = self.get(id)?;
+        let attempt = session.open_attempt();
+        attempt.iter().try_for_each(|attempt| attempt.check_controls(&actions))?;
+        let at_us = attempt.as_ref().map_or(at_us, |attempt| attempt.start_us.max(at_us));
+        let reading = attempt.and_then(|_| session.reading.clone());
         let (is_in_lesson, run) = (session.is_in_lesson(), &mut session.run);
         run.check_room(at_us, &actions)?;
         let (kept, start_us) = run.prefix(at_us);
@@ -237,7 +296,19 @@ impl Runs {
         }
         let mut fork = run.replay(run.file.clone(), kept, start_us)?;
         fork.try_actions(actions)??;
-        Ok((self.add(fork, None), start_us))
+        Ok((self.add(fork, reading), start_us))
+    }
+
+    /// Starts a challenge again, as a new run.
+    pub(crate) fn restart(&mut self, id: u64) -> Result<Cursor> {
+        let Session { run, reading, .. } = self.get(id)?;
+        let attempt = run.attempt.as_ref();
+        let attempt = attempt.ok_or_else(|| Error::invalid("this run is not a challenge"))?;
+        let mut fresh = run.replay(run.file.clone(), attempt.first_entry, attempt.start_us)?;
+        fresh.attempt = Some(Attempt::new(attempt.challenge.clone(), &fresh));
+        let (mut reading, start_us) = (reading.clone().ok_or_else(no_lesson)?, fresh.now_us());
+        reading.is_done = false;
+        Ok((self.add(fresh, Some(reading)), start_us))
     }
 
     /// Repeats all of a run's actions at the same times, with one change.
@@ -263,11 +334,14 @@ impl Runs {
         Ok((self.add(varied, None), at_us))
     }
 
-    pub(crate) fn share(&mut self, (id, at_us): Cursor) -> Result<String> {
-        let run = &self.get(id)?.run;
+    pub(crate) fn share(&mut self, (id, at_us): Cursor, page: Option<usize>) -> Result<String> {
+        let Session { run, reading, .. } = self.get(id)?;
+        if let Some(reading) = reading.as_ref().filter(|reading| !reading.is_left(run)) {
+            return reading.link(run, at_us, page);
+        }
         let (draft, end_us) = run.draft(at_us);
         export::parse(&draft)?;
-        link::encode(at_us.min(end_us), &draft.to_yaml())
+        link::encode(&Position::Time(at_us.min(end_us)), &draft.to_yaml())
     }
 
     /// Returns a file name and the file's text.

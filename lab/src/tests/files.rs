@@ -115,7 +115,7 @@ fn a_long_wait_takes_several_requests() {
 
 #[test]
 fn every_lesson_can_be_completed() {
-    for lesson in scenarios::lesson::list() {
+    for lesson in scenarios::lesson::list().iter().filter(|it| !it.is_challenge()) {
         let mut page = Page::open(json!({ "lesson": lesson.name }));
         let (mut questions, mut restarts) = (0, 0);
         while page.shown["lesson"]["done"] == false {
