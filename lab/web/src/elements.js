@@ -11,7 +11,7 @@ function currentPage() {
 
 /** @param {string | number} name An element, such as `isr`, or a node id. */
 export function isShown(name) {
-  return !currentPage()?.hidden?.includes(String(name));
+  return !currentPage()?.hidden.includes(String(name));
 }
 
 /**

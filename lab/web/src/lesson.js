@@ -19,9 +19,6 @@ import { activePane, state, update } from "./state.js";
 import { builtIn } from "./welcome.js";
 import { button, icon, prose } from "./widgets.js";
 
-/** Text that does not fit at this size scrolls. */
-const MIN_FONT_PX = 12;
-
 /** @type {WeakMap<HTMLElement, string>} What each page's font size was computed for. */
 const fitted = new WeakMap();
 
@@ -32,16 +29,25 @@ async function leave() {
 }
 
 export function syncLesson() {
-  if (syncReading()) {
-    // On a phone the text is below the picture, in which the next page's steps now play.
-    if (state.panes.length > 1) find(".pane:last-child")?.scrollIntoView();
-    else scrollTo(0, 0);
-  }
+  syncReading();
   const body = find(".lesson-body");
   if (!body) return;
-  if (!fitted.has(body) && document.activeElement === document.body)
-    find(".lesson .primary")?.focus({ preventScroll: true });
+  const isNew = !fitted.has(body);
   fitText(body);
+  if (!isNew) return;
+  uncoverBoard();
+  if (document.activeElement === document.body)
+    find(".lesson .primary")?.focus({ preventScroll: true });
+}
+
+/** On a phone the text covers the end of the page. Scrolls as much of the board as fits above it. */
+function uncoverBoard() {
+  const [board, stage, panel] = [".pane:last-child .board", ".stage", ".lesson"].map((it) =>
+    find(it),
+  );
+  if (!board || !stage || !panel || getComputedStyle(panel).position !== "sticky") return;
+  const covered = stage.getBoundingClientRect().bottom - (innerHeight - panel.offsetHeight);
+  scrollBy(0, Math.min(board.getBoundingClientRect().top, covered));
 }
 
 /**
@@ -53,9 +59,11 @@ function fitText(body) {
   if (fitted.get(body) === layout) return;
   fitted.set(body, layout);
   body.style.fontSize = "";
-  let size = parseFloat(getComputedStyle(body).fontSize);
-  while (body.scrollHeight > body.clientHeight && size > MIN_FONT_PX) {
-    size = Math.max(MIN_FONT_PX, size - 0.5);
+  const style = getComputedStyle(body);
+  const least = parseFloat(style.getPropertyValue("--least-font-size"));
+  let size = parseFloat(style.fontSize);
+  while (body.scrollHeight > body.clientHeight && size > least) {
+    size = Math.max(least, size - 0.5);
     body.style.fontSize = `${size}px`;
   }
 }
@@ -164,7 +172,7 @@ function running(page) {
     h(
       "ol.steps",
       {},
-      page.steps.map((step) => h("li", {}, prose(step))),
+      page.steps.map((step) => h("li", {}, prose(step, "span"))),
     ),
   ];
 }
@@ -215,7 +223,7 @@ function questionView(lesson) {
             on: { click: () => answer(index) },
           },
           choiceKey(index),
-          h("span", {}, prose(choice, "span.paragraph")),
+          prose(choice, "span"),
         ),
       ),
     ),
@@ -243,7 +251,7 @@ function revealView({ choices, text }, { chosen, answer: right, correct, observe
         {},
         choiceKey(chosen),
         h("span.hidden-label", {}, "You predicted: "),
-        h("span", {}, prose(choices[chosen], "span.paragraph")),
+        prose(choices[chosen], "span"),
       ),
     h(
       "p.outcome.right",
@@ -253,7 +261,7 @@ function revealView({ choices, text }, { chosen, answer: right, correct, observe
       h(
         "span",
         {},
-        h("span.answer", {}, prose(choices[right], "span.paragraph")),
+        prose(choices[right], "span.answer"),
         h("span.observed", {}, observed.charAt(0).toUpperCase() + observed.slice(1)),
       ),
     ),

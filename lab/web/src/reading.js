@@ -20,8 +20,8 @@ export function isReady(lesson) {
  * Whether the reader came back to a question after seeing how the prediction turned out.
  * @param {LessonView} lesson
  */
-export function isSettled({ chosen, score }) {
-  return chosen !== null && score.asked < (state.lesson?.revealed ?? 0);
+export function isSettled({ score }) {
+  return state.lesson?.settled.has(score.asked) ?? false;
 }
 
 /** @param {string} id */
@@ -120,19 +120,20 @@ function remember({ source, choices }) {
   });
 }
 
-/** Reacts to the page that was just drawn. Returns whether it is a new one. */
+/** Reacts to the page that was just drawn. */
 export function syncReading() {
   const { lesson, run } = activePane().shown;
   const reading = state.lesson;
-  if (!lesson || !reading) return false;
+  if (!lesson || !reading) return;
   const number = pageNumber(lesson);
   reading.run = run.id;
   if (lesson.ready) reading.reached = number;
-  if (lesson.ready) reading.revealed = Math.max(reading.revealed, lesson.score.asked);
+  for (const [question, choice] of reading.choices.slice(0, lesson.score.asked).entries())
+    if (choice !== null) reading.settled.add(question);
   const id = reading.source.lesson;
   if (id && (lesson.challenge?.solved ?? (lesson.done && !run.halted)) && !isCompleted(id))
     preference(`lesson.${id}`, "done");
-  if (reading.entered === number) return false;
+  if (reading.entered === number) return;
   reading.entered = number;
   remember(reading);
   const { inspector } = state;
@@ -140,5 +141,4 @@ export function syncReading() {
   reading.panel = lesson.done ? null : lesson.page.panel;
   const panel = reading.panel ?? (stays ? inspector : null);
   if (panel !== inspector) inspect(panel);
-  return true;
 }

@@ -156,7 +156,7 @@ export async function open(...requests) {
   update({
     welcome: false,
     partition: undefined,
-    lesson: lesson && { source, run: run.id, choices, revealed: 0 },
+    lesson: lesson && { source, run: run.id, choices, settled: new Set() },
     inspector: lesson ? null : state.inspector,
     playing: lesson ? Boolean(lesson.challenge) : can("act") && source.link === undefined,
     following: can("follow"),

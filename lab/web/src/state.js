@@ -19,7 +19,7 @@
  * @property {Open} source Opens the lesson again.
  * @property {RunId} run
  * @property {(number | null)[]} choices The prediction for each question, or null if it was skipped.
- * @property {number} revealed The number of questions whose answer the reader has seen.
+ * @property {Set<number>} settled The questions that were revealed after a prediction.
  * @property {number} [entered] The page that the address and the inspector were last set for.
  * @property {number} [reached] The last page whose moment the cursor reached.
  * @property {Tab | null} [panel] The panel that the page opened, which the next page closes.

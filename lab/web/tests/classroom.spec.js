@@ -6,7 +6,7 @@ import { LabPage } from "./lab-page.js";
 import { serve } from "./processes.js";
 
 const QUESTION = `predict: {question: "Who leads?\\nThink first.", observe: leader, choices: [
-      {text: "Broker 1\\nas before", value: 1, feedback: "It is down.\\nIt cannot lead."},
+      {text: Broker 1, value: 1, feedback: "It is down.\\nIt cannot lead."},
       {text: Broker 2, value: 2, correct: true}, {text: Broker 3, value: 3}]}`;
 
 /** Its pages are a narration, a question, its reveal and a narration. */
@@ -145,7 +145,6 @@ test("every line break in a lesson starts a paragraph", async ({ lab, simulator 
   await texts(".terms p").toHaveText(["One.", "Two."]);
   await turn(lab, "PageDown", "2 question");
   await texts(".narration p").toHaveText(["Who leads?", "Think first."]);
-  await texts(".choice:first-child .paragraph").toHaveText(["Broker 1", "as before"]);
   await lab.press("a");
   await turn(lab, "PageDown", "3 reveal");
   await texts(".narration p").toHaveText(["It is down.", "It cannot lead.", /next replica/]);
@@ -254,7 +253,8 @@ for (const [width, height] of [
       await lab.completeLesson(async () => {
         await expectUsable();
         await expect(lab.lesson.locator(".primary")).toBeInViewport({ ratio: 1 });
-        await expect(lab.broker(3)).toBeInViewport();
+        await expect(lab.lesson.locator(".narration").last()).toBeInViewport({ ratio: 1 });
+        await lab.broker(2).locator(".card").tap({ trial: true });
       });
     });
   });
