@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use testkit::model::driver::LinkEffect;
+use testkit::model::action::Plane;
+use testkit::model::snapshot::State;
 
 use super::decode;
 use super::scene::Scene;
 use super::types::{Arrow, ArrowState, Countdown, EndpointId};
-use crate::recording::messages::{Api, Client, Endpoint, Message, Part};
+use crate::recording::messages::{Api, Client, Endpoint, Fetched, Message, Part};
 
 /// A message stays visible this long after it has ended, unless a newer one replaces it.
 const LINGER_US: u64 = 2_000_000;
@@ -44,7 +45,7 @@ impl<'a> Scene<'a> {
         recent.filter(|message| message.from != message.to && self.concerns(message))
     }
 
-    fn concerns(&self, message: &Message) -> bool {
+    pub(super) fn concerns(&self, message: &Message) -> bool {
         let (sender, server) = match message.is_response {
             true => (&message.to, &message.from),
             false => (&message.from, &message.to),
@@ -74,15 +75,27 @@ impl<'a> Scene<'a> {
     /// In the order in which they were sent.
     pub(super) fn arrows(&self) -> Vec<Arrow> {
         let (at_us, mut seen, mut arrows) = (self.moment.at_us, BTreeSet::new(), Vec::new());
+        let (mut fetchers, mut served) = (BTreeSet::new(), BTreeSet::new());
         for message in self.messages() {
             let is_latest = seen.insert((&message.from, &message.to, message.api));
+            // A follower that has turned to another leader no longer waits for this fetch.
+            let is_fetch = message.api == Api::Fetch && !message.is_response;
+            let is_abandoned = is_fetch && !fetchers.insert(&message.from);
+            // An empty response follows within milliseconds, and must not hide the records.
+            let has_records = matches!(
+                message.part(self.index),
+                Some(Part::FetchResponse(Fetched { records: Some(_), .. }))
+            );
+            let has_last_records = has_records && served.insert(&message.to);
             let state = self.state_of(message);
-            let is_open = !message.is_response && message.ended_us.is_none_or(|end| end > at_us);
             let ended_us = message.arrives_us.unwrap_or(message.sent_us);
+            let is_recent = at_us.saturating_sub(ended_us) < LINGER_US;
             let is_shown = match state {
+                _ if message.discarded_us.is_some_and(|discarded| discarded <= at_us) => false,
                 ArrowState::Flying | ArrowState::Parked => true,
                 ArrowState::Held => is_latest,
-                _ => is_latest && (is_open || at_us.saturating_sub(ended_us) < LINGER_US),
+                ArrowState::Delivered if has_last_records => is_recent,
+                _ => is_latest && !is_abandoned && (is_recent || self.is_awaited(message)),
             };
             if is_shown && arrows.len() < MAX_ARROWS {
                 arrows.push(self.arrow(message, state));
@@ -95,12 +108,24 @@ impl<'a> Scene<'a> {
         arrows
     }
 
+    /// Whether a request still explains why its sender waits: it arrived and has no response yet,
+    /// or the fault that dropped it is still active.
+    fn is_awaited(&self, message: &Message) -> bool {
+        let (moment, sender) = (self.moment, message.from.node());
+        let is_open = !message.is_response && message.ended_us.is_none_or(|end| end > moment.at_us);
+        let is_faulty = |ends| {
+            [Plane::Data, Plane::Control].iter().any(|it| moment.effects(ends, *it).count() > 0)
+        };
+        is_open
+            && sender.is_none_or(|node| moment.state(node) != State::Down)
+            && (message.arrives_us.is_some() || sender.zip(message.to.node()).is_none_or(is_faulty))
+    }
+
     pub(super) fn state_of(&self, message: &Message) -> ArrowState {
         let (moment, at_us) = (self.moment, self.moment.at_us);
-        if message.is_held && message.released_us.is_none_or(|released| released > at_us) {
-            // The simulator drops messages by holding them forever.
-            let holds = moment.link_faults().any(|it| matches!(it.effect, LinkEffect::Hold(_)));
-            return if holds { ArrowState::Held } else { ArrowState::Dropped };
+        let freed_us = message.released_us.or(message.discarded_us);
+        if message.is_held && freed_us.is_none_or(|freed| freed > at_us) {
+            return ArrowState::Held;
         }
         let Some(arrives_us) = message.arrives_us else { return ArrowState::Dropped };
         let is_served = message.to.node().is_some_and(|node| moment.is_running(node));
@@ -125,6 +150,7 @@ impl<'a> Scene<'a> {
         let wait =
             message.arrives_us.zip(message.max_wait_ms).filter(|_| state == ArrowState::Parked);
         let part = message.part(self.index);
+        let (records, record_count) = self.payload(message);
         Arrow {
             id: message.id,
             from: endpoint_id(&message.from),
@@ -146,6 +172,8 @@ impl<'a> Scene<'a> {
             major: message.is_major(Some(self.index)),
             tone: decode::tone(message, part, state),
             fields: decode::fields(message, part),
+            records,
+            record_count,
         }
     }
 

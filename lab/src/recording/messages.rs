@@ -10,12 +10,15 @@ use testkit::client::CLIENT_ID;
 
 use super::events::{offset, sorted};
 use super::partition::{MAX_MEMBERS, Write, member};
+use super::snapshots::MAX_VALUE_CHARS;
 use super::{PartitionIndex, Recording};
 use crate::text::shortened;
 
 /// How far back a message is looked for, to complete it or to insert it in order.
 const MAX_SEARCH: usize = 20_000;
 const MAX_CLIENT_NAME_CHARS: usize = 100;
+/// How many of a message's records are shown for each partition.
+pub(crate) const SHOWN_RECORDS: usize = 4;
 
 /// A producer or consumer, as far as a broker can tell clients apart.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -64,6 +67,15 @@ pub(crate) struct Fetched {
     pub(crate) diverging: Option<(i32, i64)>,
 }
 
+/// What a source knows about the records of a produce request.
+#[derive(Clone, Debug)]
+pub(crate) enum Produced {
+    /// The first values, as they were sent.
+    Values(Vec<Option<String>>),
+    /// The offset at which the broker appended them.
+    At(i64),
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct Message {
     pub(crate) id: u64,
@@ -73,6 +85,7 @@ pub(crate) struct Message {
     pub(crate) is_response: bool,
     /// Each part, and whether it is more than a repetition of the previous fetch.
     pub(crate) parts: Vec<(PartitionIndex, Part, bool)>,
+    pub(crate) produced: Vec<(PartitionIndex, Produced)>,
     /// The parameters and outcome of a whole fetch.
     pub(crate) fetch: Option<FetchInfo>,
     /// How long the broker may delay the response to this request.
@@ -82,6 +95,8 @@ pub(crate) struct Message {
     pub(crate) sent_us: u64,
     pub(crate) is_held: bool,
     pub(crate) released_us: Option<u64>,
+    /// When the fault that held it was removed without delivering it.
+    pub(crate) discarded_us: Option<u64>,
     pub(crate) arrives_us: Option<u64>,
     /// When a request got its response, or was abandoned.
     pub(crate) ended_us: Option<u64>,
@@ -120,6 +135,13 @@ impl Endpoint {
     }
 }
 
+impl Produced {
+    pub(crate) fn values(values: impl Iterator<Item = Option<String>>) -> Self {
+        let short = values.map(|value| value.map(|value| shortened(&value, MAX_VALUE_CHARS)));
+        Self::Values(short.take(SHOWN_RECORDS).collect())
+    }
+}
+
 impl Message {
     pub(crate) fn request(from: Endpoint, to: Endpoint, api: Api, sent_us: u64) -> Self {
         Self {
@@ -129,12 +151,14 @@ impl Message {
             api,
             is_response: false,
             parts: Vec::new(),
+            produced: Vec::new(),
             fetch: None,
             max_wait_ms: None,
             failure: None,
             sent_us,
             is_held: false,
             released_us: None,
+            discarded_us: None,
             arrives_us: None,
             ended_us: None,
         }
@@ -166,7 +190,7 @@ impl Message {
 
     /// Its share of a recording's memory, in state versions.
     pub(super) fn weight(&self) -> usize {
-        1 + self.parts.len() / 3
+        1 + self.parts.len() / 3 + self.produced.len()
     }
 }
 
@@ -266,6 +290,9 @@ impl Recording {
         request.max_wait_ms = Some(allowed_ms.max(waited_ms));
         let mut response = request.response(at_us);
         response.arrives_us = Some(at_us);
+        if let Part::ProduceResponse { written: Some((from, _)), .. } = response_part {
+            request.produced.push((index, Produced::At(from)));
+        }
         // An idle fetch stands for all partitions of its session.
         let is_idle = request.fetch.is_some_and(|fetch| fetch.returned_partitions == 0);
         if !is_idle || request.from.node().is_none() {

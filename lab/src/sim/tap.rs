@@ -7,12 +7,13 @@ use anyhow::{Result, ensure};
 use broker::core::details::{PartitionDetails, RecordKind, RecordView};
 use controller::node::CallOutcome;
 use parking_lot::Mutex;
-use protocol::{ErrorCode, NodeId, Offset, TopicPartition};
+use protocol::{ApiKey, ErrorCode, NodeId, Offset, TopicPartition};
 use replication::time::Instant;
 use replication::trace::{Event, FetchCompletion};
 use testkit::invariants::TxnPart;
-use testkit::model::Snapshot;
+use testkit::model::driver::{LinkEffect, LinkFault};
 use testkit::model::snapshot::LogDir;
+use testkit::model::{MessageType, Snapshot};
 use testkit::sim::{MessageBody, RpcOutcome, SimMessage, SimProbe, Simulation};
 
 use super::wire::{Decoder, failed};
@@ -46,9 +47,12 @@ pub(super) struct Tap {
     violations_read: usize,
     /// The pending requests by RPC id, and whether each is in the recording.
     requests: BTreeMap<u64, (Message, bool)>,
-    /// The recorded id of the message that is being sent, and of those that are held.
+    /// The recorded id of the message that is being sent.
     sending: Option<(MessageKey, u64)>,
-    held: BTreeMap<MessageKey, u64>,
+    /// The recorded id of each held message, and the id of the fault that holds it.
+    held: BTreeMap<MessageKey, (u64, u64)>,
+    /// The link faults as of the last action, oldest first.
+    link_faults: Vec<(u64, LinkFault)>,
     /// Why a broker completed a reader's fetch, until it sends the response.
     completions: BTreeMap<(i32, i32), FetchCompletion>,
     /// The offsets of a broker's last write with `acks=0`, which has no response to carry them.
@@ -75,8 +79,12 @@ impl SimProbe for SharedTap {
     fn on_held(&mut self) {
         let tap = &mut *self.0.lock();
         let Some((key, id)) = tap.sending.take() else { return };
-        tap.held.insert(key, id);
-        tap.recording.lock().message_mut(id).into_iter().for_each(|it| it.is_held = true);
+        let mut recording = tap.recording.lock();
+        let Some(message) = recording.message_mut(id) else { return };
+        // The simulator drops a message by holding it forever.
+        let Some(holder) = holder_of(message, &tap.link_faults) else { return };
+        message.is_held = true;
+        tap.held.insert(key, (id, holder));
         if tap.held.len() > MAX_OPEN {
             tap.held.pop_first();
         }
@@ -120,6 +128,26 @@ fn key_of(message: &SimMessage) -> Option<MessageKey> {
     }
 }
 
+/// The id of the fault that takes a message, which is the oldest match, unless that one drops it.
+fn holder_of(message: &Message, faults: &[(u64, LinkFault)]) -> Option<u64> {
+    let of = if message.is_response { MessageType::Response } else { MessageType::Request };
+    let kind = match message.api {
+        Api::Produce => of(ApiKey::Produce),
+        Api::Fetch => of(ApiKey::Fetch),
+        Api::AlterPartition => of(ApiKey::AlterPartition),
+        Api::BrokerHeartbeat => of(ApiKey::BrokerHeartbeat),
+        Api::EndTxn => of(ApiKey::EndTxn),
+        Api::WriteTxnMarkers => of(ApiKey::WriteTxnMarkers),
+        Api::Metadata => MessageType::MetadataStream,
+    };
+    let (id, fault) = faults.iter().find(|(_, fault)| {
+        [LinkEffect::Hold(kind), LinkEffect::Drop(kind)].contains(&fault.effect)
+            && fault.from.is_none_or(|node| message.from.node() == Some(node))
+            && fault.to.is_none_or(|node| message.to.node() == Some(node))
+    })?;
+    (fault.effect == LinkEffect::Hold(kind)).then_some(*id)
+}
+
 impl Tap {
     pub(super) fn new(recording: Arc<Mutex<Recording>>) -> Self {
         Self { recording, has_changed: true, ..Self::default() }
@@ -145,7 +173,9 @@ impl Tap {
         if after_action {
             let clients = simulation.client_faults().into_iter().filter(|it| !it.is_exhausted());
             let clients: Vec<_> = clients.map(|it| (it.id, it.fault.to_string())).collect();
-            recording.faults(now_us, &simulation.link_faults(), &clients);
+            self.link_faults = simulation.link_faults();
+            recording.faults(now_us, &self.link_faults, &clients);
+            self.discard_orphans(&mut recording, now_us);
             self.details_due.extend(simulation.node_ids().iter().map(|node| (now_us, node.get())));
         }
         while let Some((_, node)) =
@@ -167,6 +197,16 @@ impl Tap {
         }
         self.violations_read = violations.len();
         recording.advance(now_us);
+    }
+
+    /// A message that outlasts the fault that held it was discarded, or released into a cut link.
+    fn discard_orphans(&mut self, recording: &mut Recording, now_us: u64) {
+        let is_removed = |holder: u64| self.link_faults.iter().all(|(id, _)| *id != holder);
+        for (_, (id, _)) in self.held.extract_if(.., |_, (_, holder)| is_removed(*holder)) {
+            if let Some(message) = recording.message_mut(id) {
+                message.discarded_us = Some(now_us);
+            }
+        }
     }
 
     /// Records a partition's details from now on. Returns whether that is a change.
@@ -334,7 +374,8 @@ impl Tap {
     fn on_arrival_known(&mut self, envelope: &SimMessage, at_us: u64) {
         let Some(key) = key_of(envelope) else { return };
         let sending = self.sending.take_if(|(sending, _)| *sending == key).map(|(_, id)| id);
-        let Some(id) = sending.or_else(|| self.held.remove(&key)) else { return };
+        let released = || self.held.remove(&key).map(|(id, _)| id);
+        let Some(id) = sending.or_else(released) else { return };
         let mut recording = self.recording.lock();
         let now_us = recording.end_us;
         let Some(message) = recording.message_mut(id) else { return };

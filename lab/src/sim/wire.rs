@@ -2,13 +2,17 @@
 
 use controller::node::{CallOutcome, MetadataRead};
 use protocol::messages::{FetchRequest, FetchResponse};
-use protocol::records::BatchViews;
+use protocol::records::{BatchViews, ReadBuffer};
 use protocol::{ErrorCode, Records, RequestBody, ResponseBody, TopicPartition, Uuid};
 use replication::trace::FetchInfo;
+use testkit::model::action::Payload;
 use testkit::sim::{Address, RpcOutcome, RpcRequest, Simulation};
 
 use crate::recording::Recording;
-use crate::recording::messages::{Api, Client, Endpoint, Fetched, Message, Part};
+use crate::recording::messages::{Api, Client, Endpoint, Fetched, Message, Part, Produced};
+
+/// A batch that decompresses to more than this is shown without its values.
+const MAX_BATCH_BYTES: usize = 4 << 20;
 
 /// Resolves the partitions that messages name.
 pub(super) struct Decoder<'a> {
@@ -23,6 +27,14 @@ fn offsets_of(records: Option<&Records>) -> Option<(i64, i64)> {
     let batches = BatchViews::new(bytes).map_while(Result::ok);
     let ranges = batches.map(|batch| (batch.base_offset().get(), batch.next_offset().get()));
     ranges.reduce(|first, last| (first.0, last.1))
+}
+
+/// The values in a produce request's batch.
+fn values_of(records: Option<&Records>) -> Option<Produced> {
+    let Some(Records::Bytes(bytes)) = records else { return None };
+    let (batch, mut buffer) = (BatchViews::new(bytes).next()?.ok()?, ReadBuffer::default());
+    let records = batch.records(&mut buffer, MAX_BATCH_BYTES).ok()?.map_while(Result::ok);
+    Some(Produced::values(records.map(|record| record.value.map(Payload::text_of))))
 }
 
 /// The result that a producer sees if its request fails without a response.
@@ -83,7 +95,10 @@ impl Decoder<'_> {
                         let records =
                             offsets_of(data.records.as_ref()).map(|(from, end)| end - from);
                         let part = Part::ProduceRequest { acks: Some(produce.acks), records };
+                        let known = message.parts.len();
                         self.add(&mut message, (&topic.name, topic.topic_id), data.index, part);
+                        let index = message.parts.get(known).map(|(index, ..)| *index);
+                        message.produced.extend(index.zip(values_of(data.records.as_ref())));
                     }
                 }
                 message
