@@ -1,101 +1,73 @@
-// The rows of one partition: producers, replicas, consumers and the controller quorum.
+// The rows of one partition: producers, brokers, consumers and the controller quorum. The brokers
+// are on the right, and messages cross the open space between them and the clients.
 
-/** @import { ClientView, Frame, NodeView, PartitionView, ReplicaView } from "../api.js" */
+/** @import { ClientView, NodeView, PartitionView, ReplicaView } from "../api.js" */
 /** @import { Child, Props } from "./dom.js" */
 /** @import { Link } from "./links.js" */
 /** @import { Pane } from "./state.js" */
 import { produceAction } from "./controls.js";
 import { find, h } from "./dom.js";
-import { QUORUM_ROW, drawLinks, linkLabel, linksOf, rowOf } from "./links.js";
+import { emphasis, isAllowed, isShown } from "./elements.js";
+import { fitBoard } from "./fit.js";
+import { QUORUM_ROW, linkLabels, linksOf, rowOf } from "./links.js";
 import { logView, position, ruler, watermark } from "./log.js";
 import { openMenu } from "./overlays.js";
-import { act, refresh } from "./session.js";
+import { act } from "./session.js";
 import { can, state, update } from "./state.js";
-import { badge, button, clamp, icon, remaining, ring } from "./widgets.js";
+import { badge, button, icon, remaining, ring } from "./widgets.js";
+import { drawWires } from "./wires.js";
 
 /** The number of producers, and of consumers, that are shown until the user asks for all. */
-const CLIENT_ROWS = 2;
-
-const MIN_ZOOM = 0.76;
-const BOARD_PADDING = 10;
-
-/** @type {WeakMap<HTMLElement, string>} What each board's zoom was computed for. */
-const fitted = new WeakMap();
+const CLIENT_ROWS = 3;
 
 /** @param {Pane} pane */
 export function boardView(pane) {
   const { frame } = pane.shown;
   const { partition } = frame;
   const links = linksOf(frame);
+  const replicas = partition?.replicas.filter((replica) => isShown(replica.node)) ?? [];
+  const producers = frame.clients.filter((client) => client.kind === "producer");
   return h(
     "div.board-scroll",
     { tabindex: 0, role: "group", "aria-label": "Replicas" },
     h(
       "div.board",
-      {},
+      {
+        class: [
+          replicas.length === 1 && producers.length <= 1 && "solo",
+          state.playing && "playing",
+        ],
+      },
       h("svg.wires", { manual: true, "aria-hidden": true }),
+      h("div.packets", { manual: true, "aria-hidden": true }),
       partition
         ? [
             clientRows(pane, partition, "producer", links),
             h(
               "div.logs",
-              { style: { "--replicas": partition.replicas.length } },
-              watermark(partition),
-              ruler(pane, partition),
-              partition.replicas.map((replica) =>
-                replicaRow(pane, partition, replica, links.get(rowOf(replica.node))),
-              ),
+              { style: { "--replicas": replicas.length } },
+              h("div.heading", {}, ruler(pane, partition)),
+              replicas.length > 0 && watermark(partition),
+              replicas.map((replica) => replicaRow(pane, partition, replica, links)),
             ),
             clientRows(pane, partition, "consumer", links),
           ]
         : noTopic(pane),
-      quorumRow(pane, links.get(QUORUM_ROW)),
+      quorumRow(pane, links),
     ),
   );
 }
 
 /**
- * Draws a pane's arrows, and reloads its frame if a different number of offsets fits.
+ * Fits a pane's board into its box, and draws its links.
  * @param {HTMLElement} element
  * @param {Pane} pane
  */
 export function syncBoard(element, pane) {
   const board = find(".board", element);
   if (!board) return;
-  fit(board, pane.shown.frame);
-  drawLinks(board, pane.shown.frame);
-  const [track, cell] = [find(".ruler .track", element), find(".offset", element)];
-  if (!track || !cell?.offsetWidth) return;
-  const columns = clamp(Math.floor(track.offsetWidth / cell.offsetWidth - 0.3), 2, 200);
-  if (columns === pane.columns) return;
-  pane.columns = columns;
-  refresh();
-}
-
-/**
- * Shrinks a board that is a little too tall. Beyond that, it scrolls.
- * @param {HTMLElement} board
- * @param {Frame} frame
- */
-function fit(board, { partition }) {
-  const { clientWidth, clientHeight } = /** @type {HTMLElement} */ (board.parentElement);
-  const parts = board.querySelectorAll(".row, .ghosts, .badge, .status").length;
-  const layout = JSON.stringify([
-    clientWidth,
-    clientHeight,
-    parts,
-    partition?.replicas.map((replica) => replica.disagreement),
-  ]);
-  if (fitted.get(board) === layout) return;
-  fitted.set(board, layout);
-  board.classList.add("measuring");
-  const zoom = clamp(
-    Math.floor(((clientHeight - BOARD_PADDING) / board.offsetHeight) * 50) / 50,
-    MIN_ZOOM,
-    1,
-  );
-  board.classList.remove("measuring");
-  board.style.setProperty("--zoom", String(zoom));
+  fitBoard(board, pane);
+  drawWires(board, pane.shown.frame);
 }
 
 /** @param {Pane} pane */
@@ -131,7 +103,8 @@ function nodeElement(kind, pane, node, props, ...children) {
     const claimsToLead = partition?.replicas.some(
       (replica) => replica.node === node.id && replica.role === "leader",
     );
-    if (partition && claimsToLead && partition.leader !== node.id && node.state === "running") {
+    const isDeposed = claimsToLead && partition?.leader !== node.id && node.state === "running";
+    if (partition && isDeposed && isAllowed("produce")) {
       const choose = () => act([produceAction(partition, node.id)], pane);
       items.unshift({
         label: "Produce to this broker",
@@ -158,69 +131,100 @@ function conditions(node) {
     node.isolated && badge("Isolated", "danger", "blocked"),
     node.fenced &&
       node.state !== "down" &&
+      isShown("controller") &&
       badge("Fenced", "plain", undefined, {
         title: "The controller has not received its heartbeats",
       }),
-    ...node.notes.map((note) => badge(note, "waiting")),
+    ...node.notes
+      .filter((note) => isShown("lag") || !note.startsWith("fenced in"))
+      .map((note) => badge(note, "waiting")),
   ];
 }
 
 /** @param {ReplicaView} replica */
 function membership({ in_isr, in_elr, lag }) {
-  if (in_isr && lag) {
-    return badge([ring(lag), `ISR ${remaining(lag)}`], "waiting", undefined, {
+  /**
+   * @param {string} element
+   * @param {Parameters<typeof badge>} parts
+   */
+  const named = (element, ...parts) =>
+    isShown(element) && h("span.membership", { class: [emphasis(element)] }, badge(...parts));
+  if (in_isr && lag && isShown("lag")) {
+    return named("lag", [ring(lag), `ISR ${remaining(lag)}`], "waiting", undefined, {
       title: "Time until it leaves the in-sync replicas",
     });
   }
-  if (in_isr) return badge("In ISR", "ok", "check", { title: "In-sync replica" });
-  if (in_elr)
-    return badge("In ELR", "info", undefined, {
+  if (in_isr) return named("isr", "In ISR", "ok", "check", { title: "In-sync replica" });
+  if (in_elr && isShown("elr"))
+    return named("elr", "In ELR", "info", undefined, {
       title: "Eligible leader replica: outside the ISR, but it has every committed record",
     });
-  return badge("Not in ISR", "plain", "close", { title: "Not an in-sync replica" });
+  return named("isr", "Not in ISR", "plain", "close", { title: "Not an in-sync replica" });
 }
 
 /**
  * @param {Pane} pane
  * @param {PartitionView} partition
  * @param {ReplicaView} replica
- * @param {Link | undefined} link
+ * @param {Link[]} links
  */
-function replicaRow(pane, partition, replica, link) {
+function replicaRow(pane, partition, replica, links) {
   const { nodes, explanation } = pane.shown.frame;
   const node = nodes.find(({ id }) => id === replica.node);
   const label = node?.label ?? `Broker ${replica.node}`;
   const blamed = explanation.nodes.includes(replica.node) && explanation.tone !== "ok";
-  const leads = replica.role === "leader" && node?.state !== "down";
-  const disagreement = replica.disagreement ?? node?.disagreement ?? null;
+  const leads = replica.role === "leader" && node?.state !== "down" && isShown("roles");
+  const epoch = isShown("epochs") ? replica.leader_epoch : null;
+  const disagreement = ["banner", "roles", "epochs"].every(isShown)
+    ? (replica.disagreement ?? node?.disagreement)
+    : null;
+  const badges = [membership(replica), ...conditions(node)].filter(Boolean);
   return h(
     "div.row.replica",
     {
       key: replica.node,
-      class: [blamed && `blamed ${explanation.tone}`, replica.stale && "stale", node?.state],
+      style: {
+        "--row": partition.replicas.filter(({ node: id }) => isShown(id)).indexOf(replica) + 2,
+      },
+      class: [replica.stale && "stale", node?.state],
       role: "group",
       "aria-label": label,
     },
-    linkLabel(pane, link),
-    nodeElement(
-      "card",
-      pane,
-      node,
-      { "data-row": rowOf(replica.node), class: [leads && "leads"] },
-      h(
-        "span.card-title",
+    linkLabels(pane, links, rowOf(replica.node)),
+    h(
+      "div.broker",
+      {
+        "data-row": rowOf(replica.node),
+        class: [
+          leads && "leads",
+          blamed && isShown("banner") && `blamed ${explanation.tone}`,
+          emphasis(replica.node),
+        ],
+      },
+      nodeElement(
+        "card",
+        pane,
+        node,
         {},
-        h("b", {}, label),
         h(
-          "span.role",
-          { title: replica.leader_epoch === null ? null : `Leader epoch ${replica.leader_epoch}` },
-          leads && icon("leader"),
-          h("span", {}, node?.state === "down" ? "offline" : replica.role),
+          "span.card-title",
+          {},
+          h("b", {}, label),
+          isShown("roles") &&
+            h(
+              "span.role",
+              {
+                class: [emphasis("roles")],
+                title: epoch === null ? null : `Leader epoch ${epoch}`,
+              },
+              leads && icon("leader"),
+              h("span", {}, node?.state === "down" ? "offline" : replica.role),
+            ),
         ),
+        badges.length > 0 && h("span.badges", {}, badges),
       ),
-      h("span.badges", {}, membership(replica), conditions(node)),
+      logView(pane, { ...replica, disagreement: disagreement ?? null }, partition, blamed),
     ),
-    logView({ ...replica, disagreement }, partition, blamed),
   );
 }
 
@@ -228,69 +232,86 @@ function replicaRow(pane, partition, replica, link) {
  * @param {Pane} pane
  * @param {PartitionView} partition
  * @param {ClientView["kind"]} kind
- * @param {Map<string, Link>} links
+ * @param {Link[]} links
  */
 function clientRows(pane, partition, kind, links) {
+  if (!isShown(kind)) return null;
   const clients = pane.shown.frame.clients.filter((client) => client.kind === kind);
-  if (clients.length === 0) {
-    const [label, text] =
-      kind === "producer" ? ["Producer", "Nothing sent yet"] : ["Consumer", "Nothing read yet"];
-    return h(
-      "div.row.client.idle",
-      { class: [kind] },
-      h("div.card", {}, icon(kind), h("b", {}, label)),
-      h("div.track", {}, h("span.status", {}, text)),
-    );
-  }
-  const shown = state.allClients ? clients : clients.slice(0, CLIENT_ROWS);
+  const folded = clients.length > CLIENT_ROWS ? clients.slice(0, CLIENT_ROWS - 1) : clients;
+  const shown = state.allClients ? clients : folded;
   const toggle = () => update({ allClients: !state.allClients });
-  return shown.map((client, index) => {
-    const offset = kind === "consumer" ? client.position : null;
-    const { from, to } = partition.window;
-    const before = offset !== null && offset - from >= (to - from) / 2;
-    return h(
+  const more =
+    folded !== clients &&
+    button(state.allClients ? "Show fewer" : `${clients.length - folded.length} more`, toggle, {
+      kind: "small",
+    });
+  /**
+   * @param {ClientView} client
+   * @param {number} index
+   */
+  const row = (client, index) =>
+    h(
       "div.row.client",
-      { key: client.id, class: [kind], role: "group", "aria-label": client.label },
-      linkLabel(pane, links.get(rowOf(client.id))),
+      // The first client takes the place of the placeholder without fading in.
+      {
+        key: index > 0 ? client.id : "",
+        class: [kind, client.exited && "exited"],
+        role: "group",
+        "aria-label": client.label,
+      },
+      linkLabels(pane, links, rowOf(client.id)),
       h(
-        "div.card",
-        { "data-row": rowOf(client.id), title: client.label },
-        icon(kind),
-        h("b", {}, client.label.replace("Consumer (read_committed)", "read_committed")),
-      ),
-      h(
-        "div.track",
+        "div.who",
         {},
-        offset !== null && position(client, partition.window),
         h(
-          "span.status",
-          {
-            class: [client.tone, offset !== null && (before ? "before" : "beside")],
-            style: { "--at": clamp(offset ?? from, from, to - 1) - from },
-            title: client.text,
-          },
-          client.parked ? ring(client.parked) : client.tone !== "info" && icon(client.tone),
-          h("span", {}, client.text),
-          client.read_committed &&
-            !client.label.includes("read_committed") &&
-            badge("read_committed", "plain"),
+          "div.card",
+          { "data-row": rowOf(client.id), title: client.label, class: [emphasis(kind)] },
+          icon(kind),
+          h("b", {}, client.label.replace("Consumer (read_committed)", "read_committed")),
         ),
-        clients.length > CLIENT_ROWS &&
-          index === CLIENT_ROWS - 1 &&
-          button(state.allClients ? "Show fewer" : `${clients.length - CLIENT_ROWS} more`, toggle, {
-            kind: "small more",
-          }),
+        isShown("client-status") && status(client),
+        index === folded.length - 1 && more,
       ),
+      kind === "consumer" &&
+        client.position !== null &&
+        h("div.track", {}, position(client, partition.window)),
     );
-  });
+  return h(
+    "div.clients",
+    { key: kind, class: [`${kind}s`] },
+    (shown.length > 0 ? shown : [placeholder(kind)]).map(row),
+  );
+}
+
+/**
+ * Stands for a kind of client until the first one appears.
+ * @param {ClientView["kind"]} kind
+ * @returns {ClientView}
+ */
+function placeholder(kind) {
+  const [label, text] =
+    kind === "producer" ? ["Producer", "Nothing sent yet"] : ["Consumer", "Nothing read yet"];
+  const unknown = { node: null, position: null, parked: null, exited: false };
+  return { id: kind, kind, label, text, tone: "info", read_committed: false, ...unknown };
+}
+
+/** @param {ClientView} client */
+function status({ tone, parked, text, read_committed, label }) {
+  return h(
+    "span.status",
+    { class: [tone, emphasis("client-status")] },
+    parked && isShown("purgatory") ? ring(parked) : tone !== "info" && icon(tone),
+    h("span", {}, text),
+    read_committed && !label.includes("read_committed") && badge("read_committed", "plain"),
+  );
 }
 
 /**
  * The controllers, and the brokers that have no replica of this partition.
  * @param {Pane} pane
- * @param {Link | undefined} link
+ * @param {Link[]} links
  */
-function quorumRow(pane, link) {
+function quorumRow(pane, links) {
   const { nodes, quorum, partition } = pane.shown.frame;
   /** @param {NodeView} node */
   const hasRow = (node) => partition?.replicas.some((replica) => replica.node === node.id);
@@ -301,7 +322,11 @@ function quorumRow(pane, link) {
       "chip",
       pane,
       node,
-      { key: node.id, class: [active && "leads"], title: node.disagreement ?? node.label },
+      {
+        key: node.id,
+        class: [active && "leads", !hasRow(node) && emphasis(node.id)],
+        title: node.disagreement ?? node.label,
+      },
       node.controller && h("span.hidden-label", {}, "Controller "),
       h("b", {}, node.controller ? node.id : node.label),
       node.controller &&
@@ -311,28 +336,27 @@ function quorumRow(pane, link) {
       node.disagreement && [icon("differs"), h("span.hidden-label", {}, node.disagreement)],
     );
   };
-  const others = nodes.filter((node) => !node.controller && !hasRow(node));
+  const others = nodes.filter((node) => !node.controller && !hasRow(node) && isShown(node.id));
+  if (!isShown("controller") && others.length === 0) return null;
+  const controllers = nodes.filter((node) => node.controller);
   return h(
-    "div.row.client.quorum",
+    "div.row.quorum",
     { role: "group", "aria-label": "Controller quorum" },
-    linkLabel(pane, link),
+    linkLabels(pane, links, QUORUM_ROW),
     h(
-      "div.card",
-      { "data-row": QUORUM_ROW, title: quorum.text },
-      icon("quorum"),
-      h("b", {}, "Controllers"),
-    ),
-    h(
-      "div.track",
+      "div.quorum-nodes",
       {},
-      nodes.filter((node) => node.controller).map(chip),
-      (quorum.tone === "waiting" || quorum.tone === "danger") &&
+      isShown("controller") && [
         h(
-          "span.status",
-          { class: [quorum.tone], title: quorum.text },
-          icon(quorum.tone),
-          h("span", {}, quorum.text),
+          "div.card",
+          { "data-row": QUORUM_ROW, title: quorum.text, class: [emphasis("controller")] },
+          icon("quorum"),
+          h("b", {}, controllers.length === 1 ? "Controller" : "Controllers"),
         ),
+        ...controllers.filter((node) => isShown(node.id)).map(chip),
+        (quorum.tone === "waiting" || quorum.tone === "danger") &&
+          h("span.status", { class: [quorum.tone] }, icon(quorum.tone), h("span", {}, quorum.text)),
+      ],
       others.length > 0 && [
         h("span.others", {}, partition ? "No replica" : "Brokers"),
         ...others.map(chip),

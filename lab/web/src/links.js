@@ -1,21 +1,27 @@
-// Draws messages as arrows beside the rows. Each row has one link, to the node that it sends
-// requests to. Its last request is written above the line and the last response below.
+// Groups a frame's messages into links between two rows, and describes each link in a label.
 
 /** @import { Arrow, Endpoint, FaultView, Frame, NodeId } from "../api.js" */
 /** @import { MenuItem, Pane } from "./state.js" */
-import { find, h, render } from "./dom.js";
+import { h } from "./dom.js";
+import { emphasis, isAllowed, isShown } from "./elements.js";
+import { cargo } from "./log.js";
 import { openMenu } from "./overlays.js";
 import { act, inspect } from "./session.js";
 import { can, state } from "./state.js";
-import { clamp, icon, ring } from "./widgets.js";
+import { icon, ring } from "./widgets.js";
 
 /**
  * @typedef {object} Link
- * @property {string} row The row that shows its labels.
- * @property {string} peer The row at its other end.
+ * @property {string} key
+ * @property {string} row The row that holds its label: the requester's, or the quorum's.
+ * @property {string} peer The broker's row at its other end.
+ * @property {(string | number)[]} elements The names by which a lesson hides its ends.
  * @property {[NodeId, NodeId] | null} nodes The requesting and the responding node, if they differ.
- * @property {Arrow} [request]
- * @property {Arrow} [response]
+ * @property {boolean} peerIsAbove
+ * @property {Arrow[]} messages Those in its label, oldest first.
+ * @property {Arrow | undefined} main The one that matters most.
+ * @property {number} rank How much that one matters.
+ * @property {Arrow[]} flying
  * @property {FaultView[]} faults
  */
 
@@ -28,11 +34,6 @@ const CONTROLLER_APIS = new Set(["AlterPartition", "BrokerHeartbeat", "Metadata"
 const FRESH_US = 300_000;
 const LIVE_FRESH_US = 700_000;
 
-const LANE_GAP = 9;
-const PORT_GAP = 10;
-
-const reducedMotion = matchMedia("(prefers-reduced-motion: reduce)");
-
 /** @param {Endpoint} endpoint */
 export function rowOf(endpoint) {
   return `${typeof endpoint} ${endpoint}`;
@@ -44,71 +45,126 @@ function parties({ kind, from, to }) {
 }
 
 /**
- * Orders arrows so that the one to show comes last.
- * @param {Arrow} a
- * @param {Arrow} b
+ * Whether a message travels from the link's peer to its row.
+ * @param {Arrow} arrow
+ * @param {Link} link
  */
-function byRelevance(a, b) {
-  /** @param {Arrow} arrow */
-  const rank = (arrow) =>
-    arrow.major && arrow.state === "flying" ? 2 : arrow.state === "held" ? 1 : 0;
-  return rank(a) - rank(b) || a.sent_us - b.sent_us || a.id - b.id;
+export function isInward(arrow, link) {
+  return (arrow.kind === "request") === (link.row === QUORUM_ROW);
 }
 
 /**
+ * How much a message matters now, from 0 for idle traffic.
+ * @param {Arrow} arrow
  * @param {Frame} frame
- * @returns {Map<string, Link>} The links by row.
+ */
+function rankOf(arrow, frame) {
+  if (!isActive(arrow, frame)) return arrow.state === "dropped" ? 1 : 0;
+  if (arrow.state === "flying") return 5;
+  if (arrow.state === "held" || (arrow.state === "parked" && arrow.api === "Produce")) return 4;
+  return arrow.kind === "response" && (arrow.record_count > 0 || arrow.tone !== "info") ? 3 : 2;
+}
+
+/**
+ * The messages of one link that its label lists: the last request and response, and before them
+ * the response that brought records a moment ago.
+ * @param {Arrow[]} arrows Oldest first.
+ * @param {Frame} frame
+ */
+function listed(arrows, frame) {
+  /** @param {Arrow["kind"]} kind */
+  const last = (kind) =>
+    arrows.findLast((arrow) => arrow.kind === kind && rankOf(arrow, frame) >= 4) ??
+    arrows.findLast((arrow) => arrow.kind === kind);
+  const [request, response] = [last("request"), last("response")];
+  const loaded = arrows.findLast(
+    (arrow) => arrow.kind === "response" && arrow.record_count > 0 && isActive(arrow, frame),
+  );
+  // The response to an earlier request would read as the response to the one that is waiting.
+  const outdated =
+    request &&
+    response &&
+    request.state !== "delivered" &&
+    response.state === "delivered" &&
+    (request.api !== "Fetch" || !isActive(response, frame));
+  const redundant = loaded && response?.state === "delivered" && !isShown("high-watermark");
+  return arrows.filter(
+    (arrow) =>
+      arrow === request || arrow === loaded || (arrow === response && !outdated && !redundant),
+  );
+}
+
+/**
+ * Each row has a link to the broker that it used last, and to any other with a message under way.
+ * @param {Frame} frame
  */
 export function linksOf(frame) {
-  const replicas = new Set(frame.partition?.replicas.map((replica) => replica.node));
+  if (!isShown("messages")) return [];
+  const replicas = frame.partition?.replicas.map((replica) => replica.node) ?? [];
   const leader = frame.partition?.leader ?? null;
-  /** @type {Map<string, Link>} */
-  const links = new Map();
   /**
    * @param {string} row
-   * @param {Endpoint | null} requester
-   * @param {Endpoint | null} responder
+   * @param {string | number} element
+   * @param {(Endpoint | null)[]} usual The requester and the responder while there is no message.
    * @param {Arrow[]} arrows
+   * @returns {Link[]}
    */
-  const add = (row, requester, responder, arrows) => {
-    const latest = arrows.toSorted(byRelevance).at(-1);
-    const [from, to] = latest ? parties(latest) : [requester, responder];
-    const peer = row === QUORUM_ROW ? from : to;
-    if (typeof peer !== "number" || !replicas.has(peer) || rowOf(peer) === row) return;
-    const own = arrows
-      .filter((arrow) => String(parties(arrow)) === String([from, to]))
-      .sort(byRelevance);
-    /** @type {Link["nodes"]} */
-    const nodes =
-      typeof from === "number" && typeof to === "number" && from !== to ? [from, to] : null;
-    links.set(row, {
-      row,
-      peer: rowOf(peer),
-      nodes,
-      request: own.findLast((arrow) => arrow.kind === "request"),
-      response: own.findLast((arrow) => arrow.kind === "response"),
-      faults: frame.faults.filter(
-        (fault) => nodes && affects(fault, nodes, row === QUORUM_ROW ? "control" : "data"),
-      ),
+  const linksOfRow = (row, element, usual, arrows) => {
+    const latest = arrows.at(-1);
+    const pairs = [
+      latest ? parties(latest) : usual,
+      ...arrows.filter((arrow) => rankOf(arrow, frame) >= 4).map(parties),
+    ];
+    const side = row === QUORUM_ROW ? 0 : 1;
+    return [...new Map(pairs.map((pair) => [pair[side], pair]))].flatMap(([peer, [from, to]]) => {
+      if (typeof peer !== "number" || !replicas.includes(peer) || rowOf(peer) === row) return [];
+      if (!isShown(element) || !isShown(peer)) return [];
+      const own = arrows.filter((arrow) => parties(arrow)[side] === peer);
+      const messages = listed(own, frame);
+      const main = messages.toSorted((a, b) => rankOf(a, frame) - rankOf(b, frame)).at(-1);
+      /** @type {Link["nodes"]} */
+      const nodes =
+        typeof from === "number" && typeof to === "number" && from !== to ? [from, to] : null;
+      return {
+        key: `${row} ${peer}`,
+        row,
+        peer: rowOf(peer),
+        elements: [element, peer],
+        nodes,
+        peerIsAbove:
+          typeof element !== "number" || replicas.indexOf(peer) < replicas.indexOf(element),
+        messages,
+        main,
+        rank: main ? rankOf(main, frame) : -1,
+        flying: own.filter((arrow) => arrow.state === "flying"),
+        faults: frame.faults.filter(
+          (fault) => nodes && affects(fault, nodes, row === QUORUM_ROW ? "control" : "data"),
+        ),
+      };
     });
   };
   const control = frame.arrows.filter((arrow) => CONTROLLER_APIS.has(arrow.api));
   /** @param {Endpoint} endpoint */
   const sentBy = (endpoint) =>
     frame.arrows.filter((arrow) => !control.includes(arrow) && parties(arrow)[0] === endpoint);
-  for (const node of replicas) if (node !== leader) add(rowOf(node), node, leader, sentBy(node));
-  for (const client of frame.clients)
-    add(rowOf(client.id), client.id, client.node, sentBy(client.id));
-  add(
-    QUORUM_ROW,
-    leader,
-    frame.quorum.leader,
-    control.filter(
-      (arrow) =>
-        arrow.major && (arrow.api !== "Metadata" || arrow.to === leader || isActive(arrow, frame)),
+  const hasProducer = frame.clients.some((client) => client.kind === "producer");
+  return [
+    ...replicas
+      .filter((node) => node !== leader)
+      .flatMap((node) => linksOfRow(rowOf(node), node, [node, leader], sentBy(node))),
+    ...frame.clients.flatMap(({ id, kind, node }) =>
+      linksOfRow(rowOf(id), kind, [id, node], sentBy(id)),
     ),
-  );
-  return links;
+    ...(hasProducer ? [] : linksOfRow(rowOf("producer"), "producer", ["producer", leader], [])),
+    ...linksOfRow(
+      QUORUM_ROW,
+      "controller",
+      [leader, frame.quorum.leader],
+      control.filter(
+        (arrow) => arrow.major && (arrow.api !== "Metadata" || isActive(arrow, frame)),
+      ),
+    ),
+  ];
 }
 
 /**
@@ -126,7 +182,7 @@ function affects({ kind, from, to, plane }, [a, b], traffic) {
  * @param {Arrow} arrow
  * @param {Frame} frame
  */
-function isActive(arrow, frame) {
+export function isActive(arrow, frame) {
   if (arrow.state === "held") return true;
   if (!arrow.major || (arrow.api === "Metadata" && arrow.state === "delivered")) return false;
   return (
@@ -137,73 +193,111 @@ function isActive(arrow, frame) {
 }
 
 /** @param {Arrow} arrow */
-function toneOf(arrow) {
+export function toneOf(arrow) {
   if (arrow.state === "dropped") return "danger";
   if (arrow.state === "held" || (arrow.state === "parked" && arrow.api === "Produce"))
     return "waiting";
-  return arrow.tone === "danger" ? "danger" : "info";
+  return arrow.tone;
 }
 
 /**
- * The labels of a row's link, as a button that opens the link's menu.
- * @param {Pane} pane
- * @param {Link | undefined} link
+ * A link is lit with the messages, and not dimmed while its row is lit.
+ * @param {Link} link
  */
-export function linkLabel(pane, link) {
-  if (!link) return null;
-  const { frame } = pane.shown;
-  /** @param {Arrow | undefined} arrow */
-  const message = (arrow) =>
-    arrow &&
-    h(
-      "span.message",
-      {
-        class: [isActive(arrow, frame) && `active ${toneOf(arrow)}`],
-        title: arrow.fields.map((field) => field.join(": ")).join("\n"),
-      },
-      arrow.label,
-    );
-  const stopped = [link.request, link.response].find(
-    (arrow) => arrow && arrow.state !== "flying" && arrow.state !== "delivered",
-  );
-  // The response to an earlier request would read as the response to the one that is waiting.
-  const outdated =
-    link.response &&
-    stopped &&
-    stopped === link.request &&
-    (stopped.api !== "Fetch" || !isActive(link.response, frame));
-  const name = link.nodes ? `Link between nodes ${link.nodes.join(" and ")}` : "Messages";
-  const [fault] = link.faults;
-  /** @param {MouseEvent} event */
-  const click = (event) =>
-    link.nodes && can("act")
-      ? openMenu(event, name, linkMenu(pane, link, link.nodes))
-      : inspect("messages");
+export function linkEmphasis({ elements: [own] }) {
+  return emphasis(own) === "spotlit" && emphasis("messages") === "dimmed"
+    ? null
+    : emphasis("messages");
+}
+
+/**
+ * A message's label, without the terms that the lesson has yet to introduce.
+ * @param {Arrow} arrow
+ */
+export function wording({ label }) {
+  const text = isShown("high-watermark") ? label : label.replace(/, HW \d+$/, "");
+  return isShown("acknowledgements") ? text : text.replace(/, acks=\w+$/, "");
+}
+
+/**
+ * @param {Arrow} arrow
+ * @param {Link} link
+ * @param {Frame} frame
+ */
+function messageView(arrow, link, frame) {
+  const inward = isInward(arrow, link);
+  const vertical = link.peerIsAbove === inward ? "down" : "up";
+  const direction = link.row.startsWith("string") ? (inward ? "left" : "right") : vertical;
+  const parked = arrow.state === "parked" && isShown("purgatory");
   return h(
-    "button.link",
-    { type: "button", "aria-haspopup": link.nodes && can("act") ? "menu" : null, on: { click } },
-    h("span.hidden-label", {}, `${name}. `),
-    h("span.link-line", {}, message(link.request)),
+    "span.message",
+    {
+      class: [isActive(arrow, frame) && `active ${toneOf(arrow)}`, arrow === link.main && "main"],
+      title: arrow.fields.map((field) => field.join(": ")).join("\n"),
+    },
+    h("span.direction", { class: [`to-${direction}`] }, icon("up")),
     h(
-      "span.link-line",
+      "span.message-body",
       {},
-      !outdated && message(link.response),
-      stopped &&
+      h("span.hidden-label", {}, `${arrow.kind}: `),
+      h("span.message-text", {}, wording(arrow)),
+      cargo(arrow),
+      (parked || arrow.state === "held" || arrow.state === "dropped") &&
         h(
           "span.message-state",
-          { class: [isActive(stopped, frame) && `active ${toneOf(stopped)}`] },
-          stopped.parked && ring(stopped.parked),
-          h("span", {}, stopped.state),
+          { class: [arrow.state, parked && emphasis("purgatory") === "spotlit" && "spotlit"] },
+          arrow.parked && ring(arrow.parked),
+          arrow.state,
         ),
     ),
-    fault &&
-      h(
-        "span.link-fault",
-        { title: fault.label },
-        icon(fault.kind === "cut" || fault.kind === "drop" ? "close" : "waiting"),
-        h("span.hidden-label", {}, fault.label),
-      ),
   );
+}
+
+/**
+ * The labels of a row's links, as buttons that open their menus. `drawWires` positions them.
+ * @param {Pane} pane
+ * @param {Link[]} links
+ * @param {string} row
+ */
+export function linkLabels(pane, links, row) {
+  const { frame, lesson } = pane.shown;
+  const reading = lesson !== null && lesson.page.kind !== "challenge";
+  /** @param {Link} link */
+  const label = (link) => {
+    const nodes = can("act") && !pane.pinned ? link.nodes : null;
+    if (link.messages.length + link.faults.length === 0 && (!nodes || reading)) return null;
+    const name = link.nodes ? `Link between nodes ${link.nodes.join(" and ")}` : "Messages";
+    const [fault] = link.faults;
+    /** @param {MouseEvent} event */
+    const click = (event) =>
+      nodes ? openMenu(event, name, linkMenu(pane, link, nodes)) : inspect("messages");
+    return h(
+      "button.link",
+      {
+        key: link.key,
+        type: "button",
+        class: [link.main && link.rank > 1 && `active ${toneOf(link.main)}`, linkEmphasis(link)],
+        title: link.main ? wording(link.main) : name,
+        "data-link": link.key,
+        "aria-haspopup": nodes ? "menu" : null,
+        on: { click },
+      },
+      h("span.hidden-label", {}, `${name}. `),
+      h(
+        "span.messages",
+        {},
+        link.messages.map((arrow) => messageView(arrow, link, frame)),
+      ),
+      fault &&
+        h(
+          "span.link-fault",
+          { title: fault.label },
+          icon(fault.kind === "cut" || fault.kind === "drop" ? "close" : "waiting"),
+          h("span.hidden-label", {}, fault.label),
+        ),
+    );
+  };
+  return links.filter((link) => link.row === row).map(label);
 }
 
 /**
@@ -237,113 +331,16 @@ function linkMenu(pane, link, [from, to]) {
       actions: [{ drop: { message: `response:${message}`, from: to, to: from } }],
     },
   ];
+  const allowed = choices.filter(
+    ({ actions: [action] }) =>
+      action && isAllowed(typeof action === "string" ? action : Object.keys(action)[0]),
+  );
   return [
-    ...choices.map(({ label, hint, actions }) => ({
+    ...allowed.map(({ label, hint, actions }) => ({
       label,
       hint,
       choose: () => act(actions, pane),
     })),
     { label: "Show decoded messages", choose: () => inspect("messages") },
   ];
-}
-
-/**
- * Draws the lines, once the rows have been laid out.
- * @param {HTMLElement} board
- * @param {Frame} frame
- */
-export function drawLinks(board, frame) {
-  const origin = board.getBoundingClientRect();
-  const zoom = origin.width / board.offsetWidth;
-  /** @type {Map<string, DOMRect>} */
-  const cards = new Map();
-  for (const card of board.querySelectorAll("[data-row]"))
-    cards.set(card.getAttribute("data-row") ?? "", card.getBoundingClientRect());
-  const wires = [...linksOf(frame).values()].flatMap((link) => {
-    const [own, peer] = [cards.get(link.row), cards.get(link.peer)];
-    if (!own || !peer) return [];
-    /** @param {DOMRect} card */
-    const middle = (card) => Math.round((card.top + card.height / 2 - origin.top) / zoom);
-    return [
-      {
-        link,
-        x: Math.round((own.left - origin.left) / zoom) - 3,
-        start: middle(own),
-        end: middle(peer),
-        lane: 0,
-      },
-    ];
-  });
-
-  // Short links take the inner lanes and the outer ports, so that links to one row do not cross.
-  wires.sort((a, b) => Math.abs(a.end - a.start) - Math.abs(b.end - b.start));
-  wires.forEach((wire, index) => {
-    const overlapping = wires
-      .slice(0, index)
-      .filter(
-        (other) =>
-          Math.min(other.start, other.end) < Math.max(wire.start, wire.end) &&
-          Math.max(other.start, other.end) > Math.min(wire.start, wire.end),
-      );
-    wire.lane = Math.max(-1, ...overlapping.map((other) => other.lane)) + 1;
-  });
-  const lanes = Math.max(3, ...wires.map((wire) => wire.lane));
-  const ports = [
-    ...wires.filter((wire) => wire.start < wire.end),
-    ...wires.filter((wire) => wire.start > wire.end).reverse(),
-  ];
-  const shapes = wires.map((wire) => {
-    const sharing = ports.filter((other) => other.link.peer === wire.link.peer);
-    const gap = Math.min(PORT_GAP, 44 / sharing.length);
-    // A row with a link of its own uses the middle of its card for that.
-    const isTaken = wires.some((other) => other.link.row === wire.link.peer);
-    const middle = wire.end + (isTaken ? Math.sign(wire.start - wire.end) * 22 : 0);
-    const end = Math.round(middle + (sharing.indexOf(wire) - (sharing.length - 1) / 2) * gap);
-    const lane = 2 + (lanes - wire.lane) * Math.min(LANE_GAP, (Math.min(wire.x, 44) - 16) / lanes);
-    return wireView(wire.link, frame, { x: wire.x, lane, start: wire.start, end });
-  });
-  render(/** @type {Element} */ (find(".wires", board)), shapes);
-}
-
-/**
- * @param {Link} link
- * @param {Frame} frame
- * @param {{x: number, lane: number, start: number, end: number}} geometry
- */
-function wireView(link, frame, { x, lane, start, end }) {
-  const turn = Math.sign(end - start) * 8;
-  const d = `M${x} ${start}H${lane + 8}q-8 0 -8 ${turn}V${end - turn}q0 ${turn} 8 ${turn}H${x}`;
-  const arrows = [link.request, link.response]
-    .filter((arrow) => arrow !== undefined)
-    .sort(byRelevance);
-  const arrow = arrows.findLast((candidate) => isActive(candidate, frame)) ?? arrows.at(-1);
-  const active = arrow && isActive(arrow, frame);
-  const outward = !arrow || (arrow.kind === "request") !== (link.row === QUORUM_ROW);
-  const broken = link.faults.some((fault) => fault.kind === "cut");
-  const parked = link.request?.state === "parked";
-
-  // A live source reports a message after its delivery, so the packet replays its trip.
-  const replay = active && state.following && arrow.state === "delivered" && !reducedMotion.matches;
-  const moving = active && (arrow.state === "flying" || arrow.state === "held");
-  const progress =
-    arrow?.state === "flying" && !reducedMotion.matches ? clamp(arrow.progress, 0, 1) : 0.5;
-  return h(
-    "g.wire",
-    {
-      key: link.row,
-      class: [active && `active ${toneOf(arrow)}`, broken && "broken", parked && "parked"],
-    },
-    h("path.line", { d }),
-    arrow && !broken && h("path.head", { d: `M${x} ${outward ? end : start}l-7 -4v8z` }),
-    (moving || replay) &&
-      h("path.packet", {
-        key: arrow.id,
-        class: [replay && "replay", !outward && "inward"],
-        d: "M8 0L-6 -7L-3 0L-6 7z",
-        style: {
-          "offset-path": `path("${d}")`,
-          "offset-distance": `${(outward ? progress : 1 - progress) * 100}%`,
-        },
-      }),
-  );
 }

@@ -1,17 +1,22 @@
 // Draws what is aligned by offset: the ruler, record cells, ghosts and offset markers.
 
-/** @import { Cell, ClientView, PartitionView, ReplicaView } from "../api.js" */
+/** @import { Arrow, Cell, ClientView, PartitionView, ReplicaView } from "../api.js" */
 /** @import { Pane } from "./state.js" */
 import { h } from "./dom.js";
+import { emphasis, isShown } from "./elements.js";
+import { showRecord } from "./record.js";
 import { refresh } from "./session.js";
-import { button, clamp, icon, remaining, ring } from "./widgets.js";
+import { button, clamp, grouped, icon, remaining, ring } from "./widgets.js";
 
 /** @typedef {PartitionView["window"]} Window */
 
 const EPOCH_COLOURS = 6;
 
 /** The width of a marker's label, in cells. */
-const LABEL_WIDTH = 0.55;
+const LABEL_WIDTH = 0.66;
+
+/** The number of characters of a value that a record in a message shows. */
+const CARGO_CHARS = 8;
 
 const TRANSACTIONS = {
   open: ["open", "in an open transaction"],
@@ -48,6 +53,7 @@ function leaderOf({ replicas, leader }) {
  * @param {PartitionView} partition
  */
 export function ruler(pane, { window }) {
+  if (!isShown("offsets")) return null;
   const { from, to, first, last } = window;
   /** @param {number} direction */
   const pan = (direction) => {
@@ -74,12 +80,14 @@ export function ruler(pane, { window }) {
           disabled: last <= to,
         }),
       ],
-      "offset",
+      h("span", {}, "offset"),
     ),
     h(
       "div.track",
-      { "aria-hidden": true },
-      range(from, to).map((offset) => h("span.offset", { style: at(offset, window) }, offset)),
+      { "aria-hidden": true, class: [emphasis("offsets")] },
+      range(from, Math.min(to, Math.max(last + 1, from + 4))).map((offset) =>
+        h("span.offset", { style: at(offset, window) }, offset),
+      ),
     ),
   );
 }
@@ -90,18 +98,18 @@ export function ruler(pane, { window }) {
  */
 export function watermark(partition) {
   const offset = leaderOf(partition)?.high_watermark;
-  if (offset === undefined) return null;
+  if (offset === undefined || !isShown("high-watermark")) return null;
   const { from, to } = partition.window;
   const outside = offset < from || offset > to;
   return h(
     "div.water",
     {
-      class: [outside && "outside", offset - from > (to - from) * 0.6 && "flip"],
+      class: [outside && "outside", offset - from > (to - from) * 0.4 && "flip"],
       style: at(offset, partition.window),
     },
     h(
       "span.flag",
-      {},
+      { class: [emphasis("high-watermark")] },
       offset < from && icon("left"),
       "High watermark ",
       h("b", {}, offset),
@@ -112,12 +120,14 @@ export function watermark(partition) {
 
 /**
  * One replica's records.
+ * @param {Pane} pane
  * @param {ReplicaView} replica
  * @param {PartitionView} partition
  * @param {boolean} blamed Whether the explanation names it.
  */
-export function logView(replica, partition, blamed) {
+export function logView(pane, replica, partition, blamed) {
   const { window } = partition;
+  const lag = blamed && isShown("lag") ? replica.lag : null;
   /** @param {Cell} cell */
   const visible = ({ offset }) => offset >= window.from && offset < window.to;
   const leaderEnd = leaderOf(partition)?.log_end ?? 0;
@@ -127,17 +137,45 @@ export function logView(replica, partition, blamed) {
   const end = Math.max(replica.log_end, (missing.at(-1) ?? -1) + 1);
   const truncated = replica.ghosts.filter(visible);
   // Ghosts stay in place until other records take their offsets, and then move above them.
-  const displaced =
-    truncated.some(({ offset }) => offset < end) || (blamed && replica.lag !== null);
+  const displaced = truncated.some(({ offset }) => offset < end) || lag !== null;
+  const cells = replica.cells.filter(visible);
+  const last = cells.at(-1) ?? truncated.at(-1);
+  /**
+   * @param {Cell} cell
+   * @param {boolean} ghost
+   */
+  const record = (cell, ghost) =>
+    h(
+      "button.slot",
+      {
+        key: `${cell.offset} ${ghost}`,
+        type: "button",
+        style: at(cell.offset, window),
+        tabindex: cell === last ? 0 : -1,
+        "aria-haspopup": "dialog",
+        on: {
+          click: () => showRecord(pane, replica.node, cell.offset, cell.epoch),
+          keydown: moveFocus,
+        },
+      },
+      cellView(cell, ghost),
+    );
+  const ghosts = truncated.length > 0 && [
+    ...truncated.map((cell) => record(cell, true)),
+    ghostNote(truncated, window),
+  ];
   return h(
     "div.track.log",
     {},
-    displaced && truncated.length > 0 && h("div.ghosts", {}, ghosts(truncated, window)),
+    displaced && ghosts && h("div.ghosts", {}, ghosts),
     h(
       "div.cells",
       {},
-      !displaced && ghosts(truncated, window),
-      replica.cells.filter(visible).map((cell) => cellView(cell, window, false)),
+      cells.map((cell) => record(cell, false)),
+      !displaced && ghosts,
+      replica.log_end === 0 &&
+        missing.length + truncated.length === 0 &&
+        h("span.vacant", {}, "Empty log"),
       missing.map((offset) =>
         h(
           "span.missing",
@@ -149,25 +187,30 @@ export function logView(replica, partition, blamed) {
           "?",
         ),
       ),
-      blamed &&
-        replica.lag &&
+      lag &&
         h(
           "span.after",
           { style: at(end, window) },
-          h("span.callout", {}, ring(replica.lag), `Leaves the ISR in ${remaining(replica.lag)}`),
+          h(
+            "span.callout",
+            { class: [emphasis("lag")] },
+            ring(lag),
+            `Leaves the ISR in ${remaining(lag)}`,
+          ),
         ),
       truncated.length === 0 &&
-        !(blamed && replica.lag) &&
-        replica.cells.some((cell) => cell.lost) &&
+        !lag &&
+        replica.cells.some(isLost) &&
         h(
           "span.after",
           { style: at(end, window) },
           h("span.ghost-note.lost", {}, icon("danger"), "Missing on the leader"),
         ),
-      h("span.own-watermark", {
-        style: at(replica.high_watermark, window),
-        hidden: replica.high_watermark < window.from || replica.high_watermark > window.to,
-      }),
+      isShown("high-watermark") &&
+        h("span.own-watermark", {
+          style: at(replica.high_watermark, window),
+          hidden: replica.high_watermark < window.from || replica.high_watermark > window.to,
+        }),
     ),
     markers(replica, window),
     replica.disagreement &&
@@ -176,75 +219,130 @@ export function logView(replica, partition, blamed) {
 }
 
 /**
+ * A log is one tab stop, and the arrow keys move between its records.
+ * @param {KeyboardEvent} event
+ */
+function moveFocus(event) {
+  const current = /** @type {HTMLElement} */ (event.currentTarget);
+  const step = { ArrowLeft: -1, ArrowRight: 1 }[event.key];
+  // After a click with the mouse, the arrow keys still step through time or turn the page.
+  if (!step || !current.matches(":focus-visible")) return;
+  event.preventDefault();
+  const all = [...(current.closest(".log")?.querySelectorAll("button") ?? [])];
+  all[all.findIndex((other) => other === current) + step]?.focus();
+}
+
+/**
  * @param {Cell[]} cells
  * @param {Window} window
  */
-function ghosts(cells, window) {
-  if (cells.length === 0) return null;
-  // Where an offset was truncated more than once, a lost record is the one to show.
-  const ordered = cells.toSorted((a, b) => Number(a.lost) - Number(b.lost));
-  const shown = [...new Map(ordered.map((cell) => [cell.offset, cell])).values()];
-  const lost = shown.some((cell) => cell.lost);
-  const end = Math.max(...shown.map((cell) => cell.offset)) + 1;
-  return [
-    ...shown.map((cell) => cellView(cell, window, true)),
+function ghostNote(cells, window) {
+  const lost = cells.some(isLost);
+  return h(
+    "span.after",
+    { style: at(Math.max(...cells.map((cell) => cell.offset)) + 1, window) },
     h(
-      "span.after",
-      { style: at(end, window) },
-      h(
-        "span.ghost-note",
-        { class: [lost && "lost"] },
-        lost && icon("danger"),
-        lost ? "Acknowledged, then lost" : "Truncated",
-      ),
+      "span.ghost-note",
+      { class: [lost && "lost"] },
+      lost && icon("danger"),
+      lost ? "Acknowledged, then lost" : "Truncated",
     ),
-  ];
+  );
+}
+
+/**
+ * A loss shows that the record was acknowledged, so it is hidden with the ticks.
+ * @param {Cell} cell
+ */
+function isLost(cell) {
+  return cell.lost && isShown("acknowledgements");
+}
+
+/**
+ * A record's value, after its key in a compacted topic.
+ * @param {Cell} cell
+ */
+function contentOf({ key, value, tombstone, compacted }) {
+  if (compacted) return null;
+  return key === undefined ? value : `${key}=${tombstone ? "∅" : (value ?? "•")}`;
+}
+
+/** @param {number | null} epoch */
+function colourOf(epoch) {
+  if (!isShown("epochs")) return "epoch-0";
+  return epoch !== null && `epoch-${epoch % EPOCH_COLOURS}`;
 }
 
 /**
  * @param {Cell} cell
- * @param {Window} window
  * @param {boolean} ghost
  */
-function cellView(cell, window, ghost) {
+function cellView(cell, ghost) {
   const [tag, transaction] = cell.transaction ? TRANSACTIONS[cell.transaction] : [];
   const isMarker = tag === "marker";
+  const epoch = isShown("epochs") ? cell.epoch : null;
+  const acknowledged = cell.acknowledged && !cell.compacted && isShown("acknowledgements");
+  const { sequence } = cell;
+  const content = contentOf(cell);
+  const commitment = isShown("high-watermark") && (cell.committed ? "committed" : "uncommitted");
   const description = [
-    `Offset ${cell.offset}${cell.value === null || isMarker ? "" : `: ${cell.value}`}`,
-    cell.epoch !== null && `leader epoch ${cell.epoch}`,
-    ghost ? "truncated" : cell.committed ? "committed" : "uncommitted",
-    cell.acknowledged && "acknowledged",
-    cell.lost && "lost",
+    `Offset ${cell.offset}${content === null || isMarker ? "" : `: ${content}`}`,
+    epoch !== null && `leader epoch ${epoch}`,
+    ghost ? "truncated" : commitment,
+    acknowledged && "acknowledged",
+    isLost(cell) && "lost",
+    cell.tombstone && "tombstone",
+    cell.compacted && "removed by compaction",
+    sequence !== undefined && `sequence ${sequence}`,
     transaction,
   ]
     .filter(Boolean)
     .join(", ");
-  const value = isMarker ? cell.transaction : (cell.value ?? "•");
+  const value = isMarker ? cell.transaction : (content ?? (cell.compacted ? "" : "•"));
   return h(
     "span.cell",
     {
-      key: cell.offset,
       class: [
-        cell.epoch !== null && `epoch-${cell.epoch % EPOCH_COLOURS}`,
-        ghost ? "ghost" : cell.committed ? "committed" : "uncommitted",
-        cell.lost && "lost",
+        colourOf(cell.epoch),
+        ghost ? "ghost" : cell.compacted ? "compacted" : commitment || "stored",
+        isLost(cell) && "lost",
         cell.transaction && `transaction-${cell.transaction}`,
-        (value?.length ?? 0) > 3 && "long",
         value?.length === 1 && "short",
       ],
-      style: at(cell.offset, window),
+      style: { "--length": value?.length || 1 },
       role: "img",
       title: description,
       "aria-label": description,
     },
     h("span.value", {}, value),
-    h(
-      "span.epoch",
-      {},
-      cell.epoch !== null && `e${cell.epoch}`,
-      tag && !isMarker && h("span.transaction", {}, tag),
+    epoch === null && sequence !== undefined && h("span.epoch", {}, `seq ${sequence}`),
+    epoch !== null &&
+      !cell.compacted &&
+      h("span.epoch", { class: [emphasis("epochs")] }, `e${epoch}`),
+    tag && !isMarker && h("span.transaction", {}, tag),
+    acknowledged && h("span.tick", { class: [emphasis("acknowledgements")] }, icon("check")),
+  );
+}
+
+/**
+ * The records in a message, as small cells.
+ * @param {Arrow} arrow
+ */
+export function cargo({ records, record_count }) {
+  if (records.length === 0) return null;
+  const texts = records.map(({ marker, value, offset }) => {
+    const characters = [...(marker ?? value ?? (offset === null ? "•" : `#${offset}`))];
+    const isLong = characters.length > CARGO_CHARS;
+    return isLong ? `${characters.slice(0, CARGO_CHARS - 1).join("")}…` : characters.join("");
+  });
+  const shown = texts.join("").length > 2 * CARGO_CHARS ? texts.slice(0, 2) : texts;
+  return h(
+    "span.cargo",
+    {},
+    shown.map((text, index) =>
+      h("span.carried", { class: [colourOf(records[index].epoch)] }, text),
     ),
-    cell.acknowledged && h("span.tick", {}, icon("check")),
+    record_count > shown.length && h("span", {}, `+${grouped(record_count - shown.length)}`),
   );
 }
 
@@ -255,13 +353,19 @@ function cellView(cell, window, ghost) {
  */
 function markers(replica, window) {
   const all = [
-    { offset: replica.log_start, label: "start", name: "Log start offset" },
-    { offset: replica.last_stable, label: "LSO", name: "Last stable offset" },
-    { offset: replica.high_watermark, label: "HW", name: "High watermark" },
-    { offset: replica.log_end, label: "end", name: "Log end offset" },
-  ];
+    { offset: replica.log_start, label: "start", name: "Log start offset", id: "log-start" },
+    {
+      offset: replica.last_stable,
+      label: "LSO",
+      name: "Last stable offset",
+      id: "last-stable-offset",
+    },
+    { offset: replica.high_watermark, label: "HW", name: "High watermark", id: "high-watermark" },
+    { offset: replica.log_end, label: "end", name: "Log end offset", id: "log-end" },
+  ].filter(({ id }) => isShown(id));
+  if (all.length === 0) return null;
   // At the left edge there is no room for labels before HW, which then stands for them too.
-  const isCrowded = replica.high_watermark === window.from;
+  const isCrowded = isShown("high-watermark") && replica.high_watermark === window.from;
   const shown = all
     .filter(({ offset }) => offset >= window.from && offset <= window.to)
     .filter(
@@ -274,7 +378,7 @@ function markers(replica, window) {
     lefts[index] = Math.min(lefts[index], lefts[index + 1] - LABEL_WIDTH);
   }
   let free = -LABEL_WIDTH / 2;
-  const labels = shown.map(({ offset, label, name }, index) => {
+  const labels = shown.map(({ offset, label, name, id }, index) => {
     const left = Math.max(free, lefts[index]);
     free = left + LABEL_WIDTH;
     const distinct = label === "LSO" && offset !== replica.high_watermark;
@@ -282,7 +386,7 @@ function markers(replica, window) {
       "span.marker",
       {
         key: label,
-        class: [label.toLowerCase(), distinct && "distinct"],
+        class: [label.toLowerCase(), distinct && "distinct", emphasis(id)],
         style: { "--at": left.toFixed(2) },
         title: `${name}: ${offset}`,
       },
@@ -294,7 +398,8 @@ function markers(replica, window) {
     { role: "img", "aria-label": all.map(({ name, offset }) => `${name} ${offset}`).join(", ") },
     shown.map(({ offset, label }) => h("span.notch", { key: label, style: at(offset, window) })),
     labels,
-    replica.log_end < window.from &&
+    isShown("log-end") &&
+      replica.log_end < window.from &&
       h("span.behind", {}, icon("left"), `ends at ${replica.log_end}`),
   );
 }
@@ -304,37 +409,43 @@ function markers(replica, window) {
  * @param {ClientView} client
  * @param {Window} window
  */
-export function position({ position: offset }, window) {
+export function position({ id, position: offset }, window) {
   if (offset === null) return null;
+  const name = id.startsWith("group:") ? "Committed" : "Position";
   const direction = offset < window.from ? "left" : offset >= window.to ? "right" : "up";
   return h(
     "span.position",
     {
       style: at(Math.min(offset, window.to - 1), window),
+      class: [offset - window.from >= (window.to - window.from) / 2 && "flip"],
       role: "img",
-      title: `Position ${offset}`,
-      "aria-label": `Position ${offset}`,
+      title: `${name} ${offset}`,
+      "aria-label": `${name} ${offset}`,
     },
     icon(direction),
     offset,
+    h("span.position-name", {}, name.toLowerCase()),
   );
 }
 
-export function legend() {
-  /**
-   * @param {string} kind
-   * @param {string} label
-   */
-  const entry = (kind, label) => h("li", {}, h("span.swatch", { class: [kind] }), label);
-  return h(
-    "ul.legend",
-    { "aria-label": "Legend" },
-    entry("committed", "committed"),
-    entry("uncommitted", "uncommitted"),
-    h("li", {}, h("span.tick", {}, icon("check")), "acknowledged"),
-    entry("ghost", "truncated"),
-    h("li", {}, h("b", {}, "e0"), "leader epoch"),
-    h("li.optional", {}, h("b", {}, "LSO"), "last stable offset"),
-    h("li.optional", {}, h("b", {}, "ISR"), "in-sync replicas"),
-  );
+/** @param {PartitionView} partition */
+export function legend({ replicas }) {
+  /** @param {string} kind */
+  const swatch = (kind) => h("span.swatch", { class: [kind] });
+  const entries = [
+    isShown("high-watermark") && [
+      h("li", { key: "committed" }, swatch("committed"), "committed"),
+      h("li", { key: "uncommitted" }, swatch("uncommitted"), "uncommitted"),
+    ],
+    isShown("acknowledgements") &&
+      h("li", { key: "tick" }, h("span.tick", {}, icon("check")), "acknowledged"),
+    replicas.some((replica) => replica.ghosts.length > 0) &&
+      h("li", { key: "ghost" }, swatch("ghost"), "truncated"),
+    isShown("epochs") && h("li", { key: "epoch" }, h("b", {}, "e0"), "leader epoch"),
+    isShown("last-stable-offset") &&
+      h("li.optional", { key: "lso" }, h("b", {}, "LSO"), "last stable offset"),
+    isShown("isr") && h("li.optional", { key: "isr" }, h("b", {}, "ISR"), "in-sync replicas"),
+  ];
+  if (!isShown("legend") || !entries.some(Boolean)) return null;
+  return h("ul.legend", { "aria-label": "Legend", class: [emphasis("legend")] }, entries);
 }

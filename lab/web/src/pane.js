@@ -5,6 +5,7 @@
 /** @import { Pane } from "./state.js" */
 import { boardView } from "./board.js";
 import { h } from "./dom.js";
+import { emphasis, isShown } from "./elements.js";
 import { linksOf } from "./links.js";
 import { legend } from "./log.js";
 import { openMenu, showRule } from "./overlays.js";
@@ -20,11 +21,12 @@ import { button, grouped, icon, seconds } from "./widgets.js";
 export function paneView(pane, index) {
   const { run, frame } = pane.shown;
   const compared = state.panes.length > 1;
+  const summary = frame.partition ? [facts(frame), isShown("counters") && counters(frame)] : [];
   return h(
     "section.pane",
     { key: index, "aria-label": compared ? `Run ${paneLetter(index)}` : "Cluster" },
     compared && paneHead(pane, index),
-    explanation(pane, compared),
+    isShown("banner") && explanation(pane, compared),
     !compared && violation(frame),
     run.halted &&
       frame.at_us >= run.end_us &&
@@ -37,9 +39,9 @@ export function paneView(pane, index) {
     h(
       "div.sheet",
       {},
-      frame.partition && h("div.facts", {}, facts(frame), counters(frame)),
+      summary.some(Boolean) && h("div.facts", {}, ...summary),
       boardView(pane),
-      h("div.sheet-foot", {}, faults(pane), frame.partition && legend()),
+      h("div.sheet-foot", {}, faults(pane), frame.partition && legend(frame.partition)),
     ),
   );
 }
@@ -86,7 +88,7 @@ function explanation(pane, compared) {
   const { text, detail, tone, rule } = pane.shown.frame.explanation;
   return h(
     "div.explanation",
-    { class: [tone] },
+    { class: [tone, emphasis("banner")] },
     h("span.explanation-icon", {}, icon(tone)),
     h(
       "div.explanation-text",
@@ -169,12 +171,29 @@ function facts({ partition, partition_count }) {
   /** @param {NodeId[]} nodes */
   const list = (nodes) => nodes.toSorted((a, b) => a - b).join(", ") || "empty";
   /**
+   * @param {string} element
    * @param {string} name
    * @param {Child} value
    * @param {string} title
    */
-  const fact = (name, value, title) =>
-    h("div", { key: name, title }, h("dt", {}, name), h("dd", {}, value));
+  const fact = (element, name, value, title) =>
+    isShown(element) &&
+    h(
+      "div",
+      { key: name, title, class: [emphasis(element)] },
+      h("dt", {}, name),
+      h("dd", {}, value),
+    );
+  const { leader, leader_epoch, isr, pending_isr, elr, min_isr } = partition;
+  const proposal = pending_isr && h("span.pending", {}, ` → ${list(pending_isr)} proposed`);
+  const all = [
+    fact("roles", "Leader", leader ?? "none", "The leader that the controller has elected"),
+    fact("epochs", "Epoch", leader_epoch, "The leader epoch"),
+    fact("isr", "ISR", [list(isr), proposal], "In-sync replicas"),
+    elr.length > 0 && fact("elr", "ELR", list(elr), "Eligible leader replicas"),
+    min_isr !== null && fact("min-isr", "Min ISR", min_isr, "min.insync.replicas"),
+  ].filter(Boolean);
+  if (all.length === 0 && partition_count <= 1) return null;
   return [
     partition_count > 1
       ? button(partition.name, pickPartition, {
@@ -183,23 +202,7 @@ function facts({ partition, partition_count }) {
           title: `Choose one of ${grouped(partition_count)} partitions`,
         })
       : h("b.partition", {}, partition.name),
-    h(
-      "dl.state",
-      {},
-      fact("Leader", partition.leader ?? "none", "The leader that the controller has elected"),
-      fact("Epoch", partition.leader_epoch, "The leader epoch"),
-      fact(
-        "ISR",
-        [
-          list(partition.isr),
-          partition.pending_isr &&
-            h("span.pending", {}, ` → ${list(partition.pending_isr)} proposed`),
-        ],
-        "In-sync replicas",
-      ),
-      partition.elr.length > 0 && fact("ELR", list(partition.elr), "Eligible leader replicas"),
-      partition.min_isr !== null && fact("Min ISR", partition.min_isr, "min.insync.replicas"),
-    ),
+    all.length > 0 && h("dl.state", {}, all),
   ];
 }
 
@@ -208,15 +211,20 @@ function counters({ counters: counts }) {
   const names = /** @type {const} */ (["acknowledged", "committed", "lost", "duplicated"]);
   return h(
     "ul.counters",
-    { "aria-label": "Records" },
+    { "aria-label": "Records", class: [emphasis("counters")] },
     names.map((name) => {
       const alarming = counts[name] > 0 && (name === "lost" || name === "duplicated");
+      const reason = name === "committed" ? undefined : counts.unchecked?.[name];
+      const partial = counts[name] > 0 ? `${grouped(counts[name])}+` : "?";
+      const searched = name === "duplicated" && counts.searched_offsets;
       return h(
         "li",
-        { class: [name, alarming && "alarming"] },
+        { class: [name, alarming && "alarming"], title: reason },
         alarming && icon("danger"),
-        h("b", {}, grouped(counts[name])),
+        h("b", {}, reason ? partial : grouped(counts[name])),
         ` ${name}`,
+        searched ? ` in the last ${grouped(searched)}` : null,
+        reason && h("span.hidden-label", {}, `: ${reason}`),
       );
     }),
     counts.incomplete &&
@@ -230,11 +238,13 @@ function counters({ counters: counts }) {
 
 /** @param {Pane} pane */
 function faults(pane) {
-  const { faults: all } = pane.shown.frame;
-  if (all.length === 0) return null;
-  const drawn = [...linksOf(pane.shown.frame).values()].flatMap((link) =>
-    link.faults.map(({ label }) => label),
+  /** @param {NodeId} id */
+  const isBroker = (id) => pane.shown.frame.nodes.some((node) => node.id === id && node.broker);
+  const all = pane.shown.frame.faults.filter(({ from, to }) =>
+    [from, to].every((node) => node === null || isShown(node) || !isBroker(node)),
   );
+  if (all.length === 0) return null;
+  const drawn = linksOf(pane.shown.frame).flatMap((link) => link.faults.map(({ label }) => label));
   return h(
     "ul.faults",
     { "aria-label": "Network and client faults" },
