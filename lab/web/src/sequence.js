@@ -22,7 +22,7 @@ let loaded = null;
 /** What the diagram showed when it last scrolled to the cursor. Empty while it is closed. */
 let followed = "";
 
-/** Whether the user has scrolled away from the cursor, which playback then leaves alone. */
+/** Whether the user has scrolled up from the cursor, which playback then leaves alone. */
 let scrolledAway = false;
 
 /** The row that has the tab stop. */
@@ -45,7 +45,7 @@ export function syncSequence() {
   follow();
 }
 
-/** Scrolls to the cursor after it has moved, unless the user is at a row or reading earlier ones. */
+/** Scrolls to the cursor after it has moved, unless it is in view or the user reads earlier rows. */
 function follow() {
   const [box, now] = [find(".sequence"), find(".sequence-now")];
   if (!box || !now) return;
@@ -162,7 +162,7 @@ function headView({ id, label, replica, leader }) {
   const leads = leader && isShown("roles");
   return h(
     "li",
-    { key: id, class: [replica && "broker", leads && "leads"] },
+    { key: id, class: [replica && "is-replica", leads && "is-leader"] },
     label,
     leads && [icon("leader"), h("span.hidden-label", {}, ", leader")],
   );
@@ -230,7 +230,7 @@ function messageLabel({ message, count, waited_ms }) {
   const { state } = message;
   const parks = isShown("purgatory");
   const notes = [
-    state === "dropped" && "lost",
+    state === "dropped" && "dropped",
     state === "held" && "held",
     state === "parked" && parks && "parked",
     waited_ms !== null && parks && `parked ${(waited_ms / 1000).toFixed(1)} s`,
@@ -238,8 +238,9 @@ function messageLabel({ message, count, waited_ms }) {
   ].filter(Boolean);
   return [
     wording(message),
+    " ",
     cargo(message),
-    notes.length > 0 && h("span.sequence-state", {}, notes.join(", ")),
+    notes.length > 0 && h("span.sequence-state", {}, ` ${notes.join(", ")}`),
   ];
 }
 
@@ -255,6 +256,6 @@ function keydown(event) {
 
 /** @param {Event} event */
 function scroll(event) {
-  const now = find(".sequence-now");
-  scrolledAway = now !== null && !isInView(/** @type {HTMLElement} */ (event.target), now);
+  const { scrollTop, clientHeight } = /** @type {HTMLElement} */ (event.target);
+  scrolledAway = (find(".sequence-now")?.offsetTop ?? 0) > scrollTop + clientHeight;
 }

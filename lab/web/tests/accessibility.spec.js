@@ -21,6 +21,11 @@ for (const colorScheme of ["light", "dark"]) {
     await expect(page.getByRole("region", { name: "Selected event" })).toBeVisible();
     await expectAccessible(page);
 
+    await lab.inspect("Sequence");
+    await page.getByRole("button", { name: /^Producer to Broker 1.*m3/ }).click();
+    await expect(page.locator(".is-future").first()).toBeVisible();
+    await expectAccessible(page);
+
     await lab.click("Lessons");
     await expectAccessible(page);
     await lab.dialog.locator(".tile", { hasText: "KIP-101" }).first().click();

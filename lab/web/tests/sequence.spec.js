@@ -21,7 +21,7 @@ test("the diagram follows steps, and a message moves the cursor", async ({
   const write = rows(page, /^Producer to Broker 1: Produce.*m3/);
   await expect(write).toContainText("parked");
   await expect(past(page, /^Broker 1 to Broker 2: .*m3/)).toHaveCount(1);
-  await lab.stepUntil(past(page, /Broker 3.*lost/));
+  await lab.stepUntil(past(page, /Broker 3.*dropped/));
 
   await write.click();
   const time = (await write.getAttribute("title")).replace("Go to ", "");

@@ -58,6 +58,10 @@ test("a live leader is killed while kcat produces", async ({ lab, page }) => {
     await expect(lab.counter("lost")).toHaveText("0");
     await expect(lab.counter("duplicated")).toHaveText("0");
 
+    await lab.inspect("Sequence");
+    await expect(page.getByRole("button", { name: `Broker ${killed}: Starts` })).toBeVisible();
+    await expect(page.getByRole("button", { name: /: Offsets? \d+/ }).first()).toBeVisible();
+
     await lab.click("Step back");
     await lab.click("Go live");
     await expect(lab.button("Live")).toHaveAttribute("aria-pressed", "true");
@@ -97,6 +101,8 @@ test("an offline file works without a network", async ({ lab, page, context }, i
   await page.getByRole("tab", { name: "Internals" }).click();
   await page.getByRole("tab", { name: "Epochs" }).click();
   await expect(page.getByRole("table")).toContainText("Start offset");
+  await page.getByRole("tab", { name: "Sequence" }).click();
+  await expect(page.getByRole("tabpanel")).toContainText("has no history of messages");
   await lab.click("Close the panel");
   await page.keyboard.press("Home");
   await expect(lab.counter("lost")).toHaveText("0");
