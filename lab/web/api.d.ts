@@ -435,6 +435,14 @@ export interface Cell {
   lost: boolean;
   /** `commit` and `abort` are markers. The others are the state of the record's transaction. */
   transaction: "open" | "committed" | "aborted" | "commit" | "abort" | null;
+  /** At most 64 characters of the key, in a compacted topic. */
+  key?: string;
+  /** Set if it deletes `key`. */
+  tombstone?: true;
+  /** Set if compaction has left a gap here in this replica. Only the simulator knows. */
+  compacted?: true;
+  /** The sequence number of an idempotent producer, outside a transaction. */
+  sequence?: number;
 }
 
 export interface NodeView {

@@ -68,7 +68,7 @@ impl<'a> Scene<'a> {
             Api::BrokerHeartbeat => is_replica(sender) && message.arrives_us.is_none(),
             Api::WriteTxnMarkers => is_replica(server),
             Api::EndTxn => true,
-            Api::Produce | Api::AlterPartition => false,
+            Api::Produce | Api::AlterPartition | Api::JoinGroup | Api::OffsetCommit => false,
         }
     }
 

@@ -180,6 +180,15 @@ fn last_response(state: &ClientState) -> (String, Tone) {
                 (error, ..) => (error_name(error).to_owned(), Tone::Danger),
             }
         }
+        Some(Part::JoinResponse { error: 0, generation }) => {
+            (format!("Joined its group in generation {generation}"), Tone::Info)
+        }
+        Some(Part::OffsetCommit { offset, error: Some(0), .. }) => {
+            (format!("Committed offset {offset}"), Tone::Ok)
+        }
+        Some(Part::JoinResponse { error, .. } | Part::OffsetCommit { error: Some(error), .. }) => {
+            (error_name(error).to_owned(), Tone::Danger)
+        }
         _ => ("Waiting for a response".to_owned(), Tone::Info),
     }
 }

@@ -13,13 +13,16 @@ pub(super) fn api_name(api: Api) -> &'static str {
         Api::Metadata => "Metadata",
         Api::EndTxn => "EndTxn",
         Api::WriteTxnMarkers => "WriteTxnMarkers",
+        Api::JoinGroup => "JoinGroup",
+        Api::OffsetCommit => "OffsetCommit",
     }
 }
 
 fn error_of(part: &Part) -> Option<i16> {
     let code = match part {
         Part::ProduceResponse { error, .. } | Part::FetchResponse(Fetched { error, .. }) => *error,
-        Part::AlterPartition { error, .. } => (*error)?,
+        Part::JoinResponse { error, .. } => *error,
+        Part::AlterPartition { error, .. } | Part::OffsetCommit { error, .. } => (*error)?,
         _ => 0,
     };
     Some(code).filter(|code| *code != 0)
@@ -48,6 +51,10 @@ pub(super) fn label(message: &Message, part: Option<&Part>) -> String {
         }
         Some(Part::AlterPartition { isr, error: None }) => format!("Propose ISR {}", set(isr)),
         Some(Part::AlterPartition { isr, .. }) => format!("ISR {} confirmed", set(isr)),
+        Some(Part::JoinRequest) => "Join the group".to_owned(),
+        Some(Part::JoinResponse { generation, .. }) => format!("Joined generation {generation}"),
+        Some(Part::OffsetCommit { offset, error: None, .. }) => format!("Commit offset {offset}"),
+        Some(Part::OffsetCommit { offset, .. }) => format!("Offset {offset} saved"),
         _ => match (message.api, message.is_response) {
             (Api::Fetch, false) => "Fetch, same offset",
             (Api::Fetch, true) => "Nothing new",
@@ -102,7 +109,14 @@ pub(super) fn fields(message: &Message, part: Option<&Part>) -> Vec<(&'static st
             );
         }
         Some(Part::AlterPartition { isr, .. }) => add("ISR", Some(set(isr))),
-        None => {}
+        Some(Part::JoinResponse { generation, .. }) => {
+            add("generation", number(Some((*generation).into())));
+        }
+        Some(Part::OffsetCommit { offset, generation, .. }) => {
+            add("offset", number(Some(*offset)));
+            add("generation", number(Some((*generation).into())));
+        }
+        Some(Part::JoinRequest) | None => {}
     }
     match message.fetch {
         Some(fetch) if message.is_response => {

@@ -54,7 +54,10 @@ impl<'a> Scene<'a> {
         arrows: &[Arrow],
     ) -> ReplicaView {
         let offsets = window.from.max(state.log_start)..window.to.min(state.log_end);
-        let cell = |offset| self.cell(state, offset, state.epoch_at(offset), state.high_watermark);
+        let cell = |offset| Cell {
+            compacted: state.gaps.iter().any(|gap| gap.contains(&offset)),
+            ..self.cell(state, offset, state.epoch_at(offset), state.high_watermark)
+        };
         let fetches = arrows.iter().filter(|arrow| arrow.from == EndpointId::Node(node));
         let leader = self.leader().filter(|(leader, _)| *leader != node);
         ReplicaView {
@@ -108,6 +111,8 @@ impl<'a> Scene<'a> {
         let acknowledged = write.is_some_and(|write| write.is_acknowledged);
         let is_gone =
             |epoch| epoch <= self.decided.leader_epoch && offset >= self.kept_until(epoch);
+        let keyed = record.filter(|record| record.key.is_some() && self.compacts());
+        let plain = record.filter(|record| record.kind == RecordKind::Plain);
         Cell {
             offset,
             epoch,
@@ -116,6 +121,11 @@ impl<'a> Scene<'a> {
             acknowledged,
             lost: acknowledged && epoch.is_some_and(is_gone),
             transaction: record.and_then(|record| self.transaction(log, offset, record)),
+            key: keyed.and_then(|record| record.key.clone()),
+            tombstone: keyed.is_some_and(|record| record.value.is_none()),
+            compacted: false,
+            sequence: plain
+                .and_then(|it| Some(it.contents.as_ref()?.sequence).filter(|it| *it >= 0)),
         }
     }
 

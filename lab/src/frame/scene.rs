@@ -167,6 +167,10 @@ impl<'a> Scene<'a> {
         self.config(|config| config.unclean_election).unwrap_or(false)
     }
 
+    pub(super) fn compacts(&self) -> bool {
+        self.config(|config| config.compacts).unwrap_or(false)
+    }
+
     /// The details of each broker that is not down, with the time at which they were taken.
     pub(super) fn details(&self) -> impl Iterator<Item = (i32, u64, &'a PartitionDetails)> {
         let moment = self.moment;

@@ -141,6 +141,14 @@ pub(super) struct Cell {
     pub(super) acknowledged: bool,
     pub(super) lost: bool,
     pub(super) transaction: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) key: Option<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) tombstone: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) compacted: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) sequence: Option<i32>,
 }
 
 #[derive(Debug, Serialize)]

@@ -103,6 +103,7 @@ impl Recording {
                 let value = value.trim().to_ascii_lowercase();
                 self.update_config(at_us, topic, |config| match key.as_str() {
                     "min.insync.replicas" => config.min_isr = value.parse().ok(),
+                    "cleanup.policy" => config.compacts = Some(value.contains("compact")),
                     "unclean.leader.election.enable" => {
                         config.unclean_election = value.parse().ok();
                     }

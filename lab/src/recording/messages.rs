@@ -44,6 +44,8 @@ pub(crate) enum Api {
     Metadata,
     EndTxn,
     WriteTxnMarkers,
+    JoinGroup,
+    OffsetCommit,
 }
 
 /// What a message says about one partition. A source leaves out what it does not know.
@@ -54,6 +56,9 @@ pub(crate) enum Part {
     FetchRequest { offset: i64, last_epoch: Option<i32>, leader_epoch: Option<i32> },
     FetchResponse(Fetched),
     AlterPartition { isr: Vec<i32>, error: Option<i16> },
+    JoinRequest,
+    JoinResponse { error: i16, generation: i32 },
+    OffsetCommit { offset: i64, generation: i32, error: Option<i16> },
 }
 
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
@@ -260,6 +265,7 @@ impl Recording {
             state.node = Some(node);
             match part {
                 Part::FetchRequest { offset, .. } => state.position = Some(*offset),
+                Part::JoinRequest => state.position = None,
                 Part::FetchResponse(Fetched { records: Some((_, end)), .. }) => {
                     state.position = Some(*end);
                 }

@@ -150,6 +150,7 @@ pub(crate) enum Fault {
 pub(crate) struct TopicConfig {
     pub(crate) min_isr: Option<usize>,
     pub(crate) unclean_election: Option<bool>,
+    pub(crate) compacts: Option<bool>,
 }
 
 #[derive(Debug)]

@@ -97,6 +97,8 @@ pub(crate) struct Totals {
 
 #[derive(Debug)]
 pub(crate) struct Record {
+    /// The start of the key.
+    pub(crate) key: Option<String>,
     /// The start of the value.
     pub(crate) value: Option<String>,
     /// A hash of the whole value, to find duplicates.

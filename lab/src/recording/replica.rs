@@ -1,5 +1,6 @@
 //! One replica's state at one moment, including the records that it has truncated.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use testkit::model::Role;
@@ -25,6 +26,8 @@ pub(crate) struct ReplicaState {
     pub(crate) unstable_from: Option<i64>,
     pub(crate) epochs: Epochs,
     pub(crate) ghosts: Arc<Vec<Ghost>>,
+    /// The offsets that compaction has removed, ascending. Only the simulator reports them.
+    pub(crate) gaps: Arc<Vec<Range<i64>>>,
     /// Empty unless it is a leader.
     pub(crate) leadership: Leadership,
 }

@@ -99,7 +99,7 @@ impl Recording {
     }
 
     /// The positions of a topic's partitions.
-    pub(super) fn indexes_of(&self, topic: &str) -> impl Iterator<Item = PartitionIndex> {
+    pub(crate) fn indexes_of(&self, topic: &str) -> impl Iterator<Item = PartitionIndex> {
         let names = TopicPartition::new(topic, i32::MIN)..=TopicPartition::new(topic, i32::MAX);
         self.names.range(names).map(|(_, index)| *index)
     }

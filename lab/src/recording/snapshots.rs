@@ -1,6 +1,7 @@
 //! Applies what events do not carry: snapshots, node details and record values.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::Range;
 use std::sync::Arc;
 
 use broker::core::details::{PartitionDetails, RecordContents, RecordView};
@@ -108,6 +109,22 @@ impl Recording {
         }
     }
 
+    /// Records the offsets that compaction has removed from a replica.
+    pub(crate) fn gaps(
+        &mut self,
+        at_us: u64,
+        node: i32,
+        name: &TopicPartition,
+        gaps: Vec<Range<i64>>,
+    ) {
+        let at_us = self.input(at_us);
+        let Some(index) = self.index_of(name) else { return };
+        let Some(replica) = self.partitions[index].replicas.get_mut(&node) else { return };
+        if replica.last().is_some_and(|replica| *replica.gaps != gaps) {
+            replica.update(at_us, |replica| replica.gaps = gaps.into());
+        }
+    }
+
     /// Records the values of records in any replica of a partition.
     pub fn records(&mut self, partition: &TopicPartition, records: &[RecordView]) {
         let Some(index) = self.index_of(partition) else { return };
@@ -118,6 +135,7 @@ impl Recording {
             let mut hasher = DefaultHasher::new();
             (&record.key, &record.value).hash(&mut hasher);
             let stored = Record {
+                key: record.key.as_deref().map(|key| shortened(key, MAX_VALUE_CHARS)),
                 value: record.value.as_deref().map(|value| shortened(value, MAX_VALUE_CHARS)),
                 hash: hasher.finish(),
                 kind: record.kind,

@@ -72,6 +72,12 @@ pub(crate) const COMPARISONS: &[Comparison] = &[
         summary: "Two leaders crash in a row. The old truncation rule loses a committed record.",
         file: || Ok(lesson::find("kip-101")?),
     },
+    Comparison {
+        id: "compaction",
+        title: "The compaction race",
+        summary: "A replica misses a tombstone. With Kafka's rule, the deleted key returns.",
+        file: || Ok(lesson::find("compaction-race")?),
+    },
 ];
 
 fn micros(at: Instant) -> u64 {

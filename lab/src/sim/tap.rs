@@ -138,6 +138,8 @@ fn holder_of(message: &Message, faults: &[(u64, LinkFault)]) -> Option<u64> {
         Api::BrokerHeartbeat => of(ApiKey::BrokerHeartbeat),
         Api::EndTxn => of(ApiKey::EndTxn),
         Api::WriteTxnMarkers => of(ApiKey::WriteTxnMarkers),
+        Api::JoinGroup => of(ApiKey::JoinGroup),
+        Api::OffsetCommit => of(ApiKey::OffsetCommit),
         Api::Metadata => MessageType::MetadataStream,
     };
     let (id, fault) = faults.iter().find(|(_, fault)| {
@@ -168,6 +170,11 @@ impl Tap {
         {
             recording.snapshot(now_us, &snapshot(simulation));
             recording.coordinators(now_us, &inspect::coordinators(simulation));
+            for name in &self.detailed {
+                for (node, gaps) in inspect::gaps(simulation, name) {
+                    recording.gaps(now_us, node, name, gaps);
+                }
+            }
             (self.has_changed, self.snapshot_us) = (false, now_us);
         }
         if after_action {

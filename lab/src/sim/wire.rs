@@ -1,10 +1,11 @@
 //! Decodes the simulator's requests and responses into recorded messages.
 
 use controller::node::{CallOutcome, MetadataRead};
-use protocol::messages::{FetchRequest, FetchResponse};
+use protocol::messages::{FetchRequest, FetchResponse, OffsetCommitRequest};
 use protocol::records::{BatchViews, ReadBuffer};
 use protocol::{ErrorCode, Records, RequestBody, ResponseBody, TopicPartition, Uuid};
 use replication::trace::FetchInfo;
+use testkit::client::{INTERNAL_CLIENT_ID, consumer_protocol};
 use testkit::model::action::Payload;
 use testkit::sim::{Address, RpcOutcome, RpcRequest, Simulation};
 
@@ -82,9 +83,10 @@ impl Decoder<'_> {
         let (RpcRequest::Kafka { body, .. } | RpcRequest::Call { body, .. }) = request else {
             return Some(plain(Api::Metadata));
         };
+        let name = self.simulation.sender().filter(|name| *name != INTERNAL_CLIENT_ID);
         Some(match body {
             RequestBody::Fetch(fetch) => self.fetch_request(
-                start(Api::Fetch, Client::consumer(None, fetch.isolation_level == 1)),
+                start(Api::Fetch, Client::consumer(name, fetch.isolation_level == 1)),
                 fetch,
             ),
             RequestBody::Produce(produce) => {
@@ -115,11 +117,35 @@ impl Decoder<'_> {
                 }
                 message
             }
+            // A new member's first request only fetches its id.
+            RequestBody::JoinGroup(join) if !join.member_id.is_empty() => {
+                let mut message = start(Api::JoinGroup, Client::consumer(name, false));
+                for topic in consumer_protocol::subscribed(&join.protocols.first()?.metadata) {
+                    let indexes = self.recording.indexes_of(&topic);
+                    message.parts.extend(indexes.map(|index| (index, Part::JoinRequest, true)));
+                }
+                message
+            }
+            RequestBody::OffsetCommit(commit) => {
+                self.commit_request(start(Api::OffsetCommit, Client::consumer(name, false)), commit)
+            }
             RequestBody::BrokerHeartbeat(_) => plain(Api::BrokerHeartbeat),
             RequestBody::EndTxn(_) => plain(Api::EndTxn),
             RequestBody::WriteTxnMarkers(_) => plain(Api::WriteTxnMarkers),
             _ => return None,
         })
+    }
+
+    fn commit_request(&self, mut message: Message, commit: &OffsetCommitRequest) -> Message {
+        let generation = commit.generation_id_or_member_epoch;
+        for topic in &commit.topics {
+            for data in &topic.partitions {
+                let part =
+                    Part::OffsetCommit { offset: data.committed_offset, generation, error: None };
+                self.add(&mut message, (&topic.name, topic.topic_id), data.partition_index, part);
+            }
+        }
+        message
     }
 
     fn fetch_request(&self, mut message: Message, fetch: &FetchRequest) -> Message {
@@ -170,6 +196,20 @@ impl Decoder<'_> {
                         Part::ProduceResponse { error, acks, written },
                         true,
                     ));
+                }
+            }
+            RpcOutcome::Kafka(ResponseBody::JoinGroup(join)) => {
+                let (error, generation) = (join.error_code, join.generation_id);
+                let part = Part::JoinResponse { error, generation };
+                message.parts = request.parts.iter().map(|it| (it.0, part.clone(), true)).collect();
+            }
+            RpcOutcome::Kafka(ResponseBody::OffsetCommit(commit)) => {
+                message.parts.clone_from(&request.parts);
+                let results = commit.topics.iter().flat_map(|topic| &topic.partitions);
+                for (result, (_, part, _)) in results.zip(&mut message.parts) {
+                    if let Part::OffsetCommit { error, .. } = part {
+                        *error = Some(result.error_code);
+                    }
                 }
             }
             RpcOutcome::Call(CallOutcome::Response(ResponseBody::AlterPartition(alter))) => {

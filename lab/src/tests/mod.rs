@@ -1,6 +1,7 @@
 //! Tests of the JSON API, which they use as the page does.
 
 mod arrows;
+mod cells;
 mod churn;
 mod clients;
 mod controls;

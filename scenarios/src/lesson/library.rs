@@ -55,6 +55,18 @@ const LESSONS: &[BuiltIn] = lessons! {
         "When the last in-sync replica dies, wait for a safe leader or give up records.";
     "12" "transactions", "Transactions and the last stable offset",
         "Why one open transaction hides later records, and what an abort leaves in the log.";
+    "13" "idempotence", "Retries and idempotence",
+        "Why a retry can store a record twice, and how sequence numbers prevent it.";
+    "14" "offset-commits", "Offset commits and rebalances",
+        "Where a consumer resumes after another has failed, and why records are processed twice.";
+    "15" "compaction-race", "The compaction race",
+        "A replica misses a deletion, under Kafka's rule and under Highwater's.";
+    "16" "lose-a-record", "Lose an acknowledged record",
+        "Make the cluster break a promise, without crashing a broker or touching a disk.";
+    "17" "make-a-duplicate", "Store an order twice",
+        "Create a duplicate by repeating only a write that has failed.";
+    "18" "pick-the-leader", "Rig an election",
+        "Make the controller skip the broker that is next in line.";
 };
 
 /// Returns the built-in lessons in teaching order.

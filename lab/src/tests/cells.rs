@@ -1,0 +1,57 @@
+//! What the lessons on idempotence, groups and compaction show on the board.
+
+use serde_json::{Value, json};
+
+use super::{Page, column, find, items};
+
+fn last_page(lesson: &str) -> Page {
+    let mut page = Page::open(json!({ "lesson": lesson }));
+    while page.shown["lesson"]["done"] == false {
+        page.go("continue", json!({})).go("frame", json!({ "at_us": null }));
+    }
+    page
+}
+
+/// A replica's records as `key=value`, with `-` for a gap.
+fn table(page: &Page, node: i32) -> String {
+    let text = |cell: &Value| match (&cell["compacted"], &cell["tombstone"]) {
+        (Value::Bool(true), _) => "-".to_owned(),
+        (_, Value::Bool(true)) => format!("{}=deleted", cell["key"]),
+        _ => format!("{}={}", cell["key"], cell["value"]),
+    };
+    let cells: Vec<String> = items(&page.replica(node)["cells"]).iter().map(text).collect();
+    cells.join(" ").replace('"', "")
+}
+
+#[test]
+fn only_an_idempotent_producers_records_have_sequence_numbers() {
+    let page = last_page("idempotence");
+    let cells = &page.replica(2)["cells"];
+    assert_eq!(column(cells, "value"), json!(["a", "b", "b", "c", "d", "e", "e"]));
+    assert_eq!(column(cells, "sequence"), json!([null, null, null, 0, 1, 2, 0]));
+}
+
+#[test]
+fn each_member_has_its_own_position_beside_the_committed_offset() {
+    let page = last_page("offset-commits");
+    let client = |label: &str| find(&page.frame()["clients"], "label", label);
+    let positions = ["A", "B", "Group billing"].map(|label| &client(label)["position"]);
+    assert_eq!(json!(positions), json!([4, 5, 5]));
+    let rejection = find(&page.frame()["arrows"], "label", "UNKNOWN_MEMBER_ID");
+    assert_eq!((&rejection["to"], &rejection["api"]), (&client("A")["id"], &json!("OffsetCommit")));
+}
+
+#[test]
+fn the_compaction_comparison_shows_each_replicas_own_gaps() {
+    let mut page = Page::default_run();
+    let runs = page.call("compare", json!({ "id": "compaction" }));
+    for (side, returned) in [("left", "x=1 y=2 - z=3 w=4"), ("right", "- y=2 - z=3 w=4")] {
+        page.shown = runs[side].clone();
+        while page.replica(1)["log_end"].as_i64() < Some(3) {
+            page.pass_ms(100);
+        }
+        assert_eq!(table(&page, 1), "x=1 y=2 x=deleted", "{side}");
+        page.finish();
+        assert_eq!([table(&page, 1), table(&page, 3)], ["- y=2 - z=3 w=4", returned], "{side}");
+    }
+}

@@ -1,0 +1,119 @@
+version: 1
+title: Offset commits and rebalances
+description: Where a consumer resumes after another has failed, and why records are processed twice.
+only: [simulated]
+terms:
+  position: The next offset that a consumer will read. It exists only in that consumer's memory.
+  group: Consumers that share the partitions of a topic. Each partition goes to one member.
+  committed offset: The position that a group has saved in Kafka. It is unrelated to the high watermark.
+  coordinator: The broker that tracks a group's members and stores its offsets.
+  rebalance: A new assignment of the partitions, after a member has joined or left.
+  generation: A counter that increases with every rebalance.
+cluster:
+  brokers: 1
+  controllers: 1
+  config: {offsets.topic.num.partitions: 1, group.initial.rebalance.delay.ms: 0}
+topics:
+  orders: {replicas: [[1]]}
+steps:
+  - hide: all
+  - show: [consumer, 1, messages, offsets]
+  - produce: {topic: orders, values: [a, b]}
+    note: a producer writes a and b
+  - join-group: {topic: orders, group: billing, consumer: A}
+    note: consumer A joins the group billing
+  - poll: {topic: orders, consumer: A, values: [a, b]}
+    note: A reads a and b
+  - spotlight: consumer
+  - explain: >
+      Consumer A, in the group billing, has read two orders and charged for them. Reading removes
+      nothing from the log. It only moves A's position, which is now 2.
+
+  - commit-offsets: {topic: orders, consumer: A}
+    note: A commits offset 2
+  - expect: {topic: orders, group: billing, committed: 2}
+  - explain: >
+      A position dies with its process. So A saves it with the coordinator, here broker 1. The group's
+      committed offset is now 2: not the last record that was processed, but the next one to read.
+
+  - join-group: {topic: orders, group: billing, consumer: B}
+    note: consumer B joins the group
+  - produce: {topic: orders, values: [c, d]}
+    note: the producer writes c and d
+  - predict:
+      question: >
+        Consumer B joins the group to help, and orders c and d arrive. The topic has one partition,
+        and the rebalance leaves it with A. What does B get to read?
+      observe: records
+      choices:
+        - text: Both new records
+          value: c, d
+          feedback: It would in a group of its own. Members of one group do not share a partition.
+        - text: One new record
+          value: d
+          feedback: A group divides partitions among its members, not records.
+        - {text: No new records, value: none, correct: true}
+  - poll: {topic: orders, consumer: B, max_wait_ms: 0}
+    note: B polls
+  - reveal: >
+      A partition has one owner in a group, which keeps its records in order. With more members than
+      partitions, the rest stand by. B is useful only if A fails.
+
+  - poll: {topic: orders, consumer: A, values: [c, d]}
+    note: A reads c and d
+  - spotlight: consumer
+  - explain: >
+      A has read c and d, and charged for them. Its position is 4, but the committed offset is still 2.
+      At this moment, just before its next commit, A stops dead.
+
+  - expire-member: {group: billing, client_id: A}
+    note: A's heartbeats have stopped, and the coordinator removes it
+  - join-group: {topic: orders, group: billing, consumer: B}
+    note: a rebalance gives the partition to B
+  - produce: {topic: orders, values: [e]}
+    note: the producer writes e
+  - predict:
+      question: >
+        Without heartbeats, A's session times out, which takes 45 seconds by default. A rebalance
+        gives the partition to B, and order e arrives. Where does B start to read?
+      observe: records
+      choices:
+        - text: At record a
+          value: a, b, c, d, e
+          feedback: Only a group without a committed offset falls back on auto.offset.reset.
+        - {text: At record c, value: "c, d, e", correct: true}
+        - text: At record e
+          value: e
+          feedback: That was A's position, and it was never saved.
+  - poll: {topic: orders, consumer: B}
+    note: B polls
+  - reveal: >
+      B starts at the committed offset, and charges for c and d a second time. The log has no
+      duplicate, so an idempotent producer would not have helped. Whatever was processed after the
+      last commit is processed again.
+
+  - commit-offsets: {topic: orders, consumer: B}
+    note: B commits offset 5
+  - predict:
+      question: >
+        B has committed 5. But A was only frozen, in a long pause. It wakes up, knows nothing of the
+        rebalance, and commits its position, 4. What does the coordinator do?
+      observe: error
+      choices:
+        - {text: It rejects the commit, value: UNKNOWN_MEMBER_ID, correct: true}
+        - text: It accepts the commit
+          value: none
+          feedback: That would move the group back to 4, behind the partition's new owner.
+  - commit-offsets: {topic: orders, consumer: A, error: UNKNOWN_MEMBER_ID}
+    note: A tries to commit offset 4
+  - expect: {topic: orders, group: billing, committed: 5}
+  - reveal: >
+      A commit names its member and its generation. A belongs to an old generation, and is no longer a
+      member. It must join again before it can commit.
+
+  - panel: clients
+  - explain: >
+      Kafka rejected A's commit, but cannot undo A's charges. Committing before processing is no cure:
+      a crash then skips records instead.
+
+      So commit after processing, and make it harmless to process a record twice.

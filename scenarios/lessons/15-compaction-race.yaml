@@ -1,0 +1,165 @@
+version: 1
+title: The compaction race
+description: A replica misses a deletion, under Kafka's rule and under Highwater's.
+rules: [T13]
+only: [simulated]
+terms:
+  compaction: Removing every record for which the log has a later one with the same key.
+  tombstone: A record with a key and a null value. It means that the key is deleted.
+  delete.retention.ms: How long compaction keeps a tombstone. The default is one day.
+  ISR: The in-sync replicas. The controller may elect any of them.
+  invariant: A rule that must always hold.
+  removal offset: The offset below which a log may have lost tombstones to compaction.
+variants:
+  - name: kafka
+    title: Kafka's rule
+    bugs: [uncoordinated-compaction]
+    expect_violation: true
+  - {name: highwater, title: Highwater's rule}
+cluster:
+  controllers: 1
+  config: {log.cleaner.backoff.ms: 300}
+topics:
+  users:
+    replicas: [[1, 2, 3]]
+    config:
+      cleanup.policy: compact
+      delete.retention.ms: 2000
+      segment.ms: 200
+      min.cleanable.dirty.ratio: 0
+steps:
+  - hide: all
+  - show: [1, 2, 3, messages, offsets, roles]
+  - produce: {topic: users, key: x, values: [1]}
+    note: a producer sets key x to 1
+  - produce: {topic: users, key: y, values: [2]}
+    note: it sets key y to 2
+  - sleep: 500
+  - variants: [kafka]
+    explain: >
+      This topic is a table: each record sets a key to a value. Only a key's latest value matters, so
+      compaction removes the older ones. Each broker compacts its own log, without asking the others.
+
+  - stop: 3
+    note: broker 3 shuts down
+  - wait: {topic: users, isr: [1, 2]}
+  - produce: {topic: users, key: x, tombstone: true}
+    note: the producer deletes x
+  - sleep: 500
+  - variants: [kafka]
+    explain: >
+      Broker 3 is down for repairs when user x asks to be deleted. A log can only be appended to, so the
+      deletion is a record too: the tombstone at offset 2.
+
+  - variants: [kafka]
+    predict:
+      question: >
+        A fourth record arrives. Then brokers 1 and 2 compact their logs, and remove the old value of
+        x. At which offset do their logs end?
+      observe: log_end
+      choices:
+        - text: "3: the rest moves up"
+          value: 3
+          feedback: That would invalidate every consumer's position.
+        - {text: "4: the rest stays put", value: 4, correct: true}
+  - produce: {topic: users, key: z, values: [3]}
+    note: the producer sets key z to 3
+  - wait: {topic: users, node: 1, values: [2, "", 3]}
+    note: brokers 1 and 2 compact their logs
+  - wait: {topic: users, node: 2, values: [2, "", 3]}
+  - variants: [kafka]
+    reveal: >
+      The old value is gone, and leaves a gap: offsets never change. The tombstone stays, for readers
+      that have yet to learn of the deletion. But if it stayed forever, deleted keys would fill the disk.
+
+  - sleep: 2500
+  - produce: {topic: users, key: w, values: [4]}
+    note: later, the producer sets key w to 4
+  - wait: {topic: users, node: 1, values: [2, 3, 4]}
+    note: brokers 1 and 2 compact again, and remove the tombstone
+  - wait: {topic: users, node: 2, values: [2, 3, 4]}
+  - variants: [kafka]
+    explain: >
+      So a tombstone expires after delete.retention.ms, here two seconds. Brokers 1 and 2 now have no
+      trace of x. This is the race: broker 3 had to return before the tombstone expired, and it did not.
+  - variants: [highwater]
+    explain: >
+      We repeat the run with Highwater's rule, which Kafka does not have. Each log remembers its removal
+      offset, here just past the expired tombstone. A follower that fetches from below it is notified,
+      and discards its log.
+
+  - variants: [kafka]
+    predict:
+      question: >
+        Broker 3 restarts, and fetches from where its log ends. It catches up and rejoins the ISR. What
+        does its log have for key x?
+      observe: values
+      node: 3
+      choices:
+        - text: No record at all
+          value: 2, 3, 4
+          feedback: The leader has nothing left that says that x was deleted.
+        - text: The tombstone
+          value: 2, , 3, 4
+          feedback: No replica has the tombstone any more.
+        - {text: The old value, value: "1, 2, 3, 4", correct: true}
+  - variants: [highwater]
+    predict:
+      question: >
+        Again broker 3 restarts, fetches from where its log ends, and rejoins the ISR. What does its
+        log have for key x?
+      observe: values
+      node: 3
+      choices:
+        - {text: No record at all, value: "2, 3, 4", correct: true}
+        - text: The tombstone
+          value: 2, , 3, 4
+          feedback: No replica has the tombstone any more, so it cannot be copied.
+        - text: The old value
+          value: 1, 2, 3, 4
+          feedback: Broker 3 fetches from offset 2, which is below the removal offset.
+  - start: 3
+    note: broker 3 restarts
+  - wait: {topic: users, isr: [1, 2, 3]}
+    note: it catches up and rejoins the ISR
+  - sleep: 1000
+  - show: isr
+  - variants: [kafka]
+    reveal: >
+      Gaps are normal, so broker 3 fetched straight past this one. It counts as in sync, yet has a
+      deleted key. That violates an invariant, and Kafka does not notice.
+  - variants: [highwater]
+    reveal: >
+      Broker 3 could not know which deletions it had missed, so it copied the leader's whole log again.
+      That costs time and traffic, but only after an absence in which a tombstone expired.
+
+  - variants: [kafka]
+    predict:
+      question: >
+        Leadership moves to broker 3, as it might in any rolling restart. A new consumer rebuilds the
+        table from the log. What does it find for user x?
+      observe: records
+      choices:
+        - text: x is still deleted
+          value: none
+          feedback: A consumer reads the leader's log, whatever the followers have.
+        - {text: x is set to 1 again, value: 1, correct: true}
+  - move-leader: {topic: users, to: 3}
+    note: broker 3 becomes the leader
+  - wait: {topic: users, node: 3, high_watermark: 5}
+  - show: consumer
+  - variants: [kafka]
+    consume: {topic: users, key: x}
+    note: a new consumer reads the log
+  - variants: [kafka]
+    reveal: >
+      The deleted user is back. Apache Kafka 4.4.0 behaves like this. To be safe there, keep
+      delete.retention.ms above your longest outage, or empty a replica that has been away for longer.
+  - variants: [highwater]
+    consume: {topic: users, key: x, values: []}
+    note: a new consumer reads the log, and finds no x
+  - variants: [highwater]
+    explain: >
+      Compare the two logs of broker 3. With Kafka's rule, whether x exists depends on who leads. With
+      Highwater's, it stays deleted. Transaction markers expire like tombstones, and the same rule
+      protects them.

@@ -1,0 +1,34 @@
+version: 1
+title: Store an order twice
+description: Create a duplicate by repeating only a write that has failed.
+only: [simulated]
+cluster:
+  controllers: 1
+  config: {broker.session.timeout.ms: 60000, replica.lag.time.max.ms: 60000}
+topics:
+  orders:
+    replicas: [[1, 2, 3]]
+    config: {min.insync.replicas: 2}
+steps:
+  - produce: {topic: orders, values: [a]}
+    note: a producer writes a
+  - hide: [log-start, last-stable-offset, elr]
+  - challenge:
+      goal: >
+        Get one value into the log twice, with at most one acknowledgement. You can type values and
+        produce them, and click a broker to freeze or resume it. Writes time out after 10 seconds.
+      hint: >
+        A write that times out stays in the log. What does a write with acks=all wait for? Let one
+        fail, repair the cause, and send the same value again. See lessons 3 and 13.
+      controls: [produce, freeze, thaw]
+      condition: {topic: orders, min_duplicated: 1}
+      success: >
+        The first write timed out while the leader waited for a frozen follower, but the leader had
+        already appended it. A timeout means "unknown", not "failed". An idempotent producer's retry
+        would have been recognized by its sequence number.
+      solution:
+        - freeze: 3
+        - produce: {topic: orders, values: [pay], error: REQUEST_TIMED_OUT}
+        - thaw: 3
+        - produce: {topic: orders, values: [pay]}
+        - wait: {topic: orders, min_duplicated: 1}
