@@ -7,7 +7,7 @@ use crate::support::process::{highwater, text};
 #[test]
 fn lessons_are_listed_and_run_by_number_without_input() {
     let listed = text(&highwater(&["lesson", "list"]).stdout);
-    assert_eq!(listed.lines().count(), 12, "{listed}");
+    assert_eq!(listed.lines().count(), 18, "{listed}");
     assert!(listed.starts_with(" 1  pull-replication "), "{listed}");
     let output = highwater(&["lesson", "run", "1"]);
     let shown = text(&output.stdout);
