@@ -114,6 +114,12 @@ pub(crate) fn describe(recording: &Recording, action: &Action) -> Option<String>
     })
 }
 
+/// Whether the action that [`describe`] wrote is followed by a message or an event that repeats it.
+pub(crate) fn shows_itself(text: &str) -> bool {
+    let verbs = ["Produce ", "Consume ", "Poll ", "Crash ", "Start ", "Cause a power loss "];
+    verbs.iter().any(|verb| text.starts_with(verb))
+}
+
 pub(crate) fn acks_name(acks: Acks) -> &'static str {
     crate::text::acks_name(match acks {
         Acks::None => 0,

@@ -12,6 +12,7 @@ use super::arrows::endpoint_id;
 use super::clients::label_of;
 use super::scene::{Moment, Scene};
 use super::types::{Arrow, ArrowState, EndpointId};
+use crate::actions;
 use crate::recording::messages::{Api, Endpoint, Fetched, Message, Part};
 use crate::recording::{PartitionIndex, Recorded, Recording, What};
 use crate::text::{capitalized, offsets, set};
@@ -158,33 +159,24 @@ impl<'a> Scene<'a> {
         let positions =
             first.max(reached.saturating_sub(MAX_SEARCH))..end.min(reached + MAX_SEARCH);
         let entry = |position: usize| {
-            let note = self.note(&events[position], events.get(position + 1))?;
+            let note = self.note(&events[position])?;
             Some(Entry::Event { position, note })
         };
         positions.filter_map(entry).collect()
     }
 
     /// Returns `None` for an event that is not worth a row, or that another row shows.
-    fn note(&self, recorded: &Recorded, next: Option<&Recorded>) -> Option<Note> {
+    fn note(&self, recorded: &Recorded) -> Option<Note> {
         if !recorded.is_major || recorded.partition.is_some_and(|index| index != self.index) {
             return None;
         }
-        let What::Trace { node, event, .. } = &recorded.what else {
-            let next = next.filter(|next| next.at_us == recorded.at_us).map(|next| &next.what);
-            let is_echoed = matches!(
-                (&recorded.what, next),
-                (
-                    What::Action { failed: false, .. },
-                    Some(What::Trace {
-                        event: Event::NodeCrashed { .. } | Event::NodeStarted { .. },
-                        ..
-                    })
-                )
-            );
+        let (node, event) = match &recorded.what {
+            What::Trace { node, event, .. } => (node, event),
+            What::Action { text, failed: false } => {
+                return (!actions::shows_itself(text)).then(Note::default);
+            }
             // A failure or a violation is a verdict, like the sentence above the board.
-            let is_action = matches!(recorded.what, What::Action { failed: false, .. });
-            let element = (!is_action).then_some("banner");
-            return (!is_echoed).then_some(Note { element, ..Note::default() });
+            _ => return Some(Note { element: Some("banner"), ..Note::default() }),
         };
         let on = |node: i32, label: String, element| {
             Some(Note { node: Some(node), label: Some(label), element })

@@ -91,6 +91,11 @@ fn a_failover_shows_the_crash_the_election_and_the_truncation() {
     ];
     assert_in_order(&rows, &expected);
     assert_in_order(&rows, &["controller: Elects broker 2", "2: Becomes leader"]);
+    let actions = rows.iter().filter(|row| row["event"]["kind"] == "Action").map(summary);
+    assert_eq!(
+        actions.collect::<Vec<_>>(),
+        [": Cut the link from broker 1 to all nodes", ": Heal the network"]
+    );
     let election = rows.iter().find(|row| row["label"] == "Elects broker 2").unwrap();
     assert_eq!((&election["down"], &election["elements"]), (&json!([1]), &json!(["roles"])));
 }
