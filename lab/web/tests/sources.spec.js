@@ -59,7 +59,7 @@ test("a live leader is killed while kcat produces", async ({ lab, page }) => {
     await expect(lab.counter("duplicated")).toHaveText("0");
 
     await lab.inspect("Sequence");
-    await expect(page.getByRole("button", { name: `Broker ${killed}: Starts` })).toBeVisible();
+    await expect(page.getByRole("button", { name: `Unfences broker ${killed}` })).toBeVisible();
     await expect(page.getByRole("button", { name: /: Offsets? \d+/ }).first()).toBeVisible();
 
     await lab.click("Step back");
