@@ -20,7 +20,7 @@ import { h, render, valueOf } from "./dom.js";
  * @property {string} [shown] The partition to highlight.
  */
 
-/** @typedef {Host & {selection: Selection}} Context */
+/** @typedef {Host & {selection: Selection, isLong: boolean}} Context */
 
 /**
  * @template T
@@ -31,7 +31,7 @@ import { h, render, valueOf } from "./dom.js";
 const FIRST = { groups: 3, members: 6, offsets: 6, partitions: 30 };
 const MORE = 100;
 
-/** With fewer rows than this, there is no filter. */
+/** From this many rows on, the overview starts with a summary and a filter. */
 const FILTER_ROWS = 10;
 
 const SEVERITY = { danger: 0, waiting: 1, info: 2, ok: 2 };
@@ -58,9 +58,9 @@ export function mountOverview(element, overview) {
  * @param {Host} host
  */
 export function overviewContent({ partitions, groups, notes }, selection, host) {
-  const context = { ...host, selection };
   const listed = partitions.filter((row) => selection.internal || !row.internal);
-  const hasFilter = selection.query || listed.length + (groups?.length ?? 0) >= FILTER_ROWS;
+  const isLong = selection.query !== "" || listed.length + (groups?.length ?? 0) >= FILTER_ROWS;
+  const context = { ...host, selection, isLong };
   /** @param {Event} event */
   const input = (event) => {
     selection.query = valueOf(event);
@@ -70,7 +70,9 @@ export function overviewContent({ partitions, groups, notes }, selection, host) 
   return h(
     "div.overview",
     {},
-    hasFilter &&
+    isLong && summaryView(listed),
+    notes.map((note) => h("p.overview-note", {}, note)),
+    isLong &&
       h("input.overview-filter", {
         type: "search",
         placeholder: "Filter by topic or group",
@@ -79,7 +81,6 @@ export function overviewContent({ partitions, groups, notes }, selection, host) 
         on: { input },
       }),
     h("div.overview-sections", {}, groups?.length ? sections : sections.reverse()),
-    notes.map((note) => h("p.overview-note", {}, note)),
   );
 }
 
@@ -118,7 +119,7 @@ function partitionsView(all, listed, context) {
   return h(
     "div.overview-section",
     { key: "partitions", role: "group", "aria-label": "Partitions" },
-    h("p.overview-head", {}, h("b", {}, count(listed.length, "partition")), problemsView(listed)),
+    context.isLong ? h("p.overview-head", {}, h("b", {}, "Partitions")) : summaryView(listed),
     rows.length > 0
       ? tableView("Partitions", columns, shown, context)
       : listed.length > 0 && h("p.overview-note", {}, "No partition matches."),
@@ -136,7 +137,7 @@ function partitionsView(all, listed, context) {
 }
 
 /** @param {PartitionRow[]} rows */
-function problemsView(rows) {
+function summaryView(rows) {
   /** @type {Map<string, PartitionRow[]>} */
   const problems = new Map();
   for (const row of rows) {
@@ -144,21 +145,27 @@ function problemsView(rows) {
     if (!problems.has(row.health)) problems.set(row.health, []);
     problems.get(row.health)?.push(row);
   }
-  return [...problems].map(([health, same]) =>
-    stateView(`${number(same.length)} ${health}`, same[0].tone),
+  return h(
+    "p.overview-head",
+    {},
+    h("b", {}, count(rows.length, "partition")),
+    [...problems].map(([health, same]) =>
+      stateView(`${number(same.length)} ${health}`, same[0].tone),
+    ),
   );
 }
 
 /** @param {PartitionRow} row */
 function isrView({ isr }) {
-  return isr ? isr.join(", ") || faint("empty") : unknown();
+  return isr ? h("span.overview-isr", {}, isr.join(", ") || faint("empty")) : unknown();
 }
 
 /** @param {PartitionRow} row */
 function followersView({ followers, leader }) {
   if (leader === null) return faint("no leader");
   if (!followers?.length) return faint("no followers");
-  return followers.map(({ node, lag, outage }) =>
+  const sorted = [...followers].sort((a, b) => a.node - b.node);
+  return sorted.map(({ node, lag, outage }) =>
     h(
       "span.overview-follower",
       { title: lag === null ? `No fetch of broker ${node} from this leader is known` : null },
@@ -207,6 +214,7 @@ function groupView(group, context) {
   const rows = group.partitions.filter(
     ({ name }) => matches(id, context) || matches(name, context),
   );
+  if (rows.length > FIRST.offsets) rows.sort((a, b) => (b.lag ?? -1) - (a.lag ?? -1));
   const [offsets, moreOffsets] = limited(`offsets ${id}`, rows, FIRST.offsets, context);
   const [members, moreMembers] = limited(`members ${id}`, group.members, FIRST.members, context);
   /** @type {Column<GroupRow["partitions"][number]>[]} */

@@ -54,7 +54,7 @@ test("a record shows text as text, bytes as hex, and null unlike empty", async (
   const step = `produce: ${JSON.stringify({ topic: "orders", records })}`;
   await openScenario(lab, simulator, scenario("Records", step));
   await lab.record(2, /^Offset 0/).click();
-  await expect(lab.dialog).toContainText(/Offset 0 of orders-0.*Key\s*empty/s);
+  await expect(lab.dialog).toContainText(/Offset 0 of orders-0.*Key 0 bytes\s*empty/s);
   await expect(lab.dialog.getByRole("group", { name: "Value" })).toHaveText(MARKUP);
   await expect(lab.dialog.getByRole("row")).toHaveText(`${MARKUP}null`);
   await expect(page.locator("img")).toHaveCount(0);
@@ -141,7 +141,7 @@ test.describe("with real clients", () => {
     lab,
     page,
   }) => {
-    for (const name of ["a", "b", "c", "d"]) await produce(`${name}-exited`, "x\n");
+    await Promise.all(["a", "b", "c", "d"].map((name) => produce(`${name}-exited`, "x\n")));
     const producer = kcat("z-active", "-P", "-t", "orders", "-X", "linger.ms=0");
     // kcat reads its input in blocks, so short lines would wait in its buffer.
     const timer = setInterval(() => producer.stdin.write(`${"x".repeat(1100)}\n`), 100);
