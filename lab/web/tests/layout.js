@@ -44,7 +44,8 @@ export async function walkPages(lab, visit, { sizes = SIZES, pages } = {}) {
   for (;;) {
     const kind = await lab.lessonPage();
     const number = parseInt(await lab.lesson.getAttribute("data-page"));
-    if (await lab.button("Pause").count()) await lab.click("Pause");
+    // Playback may stop by itself at any moment, so a click on Pause could miss.
+    await lab.page.evaluate(async () => (await import("./src/session.js")).pause());
     if (!pages || pages.includes(number)) {
       for (const size of sizes) {
         await resize(lab, size);
