@@ -4,123 +4,157 @@ description: How a record reaches the other replicas, and when it counts as comm
 rules: [H01, F03]
 only: [simulated]
 terms:
-  partition: An ordered log of records. A topic consists of one or more partitions.
-  broker: A Kafka server.
-  replica: One broker's copy of a partition.
-  leader: The replica that accepts all writes to a partition.
-  follower: Any replica other than the leader. It copies the leader's log.
-  producer: A client that writes records.
-  offset: A record's position in the log, counted from 0.
-  log end offset: The offset that a replica's next record will get.
-  Fetch request: A request for the records from a given offset on.
-  consumer: A client that reads records.
-  committed: Known by the leader to be on every replica that is in sync with it.
-  high watermark: The offset of the first record that is not committed.
+  partition: Kafka's name for such a log. A topic has one or more.
 cluster: {controllers: 1}
 topics:
   orders: {replicas: [[1, 2, 3]]}
 steps:
+  - hide: all
+  - show: [producer, 1, messages]
+  - produce: {topic: orders, values: [a]}
+    note: a producer sends record a
+  - explain: |
+      A producer is a program that writes records. This one has sent the record "a" to a broker, which is a Kafka server.
+      The broker appends each record to a log.
+
+  - spotlight: offsets
+  - produce: {topic: orders, values: [b]}
+    note: the producer sends record b
   - explain: >
-      Kafka keeps several replicas of each partition, so that losing a broker loses no data. Each
-      row in the picture is one replica. Broker 1 is the leader, and brokers 2 and 3 are followers.
+      The next record goes to the end of the partition. Its position is called its offset: a has
+      offset 0, and b has offset 1.
+
   - predict:
-      question: >
-        All three brokers are healthy. A producer sends record a to broker 2, a follower. What
-        happens?
+      question: A consumer is a program that reads records. One now reads a and b. What is in the log afterwards?
+      observe: values
+      choices:
+        - text: No record
+          value: none
+          feedback: A queue would hand them over and forget them.
+        - text: Record b
+          value: b
+          feedback: The newest record gets no special treatment.
+        - {text: Records a and b, value: "a, b", correct: true}
+  - spotlight: [consumer, 1]
+  - consume: {topic: orders, values: [a, b]}
+    note: a consumer reads from offset 0
+  - reveal: >
+      Reading removes nothing. A consumer sends a Fetch request for the records from some offset on,
+      and remembers how far it got.
+
+  - hide: [consumer, messages]
+  - sleep: 2500
+  - spotlight: [2, 3]
+  - explain: |
+      If broker 1 died, would a and b be gone? No: two more brokers have been copying its log all along.
+      Each copy, including broker 1's, is called a replica.
+
+  - spotlight: roles
+  - explain: >
+      The replicas have roles. One is the leader, here broker 1, and the others are followers. If the
+      leader dies, a follower takes over.
+
+  - predict:
+      question: The producer sends record c to broker 2, a follower. What does broker 2 do?
       observe: error
       choices:
-        - text: Broker 2 accepts it and passes it on
+        - {text: It rejects the record, value: NOT_LEADER_OR_FOLLOWER, correct: true}
+        - text: It passes the record on
           value: none
-          feedback: Some databases work that way. A Kafka broker never forwards a write.
-        - {text: Broker 2 rejects it, value: NOT_LEADER_OR_FOLLOWER, correct: true}
-  - produce: {topic: orders, node: 2, values: [a], error: NOT_LEADER_OR_FOLLOWER}
-    note: a producer sends a to broker 2
+          feedback: Some databases do. A Kafka broker never forwards a write.
+  - show: messages
+  - spotlight: [producer, 2]
+  - produce: {topic: orders, node: 2, values: [c], error: NOT_LEADER_OR_FOLLOWER}
+    note: the producer sends c to broker 2
   - reveal: >
-      Only the leader accepts writes, so that a single broker decides the order of the records. The
-      producer looks up the leader and tries again.
+      Only the leader accepts writes, so that one broker decides the order of the records. The
+      producer has to try again there.
 
-  - produce: {topic: orders, values: [a]}
-    note: the producer sends a to broker 1
-  - wait: {topic: orders, node: 3, high_watermark: 1}
-  - explain: >
-      The leader stored record a at offset 0. Moments later both
-      followers had it too, so every log end offset is 1. But who started that copy? We can find
-      out by blocking one direction.
-
-  - hold: {name: first, message: Fetch, from: 3}
+  - hide: producer
+  - spotlight: messages
+  - hold: {name: first, message: Fetch, from: 3, to: 1}
     note: hold the Fetch requests of broker 3
   - wait: {fault: first, hits: 1}
-  - predict:
-      question: >
-        The network now holds back every Fetch request from broker 3. Messages from the leader to
-        broker 3 still get through. The producer writes b. What does broker 3 have afterwards?
-      observe: values
-      node: 3
-      choices:
-        - text: a and b, because the leader sends b
-          value: a, b
-          feedback: The path from the leader is open, but the leader never uses it on its own.
-        - {text: Only a, value: a, correct: true}
-  - produce: {topic: orders, values: [b], pending: true}
-    note: the producer writes b
+  - explain: |
+      How do records reach the followers? The leader never pushes them. Followers pull, with the same Fetch request as a consumer.
+      To prove it, we are holding broker 3's requests in the network.
+
+  - show: producer
+  - spotlight: [2, 3]
+  - produce: {topic: orders, values: [c], pending: true}
+    note: the producer sends c to the leader
   - sleep: 200
-  - reveal: >
-      Followers pull. Each one sends Fetch requests in a loop, and the leader only responds. Broker 2
-      asked for offset 1 and got b. Broker 3's request never arrived, so it got nothing.
+  - expect: {topic: orders, node: 2, values: [a, b, c]}
+  - expect: {topic: orders, node: 3, values: [a, b]}
+  - explain: >
+      Broker 2 fetched c. Broker 3 got nothing, although the path from the leader to it is open. No
+      request, no records.
 
   - predict:
-      question: >
-        Two of the three replicas have b, including the leader. A consumer now reads from the
-        leader. Which records does it get?
+      question: Two of the three replicas have c. A new consumer reads from the leader. Which records does it get?
       observe: records
       choices:
-        - text: a and b, because a majority has b
-          value: a, b
-          feedback: Raft and Paxos commit on a majority. Kafka's partitions do not.
-        - {text: Only a, value: a, correct: true}
-        - text: Nothing, until broker 3 is back
+        - text: None of them
           value: none
-          feedback: Record a is on all three replicas, so it stays readable.
+          feedback: Records a and b are safely on every replica.
+        - {text: The first two, value: "a, b", correct: true}
+        - text: All three
+          value: a, b, c
+          feedback: A majority is enough in Raft, but not in a Kafka partition.
+  - spotlight: [consumer, 1]
   - consume: {topic: orders}
     note: a consumer reads from the leader
   - reveal: >
-      Consumers see only committed records: those below the high watermark, which is still 1. Broker
-      3 could be the next leader. If it took over now, a consumer that had read b would have seen a
-      record that no longer exists.
+      Broker 3 could be the next leader, and then c would vanish. So the leader hides c until it is
+      committed: known to be on every replica that could take over.
 
+  - hide: consumer
+  - show: [high-watermark, legend]
+  - spotlight: high-watermark
+  - explain: |
+      The high watermark, or HW, marks the first offset that is not committed. Consumers read only the records before it.
+      The leader's high watermark is 2, so c is still waiting.
+
+  - predict:
+      question: >
+        We let exactly one of broker 3's requests through, and the response delivers c. All three
+        replicas then have c. What is the leader's high watermark?
+      observe: high_watermark
+      choices:
+        - {text: Offset 2, value: 2, correct: true}
+        - text: Offset 3
+          value: 3
+          feedback: You can see every log. The leader only knows what it sent.
   - hold: {name: response, message: "response:Fetch", to: 3}
     note: prepare to let one request through
   - release: {name: first}
     note: deliver one Fetch request from broker 3
   - wait: {fault: response, hits: 1}
-  - hold: {name: second, message: Fetch, from: 3}
+  - hold: {name: second, message: Fetch, from: 3, to: 1}
     note: hold its next request
-  - predict:
-      question: >
-        We let exactly one of broker 3's requests through, and its response with b is about to
-        arrive. Then all three replicas have b. What is the leader's high watermark?
-      observe: high_watermark
-      choices:
-        - {text: Still 1, value: 1, correct: true}
-        - text: 2, because every replica has b
-          value: 2
-          feedback: You can see that every replica has b. The leader only knows that it sent b.
   - release: {name: response}
     note: deliver the response
-  - wait: {topic: orders, node: 3, values: [a, b]}
+  - wait: {topic: orders, node: 3, values: [a, b, c]}
   - sleep: 200
+  - spotlight: [3, high-watermark]
   - reveal: >
-      The response could have been lost, so the leader needs proof. Followers send no separate
-      confirmation. The proof is their next Fetch request: whoever asks for offset 2 has everything
-      below offset 2. We are still holding that request.
+      The response might have been lost, so the leader needs proof. The proof is the next Fetch
+      request: whoever asks for offset 3 has everything before it. We are still holding that one.
 
+  - spotlight: [producer, acknowledgements, high-watermark]
   - release: {name: second}
     note: deliver the next Fetch request
   - await-produce:
     note: the producer gets its response
-  - expect: {topic: orders, high_watermark: 2}
+  - expect: {topic: orders, high_watermark: 3}
   - explain: >
-      The request for offset 2 arrived. The high watermark moved to 2, and only now does the producer
-      hear that b was written.
+      The proof arrived, and the high watermark moved to 3. Only now does the producer get its
+      acknowledgement for c, drawn as a tick. This is the usual producer setting, acks=all.
 
-      Committing takes two fetches per follower: one copies the record, and the next one confirms it.
+  - hide: 3
+  - panel: sequence
+  - produce: {topic: orders, values: [d]}
+    note: the producer writes d, and nothing is held
+  - explain: |
+      Here is one whole write, with time running down. We follow broker 2; broker 3 does the same.
+      A commit takes two fetches: one copies the record, and the next confirms it.

@@ -4,114 +4,115 @@ description: How a client follows many partitions without listing them in every 
 rules: [S01]
 only: [simulated]
 terms:
-  Fetch request: A request for records. It can cover many partitions of one broker.
-  fetch offset: The offset from which a client wants to read a partition.
-  fetch session: A broker's memory of one client's partitions and fetch offsets (KIP-227).
-  full fetch: A request that lists every partition. It can create a session.
-  incremental fetch: A request within a session. It lists only what has changed.
-  session epoch: A counter in each request of a session, by which the broker detects a missed request.
-cluster: {brokers: 2, controllers: 1}
+  fetch offset: Where a client wants to continue in a partition.
+  incremental fetch: A request within a session.
+cluster: {brokers: 1, controllers: 1}
 topics:
-  orders: {replicas: [[1, 2], [1, 2], [1, 2], [1, 2], [1, 2], [1, 2]]}
+  orders: {replicas: [[1], [1], [1], [1], [1], [1]]}
 steps:
+  - hide: all
+  - show: [consumer, 1, messages, offsets]
   - explain: >
-      This topic has six partitions, all led by broker 1. The picture shows partition 0. A client sends
-      one Fetch request for all of them, with a fetch offset for each. Real followers do this for
-      thousands of partitions, most of them idle.
+      This broker has six partitions of one topic, and the picture shows the first. One Fetch request
+      covers them all, with a fetch offset for each. Real followers fetch thousands, most of them idle.
 
   - predict:
-      question: >
-        A consumer fetches all six partitions in the original way, without any session. All are
-        empty. How many partitions does the response list?
+      question: A consumer fetches all six partitions in the original way. All are empty. How many does the response list?
       observe: returned_partitions
       choices:
-        - text: None, because there is no data
+        - text: Zero partitions
           value: 0
-          feedback: The broker does not know what this client has seen, so it must report everything.
-        - {text: All six, value: 6, correct: true}
+          feedback: The broker cannot know what this client has already seen.
+        - text: One partition
+          value: 1
+          feedback: Each partition has its own state to report.
+        - {text: Six partitions, value: 6, correct: true}
   - poll: {topic: orders}
-    note: the consumer fetches without a session
+    note: the consumer fetches
+  - spotlight: [consumer, messages]
   - reveal: >
-      Six entries went out and six came back, to say that nothing happened. This repeats twice a
-      second. The cost grows with the number of partitions, not with the amount of data.
+      Six entries went out and six came back, to report that nothing happened. That repeats twice a
+      second. The cost grows with the number of partitions, not with the data.
 
-  - panel: sessions
   - poll: {topic: orders, session: true}
-    note: the consumer sends a full fetch and asks for a session
+    note: the consumer lists all six, and requests a session
   - explain: >
-      This time the consumer asked for a fetch session. It sent one full fetch, and the broker stored
-      the six partitions under a session id. From now on, each request is an incremental fetch with
-      that id and the next session epoch.
+      This time the consumer requested a fetch session (KIP-227). The broker gave it an id, which the
+      consumer puts in its next requests, along with a counter that exposes a missed request.
+
   - predict:
-      question: >
-        The consumer still wants all six partitions, from the same offsets. How many does its next
-        request list?
+      question: The consumer still wants all six partitions, from the same offsets. How many does its next request list?
       observe: requested_partitions
       choices:
-        - {text: None, value: 0, correct: true}
-        - text: All six
+        - {text: Zero partitions, value: 0, correct: true}
+        - text: One partition
+          value: 1
+          feedback: A request may be entirely empty.
+        - text: Six partitions
           value: 6
-          feedback: The broker already has all six in the session.
+          feedback: The session already has all six, with their offsets.
   - poll: {topic: orders, session: true}
-    note: the consumer sends an incremental fetch
+    note: the consumer fetches in its session
+  - panel: sessions
+  - spotlight: [consumer, messages]
   - reveal: >
-      An empty request means "the same as before". The response was empty too. An idle fetch now has
-      the same size for six partitions as for six thousand.
+      The broker remembers the partitions, so an empty incremental fetch means "as before". Idling
+      takes as few bytes for six thousand partitions as for six.
+  - panel: none
 
   - predict:
-      question: >
-        A producer writes a to partition 0. The consumer does not know that, and again lists no
-        partition. What does it receive?
+      question: A producer writes a to the first partition. The consumer again lists no partition. What does it get?
       observe: records
       choices:
-        - text: Nothing, because it asked for nothing
+        - text: No record
           value: none
-          feedback: Leaving a partition out keeps it in the session. Removing one is explicit.
+          feedback: A partition stays in the session until it is removed explicitly.
         - {text: Record a, value: a, correct: true}
+  - show: producer
   - produce: {topic: orders, values: [a]}
-    note: a producer writes a to partition 0
-  - poll: {topic: orders, session: true}
-    note: the consumer sends an incremental fetch
+    note: a producer writes a
+  - poll: {topic: orders, session: true, returned_partitions: 1}
+    note: the consumer fetches in its session
+  - spotlight: [consumer, messages]
   - reveal: >
-      The broker checks every partition in the session, and lists those with news: records, an error,
-      or a changed offset such as the high watermark. Here that was one of six.
+      The broker checks every partition in the session, and lists those with news: records, an error or
+      a new high watermark. Here that was one of six.
 
+  - hide: producer
   - predict:
       question: The consumer has read a. How many partitions does its next request list?
       observe: requested_partitions
       choices:
-        - text: None, the broker knows what it sent
+        - text: Zero partitions
           value: 0
-          feedback: The broker never advances a fetch offset by itself. It would send a again.
-        - {text: One, value: 1, correct: true}
-        - text: All six
+          feedback: The broker never advances a fetch offset. It would send a again.
+        - {text: One partition, value: 1, correct: true}
+        - text: Six partitions
           value: 6
           feedback: The other five fetch offsets have not changed.
   - poll: {topic: orders, session: true, values: []}
-    note: the consumer sends an incremental fetch
+    note: the consumer fetches in its session
+  - spotlight: [consumer, messages]
   - reveal: >
-      The fetch offset of partition 0 moved from 0 to 1, so the consumer reported that one change. The
-      client stays in charge of its position.
+      One fetch offset moved from 0 to 1, so the consumer reported that one change. The client stays
+      in charge of its position.
 
+  - predict:
+      question: The broker restarts cleanly, and the consumer sends its next incremental fetch. How does the broker respond?
+      observe: error
+      choices:
+        - {text: It returns an error, value: FETCH_SESSION_ID_NOT_FOUND, correct: true}
+        - text: It carries on as before
+          value: none
+          feedback: Sessions are neither written to disk nor replicated.
   - stop: 1
     note: broker 1 shuts down
   - start: 1
     note: broker 1 starts again
-  - wait: {topic: orders, isr: [1, 2]}
-  - move-leader: {topic: orders, to: 1}
-    note: broker 1 leads partition 0 again
-  - predict:
-      question: >
-        Broker 1 has restarted, and leads partition 0 again. The consumer continues its session. What
-        is the response?
-      observe: error
-      choices:
-        - text: Success, the session was restored
-          value: none
-          feedback: Sessions are neither written to disk nor replicated.
-        - {text: "An error: unknown session", value: FETCH_SESSION_ID_NOT_FOUND, correct: true}
+  - wait: {topic: orders, leader: 1}
   - poll: {topic: orders, session: true, error: FETCH_SESSION_ID_NOT_FOUND}
-    note: the consumer sends an incremental fetch
+    note: the consumer fetches in its session
+  - spotlight: [consumer, messages]
   - reveal: >
-      A session is only a cache in the broker's memory, and can also be evicted. That is harmless: the
-      client knows its offsets, and starts a new session with one full fetch.
+      A session is only a cache in the broker's memory. Losing it is harmless: the client knows its
+      offsets, and starts a new session by listing every partition once.

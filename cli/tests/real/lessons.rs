@@ -14,7 +14,7 @@ fn lessons_are_listed_and_run_by_number_without_input() {
     assert!(output.status.success(), "{}", text(&output.stderr));
     let rows: Vec<String> =
         shown.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
-    assert!(rows.iter().any(|row| row == "broker 1 leader a:0 | b:0"), "{shown}");
+    assert!(rows.iter().any(|row| row == "broker 1 leader a b | c"), "{shown}");
     assert!(shown.lines().all(|line| line.chars().count() <= 80), "{shown}");
     let unknown = highwater(&["lesson", "run", "long-poling"]);
     assert!(!unknown.status.success());
