@@ -3,6 +3,7 @@
 /** @import { Pane } from "./state.js" */
 import { find } from "./dom.js";
 import { refresh } from "./session.js";
+import { update } from "./state.js";
 import { clamp } from "./widgets.js";
 
 const MIN_ZOOM = 0.66;
@@ -10,10 +11,14 @@ const MIN_ZOOM = 0.66;
 /** The zoom of a board with a single broker. */
 const SOLO_ZOOM = 1.4;
 
-/** Widths in rem: the least that a board needs, the least that a zoomed one keeps, and of a cell. */
+/** Board widths in rem: the least, the least with cards beside logs, and that of a zoomed board. */
 const MIN_WIDTH = 24;
+const WIDE = 49;
 const SOLO_WIDTH = 43;
+
+/** Cell widths in rem. A lesson has short values, and its text refers to the whole log. */
 const MIN_CELL = 2.6;
+const MIN_LESSON_CELL = 1.85;
 const MAX_CELL = 4.6;
 
 /** Cells keep their size until a log needs more columns than this. */
@@ -22,6 +27,17 @@ const MIN_COLUMNS = 6;
 /** @type {WeakMap<HTMLElement, string>} What each board's zoom was computed for. */
 const fitted = new WeakMap();
 
+/** @type {WeakMap<Pane, number>} */
+const cellWidths = new WeakMap();
+
+/**
+ * The width of a pane's cells, in rem.
+ * @param {Pane} pane
+ */
+export function cellWidth(pane) {
+  return cellWidths.get(pane) ?? MIN_CELL;
+}
+
 /**
  * Also reloads the pane's frame if a different number of offsets fits.
  * @param {HTMLElement} board
@@ -29,13 +45,21 @@ const fitted = new WeakMap();
  */
 export function fitBoard(board, pane) {
   const rem = parseFloat(getComputedStyle(document.documentElement).fontSize);
-  fitRows(board, rem);
-  const [width, window] = [find(".log", board)?.offsetWidth, pane.shown.frame.partition?.window];
+  const window = pane.shown.frame.partition?.window;
+  fitRows(board, rem, window ? window.last - window.first : 0);
+  const width = find(".log", board)?.offsetWidth;
   if (!width || !window) return;
-  const columns = clamp(Math.floor(width / (MIN_CELL * rem) - 0.45), 2, 200);
+  const least = pane.shown.lesson ? MIN_LESSON_CELL : MIN_CELL;
+  const columns = clamp(Math.floor(width / (least * rem) - 0.1), 2, 200);
+  const needed = Math.min(window.last - window.from + 1, columns);
   // A short log has large cells, and room for a note after its end.
-  const used = Math.min(Math.max(MIN_COLUMNS, window.last - window.from + 3), columns + 0.45);
-  board.style.setProperty("--cell", `${Math.floor(Math.min(MAX_CELL * rem, width / used))}px`);
+  const roomy = clamp(width / rem / Math.max(MIN_COLUMNS, needed + 2), MIN_CELL, MAX_CELL);
+  const cell = Math.floor(Math.min(roomy * rem, width / (needed + 0.1)));
+  board.style.setProperty("--cell", `${cell}px`);
+  if (cellWidth(pane) !== cell / rem) {
+    cellWidths.set(pane, cell / rem);
+    update();
+  }
   if (columns === pane.columns) return;
   pane.columns = columns;
   refresh();
@@ -45,12 +69,17 @@ export function fitBoard(board, pane) {
  * A board that is too tall becomes compact, and then shrinks. Beyond that, it scrolls.
  * @param {HTMLElement} board
  * @param {number} rem
+ * @param {number} records The length of the log.
  */
-function fitRows(board, rem) {
+function fitRows(board, rem, records) {
+  const isSolo = board.matches(".solo");
+  // A single broker is enlarged less as its log grows.
+  const soloWidth = isSolo ? SOLO_WIDTH + 6 * clamp(records - 5, 0, 10) : Infinity;
   const box = /** @type {HTMLElement} */ (board.parentElement);
   const layout = () =>
     JSON.stringify([
       rem,
+      soloWidth,
       box.offsetWidth,
       box.offsetHeight,
       board.querySelectorAll(".row, .ghosts, .badge, .markers, .role, .water, .track").length,
@@ -60,12 +89,12 @@ function fitRows(board, rem) {
   board.toggleAttribute("data-measuring", true);
   board.toggleAttribute("data-compact", false);
   board.style.setProperty("--zoom", "1");
+  const width = board.offsetWidth / rem;
+  board.toggleAttribute("data-stacked", isSolo || width < WIDE);
   const { paddingTop, paddingBottom } = getComputedStyle(box);
   // A box without a height of its own takes that of the board at its natural size.
   const height = box.clientHeight - parseFloat(paddingTop) - parseFloat(paddingBottom) + 1;
-  const width = board.offsetWidth / rem;
-  const enlarged = board.matches(".solo") ? clamp(width / SOLO_WIDTH, 1, SOLO_ZOOM) : 1;
-  let zoom = Math.min(enlarged, width / MIN_WIDTH);
+  let zoom = Math.min(clamp(width / soloWidth, 1, SOLO_ZOOM), width / MIN_WIDTH);
   const overflows = () => {
     board.style.setProperty("--zoom", zoom.toFixed(2));
     return board.offsetHeight * zoom > height;

@@ -34,6 +34,9 @@ const CONTROLLER_APIS = new Set(["AlterPartition", "BrokerHeartbeat", "Metadata"
 const FRESH_US = 300_000;
 const LIVE_FRESH_US = 700_000;
 
+/** A message that follows a notable response within this time does not take attention from it. */
+const FOLLOW_UP_US = 50_000;
+
 /** @param {Endpoint} endpoint */
 export function rowOf(endpoint) {
   return `${typeof endpoint} ${endpoint}`;
@@ -63,6 +66,21 @@ function rankOf(arrow, frame) {
   if (arrow.state === "flying") return 5;
   if (arrow.state === "held" || (arrow.state === "parked" && arrow.api === "Produce")) return 4;
   return arrow.kind === "response" && (arrow.record_count > 0 || arrow.tone !== "info") ? 3 : 2;
+}
+
+/**
+ * @param {Arrow[]} messages Oldest first.
+ * @param {Frame} frame
+ */
+function mainOf(messages, frame) {
+  const active = messages.filter((arrow) => isActive(arrow, frame));
+  const newest = Math.max(...active.map((arrow) => arrow.arrives_us ?? 0));
+  return messages
+    .filter(
+      (arrow) => rankOf(arrow, frame) !== 3 || newest - (arrow.arrives_us ?? newest) < FOLLOW_UP_US,
+    )
+    .sort((a, b) => rankOf(a, frame) - rankOf(b, frame))
+    .at(-1);
 }
 
 /**
@@ -121,7 +139,7 @@ export function linksOf(frame) {
       if (!isShown(element) || !isShown(peer)) return [];
       const own = arrows.filter((arrow) => parties(arrow)[side] === peer);
       const messages = listed(own, frame);
-      const main = messages.toSorted((a, b) => rankOf(a, frame) - rankOf(b, frame)).at(-1);
+      const main = mainOf(messages, frame);
       /** @type {Link["nodes"]} */
       const nodes =
         typeof from === "number" && typeof to === "number" && from !== to ? [from, to] : null;
@@ -216,7 +234,9 @@ export function linkEmphasis({ elements: [own] }) {
  */
 export function wording({ label }) {
   const text = isShown("high-watermark") ? label : label.replace(/, HW \d+$/, "");
-  return isShown("acknowledgements") ? text : text.replace(/, acks=\w+$/, "");
+  if (isShown("acknowledgements")) return text;
+  const stored = isShown("offsets") ? "Stored at $1" : "Stored";
+  return text.replace(/, acks=\w+$/, "").replace(/^Ack (.*)/, stored);
 }
 
 /**

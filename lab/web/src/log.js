@@ -4,6 +4,7 @@
 /** @import { Pane } from "./state.js" */
 import { h } from "./dom.js";
 import { emphasis, isShown } from "./elements.js";
+import { cellWidth } from "./fit.js";
 import { showRecord } from "./record.js";
 import { refresh } from "./session.js";
 import { button, clamp, grouped, icon, remaining, ring } from "./widgets.js";
@@ -12,8 +13,8 @@ import { button, clamp, grouped, icon, remaining, ring } from "./widgets.js";
 
 const EPOCH_COLOURS = 6;
 
-/** The width of a marker's label, in cells. */
-const LABEL_WIDTH = 0.66;
+/** The width of a marker's label, in rem. */
+const LABEL_WIDTH = 2.1;
 
 /** The number of characters of a value that a record in a message shows. */
 const CARGO_CHARS = 8;
@@ -22,8 +23,8 @@ const TRANSACTIONS = {
   open: ["open", "in an open transaction"],
   committed: ["txn", "in a committed transaction"],
   aborted: ["aborted", "in an aborted transaction"],
-  commit: ["marker", "commit marker"],
-  abort: ["marker", "abort marker"],
+  commit: ["commit", "commit marker"],
+  abort: ["abort", "abort marker"],
 };
 
 /**
@@ -212,7 +213,7 @@ export function logView(pane, replica, partition, blamed) {
           hidden: replica.high_watermark < window.from || replica.high_watermark > window.to,
         }),
     ),
-    markers(replica, window),
+    markers(replica, window, LABEL_WIDTH / cellWidth(pane)),
     replica.disagreement &&
       h("p.disagreement", {}, icon("differs"), h("span", {}, replica.disagreement)),
   );
@@ -245,7 +246,9 @@ function ghostNote(cells, window) {
       "span.ghost-note",
       { class: [lost && "lost"] },
       lost && icon("danger"),
-      lost ? "Acknowledged, then lost" : "Truncated",
+      lost
+        ? [h("span.in-full", {}, "Acknowledged, then lost"), h("span.in-short", {}, "Lost")]
+        : "Truncated",
     ),
   );
 }
@@ -279,7 +282,7 @@ function colourOf(epoch) {
  */
 function cellView(cell, ghost) {
   const [tag, transaction] = cell.transaction ? TRANSACTIONS[cell.transaction] : [];
-  const isMarker = tag === "marker";
+  const isMarker = tag === "commit" || tag === "abort";
   const epoch = isShown("epochs") ? cell.epoch : null;
   const acknowledged = cell.acknowledged && !cell.compacted && isShown("acknowledgements");
   const { sequence } = cell;
@@ -298,7 +301,7 @@ function cellView(cell, ghost) {
   ]
     .filter(Boolean)
     .join(", ");
-  const value = isMarker ? cell.transaction : (content ?? (cell.compacted ? "" : "•"));
+  const value = isMarker ? tag[0].toUpperCase() : (content ?? (cell.compacted ? "" : "•"));
   return h(
     "span.cell",
     {
@@ -319,7 +322,7 @@ function cellView(cell, ghost) {
     epoch !== null &&
       !cell.compacted &&
       h("span.epoch", { class: [emphasis("epochs")] }, `e${epoch}`),
-    tag && !isMarker && h("span.transaction", {}, tag),
+    tag && h("span.transaction", {}, tag),
     acknowledged && h("span.tick", { class: [emphasis("acknowledgements")] }, icon("check")),
   );
 }
@@ -350,8 +353,9 @@ export function cargo({ records, record_count }) {
  * Labels a replica's four offsets. Where labels would overlap, they make room for the HW label.
  * @param {ReplicaView} replica
  * @param {Window} window
+ * @param {number} width The width of a label, in cells.
  */
-function markers(replica, window) {
+function markers(replica, window, width) {
   const all = [
     { offset: replica.log_start, label: "start", name: "Log start offset", id: "log-start" },
     {
@@ -373,14 +377,14 @@ function markers(replica, window) {
         !isCrowded || offset > window.from || label === "HW" || label === "end",
     )
     .sort((a, b) => a.offset - b.offset);
-  const lefts = shown.map(({ offset }) => offset - window.from - LABEL_WIDTH / 2);
+  const lefts = shown.map(({ offset }) => offset - window.from - width / 2);
   for (let index = shown.findIndex(({ label }) => label === "HW") - 1; index >= 0; index--) {
-    lefts[index] = Math.min(lefts[index], lefts[index + 1] - LABEL_WIDTH);
+    lefts[index] = Math.min(lefts[index], lefts[index + 1] - width);
   }
-  let free = -LABEL_WIDTH / 2;
+  let free = -width / 2;
   const labels = shown.map(({ offset, label, name, id }, index) => {
     const left = Math.max(free, lefts[index]);
-    free = left + LABEL_WIDTH;
+    free = left + width;
     const distinct = label === "LSO" && offset !== replica.high_watermark;
     return h(
       "span.marker",

@@ -63,13 +63,18 @@ function paneHead(pane, index) {
     {},
     h("span.letter", {}, paneLetter(index)),
     h("h2", {}, run.variant ?? lesson?.page.variant ?? pane.label ?? run.title),
-    pane.pinned && h("span.muted", {}, "how it ended"),
+    pane.pinned && !first && h("span.muted", {}, "how it ended"),
     first &&
       h(
         "button.violation.brief",
         { type: "button", title: first.text, on: { click: () => showViolation(first) } },
         icon("danger"),
-        h("span", { role: "alert" }, `Invariant violated: ${first.title}`),
+        h(
+          "span",
+          { role: "alert" },
+          "Invariant violated",
+          h("span.hidden-label", {}, `: ${first.title}`),
+        ),
       ),
     !lesson &&
       !pane.pinned &&

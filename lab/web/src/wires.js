@@ -16,6 +16,7 @@ import { clamp } from "./widgets.js";
  * @property {Link} link
  * @property {Point[]} curve A cubic Bézier curve from the link's row to its peer.
  * @property {number} anchor How far along the curve its label belongs, from 0 to 1.
+ * @property {boolean} [isLevel] Whether it is horizontal, so that its label can be above it.
  */
 
 /** The room for arrowheads between the labels and the brokers. */
@@ -117,7 +118,12 @@ function route(links, rows) {
     }
     if (Math.abs(drop) < own.bottom - own.top) {
       const [start, x] = [{ x: own.right + 1, y: middle(own) }, (own.right + end.x) / 2];
-      return { link, curve: [start, { x, y: start.y }, { x, y: end.y }, end], anchor: 0.5 };
+      return {
+        link,
+        curve: [start, { x, y: start.y }, { x, y: end.y }, end],
+        anchor: 0.5,
+        isLevel: true,
+      };
     }
     // Of several clients on one side, the farthest starts furthest to the left.
     const outer = spans.filter(
@@ -197,13 +203,14 @@ function placeLabels(board, wires, room) {
     for (const size of wire.link.messages.length > 0 ? ["full", "brief", "dot"] : ["dot"]) {
       element.dataset.size = size;
       const { offsetWidth: width, offsetHeight: height } = element;
-      const box = findBox({ width, height }, anchor, path, space);
+      const lift = wire.isLevel ? height / 2 + 5 : 0;
+      const box = findBox({ width, height }, { x: anchor.x, y: anchor.y - lift }, path, space);
       if (!box) continue;
       space.taken.push(box);
       element.style.setProperty("translate", `${box.left}px ${box.top}px`);
       const [near] = path.toSorted((a, b) => distance(a, box) - distance(b, box));
       const [x, y] = [clamp(near.x, box.left, box.right), clamp(near.y, box.top, box.bottom)];
-      return distance(near, box) > 2 ? [`M${near.x} ${near.y}L${x} ${y}`] : [];
+      return distance(near, box) > SAMPLE_GAP ? [`M${near.x} ${near.y}L${x} ${y}`] : [];
     }
     element.style.setProperty("translate", `${anchor.x}px ${anchor.y}px`);
     return [];
