@@ -3,11 +3,15 @@
 use replication::trace::Event;
 use testkit::model::journal::timeline::{Mark, MarkKind, View};
 
+use crate::frame::fault_labels;
 use crate::recording::{Recorded, Recording, What};
 use crate::text::{capitalized, count};
 
 /// The newest marks that are considered. A view folds them, and keeps fewer.
 const MAX_MARKS: usize = 2000;
+const MAX_FAULT_CHANGES: usize = 100;
+/// A fault that begins this soon after a button's action comes from that action.
+const ACTION_DELAY_US: u64 = 1_000_000;
 
 /// The timelines up to `at_us`: all of them, or the last `span_us`.
 pub(crate) fn view(recording: &Recording, at_us: u64, span_us: Option<u64>) -> View {
@@ -18,6 +22,9 @@ pub(crate) fn view(recording: &Recording, at_us: u64, span_us: Option<u64>) -> V
     let mut marks: Vec<Mark> =
         events.filter_map(|it| mark(recording, it)).take(MAX_MARKS).collect();
     marks.reverse();
+    if !recording.sees_messages {
+        marks.extend(fault_marks(recording, at_us, &marks));
+    }
     let mut view = clients.timelines.view(from_us, at_us, marks);
     let seconds = |us: u64| us / 1_000_000;
     let pause = clients.pause.filter(|(from_us, _)| *from_us <= at_us).map(|(from_us, until_us)| {
@@ -44,6 +51,29 @@ pub(crate) fn view(recording: &Recording, at_us: u64, span_us: Option<u64>) -> V
     };
     view.omissions.extend([source.map(String::from), pause, missed].into_iter().flatten());
     view
+}
+
+/// The faults that were not injected with the lab's buttons, and so have no action among `marks`.
+fn fault_marks(recording: &Recording, until_us: u64, marks: &[Mark]) -> Vec<Mark> {
+    let has_action = |at_us: u64| {
+        let recent = at_us.saturating_sub(ACTION_DELAY_US)..=at_us;
+        recording.has_snapshots
+            && marks.iter().any(|it| it.kind == MarkKind::Action && recent.contains(&it.at_us))
+    };
+    let times: Vec<u64> = recording.faults.change_times_us().filter(|it| *it <= until_us).collect();
+    let newest = &times[times.len().saturating_sub(MAX_FAULT_CHANGES)..];
+    let changes = newest.iter().filter(|at_us| !has_action(**at_us)).filter_map(|&at_us| {
+        let before = fault_labels(recording, at_us.saturating_sub(1));
+        let after = fault_labels(recording, at_us);
+        let added = after.iter().filter(|label| !before.contains(label)).map(|it| ("begins", it));
+        let removed = before.iter().filter(|label| !after.contains(label)).map(|it| ("ends", it));
+        let changes: Vec<(&str, &String)> = added.chain(removed).collect();
+        let ((verb, label), rest) = changes.split_first()?;
+        let more =
+            if rest.is_empty() { String::new() } else { format!(", and {} more", rest.len()) };
+        Some(Mark::new(at_us, MarkKind::Action, format!("Fault {verb}: {label}{more}")))
+    });
+    changes.collect()
 }
 
 fn mark(recording: &Recording, recorded: &Recorded) -> Option<Mark> {

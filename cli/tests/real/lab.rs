@@ -6,6 +6,7 @@ use std::process::Command;
 
 use anyhow::ensure;
 use serde_json::{Value, json};
+use testkit::client::batch_of;
 use testkit::metrics::{HttpResponse, http};
 
 use crate::support::process::{Process, highwater, stdout_of, text};
@@ -205,6 +206,37 @@ fn up_lab_follows_a_users_client_and_acts_on_the_cluster() {
     page.frame(run, "the cut", |frame| frame["faults"][0]["kind"] == "cut");
     // An action in progress does not delay the shutdown.
     act(json!({ "sleep": TIMEOUT.as_millis() as u64 * 2 }));
+    up.interrupt();
+}
+
+#[test]
+fn up_lab_finds_an_off_screen_duplicate_and_leaves_the_users_journal_alone() {
+    let _permit = permit::shared();
+    let mut up = Process::up(&["--lab", "--port", "0", "--brokers", "1"]);
+    let page = Page::of(&mut up);
+    let stdout = up.stdout();
+    let bootstrap = stdout.lines().next().unwrap().strip_prefix("ready bootstrap=").unwrap();
+    let control = |line, body| page.send(line, "Content-Type: application/json\r\n", body);
+    let connect = || connect_to_leader(bootstrap, "t").1;
+    produce(&mut connect(), "t", 0, &[b"first"]);
+    assert_eq!(control("GET /journal", "").status, 409);
+    assert_eq!(control("POST /journal", "{}").status, 200);
+    assert!(!control("GET /journal", "").body.contains("first"));
+    assert_eq!(control("DELETE /journal", "").status, 200);
+
+    let fault = r#"{"client-fault": {"action": "drop-response", "api": "Produce", "count": 1}}"#;
+    assert_eq!(control("POST /actions", fault).status, 200);
+    assert!(connect().produce("t", 0, -1, batch_of(&[b"twice"]).unwrap(), TIMEOUT).is_err());
+    produce(&mut connect(), "t", 0, &[b"twice"]);
+    produce(&mut connect(), "t", 0, &[&b"filler"[..]; 100]);
+    retry("the duplicate in the timeline", || {
+        let view = page.call(json!({ "op": "clients", "run": 1 })).to_string();
+        ensure!(view.contains("offsets 1 and 2") && view.contains("offsets 3 to 102"), "{view}");
+        Ok(())
+    });
+    page.frame(&json!(1), "the duplicate in the counters", |frame| {
+        frame["counters"]["duplicated"] == 1 && frame["counters"]["unchecked"] == json!({})
+    });
     up.interrupt();
 }
 

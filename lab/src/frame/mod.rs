@@ -77,6 +77,11 @@ pub(crate) fn draw(recording: &Recording, at_us: u64, view: &View, can_act: bool
     frame
 }
 
+/// The labels of the network and client faults that are active at `at_us`.
+pub(crate) fn fault_labels(recording: &Recording, at_us: u64) -> Vec<String> {
+    Moment::at(recording, at_us).fault_views(false).into_iter().map(|it| it.label).collect()
+}
+
 /// A partition's leader, and the committed offsets whose records the counters still need.
 #[cfg(feature = "host")]
 pub(crate) fn unread_offsets(

@@ -1,16 +1,17 @@
 //! Feeds the clients' timelines: from the client journal, or without one from trace events.
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use protocol::{ErrorCode, TopicPartition};
+use protocol::TopicPartition;
 use replication::trace::{Event, RequestInfo};
-use testkit::model::journal::timeline::Timelines;
+use testkit::model::journal::timeline::{self, Role, Timelines};
 use testkit::model::journal::{Applied, Cursor, Delivery, Entry, Journal, Partition, Request};
 use testkit::model::snapshot::State;
 
 use super::Recording;
 use super::events::offset;
+use super::messages::Client;
+use super::partition::{MAX_MEMBERS, PartitionHistory};
 use crate::text::error_name;
 
 const MAX_UNRECEIVED: usize = 1000;
@@ -39,6 +40,26 @@ impl Clients {
         self.cursor.missed()
     }
 
+    /// What the timelines say about a client on the board.
+    pub(crate) fn status(&self, client: &Client, at_us: u64) -> Option<timeline::Status> {
+        let role = if client.is_consumer { Role::Consumer } else { Role::Producer };
+        self.timelines.status(&client.name, role, at_us)
+    }
+
+    /// Drops an exited client from a partition that has no room for a new one.
+    pub(super) fn make_room(&self, partition: &mut PartitionHistory, new: &Client, at_us: u64) {
+        let known = &mut partition.clients;
+        if known.len() < MAX_MEMBERS || known.contains_key(new) {
+            return;
+        }
+        let exited = known.iter().filter(|(client, _)| {
+            self.status(client, at_us).is_some_and(|it| it.state == timeline::State::Exited)
+        });
+        if let Some((oldest, _)) = exited.min_by_key(|(_, history)| history.last_change_us()) {
+            known.remove(&oldest.clone());
+        }
+    }
+
     fn note_unreceived(&mut self, entry: &Entry) {
         let is_unreceived =
             |it: &&Request| it.api == "Produce" && it.delivery == Delivery::ClientGone;
@@ -51,16 +72,10 @@ impl Clients {
         }
     }
 
-    /// The event as its client saw it. A broker's trace does not show that a client had left.
-    pub(super) fn as_received<'a>(&mut self, node: i32, event: &'a Event) -> Cow<'a, Event> {
-        let mut seen = Cow::Borrowed(event);
-        if let Event::ProduceAnswered { partition, base_offset, .. } = event
-            && self.unreceived.remove(&(node, partition.clone(), base_offset.get()))
-            && let Event::ProduceAnswered { error_code, .. } = seen.to_mut()
-        {
-            *error_code = ErrorCode::NetworkException.code();
-        }
-        seen
+    /// Whether an event is a response that its client did not receive, which a trace does not show.
+    pub(super) fn take_unreceived(&mut self, node: i32, event: &Event) -> bool {
+        let Event::ProduceAnswered { partition, base_offset, .. } = event else { return false };
+        self.unreceived.remove(&(node, partition.clone(), base_offset.get()))
     }
 
     /// Adds the client's request that an event reports, unless the journal has it.

@@ -28,10 +28,9 @@ impl Recording {
             if !self.has_snapshots {
                 self.infer_assignment(at_us, index, node, event);
             }
-            if !self.sees_messages {
-                let event = self.clients.as_received(node, event);
-                self.clients.on_event(at_us, node, &event, request);
-                self.derive_messages(at_us, node, index, &event, request);
+            if !self.sees_messages && !self.clients.take_unreceived(node, event) {
+                self.clients.on_event(at_us, node, event, request);
+                self.derive_messages(at_us, node, index, event, request);
             }
         } else if event.partition().is_some() {
             return;

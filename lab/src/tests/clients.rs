@@ -43,6 +43,7 @@ fn a_trace_names_what_it_cannot_count() {
     assert!(view["omissions"][0].as_str().unwrap().contains("duplicates, rebalances"), "{view}");
     find(&view["clients"][0]["items"], "kind", "write");
     find(&view["marks"], "text", "Broker 2 becomes the leader of orders-0");
+    assert!(view["marks"].to_string().contains("Fault begins: "), "{}", view["marks"]);
 
     let mut old = unchecked(&show(record_trace(&simulation, false), &Calls::default()));
     old.sort();
@@ -139,4 +140,22 @@ fn a_response_to_a_client_that_has_left_is_no_acknowledgement() {
     recording.read_journal();
     (0..2).for_each(|offset| write(&mut recording, 0, "app", offset));
     assert_eq!(show(recording, &Calls::default()).counters()[0], 1);
+}
+
+#[test]
+fn an_exited_client_makes_room_for_an_active_one() {
+    let mut recording = Recording::default();
+    recording.follow_journal(Journal::new(Default::default));
+    let names: Vec<String> = (1..=32).map(|length| "c".repeat(length)).collect();
+    let request = json!({ "event": "request", "api": "Produce", "partitions": [{ "topic": "t" }] });
+    for (name, offset) in names.iter().zip(0..) {
+        write(&mut recording, offset as u64, name, offset);
+        report(&mut recording, offset as u64, name, request.clone());
+    }
+    let exit = json!({ "event": "disconnected", "reason": "closed by the client" });
+    report(&mut recording, 40, &names[5], exit);
+    write(&mut recording, 50, "new", 32);
+    let labels = column(&show(recording, &Calls::default()).frame()["clients"], "label");
+    let is_listed = |name: &str| items(&labels).contains(&json!(name));
+    assert_eq!(["new", &names[0], &names[5]].map(is_listed), [true, true, false]);
 }

@@ -170,7 +170,7 @@ fn declared(interface: &str) -> Vec<&'static str> {
     let lines =
         rest.lines().take_while(|line| *line != "}").filter_map(|line| line.strip_prefix("  "));
     let fields = lines.filter(|line| line.starts_with(char::is_alphabetic));
-    fields.filter_map(|line| line.split(':').next()).collect()
+    fields.filter_map(|line| line.split(':').next()).filter(|it| !it.ends_with('?')).collect()
 }
 
 #[test]
@@ -181,11 +181,16 @@ fn responses_have_exactly_the_fields_of_the_contract() {
     let (hello, events) = (page.call("hello", json!({})), page.call("events", json!({})));
     let detail = page
         .call("event", json!({ "id": find(&events["events"], "kind", "AppendedAsLeader")["id"] }));
+    let clients = page.call("clients", json!({}));
     let (marks, partitions) = (page.call("marks", json!({})), page.call("partitions", json!({})));
     let (frame, lesson) =
         (page.frame(), Page::open(json!({ "lesson": "kip-101" })).shown["lesson"].clone());
     for (interface, value) in [
         ("Hello", &hello),
+        ("ClientTimelines", &clients),
+        ("ClientTimeline", &clients["clients"][0]),
+        ("ClientItem", &clients["clients"][0]["items"][0]),
+        ("ClusterMark", &clients["marks"][0]),
         ("Limits", &hello["limits"]),
         ("Shown", &page.shown),
         ("RunInfo", &page.shown["run"]),

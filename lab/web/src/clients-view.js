@@ -32,7 +32,7 @@ const ICONS = {
 const BARS = new Set(["write", "read", "commit", "stall"]);
 
 /** Icons that are closer than this share of the axis stand side by side, one of each kind. */
-const CLUSTER_WIDTH = 0.1;
+const CLUSTER_WIDTH = 0.07;
 
 /**
  * @typedef {object} Options
@@ -161,7 +161,11 @@ function lane(client, marks, scale, pressed, select) {
         " ",
         h("span.muted", {}, description),
       ),
-      totals.map(([kind, tone, text]) => badge(text, tone, ICONS[kind])),
+      h(
+        "span.ct-totals",
+        {},
+        totals.map(([kind, tone, text]) => badge(text, tone, ICONS[kind])),
+      ),
     ),
     h("div.ct-track", { "aria-hidden": true }, lines, bars, icons(events, scale)),
     h("p.ct-status", { class: [status.tone] }, status.text),

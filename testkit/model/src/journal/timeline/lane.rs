@@ -56,7 +56,7 @@ pub(super) struct Wait {
     needs_fetch: bool,
 }
 
-/// A batch that was not acknowledged, but may be in the log.
+/// A batch that is or may be in the log, and of which another copy may follow.
 #[derive(Debug)]
 struct Attempt {
     first_record: Option<Record>,
@@ -66,6 +66,8 @@ struct Attempt {
     record_count: usize,
     /// Whether the whole ISR had it, so that a new leader has it too.
     is_committed: bool,
+    /// When it succeeded, if it is a retry that overtook the request that it repeats.
+    overtook_us: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -83,6 +85,8 @@ pub(super) struct Lane {
     pub(super) trouble: Option<Wait>,
     /// The wait for the oldest request that has not ended.
     pub(super) pending: Option<Wait>,
+    /// When a retry last overtook a request. The client no longer waits for older ones.
+    overtook_us: u64,
     is_scripted: bool,
     in_transaction: bool,
     /// The broker of each open connection that it has used.
@@ -107,6 +111,7 @@ impl Lane {
             group: None,
             trouble: None,
             pending: None,
+            overtook_us: 0,
             is_scripted,
             in_transaction: false,
             connections: BTreeMap::new(),
@@ -126,7 +131,8 @@ impl Lane {
 
     pub(super) fn on_pending(&mut self, entry: &Entry, request: &Request) {
         let since_us = entry.at_us.saturating_sub(request.latency_us);
-        if self.pending.as_ref().is_none_or(|wait| since_us < wait.since_us) {
+        let is_oldest = self.pending.as_ref().is_none_or(|wait| since_us < wait.since_us);
+        if is_oldest && since_us >= self.overtook_us && !self.has_exited() {
             self.pending = Some(Wait { since_us, cause: slow(entry, request), needs_fetch: false });
         }
     }
@@ -165,11 +171,16 @@ impl Lane {
 
     pub(super) fn on_request(&mut self, entry: &Entry, request: &Request, is_evidence: bool) {
         let (at_us, is_fetch) = (entry.at_us, request.api == "Fetch");
+        let since_us = at_us.saturating_sub(request.latency_us);
+        // A broker can notice late that a client has left, or has retried on another connection.
+        let exit = self
+            .facts
+            .pop_if(|it| it.kind == Kind::Exit && request.delivery == Delivery::ClientGone);
+        let is_awaited = exit.is_none() && since_us >= self.overtook_us;
         self.note_use(entry, request);
         let mut facts = Vec::new();
         let has_ended = request.delivery != Delivery::Pending;
-        if has_ended && blocks_client(request) && request.latency_us >= STALL_US {
-            let since_us = at_us.saturating_sub(request.latency_us);
+        if has_ended && is_awaited && blocks_client(request) && request.latency_us >= STALL_US {
             self.push(Fact::stall(since_us, at_us, slow(entry, request)));
         }
         let is_abandoned = request.delivery == Delivery::ClientGone && blocks_client(request);
@@ -193,7 +204,7 @@ impl Lane {
         if is_failure {
             facts.push(Fact::new(Kind::Error, at_us, sentences::failure(entry, request)));
             // An admin request with the same client id may be another client's.
-            if Identity::of(entry, request).role != Role::Client {
+            if is_awaited && Identity::of(entry, request).role != Role::Client {
                 self.begin_trouble(at_us, sentences::cause(request), is_fetch);
             }
         } else if is_rebalancing {
@@ -208,7 +219,7 @@ impl Lane {
         if let Some(last) = facts.last_mut().filter(|_| is_evidence) {
             last.evidence = Some(entry.event.to_string());
         }
-        facts.into_iter().for_each(|fact| self.push(fact));
+        facts.into_iter().chain(exit).for_each(|fact| self.push(fact));
     }
 
     fn note_use(&mut self, entry: &Entry, request: &Request) {
@@ -260,9 +271,18 @@ impl Lane {
         let is_written = request.acknowledged(batch) || request.delivery == Delivery::NotExpected;
         let offset = batch.offset.filter(|_| batch.applied || is_written);
         let key = (batch.topic.clone(), batch.partition);
-        let is_same = |it: &Attempt| it.first_record.as_ref() == batch.records.first();
-        let attempts = self.attempts.get_mut(&key).filter(|_| batch.retry && offset.is_some());
+        let since_us = at_us.saturating_sub(request.latency_us);
+        let is_same = |it: &Attempt| {
+            it.first_record.as_ref() == batch.records.first()
+                && it.overtook_us.map_or(batch.retry, |overtook_us| since_us < overtook_us)
+        };
+        let attempts = self.attempts.get_mut(&key).filter(|_| offset.is_some());
         let earlier = attempts.and_then(|all| Some(all.remove(all.iter().position(is_same)?)));
+        let may_overtake = is_written && batch.retry && earlier.is_none();
+        if may_overtake && self.trouble.is_none() {
+            self.overtook_us = at_us;
+            self.trouble = self.pending.take();
+        }
         let repetition = offset.zip(earlier).and_then(|(at, it)| repetition(entry, batch, at, &it));
         if is_written {
             self.in_transaction = request.transactional_id.is_some();
@@ -273,7 +293,8 @@ impl Lane {
             let summary = format!("Wrote {{}} records to {}{unconfirmed}", quote(&batch.topic));
             let amount = batch.record_count;
             facts.push(Fact { amount, ..Fact::routine(Kind::Write, at_us, text, summary) });
-        } else if batch.applied || request.applied == Applied::Unknown {
+        }
+        if may_overtake || (!is_written && (batch.applied || request.applied == Applied::Unknown)) {
             if self.attempts.values().map(Vec::len).sum::<usize>() >= MAX_TRACKED {
                 self.attempts.pop_first();
             }
@@ -283,6 +304,7 @@ impl Lane {
                 offset,
                 record_count: batch.record_count,
                 is_committed: request.applied == Applied::Yes && request.acks == Some(-1),
+                overtook_us: may_overtake.then_some(at_us),
             });
         }
         facts.extend(repetition);
@@ -416,9 +438,7 @@ fn repetition(entry: &Entry, batch: &Partition, offset: i64, earlier: &Attempt) 
             if first < offset
                 && (earlier.is_committed || (earlier.node == entry.node && !is_idempotent)) =>
         {
-            let text = format!(
-                "The retry is a duplicate: {name} has the batch at offsets {first} and {offset}"
-            );
+            let text = format!("Duplicate: {name} has the batch at offsets {first} and {offset}");
             fact(Kind::Duplicate, text)
         }
         // The first copy was truncated, or the broker would have recognized the sequence.

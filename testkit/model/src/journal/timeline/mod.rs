@@ -108,8 +108,13 @@ impl Timelines {
                     self.add_pending(entry);
                 }
                 let is_notable = is_evidence || has_failed(request) || !request.faults.is_empty();
+                let has_left = request.delivery == Delivery::ClientGone
+                    && self.connections.values().all(|other| other != name);
                 if let Some(lane) = self.lane_of(entry, request, is_notable) {
                     lane.on_request(entry, request, is_evidence);
+                    if let Some(connection) = entry.connection.filter(|_| has_left) {
+                        lane.on_disconnected(entry.at_us, connection, true, true);
+                    }
                 }
             }
             Event::CoordinatorMoved { .. } => {

@@ -65,7 +65,7 @@ fn a_retry_is_a_duplicate_only_if_the_log_has_both_copies() {
          drop-response). The broker had appended the records",
         "Sent \"a\" to t-0 again, on broker 1",
         "Wrote \"a\" to t-0 at offset 1",
-        "The retry is a duplicate: t-0 has the batch at offsets 0 and 1",
+        "Duplicate: t-0 has the batch at offsets 0 and 1",
     ];
     assert_eq!(texts(&client(&timelines(&entries), 100)), expected);
     assert_eq!(totals(&client(&timelines(&entries), 99)), ["1 error"]);
@@ -81,6 +81,27 @@ fn a_retry_is_a_duplicate_only_if_the_log_has_both_copies() {
     assert_eq!(outcome(Some(0), 1, None), "1 possible duplicate");
     assert_eq!(outcome(Some(1), 1, None), "", "the first copy was truncated");
     assert_eq!(outcome(None, 1, Some(0)) + &outcome(Some(1), 1, Some(0)), "");
+}
+
+#[test]
+fn an_abandoned_request_that_ends_late_is_no_stall() {
+    let gone = json!({"delivery": "client-gone", "latency_us": 3_000_000});
+    let mut overtaken = timelines(&[entry(0, json!({"event": "connected"}), &json!({}))]);
+    let pending = [produce(0, None, false, json!({"delivery": "pending", "faults": [{}]}))];
+    overtaken.set_pending(&pending);
+    overtaken.add(&produce(1500, Some(0), true, json!({})));
+    overtaken.set_pending(&pending);
+    assert_eq!(client(&overtaken, 2900).status.state, State::Active);
+    overtaken.add(&produce(3000, Some(1), false, gone.clone()));
+    let overtaken = client(&overtaken, 9000);
+    assert_eq!(totals(&overtaken), ["1 error", "1 retry", "1 stall", "1 duplicate"]);
+    assert!(texts(&overtaken)[0].starts_with("Stalled for 1.5 s"), "{overtaken:?}");
+    assert_eq!(overtaken.status.state, State::Idle);
+
+    let write = produce(0, Some(0), false, json!({}));
+    let entries = [write, closed(10, "closed by the client"), produce(3000, None, false, gone)];
+    let killed = client(&timelines(&entries), 9000);
+    assert_eq!((killed.status.state, totals(&killed)), (State::Exited, vec!["1 error"]));
 }
 
 #[test]
