@@ -380,7 +380,13 @@ impl<'a> Scene<'a> {
         let Moment { recording, at_us, .. } = self.moment;
         let last = (message.sent_us > at_us).then(|| self.at(recording.end_us)).flatten();
         let state = last.as_ref().unwrap_or(self).state_of(message);
-        let arrow = self.at(message.sent_us).as_ref().unwrap_or(self).arrow(message, state);
+        let mut arrow = self.at(message.sent_us).as_ref().unwrap_or(self).arrow(message, state);
+        // The board has no room for this.
+        if let Some(Part::FetchResponse(fetched)) = message.part(self.index)
+            && let (Some(_), Some(high_watermark)) = (fetched.records, fetched.high_watermark)
+        {
+            arrow.label = format!("{}, HW {high_watermark}", arrow.label);
+        }
         let waited_us = (message.ended_us.zip(message.arrives_us))
             .filter(|(ended_us, _)| message.api == Api::Produce && *ended_us <= at_us)
             .map(|(ended_us, arrives_us)| ended_us.saturating_sub(arrives_us));

@@ -58,6 +58,7 @@ fn a_write_is_requested_copied_committed_and_acknowledged() {
     assert_in_order(&rows, &expected);
     let copy = rows.iter().find(|row| summary(row) == expected[2]).unwrap();
     assert_eq!(column(&copy["message"]["records"], "value"), json!(["x"]));
+    assert_eq!(copy["message"]["label"], "Offset 3, HW 3");
     let lifelines = &page.sequence()["lifelines"];
     let labels = column(lifelines, "label");
     assert_eq!(items(&labels)[..4], ["Producer", "Broker 1", "Broker 2", "Broker 3"]);

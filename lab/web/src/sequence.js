@@ -75,10 +75,13 @@ export function sequenceView() {
   const { lesson } = activePane().shown;
   // What comes next would give away a prediction, or the outcome that a lesson is playing.
   const showsFuture = !isQuestion() && !(lesson && !lesson.ready && state.playing);
+  // A lesson's text describes its steps.
+  const showsActions = !lesson || lesson.done || lesson.challenge !== null;
   const known = new Map(sequence.lifelines.map((lifeline) => [lifeline.id, lifeline]));
   const rows = sequence.rows.filter(
     (row) =>
       (showsFuture || row.at_us <= activePane().shown.frame.at_us) &&
+      (showsActions || !("event" in row) || row.event.kind !== "Action") &&
       row.elements.every((name) => isShown(name)) &&
       row.lifelines.every((id) => isShown(known.get(id)?.element ?? "")),
   );
