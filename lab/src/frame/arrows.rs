@@ -157,7 +157,7 @@ impl<'a> Scene<'a> {
             to: endpoint_id(&message.to),
             kind: if message.is_response { "response" } else { "request" },
             api: decode::api_name(message.api),
-            label: decode::label(message, part),
+            label: decode::label(message, part.or(self.implied_part(message).as_ref())),
             state,
             sent_us: message.sent_us,
             arrives_us: message.arrives_us.filter(|_| state != ArrowState::Held),
@@ -175,6 +175,14 @@ impl<'a> Scene<'a> {
             records,
             record_count,
         }
+    }
+
+    /// A follower's incremental fetch leaves out its offset, which is still its log end.
+    fn implied_part(&self, message: &Message) -> Option<Part> {
+        let is_fetch = message.api == Api::Fetch && !message.is_response;
+        let follower = message.from.node().filter(|_| is_fetch)?;
+        let offset = self.history.replicas.get(&follower)?.at(message.sent_us)?.log_end;
+        Some(Part::FetchRequest { offset, last_epoch: None, leader_epoch: None })
     }
 
     /// A live broker reports a request only with its response. Until then, its purgatory shows it.

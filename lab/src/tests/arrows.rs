@@ -43,6 +43,14 @@ fn records_travel_to_the_leader_and_in_fetch_responses() {
 }
 
 #[test]
+fn an_incremental_fetch_is_labelled_with_the_offset_that_it_stands_for() {
+    let page = Page::default_run();
+    let request = arrows(&page, 2, 1)[0];
+    assert_eq!(request["label"], "Fetch from offset 3");
+    assert!(items(&request["fields"]).iter().all(|field| field[0] != "fetch offset"), "{request}");
+}
+
+#[test]
 fn a_discarded_request_is_not_drawn_while_another_fault_holds_messages() {
     let mut page = Page::default_run();
     page.act(json!([hold_fetches("two", 2), hold_fetches("three", 3)])).pass_ms(1000);
