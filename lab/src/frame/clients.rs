@@ -1,6 +1,6 @@
 //! Draws a partition's producers and consumers.
 
-use testkit::model::journal::timeline::{Role, State};
+use testkit::model::journal::timeline::State;
 
 use super::arrows::client_id;
 use super::scene::Scene;
@@ -103,8 +103,7 @@ impl Scene<'_> {
         if client.is_own() || recording.sees_messages {
             return (text, tone, false);
         }
-        let role = if client.is_consumer { Role::Consumer } else { Role::Producer };
-        match recording.clients.timelines.status(&client.name, role, at_us) {
+        match recording.clients.status(client, at_us) {
             Some(it) if it.state == State::Stalled => return (it.text, Tone::Waiting, false),
             Some(it) if it.state == State::Exited => {
                 return (format!("Disconnected. {text}"), Tone::Info, true);

@@ -260,6 +260,7 @@ impl Recording {
         if let Part::ProduceResponse { error: 0, acks, written: Some((from, end)) } = *part {
             history.add_write(node, Write { at_us, from, end, is_acknowledged: acks != Some(0) });
         }
+        self.clients.make_room(history, client, at_us);
         let Some(known) = member(&mut history.clients, client.clone(), at_us) else { return };
         known.update(at_us, |state| {
             state.node = Some(node);
