@@ -701,7 +701,7 @@ export interface GroupRow {
   coordinator: NodeId | null;
   /** Whether its coordinator is unavailable, so that this is its last known state. */
   stale: boolean;
-  /** Up to 100. `assignment` is such as "orders 0–2, 5", and empty if the member has no partition. */
+  /** Up to 100. `assignment` is such as "orders [0–2, 5]", and empty without partitions. */
   members: { id: string; label: string; assignment: string | null }[];
   member_count: number;
   /** Those that are assigned or have a committed offset. If not all fit, those that lag most. */

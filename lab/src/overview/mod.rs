@@ -195,7 +195,7 @@ fn labels(members: &[MemberView]) -> Vec<String> {
     members.iter().map(label).collect()
 }
 
-/// "orders 0–2, 5; payments 1", or "" without partitions.
+/// "orders [0–2, 5], payments [1]", or "" without partitions.
 fn assignment_text(assignment: &[(String, i32)]) -> String {
     let mut sorted: Vec<&(String, i32)> = assignment.iter().collect();
     sorted.sort_unstable();
@@ -204,7 +204,7 @@ fn assignment_text(assignment: &[(String, i32)]) -> String {
             [first, .., last] => format!("{}–{}", first.1, last.1),
             _ => run[0].1.to_string(),
         });
-        format!("{} {}", topic[0].0, ranges.collect::<Vec<_>>().join(", "))
+        format!("{} [{}]", topic[0].0, ranges.collect::<Vec<_>>().join(", "))
     });
-    shortened(&topics.collect::<Vec<_>>().join("; "), 2 * MAX_NAME_CHARS)
+    shortened(&topics.collect::<Vec<_>>().join(", "), 2 * MAX_NAME_CHARS)
 }

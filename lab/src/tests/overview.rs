@@ -93,6 +93,25 @@ fn too_many_partitions_are_cut_off_with_a_note() {
     assert!(overview["notes"][0].as_str().unwrap().contains("5000 of 5001"));
 }
 
+#[test]
+fn a_simulated_group_has_its_members_and_lag_at_the_cursor() {
+    let mut page = Page::default_run();
+    let join = |id| json!({ "join-group": { "topic": "orders", "group": "g", "consumer": id } });
+    let before_us = page.at_us();
+    page.pass_ms(1).act(json!([
+        join("A"),
+        { "poll": { "topic": "orders", "consumer": "A" } },
+        { "commit-offsets": { "topic": "orders", "consumer": "A" } },
+        join("B"),
+    ]));
+    page.go("frame", json!({ "at_us": null })).produce("a", "all").pass_ms(300);
+    let group = &page.call("overview", json!({}))["groups"][0];
+    assert_eq!(fields(group, "id state generation lag"), json!(["g", "Stable", 2, 1]));
+    assert_eq!(column(&group["members"], "assignment"), json!(["orders [0]", ""]));
+    assert_eq!(fields(&group["partitions"][0], "member committed lag"), json!(["A", 3, 1]));
+    assert_eq!(page.seek(before_us).call("overview", json!({}))["groups"], json!([]));
+}
+
 fn coordinator(leader_epoch: i32, groups: Value) -> CoordinatorView {
     let shard = json!({ "partition": 0, "leader_epoch": leader_epoch, "groups": groups });
     parsed(json!({ "partition_count": 1, "shards": [shard] }))
@@ -123,7 +142,7 @@ fn a_group_follows_its_newest_coordinator_and_outlasts_an_outage() {
     let served = &at(10)["groups"][0];
     assert_eq!(fields(served, "coordinator stale lag lag_incomplete"), json!([2, false, 5, true]));
     assert_eq!(column(&served["members"], "label"), json!(["app…m-1", "app…m-2"]));
-    assert_eq!(served["members"][1]["assignment"], "t 1, 3");
+    assert_eq!(served["members"][1]["assignment"], "t [1, 3]");
     assert_eq!(column(&served["partitions"], "lag"), json!([5, null, null, null]));
     assert_eq!(fields(&at(20)["groups"][0], "coordinator stale lag"), json!([null, true, 5]));
     assert_eq!(items(&at(20)["notes"]).len(), 1);

@@ -123,7 +123,7 @@ test.describe("with real clients", () => {
     const group = page.getByRole("group", { name: "Group billing" }).filter({ hasText: "Lag" });
     const offsets = row(group, "Offsets of group billing", "orders-0");
     await expect(offsets).toHaveText(["reader", "2", "2", "0"]);
-    await expect(group).toContainText(/Stable.*1 member.*reader orders 0/s);
+    await expect(group).toContainText(/Stable.*1 member.*reader orders \[0]/s);
 
     consumer.kill();
     await once(consumer, "exit");
