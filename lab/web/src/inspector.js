@@ -52,14 +52,19 @@ export function syncInspector() {
   syncOverview();
 }
 
+/** A page that opens a panel shows no tabs for the others, which it has not introduced. */
+function isOpenedByPage() {
+  const { lesson } = activePane().shown;
+  return lesson !== null && !lesson.done && lesson.page.panel === state.inspector;
+}
+
 /**
  * @param {string} name
  * @param {{tab: Tab, label: string}[]} entries
  * @param {Tab | null} selected
  */
 function tabList(name, entries, selected) {
-  const tabs = entries.filter(({ tab }) => allowsPanel(tab));
-  if (!tabs.some(({ tab }) => tab === selected)) return null;
+  const tabs = entries.filter(({ tab }) => tab === selected || !isOpenedByPage());
   /** @param {KeyboardEvent} event */
   const keydown = (event) => {
     const direction = { ArrowLeft: -1, ArrowRight: 1 }[event.key];
@@ -74,7 +79,7 @@ function tabList(name, entries, selected) {
     "div.tabs",
     {
       key: name,
-      class: [name.toLowerCase()],
+
       role: "tablist",
       "aria-label": name,
       on: { keydown },
@@ -117,8 +122,8 @@ export function inspectorView() {
     h(
       "div.inspector-head",
       {},
-      tabList("Panels", VIEWS, openView()),
-      tabList("Internals", INTERNALS, inspector),
+      !(showsInternals() && isOpenedByPage()) && tabList("Panels", VIEWS, openView()),
+      showsInternals() && tabList("Internals", INTERNALS, inspector),
       compared &&
         segmented(
           "Run to inspect",

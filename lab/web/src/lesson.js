@@ -40,14 +40,24 @@ export function syncLesson() {
     find(".lesson .primary")?.focus({ preventScroll: true });
 }
 
-/** On a phone the text covers the end of the page. Scrolls as much of the board as fits above it. */
+/**
+ * On a phone the text covers the end of the page. Scrolls as much of the board as fits above it, or
+ * further to a panel or a spotlit element that the text is about.
+ */
 function uncoverBoard() {
-  const [board, stage, panel] = [".pane:last-child .board", ".stage", ".lesson"].map((it) =>
+  const [board, stage, text] = [".pane:last-child .board", ".stage", ".lesson"].map((it) =>
     find(it),
   );
-  if (!board || !stage || !panel || getComputedStyle(panel).position !== "sticky") return;
-  const covered = stage.getBoundingClientRect().bottom - (innerHeight - panel.offsetHeight);
-  scrollBy(0, Math.min(board.getBoundingClientRect().top, covered));
+  if (!board || !stage || !text || getComputedStyle(text).position !== "sticky") return;
+  /** @param {Element} element */
+  const covered = (element) =>
+    element.getBoundingClientRect().bottom - (innerHeight - text.offsetHeight);
+  const subject = (!find(".steps") && find(".inspector")) || find(".spotlit", board);
+  const usual = Math.min(board.getBoundingClientRect().top, covered(stage));
+  const needed = subject
+    ? Math.min(subject.getBoundingClientRect().top, covered(subject) + 8)
+    : usual;
+  scrollBy(0, Math.max(usual, needed));
 }
 
 /**
@@ -275,7 +285,7 @@ function challengeView({ goal, hint, controls, solved, success }) {
   if (solved) {
     return [
       h("p.kicker.verdict.ok", {}, icon("ok"), "Solved"),
-      h("div.outcome.right", {}, icon("check"), h("div.narration", {}, prose(goal))),
+      h("div.narration.hint", {}, prose(goal)),
       success && h("div.narration.success", {}, prose(success)),
       h("div", {}, button("Share your solution", share, { icon: "share" })),
     ];
@@ -291,9 +301,9 @@ function challengeView({ goal, hint, controls, solved, success }) {
     h(
       "p.allowed.muted",
       {},
-      "You can use ",
+      "Allowed actions: ",
       controls.map((name, index) => [index > 0 && ", ", h("code", {}, name)]),
-      ". Look at the buttons below the picture, and click a broker or a link.",
+      ". Click a broker or a link for those that have no button.",
     ),
     hint &&
       (state.lesson?.showsHint
