@@ -35,6 +35,7 @@ export function boardView(pane) {
       {
         class: [
           replicas.length === 1 && producers.length <= 1 && "solo",
+          !["messages", "producer", "consumer"].some(isShown) && "logs-only",
           state.playing && "playing",
         ],
       },
@@ -211,6 +212,7 @@ function replicaRow(pane, partition, replica, links) {
           {},
           h("b", {}, label),
           isShown("roles") &&
+            node?.state !== "down" &&
             h(
               "span.role",
               {
@@ -218,7 +220,7 @@ function replicaRow(pane, partition, replica, links) {
                 title: epoch === null ? null : `Leader epoch ${epoch}`,
               },
               leads && icon("leader"),
-              h("span", {}, node?.state === "down" ? "offline" : replica.role),
+              h("span", {}, replica.role),
             ),
         ),
         badges.length > 0 && h("span.badges", {}, badges),

@@ -6,7 +6,8 @@ import { refresh } from "./session.js";
 import { update } from "./state.js";
 import { clamp } from "./widgets.js";
 
-const MIN_ZOOM = 0.66;
+/** A board shrinks until a rem is this many pixels. */
+const MIN_REM = 9.3;
 
 /** The zoom of a board with a single broker. */
 const SOLO_ZOOM = 1.4;
@@ -18,6 +19,7 @@ const SOLO_WIDTH = 43;
 
 /** Cell widths in rem. A lesson has short values, and its text refers to the whole log. */
 const MIN_CELL = 2.6;
+const MIN_WIDE_CELL = 3.6;
 const MIN_LESSON_CELL = 1.85;
 const MAX_CELL = 4.6;
 
@@ -49,11 +51,12 @@ export function fitBoard(board, pane) {
   fitRows(board, rem, window ? window.last - window.first : 0);
   const width = find(".log", board)?.offsetWidth;
   if (!width || !window) return;
-  const least = pane.shown.lesson ? MIN_LESSON_CELL : MIN_CELL;
+  const usual = width > 30 * rem ? MIN_WIDE_CELL : MIN_CELL;
+  const least = pane.shown.lesson ? MIN_LESSON_CELL : usual;
   const columns = clamp(Math.floor(width / (least * rem) - 0.1), 2, 200);
   const needed = Math.min(window.last - window.from + 1, columns);
   // A short log has large cells, and room for a note after its end.
-  const roomy = clamp(width / rem / Math.max(MIN_COLUMNS, needed + 2), MIN_CELL, MAX_CELL);
+  const roomy = clamp(width / rem / Math.max(MIN_COLUMNS, needed + 2), usual, MAX_CELL);
   const cell = Math.floor(Math.min(roomy * rem, width / (needed + 0.1)));
   board.style.setProperty("--cell", `${cell}px`);
   if (cellWidth(pane) !== cell / rem) {
@@ -80,6 +83,7 @@ function fitRows(board, rem, records) {
     JSON.stringify([
       rem,
       soloWidth,
+      board.matches(".logs-only"),
       box.offsetWidth,
       box.offsetHeight,
       board.querySelectorAll(".row, .ghosts, .badge, .markers, .role, .water, .track").length,
@@ -99,8 +103,9 @@ function fitRows(board, rem, records) {
     board.style.setProperty("--zoom", zoom.toFixed(2));
     return board.offsetHeight * zoom > height;
   };
-  while (overflows() && zoom > MIN_ZOOM) {
-    if (zoom > 1 || board.hasAttribute("data-compact")) zoom = Math.max(MIN_ZOOM, zoom - 0.04);
+  const least = MIN_REM / rem;
+  while (overflows() && zoom > least) {
+    if (zoom > 1 || board.hasAttribute("data-compact")) zoom = Math.max(least, zoom - 0.04);
     else board.toggleAttribute("data-compact", true);
   }
   board.toggleAttribute("data-measuring", false);

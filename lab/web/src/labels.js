@@ -14,9 +14,9 @@ const STEP = 6;
 const REACH = 240;
 const MARGIN = 4;
 
-/** The cost of a pixel between a label and its wire, and of a covered point of another wire. */
+/** The cost of a pixel between a label and its wire, and of covering another wire. */
 const DETACHED_COST = 4;
-const COVERED_COST = 14;
+const COVERED_COST = 50;
 
 /** The displacements to try, shortest first. */
 const MOVES = Array.from({ length: (2 * REACH) / STEP + 1 }, (_, index) => index * STEP - REACH)
@@ -53,7 +53,7 @@ function collide(a, b) {
  */
 export function findBox({ width, height }, anchor, wire, { bounds, taken, wires }) {
   if (width > bounds.right - bounds.left || height > bounds.bottom - bounds.top) return null;
-  const others = wires.filter((other) => other !== wire).flat();
+  const others = wires.filter((other) => other !== wire);
   /** @type {Box | null} */
   let best = null;
   let lowest = Infinity;
@@ -67,10 +67,8 @@ export function findBox({ width, height }, anchor, wire, { bounds, taken, wires 
     const gap = Math.min(...wire.map((point) => distance(point, box)));
     let cost = move.length + gap * DETACHED_COST;
     if (cost >= lowest) continue;
-    for (const point of others) {
-      if (point.x > left && point.x < box.right && point.y > top && point.y < box.bottom)
-        cost += COVERED_COST;
-    }
+    for (const other of others)
+      if (other.some((point) => distance(point, box) === 0)) cost += COVERED_COST;
     if (cost < lowest) [best, lowest] = [box, cost];
   }
   return best;

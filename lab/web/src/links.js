@@ -95,9 +95,10 @@ function listed(arrows, frame) {
     arrows.findLast((arrow) => arrow.kind === kind && rankOf(arrow, frame) >= 4) ??
     arrows.findLast((arrow) => arrow.kind === kind);
   const [request, response] = [last("request"), last("response")];
-  const loaded = arrows.findLast(
-    (arrow) => arrow.kind === "response" && arrow.record_count > 0 && isActive(arrow, frame),
-  );
+  const fetched = arrows.filter((arrow) => arrow.api === "Fetch" && arrow.kind === "response");
+  const loaded =
+    arrows.at(-1)?.api === "Fetch" &&
+    fetched.findLast((arrow) => arrow.record_count > 0 && isActive(arrow, frame));
   // The response to an earlier request would read as the response to the one that is waiting.
   const outdated =
     request &&
@@ -105,7 +106,8 @@ function listed(arrows, frame) {
     request.state !== "delivered" &&
     response.state === "delivered" &&
     (request.api !== "Fetch" || !isActive(response, frame));
-  const redundant = loaded && response?.state === "delivered" && !isShown("high-watermark");
+  const isEmpty = response?.state === "delivered" && response.tone === "info";
+  const redundant = loaded && isEmpty && !isShown("high-watermark");
   return arrows.filter(
     (arrow) =>
       arrow === request || arrow === loaded || (arrow === response && !outdated && !redundant),
@@ -233,7 +235,9 @@ export function linkEmphasis({ elements: [own] }) {
  * @param {Arrow} arrow
  */
 export function wording({ label }) {
-  const text = isShown("high-watermark") ? label : label.replace(/, HW \d+$/, "");
+  let text = label;
+  if (!isShown("high-watermark")) text = text.replace(/, HW \d+$/, "");
+  if (!isShown("epochs")) text = text.replace(/^Diverged: .* (\d+)$/, "Logs differ from offset $1");
   if (isShown("acknowledgements")) return text;
   const stored = isShown("offsets") ? "Stored at $1" : "Stored";
   return text.replace(/, acks=\w+$/, "").replace(/^Ack (.*)/, stored);
@@ -252,7 +256,11 @@ function messageView(arrow, link, frame) {
   return h(
     "span.message",
     {
-      class: [isActive(arrow, frame) && `active ${toneOf(arrow)}`, arrow === link.main && "main"],
+      class: [
+        isActive(arrow, frame) && `active ${toneOf(arrow)}`,
+        arrow === link.main && "main",
+        rankOf(arrow, frame) >= 3 && "notable",
+      ],
       title: arrow.fields.map((field) => field.join(": ")).join("\n"),
     },
     h("span.direction", { class: [`to-${direction}`] }, icon("up")),
@@ -260,7 +268,14 @@ function messageView(arrow, link, frame) {
       "span.message-body",
       {},
       h("span.hidden-label", {}, `${arrow.kind}: `),
-      h("span.message-text", {}, wording(arrow)),
+      // An error's name may wrap after an underscore.
+      h(
+        "span.message-text",
+        {},
+        wording(arrow)
+          .split(/(?<=_)/)
+          .map((part) => [part, h("wbr")]),
+      ),
       cargo(arrow),
       (parked || arrow.state === "held" || arrow.state === "dropped") &&
         h(

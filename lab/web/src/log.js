@@ -105,7 +105,7 @@ export function watermark(partition) {
   return h(
     "div.water",
     {
-      class: [outside && "outside", offset - from > (to - from) * 0.4 && "flip"],
+      class: [outside && "outside", offset > from && "flip"],
       style: at(offset, partition.window),
     },
     h(
@@ -318,7 +318,7 @@ function cellView(cell, ghost) {
       "aria-label": description,
     },
     h("span.value", {}, value),
-    epoch === null && sequence !== undefined && h("span.epoch", {}, `seq ${sequence}`),
+    epoch === null && sequence !== undefined && h("span.epoch", {}, `#${sequence}`),
     epoch !== null &&
       !cell.compacted &&
       h("span.epoch", { class: [emphasis("epochs")] }, `e${epoch}`),
@@ -338,7 +338,8 @@ export function cargo({ records, record_count }) {
     const isLong = characters.length > CARGO_CHARS;
     return isLong ? `${characters.slice(0, CARGO_CHARS - 1).join("")}…` : characters.join("");
   });
-  const shown = texts.join("").length > 2 * CARGO_CHARS ? texts.slice(0, 2) : texts;
+  const isBulky = record_count > texts.length || texts.join("").length > 2 * CARGO_CHARS;
+  const shown = isBulky ? texts.slice(0, 2) : texts;
   return h(
     "span.cargo",
     {},

@@ -1,6 +1,6 @@
 // One run: its explanation, the partition's state and counters, and the board.
 
-/** @import { Frame, NodeId, Violation } from "../api.js" */
+/** @import { Frame, NodeId, Shown, Violation } from "../api.js" */
 /** @import { Child } from "./dom.js" */
 /** @import { Pane } from "./state.js" */
 import { boardView } from "./board.js";
@@ -27,7 +27,7 @@ export function paneView(pane, index) {
     { key: index, "aria-label": compared ? `Run ${paneLetter(index)}` : "Cluster" },
     compared && paneHead(pane, index),
     isShown("banner") && explanation(pane, compared),
-    !compared && violation(frame),
+    !compared && violation(pane.shown),
     run.halted &&
       frame.at_us >= run.end_us &&
       h(
@@ -150,8 +150,8 @@ function showViolation({ id, at_us, text }) {
   showRule(id, `Violated at ${seconds(at_us)}: ${text}`);
 }
 
-/** @param {Frame} frame */
-function violation({ violations }) {
+/** @param {Shown} shown */
+function violation({ frame: { violations }, lesson }) {
   const [first] = violations;
   if (!first) return null;
   return h(
@@ -163,7 +163,7 @@ function violation({ violations }) {
       { title: first.text },
       h("b", {}, `Invariant violated: ${first.title}`),
       violations.length > 1 && ` (and ${violations.length - 1} more)`,
-      h("span.violation-text", {}, first.text),
+      !lesson && h("span.violation-text", {}, first.text),
     ),
     button(`Go to ${seconds(first.at_us)}`, () => seek(first.at_us), { kind: "small" }),
     button("Details", () => showViolation(first), { kind: "small" }),

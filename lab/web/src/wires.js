@@ -62,7 +62,9 @@ export function drawWires(board, frame) {
   const right = (wires[0]?.curve[3].x ?? 0) - PORT_WIDTH;
   const tethers = placeLabels(board, wires, {
     bounds: { left: 0, top: 0, right, bottom: board.offsetHeight - 1 },
-    taken: [...board.querySelectorAll(".who > *, .ruler-name > *, .quorum-nodes > *")].map(measure),
+    taken: [...board.querySelectorAll(".who > *, .ruler-name > *, .flag, .quorum-nodes > *")].map(
+      measure,
+    ),
   });
   render(/** @type {Element} */ (find(".wires", board)), [
     wires.map((wire) => wireView(wire, frame)),
@@ -114,9 +116,14 @@ function route(links, rows) {
       const start = port(link, link.row, own);
       const x = end.x * (1 - Math.min(1.1, 0.2 + (0.6 * Math.abs(drop)) / height));
       const curve = [start, { x, y: start.y }, { x, y: end.y }, end];
-      return { link, curve, anchor: isDormant(link) ? 0.02 : 0.3 };
+      return { link, curve, anchor: isDormant(link) ? 0.02 : brokers.length > 3 ? 0.2 : 0.3 };
     }
-    if (Math.abs(drop) < own.bottom - own.top) {
+    const passes = spans.some(
+      (other) => !other.isArc && other.drop / drop > 0 && other.drop / drop < 1,
+    );
+    const isLevel = Math.abs(drop) < own.bottom - own.top;
+    // Without arcs in the way, a wire leaves sideways instead of passing another client.
+    if (isLevel || (passes && brokers.length === 1)) {
       const [start, x] = [{ x: own.right + 1, y: middle(own) }, (own.right + end.x) / 2];
       return {
         link,
@@ -133,7 +140,9 @@ function route(links, rows) {
     const start = { x, y: drop < 0 ? own.bottom + 1 : own.top - 1 };
     const bend = { x, y: start.y + (end.y - start.y) * 0.8 };
     const curve = [start, bend, { x: x + (end.x - x) * 0.3, y: end.y }, end];
-    return { link, curve, anchor: drop < 0 && end.y - start.y < 90 ? 0.68 : 0.3 };
+    if (drop < 0 && end.y - start.y < 90) return { link, curve, anchor: 0.68 };
+    // A label stays on its own side of the clients that its wire passes.
+    return { link, curve, anchor: passes ? 0.08 : 0.3 };
   });
 }
 
@@ -171,8 +180,8 @@ function sample(curve) {
 }
 
 /**
- * Positions the labels, most important first. Where room runs out, a label keeps only its main
- * message, and then becomes a dot. Returns the paths that tie displaced labels to their wires.
+ * Positions the labels, most important first. Where room runs out, all leave out their routine
+ * messages. Returns the paths that tie displaced labels to their wires.
  * @param {HTMLElement} board
  * @param {Wire[]} wires
  * @param {Omit<Space, "wires">} room
@@ -191,32 +200,51 @@ function placeLabels(board, wires, room) {
   const known = labelled.get(board);
   if (known?.layout === layout && elements.every((it) => it.dataset.size)) return known.tethers;
 
-  const paths = new Map(
-    wires.map((wire) => [wire, isDormant(wire.link) ? [] : sample(wire.curve)]),
-  );
-  const space = { ...room, wires: [...paths.values()] };
+  const paths = new Map(wires.map((wire) => [wire, sample(wire.curve)]));
+  const drawn = [...paths].filter(([wire]) => !isDormant(wire.link)).map(([, path]) => path);
   board.style.setProperty("--label-width", `${room.bounds.right - 1}px`);
   labels.sort((a, b) => b.wire.link.rank - a.wire.link.rank);
-  const tethers = labels.flatMap(({ element, wire }) => {
-    const anchor = pointAt(wire.curve, wire.anchor);
-    const path = paths.get(wire)?.length ? (paths.get(wire) ?? []) : [anchor];
-    for (const size of wire.link.messages.length > 0 ? ["full", "brief", "dot"] : ["dot"]) {
-      element.dataset.size = size;
-      const { offsetWidth: width, offsetHeight: height } = element;
-      const lift = wire.isLevel ? height / 2 + 5 : 0;
-      const box = findBox({ width, height }, { x: anchor.x, y: anchor.y - lift }, path, space);
-      if (!box) continue;
-      space.taken.push(box);
-      element.style.setProperty("translate", `${box.left}px ${box.top}px`);
-      const [near] = path.toSorted((a, b) => distance(a, box) - distance(b, box));
-      const [x, y] = [clamp(near.x, box.left, box.right), clamp(near.y, box.top, box.bottom)];
-      return distance(near, box) > SAMPLE_GAP ? [`M${near.x} ${near.y}L${x} ${y}`] : [];
-    }
-    element.style.setProperty("translate", `${anchor.x}px ${anchor.y}px`);
-    return [];
-  });
+  /** @param {string[]} sizes */
+  const placeAll = (sizes) => {
+    const space = { bounds: room.bounds, taken: [...room.taken], wires: drawn };
+    return labels.map(({ element, wire }) =>
+      place(element, wire, paths.get(wire) ?? [], space, sizes),
+    );
+  };
+  let placed = placeAll(["full"]);
+  if (placed.some(({ isClear }) => !isClear)) placed = placeAll(["brief", "main"]);
+  const tethers = placed.flatMap(({ tether }) => tether ?? []);
   labelled.set(board, { layout, tethers });
   return tethers;
+}
+
+/**
+ * Positions one label at the first size that fits, and otherwise as a dot.
+ * @param {HTMLElement} element
+ * @param {Wire} wire
+ * @param {Point[]} path
+ * @param {Space} space
+ * @param {string[]} sizes
+ * @returns {{isClear: boolean, tether?: string}} It is clear if it is whole and on its wire.
+ */
+function place(element, wire, path, space, sizes) {
+  const anchor = pointAt(wire.curve, wire.anchor);
+  const isEmpty = wire.link.messages.length === 0;
+  for (const size of [...(isEmpty ? [] : sizes), "dot"]) {
+    element.dataset.size = size;
+    const { offsetWidth: width, offsetHeight: height } = element;
+    const lift = wire.isLevel ? height / 2 + 5 : 0;
+    const box = findBox({ width, height }, { x: anchor.x, y: anchor.y - lift }, path, space);
+    if (!box) continue;
+    space.taken.push(box);
+    element.style.setProperty("translate", `${box.left}px ${box.top}px`);
+    const [near] = path.toSorted((a, b) => distance(a, box) - distance(b, box));
+    if (isEmpty || distance(near, box) <= SAMPLE_GAP) return { isClear: isEmpty || size !== "dot" };
+    const [x, y] = [clamp(near.x, box.left, box.right), clamp(near.y, box.top, box.bottom)];
+    return { isClear: false, tether: `M${near.x} ${near.y}L${x} ${y}` };
+  }
+  element.style.setProperty("translate", `${anchor.x}px ${anchor.y}px`);
+  return { isClear: isEmpty };
 }
 
 /**
@@ -265,7 +293,9 @@ function positionOf({ link, curve }, arrow, progress) {
   const along = 0.06 + 0.88 * (isInward(arrow, link) ? 1 - progress : progress);
   const exact = along * (points.length - 1);
   const [a, b, part] = [points[Math.floor(exact)], points[Math.ceil(exact)], exact % 1];
-  return `${(a.x + (b.x - a.x) * part).toFixed(1)}px ${(a.y + (b.y - a.y) * part).toFixed(1)}px`;
+  const [x, y] = [a.x + (b.x - a.x) * part, a.y + (b.y - a.y) * part];
+  // However wide it is, it stays between the board's edge and the brokers.
+  return `calc(${x.toFixed(1)}px - ${((100 * x) / curve[3].x).toFixed(1)}%) ${y.toFixed(1)}px`;
 }
 
 /**
