@@ -34,7 +34,6 @@ steps:
   - client-fault: {action: drop-response, api: Produce, count: 1}
   - produce: {topic: orders, values: [b], error: NETWORK_EXCEPTION}
     note: the producer sends b, and the connection breaks
-  - show: client-status
   - reveal: >
       Record b is stored, but has no tick. Had the request been lost instead, the producer would have
       seen the same error. After a network error or a timeout, the outcome of a write is unknown.
@@ -58,10 +57,10 @@ steps:
 
   - produce: {topic: orders, values: [c], producer: p, sequence: 0}
     note: an idempotent producer writes c, with sequence number 0
-  - spotlight: 1
+  - hide: counters
   - explain: >
       An idempotent producer labels what it sends with its producer ID and a sequence number. Record c
-      is number 0. For each producer ID, the leader remembers the numbers and offsets of the last five
+      is #0. For each producer ID, the leader remembers the numbers and offsets of the last five
       batches.
 
   - client-fault: {action: drop-response, api: Produce, count: 1}
@@ -83,7 +82,7 @@ steps:
   - produce: {topic: orders, values: [d], producer: p, sequence: 1}
     note: the producer retries d, with sequence number 1
   - reveal: >
-      The leader already has number 1 from this producer. It appends nothing, and repeats the
+      The leader already has #1 from this producer. It appends nothing, and repeats the
       acknowledgement that was lost. Record d gets its tick, and is stored once.
 
   - show: [2, 3, roles]
@@ -127,6 +126,7 @@ steps:
       Idempotence covers only the retries that one producer makes by itself. If your code sends a
       record again, that is a new record. To detect those, give each order an ID that consumers check.
 
+  - hide: messages
   - panel: clients
   - explain: >
       Each error in this timeline hid a write that had succeeded.

@@ -4,7 +4,7 @@ description: Where a consumer resumes after another has failed, and why records 
 only: [simulated]
 terms:
   position: The next offset that a consumer will read. It exists only in that consumer's memory.
-  group: Consumers that share the partitions of a topic. Each partition goes to one member.
+  group: Consumers that share the work of reading a topic.
   committed offset: The position that a group has saved in Kafka. It is unrelated to the high watermark.
   coordinator: The broker that tracks a group's members and stores its offsets.
   rebalance: A new assignment of the partitions, after a member has joined or left.
@@ -24,11 +24,11 @@ steps:
     note: consumer A joins the group billing
   - poll: {topic: orders, consumer: A, values: [a, b]}
     note: A reads a and b
-  - spotlight: consumer
   - explain: >
       Consumer A, in the group billing, has read two orders and charged for them. Reading removes
       nothing from the log. It only moves A's position, which is now 2.
 
+  - sleep: 2100
   - commit-offsets: {topic: orders, consumer: A}
     note: A commits offset 2
   - expect: {topic: orders, group: billing, committed: 2}
@@ -36,19 +36,20 @@ steps:
       A position dies with its process. So A saves it with the coordinator, here broker 1. The group's
       committed offset is now 2: not the last record that was processed, but the next one to read.
 
+  - sleep: 2100
   - join-group: {topic: orders, group: billing, consumer: B}
     note: consumer B joins the group
   - produce: {topic: orders, values: [c, d]}
     note: the producer writes c and d
   - predict:
       question: >
-        Consumer B joins the group to help, and orders c and d arrive. The topic has one partition,
-        and the rebalance leaves it with A. What does B get to read?
+        Consumer B joins to help, which starts generation 2. Orders c and d arrive. The topic has
+        one partition, which A keeps in the rebalance. What does B get to read?
       observe: records
       choices:
         - text: Both new records
           value: c, d
-          feedback: It would in a group of its own. Members of one group do not share a partition.
+          feedback: That would take a group of its own.
         - text: One new record
           value: d
           feedback: A group divides partitions among its members, not records.
@@ -59,13 +60,14 @@ steps:
       A partition has one owner in a group, which keeps its records in order. With more members than
       partitions, the rest stand by. B is useful only if A fails.
 
+  - sleep: 2100
   - poll: {topic: orders, consumer: A, values: [c, d]}
     note: A reads c and d
-  - spotlight: consumer
   - explain: >
       A has read c and d, and charged for them. Its position is 4, but the committed offset is still 2.
       At this moment, just before its next commit, A stops dead.
 
+  - sleep: 2100
   - expire-member: {group: billing, client_id: A}
     note: A's heartbeats have stopped, and the coordinator removes it
   - join-group: {topic: orders, group: billing, consumer: B}
@@ -92,6 +94,7 @@ steps:
       duplicate, so an idempotent producer would not have helped. Whatever was processed after the
       last commit is processed again.
 
+  - sleep: 2100
   - commit-offsets: {topic: orders, consumer: B}
     note: B commits offset 5
   - predict:
@@ -104,13 +107,15 @@ steps:
         - text: It accepts the commit
           value: none
           feedback: That would move the group back to 4, behind the partition's new owner.
+  - sleep: 2100
   - commit-offsets: {topic: orders, consumer: A, error: UNKNOWN_MEMBER_ID}
     note: A tries to commit offset 4
   - expect: {topic: orders, group: billing, committed: 5}
   - reveal: >
-      A commit names its member and its generation. A belongs to an old generation, and is no longer a
-      member. It must join again before it can commit.
+      A commit names its member and its generation. A is still in generation 2, and generation 3 has no
+      such member. It must join again before it can commit.
 
+  - hide: messages
   - panel: clients
   - explain: >
       Kafka rejected A's commit, but cannot undo A's charges. Committing before processing is no cure:

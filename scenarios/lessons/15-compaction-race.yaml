@@ -29,16 +29,14 @@ topics:
       min.cleanable.dirty.ratio: 0
 steps:
   - hide: all
-  - show: [1, 2, 3, messages, offsets, roles]
+  - show: [1, 2, 3, offsets, roles]
   - produce: {topic: users, key: x, values: [1]}
     note: a producer sets key x to 1
-  - produce: {topic: users, key: y, values: [2]}
-    note: it sets key y to 2
   - sleep: 500
   - variants: [kafka]
     explain: >
-      This topic is a table: each record sets a key to a value. Only a key's latest value matters, so
-      compaction removes the older ones. Each broker compacts its own log, without asking the others.
+      This topic is a table of users: each record sets a key to a value. Only a key's latest value
+      matters, so compaction removes the older ones. Each broker compacts its own log.
 
   - stop: 3
     note: broker 3 shuts down
@@ -48,45 +46,56 @@ steps:
   - sleep: 500
   - variants: [kafka]
     explain: >
-      Broker 3 is down for repairs when user x asks to be deleted. A log can only be appended to, so the
-      deletion is a record too: the tombstone at offset 2.
+      Broker 3 is down for repairs when user x asks to be deleted. A producer can only append, so the
+      deletion is a record too: the tombstone at offset 1.
 
   - variants: [kafka]
     predict:
       question: >
-        A fourth record arrives. Then brokers 1 and 2 compact their logs, and remove the old value of
+        A third record arrives. Then brokers 1 and 2 compact their logs, and remove the old value of
         x. At which offset do their logs end?
       observe: log_end
       choices:
-        - text: "3: the rest moves up"
-          value: 3
+        - text: "2: the rest moves down"
+          value: 2
           feedback: That would invalidate every consumer's position.
-        - {text: "4: the rest stays put", value: 4, correct: true}
-  - produce: {topic: users, key: z, values: [3]}
-    note: the producer sets key z to 3
-  - wait: {topic: users, node: 1, values: [2, "", 3]}
+        - {text: "3: the rest stays in place", value: 3, correct: true}
+  - produce: {topic: users, key: y, values: [2]}
+    note: the producer sets key y to 2
+  - wait: {topic: users, node: 1, values: ["", 2]}
     note: brokers 1 and 2 compact their logs
-  - wait: {topic: users, node: 2, values: [2, "", 3]}
+  - wait: {topic: users, node: 2, values: ["", 2]}
   - variants: [kafka]
     reveal: >
-      The old value is gone, and leaves a gap: offsets never change. The tombstone stays, for readers
-      that have yet to learn of the deletion. But if it stayed forever, deleted keys would fill the disk.
+      Offsets never change, so compaction leaves a gap. The tombstone stays for now: readers that have
+      seen x=1 still have to learn of the deletion.
 
-  - sleep: 2500
-  - produce: {topic: users, key: w, values: [4]}
-    note: later, the producer sets key w to 4
-  - wait: {topic: users, node: 1, values: [2, 3, 4]}
-    note: brokers 1 and 2 compact again, and remove the tombstone
-  - wait: {topic: users, node: 2, values: [2, 3, 4]}
   - variants: [kafka]
-    explain: >
-      So a tombstone expires after delete.retention.ms, here two seconds. Brokers 1 and 2 now have no
-      trace of x. This is the race: broker 3 had to return before the tombstone expired, and it did not.
+    predict:
+      question: >
+        Tombstones would fill the disk, so they expire after delete.retention.ms, here two seconds.
+        That time passes, but broker 3 is still down. What does the leader's next compaction do?
+      observe: values
+      choices:
+        - {text: It removes the tombstone, value: "2, 3", correct: true}
+        - text: It waits for broker 3
+          value: ", 2, 3"
+          feedback: Kafka's compaction does not consider what a replica that is down has seen.
+  - sleep: 2500
+  - produce: {topic: users, key: z, values: [3]}
+    note: the producer sets key z to 3
+  - wait: {topic: users, node: 1, values: [2, 3]}
+    note: brokers 1 and 2 compact again
+  - wait: {topic: users, node: 2, values: [2, 3]}
+  - variants: [kafka]
+    reveal: >
+      Brokers 1 and 2 now have no trace of x. This is the race: broker 3 had to return before the
+      tombstone expired, and it has lost.
   - variants: [highwater]
     explain: >
       We repeat the run with Highwater's rule, which Kafka does not have. Each log remembers its removal
-      offset, here just past the expired tombstone. A follower that fetches from below it is notified,
-      and discards its log.
+      offset, here 2. A follower that fetches from below it may have missed a deletion, and must discard
+      its log.
 
   - variants: [kafka]
     predict:
@@ -97,12 +106,12 @@ steps:
       node: 3
       choices:
         - text: No record at all
-          value: 2, 3, 4
-          feedback: The leader has nothing left that says that x was deleted.
+          value: 2, 3
+          feedback: Nothing in the leader's log shows that x was deleted.
         - text: The tombstone
-          value: 2, , 3, 4
+          value: ", 2, 3"
           feedback: No replica has the tombstone any more.
-        - {text: The old value, value: "1, 2, 3, 4", correct: true}
+        - {text: The old value, value: "1, 2, 3", correct: true}
   - variants: [highwater]
     predict:
       question: >
@@ -111,19 +120,20 @@ steps:
       observe: values
       node: 3
       choices:
-        - {text: No record at all, value: "2, 3, 4", correct: true}
+        - {text: No record at all, value: "2, 3", correct: true}
         - text: The tombstone
-          value: 2, , 3, 4
+          value: ", 2, 3"
           feedback: No replica has the tombstone any more, so it cannot be copied.
         - text: The old value
-          value: 1, 2, 3, 4
-          feedback: Broker 3 fetches from offset 2, which is below the removal offset.
+          value: 1, 2, 3
+          feedback: Broker 3 fetches from offset 1, which is below the removal offset.
   - start: 3
     note: broker 3 restarts
   - wait: {topic: users, isr: [1, 2, 3]}
     note: it catches up and rejoins the ISR
   - sleep: 1000
   - show: isr
+  - spotlight: 3
   - variants: [kafka]
     reveal: >
       Gaps are normal, so broker 3 fetched straight past this one. It counts as in sync, yet has a
@@ -133,33 +143,22 @@ steps:
       Broker 3 could not know which deletions it had missed, so it copied the leader's whole log again.
       That costs time and traffic, but only after an absence in which a tombstone expired.
 
-  - variants: [kafka]
-    predict:
-      question: >
-        Leadership moves to broker 3, as it might in any rolling restart. A new consumer rebuilds the
-        table from the log. What does it find for user x?
-      observe: records
-      choices:
-        - text: x is still deleted
-          value: none
-          feedback: A consumer reads the leader's log, whatever the followers have.
-        - {text: x is set to 1 again, value: 1, correct: true}
   - move-leader: {topic: users, to: 3}
     note: broker 3 becomes the leader
-  - wait: {topic: users, node: 3, high_watermark: 5}
-  - show: consumer
+  - wait: {topic: users, node: 3, high_watermark: 4}
   - variants: [kafka]
-    consume: {topic: users, key: x}
-    note: a new consumer reads the log
+    consume: {topic: users, key: x, values: [1]}
+    note: a new consumer reads the log, and finds x=1
   - variants: [kafka]
-    reveal: >
-      The deleted user is back. Apache Kafka 4.4.0 behaves like this. To be safe there, keep
-      delete.retention.ms above your longest outage, or empty a replica that has been away for longer.
+    explain: >
+      Now broker 3 leads, as it might after any rolling restart, and new consumers find the deleted user
+      again. Apache Kafka 4.4.0 behaves like this. To prevent it, keep delete.retention.ms above your
+      longest outage.
   - variants: [highwater]
     consume: {topic: users, key: x, values: []}
     note: a new consumer reads the log, and finds no x
   - variants: [highwater]
     explain: >
-      Compare the two logs of broker 3. With Kafka's rule, whether x exists depends on who leads. With
+      Compare broker 3 in the two runs. With Kafka's rule, whether x exists depends on who leads. With
       Highwater's, it stays deleted. Transaction markers expire like tombstones, and the same rule
       protects them.

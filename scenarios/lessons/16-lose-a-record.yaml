@@ -12,11 +12,10 @@ topics:
 steps:
   - produce: {topic: orders, values: [a]}
     note: a producer writes a
-  - hide: [log-start, last-stable-offset, elr]
+  - hide: [consumer, log-start, last-stable-offset, elr]
   - challenge:
       goal: >
-        Lose a record after its producer has got an acknowledgement. You can produce, and click a
-        broker to isolate or reconnect it. Nothing crashes, and no disk fails.
+        Lose a record after its producer has got an acknowledgement, without crashing a broker.
       hint: >
         An isolated leader still hears from clients. Which acks setting lets it acknowledge a write
         alone? Pause the run if you need time. See lessons 4 and 10.

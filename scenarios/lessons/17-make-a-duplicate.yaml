@@ -12,14 +12,14 @@ topics:
 steps:
   - produce: {topic: orders, values: [a]}
     note: a producer writes a
-  - hide: [log-start, last-stable-offset, elr]
+  - hide: [consumer, log-start, last-stable-offset, elr]
   - challenge:
       goal: >
-        Get one value into the log twice, with at most one acknowledgement. You can type values and
-        produce them, and click a broker to freeze or resume it. Writes time out after 10 seconds.
+        Get one value into the log twice, with at most one acknowledgement. The producer's writes time
+        out after 10 seconds.
       hint: >
         A write that times out stays in the log. What does a write with acks=all wait for? Let one
-        fail, repair the cause, and send the same value again. See lessons 3 and 13.
+        fail, repair the cause, and type the same value again. See lessons 3 and 13.
       controls: [produce, freeze, thaw]
       condition: {topic: orders, min_duplicated: 1}
       success: >

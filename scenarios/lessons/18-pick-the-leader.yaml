@@ -11,11 +11,11 @@ topics:
 steps:
   - produce: {topic: orders, values: [a]}
     note: a producer writes a
-  - hide: [log-start, last-stable-offset, elr, min-isr]
+  - hide: [consumer, log-start, last-stable-offset, elr, min-isr]
   - challenge:
       goal: >
-        Make broker 3 the very next leader, in epoch 1, and end with all four brokers in the ISR. Click
-        a broker to crash or start it. If another is elected, start again.
+        Make broker 3 the very next leader, in epoch 1, and end with all four brokers in the ISR. If
+        another broker is elected first, start again.
       hint: >
         The controller elects the first broker in the replica list that is alive and in the ISR. Who is
         ahead of broker 3? See lessons 3 and 7.

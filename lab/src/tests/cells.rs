@@ -45,13 +45,13 @@ fn each_member_has_its_own_position_beside_the_committed_offset() {
 fn the_compaction_comparison_shows_each_replicas_own_gaps() {
     let mut page = Page::default_run();
     let runs = page.call("compare", json!({ "id": "compaction" }));
-    for (side, returned) in [("left", "x=1 y=2 - z=3 w=4"), ("right", "- y=2 - z=3 w=4")] {
+    for (side, returned) in [("left", "x=1 - y=2 z=3"), ("right", "- - y=2 z=3")] {
         page.shown = runs[side].clone();
-        while page.replica(1)["log_end"].as_i64() < Some(3) {
+        while page.replica(1)["log_end"].as_i64() < Some(2) {
             page.pass_ms(100);
         }
-        assert_eq!(table(&page, 1), "x=1 y=2 x=deleted", "{side}");
+        assert_eq!(table(&page, 1), "x=1 x=deleted", "{side}");
         page.finish();
-        assert_eq!([table(&page, 1), table(&page, 3)], ["- y=2 - z=3 w=4", returned], "{side}");
+        assert_eq!([table(&page, 1), table(&page, 3)], ["- - y=2 z=3", returned], "{side}");
     }
 }
