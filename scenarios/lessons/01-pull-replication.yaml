@@ -3,8 +3,6 @@ title: Followers pull
 description: How a record reaches the other replicas, and when it counts as committed.
 rules: [H01, F03]
 only: [simulated]
-terms:
-  partition: Kafka's name for such a log. A topic has one or more.
 cluster: {controllers: 1}
 topics:
   orders: {replicas: [[1, 2, 3]]}
@@ -17,12 +15,12 @@ steps:
       A producer is a program that writes records. This one has sent the record "a" to a broker, which is a Kafka server.
       The broker appends each record to a log.
 
-  - spotlight: offsets
+  - spotlight: [offsets, 1]
   - produce: {topic: orders, values: [b]}
     note: the producer sends record b
-  - explain: >
-      The next record goes to the end of the partition. Its position is called its offset: a has
-      offset 0, and b has offset 1.
+  - explain: |
+      Each new record goes to the end. Its position is called its offset: a has offset 0, and b has offset 1.
+      Kafka calls such a log a partition. A topic is a named set of partitions.
 
   - predict:
       question: A consumer is a program that reads records. One now reads a and b. What is in the log afterwards?
@@ -35,6 +33,7 @@ steps:
           value: b
           feedback: The newest record gets no special treatment.
         - {text: Records a and b, value: "a, b", correct: true}
+  - hide: producer
   - spotlight: [consumer, 1]
   - consume: {topic: orders, values: [a, b]}
     note: a consumer reads from offset 0
@@ -54,6 +53,7 @@ steps:
       The replicas have roles. One is the leader, here broker 1, and the others are followers. If the
       leader dies, a follower takes over.
 
+  - show: producer
   - predict:
       question: The producer sends record c to broker 2, a follower. What does broker 2 do?
       observe: error
@@ -152,9 +152,10 @@ steps:
       acknowledgement for c, drawn as a tick. This is the usual producer setting, acks=all.
 
   - hide: 3
+  - sleep: 1000
   - panel: sequence
   - produce: {topic: orders, values: [d]}
     note: the producer writes d, and nothing is held
   - explain: |
-      Here is one whole write, with time running down. We follow broker 2; broker 3 does the same.
+      In this diagram time runs down, and the last rows are the write of d. Broker 3, left out here, does the same as broker 2.
       A commit takes two fetches: one copies the record, and the next confirms it.

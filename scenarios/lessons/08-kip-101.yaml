@@ -90,8 +90,6 @@ steps:
       Usually it would have b back within milliseconds. But until then it is in the ISR without every
       committed record, which violates an invariant.
   - variants: [new]
-    expect: {topic: orders, node: 3, values: [a, b], high_watermark: 1}
-  - variants: [new]
     explain: >
       The same crash, and the same slow fetch. No leader has reported a difference, so broker 3 keeps
       b, although b is above its high watermark.

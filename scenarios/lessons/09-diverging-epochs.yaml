@@ -40,9 +40,6 @@ steps:
       question: Broker 1 crashes, and broker 2 takes over in epoch 1. The producer writes d and e. Which offset does d get?
       observe: offset
       choices:
-        - text: Offset 0
-          value: 0
-          feedback: A new epoch continues the same log.
         - {text: Offset 3, value: 3, correct: true}
         - text: Offset 5
           value: 5

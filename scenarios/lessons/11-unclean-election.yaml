@@ -17,12 +17,15 @@ topics:
 steps:
   - hide: all
   - show: [1, 2, 3, offsets, roles, high-watermark, isr, min-isr, legend]
+  - variants: [wait]
+    show: [producer, messages]
   - produce: {topic: orders, values: [a]}
     note: a producer writes a
   - wait: {topic: orders, node: 3, high_watermark: 1}
   - stop: 3
     note: broker 3 shuts down
   - wait: {topic: orders, isr: [1, 2]}
+  - sleep: 2500
   - produce: {topic: orders, values: [b]}
     note: the producer writes b with acks=all
   - wait: {topic: orders, node: 2, high_watermark: 2}
@@ -36,6 +39,7 @@ steps:
   - stop: 2
     note: broker 2 shuts down
   - wait: {topic: orders, isr: [1]}
+  - sleep: 2500
   - variants: [wait]
     spotlight: 2
   - variants: [wait]

@@ -78,7 +78,7 @@ steps:
   - sleep: 500
   - spotlight: [1, last-stable-offset]
   - reveal: >
-      The transaction coordinator wrote a commit marker at offset 3. It is replicated like any record,
+      The transaction coordinator wrote a commit marker, C, at offset 3. It is replicated like any record,
       but applications never see it. That is why offsets can have gaps.
 
   - hide: last-stable-offset
@@ -95,7 +95,7 @@ steps:
       choices:
         - text: Just record c
           value: a, t, b, c
-          feedback: An abort deletes nothing. It only appends a marker.
+          feedback: An abort deletes nothing.
         - {text: Records u and c, value: "a, t, b, u, c", correct: true}
         - text: No record
           value: a, t, b
@@ -112,7 +112,7 @@ steps:
     note: a read_uncommitted consumer fetches
   - spotlight: [consumer, 1]
   - reveal: >
-      The aborted record stays in the log. The Java client's default, read_uncommitted, hands it to
+      The aborted record stays in the log, followed by an abort marker, A. The Java client's default, read_uncommitted, hands it to
       the application.
 
   - explain: >

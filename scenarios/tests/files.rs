@@ -4,6 +4,8 @@
 
 #[path = "files/challenges.rs"]
 mod challenges;
+#[path = "files/course.rs"]
+mod course;
 #[path = "files/lessons.rs"]
 mod lessons;
 #[path = "files/quizzes.rs"]
