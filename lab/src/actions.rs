@@ -120,6 +120,12 @@ pub(crate) fn shows_itself(text: &str) -> bool {
     verbs.iter().any(|verb| text.starts_with(verb))
 }
 
+/// Whether `text`, from [`describe`], is a client's request. Its timeline has those already.
+pub(crate) fn is_client_request(text: &str) -> bool {
+    let verbs = ["Produce", "Consume", "Poll", "Commit", "Abort", "Join-group", "Commit-offsets"];
+    text.split_once(' ').is_some_and(|(verb, _)| verbs.contains(&verb))
+}
+
 pub(crate) fn acks_name(acks: Acks) -> &'static str {
     crate::text::acks_name(match acks {
         Acks::None => 0,

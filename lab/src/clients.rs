@@ -1,8 +1,9 @@
 //! The clients' timelines, with the cluster's faults and elections and what the source lacks.
 
 use replication::trace::Event;
-use testkit::model::journal::timeline::{Mark, MarkKind, View};
+use testkit::model::journal::timeline::{Mark, MarkKind, State, Tone, View};
 
+use crate::actions::is_client_request;
 use crate::frame::fault_labels;
 use crate::recording::{Recorded, Recording, What};
 use crate::text::{capitalized, count};
@@ -26,6 +27,11 @@ pub(crate) fn view(recording: &Recording, at_us: u64, span_us: Option<u64>) -> V
         marks.extend(fault_marks(recording, at_us, &marks));
     }
     let mut view = clients.timelines.view(from_us, at_us, marks);
+    for client in view.clients.iter_mut().filter(|_| clients.is_paused(at_us)) {
+        let status = &mut client.status;
+        (status.state, status.tone) = (State::Idle, Tone::Info);
+        status.text = "Unknown while the client journal is off".to_owned();
+    }
     let seconds = |us: u64| us / 1_000_000;
     let pause = clients.pause.filter(|(from_us, _)| *from_us <= at_us).map(|(from_us, until_us)| {
         let until = until_us.map_or("now".to_owned(), |us| format!("{} s", seconds(us)));
@@ -80,7 +86,9 @@ fn mark(recording: &Recording, recorded: &Recorded) -> Option<Mark> {
     let mark = |kind, text: String| Some(Mark::new(recorded.at_us, kind, capitalized(&text)));
     let node = |id: i32| recording.name_of(id, recorded.at_us);
     match &recorded.what {
-        What::Action { text, failed: false } => mark(MarkKind::Action, text.clone()),
+        What::Action { text, failed: false } if !is_client_request(text) => {
+            mark(MarkKind::Action, text.clone())
+        }
         What::Trace { event: Event::LeaderElected { partition, to, leader_epoch, .. }, .. }
             if leader_epoch.get() > 0 && !partition.topic.starts_with("__") =>
         {

@@ -296,10 +296,6 @@ export interface LessonPage {
   choices: string[];
   /** The panel that the text refers to. */
   panel: PanelId | "sequence" | "clients" | "overview" | null;
-  /** The elements (docs/learning/teaching.md) and node ids to leave out. Never `all`. */
-  hidden: string[];
-  /** Those to draw attention to. None of them is hidden. */
-  spotlight: string[];
   reveal: {
     chosen: number | null;
     answer: number;
@@ -308,6 +304,10 @@ export interface LessonPage {
     observed: string;
     feedback: string | null;
   } | null;
+  /** The elements (docs/learning/teaching.md) and node ids to leave out. Never `all`. */
+  hidden: string[];
+  /** Those to draw attention to. None of them is hidden. */
+  spotlight: string[];
 }
 
 // Frames
@@ -327,9 +327,9 @@ export interface Frame {
     /** Whether events were dropped, so that every count but `committed` may be too low. */
     incomplete: boolean;
     /** Why a count could not be checked in full. It is then a lower bound, and 0 means unknown. */
-    unchecked: { acknowledged?: string; lost?: string; duplicated?: string };
+    unchecked?: { acknowledged?: string; lost?: string; duplicated?: string };
     /** Set if duplicates were looked for only in this many of the last offsets. */
-    searched_offsets: number | null;
+    searched_offsets?: number;
   };
   /** The invariants violated so far, oldest first. */
   violations: Violation[];

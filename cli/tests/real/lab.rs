@@ -235,7 +235,7 @@ fn up_lab_finds_an_off_screen_duplicate_and_leaves_the_users_journal_alone() {
         Ok(())
     });
     page.frame(&json!(1), "the duplicate in the counters", |frame| {
-        frame["counters"]["duplicated"] == 1 && frame["counters"]["unchecked"] == json!({})
+        frame["counters"]["duplicated"] == 1 && frame["counters"]["unchecked"].is_null()
     });
     up.interrupt();
 }

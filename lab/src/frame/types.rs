@@ -59,7 +59,9 @@ pub(super) struct Counters {
     pub(super) lost: i64,
     pub(super) duplicated: i64,
     pub(super) incomplete: bool,
+    #[serde(skip_serializing_if = "Unchecked::is_empty")]
     pub(super) unchecked: Unchecked,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) searched_offsets: Option<i64>,
 }
 
@@ -72,6 +74,12 @@ pub(super) struct Unchecked {
     pub(super) lost: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) duplicated: Option<&'static str>,
+}
+
+impl Unchecked {
+    fn is_empty(&self) -> bool {
+        self.acknowledged.or(self.lost).or(self.duplicated).is_none()
+    }
 }
 
 #[derive(Debug, Serialize)]

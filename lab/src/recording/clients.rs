@@ -43,7 +43,7 @@ impl Clients {
     /// What the timelines say about a client on the board.
     pub(crate) fn status(&self, client: &Client, at_us: u64) -> Option<timeline::Status> {
         let role = if client.is_consumer { Role::Consumer } else { Role::Producer };
-        self.timelines.status(&client.name, role, at_us)
+        self.timelines.status(&client.name, role, at_us).filter(|_| !self.is_paused(at_us))
     }
 
     /// Drops an exited client from a partition that has no room for a new one.
@@ -58,6 +58,11 @@ impl Clients {
         if let Some((oldest, _)) = exited.min_by_key(|(_, history)| history.last_change_us()) {
             known.remove(&oldest.clone());
         }
+    }
+
+    /// Whether the journal may have been off at `at_us`.
+    pub(crate) fn is_paused(&self, at_us: u64) -> bool {
+        self.pause.is_some_and(|(from, until)| (from..until.unwrap_or(u64::MAX)).contains(&at_us))
     }
 
     fn note_unreceived(&mut self, entry: &Entry) {

@@ -24,9 +24,9 @@ fn the_timeline_of_a_lost_acknowledgement_follows_the_cursor() {
     page.pass_ms(10).produce("x", "all").pass_ms(100);
     let view = page.call("clients", json!({}));
     assert_eq!(totals(&view["clients"][0]), ["1 error", "1 retry", "1 duplicate"]);
-    assert_eq!(view["omissions"], json!([]));
+    assert_eq!((&view["omissions"], items(&view["marks"]).len()), (&json!([]), 1));
     assert!(view["marks"][0]["text"].as_str().unwrap().contains("drop-response"), "{view}");
-    assert_eq!(page.frame()["counters"]["unchecked"], json!({}));
+    assert_eq!(page.frame()["counters"]["unchecked"], Value::Null);
     let earlier = page.call("clients", json!({ "at_us": failed_us }));
     assert_eq!(totals(&earlier["clients"][0]), ["1 error"]);
 }
@@ -158,4 +158,22 @@ fn an_exited_client_makes_room_for_an_active_one() {
     let labels = column(&show(recording, &Calls::default()).frame()["clients"], "label");
     let is_listed = |name: &str| items(&labels).contains(&json!(name));
     assert_eq!(["new", &names[0], &names[5]].map(is_listed), [true, true, false]);
+}
+
+#[test]
+#[cfg(feature = "host")]
+fn nothing_is_inferred_while_the_journal_is_off() {
+    let mut recording = Recording::default();
+    recording.follow_journal(Journal::new(Default::default));
+    write(&mut recording, 0, "app", 0);
+    let open = json!({ "event": "request", "api": "Produce", "transactional_id": "pay",
+        "partitions": [{ "topic": "t" }] });
+    report(&mut recording, 0, "app", open);
+    recording.pause_journal();
+    write(&mut recording, 9_000_000, "app", 1);
+    let mut page = show(recording, &Calls::default());
+    assert_eq!(page.frame()["clients"][0]["tone"], "ok");
+    let view = page.call("clients", json!({}));
+    assert_eq!(view["clients"][0]["status"]["text"], "Unknown while the client journal is off");
+    assert!(view["omissions"][0].as_str().unwrap().contains("between 0 s and now"), "{view}");
 }

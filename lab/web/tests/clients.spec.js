@@ -58,7 +58,7 @@ test("a live producer whose leader is down is stalled, not acknowledged", async 
     await expect(status).toContainText(/^Stalled for/);
     await lab.inspect("Clients");
     const lane = page.getByRole("group", { name: "payer, producer of transaction pay" });
-    await expect(lane).toContainText(/1 stall.*Stalled for/);
+    await expect(lane).toContainText(/\d stall.*Stalled for .*: .*(stopped|no response)/);
     await expect(history(page)).toContainText(/Wrote.*Crash broker/);
   } finally {
     clearInterval(timer);

@@ -125,8 +125,12 @@ impl Fact {
 pub(super) fn fold<'a>(facts: impl Iterator<Item = &'a Fact>, gap_us: u64) -> Vec<Fact> {
     let mut folded: Vec<Fact> = Vec::new();
     let mut open: BTreeMap<(Kind, &str), usize> = BTreeMap::new();
-    let mut last_new = 0;
+    let (mut last_new, mut previous) = (0, None);
     for fact in facts {
+        // A retry that succeeds ends an incident, and the same error later starts another.
+        if previous.replace(fact.kind) == Some(Kind::Retry) && fact.kind == Kind::Write {
+            open.retain(|(kind, _), _| !matches!(kind, Kind::Error | Kind::Retry));
+        }
         let (is_stall, is_routine) = (fact.kind == Kind::Stall, fact.summary.is_some());
         let key = fact.summary.as_deref().unwrap_or(if is_stall { "" } else { &fact.text });
         let earlier = open.get(&(fact.kind, key)).copied().filter(|index| {

@@ -70,6 +70,9 @@ fn a_retry_is_a_duplicate_only_if_the_log_has_both_copies() {
     assert_eq!(texts(&client(&timelines(&entries), 100)), expected);
     assert_eq!(totals(&client(&timelines(&entries), 99)), ["1 error"]);
 
+    let twice = timelines(&[entries.clone(), entries].concat());
+    assert_eq!(texts(&client(&twice, 100)).iter().filter(|it| **it == expected[0]).count(), 2);
+
     let outcome = |first: Option<i64>, second: i64, sequence: Option<i32>| {
         let stopped =
             json!({"delivery": "broker-stopped", "applied": "unknown", "sequence": sequence});
