@@ -22,6 +22,9 @@ import { button, icon, prose } from "./widgets.js";
 /** @type {WeakMap<HTMLElement, string>} What each page's font size was computed for. */
 const fitted = new WeakMap();
 
+/** The panel that was open when the page last scrolled. */
+let uncovered = state.inspector;
+
 async function leave() {
   await newCluster();
   // A server that was started with a lesson file opens that instead of the default cluster.
@@ -29,14 +32,16 @@ async function leave() {
 }
 
 export function syncLesson() {
+  // This is the panel that was drawn. A new page may now open another.
+  const { inspector } = state;
   syncReading();
   const body = find(".lesson-body");
   if (!body) return;
   const isNew = !fitted.has(body);
   fitText(body);
-  if (!isNew) return;
-  uncoverBoard();
-  if (document.activeElement === document.body)
+  if (isNew || inspector !== uncovered) uncoverBoard();
+  uncovered = inspector;
+  if (isNew && document.activeElement === document.body)
     find(".lesson .primary")?.focus({ preventScroll: true });
 }
 

@@ -256,6 +256,15 @@ for (const [width, height] of [
         await expect(lab.lesson.locator(".narration").last()).toBeInViewport({ ratio: 1 });
         await lab.broker(2).locator(".card").tap({ trial: true });
       });
+
+      await lab.openFile(
+        "panel.yaml",
+        scenario("Panel", "panel: epochs", "explain: See the table."),
+      );
+      const [panel, text] = [page.locator(".inspector"), lab.lesson];
+      await expect(panel).toBeInViewport({ ratio: 0.99 });
+      const { y, height } = await panel.boundingBox();
+      expect(y + height).toBeLessThanOrEqual((await text.boundingBox()).y);
     });
   });
 }
