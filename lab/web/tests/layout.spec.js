@@ -17,7 +17,7 @@ for (const { file, id } of LESSONS) {
 }
 
 test("each kind of defect is found", async ({ page }) => {
-  await page.setContent(`
+  await page.setContent(`<!doctype html>
     <div id="app" style="width: 2000px; height: 2000px">
       <p style="height: 9px; overflow: auto">scrolling</p>
       <p style="width: 9px; overflow: hidden; text-overflow: ellipsis">ellipsis</p>
