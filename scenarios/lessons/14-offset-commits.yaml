@@ -28,13 +28,23 @@ steps:
       Consumer A, in the group billing, has read two orders and charged for them. Reading removes
       nothing from the log. It only moves A's position, which is now 2.
 
+  - predict:
+      question: >
+        A's memory dies with its process. So A saves its progress with the coordinator, here broker 1.
+        It has processed offsets 0 and 1. Which offset does it commit?
+      observe: offset
+      choices:
+        - text: 1, the last that it read
+          value: 1
+          feedback: Its successor would then process b again.
+        - {text: "2, the next one to read", value: 2, correct: true}
   - sleep: 2100
   - commit-offsets: {topic: orders, consumer: A}
-    note: A commits offset 2
+    note: A commits
   - expect: {topic: orders, group: billing, committed: 2}
-  - explain: >
-      A position dies with its process. So A saves it with the coordinator, here broker 1. The group's
-      committed offset is now 2: not the last record that was processed, but the next one to read.
+  - reveal: >
+      The committed offset is a saved position: the place to resume. It belongs to the group, so it
+      outlives A.
 
   - sleep: 2100
   - join-group: {topic: orders, group: billing, consumer: B}
@@ -63,10 +73,14 @@ steps:
   - sleep: 2100
   - poll: {topic: orders, consumer: A, values: [c, d]}
     note: A reads c and d
+  - hide: messages
+  - panel: overview
   - explain: >
       A has read c and d, and charged for them. Its position is 4, but the committed offset is still 2.
       At this moment, just before its next commit, A stops dead.
 
+  - panel: none
+  - show: messages
   - sleep: 2100
   - expire-member: {group: billing, client_id: A}
     note: A's heartbeats have stopped, and the coordinator removes it

@@ -12,6 +12,7 @@ topics:
 steps:
   - produce: {topic: orders, values: [a]}
     note: a producer writes a
+  - sleep: 400
   - hide: [consumer, log-start, last-stable-offset, elr]
   - challenge:
       goal: >

@@ -11,6 +11,7 @@ topics:
 steps:
   - produce: {topic: orders, values: [a]}
     note: a producer writes a
+  - sleep: 400
   - hide: [consumer, log-start, last-stable-offset, elr, min-isr]
   - challenge:
       goal: >
