@@ -7,12 +7,14 @@ use std::fs;
 use std::path::Path;
 
 use scenarios::catalog::{find, list, select};
-use scenarios::file::ScenarioFile;
-use scenarios::{Failure, ScenarioSpec, TRANSCRIPT_SEED, run_simulated, source};
+use scenarios::file::{RunOptions, ScenarioFile};
+use scenarios::{Failure, ScenarioSpec, TRANSCRIPT_SEED, lesson, run_simulated, source};
 use testkit::HistoricalBug;
 use testkit::harness::Harness;
 use testkit::model::{Action, BackendKind};
 use testkit::sim::bugs::enable;
+
+const LESSONS: &str = "lessons/";
 
 /// The scenarios named in `HIGHWATER_SCENARIOS`, or all of them. An unknown name fails the test.
 fn selected() -> Vec<&'static ScenarioSpec> {
@@ -29,32 +31,42 @@ fn transcript(name: &str, seed: u64) -> Result<String, String> {
         .map_err(|error| format!("{name} with seed {seed}: {error:?}"))
 }
 
+/// Compares a transcript with the file `name`, and describes a difference.
+fn compare(name: &str, text: &str) -> Result<(), String> {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("transcripts/{name}.txt"));
+    if std::env::var_os("HIGHWATER_UPDATE_TRANSCRIPTS").is_some_and(|value| value == "1") {
+        fs::write(&path, text).expect("write the transcript");
+    }
+    if fs::read_to_string(&path).unwrap_or_default() == text {
+        return Ok(());
+    }
+    Err(format!(
+        "the transcript of {name} changed (HIGHWATER_UPDATE_TRANSCRIPTS=1 accepts it):\n{text}"
+    ))
+}
+
 #[test]
 fn transcripts_match() {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("transcripts");
-    let update = std::env::var_os("HIGHWATER_UPDATE_TRANSCRIPTS").is_some_and(|value| value == "1");
-    let mut failures = Vec::new();
-    for scenario in selected() {
-        let text = match transcript(scenario.name, TRANSCRIPT_SEED) {
-            Ok(text) => text,
-            Err(error) => {
-                failures.push(error);
-                continue;
-            }
-        };
-        let path = dir.join(format!("{}.txt", scenario.full_name()));
-        if update {
-            fs::write(&path, &text).expect("write the transcript");
-        }
-        let expected = fs::read_to_string(&path).unwrap_or_default();
-        if expected != text {
-            failures.push(format!(
-                "the transcript of {} changed (HIGHWATER_UPDATE_TRANSCRIPTS=1 accepts it):\n{text}",
-                scenario.name
-            ));
-        }
-    }
+    let check = |it: &ScenarioSpec| compare(it.full_name(), &transcript(it.name, TRANSCRIPT_SEED)?);
+    let failures: Vec<String> = selected().into_iter().filter_map(|it| check(it).err()).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+/// Each file in `transcripts/lessons` is named after a lesson, and has all of its variants.
+#[test]
+fn lesson_transcripts_match() -> anyhow::Result<()> {
+    let names = names_in("transcripts");
+    let mut lessons = names.iter().filter_map(|name| name.strip_prefix(LESSONS)).peekable();
+    assert!(lessons.peek().is_some());
+    for name in lessons {
+        let mut text = String::new();
+        for file in lesson::find(name)?.runs() {
+            let mut backend = Harness::new(file.simulation(TRANSCRIPT_SEED)?);
+            text += &file.run_on(&mut backend, &RunOptions::default(), &mut |_| {})?.text;
+        }
+        compare(&format!("{LESSONS}{name}"), &text).map_err(anyhow::Error::msg)?;
+    }
+    Ok(())
 }
 
 #[test]
@@ -77,7 +89,7 @@ fn names_in(dir: &str) -> Vec<String> {
 
 #[test]
 fn no_transcript_is_orphaned() {
-    for name in names_in("transcripts") {
+    for name in names_in("transcripts").into_iter().filter(|name| !name.starts_with(LESSONS)) {
         assert!(find(&name).is_ok(), "transcript {name} has no scenario");
     }
 }
