@@ -104,6 +104,8 @@ pub(crate) fn describe(recording: &Recording, action: &Action) -> Option<String>
             None => "Consume from the beginning".to_owned(),
         },
         Action::Poll(_) => "Poll for records".to_owned(),
+        Action::JoinGroup(join) => format!("Add {} to group {}", join.consumer, join.group),
+        Action::CommitOffsets(commit) => format!("Commit the position of {}", commit.consumer),
         Action::Commit(_) => "Commit the transaction".to_owned(),
         Action::Abort(_) => "Abort the transaction".to_owned(),
         Action::SetConfig(set) => {
