@@ -6,6 +6,7 @@ use super::fact::{Fact, Kind, STALL_US, fold};
 use super::sentences::{self, broker, group, name, offsets, records};
 use super::view::Role;
 use crate::NodeId;
+use crate::journal::retries::fingerprint;
 use crate::journal::{Applied, Delivery, Entry, Partition, Record, Request, has_failed};
 use crate::text::quote;
 
@@ -70,6 +71,14 @@ struct Attempt {
     overtook_us: Option<u64>,
 }
 
+/// How the last batch with some first record ended, if an equal one may be part of a retry.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Outcome {
+    Failed,
+    /// It succeeded at this time, while an equal one was in flight.
+    Overtook(u64),
+}
+
 #[derive(Debug)]
 pub(super) struct Lane {
     pub(super) identity: Identity,
@@ -97,6 +106,8 @@ pub(super) struct Lane {
     positions: BTreeMap<(String, i32), i64>,
     /// By topic and partition.
     attempts: BTreeMap<(String, i32), Vec<Attempt>>,
+    /// By fingerprint, for batches without a sequence number.
+    outcomes: BTreeMap<u64, Outcome>,
 }
 
 impl Lane {
@@ -118,6 +129,7 @@ impl Lane {
             brokers: BTreeMap::new(),
             positions: BTreeMap::new(),
             attempts: BTreeMap::new(),
+            outcomes: BTreeMap::new(),
         }
     }
 
@@ -167,6 +179,7 @@ impl Lane {
         self.connections.clear();
         self.brokers.clear();
         self.attempts.clear();
+        self.outcomes.clear();
     }
 
     pub(super) fn on_request(&mut self, entry: &Entry, request: &Request, is_evidence: bool) {
@@ -264,11 +277,10 @@ impl Lane {
         facts: &mut Vec<Fact>,
     ) {
         let (at_us, name, records) = (entry.at_us, name(batch), records(batch));
-        if batch.retry {
-            let text = format!("Sent {records} to {name} again, on {}", broker(entry));
-            facts.push(Fact::new(Kind::Retry, at_us, text));
-        }
         let is_written = request.acknowledged(batch) || request.delivery == Delivery::NotExpected;
+        let retry = self.retry(entry, request, batch, is_written);
+        let is_repeated = retry.is_some() || batch.sequence.is_some();
+        facts.extend(retry);
         let offset = batch.offset.filter(|_| batch.applied || is_written);
         let key = (batch.topic.clone(), batch.partition);
         let since_us = at_us.saturating_sub(request.latency_us);
@@ -283,6 +295,7 @@ impl Lane {
             self.overtook_us = at_us;
             self.trouble = self.pending.take();
         }
+        let earlier = earlier.filter(|_| is_repeated);
         let repetition = offset.zip(earlier).and_then(|(at, it)| repetition(entry, batch, at, &it));
         if is_written {
             self.in_transaction = request.transactional_id.is_some();
@@ -308,6 +321,42 @@ impl Lane {
             });
         }
         facts.extend(repetition);
+    }
+
+    /// The retry that the end of `batch` proves. Without a sequence number, equal batches in flight
+    /// are separate writes unless one of them fails.
+    fn retry(
+        &mut self,
+        entry: &Entry,
+        request: &Request,
+        batch: &Partition,
+        is_written: bool,
+    ) -> Option<Fact> {
+        let fact = |when: &str| {
+            let text = format!("Sent {} to {} again, {when}", records(batch), name(batch));
+            Fact::new(Kind::Retry, entry.at_us, text)
+        };
+        let on_broker = || fact(&format!("on {}", broker(entry)));
+        if batch.sequence.is_some() {
+            return batch.retry.then(on_broker);
+        }
+        let key = fingerprint(None, None, batch);
+        let earlier = self.outcomes.remove(&key);
+        if self.outcomes.len() >= MAX_TRACKED {
+            self.outcomes.pop_first();
+        }
+        if !is_written {
+            self.outcomes.insert(key, Outcome::Failed);
+        } else if batch.retry && earlier != Some(Outcome::Failed) {
+            self.outcomes.insert(key, Outcome::Overtook(entry.at_us));
+        }
+        let since_us = entry.at_us.saturating_sub(request.latency_us);
+        match earlier? {
+            Outcome::Failed => batch.retry.then(on_broker),
+            Outcome::Overtook(at_us) => {
+                (!is_written && since_us < at_us).then(|| fact("before the first request ended"))
+            }
+        }
     }
 
     fn on_fetched(

@@ -87,6 +87,13 @@ fn a_retry_is_a_duplicate_only_if_the_log_has_both_copies() {
 }
 
 #[test]
+fn equal_writes_in_flight_together_are_no_retries_if_all_are_acknowledged() {
+    let write = |offset| produce(500, Some(offset), offset > 0, json!({"latency_us": 400_000}));
+    let client = client(&timelines(&[write(0), write(1), write(2)]), 500);
+    assert_eq!(totals(&client), [""; 0], "{client:?}");
+}
+
+#[test]
 fn an_abandoned_request_that_ends_late_is_no_stall() {
     let gone = json!({"delivery": "client-gone", "latency_us": 3_000_000});
     let mut overtaken = timelines(&[entry(0, json!({"event": "connected"}), &json!({}))]);
