@@ -9,9 +9,13 @@ function currentPage() {
   return lesson && !lesson.done ? lesson.page : null;
 }
 
-/** @param {string | number} name An element, such as `isr`, or a node id. */
+/**
+ * The summary keeps the last page's picture, unless the lesson has failed.
+ * @param {string | number} name An element, such as `isr`, or a node id.
+ */
 export function isShown(name) {
-  return !currentPage()?.hidden.includes(String(name));
+  const shown = activePane()?.shown;
+  return Boolean(shown?.run.halted) || !shown?.lesson?.page.hidden.includes(String(name));
 }
 
 /**

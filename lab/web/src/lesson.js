@@ -285,6 +285,23 @@ function revealView({ choices, text }, { chosen, answer: right, correct, observe
   ];
 }
 
+/** The actions whose buttons and menu items have another name. */
+const CONTROL_LABELS = new Map([
+  ["kill", "Crash"],
+  ["stop", "Shut down"],
+  ["thaw", "Resume"],
+  ["release", "Reconnect"],
+  ["power-loss", "Lose power"],
+  ["wipe", "Wipe disk"],
+  ["move-leader", "Make leader"],
+  ["set-config", "Change the topic's settings"],
+]);
+
+/** @param {string} action */
+function controlLabel(action) {
+  return CONTROL_LABELS.get(action) ?? action[0].toUpperCase() + action.slice(1).replace("-", " ");
+}
+
 /** @param {NonNullable<LessonView["challenge"]>} challenge */
 function challengeView({ goal, hint, controls, solved, success }) {
   if (solved) {
@@ -307,7 +324,7 @@ function challengeView({ goal, hint, controls, solved, success }) {
       "p.allowed.muted",
       {},
       "Allowed actions: ",
-      controls.map((name, index) => [index > 0 && ", ", h("code", {}, name)]),
+      controls.map((name, index) => [index > 0 && ", ", h("b", {}, controlLabel(name))]),
       ". Click a broker or a link for those that have no button.",
     ),
     hint &&

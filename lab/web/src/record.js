@@ -4,6 +4,7 @@
 /** @import { Child } from "./dom.js" */
 /** @import { Pane } from "./state.js" */
 import { h } from "./dom.js";
+import { isQuestion, isShown } from "./elements.js";
 import { cursorOf, enqueue } from "./session.js";
 import { update } from "./state.js";
 import { call } from "./transport.js";
@@ -51,10 +52,13 @@ function statusOf(cell, isTruncated) {
     ? "Truncated"
     : cell.compacted
       ? "Removed by compaction"
-      : cell.committed
-        ? "Committed"
-        : "Not committed";
-  return [own, cell.acknowledged && "acknowledged", cell.lost && "lost"].filter(Boolean).join(", ");
+      : !isShown("high-watermark") || isQuestion()
+        ? "In the log"
+        : cell.committed
+          ? "Committed"
+          : "Not committed";
+  const receipts = [cell.acknowledged && "acknowledged", cell.lost && "lost"];
+  return [own, ...(isShown("acknowledgements") ? receipts : [])].filter(Boolean).join(", ");
 }
 
 /**
@@ -74,9 +78,9 @@ function recordView(cell, status, { contents, unavailable, excerpt }) {
       "dl.record-facts",
       {},
       fact(...status),
-      fact("Leader epoch", cell.epoch ?? "unknown"),
+      isShown("epochs") && fact("Leader epoch", cell.epoch ?? "unknown"),
       cell.transaction && fact("Transaction", TRANSACTIONS[cell.transaction]),
-      contents && batchFacts(contents),
+      contents && !isQuestion() && batchFacts(contents),
     ),
   );
 }

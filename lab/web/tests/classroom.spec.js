@@ -89,6 +89,25 @@ test("nothing around a question gives its answer away", async ({ lab, page, simu
   await expect(page.getByRole("tab")).toHaveText(["Epochs"]);
 });
 
+test("what a lesson hides stays out of a record's details and of the summary", async ({
+  lab,
+  page,
+  simulator,
+}) => {
+  const steps = ["produce: {topic: orders, values: [a]}", "hide: all", "show: 1", "explain: One."];
+  await openText(lab, simulator, scenario("Hidden", ...steps));
+  await lab.record(1, /^Offset 0/).click();
+  await expect(lab.dialog).toContainText("In the log");
+  await expect(lab.dialog).not.toContainText(/committed|acknowledged|Leader epoch/i);
+  await lab.press("Escape");
+
+  await turn(lab, "PageDown", "1 done");
+  await expect(lab.broker(2)).toHaveCount(0);
+  await expect(page.getByText("ISR")).toHaveCount(0);
+  await lab.click("Experiment", lab.lesson);
+  await expect(lab.broker(2)).toBeVisible();
+});
+
 test("keys turn pages, and a reload keeps the page and the predictions", async ({
   lab,
   simulator,
@@ -216,6 +235,7 @@ test("a challenge has only its controls, and is checked again from a link", asyn
   await lab.click("Show a hint");
   await expect(lab.lesson).toContainText(MARKUP);
   await expect(page.locator(".controls .button")).toHaveText(["Produce"]);
+  await expect(lab.lesson).toContainText("Allowed actions: Produce, Crash.");
 
   await lab.fault(1, "Crash");
   await lab.stepUntil(lab.lesson.filter({ hasText: "Solved" }));

@@ -178,7 +178,7 @@ export class LabPage {
     const overflowing = () =>
       [
         ...document.querySelectorAll(
-          "html, .tools, .playback, .stage, .board-scroll, .lesson, .lesson-body",
+          "html, .header:not(.hidden-label), .playback, .stage, .board-scroll, .lesson, .lesson-body",
         ),
       ]
         .filter(
