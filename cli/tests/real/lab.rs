@@ -107,9 +107,9 @@ fn lab_serves_its_page_a_file_and_a_teachers_lessons() {
 
 /// Writes a lesson and a stand-in for the built site, and returns `highwater lab` with both.
 fn teachers_command(dir: &Path) -> Command {
-    for file in ["built/lab.wasm", "built/index.html", "built/worker.js", "built/src/main.js"] {
-        std::fs::create_dir_all(dir.join(file).parent().unwrap()).unwrap();
-        std::fs::write(dir.join(file), file).unwrap();
+    std::fs::create_dir_all(dir.join("built/src")).unwrap();
+    for file in ["lab.wasm", "index.html", "worker.js", "course.json", "src/main.js"] {
+        std::fs::write(dir.join("built").join(file), format!("built/{file}")).unwrap();
     }
     std::fs::create_dir_all(dir.join("private")).unwrap();
     std::fs::write(dir.join("private/mine.yaml"), SCENARIO).unwrap();
@@ -136,6 +136,11 @@ fn a_static_site_has_the_teachers_lessons_and_replaces_only_an_earlier_site() {
     let refused = teachers_command(dir.path()).arg("--site").arg(&other).output().unwrap();
     assert!(text(&refused.stderr).contains("holds no earlier site"), "{refused:?}");
     assert_eq!(std::fs::read_dir(other).unwrap().count(), 1);
+
+    let mut command = teachers_command(dir.path());
+    std::fs::remove_file(dir.path().join("built/course.json")).unwrap();
+    let outdated = command.arg("--site").arg(&out).output().unwrap();
+    assert!(text(&outdated.stderr).contains("from an earlier version"), "{outdated:?}");
 }
 
 #[test]

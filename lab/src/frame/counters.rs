@@ -61,7 +61,8 @@ impl<'a> Scene<'a> {
     /// The offsets in `from..end` whose records are unknown.
     fn unread(&self, log: &'a ReplicaState, from: i64, end: i64) -> impl Iterator<Item = i64> {
         let mut known = self.records(log, from, end).map(|(offset, ..)| offset).peekable();
-        (from..end).filter(move |offset| known.next_if_eq(offset).is_none())
+        let unknown = (from..end).filter(move |offset| known.next_if_eq(offset).is_none());
+        unknown.filter(|offset| !log.gaps.iter().any(|gap| gap.contains(offset)))
     }
 
     /// The offsets whose records the counters need, and a source has yet to read.

@@ -50,12 +50,18 @@ impl ClientJournal {
         Self { origin, load: None, until: origin }
     }
 
-    /// Records the journal's new entries, and turns it on or off if that is due.
-    pub(super) fn update(&mut self, cluster: &SharedCluster, recording: &Mutex<Recording>) {
+    /// Records the journal's new entries, and turns it on or off if that is due. A pause lasts
+    /// until a page `is_shown`.
+    pub(super) fn update(
+        &mut self,
+        cluster: &SharedCluster,
+        recording: &Mutex<Recording>,
+        is_shown: bool,
+    ) {
         let (now, origin) = (Instant::now(), self.origin);
         // A node that is slow to confirm a change still gets it, so its error is ignored.
         match &mut self.load {
-            None if now >= self.until => {
+            None if self.until == origin || (is_shown && now >= self.until) => {
                 let journal = Journal::new(move || origin.elapsed());
                 recording.lock().follow_journal(journal.clone());
                 let _ = cluster.observe_clients(Some(journal));

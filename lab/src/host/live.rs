@@ -137,8 +137,7 @@ impl Follower {
         let (mut polled, mut cost) = (Instant::now(), Duration::ZERO);
         let (mut backfilled, mut next_unread) = (Instant::now(), 0);
         loop {
-            let newest = self.focus.lock().first().map(|focus| focus.at);
-            let is_shown = newest.is_some_and(|at| at.elapsed() < FOCUS_TIMEOUT);
+            let is_shown = self.is_shown();
             let shortest = if is_shown { TICK } else { IDLE_POLL_INTERVAL };
             let interval = (cost * POLL_SHARE).clamp(shortest, MAX_POLL_INTERVAL);
             let poll = (polled.elapsed() >= interval).then(|| {
@@ -165,6 +164,11 @@ impl Follower {
     /// The time up to which all events have arrived.
     fn recorded_us(&self) -> u64 {
         self.clock.now_us().saturating_sub(EVENT_DELAY.as_micros() as u64)
+    }
+
+    /// Whether a page is open.
+    fn is_shown(&self) -> bool {
+        self.focus.lock().first().is_some_and(|focus| focus.at.elapsed() < FOCUS_TIMEOUT)
     }
 
     fn poll(&self) -> Poll {
@@ -214,7 +218,7 @@ impl Follower {
             (inbox.take_events(origin_us + until_us), inbox.take_gaps())
         };
         // The journal shows which of these responses reached their clients.
-        self.journal.lock().update(&self.cluster, &self.recording);
+        self.journal.lock().update(&self.cluster, &self.recording, self.is_shown());
         let mut recording = self.recording.lock();
         for (node, event) in events {
             let at_us = event.at_us.saturating_sub(origin_us);

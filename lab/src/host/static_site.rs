@@ -16,6 +16,7 @@ const DIRECTORY_VARIABLE: &str = "HIGHWATER_SITE";
 /// Cargo's target directory.
 const LOCATIONS: [&str; 2] = ["share/highwater/site", "site"];
 const MODULE: &str = "lab.wasm";
+const COURSE: &str = "course.json";
 
 /// The lab with the simulator in WebAssembly, so that each browser runs its own.
 #[derive(Debug)]
@@ -45,7 +46,12 @@ impl StaticSite {
         for entry in fs::read_dir(&sources).with_context(|| unreadable(&sources))? {
             paths.push(format!("src/{}", entry?.file_name().to_string_lossy()));
         }
-        let mut files = BTreeMap::from([("course.json".to_owned(), course.to_json().into_bytes())]);
+        ensure!(
+            directory.join(COURSE).is_file(),
+            "the static site in {} is from an earlier version; run lab/wasm/build-site again",
+            directory.display()
+        );
+        let mut files = BTreeMap::from([(COURSE.to_owned(), course.to_json().into_bytes())]);
         for path in paths.into_iter().filter(|path| media_type(path).is_some()) {
             let file = directory.join(&path);
             files.insert(path, fs::read(&file).with_context(|| unreadable(&file))?);
