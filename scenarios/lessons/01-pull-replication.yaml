@@ -87,8 +87,8 @@ steps:
   - expect: {topic: orders, node: 2, values: [a, b, c]}
   - expect: {topic: orders, node: 3, values: [a, b]}
   - explain: >
-      Broker 2 fetched c. Broker 3 got nothing, although the path from the leader to it is open. No
-      request, no records.
+      Broker 2 fetched c. Broker 3 got nothing, although the path from the leader to it is open: "?"
+      marks what it lacks. No request, no records.
 
   - predict:
       question: Two of the three replicas have c. A new consumer reads from the leader. Which records does it get?

@@ -1,5 +1,5 @@
 version: 1
-title: The follower's lagging high watermark
+title: A follower's high watermark
 description: Why a follower has committed records without knowing that they are committed.
 rules: [H01, K02]
 only: [simulated]

@@ -115,7 +115,7 @@ steps:
       link goes unnoticed.
 
   - predict:
-      question: The link is still cut, and now the producer writes c. Who is in the ISR one second later?
+      question: The link is still cut, and now the producer writes c. Who is in the ISR three seconds later?
       observe: isr
       choices:
         - text: Brokers 1, 2 and 3
@@ -124,12 +124,12 @@ steps:
         - {text: Brokers 1 and 2, value: "1, 2", correct: true}
   - produce: {topic: orders, values: [c], pending: true}
     note: the producer writes c
-  - sleep: 1000
-    note: one second passes
+  - sleep: 3000
+    note: three seconds pass
   - spotlight: [3, isr]
   - reveal: >
       Lag counts from a follower's last caught-up fetch, here before the cut. Once broker 3
-      lacked a record, the leader's next check removed it.
+      lacked a record, the leader's next check removed it. It checks every 2 seconds.
 
   - await-produce:
     note: the producer has its acknowledgement

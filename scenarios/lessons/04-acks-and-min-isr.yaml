@@ -53,12 +53,12 @@ steps:
   - variants: [all]
     predict:
       question: >
-        We start again, with acks=all. Again only the leader gets b, and again it crashes. What does
-        the producer see?
+        We start again, with acks=all. Again only the leader gets b, and again it crashes. Does the
+        producer get an acknowledgement?
       observe: error
       choices:
-        - {text: Its connection closes, value: NETWORK_EXCEPTION, correct: true}
-        - text: Its write succeeds
+        - {text: "No, it never does", value: NETWORK_EXCEPTION, correct: true}
+        - text: Yes, as it did before
           value: none
           feedback: With acks=all, none is sent before the followers have b.
   - variants: [all]

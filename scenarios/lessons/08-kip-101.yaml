@@ -1,5 +1,5 @@
 version: 1
-title: "KIP-101: the bug that lost committed records"
+title: "KIP-101: where to truncate"
 description: The same two crashes under Kafka's old truncation rule and under today's.
 rules: [T01, H01, T05]
 only: [simulated]

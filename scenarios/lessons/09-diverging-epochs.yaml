@@ -37,12 +37,12 @@ steps:
 
   - hide: [consumer, high-watermark]
   - predict:
-      question: Broker 1 crashes, and broker 2 takes over in epoch 1. The producer writes d and e. Which offset does d get?
-      observe: offset
+      question: Broker 1 crashes, and broker 2 takes over in epoch 1. The producer writes d and e. Which offset comes next?
+      observe: log_end
       choices:
-        - {text: Offset 3, value: 3, correct: true}
-        - text: Offset 5
-          value: 5
+        - {text: Offset 5, value: 5, correct: true}
+        - text: Offset 7
+          value: 7
           feedback: Broker 2 has never heard of x and y.
   - kill: 1
     note: broker 1 crashes

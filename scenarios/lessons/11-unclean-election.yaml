@@ -53,7 +53,7 @@ steps:
   - variants: [unclean]
     explain: |
       We replay the outage. As broker 2 leaves the ISR, the controller adds it to a second list: the eligible leader replicas, or ELR (KIP-966).
-      Broker 3 is not on it, since b was committed without it.
+      Broker 3 is not on it, since b was committed without it. New clusters have an ELR since Kafka 4.1.
 
   - variants: [wait]
     predict:

@@ -89,8 +89,8 @@ steps:
 
   - predict:
       question: >
-        A second transaction writes u and aborts. Then c is written. A new Java consumer with default
-        settings reads everything. What follows a, t and b?
+        A second transaction writes u and aborts. Then c is written. A Java consumer reads from offset 0,
+        with its default isolation.level. What follows a, t and b?
       observe: records
       choices:
         - text: Just record c

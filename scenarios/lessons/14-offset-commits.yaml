@@ -96,7 +96,7 @@ steps:
       choices:
         - text: At record a
           value: a, b, c, d, e
-          feedback: Only a group without a committed offset falls back on auto.offset.reset.
+          feedback: A group with a valid committed offset does not use auto.offset.reset.
         - {text: At record c, value: "c, d, e", correct: true}
         - text: At record e
           value: e

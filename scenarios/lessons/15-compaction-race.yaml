@@ -73,8 +73,8 @@ steps:
   - variants: [kafka]
     predict:
       question: >
-        Tombstones would fill the disk, so they expire after delete.retention.ms, here two seconds.
-        That time passes, but broker 3 is still down. What does the leader's next compaction do?
+        Tombstones would fill the disk, so delete.retention.ms limits their life, here to two seconds.
+        That time passes, but broker 3 has not seen this one. What does the leader's next compaction do?
       observe: values
       choices:
         - {text: It removes the tombstone, value: "2, 3", correct: true}
@@ -89,13 +89,12 @@ steps:
   - wait: {topic: users, node: 2, values: [2, 3]}
   - variants: [kafka]
     reveal: >
-      Brokers 1 and 2 now have no trace of x. This is the race: broker 3 had to return before the
-      tombstone expired, and it has lost.
+      Brokers 1 and 2 now have no trace of x. This is the race: between a replica's return and the
+      tombstone's expiry. Here the expiry came first.
   - variants: [highwater]
     explain: >
       We repeat the run with Highwater's rule, which Kafka does not have. Each log remembers its removal
-      offset, here 2. A follower that fetches from below it may have missed a deletion, and must discard
-      its log.
+      offset, here 2. The leader compares each follower's fetch offset with it.
 
   - variants: [kafka]
     predict:
@@ -126,7 +125,7 @@ steps:
           feedback: No replica has the tombstone any more, so it cannot be copied.
         - text: The old value
           value: 1, 2, 3
-          feedback: Broker 3 fetches from offset 1, which is below the removal offset.
+          feedback: That was the result under Kafka's rule.
   - start: 3
     note: broker 3 restarts
   - wait: {topic: users, isr: [1, 2, 3]}
@@ -140,8 +139,8 @@ steps:
       deleted key. That violates an invariant, and Kafka does not notice.
   - variants: [highwater]
     reveal: >
-      Broker 3 could not know which deletions it had missed, so it copied the leader's whole log again.
-      That costs time and traffic, but only after an absence in which a tombstone expired.
+      Broker 3 fetched from below the removal offset, so it may have missed a deletion. It discarded its
+      log and copied the leader's. That costs time and traffic, but only after such a long absence.
 
   - move-leader: {topic: users, to: 3}
     note: broker 3 becomes the leader

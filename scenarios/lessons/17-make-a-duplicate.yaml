@@ -16,8 +16,8 @@ steps:
   - hide: [consumer, log-start, last-stable-offset, elr]
   - challenge:
       goal: >
-        Get one value into the log twice, with at most one acknowledgement. The producer's writes time
-        out after 10 seconds.
+        Get one value into the log twice, by repeating a write that has failed. The producer's writes
+        time out after 10 seconds.
       hint: >
         A write that times out stays in the log. What does a write with acks=all wait for? Let one
         fail, repair the cause, and type the same value again. See lessons 3 and 13.

@@ -33,7 +33,7 @@ macro_rules! lessons {
 const LESSONS: &[BuiltIn] = lessons! {
     "01" "pull-replication", "Followers pull",
         "How a record reaches the other replicas, and when it counts as committed.";
-    "02" "follower-high-watermark", "The follower's lagging high watermark",
+    "02" "follower-high-watermark", "A follower's high watermark",
         "Why a follower has committed records without knowing that they are committed.";
     "03" "isr", "The ISR shrinks and expands",
         "How a leader stops waiting for a slow follower, and how that follower returns.";
@@ -45,7 +45,7 @@ const LESSONS: &[BuiltIn] = lessons! {
         "How a client follows many partitions without listing them in every request.";
     "07" "leader-failover", "Leader failover",
         "How the controller notices a dead leader, and which replica it elects.";
-    "08" "kip-101", "KIP-101: the bug that lost committed records",
+    "08" "kip-101", "KIP-101: where to truncate",
         "The same two crashes under Kafka's old truncation rule and under today's.";
     "09" "diverging-epochs", "Diverging epochs",
         "How a follower finds the exact offset at which its log differs from the leader's.";
