@@ -101,7 +101,7 @@ function fitRows(board, rem, records) {
   let zoom = Math.min(clamp(width / soloWidth, 1, SOLO_ZOOM), width / MIN_WIDTH);
   const overflows = () => {
     board.style.setProperty("--zoom", zoom.toFixed(2));
-    return board.offsetHeight * zoom > height;
+    return board.getBoundingClientRect().height > height;
   };
   const least = MIN_REM / rem;
   while (overflows() && zoom > least) {
