@@ -99,12 +99,12 @@ fn mark(recording: &Recording, recorded: &Recorded) -> Option<Mark> {
             mark(MarkKind::Leader, text)
         }
         // A source with snapshots reports the action behind these.
-        What::Trace { event, .. } if !recording.has_snapshots => match event {
-            Event::NodeCrashed { crashed: id, .. } | Event::NodeStopped { stopped: id, .. } => {
-                mark(MarkKind::Action, format!("{} stops", node(id.get())))
-            }
-            _ => None,
-        },
+        What::Trace {
+            event: Event::NodeCrashed { crashed: id, .. } | Event::NodeStopped { stopped: id, .. },
+            ..
+        } if !recording.has_snapshots => {
+            mark(MarkKind::Action, format!("{} stops", node(id.get())))
+        }
         _ => None,
     }
 }

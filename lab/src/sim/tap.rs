@@ -208,12 +208,13 @@ impl Tap {
 
     /// A message that outlasts the fault that held it was discarded, or released into a cut link.
     fn discard_orphans(&mut self, recording: &mut Recording, now_us: u64) {
-        let is_removed = |holder: u64| self.link_faults.iter().all(|(id, _)| *id != holder);
-        for (_, (id, _)) in self.held.extract_if(.., |_, (_, holder)| is_removed(*holder)) {
-            if let Some(message) = recording.message_mut(id) {
+        self.held.retain(|_, (id, holder)| {
+            let is_held = self.link_faults.iter().any(|(fault, _)| fault == holder);
+            if !is_held && let Some(message) = recording.message_mut(*id) {
                 message.discarded_us = Some(now_us);
             }
-        }
+            is_held
+        });
     }
 
     /// Records a partition's details from now on. Returns whether that is a change.

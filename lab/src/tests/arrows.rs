@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::{Page, column, items};
 
-fn arrows<'a>(page: &'a Page, from: impl Into<Value>, to: impl Into<Value>) -> Vec<&'a Value> {
+fn arrows(page: &Page, from: impl Into<Value>, to: impl Into<Value>) -> Vec<&Value> {
     let (from, to) = (from.into(), to.into());
     let all = items(&page.frame()["arrows"]).iter();
     all.filter(|arrow| arrow["from"] == from && arrow["to"] == to).collect()
