@@ -8,6 +8,9 @@ use anyhow::{Context, Result, anyhow};
 use clap::Args;
 use lab::Course;
 use lab::host::StaticSite;
+use scenarios::TRANSCRIPT_SEED;
+use scenarios::file::ScenarioFile;
+use scenarios::lesson::Lesson;
 
 use crate::scenario::{select_file, select_files};
 use crate::signals;
@@ -49,6 +52,9 @@ pub fn run(arguments: &LabArguments) -> Result<()> {
     for directory in &arguments.lessons {
         lessons.extend(select_files(directory)?);
     }
+    if arguments.site.is_some() || arguments.listen.is_some() {
+        start.iter().chain(&lessons).filter(|file| file.is_lesson()).try_for_each(rehearse)?;
+    }
     if let Some(directory) = &arguments.site {
         let built = StaticSite::locate().context(NO_SITE)?;
         StaticSite::read(&built, &Course::new(start, lessons)?)?.write(directory)?;
@@ -72,6 +78,15 @@ pub fn run(arguments: &LabArguments) -> Result<()> {
     };
     println!("ready lab=http://{}", reachable(address));
     let _ = stop.recv();
+    Ok(())
+}
+
+/// Runs a lesson to its end, so that the teacher and not the class finds a wrong answer.
+fn rehearse(file: &ScenarioFile) -> Result<()> {
+    let seed = file.seed.unwrap_or(TRANSCRIPT_SEED);
+    let mut cluster = file.simulation(seed)?;
+    let mut lesson = Lesson::start(file.clone(), seed, &mut cluster)?;
+    while lesson.advance(&mut cluster)?.is_some() {}
     Ok(())
 }
 

@@ -137,6 +137,14 @@ fn a_static_site_has_the_teachers_lessons_and_replaces_only_an_earlier_site() {
     assert!(text(&refused.stderr).contains("holds no earlier site"), "{refused:?}");
     assert_eq!(std::fs::read_dir(other).unwrap().count(), 1);
 
+    let wrong = dir.path().join("private/wrong.yaml");
+    let steps = "  - explain: One.\n  - expect: {topic: mine, log_end: 9}\n";
+    std::fs::write(&wrong, format!("{SCENARIO}{steps}")).unwrap();
+    let failed = teachers_command(dir.path()).arg("--site").arg(&out).output().unwrap();
+    assert!(text(&failed.stderr).contains("wrong.yaml:8"), "{failed:?}");
+    assert!(!read("course.json").contains("wrong"));
+    std::fs::remove_file(wrong).unwrap();
+
     let mut command = teachers_command(dir.path());
     std::fs::remove_file(dir.path().join("built/course.json")).unwrap();
     let outdated = command.arg("--site").arg(&out).output().unwrap();

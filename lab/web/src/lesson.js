@@ -336,6 +336,13 @@ function challengeView({ goal, hint, controls, solved, success }) {
 
 /** @param {LessonView} lesson */
 function summary({ score: { right, asked } }) {
+  const { halted } = activePane().shown.run;
+  if (halted) {
+    return [
+      h("p.kicker.verdict.danger", {}, icon("info"), "The lesson has stopped"),
+      h("div.narration", {}, prose(halted)),
+    ];
+  }
   const predicted = state.lesson?.choices.slice(0, asked).filter((it) => it !== null).length ?? 0;
   return h(
     "div.summary",

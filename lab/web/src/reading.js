@@ -64,7 +64,7 @@ export function proceed() {
     await showLesson(await call("continue", { ...cursorOf(pane), at_us: pane.shown.run.end_us }));
     const next = activePane().shown.lesson;
     const earlier = next?.page.kind === "question" && state.lesson?.choices[next.score.asked];
-    if (next && typeof earlier === "number" && earlier < next.page.choices.length)
+    if (next && !next.done && typeof earlier === "number" && earlier < next.page.choices.length)
       await predict(next, earlier);
     update({ playing: true });
   });

@@ -108,6 +108,19 @@ test("what a lesson hides stays out of a record's details and of the summary", a
   await expect(lab.broker(2)).toBeVisible();
 });
 
+test("a lesson with a wrong answer stops, and is not called complete", async ({
+  lab,
+  page,
+  simulator,
+}) => {
+  await openText(lab, simulator, quiz().replace("observe: leader", "observe: log_end"));
+  await turn(lab, "PageDown", "2 question");
+  await lab.press("b");
+  await turn(lab, "PageDown", "2 done");
+  await expect(lab.lesson).toContainText(/has stopped.*the stated answer is "Broker 2"/);
+  await expect(page.locator("body")).not.toContainText(/Lesson complete|not a question/);
+});
+
 test("keys turn pages, and a reload keeps the page and the predictions", async ({
   lab,
   simulator,
