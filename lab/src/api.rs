@@ -281,7 +281,7 @@ fn list(recording: &Recording, request: &Request) -> Result<String> {
     let count = request.count.unwrap_or(100);
     match request.op {
         Op::Events => {
-            let filter = Filter { partition, only_major: request.level != Some(Level::All) };
+            let filter = Filter { partition, level: request.level.unwrap_or(Level::Major) };
             to_json(&timeline::page(
                 recording,
                 filter,

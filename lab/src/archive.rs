@@ -73,6 +73,7 @@ impl Recording {
                 "at_us": self.events.iter().map(|it| it.at_us).collect::<Vec<_>>(),
                 "partition": self.events.iter().map(|it| it.partition.map_or(-1, slot)).collect::<Vec<i32>>(),
                 "major": self.events.iter().map(|it| u8::from(it.is_major)).collect::<Vec<_>>(),
+                "notable": self.events.iter().map(|it| u8::from(timeline::is_notable(it))).collect::<Vec<_>>(),
                 "chunks": chunks,
             },
             "rules": rules::all().map(|rule| (rule.id.clone(), rule)).collect::<BTreeMap<_, _>>(),

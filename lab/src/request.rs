@@ -45,6 +45,7 @@ pub(crate) enum Op {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Level {
+    Notable,
     Major,
     All,
 }

@@ -605,8 +605,11 @@ export type SequenceRow = {
 
 // Events
 
-/** `major` omits idle traffic and bookkeeping. */
-export type Level = "major" | "all";
+/**
+ * `major` omits idle traffic and bookkeeping. `notable` also omits requests, appends and moves of
+ * the high watermark, which leaves the events that `marks` samples.
+ */
+export type Level = "notable" | "major" | "all";
 
 export interface EventView {
   id: number;
@@ -660,7 +663,7 @@ export interface PartitionSummary {
   leader: NodeId | null;
   isr: NodeId[];
   replicas: NodeId[];
-  /** "healthy", "under-replicated", "below min ISR" or "no leader". */
+  /** As in the overview, but "no leader" in place of "offline". */
   health: string;
   tone: Tone;
 }
@@ -686,7 +689,10 @@ export interface PartitionRow {
   high_watermark: number | null;
   /** `lag` is the leader's log end minus the follower's last fetch offset. */
   followers: { node: NodeId; lag: number | null; outage: "down" | "frozen" | null }[] | null;
-  /** "healthy", "under-replicated", "below min ISR", "leader down", "leader frozen" or "offline". */
+  /**
+   * "healthy", "degraded", "follower down", "follower frozen", "under-replicated", "below min ISR",
+   * "leader down", "leader frozen" or "offline".
+   */
   health: string | null;
   tone: Tone;
 }
@@ -851,6 +857,7 @@ export interface Archive {
     /** An index into `partitions`, or -1 for an event of the cluster. */
     partition: number[];
     major: (0 | 1)[];
+    notable: (0 | 1)[];
     /** Chunks of `EventView`, each with the id of the event that led to it. */
     chunks: Chunk[];
   };

@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use crate::frame::Tone;
 use crate::recording::{PartitionIndex, Recorded, Recording, What};
+use crate::request::Level;
 
 const RECENT_EVENTS: usize = 6;
 /// How far back a frame looks for its recent events.
@@ -46,21 +47,25 @@ pub(crate) struct EventPage {
     events: Vec<EventView>,
 }
 
-/// The events of one partition and of the cluster, or only the major ones among them.
+/// The events of one partition and of the cluster, at one level of detail.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Filter {
     pub(crate) partition: Option<PartitionIndex>,
-    pub(crate) only_major: bool,
+    pub(crate) level: Level,
 }
 
 impl Filter {
     pub(crate) fn major(partition: Option<PartitionIndex>) -> Self {
-        Self { partition, only_major: true }
+        Self { partition, level: Level::Major }
     }
 
     fn accepts(self, event: &Recorded) -> bool {
-        (event.is_major || !self.only_major)
-            && (event.partition.is_none() || event.partition == self.partition)
+        let is_listed = match self.level {
+            Level::Notable => is_notable(event),
+            Level::Major => event.is_major,
+            Level::All => true,
+        };
+        is_listed && (event.partition.is_none() || event.partition == self.partition)
     }
 }
 
@@ -130,9 +135,8 @@ pub(crate) fn page(
 
 /// The actions and the changes of leadership, membership and health, sampled evenly.
 pub(crate) fn marks(recording: &Recording, partition: Option<PartitionIndex>) -> Vec<Mark> {
-    let notable = positions(recording, Filter::major(partition));
-    let notable: Vec<usize> = notable.filter(|at| is_notable(&recording.events[*at])).collect();
-    sample_marks(recording, &notable)
+    let notable = positions(recording, Filter { partition, level: Level::Notable });
+    sample_marks(recording, &Vec::from_iter(notable))
 }
 
 /// Turns up to [`MAX_MARKS`] of the events at these positions into marks.

@@ -172,9 +172,10 @@ class Reader {
     const index = this.#partition(view);
     const filter = `${index} ${level}`;
     if (this.#filtered.filter !== filter) {
-      const { partition, major } = this.archive.events;
+      const { partition } = this.archive.events;
+      const listed = level === "all" ? null : this.archive.events[level];
       const ids = [...partition.keys()].filter(
-        (id) => (partition[id] === index || partition[id] < 0) && (level === "all" || major[id]),
+        (id) => (partition[id] === index || partition[id] < 0) && (!listed || listed[id]),
       );
       this.#filtered = { filter, ids };
     }

@@ -205,9 +205,9 @@ function rows(clients, marks, seek) {
   ];
   return all
     .sort((a, b) => a.from_us - b.from_us)
-    .map(({ kind, tone, from_us, at_us, text, detail, evidence, name }) => {
+    .map(({ kind, tone, from_us, text, detail, evidence, name }) => {
       const time = `${(from_us / 1e6).toFixed(2)} s`;
-      const click = () => seek?.(at_us);
+      const click = () => seek?.(from_us);
       return h(
         "li.ct-row",
         { key: `${name} ${kind} ${from_us}`, class: [tone, evidence && "ct-evidence"] },

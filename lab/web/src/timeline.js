@@ -11,6 +11,7 @@ import { grouped, icon, seconds, segmented } from "./widgets.js";
 
 /** @type {[Level, string][]} */
 const LEVELS = [
+  ["notable", "Changes"],
   ["major", "Key events"],
   ["all", "All"],
 ];

@@ -326,7 +326,7 @@ function replayed(layer, link, frame) {
 function drawPackets(layer, wires, frame) {
   const packets = (reducedMotion.matches ? [] : wires).flatMap((wire) => {
     const replay = state.playing && replayed(layer, wire.link, frame);
-    return [...wire.link.flying, ...(replay ? [replay] : [])].map((arrow) => ({ wire, arrow }));
+    return (replay ? [replay] : wire.link.flying).map((arrow) => ({ wire, arrow }));
   });
   render(
     layer,

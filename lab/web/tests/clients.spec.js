@@ -16,6 +16,23 @@ async function expectAccessible(page, selector) {
   expect((await axe.analyze()).violations.map(({ id }) => id)).toEqual([]);
 }
 
+/** Checks the shortest list of events at the end of `LOSING_STEPS`. */
+async function expectChangesOnly(lab) {
+  const events = lab.page.locator("#events");
+  await lab.inspect("Events");
+  await expect(events).toContainText(/appends|advances its high watermark/);
+  await lab.click("Changes", lab.page.getByRole("group", { name: "Events to list" }));
+  await expect(events).not.toContainText(/appends|advances its high watermark/);
+  await expect(events).toContainText("truncates");
+}
+
+test("the list of changes leaves out the traffic", async ({ lab, simulator }) => {
+  await lab.goto(simulator);
+  await lab.openFile("lost.yaml", scenario("Lost", ...LOSING_STEPS));
+  await expect(lab.counter("lost")).toHaveText("1");
+  await expectChangesOnly(lab);
+});
+
 test("a lost acknowledgement reads as an error, a retry and a duplicate", async ({
   lab,
   page,
@@ -41,6 +58,18 @@ test("a lost acknowledgement reads as an error, a retry and a duplicate", async 
   await expectAccessible(page, ".ct");
 });
 
+test("the time of a run of writes goes to its start", async ({ lab, page, simulator }) => {
+  const produce = "produce: {topic: orders, values: [a]}";
+  await lab.goto(simulator);
+  await lab.openFile("run.yaml", scenario("Run", produce, "sleep: 500", produce));
+  const time = history(page).locator("li", { hasText: "Wrote 2 records" }).getByRole("button");
+  await lab.inspect("Clients");
+  const shown = parseFloat(await time.textContent());
+  await time.click();
+  await expect(history(page)).toContainText('Wrote "a" to orders-0 at offset 0');
+  expect(parseFloat(await page.locator(".clock").textContent())).toBeCloseTo(shown, 1);
+});
+
 test("a live producer whose leader is down is stalled, not acknowledged", async ({ lab, page }) => {
   // The controller does not notice the crash during the test.
   const cluster = await serve("up", "--lab", "--set", "broker.session.timeout.ms=600000");
@@ -54,10 +83,22 @@ test("a live producer whose leader is down is stalled, not acknowledged", async 
     await lab.goto(cluster.url);
     const status = page.locator(".producer .status").first();
     await expect(status).toContainText("acknowledged");
+    const layerOf = (selector) =>
+      page
+        .waitForFunction((selector) => {
+          let element = document.querySelector(selector);
+          while (element && getComputedStyle(element).zIndex === "auto")
+            element = element.parentElement;
+          return element && Number(getComputedStyle(element).zIndex);
+        }, selector)
+        .then((handle) => handle.jsonValue());
+    expect(await layerOf(".packet"), "records pass beneath labels").toBeLessThan(
+      await layerOf(".link"),
+    );
     await lab.fault(await page.locator(".state dd").first().textContent(), "Crash");
     await expect(status).toContainText(/^Stalled for/);
     await lab.inspect("Clients");
-    const lane = page.getByRole("group", { name: "payer, producer of transaction pay" });
+    const lane = page.getByRole("group", { name: "payer, producer with transactional id pay" });
     await expect(lane).toContainText(/\d stall.*Stalled for .*: .*(stopped|no response)/);
     await expect(history(page)).toContainText(/Wrote.*Crash broker/);
   } finally {
@@ -74,6 +115,7 @@ test("an offline trace says what it does not know", async ({ lab, page }, info) 
   await writeFile(file, (await highwater("trace", trace, "--to", "html")).stdout);
   await lab.goto(pathToFileURL(file).href);
   await expect(lab.counter("duplicated")).toHaveText("?");
+  await expectChangesOnly(lab);
   await lab.inspect("Clients");
   await expect(history(page)).toContainText(/Wrote.*Broker 2 becomes the leader of orders-0/);
   await expect(page.locator(".ct-omission")).toContainText("no client journal");

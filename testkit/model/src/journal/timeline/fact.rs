@@ -92,6 +92,8 @@ pub(super) struct Fact {
     pub(super) at_us: u64,
     /// The sentence of the last folded fact. Of a stall, it is the cause.
     pub(super) text: String,
+    /// When a stall's cause became known. Of stalls that overlap, the first cause is kept.
+    pub(super) cause_us: u64,
     /// Set for routine work: the sentence for several such facts, with `{}` for the `amount`.
     pub(super) summary: Option<String>,
     /// The number of folded facts.
@@ -107,16 +109,32 @@ pub(super) struct Fact {
 impl Fact {
     pub(super) fn new(kind: Kind, at_us: u64, text: String) -> Self {
         let (summary, evidence, in_transaction) = (None, None, false);
-        let (from_us, repeats, amount) = (at_us, 1, 1);
-        Self { kind, from_us, at_us, text, summary, repeats, amount, evidence, in_transaction }
+        let (from_us, cause_us, repeats, amount) = (at_us, at_us, 1, 1);
+        Self {
+            kind,
+            from_us,
+            at_us,
+            text,
+            cause_us,
+            summary,
+            repeats,
+            amount,
+            evidence,
+            in_transaction,
+        }
     }
 
     pub(super) fn routine(kind: Kind, at_us: u64, text: String, summary: String) -> Self {
         Self { summary: Some(summary), ..Self::new(kind, at_us, text) }
     }
 
-    pub(super) fn stall(from_us: u64, at_us: u64, cause: String) -> Self {
-        Self { from_us, ..Self::new(Kind::Stall, at_us, cause) }
+    /// Extends a stall by one that overlaps it.
+    pub(super) fn merge_stall(&mut self, other: &Self) {
+        (self.from_us, self.at_us) = (self.from_us.min(other.from_us), self.at_us.max(other.at_us));
+        if other.cause_us < self.cause_us {
+            self.cause_us = other.cause_us;
+            self.text.clone_from(&other.text);
+        }
     }
 }
 
@@ -140,10 +158,7 @@ pub(super) fn fold<'a>(facts: impl Iterator<Item = &'a Fact>, gap_us: u64) -> Ve
                 && (!is_routine || *index >= last_new)
         });
         match earlier {
-            Some(index) if is_stall => {
-                let stall = &mut folded[index];
-                (stall.from_us, stall.at_us) = (stall.from_us.min(fact.from_us), fact.at_us);
-            }
+            Some(index) if is_stall => folded[index].merge_stall(fact),
             Some(index) => {
                 let group = &mut folded[index];
                 (group.at_us, group.in_transaction) = (fact.at_us, fact.in_transaction);

@@ -51,10 +51,28 @@ pub(super) fn blocks_client(request: &Request) -> bool {
 /// A wait that has not ended.
 #[derive(Debug)]
 pub(super) struct Wait {
-    pub(super) since_us: u64,
-    pub(super) cause: String,
+    since_us: u64,
+    cause: String,
+    /// When the cause became known.
+    cause_us: u64,
     /// Whether only a fetch ends it. Heartbeats go on while a consumer's leader is down.
     needs_fetch: bool,
+}
+
+impl Wait {
+    /// The wait for a response. Its broker may be healthy and waiting for another, so a failure or
+    /// an outage before the wait is long enough to be a stall takes precedence as the cause.
+    fn for_response(entry: &Entry, request: &Request) -> Self {
+        let since_us = entry.at_us.saturating_sub(request.latency_us);
+        let cause =
+            format!("waiting for {} to respond to {}", broker(entry), sentences::subject(request));
+        Self { since_us, cause, cause_us: since_us.saturating_add(STALL_US), needs_fetch: false }
+    }
+
+    pub(super) fn stall_until(&self, at_us: u64) -> Fact {
+        let stall = Fact::new(Kind::Stall, at_us, self.cause.clone());
+        Fact { from_us: self.since_us, cause_us: self.cause_us, ..stall }
+    }
 }
 
 /// A batch that is or may be in the log, and of which another copy may follow.
@@ -145,7 +163,7 @@ impl Lane {
         let since_us = entry.at_us.saturating_sub(request.latency_us);
         let is_oldest = self.pending.as_ref().is_none_or(|wait| since_us < wait.since_us);
         if is_oldest && since_us >= self.overtook_us && !self.has_exited() {
-            self.pending = Some(Wait { since_us, cause: slow(entry, request), needs_fetch: false });
+            self.pending = Some(Wait::for_response(entry, request));
         }
     }
 
@@ -156,7 +174,8 @@ impl Lane {
             && self.connections.values().any(|it| *it == Some(node));
         let is_using = is_polling || at_us.saturating_sub(used_us) <= RECENT_US;
         if is_using && !self.is_scripted && !self.has_exited() {
-            self.push(Fact::new(Kind::Outage, at_us, format!("Lost broker {node}, which {what}")));
+            let text = format!("Cannot reach broker {node}, which {what}");
+            self.push(Fact::new(Kind::Outage, at_us, text));
             self.begin_trouble(at_us, format!("broker {node} {what}"), needs_fetch);
         }
     }
@@ -194,7 +213,7 @@ impl Lane {
         let mut facts = Vec::new();
         let has_ended = request.delivery != Delivery::Pending;
         if has_ended && is_awaited && blocks_client(request) && request.latency_us >= STALL_US {
-            self.push(Fact::stall(since_us, at_us, slow(entry, request)));
+            self.push(Wait::for_response(entry, request).stall_until(at_us));
         }
         let is_abandoned = request.delivery == Delivery::ClientGone && blocks_client(request);
         let is_rebalancing = request.errors.iter().any(|it| it == "REBALANCE_IN_PROGRESS")
@@ -432,7 +451,8 @@ impl Lane {
 
     fn begin_trouble(&mut self, since_us: u64, cause: String, needs_fetch: bool) {
         if !self.is_scripted {
-            let wait = self.trouble.get_or_insert(Wait { since_us, cause, needs_fetch });
+            let first = Wait { since_us, cause, cause_us: since_us, needs_fetch };
+            let wait = self.trouble.get_or_insert(first);
             wait.needs_fetch |= needs_fetch;
         }
     }
@@ -441,7 +461,7 @@ impl Lane {
         if let Some(wait) = self.trouble.take()
             && at_us.saturating_sub(wait.since_us) >= STALL_US
         {
-            self.push(Fact::stall(wait.since_us, at_us, wait.cause));
+            self.push(wait.stall_until(at_us));
         }
     }
 
@@ -467,10 +487,6 @@ impl Lane {
         self.facts = older;
         self.facts.extend(newer);
     }
-}
-
-fn slow(entry: &Entry, request: &Request) -> String {
-    format!("waiting for {} to respond to {}", broker(entry), sentences::subject(request))
 }
 
 /// What became of a batch whose retry was appended, or found, at `offset`.

@@ -1,6 +1,6 @@
 //! The words for requests and errors. Text that a client chose is quoted and shortened.
 
-use crate::journal::{Applied, CoordinatorKind, Delivery, Entry, Event, Partition, Request};
+use crate::journal::{Applied, CoordinatorKind, Data, Delivery, Entry, Event, Partition, Request};
 use crate::text::{count, quote};
 
 /// Further partitions or values are only counted.
@@ -42,13 +42,24 @@ pub(super) fn offsets(from: i64, end: Option<i64>) -> String {
     }
 }
 
+/// A value in double quotes, or in single quotes if it contains double ones, as JSON does.
+fn value(data: &Data) -> String {
+    let text = data.to_string();
+    match text.strip_prefix('"').and_then(|rest| rest.rsplit_once('"')) {
+        Some((inner, ellipsis)) if inner.contains('"') => {
+            format!("'{}'{ellipsis}", inner.replace("\\\"", "\""))
+        }
+        _ => text,
+    }
+}
+
 /// The values of a small batch, or the number of its records.
 pub(super) fn records(batch: &Partition) -> String {
     let values = batch.records.iter().filter_map(|record| record.value.as_ref());
     match batch.record_count {
         0 => "a batch".to_owned(),
         total if total <= MAX_LISTED && values.clone().count() == total => {
-            listed(values.map(ToString::to_string), total)
+            listed(values.map(value), total)
         }
         total => count(total, "record"),
     }
@@ -155,7 +166,7 @@ fn meaning(error: &str) -> Option<&'static str> {
 pub(super) fn of_event(event: &Event) -> String {
     match event {
         Event::CoordinatorMoved { kind, key, from, to } => {
-            let noun = if *kind == CoordinatorKind::Group { "group" } else { "transaction" };
+            let noun = if *kind == CoordinatorKind::Group { "group" } else { "transactional id" };
             format!("The coordinator of {noun} {} moved from broker {from} to {to}", quote(key))
         }
         _ => event.to_string().replacen("step", "Step", 1),

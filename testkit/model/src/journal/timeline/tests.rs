@@ -131,6 +131,44 @@ fn a_producer_is_stalled_from_an_outage_until_its_next_write() {
 }
 
 #[test]
+fn overlapping_stalls_keep_the_first_cause() {
+    // Broker 1 is healthy, but its write waits for follower 3, which stops at 2 s.
+    for (sent_ms, cause) in [
+        (2100, "broker 3 stopped"),
+        (1990, "broker 3 stopped"),
+        (500, "waiting for broker 1 to respond to Produce to t-0"),
+    ] {
+        let mut timelines = timelines(&[produce(0, Some(0), false, json!({"node": 3}))]);
+        timelines.add_outage(2_000_000, 3, "stopped");
+        timelines.set_pending(&[produce(sent_ms, None, false, json!({"delivery": "pending"}))]);
+        let during = client(&timelines, 5000).status.text;
+        assert!(during.ends_with(cause), "{during}");
+        timelines.set_pending(&[]);
+        timelines.add(&produce(
+            9000,
+            Some(1),
+            false,
+            json!({"latency_us": (9000 - sent_ms) * 1000}),
+        ));
+        assert_eq!(client(&timelines, 5000).status.text, during);
+        let after = client(&timelines, 9000);
+        assert_eq!(totals(&after), ["1 stall"]);
+        assert!(texts(&after).iter().any(|text| text.ends_with(cause)), "{after:?}");
+        assert!(texts(&after).contains(&"Cannot reach broker 3, which stopped"), "{after:?}");
+    }
+}
+
+#[test]
+fn quotes_in_a_value_are_not_escaped() {
+    for (value, shown) in
+        [(r#"{"a":1}"#, r#"'{"a":1}'"#), ("\"\n\\", r#"'"\n\\'"#), ("\\", r#""\\""#)]
+    {
+        let batch = json!({"topic": "t", "record_count": 1, "records": [{"value": value}]});
+        assert_eq!(sentences::records(&serde_json::from_value(batch).unwrap()), shown);
+    }
+}
+
+#[test]
 fn a_pending_request_and_a_silent_open_transaction_are_stalls() {
     let mut timelines =
         timelines(&[produce(0, Some(0), false, json!({"transactional_id": "pay"}))]);

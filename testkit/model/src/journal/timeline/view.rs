@@ -220,11 +220,11 @@ impl Lane {
     fn stall_at(&self, at_us: u64) -> Option<Fact> {
         let ended = self.facts_until(at_us).1.iter().filter(|fact| fact.kind == Kind::Stall);
         let open = [&self.trouble, &self.pending].into_iter().flatten();
-        let waits =
-            ended.map(|it| (it.from_us, &it.text)).chain(open.map(|it| (it.since_us, &it.cause)));
-        let (since_us, cause) = waits.min_by_key(|(since_us, _)| *since_us)?;
-        (at_us.saturating_sub(since_us) >= STALL_US)
-            .then(|| Fact::stall(since_us, at_us, cause.clone()))
+        let ended = ended.filter(|it| it.from_us <= at_us).map(|it| Fact { at_us, ..it.clone() });
+        let mut stalls = ended.chain(open.map(|wait| wait.stall_until(at_us)));
+        let mut stall = stalls.next()?;
+        stalls.for_each(|other| stall.merge_stall(&other));
+        (at_us.saturating_sub(stall.from_us) >= STALL_US).then_some(stall)
     }
 
     fn status(&self, at_us: u64) -> Status {
@@ -275,7 +275,9 @@ impl Lane {
         });
         let identity = &self.identity;
         let description = match (identity.role, &identity.transactional_id, &self.group) {
-            (Role::Producer, Some(id), _) => format!("producer of transaction {}", quote(id)),
+            (Role::Producer, Some(id), _) => {
+                format!("producer with transactional id {}", quote(id))
+            }
             (Role::Producer, ..) => "producer".to_owned(),
             (Role::Consumer, _, Some(group)) => format!("consumer in group {}", quote(group)),
             (Role::Consumer, ..) => "consumer".to_owned(),
