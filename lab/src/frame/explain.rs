@@ -59,6 +59,7 @@ impl Scene<'_> {
             .or_else(|| self.diverged())
             .or_else(|| self.out_of_sync(leader))
             .or_else(|| self.duplicates(counters))
+            .or_else(|| self.steady(id, leader))
             .or_else(|| self.followers_uninformed(leader))
             .unwrap_or_else(|| self.healthy(id, leader))
     }
@@ -228,6 +229,10 @@ impl Scene<'_> {
             let detail = "It commits its own log once the controller confirms its recovery.";
             return Some(waiting(rest).because("C05", detail));
         }
+        let is_routine = troubled.is_empty() && !self.is_overdue(leader);
+        if is_routine && self.is_busy(leader) {
+            return None;
+        }
         if awaited.is_empty() {
             let rest = format!("the leader has not committed {uncommitted} yet");
             return Some(waiting(rest).because(
@@ -235,7 +240,7 @@ impl Scene<'_> {
                 "It re-evaluates the high watermark after each fetch and ISR change.",
             ));
         }
-        if troubled.is_empty() && !self.is_overdue(leader) {
+        if is_routine {
             return Some(self.replicating(leader, &awaited));
         }
         let blamed = if troubled.is_empty() { &awaited } else { &troubled };
@@ -388,15 +393,19 @@ impl Scene<'_> {
     }
 
     fn open_transaction(&self, leader: &ReplicaState) -> Option<Explanation> {
-        let (stable, high_watermark) = (leader.last_stable(), leader.high_watermark);
+        let (stable, high_watermark) = (self.last_stable(leader), leader.high_watermark);
+        let tone = match self.is_recent_transaction(stable) {
+            true if self.is_busy(leader) => return None,
+            true => Tone::Info,
+            false => Tone::Waiting,
+        };
         let text = format!(
             "Last stable offset is {stable}: the transaction that starts there is still open."
         );
         let detail = format!(
             "A read_committed consumer stops there, although the high watermark is {high_watermark}."
         );
-        (stable < high_watermark)
-            .then(|| Explanation::new(Tone::Waiting, text).because("X03", detail))
+        (stable < high_watermark).then(|| Explanation::new(tone, text).because("X03", detail))
     }
 
     /// An ISR member has a fault, but there is nothing to replicate.
@@ -477,6 +486,18 @@ impl Scene<'_> {
             "An idempotent producer numbers its batches, so that the leader can drop a retry.";
         (counters.duplicated > 0)
             .then(|| Explanation::new(Tone::Waiting, text).because("X01", detail))
+    }
+
+    /// Healthy traffic in a live cluster. It names no offset, which would change with each record.
+    fn steady(&self, id: i32, leader: &ReplicaState) -> Option<Explanation> {
+        let text = match self.replicas.len() {
+            1 => format!("Broker {id} is the only replica, so it commits each record at once."),
+            _ => format!(
+                "Replication is keeping up: broker {id} leads, and every replica is in sync."
+            ),
+        };
+        let detail = "Consumers read up to the high watermark, or with read_committed up to the last stable offset.";
+        self.is_busy(leader).then(|| Explanation::new(Tone::Ok, text).because("F03", detail))
     }
 
     fn followers_uninformed(&self, leader: &ReplicaState) -> Option<Explanation> {

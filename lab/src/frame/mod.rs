@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `types` | the frame's JSON form |
 //! | `scene` | the state at that moment, and the questions that the others ask about it |
+//! | `live` | a live cluster's last stable offset between polls, and what is routine there |
 //! | `counters` | acknowledged, committed, lost and duplicated records |
 //! | `replicas` | the rows of cells and ghosts |
 //! | `nodes` | nodes, the quorum and faults |
@@ -21,6 +22,7 @@ mod clients;
 mod counters;
 mod decode;
 mod explain;
+mod live;
 mod nodes;
 mod overview;
 mod panels;

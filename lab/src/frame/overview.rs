@@ -80,13 +80,11 @@ pub(crate) fn partition_row(
         .map(|it| it.high_watermark);
     let (health, tone) = match decided.leader.map(|node| moment.state(node)) {
         None => (Some("offline"), Tone::Danger),
-        Some(State::Frozen) => (Some("leader frozen"), Tone::Danger),
         Some(State::Running) if !knows_isr => (None, Tone::Info),
-        Some(State::Running) => {
+        Some(_) => {
             let (health, tone) = scene.health();
             (Some(health), tone)
         }
-        Some(_) => (Some("leader down"), Tone::Danger),
     };
     Some(PartitionRow {
         name: history.name.to_string(),
@@ -101,15 +99,25 @@ pub(crate) fn partition_row(
 }
 
 impl Scene<'_> {
-    /// The partition's health according to the controller.
+    /// The partition's health, including the faults that the controller has yet to act on.
     pub(super) fn health(&self) -> (&'static str, Tone) {
-        let decided = self.decided;
-        if decided.leader.is_none() {
-            ("no leader", Tone::Danger)
+        let (moment, decided) = (self.moment, self.decided);
+        let Some(leader) = decided.leader else { return ("no leader", Tone::Danger) };
+        let in_isr = |applies: &dyn Fn(i32) -> bool| decided.isr.iter().any(|node| applies(*node));
+        if moment.state(leader) == State::Frozen {
+            ("leader frozen", Tone::Danger)
+        } else if !moment.is_running(leader) {
+            ("leader down", Tone::Danger)
         } else if self.min_isr().is_some_and(|min| decided.isr.len() < min) {
             ("below min ISR", Tone::Danger)
         } else if decided.isr.len() < decided.replicas.len() {
             ("under-replicated", Tone::Waiting)
+        } else if in_isr(&|node| moment.state(node) == State::Frozen) {
+            ("follower frozen", Tone::Waiting)
+        } else if in_isr(&|node| !moment.is_running(node)) {
+            ("follower down", Tone::Waiting)
+        } else if in_isr(&|node| self.trouble(node).is_some() || moment.misses_controller(node)) {
+            ("degraded", Tone::Waiting)
         } else {
             ("healthy", Tone::Ok)
         }

@@ -75,7 +75,7 @@ impl<'a> Scene<'a> {
             lag: self.lag(node),
             parked: fetches.filter_map(|arrow| arrow.parked).next_back(),
             log_start: state.log_start,
-            last_stable: state.last_stable(),
+            last_stable: self.last_stable(state),
             high_watermark: state.high_watermark,
             log_end: state.log_end,
             leader_knows: leader.and_then(|(_, leader)| leader.follower(node)?.log_end),
@@ -149,8 +149,8 @@ impl<'a> Scene<'a> {
             RecordKind::Abort => Some("aborted"),
             _ => None,
         });
-        Some(outcome.unwrap_or(match record.kind {
-            _ if offset >= log.last_stable() => "open",
+        Some(outcome.unwrap_or_else(|| match record.kind {
+            _ if offset >= self.last_stable(log) => "open",
             RecordKind::Aborted => "aborted",
             _ => "committed",
         }))

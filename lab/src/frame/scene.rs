@@ -214,6 +214,9 @@ impl<'a> Scene<'a> {
 
     /// Whether the leader has waited longer than healthy replication takes.
     pub(super) fn is_overdue(&self, leader: &ReplicaState) -> bool {
+        if self.is_live() {
+            return self.has_old_uncommitted(leader);
+        }
         self.moment.at_us.saturating_sub(leader.leadership.waiting_since_us) > PROMPT_US
     }
 
@@ -236,6 +239,10 @@ impl<'a> Scene<'a> {
         let (_, leader) = self.leader()?;
         let ends = replica.epochs.iter().skip(1).map(|(_, start)| *start).chain([replica.log_end]);
         replica.epochs.iter().zip(ends).find_map(|((epoch, start), end)| {
+            // A poll can reach a follower later than its leader, and find more records there.
+            if self.is_live() && leader.leader_epoch == Some(*epoch) {
+                return None;
+            }
             let shared = leader.end_of(*epoch).max(*start);
             (shared < end.min(replica.log_end)).then_some(shared)
         })

@@ -29,6 +29,9 @@ impl Recording {
                 self.infer_assignment(at_us, index, node, event);
             }
             if !self.sees_messages && !self.clients.take_unreceived(node, event) {
+                if self.has_snapshots {
+                    self.partitions[index].apply_fetch(at_us, node, event, request);
+                }
                 self.clients.on_event(at_us, node, event, request);
                 self.derive_messages(at_us, node, index, event, request);
             }
@@ -271,6 +274,23 @@ impl PartitionHistory {
                 self.update_replica(at_us, node, |replica| apply_to_log(replica, at_us, event));
             }
             _ => {}
+        }
+    }
+
+    /// No event reports the last stable offset, but a `read_committed` fetch ends at or below it.
+    fn apply_fetch(&mut self, at_us: u64, node: i32, event: &Event, info: Option<&RequestInfo>) {
+        if let Event::FetchServed { reader, fetch_offset, end_offset, .. } = event
+            && reader.get() < 0
+            && end_offset > fetch_offset
+            && info.and_then(|info| info.fetch).is_some_and(|fetch| fetch.read_committed)
+        {
+            let end = offset(*end_offset);
+            self.update_replica(at_us, node, |replica| {
+                replica.stable_until = replica.stable_until.max(Some(end));
+                // The events of the append and of its commit may have been dropped.
+                replica.high_watermark = replica.high_watermark.max(end);
+                replica.log_end = replica.log_end.max(end);
+            });
         }
     }
 

@@ -24,6 +24,9 @@ pub(crate) struct ReplicaState {
     pub(crate) high_watermark: i64,
     /// The last stable offset, if it is below the high watermark.
     pub(crate) unstable_from: Option<i64>,
+    /// A lower bound of the last stable offset, from the last snapshot or a later `read_committed`
+    /// fetch. `None` without snapshots.
+    pub(crate) stable_until: Option<i64>,
     pub(crate) epochs: Epochs,
     pub(crate) ghosts: Arc<Vec<Ghost>>,
     /// The offsets that compaction has removed, ascending. Only the simulator reports them.
@@ -135,6 +138,7 @@ impl ReplicaState {
         self.log_end = end;
         self.log_start = self.log_start.min(end);
         self.high_watermark = self.high_watermark.min(end);
+        self.stable_until = self.stable_until.map(|until| until.min(end));
     }
 
     pub(super) fn assume_role(&mut self, role: Role, leader: i32, epoch: i32) {

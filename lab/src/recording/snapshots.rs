@@ -189,6 +189,9 @@ impl PartitionHistory {
                 if reported.log_end.is_some() {
                     let is_behind = reported.last_stable_offset < reported.high_watermark;
                     replica.unstable_from = reported.last_stable_offset.filter(|_| is_behind);
+                    // A snapshot that is recorded late must not undo a fetch.
+                    let known = replica.stable_until.filter(|_| requested_us < at_us);
+                    replica.stable_until = reported.last_stable_offset.max(known);
                 }
                 if reported.role == Some(Role::Leader) && replica.is_leader() {
                     apply_followers(replica, reported, at_us, has_offsets);

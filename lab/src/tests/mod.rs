@@ -9,6 +9,7 @@ mod explanations;
 mod files;
 mod frames;
 mod lessons;
+mod live;
 mod overview;
 mod sequence;
 mod sources;

@@ -76,6 +76,22 @@ fn a_partition_shows_follower_lag_and_each_stage_of_an_outage() {
 }
 
 #[test]
+fn a_partition_is_not_healthy_while_an_isr_member_has_a_fault() {
+    for (fault, health) in [
+        (json!({ "kill": 3 }), "follower down"),
+        (json!({ "freeze": 3 }), "follower frozen"),
+        (json!({ "cut": { "from": 3, "plane": "data" } }), "degraded"),
+        (json!({ "kill": 1 }), "leader down"),
+    ] {
+        let mut page = Page::default_run();
+        let row = partition(page.act(json!([fault])).pass_ms(100), "orders-0");
+        assert_eq!(fields(&row, "isr health"), json!([[1, 2, 3], health]));
+        let listed = page.call("partitions", json!({}));
+        assert_eq!(find(&listed["partitions"], "name", "orders-0")["health"], health);
+    }
+}
+
+#[test]
 fn a_trace_that_starts_late_claims_nothing_that_it_has_not_seen() {
     let mut recording = Recording::default();
     append(&mut recording, 1, "t-0", 40..41);

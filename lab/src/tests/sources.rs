@@ -39,7 +39,7 @@ pub(super) fn show(recording: Recording, calls: &Calls) -> Page {
     page
 }
 
-fn simulate(text: &str) -> Simulation {
+pub(super) fn simulate(text: &str) -> Simulation {
     let file = ScenarioFile::parse("test.yaml", text.as_bytes()).unwrap();
     let (mut simulation, mut playback) = (file.simulation(1).unwrap(), Playback::new(&file));
     while playback.step(&mut simulation).unwrap().is_some() {}
