@@ -53,7 +53,7 @@ fn the_compaction_comparison_shows_each_replicas_own_gaps() {
         assert_eq!(table(&page, 1), "x=1 x=deleted", "{side}");
         page.finish();
         assert_eq!([table(&page, 1), table(&page, 3)], ["- - y=2 z=3", returned], "{side}");
-        let unchecked = &page.frame()["counters"]["unchecked"];
-        assert!(unchecked.is_object() && unchecked["duplicated"].is_null(), "{unchecked}");
+        let counters = &page.frame()["counters"];
+        assert!(counters["duplicated"] == 0 && counters["unchecked"].is_null(), "{counters}");
     }
 }

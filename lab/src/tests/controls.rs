@@ -132,13 +132,21 @@ fn a_bug_affects_only_its_own_run() {
 }
 
 #[test]
-fn each_comparison_loses_a_record_on_the_left_only() {
+fn each_comparison_does_damage_on_the_left_only() {
     let mut page = Page::default_run();
     for comparison in items(&page.call("hello", json!({}))["comparisons"]) {
         let pair = page.call("compare", json!({ "id": comparison["id"] }));
-        for (side, lost) in [("left", 1), ("right", 0)] {
+        for (side, is_damaged) in [("left", true), ("right", false)] {
             page.shown = pair[side].clone();
-            assert_eq!(page.finish().counters()[2], lost, "{comparison} {side}");
+            // The compaction race restores a deleted key, and acks=1 violates no invariant.
+            let loses_record = is_damaged && comparison["id"] != "compaction";
+            assert_eq!(page.finish().counters()[2], i64::from(loses_record), "{comparison} {side}");
+            let is_violated = !items(&page.frame()["violations"]).is_empty();
+            assert_eq!(
+                is_violated,
+                is_damaged && comparison["id"] != "acks",
+                "{comparison} {side}"
+            );
             assert!(page.shown["run"]["halted"].is_null(), "{}", page.shown["run"]);
         }
     }
