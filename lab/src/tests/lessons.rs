@@ -65,7 +65,7 @@ fn opening_at_a_page_equals_reading_up_to_it() {
 }
 
 #[test]
-fn a_link_carries_a_lesson_with_its_seed_and_page_but_no_answers() {
+fn a_link_carries_a_lesson_with_its_seed_and_page_but_no_predictions() {
     let mut page = Page::open(json!({ "text": LESSON, "seed": 5, "page": 2, "choices": [1] }));
     let mut other = Page::open(page.share());
     assert_eq!(other.shown["lesson"]["page"], page.shown["lesson"]["page"]);
