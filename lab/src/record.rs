@@ -15,7 +15,7 @@ use crate::error::{Error, Result};
 use crate::recording::Recording;
 use crate::request::{Request, required};
 
-const NO_EPOCH: &str = "The leader epoch of this record is not known, so it cannot be told from \
+const NO_EPOCH: &str = "The leader epoch of this record is not known, so it may be confused with \
     another record at the same offset.";
 const NOT_RECORDED: &str = "The contents of this record are not in the recording, which leaves \
     out internal topics and the oldest records.";

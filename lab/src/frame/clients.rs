@@ -92,7 +92,7 @@ impl Scene<'_> {
     }
 
     /// Corrects the last response of a program's client, which does not show that it has since
-    /// stalled, gone idle or exited. A scripted client does only what it is told.
+    /// stalled, gone idle or exited. A scripted client sends only what its script says.
     fn present_status(
         &self,
         client: &Client,

@@ -1,6 +1,6 @@
 //! Feeds the clients' timelines: from the client journal, or without one from trace events.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::TopicPartition;
 use replication::trace::{Event, RequestInfo};
@@ -29,7 +29,7 @@ pub(crate) struct Clients {
     /// When the journal was first off, and when it last came back, if it did.
     pub(crate) pause: Option<(u64, Option<u64>)>,
     /// The nodes that are known not to run.
-    outages: BTreeSet<i32>,
+    outages: BTreeMap<i32, State>,
     /// The broker, partition and offset of writes whose client had left before the response.
     unreceived: BTreeSet<(i32, TopicPartition, i64)>,
 }
@@ -139,12 +139,14 @@ impl Recording {
         page.entries
     }
 
-    /// Reports the nodes that have just stopped or frozen to the timelines.
+    /// Reports the nodes that have just stopped, frozen or thawed to the timelines.
     pub(super) fn note_outages(&mut self) {
         for node in self.cluster.last().iter().flat_map(|cluster| &cluster.nodes) {
             if node.state == State::Running {
-                self.clients.outages.remove(&node.id);
-            } else if self.clients.outages.insert(node.id) {
+                if self.clients.outages.remove(&node.id) == Some(State::Frozen) {
+                    self.clients.timelines.add_thaw(self.written_us, node.id);
+                }
+            } else if self.clients.outages.insert(node.id, node.state).is_none() {
                 let what = if node.state == State::Frozen { "froze" } else { "stopped" };
                 self.clients.timelines.add_outage(self.written_us, node.id, what);
             }

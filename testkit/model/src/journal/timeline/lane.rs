@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::fact::{Fact, Kind, STALL_US, fold};
 use super::sentences::{self, broker, group, name, offsets, records};
 use super::view::Role;
+use super::waits::{MAX_TRACKED, PartitionWaits, RECENT_US, Wait};
 use crate::NodeId;
 use crate::journal::retries::fingerprint;
 use crate::journal::{Applied, Delivery, Entry, Partition, Record, Request, has_failed};
@@ -12,10 +13,6 @@ use crate::text::quote;
 
 /// Beyond this, the older half is folded, and then the oldest facts are dropped.
 pub(super) const MAX_FACTS: usize = 2000;
-/// The most partitions whose position, and the most batches whose failed attempt, is remembered.
-const MAX_TRACKED: usize = 1000;
-/// A producer that has not used a broker for this long is not affected by its outage.
-const RECENT_US: u64 = 5_000_000;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Identity {
@@ -46,33 +43,6 @@ impl Identity {
 /// Whether a slow response holds up its client. A fetch is meant to wait, unless a fault delays it.
 pub(super) fn blocks_client(request: &Request) -> bool {
     request.api != "Fetch" || !request.faults.is_empty()
-}
-
-/// A wait that has not ended.
-#[derive(Debug)]
-pub(super) struct Wait {
-    since_us: u64,
-    cause: String,
-    /// When the cause became known.
-    cause_us: u64,
-    /// Whether only a fetch ends it. Heartbeats go on while a consumer's leader is down.
-    needs_fetch: bool,
-}
-
-impl Wait {
-    /// The wait for a response. Its broker may be healthy and waiting for another, so a failure or
-    /// an outage before the wait is long enough to be a stall takes precedence as the cause.
-    fn for_response(entry: &Entry, request: &Request) -> Self {
-        let since_us = entry.at_us.saturating_sub(request.latency_us);
-        let cause =
-            format!("waiting for {} to respond to {}", broker(entry), sentences::subject(request));
-        Self { since_us, cause, cause_us: since_us.saturating_add(STALL_US), needs_fetch: false }
-    }
-
-    pub(super) fn stall_until(&self, at_us: u64) -> Fact {
-        let stall = Fact::new(Kind::Stall, at_us, self.cause.clone());
-        Fact { from_us: self.since_us, cause_us: self.cause_us, ..stall }
-    }
 }
 
 /// A batch that is or may be in the log, and of which another copy may follow.
@@ -108,8 +78,9 @@ pub(super) struct Lane {
     pub(super) first_us: u64,
     pub(super) last_us: u64,
     pub(super) group: Option<String>,
-    /// The wait since a failure or an outage.
+    /// The wait for any progress since a failure or an outage.
     pub(super) trouble: Option<Wait>,
+    pub(super) partitions: PartitionWaits,
     /// The wait for the oldest request that has not ended.
     pub(super) pending: Option<Wait>,
     /// When a retry last overtook a request. The client no longer waits for older ones.
@@ -139,6 +110,7 @@ impl Lane {
             last_us: at_us,
             group: None,
             trouble: None,
+            partitions: PartitionWaits::default(),
             pending: None,
             overtook_us: 0,
             is_scripted,
@@ -176,8 +148,21 @@ impl Lane {
         if is_using && !self.is_scripted && !self.has_exited() {
             let text = format!("Cannot reach broker {node}, which {what}");
             self.push(Fact::new(Kind::Outage, at_us, text));
-            self.begin_trouble(at_us, format!("broker {node} {what}"), needs_fetch);
+            let cause = format!("broker {node} {what}");
+            self.partitions.on_outage(at_us, node, &cause);
+            self.begin_trouble(at_us, cause, needs_fetch);
         }
+    }
+
+    pub(super) fn on_thaw(&mut self, at_us: u64, node: NodeId) {
+        let waiting = self.partitions.open().count();
+        let stalls = self.partitions.on_session_served(at_us, Some(node));
+        if self.partitions.open().count() < waiting {
+            self.end_trouble(at_us);
+            // The journal will not show that it fetches from this broker again.
+            self.brokers.insert(node, (at_us, true));
+        }
+        stalls.into_iter().for_each(|stall| self.push(stall));
     }
 
     /// `is_last` means that its client id has no connection left, in any role.
@@ -186,14 +171,14 @@ impl Lane {
         let is_done = self.connections.remove(&id).is_some() && self.trouble.is_none();
         let has_left = by_client && self.connections.is_empty() && (is_done || is_last);
         if has_left && !self.is_scripted && !self.has_exited() {
-            self.end_trouble(at_us);
+            self.end_waits(at_us);
             let open = if self.in_transaction { ", with its transaction open" } else { "" };
             self.push(Fact::new(Kind::Exit, at_us, format!("Disconnected{open}")));
         }
     }
 
     pub(super) fn on_gap(&mut self, at_us: u64) {
-        self.end_trouble(at_us);
+        self.end_waits(at_us);
         (self.pending, self.in_transaction) = (None, false);
         self.connections.clear();
         self.brokers.clear();
@@ -232,6 +217,9 @@ impl Lane {
         if self.is_progress(request, &facts) {
             self.end_trouble(at_us);
         }
+        let is_blocked = is_failure && is_awaited && !self.is_scripted;
+        let stalls = self.partitions.on_request(entry, request, is_blocked);
+        stalls.into_iter().for_each(|stall| self.push(stall));
         let note = |text| Fact::new(Kind::Note, at_us, text);
         if is_failure {
             facts.push(Fact::new(Kind::Error, at_us, sentences::failure(entry, request)));
@@ -451,18 +439,20 @@ impl Lane {
 
     fn begin_trouble(&mut self, since_us: u64, cause: String, needs_fetch: bool) {
         if !self.is_scripted {
-            let first = Wait { since_us, cause, cause_us: since_us, needs_fetch };
-            let wait = self.trouble.get_or_insert(first);
+            let wait = self.trouble.get_or_insert(Wait::new(since_us, cause, needs_fetch));
             wait.needs_fetch |= needs_fetch;
         }
     }
 
     fn end_trouble(&mut self, at_us: u64) {
-        if let Some(wait) = self.trouble.take()
-            && at_us.saturating_sub(wait.since_us) >= STALL_US
-        {
-            self.push(wait.stall_until(at_us));
+        if let Some(stall) = self.trouble.take().and_then(|wait| wait.end(at_us)) {
+            self.push(stall);
         }
+    }
+
+    fn end_waits(&mut self, at_us: u64) {
+        self.end_trouble(at_us);
+        self.partitions.retain(at_us, |_, _| false).into_iter().for_each(|stall| self.push(stall));
     }
 
     fn push(&mut self, mut fact: Fact) {

@@ -7,6 +7,7 @@
 //! | `lane` | the facts of one client, and what each of its requests adds |
 //! | `sentences` | the words for requests and errors |
 //! | `view` | the timelines at one moment |
+//! | `waits` | what a client is waiting for, as a whole and for each partition |
 //!
 //! ```
 //! use testkit_model::journal::timeline::Timelines;
@@ -26,6 +27,7 @@ mod sentences;
 #[cfg(test)]
 mod tests;
 mod view;
+mod waits;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -83,6 +85,12 @@ impl Timelines {
     /// only connections that close.
     pub fn add_outage(&mut self, at_us: u64, node: NodeId, what: &str) {
         self.lanes.iter_mut().for_each(|lane| lane.on_outage(at_us, node, what));
+    }
+
+    /// Records that a frozen broker runs again. The journal does not show the empty polls that it
+    /// resumes.
+    pub fn add_thaw(&mut self, at_us: u64, node: NodeId) {
+        self.lanes.iter_mut().for_each(|lane| lane.on_thaw(at_us, node));
     }
 
     /// Records that entries are missing from `at_us` on, so that no stall is inferred across them.

@@ -130,6 +130,92 @@ fn a_producer_is_stalled_from_an_outage_until_its_next_write() {
     assert_eq!(client(&timelines, 64_100).status.text, "Idle for 60 s");
 }
 
+/// A successful request for partition `index` of `t`, on broker `node`.
+fn on_partition(api: &str, at_ms: u64, index: i32, node: i32) -> Entry {
+    let partitions = json!([{"topic": "t", "partition": index, "offset": at_ms}]);
+    request(at_ms, api, json!({"node": node, "connection": node, "partitions": partitions}))
+}
+
+/// A client of t-0 on broker 3, which stops at 0.1 s, and of t-1 on broker 1.
+fn with_one_leader_down(api: &str) -> Timelines {
+    let mut timelines = timelines(&[on_partition(api, 0, 0, 3), on_partition(api, 0, 1, 1)]);
+    timelines.add_outage(100_000, 3, "stopped");
+    timelines.add(&on_partition(api, 200, 1, 1));
+    timelines
+}
+
+#[test]
+fn work_on_another_partition_does_not_end_a_stall() {
+    for api in ["Fetch", "Produce"] {
+        let mut timelines = with_one_leader_down(api);
+        let stalled = "Stalled for 3.0 s: broker 3 stopped (affects t-0)";
+        assert_eq!(client(&timelines, 3100).status.text, stalled, "{api}");
+        timelines.add(&on_partition(api, 4100, 0, 1));
+        assert_eq!(client(&timelines, 3100).status.text, stalled, "{api}");
+        let recovered = client(&timelines, 4200);
+        assert_eq!((recovered.status.state, totals(&recovered)), (State::Active, vec!["1 stall"]));
+    }
+}
+
+#[test]
+fn a_partition_error_is_a_stall_while_the_client_can_retry() {
+    for (api, error, state) in [
+        ("Fetch", "NOT_LEADER_OR_FOLLOWER", State::Stalled),
+        ("Produce", "NOT_ENOUGH_REPLICAS", State::Stalled),
+        // The partition stays in the fetch session, and the next response need not list it.
+        ("Fetch", "UNKNOWN_LEADER_EPOCH", State::Idle),
+        ("Produce", "MESSAGE_TOO_LARGE", State::Idle),
+    ] {
+        let failed = json!({"errors": [error], "partitions": [{"topic": "t", "error": error}]});
+        let timelines = timelines(&[request(0, api, failed), on_partition(api, 200, 1, 1)]);
+        assert_eq!(client(&timelines, 9000).status.state, state, "{api} {error}");
+    }
+}
+
+#[test]
+fn a_late_error_from_the_previous_leader_is_no_stall() {
+    let error = "NOT_LEADER_OR_FOLLOWER";
+    let late = json!({"latency_us": 400_000, "errors": [error], "partitions": [{"topic": "t", "error": error}]});
+    let entries = [
+        on_partition("Fetch", 300, 0, 2),
+        request(500, "Fetch", late),
+        on_partition("Fetch", 600, 1, 2),
+    ];
+    assert_eq!(client(&timelines(&entries), 9000).status.state, State::Idle);
+}
+
+#[test]
+fn a_client_does_not_wait_for_a_partition_that_it_no_longer_needs() {
+    let assigned = json!({"group": "g", "assignment": [{"topic": "t", "partitions": [1]}]});
+    for last in
+        [request(500, "SyncGroup", assigned), request(500, "LeaveGroup", json!({"group": "g"}))]
+    {
+        let mut consumer = with_one_leader_down("Fetch");
+        consumer.add(&last);
+        assert_eq!(client(&consumer, 9000).status.state, State::Idle);
+    }
+    // A producer that never writes to it again may have had nothing to send.
+    for last in [on_partition("Produce", 121_000, 1, 1), closed(121_000, "closed by the client")] {
+        let mut producer = with_one_leader_down("Produce");
+        producer.add(&entry(
+            300,
+            json!({"event": "disconnected", "reason": "the broker stopped"}),
+            &json!({"node": 3, "connection": 3}),
+        ));
+        producer.add(&last);
+        assert_eq!(totals(&client(&producer, 122_000)), [""; 0]);
+    }
+}
+
+#[test]
+fn a_thaw_ends_the_stall_of_a_consumer_whose_empty_polls_are_folded() {
+    let mut timelines = timelines(&[on_partition("Fetch", 0, 0, 1)]);
+    timelines.add_outage(100_000, 1, "froze");
+    timelines.add_thaw(3_100_000, 1);
+    let thawed = client(&timelines, 9000);
+    assert_eq!((thawed.status.state, totals(&thawed)), (State::Active, vec!["1 stall"]));
+}
+
 #[test]
 fn overlapping_stalls_keep_the_first_cause() {
     // Broker 1 is healthy, but its write waits for follower 3, which stops at 2 s.

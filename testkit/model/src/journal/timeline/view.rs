@@ -219,7 +219,8 @@ impl Lane {
     /// The stall that is in progress at `at_us`, whether or not it has ended since.
     fn stall_at(&self, at_us: u64) -> Option<Fact> {
         let ended = self.facts_until(at_us).1.iter().filter(|fact| fact.kind == Kind::Stall);
-        let open = [&self.trouble, &self.pending].into_iter().flatten();
+        let open =
+            [&self.trouble, &self.pending].into_iter().flatten().chain(self.partitions.open());
         let ended = ended.filter(|it| it.from_us <= at_us).map(|it| Fact { at_us, ..it.clone() });
         let mut stalls = ended.chain(open.map(|wait| wait.stall_until(at_us)));
         let mut stall = stalls.next()?;

@@ -1,0 +1,175 @@
+//! What a client is waiting for. A wait that lasts is a stall.
+
+use std::collections::BTreeMap;
+
+use protocol::ErrorCode;
+
+use super::fact::{Fact, Kind, STALL_US};
+use super::sentences::{self, broker};
+use crate::NodeId;
+use crate::journal::{Delivery, Entry, Partition, Request};
+use crate::text::quote;
+
+/// The most partitions, connections or failed batches of one client that are remembered.
+pub(super) const MAX_TRACKED: usize = 1000;
+/// A producer that has not used a broker for this long is not affected by its outage.
+pub(super) const RECENT_US: u64 = 5_000_000;
+/// The default `delivery.timeout.ms`, after which a producer has given up a batch.
+const DELIVERY_TIMEOUT_US: u64 = 120_000_000;
+
+/// A wait that has not ended.
+#[derive(Debug)]
+pub(super) struct Wait {
+    pub(super) since_us: u64,
+    cause: String,
+    /// When the cause became known.
+    cause_us: u64,
+    /// Whether only a fetch ends it. Heartbeats go on while a consumer's leader is down.
+    pub(super) needs_fetch: bool,
+}
+
+impl Wait {
+    pub(super) fn new(since_us: u64, cause: String, needs_fetch: bool) -> Self {
+        Self { since_us, cause, cause_us: since_us, needs_fetch }
+    }
+
+    /// The wait for a response. Its broker may be healthy and waiting for another, so a failure or
+    /// an outage before the wait is long enough to be a stall takes precedence as the cause.
+    pub(super) fn for_response(entry: &Entry, request: &Request) -> Self {
+        let since_us = entry.at_us.saturating_sub(request.latency_us);
+        let cause =
+            format!("waiting for {} to respond to {}", broker(entry), sentences::subject(request));
+        Self { since_us, cause, cause_us: since_us.saturating_add(STALL_US), needs_fetch: false }
+    }
+
+    pub(super) fn stall_until(&self, at_us: u64) -> Fact {
+        let stall = Fact::new(Kind::Stall, at_us, self.cause.clone());
+        Fact { from_us: self.since_us, cause_us: self.cause_us, ..stall }
+    }
+
+    /// Ends the wait. It was a stall if it lasted long enough.
+    pub(super) fn end(self, at_us: u64) -> Option<Fact> {
+        (at_us.saturating_sub(self.since_us) >= STALL_US).then(|| self.stall_until(at_us))
+    }
+}
+
+/// A partition that a client writes or fetches.
+#[derive(Debug, Default)]
+struct Used {
+    /// The broker that the client takes for its leader.
+    node: Option<NodeId>,
+    used_us: u64,
+    is_fetched: bool,
+    wait: Option<Wait>,
+}
+
+impl Used {
+    fn begin_wait(&mut self, (topic, index): &(String, i32), since_us: u64, cause: &str) {
+        let cause = || format!("{cause} (affects {}-{index})", quote(topic));
+        self.wait.get_or_insert_with(|| Wait::new(since_us, cause(), self.is_fetched));
+    }
+}
+
+/// The waits for single partitions, which go on while the client works on others. Methods that end
+/// waits return the stalls among them.
+#[derive(Debug, Default)]
+pub(super) struct PartitionWaits(BTreeMap<(String, i32), Used>);
+
+impl PartitionWaits {
+    pub(super) fn open(&self) -> impl Iterator<Item = &Wait> {
+        self.0.values().filter_map(|used| used.wait.as_ref())
+    }
+
+    pub(super) fn on_outage(&mut self, at_us: u64, node: NodeId, cause: &str) {
+        for (key, used) in self.0.iter_mut().filter(|(_, used)| used.node == Some(node)) {
+            if used.is_fetched || at_us.saturating_sub(used.used_us) <= RECENT_US {
+                used.begin_wait(key, at_us, cause);
+            }
+        }
+    }
+
+    /// Ends the waits of the fetch session on `node`, whose responses list only what changed.
+    pub(super) fn on_session_served(&mut self, at_us: u64, node: Option<NodeId>) -> Vec<Fact> {
+        let served = self.0.values_mut().filter(|used| used.is_fetched && used.node == node);
+        served.filter_map(|used| used.wait.take()?.end(at_us)).collect()
+    }
+
+    /// `is_blocked` means that the request failed while the client was waiting for it.
+    pub(super) fn on_request(
+        &mut self,
+        entry: &Entry,
+        request: &Request,
+        is_blocked: bool,
+    ) -> Vec<Fact> {
+        let (at_us, is_fetch) = (entry.at_us, request.api == "Fetch");
+        let has_left = request.api == "LeaveGroup"
+            || (request.api == "ConsumerGroupHeartbeat"
+                && request.generation.is_some_and(|epoch| epoch < 0));
+        if request.succeeded() && (has_left || request.assignment.is_some()) {
+            let assigned = || request.assignment.iter().flatten();
+            return self.retain(at_us, |topic, index| {
+                assigned().any(|it| it.topic == topic && it.partitions.contains(&index))
+            });
+        }
+        if request.delivery == Delivery::Pending || !(is_fetch || request.api == "Produce") {
+            return Vec::new();
+        }
+        let mut stalls = Vec::new();
+        for partition in &request.partitions {
+            if self.0.len() > MAX_TRACKED {
+                self.0.pop_first();
+            }
+            let key = (partition.topic.clone(), partition.partition);
+            let used = self.0.entry(key.clone()).or_default();
+            // A deposed leader can respond after the client has turned to its successor.
+            if used.node != entry.node
+                && used.node.is_some()
+                && used.used_us > at_us.saturating_sub(request.latency_us)
+            {
+                continue;
+            }
+            let is_done =
+                request.acknowledged(partition) || request.delivery == Delivery::NotExpected;
+            if is_done || !is_retriable(partition) {
+                stalls.extend(used.wait.take().and_then(|wait| wait.end(at_us)));
+            } else if is_blocked {
+                used.is_fetched = is_fetch;
+                used.begin_wait(&key, at_us, &sentences::cause(request));
+            } else {
+                continue;
+            }
+            let has_moved = partition.error.as_deref() == Some("NOT_LEADER_OR_FOLLOWER");
+            (used.node, used.used_us, used.is_fetched) =
+                (entry.node.filter(|_| !has_moved), at_us, is_fetch);
+        }
+        if is_fetch && request.succeeded() {
+            stalls.extend(self.on_session_served(at_us, entry.node));
+        } else if !is_fetch {
+            for used in self.0.values_mut() {
+                used.wait.take_if(|wait| at_us.saturating_sub(wait.since_us) > DELIVERY_TIMEOUT_US);
+            }
+        }
+        stalls
+    }
+
+    /// Forgets the partitions that are not `kept`. A producer that did not return to one may have
+    /// had nothing to send, so only a consumer's wait was a stall.
+    pub(super) fn retain(&mut self, at_us: u64, kept: impl Fn(&str, i32) -> bool) -> Vec<Fact> {
+        let mut stalls = Vec::new();
+        self.0.retain(|(topic, index), used| {
+            let is_kept = kept(topic, *index);
+            let wait = used.wait.take_if(|wait| !is_kept && wait.needs_fetch);
+            stalls.extend(wait.and_then(|wait| wait.end(at_us)));
+            is_kept
+        });
+        stalls
+    }
+}
+
+/// Whether a client tries `partition` again after a request that did not succeed.
+fn is_retriable(partition: &Partition) -> bool {
+    partition.error.as_deref().is_none_or(|name| {
+        let mut errors = (1..=i16::from(u8::MAX)).map(ErrorCode::from_code);
+        errors.any(|error| error.is_retriable() && error.kafka_name() == name)
+    })
+}
