@@ -207,7 +207,7 @@ fn check_store_type(
     let password = reader.listener_text(listener, password_key);
     if is_given && !STORE_TYPES.iter().any(|known| kind.eq_ignore_ascii_case(known)) {
         let reason =
-            "it must be JKS, PKCS12 or PEM; convert the store with `keytool -importkeystore`";
+            "it must be JKS, PKCS12 or PEM; convert it with a JDK's `keytool -importkeystore`";
         reader.reject(kind_key, kind, reason);
         return false;
     }

@@ -109,7 +109,9 @@ pub fn read_trust_store(path: &Path, password: Option<&str>) -> Result<String, S
         Store::Pkcs12(bytes) => pfx::trusted(&bytes, password)?,
     };
     if certificates.is_empty() {
-        return Err(StoreError::invalid("it has no certificates; add one with `keytool -import`"));
+        return Err(StoreError::invalid(
+            "it has no certificates; add one with a JDK's `keytool -import`",
+        ));
     }
     Ok(to_pem(&certificates))
 }
@@ -133,7 +135,8 @@ fn detect(mut bytes: Vec<u8>) -> Result<Store, StoreError> {
     match bytes.as_slice() {
         [0xfe, 0xed, 0xfe, 0xed, ..] => Ok(Store::Jks(bytes)),
         [0xce, 0xce, 0xce, 0xce, ..] => Err(StoreError::invalid(
-            "JCEKS is not supported; convert it with `keytool -importkeystore -deststoretype PKCS12`",
+            "JCEKS is not supported; convert it with a JDK's `keytool -importkeystore \
+             -deststoretype PKCS12`",
         )),
         // An ASN.1 sequence with a long or indefinite length.
         [0x30, 0x80..=0x84, ..] | [0x30, _, 2, 1, 3, ..] => Ok(Store::Pkcs12(bytes)),

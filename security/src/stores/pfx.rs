@@ -143,6 +143,7 @@ fn attribute(bag: &SafeBag, id: ObjectIdentifier) -> Option<&[u8]> {
 fn malformed(_: der::Error) -> StoreError {
     StoreError::invalid(
         "the file is not a DER-encoded PKCS12 store, or it is damaged; convert a single \
-         certificate with `openssl x509 -inform der`, and a store with `keytool -importkeystore`",
+         certificate with `openssl x509 -inform der`, and a store with a JDK's \
+         `keytool -importkeystore`",
     )
 }
