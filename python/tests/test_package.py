@@ -1,6 +1,7 @@
 """The package's errors, process lifetime, token, plugin and methods."""
 
 import os
+import shutil
 import socket
 import subprocess
 import sys
@@ -8,7 +9,7 @@ import time
 from pathlib import Path
 
 import pytest
-from highwater import Cluster, Control, ControlError, HighwaterError
+from highwater import Cluster, Control, ControlError, HighwaterError, actions
 
 pytest_plugins = ["pytester"]
 
@@ -30,6 +31,33 @@ def test_a_missing_binary_is_explained(monkeypatch: pytest.MonkeyPatch, tmp_path
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(HighwaterError, match="not on PATH.*cargo install"):
         Cluster()
+
+
+# The second is where `pip install --target` puts it.
+@pytest.mark.parametrize("installed", ["bin/highwater", "lib/site/bin/highwater"])
+def test_the_wheels_binary_comes_between_the_variable_and_path(
+    installed: str, tmp_path: Path
+) -> None:
+    site = tmp_path / "lib/site"
+    shutil.copytree(Path(actions.__file__).parent, site / "highwater")
+    (site / "highwater_testkit-1.dist-info").mkdir()
+    for name in (installed, "path/highwater", "variable"):
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text(f"#!/bin/sh\necho ran {name} >&2")
+        (tmp_path / name).chmod(0o755)
+
+    def failure(record: str, **environment: str) -> str:
+        (site / "highwater_testkit-1.dist-info/RECORD").write_text(record)
+        command = [sys.executable, "-c", "import highwater; highwater.Cluster()"]
+        environment["PATH"] = str(tmp_path / "path")
+        return subprocess.run(
+            command, cwd=site, env=environment, capture_output=True, text=True
+        ).stderr
+
+    wheel = "highwater/__init__.py,,\n../../bin/highwater,sha256=x,1\n"
+    assert f"ran {installed}" in failure(wheel)
+    assert "ran variable" in failure(wheel, HIGHWATER_BIN=str(tmp_path / "variable"))
+    assert "ran path/highwater" in failure("highwater/__init__.py,,\n")
 
 
 def test_a_failed_start_reports_the_cause() -> None:

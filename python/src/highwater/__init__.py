@@ -7,9 +7,11 @@ with Cluster() as cluster:
     assert cluster.values("orders") == ["first order"]
 """
 
+from . import actions
 from ._cluster import Cluster
-from ._control import ClientFault, ClientFaultAction, Control, Node, Record
+from ._control import ClientFault, Control, Node, Record
 from ._http import ControlError, HighwaterError
+from .actions import ClientFaultAction
 
 __all__ = [
     "ClientFault",
@@ -20,4 +22,5 @@ __all__ = [
     "HighwaterError",
     "Node",
     "Record",
+    "actions",
 ]

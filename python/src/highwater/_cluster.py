@@ -3,12 +3,12 @@
 import json
 import os
 import selectors
-import shutil
 import subprocess
 import tempfile
 from collections.abc import Sequence
 from typing import Any
 
+from ._binary import find_binary
 from ._control import Config, Control
 from ._http import TOKEN_FILE_VARIABLE, TOKEN_VARIABLE, HighwaterError, resolve_token
 
@@ -27,7 +27,8 @@ class Cluster(Control):
         preset: "fast" for short timeouts and a dedicated controller; None for Kafka's defaults.
         config: Broker configuration, which overrides the preset.
         args: More options for `highwater up`, such as `["--processes"]`.
-        binary: The `highwater` binary. The default is HIGHWATER_BIN, or else the one on PATH.
+        binary: The `highwater` binary. The default is HIGHWATER_BIN, then the one in this
+            package's wheel, then the one on PATH.
         token: A token for the control API to require.
     """
 
@@ -41,7 +42,7 @@ class Cluster(Control):
         binary: str | os.PathLike[str] | None = None,
         token: str | None = None,
     ) -> None:
-        command = [_find_binary(binary), "up", "--port=0", "--control=0", "--json"]
+        command = [find_binary(binary), "up", "--port=0", "--control=0", "--json"]
         command += ["--while-stdin", f"--brokers={brokers}", *args]
         command += [f"--preset={preset}"] if preset else []
         for key, value in (config or {}).items():
@@ -120,16 +121,3 @@ class Cluster(Control):
 
     def __exit__(self, *_: object) -> None:
         self.close()
-
-
-def _find_binary(binary: str | os.PathLike[str] | None) -> str:
-    name = os.fspath(binary or os.environ.get("HIGHWATER_BIN") or "highwater")
-    found = shutil.which(name)
-    if found is None:
-        where = "is not an executable file" if os.sep in name else "is not on PATH"
-        raise HighwaterError(
-            f"cannot find the Highwater binary: {name!r} {where}. Install it with "
-            "`cargo install --locked --path cli` in the Highwater repository, "
-            "or set HIGHWATER_BIN to its path."
-        )
-    return found

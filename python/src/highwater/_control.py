@@ -5,25 +5,13 @@ from dataclasses import dataclass, field
 from typing import Any, Literal, TypeAlias
 
 from ._http import HighwaterError, HttpClient, resolve_token
+from .actions import Action, ClientFaultAction
 
 Node: TypeAlias = int | str
 """A node id, or a role: "controller", "leader:TOPIC[:PARTITION]", "coordinator:GROUP" or
 "transaction-coordinator:ID"."""
 
 Config: TypeAlias = Mapping[str, str | int | float | bool]
-
-ClientFaultAction: TypeAlias = Literal[
-    "error",
-    "drop-response",
-    "delay",
-    "throttle",
-    "disconnect",
-    "black-hole",
-    "stale-metadata",
-    "pause",
-    "unreachable",
-    "max-version",
-]
 
 
 @dataclass(frozen=True)
@@ -84,9 +72,13 @@ class Control:
         """Sends any request and returns the decoded response; see `GET /openapi.json`."""
         return self._http.request(method, path, body)
 
-    def perform(self, action: str | Mapping[str, object]) -> dict[str, Any]:
-        """Performs any action, written as a step of a scenario file, and returns its outcome."""
-        return dict(self.request("POST", "/actions", action))
+    def perform(self, action: Action | str | Mapping[str, object]) -> dict[str, Any]:
+        """Performs any action and returns its outcome.
+
+        It is one of `highwater.actions`, or is written as a step of a scenario file.
+        """
+        body = action.to_json() if isinstance(action, Action) else action
+        return dict(self.request("POST", "/actions", body))
 
     def _perform(self, action: str, /, **arguments: object) -> dict[str, Any]:
         given = {key: value for key, value in arguments.items() if value is not None}

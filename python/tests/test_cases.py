@@ -1,0 +1,93 @@
+"""Runs packages/cases.json, which the packages for all languages share."""
+
+import json
+import os
+import socket
+from pathlib import Path
+from typing import Any
+
+import pytest
+from highwater import Cluster, HighwaterError, actions
+
+CASES = Path(os.environ.get("HIGHWATER_CASES") or Path(__file__).parents[2] / "packages/cases.json")
+TYPES = {action.NAME: action for action in actions.Action.__subclasses__()}
+NESTED_TYPES = {
+    "records": actions.NewRecord,
+    "headers": actions.Header,
+    "found": actions.EpochOffset,
+}
+
+
+def build(type_: type | None, value: object) -> object:
+    """Converts JSON to the generated types."""
+    if isinstance(value, list):
+        return [build(type_, item) for item in value]
+    if not isinstance(value, dict):
+        return value
+    if type_ is None:
+        return bytes.fromhex(value["hex"]) if "hex" in value else value
+    fields = {key: build(NESTED_TYPES.get(key), item) for key, item in value.items()}
+    return type_(**{"from_" if key == "from" else key: item for key, item in fields.items()})
+
+
+def run(cluster: Cluster, step: dict[str, Any]) -> object:
+    match step:
+        case {"perform": action}:
+            ((name, arguments),) = action.items()
+            return cluster.perform(build(TYPES[name], arguments))
+        case {"request": arguments}:
+            return cluster.request(*arguments)
+        case {"call": [method, *arguments]}:
+            return getattr(cluster, method)(*arguments)
+        case {"log_contains": text}:
+            assert text in cluster.log
+        case {"bootstrap_servers": count}:
+            assert len(cluster.bootstrap.split(",")) == count
+        case {"every_action_has_a_type": True}:
+            paths = cluster.request("GET", "/openapi.json")["paths"]
+            routes = {path for path in paths if path.startswith("/actions/")}
+            assert routes == {f"/actions/{name}" for name in TYPES}
+        case _:
+            pytest.fail(f"unknown step {step}")
+    return None
+
+
+def matches(actual: object, expected: object) -> bool:
+    if isinstance(expected, dict) and isinstance(actual, dict):
+        return all(matches(actual.get(key), item) for key, item in expected.items())
+    if isinstance(expected, list) and isinstance(actual, list):
+        return len(actual) == len(expected) and all(map(matches, actual, expected))
+    return actual == expected
+
+
+def check(cluster: Cluster, step: dict[str, Any]) -> None:
+    if "error" in step:
+        with pytest.raises(HighwaterError) as failure:
+            run(cluster, step)
+        assert step["error"]["message"] in str(failure.value), step
+        if "status" in step["error"]:
+            assert failure.value.status == step["error"]["status"], step
+    else:
+        result = run(cluster, step)
+        assert "result" not in step or matches(result, step["result"]), (step, result)
+
+
+@pytest.mark.parametrize("case", json.loads(CASES.read_bytes())["cases"], ids=lambda it: it["name"])
+def test_case(case: dict[str, Any]) -> None:
+    if "start_error" in case:
+        with pytest.raises(HighwaterError) as failure:
+            Cluster(**case["start"])
+        assert case["start_error"] in str(failure.value)
+        return
+    with Cluster(**case["start"]) as cluster:
+        for step in case["steps"]:
+            check(cluster, step)
+    cluster.close()
+    with pytest.raises(ProcessLookupError):
+        os.kill(cluster._process.pid, 0)
+    for address in [cluster.control, *cluster.bootstrap.split(",")]:
+        host, port = address.rsplit(":", 1)
+        with pytest.raises(ConnectionRefusedError):
+            socket.create_connection((host, int(port)))
+    with pytest.raises(HighwaterError):
+        cluster.heal()
