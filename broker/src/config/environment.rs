@@ -8,12 +8,15 @@ use std::fmt;
 
 use controller::config::{ConfigError, Redacted, Support};
 
-/// Variables used by the official image or Kafka's start scripts rather than by the broker.
+/// Variables used by an image or Kafka's start scripts rather than by the broker.
 const NOT_CONFIGURATION: &[&str] = &[
+    "KAFKA_CREATE_TOPICS",
+    "KAFKA_CREATE_TOPICS_SEPARATOR",
     "KAFKA_DEBUG",
     "KAFKA_ENABLE_KRAFT",
     "KAFKA_GC_LOG_OPTS",
     "KAFKA_HEAP_OPTS",
+    "KAFKA_HOME",
     "KAFKA_JMX_HOSTNAME",
     "KAFKA_JMX_OPTS",
     "KAFKA_JMX_PORT",

@@ -111,13 +111,24 @@ fn log_result(topics: &[String], result: Result<ResponseBody, CallError>) {
     }
 }
 
+/// The number of registered brokers, if it limits the replicas of this internal topic.
+fn replica_cap(core: &Broker, name: &str) -> Option<i16> {
+    let topics = super::describe_configs::broker_value(core, "highwater.capped.internal.topics")?;
+    let brokers = i16::try_from(core.metadata().image.brokers().count()).ok()?;
+    topics.split(',').any(|topic| topic.trim() == name).then_some(brokers.max(1))
+}
+
 fn creatable(core: &Broker, name: &str) -> CreatableTopic {
     let config = &core.config;
     let broker_value = |key: &str| super::describe_configs::broker_value(core, key);
+    let cap = replica_cap(core, name);
+    let capped = |replicas: i16| cap.map_or(replicas, |cap| cap.min(replicas));
+    let min_isr = broker_value("transaction.state.log.min.isr")
+        .map(|text| text.parse().map_or(text, |replicas| capped(replicas).to_string()));
     let (num_partitions, replication_factor, configs) = match name {
         GROUP_TOPIC => (
             config.offsets_topic_partitions,
-            config.offsets_topic_replication_factor,
+            capped(config.offsets_topic_replication_factor),
             vec![
                 ("cleanup.policy", Some("compact".to_owned())),
                 ("compression.type", Some("producer".to_owned())),
@@ -126,11 +137,11 @@ fn creatable(core: &Broker, name: &str) -> CreatableTopic {
         ),
         TRANSACTION_TOPIC => (
             config.transaction_topic_partitions,
-            config.transaction_topic_replication_factor,
+            capped(config.transaction_topic_replication_factor),
             vec![
                 ("cleanup.policy", Some("compact".to_owned())),
                 ("compression.type", Some("uncompressed".to_owned())),
-                ("min.insync.replicas", broker_value("transaction.state.log.min.isr")),
+                ("min.insync.replicas", min_isr),
                 ("segment.bytes", broker_value("transaction.state.log.segment.bytes")),
                 ("unclean.leader.election.enable", Some("false".to_owned())),
             ],
@@ -221,6 +232,18 @@ mod tests {
         let third = broker.one_call();
         assert_eq!(creation(&third).topics.len(), 1);
         assert_eq!(creation(&third).topics[0].name, "new");
+    }
+
+    #[test]
+    fn a_capped_internal_topic_needs_no_more_than_the_registered_brokers() {
+        let broker = TestBroker::with_configs(&[
+            ("highwater.capped.internal.topics", "__transaction_state"),
+            ("transaction.state.log.min.isr", "5"),
+        ]);
+        assert_eq!(super::replica_cap(&broker.core, "__consumer_offsets"), None);
+        let topic = super::creatable(&broker.core, "__transaction_state");
+        let min_isr = topic.configs.iter().find(|config| config.name == "min.insync.replicas");
+        assert_eq!((topic.replication_factor, min_isr.unwrap().value.as_deref()), (2, Some("3")));
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use controller::config::ConfigError;
 
 use super::bitnami;
-use super::inputs::{Settings, Sources, endpoints, read_secret, tls_listeners};
+use super::inputs::{Settings, Sources, endpoints, has_role, is_set, read_secret, tls_listeners};
 
 const SECRETS_DIR: &str = "/etc/kafka/secrets";
 
@@ -38,20 +38,24 @@ pub(super) fn derived(sources: &Sources, given: &Settings) -> Result<Settings, C
     Ok(settings)
 }
 
-/// Without `listeners`, binds the ports of `KAFKA_ADVERTISED_LISTENERS` on all interfaces.
+/// Without `listeners`, binds the advertised ports on all interfaces.
 pub(super) fn default_listeners(sources: &Sources, settings: &mut Settings) {
     let advertised = endpoints(settings, "advertised.listeners");
-    // Outside an image, a lone PLAINTEXT listener keeps Kafka's default port.
-    let keeps_default =
-        !sources.is_container && advertised.iter().all(|(name, _)| name == "PLAINTEXT");
-    if sources.variable("KAFKA_ADVERTISED_LISTENERS").is_none()
-        || settings.contains_key("listeners")
-        || bitnami::is_in_use(sources)
-        || advertised.is_empty()
-        || keeps_default
-    {
+    let is_variable = sources.variable("KAFKA_ADVERTISED_LISTENERS").is_some();
+    let has_roles = is_set(settings, "process.roles");
+    let has_mode = has_roles || is_set(settings, "zookeeper.connect");
+    let has_only = |names: &[&str]| advertised.iter().all(|(name, _)| names.contains(&&**name));
+    // Where an image has listeners of its own, files advertise a port that they map to 9092.
+    let keeps_default = if bitnami::is_in_use(sources) || sources.is_container && !has_mode {
+        has_only(&["PLAINTEXT", "CONTROLLER"]) || has_roles && !has_role(settings, "broker")
+    } else if sources.is_container {
+        !is_variable && has_only(&["PLAINTEXT"])
+    } else {
+        !is_variable || has_only(&["PLAINTEXT"])
+    };
+    if settings.contains_key("listeners") || advertised.is_empty() || keeps_default {
         return;
     }
-    let listeners = advertised.iter().map(|(name, port)| format!("{name}://0.0.0.0:{port}"));
+    let listeners = advertised.iter().map(|(name, at)| format!("{name}://0.0.0.0:{}", at.port));
     settings.insert("listeners".to_owned(), listeners.collect::<Vec<_>>().join(","));
 }

@@ -1,10 +1,10 @@
-//! The defaults, variables and mounted files of Bitnami's image.
+//! The variables and mounted files of Bitnami's image.
 
 use std::path::PathBuf;
 
 use controller::config::{ConfigError, split_list};
 
-use super::inputs::{Settings, Sources, endpoints, read_secret, tls_listeners};
+use super::inputs::{Settings, Sources, is_set, read_secret, tls_listeners};
 use crate::config::endpoint::Voter;
 use crate::config::environment::{BITNAMI_PREFIX, IMAGE_VARIABLES};
 use crate::config::reader::listener_prefix;
@@ -40,61 +40,33 @@ pub(super) fn mounted(sources: &Sources, name: &str) -> Option<PathBuf> {
     dirs.iter().map(|dir| sources.path(dir).join(name)).find(|path| path.is_file())
 }
 
-pub(super) fn defaults(given: &Settings) -> Settings {
-    let mut defaults = Settings::new();
-    let mut set = |key: &str, value: &str| defaults.insert(key.to_owned(), value.to_owned());
-    set("offsets.topic.replication.factor", "1");
-    set("transaction.state.log.replication.factor", "1");
-    set("transaction.state.log.min.isr", "1");
-    if given.contains_key("zookeeper.connect") && !given.contains_key("process.roles") {
-        return defaults;
-    }
-    // The 3.x images default to node 1 with both roles.
-    let roles = given.get("process.roles").map_or("broker,controller", String::as_str);
-    set("process.roles", roles);
-    if !given.contains_key("broker.id") {
-        set("node.id", "1");
-    }
-    set("controller.listener.names", "CONTROLLER");
-    if roles.contains("controller") {
-        let broker = if roles.contains("broker") { "PLAINTEXT://:9092," } else { "" };
-        set("listeners", &format!("{broker}CONTROLLER://:9093"));
-    }
-    if given.get("controller.quorum.voters").is_none_or(String::is_empty) {
-        let name = given.get("controller.listener.names").map_or("CONTROLLER", String::as_str);
-        let own = endpoints(given, "listeners");
-        let own = own.iter().find(|(listener, _)| listener.eq_ignore_ascii_case(name));
-        let port = own.map_or(9093, |(_, port)| *port);
-        set("controller.quorum.bootstrap.servers", &format!("localhost:{port}"));
-    }
-    defaults
-}
-
-/// The initial voters and the `ssl.*` settings.
-pub(super) fn derived(sources: &Sources, given: &Settings) -> Result<Settings, ConfigError> {
-    let mut settings = tls(sources, given)?;
-    if let Some(text) = sources.variable("KAFKA_INITIAL_CONTROLLERS") {
-        settings.insert("controller.quorum.voters".to_owned(), initial_voters(text)?);
-    }
-    Ok(settings)
-}
-
-/// Drops the directory ids, which each controller reports itself.
-fn initial_voters(text: &str) -> Result<String, ConfigError> {
-    let mut voters = Vec::new();
+/// The dynamic quorum of `KAFKA_INITIAL_CONTROLLERS`, without the directory ids, which each
+/// controller reports itself.
+pub(super) fn initial_quorum(sources: &Sources, given: &Settings) -> Result<Settings, ConfigError> {
+    let mut settings = Settings::new();
+    let text = sources.variable("KAFKA_INITIAL_CONTROLLERS").filter(|_| is_in_use(sources));
+    let Some(text) = text else { return Ok(settings) };
+    let (mut voters, mut servers) = (Vec::new(), Vec::new());
     for entry in split_list(text) {
-        let voter = entry.rsplit_once(':').map(|(voter, _)| voter);
-        let voter = voter.filter(|voter| Voter::parse(voter).is_some()).ok_or_else(|| {
+        let voter = entry.rsplit_once(':').and_then(|(voter, _)| Voter::parse(voter));
+        let Voter { id, address } = voter.ok_or_else(|| {
             ConfigError::Conflict(format!(
                 "KAFKA_INITIAL_CONTROLLERS: {entry:?} must be id@host:port:directory-id"
             ))
         })?;
-        voters.push(voter.to_owned());
+        voters.push(format!("{id}@{address}"));
+        servers.push(address.to_string());
     }
-    Ok(voters.join(","))
+    let keys = ["controller.quorum.voters", "controller.quorum.bootstrap.servers"];
+    settings.insert(keys[0].to_owned(), voters.join(","));
+    if !keys.iter().any(|key| is_set(given, key)) {
+        settings.insert(keys[1].to_owned(), servers.join(","));
+    }
+    Ok(settings)
 }
 
-fn tls(sources: &Sources, given: &Settings) -> Result<Settings, ConfigError> {
+/// The `ssl.*` settings, if a listener uses TLS.
+pub(super) fn tls(sources: &Sources, given: &Settings) -> Result<Settings, ConfigError> {
     let (mut settings, listeners) = (Settings::new(), tls_listeners(given));
     if listeners.is_empty() {
         return Ok(settings);

@@ -1,17 +1,18 @@
-//! What the compatible image adds: a mounted file, a default node, and data on the mounted volume.
+//! What the compatible image adds: a mounted file, and data on the mounted volume.
 
 use std::path::{Path, PathBuf};
 
-use controller::config::{ConfigError, split_list};
+use controller::config::split_list;
 
-use super::bitnami;
-use super::inputs::{Settings, Sources, read_properties};
+use super::defaults::{Family, INTERNAL_REPLICAS};
+use super::inputs::{Settings, Sources, is_set, is_zookeeper_mode, read_properties};
 
 const MOUNTED_FILE: &str = "/mnt/shared/config/server.properties";
-const DEFAULT_FILE: &str = "/etc/kafka/docker/server.properties";
+const SAMPLE_FILE: &str = "/etc/kafka/docker/server.properties";
 
 const CONFLUENT_DATA: &str = "/var/lib/kafka/data";
 const BITNAMI_DATA: &str = "/bitnami/kafka/data";
+const WURSTMEISTER_DATA: &str = "/kafka/kafka-logs";
 /// Where the images keep their data by default.
 const DATA_DIRS: [&str; 5] = [
     CONFLUENT_DATA,
@@ -25,29 +26,24 @@ pub(super) fn mounted_file(sources: &Sources) -> Option<PathBuf> {
     Some(sources.path(MOUNTED_FILE)).filter(|path| sources.is_container && path.exists())
 }
 
-/// The settings of a single node, unless the user has chosen a role or ZooKeeper.
-pub(super) fn defaults(sources: &Sources, given: &Settings) -> Result<Settings, ConfigError> {
-    let is_configured =
-        ["process.roles", "zookeeper.connect"].iter().any(|key| given.contains_key(*key));
-    if !sources.is_container || is_configured {
-        return Ok(Settings::new());
+/// Drops the KRaft settings of the image's sample file if an override selects ZooKeeper mode, which
+/// was the mode of that file before Kafka 4. Each broker would otherwise form its own cluster.
+pub(super) fn yield_to_zookeeper(sources: &Sources, file: &mut Settings) {
+    if sources.is_container
+        && is_set(&sources.overrides, "zookeeper.connect")
+        && read_properties(&sources.path(SAMPLE_FILE)).is_ok_and(|sample| sample == *file)
+    {
+        file.retain(|key, _| INTERNAL_REPLICAS.contains(&key.as_str()));
     }
-    let mut defaults = read_properties(&sources.path(DEFAULT_FILE))?;
-    for (key, replacement) in [
-        ("node.id", "broker.id"),
-        ("advertised.listeners", "listeners"),
-        ("controller.quorum.bootstrap.servers", "controller.quorum.voters"),
-    ] {
-        if given.contains_key(replacement) {
-            defaults.remove(key);
-        }
-    }
-    Ok(defaults)
 }
 
 /// Sets `log.dirs` to the mounted volume. If it is already set, returns a warning if it misses the
 /// volume.
-pub(super) fn place_data(sources: &Sources, settings: &mut Settings) -> Option<String> {
+pub(super) fn place_data(
+    sources: &Sources,
+    settings: &mut Settings,
+    family: Family,
+) -> Option<String> {
     if !sources.is_container {
         return None;
     }
@@ -60,12 +56,16 @@ pub(super) fn place_data(sources: &Sources, settings: &mut Settings) -> Option<S
         around.filter(|mount| **mount != "/").map(|mount| mount.len()).max()
     };
     let has_volume = |dir: &str| mount_of(dir).is_some_and(|length| length > "/tmp".len());
-    let own = if bitnami::is_in_use(sources) { BITNAMI_DATA } else { CONFLUENT_DATA };
+    let own = if family == Family::Bitnami { BITNAMI_DATA } else { CONFLUENT_DATA };
     let rank = |dir: &&str| {
         let is_formatted = sources.path(dir).join("meta.properties").exists();
         (has_volume(dir), mount_of(dir).is_some(), is_formatted, *dir == own)
     };
-    let best = DATA_DIRS.into_iter().rev().max_by_key(rank).unwrap_or(own);
+    // Files for the other images mount scripts and certificates on /kafka.
+    let may_be_wurstmeister =
+        family == Family::Wurstmeister || family == Family::Apache && is_zookeeper_mode(settings);
+    let known = DATA_DIRS.into_iter().chain(may_be_wurstmeister.then_some(WURSTMEISTER_DATA));
+    let best = known.rev().max_by_key(rank).unwrap_or(own);
     let Some(dirs) = settings.get("log.dirs").or(settings.get("log.dir")) else {
         settings.insert("log.dirs".to_owned(), best.to_owned());
         return None;

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use controller::config::{ConfigError, split_list};
 
-use crate::config::endpoint::Endpoint;
+use crate::config::endpoint::{Endpoint, HostAndPort};
 use crate::config::{environment, properties};
 
 pub(super) type Settings = BTreeMap<String, String>;
@@ -28,7 +28,7 @@ pub struct Sources {
     /// The settings on the command line.
     pub overrides: Settings,
     /// Whether to act as a Kafka image does: to find a mounted file and a mounted volume, and to
-    /// serve one node if nothing is configured. With a `file`, variables then set no keys.
+    /// fill in missing settings. With a `file`, variables then set no keys.
     pub is_container: bool,
     pub(super) variables: Settings,
     /// The directory that the images' absolute paths are under.
@@ -81,11 +81,25 @@ pub(super) fn read_secret(variable: &str, path: &std::path::Path) -> Result<Stri
     Ok(text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).to_owned())
 }
 
-/// The names and ports in a list of listeners. Validation reports malformed entries later.
-pub(super) fn endpoints(settings: &Settings, key: &str) -> Vec<(String, u16)> {
-    let entries = settings.get(key).map(|text| split_list(text)).unwrap_or_default();
-    let endpoints = entries.iter().filter_map(|entry| Endpoint::split(entry));
-    endpoints.map(|(name, address)| (name, address.port)).collect()
+pub(super) fn is_set(settings: &Settings, key: &str) -> bool {
+    settings.get(key).is_some_and(|value| !value.is_empty())
+}
+
+pub(super) fn list(settings: &Settings, key: &str) -> Vec<String> {
+    settings.get(key).map(|text| split_list(text)).unwrap_or_default()
+}
+
+pub(super) fn has_role(settings: &Settings, role: &str) -> bool {
+    list(settings, "process.roles").iter().any(|own| own == role)
+}
+
+pub(super) fn is_zookeeper_mode(settings: &Settings) -> bool {
+    is_set(settings, "zookeeper.connect") && !is_set(settings, "process.roles")
+}
+
+/// The names and addresses in a list of listeners. Validation reports malformed entries later.
+pub(super) fn endpoints(settings: &Settings, key: &str) -> Vec<(String, HostAndPort)> {
+    list(settings, key).iter().filter_map(|entry| Endpoint::split(entry)).collect()
 }
 
 /// The names of the listeners that use TLS, including the controllers'.

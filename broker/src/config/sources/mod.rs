@@ -1,5 +1,5 @@
 //! Assembles a node's settings from its file, its environment and its command line, following the
-//! conventions of the Apache, Confluent and Bitnami images.
+//! conventions of the Apache, Confluent, Bitnami and wurstmeister images.
 //!
 //! From lowest to highest precedence: an image's defaults, the file, what an image derives from its
 //! own variables, the variables that are keys, and the command line.
@@ -7,14 +7,17 @@
 mod apache;
 mod bitnami;
 mod container;
+mod defaults;
 mod inputs;
+mod wurstmeister;
 
 use controller::config::{ConfigCatalogue, ConfigError};
 
 use super::environment;
 use super::merge::merge;
+use defaults::Family;
 pub use inputs::Sources;
-use inputs::{Settings, read_properties};
+use inputs::{Settings, is_zookeeper_mode, read_properties};
 
 /// The result of [`Sources::assemble`].
 #[derive(Clone)]
@@ -26,6 +29,8 @@ pub struct Assembled {
     pub cluster_id: Option<String>,
     /// Warnings for the caller to log.
     pub warnings: Vec<String>,
+    /// Whether this is a container for which no file, variable or override sets a key.
+    pub is_default: bool,
 }
 
 impl Sources {
@@ -44,25 +49,37 @@ impl Sources {
             self.variables.retain(|name, _| name == "KAFKA_OPTS");
         }
         let path = self.file.clone().or(bitnami_file).or_else(|| container::mounted_file(&self));
-        let file = path.as_deref().map(read_properties).transpose()?.unwrap_or_default();
+        let mut file = path.as_deref().map(read_properties).transpose()?.unwrap_or_default();
+        container::yield_to_zookeeper(&self, &mut file);
         let keys = environment::from_variables(self.variables.clone()).settings;
-        let given = merge([&file, &keys, &self.overrides]);
-        let (defaults, derived) = if bitnami::is_in_use(&self) {
-            let defaults = bitnami::defaults(&given);
-            let derived = bitnami::derived(&self, &merge([&defaults, &given]))?;
-            (defaults, derived)
-        } else {
-            (container::defaults(&self, &given)?, apache::derived(&self, &given)?)
+        let keys = merge([&keys, &self.overrides]);
+        let is_default = self.is_container && path.is_none() && keys.is_empty();
+        let given = merge([&file, &keys]);
+        let family = match bitnami::is_in_use(&self) {
+            true => Family::Bitnami,
+            false if wurstmeister::is_in_use(&self, &given) => Family::Wurstmeister,
+            false => Family::Apache,
         };
-        let mut settings = merge([&defaults, &file, &derived, &keys, &self.overrides]);
+        let mut settings = merge([&file, &bitnami::initial_quorum(&self, &given)?, &keys]);
+        wurstmeister::convert_addresses(&mut settings)?;
         apache::default_listeners(&self, &mut settings);
+        let mut warnings = Vec::new();
+        if self.is_container || family == Family::Bitnami || is_zookeeper_mode(&settings) {
+            warnings = defaults::apply(&mut settings, family);
+        }
+        let tls = match family {
+            Family::Bitnami => bitnami::tls(&self, &settings)?,
+            _ => apache::derived(&self, &settings)?,
+        };
+        let mut settings = merge([&settings, &tls]);
+        settings.extend(keys.into_iter().filter(|(key, _)| tls.contains_key(key)));
         if let Some(jaas) = bitnami::mounted(&self, "kafka_jaas.conf") {
             let key = "java.security.auth.login.config".to_owned();
             settings.entry(key).or_insert_with(|| jaas.display().to_string());
         }
         super::authentication_environment::apply(&self.variables, &mut settings);
-        let warnings = Vec::from_iter(container::place_data(&self, &mut settings));
-        Ok(Assembled { settings, cluster_id, warnings })
+        warnings.extend(container::place_data(&self, &mut settings, family));
+        Ok(Assembled { settings, cluster_id, warnings, is_default })
     }
 }
 
@@ -76,5 +93,7 @@ fn is_blank(name: &str, value: &str) -> bool {
     value.trim().is_empty() && !environment::key_of_variable(name).is_some_and(may_be_empty)
 }
 
+#[cfg(test)]
+mod default_tests;
 #[cfg(test)]
 mod tests;

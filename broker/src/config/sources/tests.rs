@@ -15,10 +15,10 @@ const BITNAMI: &str = "KAFKA_CFG_NODE_ID=0 KAFKA_CFG_PROCESS_ROLES=controller,br
 const APACHE: &str = "KAFKA_NODE_ID=1 KAFKA_PROCESS_ROLES=broker KAFKA_CONTROLLER_LISTENER_NAMES=C \
                       KAFKA_CONTROLLER_QUORUM_VOTERS=2@c:9093";
 
-struct Image(TempDir);
+pub(super) struct Image(TempDir);
 
 impl Image {
-    fn new() -> Image {
+    pub(super) fn new() -> Image {
         let image = Image(tempfile::tempdir().unwrap());
         image.write("etc/kafka/docker/server.properties", DEFAULT_NODE);
         image
@@ -42,13 +42,13 @@ impl Image {
     }
 
     /// `variables` are `NAME=value` pairs, separated by spaces.
-    fn sources(&self, variables: &str) -> Sources {
+    pub(super) fn sources(&self, variables: &str) -> Sources {
         let pairs = variables.split_whitespace().map(|pair| pair.split_once('=').unwrap());
         let sources = Sources::new(pairs.map(|(name, value)| (name.into(), value.into()))).unwrap();
         Sources { is_container: true, root: self.0.path().to_owned(), ..sources }
     }
 
-    fn assemble(&self, variables: &str) -> Assembled {
+    pub(super) fn assemble(&self, variables: &str) -> Assembled {
         self.sources(variables).assemble().unwrap()
     }
 
@@ -71,12 +71,19 @@ fn an_image_without_settings_is_one_node() {
 }
 
 #[test]
-fn zookeeper_mode_is_rejected_by_name() {
-    for variables in ["KAFKA_ZOOKEEPER_CONNECT=z:2181", "KAFKA_CFG_ZOOKEEPER_CONNECT=z:2181"] {
-        let settings = Image::new().assemble(variables).settings;
-        let error = BrokerConfig::from_settings(&settings).unwrap_err().to_string();
-        assert!(error.contains("ZooKeeper mode is not supported"), "{error}");
-    }
+fn the_sample_file_is_the_default_node_unless_an_override_selects_zookeeper() {
+    let image = Image::new();
+    let default = image.assemble("KAFKA_HOME=/opt/kafka");
+    let mut sources = image.sources("");
+    sources.file = Some(image.0.path().join("etc/kafka/docker/server.properties"));
+    let sample = sources.clone().assemble().unwrap();
+    assert_eq!(sample.settings, default.settings);
+    assert!(default.is_default && !sample.is_default);
+    assert!(!image.assemble("KAFKA_NUM_PARTITIONS=3").is_default);
+    sources.overrides.insert("zookeeper.connect".to_owned(), "z:2181".to_owned());
+    let settings = sources.assemble().unwrap().settings;
+    assert!(!settings.contains_key("process.roles") && !settings.contains_key("node.id"));
+    assert_eq!(settings["offsets.topic.replication.factor"], "1");
 }
 
 #[test]
@@ -198,10 +205,13 @@ fn data_goes_to_the_mounted_volume() {
         ("/bitnami/kafka/config /var/lib/highwater", BITNAMI, "/var/lib/highwater"),
         ("/tmp /tmp/kafka-logs", "", "/tmp/kafka-logs"),
         ("/tmp", "", "/tmp/kraft-combined-logs"),
+        ("/kafka", "KAFKA_ZOOKEEPER_CONNECT=z:2181", "/kafka/kafka-logs"),
+        ("/kafka", "", "/var/lib/kafka/data"),
         ("/var/lib/kafka/data /bitnami/kafka", BITNAMI, "/bitnami/kafka/data"),
     ] {
         image.mount(mounts);
-        let assembled = image.assemble(variables);
+        let assembled =
+            image.assemble(&format!("{variables} KAFKA_CONTROLLER_QUORUM_VOTERS=0@k:1"));
         assert_eq!((&*assembled.settings["log.dirs"], assembled.warnings.len()), (expected, 0));
     }
     image.write("var/lib/kafka/data/meta.properties", "");
