@@ -1,7 +1,7 @@
 # Two images from one static binary:
 #
 #   docker build .                      the minimal image: no shell, no libraries, no root
-#   docker build --target compatible .  a replacement for the Apache, Confluent and Bitnami images
+#   docker build --target compatible .  a replacement for Kafka and ZooKeeper images
 #
 # With --build-arg BINARY=prebuilt, the binary is target/docker/highwater, from docker/prebuild.
 # BuildKit, the default of today's Docker, leaves out the stages that are not used.
@@ -22,16 +22,17 @@ FROM ${BINARY} AS binary
 
 FROM ${BASE} AS compatible
 COPY docker/compatible/root/ /
-COPY docker/compatible/install /tmp/install
-RUN /tmp/install && rm /tmp/install
+COPY docker/compatible/install docker/compatible/packages /tmp/
+RUN /tmp/install && rm /tmp/install /tmp/packages
 COPY --from=binary /out/highwater /usr/bin/highwater
 COPY LICENSE /LICENSE
 USER 1000
+ENV KAFKA_HOME=/opt/kafka
 EXPOSE 9092
 STOPSIGNAL SIGTERM
 # No ENTRYPOINT, because `command:` names a program in the images that this one replaces. No VOLUME,
 # because the node keeps its data on whichever volume the user mounts.
-CMD ["highwater", "serve", "--container"]
+CMD ["/etc/kafka/docker/run"]
 
 # The last stage is the default target.
 FROM scratch AS minimal

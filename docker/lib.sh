@@ -6,7 +6,9 @@
 # (default: dev). An engine is started if none responds; exit code 77 means that none could be.
 
 BASE_IMAGE=highwater-test-base
-BASE_ARCHIVE=target/base-image/bookworm.tar
+# What docker/compatible/install would otherwise download. A base with other packages is replaced.
+BASE_PACKAGES=$(paste -sd, docker/compatible/packages)
+BASE_ARCHIVE=target/base-image/bookworm-$(cksum <<<"$BASE_PACKAGES" | cut -d' ' -f1).tar
 
 docker=
 own_engine=
@@ -143,24 +145,29 @@ build_minimal_image() {
 
 # Usage: build_compatible_image TAG. The base comes from debootstrap, which needs root.
 build_compatible_image() {
-    if ! "$docker" image inspect $BASE_IMAGE >/dev/null 2>&1; then
-        [ -f $BASE_ARCHIVE ] || bootstrap_base
-        "$docker" import --change 'ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin' \
-            $BASE_ARCHIVE $BASE_IMAGE >/dev/null
-    fi
+    import_base
     build_minimal_image "$1" --target compatible --build-arg BASE=$BASE_IMAGE
+}
+
+import_base() {
+    local packages
+    packages=$("$docker" image inspect --format '{{.Config.Labels.packages}}' $BASE_IMAGE 2>/dev/null) || true
+    [ "$packages" != "$BASE_PACKAGES" ] || return 0
+    [ -f "$BASE_ARCHIVE" ] || bootstrap_base
+    "$docker" import --change 'ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin' \
+        --change "LABEL packages=$BASE_PACKAGES" "$BASE_ARCHIVE" $BASE_IMAGE >/dev/null
 }
 
 bootstrap_base() {
     command -v debootstrap >/dev/null || fail "debootstrap is needed"
     say "bootstrapping a Debian base"
-    if ! debootstrap --variant=minbase --include=netcat-openbsd,procps bookworm "$scratch/base" \
+    if ! debootstrap --variant=minbase --include="$BASE_PACKAGES" bookworm "$scratch/base" \
         >"$scratch/debootstrap.log" 2>&1; then
         tail -n 20 "$scratch/debootstrap.log" >&2
         fail "debootstrap"
     fi
     rm -rf "$scratch"/base/{usr/share/{doc,info,locale,man},var/cache/apt,var/lib/apt/lists}/*
-    mkdir -p "$(dirname $BASE_ARCHIVE)"
-    tar --create --directory "$scratch/base" --file $BASE_ARCHIVE.partial .
-    mv $BASE_ARCHIVE.partial $BASE_ARCHIVE
+    mkdir -p "$(dirname "$BASE_ARCHIVE")"
+    tar --create --directory "$scratch/base" --file "$BASE_ARCHIVE.partial" .
+    mv "$BASE_ARCHIVE.partial" "$BASE_ARCHIVE"
 }

@@ -1,3 +1,3 @@
 #!/bin/sh
-# Bitnami's entry point. `run.sh` needs no preparation.
+# Bitnami's entry point. `run.sh` calls `setup.sh` itself.
 exec "$@"
