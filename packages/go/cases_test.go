@@ -1,0 +1,211 @@
+// Runs packages/cases.json, which the packages for all languages share.
+
+package highwater
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"highwater.invalid/highwater/action"
+)
+
+type step struct {
+	Perform             map[string]map[string]any
+	Request, Call       []any
+	LogContains         string `json:"log_contains"`
+	BootstrapServers    int    `json:"bootstrap_servers"`
+	EveryActionHasAType bool   `json:"every_action_has_a_type"`
+	Result              json.RawMessage
+	Error               *struct {
+		Status  int
+		Message string
+	}
+}
+
+func TestSharedCases(t *testing.T) {
+	data, err := os.ReadFile(cmp.Or(os.Getenv("HIGHWATER_CASES"), "../cases.json"))
+	must(t, err)
+	var file struct {
+		Cases []struct {
+			Name       string
+			Start      Options
+			StartError string `json:"start_error"`
+			Steps      []step
+		}
+	}
+	must(t, convert(json.RawMessage(data), &file))
+	for _, each := range file.Cases {
+		t.Run(each.Name, func(t *testing.T) {
+			if each.StartError != "" {
+				_, err := Launch(each.Start)
+				wantError(t, err, each.StartError)
+				return
+			}
+			cluster := New(t, each.Start)
+			for i, step := range each.Steps {
+				t.Run(fmt.Sprint("step ", i), func(t *testing.T) { step.check(t, cluster) })
+			}
+			cluster.Close()
+			cluster.Close()
+			wantStopped(t, cluster)
+		})
+	}
+}
+
+func (s step) check(t *testing.T, cluster *Cluster) {
+	result, err := s.run(t, cluster)
+	if s.Error != nil {
+		wantError(t, err, s.Error.Message)
+		var rejection *ControlError
+		if s.Error.Status != 0 && (!errors.As(err, &rejection) || rejection.Status != s.Error.Status) {
+			t.Fatalf("got %#v, want status %d", err, s.Error.Status)
+		}
+		return
+	}
+	must(t, err)
+	if s.Result != nil {
+		var got, want any
+		must(t, errors.Join(convert(result, &got), convert(s.Result, &want)))
+		if !matches(got, want) {
+			t.Fatalf("got %v, want %s", got, s.Result)
+		}
+	}
+}
+
+func (s step) run(t *testing.T, cluster *Cluster) (result any, err error) {
+	switch {
+	case s.Perform != nil:
+		return cluster.Perform(build(t, s.Perform))
+	case s.Request != nil:
+		err = cluster.Request(s.Request[0].(string), s.Request[1].(string), append(s.Request, nil)[2], &result)
+	case s.Call != nil:
+		return call(t, cluster, s.Call)
+	case s.LogContains != "":
+		waitFor(t, s.LogContains, func() bool { return strings.Contains(cluster.Log(), s.LogContains) })
+	case s.BootstrapServers != 0:
+		if len(cluster.Brokers()) != s.BootstrapServers {
+			t.Fatalf("got %q, want %d addresses", cluster.Brokers(), s.BootstrapServers)
+		}
+	case s.EveryActionHasAType:
+		var api struct{ Paths map[string]any }
+		err = cluster.Request("GET", "/openapi.json", nil, &api)
+		var routes, types []string
+		for path := range api.Paths {
+			if name, ok := strings.CutPrefix(path, "/actions/"); ok {
+				routes = append(routes, name)
+			}
+		}
+		for _, each := range action.All() {
+			types = append(types, each.ActionName())
+		}
+		slices.Sort(routes)
+		slices.Sort(types)
+		if !slices.Equal(routes, types) {
+			t.Fatalf("got types for %q, want %q", types, routes)
+		}
+	default:
+		t.Fatal("empty step")
+	}
+	return result, err
+}
+
+// build converts an action from JSON to its generated type.
+func build(t *testing.T, body map[string]map[string]any) action.Action {
+	for _, zero := range action.All() {
+		arguments, ok := body[zero.ActionName()]
+		if !ok {
+			continue
+		}
+		typed := reflect.New(reflect.TypeOf(zero))
+		for i := range typed.Elem().NumField() {
+			// An argument that is a number or text, such as a node, is a string in Go.
+			field := reflect.TypeOf(zero).Field(i)
+			key, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+			if number, ok := arguments[key].(float64); ok && field.Type.Kind() == reflect.String {
+				arguments[key] = action.ID(int(number))
+			}
+		}
+		must(t, convert(arguments, typed.Interface()))
+		return typed.Elem().Interface().(action.Action)
+	}
+	t.Fatalf("no type for %v", body)
+	return nil
+}
+
+func call(t *testing.T, cluster *Cluster, words []any) (any, error) {
+	first := fmt.Sprint(append(words, "")[1])
+	switch words[0] {
+	case "create_topic":
+		return nil, cluster.CreateTopic(first)
+	case "produce":
+		var values []string
+		must(t, convert(words[2], &values))
+		return cluster.Produce(first, values...)
+	case "values":
+		return cluster.Values(first)
+	case "leader":
+		leader, err := cluster.Leader(first)
+		if leader == NoLeader {
+			return nil, err
+		}
+		return leader, err
+	case "kill":
+		return cluster.Kill(first)
+	case "start":
+		return cluster.Start(first)
+	case "heal":
+		return nil, cluster.Heal()
+	case "reset":
+		return nil, cluster.Reset()
+	}
+	t.Fatalf("unknown call %v", words)
+	return nil, nil
+}
+
+// matches compares decoded JSON. A map may have more keys than expected.
+func matches(got, want any) bool {
+	switch want := want.(type) {
+	case map[string]any:
+		got, ok := got.(map[string]any)
+		for key, item := range want {
+			ok = ok && matches(got[key], item)
+		}
+		return ok
+	case []any:
+		got, ok := got.([]any)
+		return ok && slices.EqualFunc(got, want, matches)
+	}
+	return got == want
+}
+
+// convert passes a value through JSON, and rejects unknown fields.
+func convert(from, to any) error {
+	data, err := json.Marshal(from)
+	if err != nil {
+		return err
+	}
+	decoder := json.NewDecoder(bytes.NewReader(data))
+	decoder.DisallowUnknownFields()
+	return decoder.Decode(to)
+}
+
+func wantStopped(t *testing.T, cluster *Cluster) {
+	t.Helper()
+	if cluster.process.ProcessState == nil {
+		t.Error("the process has not exited")
+	}
+	for _, address := range append(cluster.Brokers(), cluster.Control) {
+		_, err := net.Dial("tcp", address)
+		wantError(t, err, "refused")
+	}
+	wantError(t, cluster.Heal(), "no control API")
+}

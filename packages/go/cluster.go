@@ -1,0 +1,222 @@
+// Package highwater starts a Kafka-compatible Highwater cluster for a test and injects failures
+// into it. It runs the highwater binary, which must be installed.
+//
+//	func TestFailover(t *testing.T) {
+//		cluster := highwater.New(t, highwater.Options{})
+//		startMyProducer(cluster.Bootstrap)
+//		if _, err := cluster.Kill("leader:orders"); err != nil {
+//			t.Fatal(err)
+//		}
+//	}
+package highwater
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+)
+
+const (
+	tokenVariable     = "HIGHWATER_CONTROL_TOKEN"
+	tokenFileVariable = "HIGHWATER_CONTROL_TOKEN_FILE"
+	// `highwater up` reports its own timeouts, which are shorter.
+	startTimeout = 90 * time.Second
+	stopTimeout  = 40 * time.Second
+)
+
+// Options configures a cluster. The zero value gives three brokers with short timeouts.
+type Options struct {
+	// Brokers is the number of brokers, whose ids start at 1. The default is 3.
+	Brokers int
+	// NoPreset turns the "fast" preset off. The brokers then have Kafka's timeouts, and are
+	// controllers too.
+	NoPreset bool
+	// Config is broker configuration, which overrides the preset.
+	Config map[string]string
+	// Args has more options for `highwater up`, such as "--processes".
+	Args []string
+	// Binary is the highwater binary. The default is HIGHWATER_BIN, or else the one on the PATH.
+	Binary string
+	// Token is a token for the control API to require. The default is that of
+	// HIGHWATER_CONTROL_TOKEN or HIGHWATER_CONTROL_TOKEN_FILE.
+	Token string
+}
+
+// Cluster is a cluster in a child process, which exits by itself if this process dies. Its methods
+// are safe for concurrent use.
+type Cluster struct {
+	// Bootstrap is the value for a client's bootstrap.servers.
+	Bootstrap string
+	// Control is the control API's host:port.
+	Control string
+
+	token   string
+	process *exec.Cmd
+	stdin   io.Closer
+	log     logBuffer
+	closing sync.Once
+}
+
+// New starts a cluster that stops when the test ends, and logs the cluster's log if the test has
+// failed. It ends the test with Fatal if the cluster does not start.
+func New(t testing.TB, options Options) *Cluster {
+	t.Helper()
+	cluster, err := Launch(options)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		t.Helper()
+		if t.Failed() {
+			t.Logf("highwater log:\n%s", cluster.Log())
+		}
+		cluster.Close()
+	})
+	return cluster
+}
+
+// Launch starts a cluster on free ports, and returns when it is ready. It is for TestMain and other
+// code without a [testing.TB]; the caller must call [Cluster.Close].
+func Launch(options Options) (*Cluster, error) {
+	process, token, err := command(options)
+	if err != nil {
+		return nil, err
+	}
+	c := &Cluster{token: token, process: process}
+	process.Stderr = &c.log
+	if c.stdin, err = process.StdinPipe(); err != nil {
+		return nil, err
+	}
+	stdout, err := process.StdoutPipe()
+	if err != nil {
+		return nil, err
+	}
+	if err := process.Start(); err != nil {
+		return nil, fmt.Errorf("cannot run the Highwater binary: %w", err)
+	}
+	firstLine := make(chan []byte, 1)
+	go func() {
+		line, _ := bufio.NewReader(stdout).ReadBytes('\n')
+		firstLine <- line
+		_, _ = io.Copy(io.Discard, stdout)
+	}()
+	select {
+	case line := <-firstLine:
+		var ready struct{ Bootstrap, Control string }
+		if json.Unmarshal(line, &ready) == nil {
+			c.Bootstrap, c.Control = ready.Bootstrap, ready.Control
+			return c, nil
+		}
+		c.Close()
+		return nil, fmt.Errorf("`highwater up` did not start (%v):\n%s", process.ProcessState, c.Log())
+	case <-time.After(startTimeout):
+		c.Close()
+		return nil, fmt.Errorf("the cluster is not ready after %v:\n%s", startTimeout, c.Log())
+	}
+}
+
+// command returns the `highwater up` command and the token that it will require.
+func command(options Options) (*exec.Cmd, string, error) {
+	binary, err := exec.LookPath(cmp.Or(options.Binary, os.Getenv("HIGHWATER_BIN"), "highwater"))
+	if err != nil {
+		return nil, "", fmt.Errorf("cannot find the Highwater binary: %w. Put `highwater` from a "+
+			"release archive on the PATH, or set HIGHWATER_BIN to its path", err)
+	}
+	token, err := resolveToken(options.Token)
+	if err != nil {
+		return nil, "", err
+	}
+	args := []string{"up", "--port=0", "--control=0", "--json", "--while-stdin"}
+	args = append(args, fmt.Sprintf("--brokers=%d", cmp.Or(options.Brokers, 3)))
+	args = append(args, options.Args...)
+	if !options.NoPreset {
+		args = append(args, "--preset=fast")
+	}
+	for _, key := range slices.Sorted(maps.Keys(options.Config)) {
+		args = append(args, "--set="+key+"="+options.Config[key])
+	}
+	process := exec.Command(binary, args...)
+	process.Env = slices.DeleteFunc(os.Environ(), func(entry string) bool {
+		return strings.HasPrefix(entry, tokenFileVariable+"=")
+	})
+	if token != "" {
+		process.Env = append(process.Env, tokenVariable+"="+token)
+	}
+	// With --processes, a node that outlives a killed `up` could keep standard error open.
+	process.WaitDelay = stopTimeout
+	return process, token, nil
+}
+
+// resolveToken returns token, or else the token that the highwater command would use, if any.
+func resolveToken(token string) (string, error) {
+	if token == "" {
+		var isSet bool
+		if token, isSet = os.LookupEnv(tokenVariable); !isSet {
+			path, isSet := os.LookupEnv(tokenFileVariable)
+			if !isSet {
+				return "", nil
+			}
+			content, err := os.ReadFile(path)
+			if err != nil {
+				// The path could be the token itself, in the wrong variable.
+				return "", fmt.Errorf("%s: cannot read the file: %w", tokenFileVariable, errors.Unwrap(err))
+			}
+			token = strings.TrimPrefix(string(content), "\ufeff")
+		}
+	}
+	token = strings.TrimSpace(token)
+	if len(token) > 1024 || !regexp.MustCompile(`^[!-~]+$`).MatchString(token) {
+		return "", errors.New("invalid token; use 1 to 1024 ASCII letters, digits or punctuation")
+	}
+	return token, nil
+}
+
+// Brokers returns the addresses in Bootstrap, for clients that take a list.
+func (c *Cluster) Brokers() []string { return strings.Split(c.Bootstrap, ",") }
+
+// Log returns the cluster's log so far: warnings, elections, ISR changes and truncations. With
+// --processes, the nodes log to files in the data directory instead.
+func (c *Cluster) Log() string { return c.log.String() }
+
+// Close stops the cluster and deletes its data. Later calls do nothing.
+func (c *Cluster) Close() {
+	c.closing.Do(func() {
+		// These fail only if the process has already exited, and Launch reports its status.
+		_ = c.stdin.Close()
+		_ = c.process.Process.Signal(syscall.SIGTERM)
+		kill := time.AfterFunc(stopTimeout, func() { _ = c.process.Process.Kill() })
+		defer kill.Stop()
+		_ = c.process.Wait()
+	})
+}
+
+// logBuffer can be read while the process writes to it.
+type logBuffer struct {
+	mutex sync.Mutex
+	text  strings.Builder
+}
+
+func (b *logBuffer) Write(data []byte) (int, error) {
+	b.mutex.Lock()
+	defer b.mutex.Unlock()
+	return b.text.Write(data)
+}
+
+func (b *logBuffer) String() string {
+	b.mutex.Lock()
+	defer b.mutex.Unlock()
+	return b.text.String()
+}

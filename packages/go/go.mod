@@ -1,0 +1,3 @@
+module highwater.invalid/highwater
+
+go 1.24
