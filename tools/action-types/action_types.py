@@ -152,6 +152,9 @@ def typescript(model: Model) -> Iterator[str]:
         yield f'  "{struct.action}": {struct.name};'
     yield "}\n\n/** One action with its arguments, such as `{ kill: { node: 1 } }`. */"
     yield "export type Action = { [Name in keyof Actions]: Pick<Actions, Name> }[keyof Actions];"
+    yield "\n/** The names of all actions. */\nexport const actionNames = ["
+    yield from (f'  "{struct.action}",' for struct in model.actions)
+    yield "] as const;"
 
 
 def go_field(field: Field) -> str:
@@ -300,7 +303,7 @@ def java(model: Model) -> Iterator[str]:
 
 OUTPUTS = {
     "python/src/highwater/actions.py": python,
-    "packages/node/src/actions.d.ts": typescript,
+    "packages/node/src/actions.ts": typescript,
     "packages/go/action/generated.go": go,
     "packages/java/src/main/java/highwater/junit/Action.java": java,
 }
