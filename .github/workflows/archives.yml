@@ -1,4 +1,4 @@
-name: Archives
+name: Archives and packages
 
 on:
   push:
@@ -20,11 +20,37 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - name: Check the tag against Cargo.toml
+        if: github.ref_type == 'tag'
+        run: |
+          source tools/release/lib.sh
+          version=$(version_in Cargo.toml)
+          [ "$GITHUB_REF_NAME" = "v$version" ] || fail "the tag must be v$version, as in Cargo.toml"
       - uses: dtolnay/rust-toolchain@stable
         with:
           targets: wasm32-unknown-unknown
-      - run: tools/release/archive
-      - run: tools/release/test target/dist/*.tar.gz
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 20
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 17
+      - uses: actions/setup-go@v6
+        with:
+          go-version: stable
+          cache: false
+      - name: Build one binary for the archive and the packages
+        run: |
+          source tools/release/lib.sh
+          find_or_build_binary
+          echo "HIGHWATER_BINARY=$binary" >>"$GITHUB_ENV"
+      - run: tools/release/test
+      - run: tools/release/packages
+      - run: tools/release/test-packages
       - uses: actions/upload-artifact@v4
         with:
           name: archive-${{ matrix.runner }}
@@ -38,11 +64,18 @@ jobs:
     permissions:
       contents: write
     steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
       - uses: actions/download-artifact@v5
         with:
-          path: dist
-          merge-multiple: true
-      - name: Attach the archives to a draft release
+          path: platforms
+      - run: mkdir -p target/dist && find platforms -maxdepth 2 -type f -exec cp {} target/dist ';'
+      - name: Pack the npm client again, so that it depends on every platform's package
+        run: |
+          tar -xzf target/dist/highwater-testkit-linux-x64-*.tgz
+          HIGHWATER_BINARY=package/bin/highwater tools/release/packages node
+      - name: Attach the files to a draft release; nothing goes to a package registry
         env:
           GH_TOKEN: ${{ github.token }}
-        run: gh release create "$GITHUB_REF_NAME" dist/* --draft --generate-notes --repo "$GITHUB_REPOSITORY"
+        run: gh release create "$GITHUB_REF_NAME" target/dist/* --draft --generate-notes --repo "$GITHUB_REPOSITORY"

@@ -1,0 +1,67 @@
+/// <reference lib="esnext.disposable" preserve="true" />
+// A cluster that belongs to a test.
+
+import { bundledBinary } from "./binary";
+import { Control } from "./control";
+import { type Addresses, ClusterProcess } from "./process";
+import { resolveToken } from "./token";
+
+export interface ClusterOptions {
+  /** Number of brokers; the default is 3. Their ids start at 1. */
+  brokers?: number;
+  /** The default, "fast", has short timeouts and a dedicated controller; `null` keeps Kafka's. */
+  preset?: "fast" | null;
+  /** Broker configuration, which overrides the preset. */
+  config?: Record<string, string | number | boolean>;
+  /** More options for `highwater up`, such as `["--processes"]`. */
+  args?: readonly string[];
+  /** The `highwater` binary. The default is HIGHWATER_BIN, or else the bundled one. */
+  binary?: string;
+  /** A token for the control API to require. */
+  token?: string;
+}
+
+/** A cluster in a child process. It runs until `close`, or until this process ends. */
+export class Cluster extends Control {
+  /** The value for a client's `bootstrap.servers`. */
+  readonly bootstrap: string;
+  /** The same addresses as a list, for clients such as KafkaJS. */
+  readonly brokers: string[];
+  /** The id of the cluster's process. */
+  readonly pid: number;
+  readonly #process: ClusterProcess;
+
+  /** Starts a cluster on free ports, and resolves when it is ready. */
+  static async start(options: ClusterOptions = {}): Promise<Cluster> {
+    const { brokers = 3, preset = "fast", config = {}, args = [] } = options;
+    const command = ["up", "--port=0", "--control=0", "--json", "--while-stdin"];
+    command.push(`--brokers=${brokers}`, ...args, ...(preset ? [`--preset=${preset}`] : []));
+    command.push(...Object.entries(config).map(([key, value]) => `--set=${key}=${value}`));
+    const binary = options.binary || process.env.HIGHWATER_BIN || bundledBinary();
+    const token = resolveToken(options.token);
+    const child = new ClusterProcess(binary, command, token);
+    return new Cluster(child, await child.ready(), token);
+  }
+
+  private constructor(child: ClusterProcess, addresses: Addresses, token: string | undefined) {
+    super(addresses.control, { token });
+    this.#process = child;
+    this.pid = child.pid;
+    this.bootstrap = addresses.bootstrap;
+    this.brokers = addresses.bootstrap.split(",");
+  }
+
+  /** The cluster's log so far: warnings, elections, ISR changes and truncations. */
+  get log(): string {
+    return this.#process.log;
+  }
+
+  /** Stops the cluster and deletes its data. Later calls do nothing. */
+  close(): Promise<void> {
+    return this.#process.stop();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+}

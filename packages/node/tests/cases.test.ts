@@ -1,0 +1,85 @@
+// Runs the cases that every language's package must pass. tools/release/test-packages copies the
+// files of this directory into a project that has installed the package.
+
+import { readFileSync } from "node:fs";
+import { connect } from "node:net";
+import { once } from "node:events";
+import * as highwater from "highwater-testkit";
+import { expect, test } from "vitest";
+
+interface Step {
+  perform?: highwater.Action;
+  request?: [string, string, unknown?];
+  call?: [string, ...unknown[]];
+  log_contains?: string;
+  bootstrap_servers?: number;
+  every_action_has_a_type?: boolean;
+  result?: unknown;
+  error?: { status?: number; message: string };
+}
+
+interface Case {
+  name: string;
+  start: highwater.ClusterOptions;
+  start_error?: string;
+  steps?: Step[];
+}
+
+const cases: Case[] = JSON.parse(readFileSync(process.env.HIGHWATER_CASES!, "utf8")).cases;
+
+async function run(cluster: highwater.Cluster, step: Step): Promise<unknown> {
+  if (step.perform) return cluster.perform(step.perform);
+  if (step.request) return cluster.request(...step.request);
+  if (step.call) {
+    const [name, ...args] = step.call;
+    const method = name.replace(/_(.)/g, (_, letter) => letter.toUpperCase());
+    return Reflect.get(cluster, method).apply(cluster, args);
+  }
+  if (step.log_contains) return expect(cluster.log).toContain(step.log_contains);
+  if (step.bootstrap_servers) {
+    return expect(cluster.bootstrap.split(",")).toHaveLength(step.bootstrap_servers);
+  }
+  if (!step.every_action_has_a_type) throw new Error("unknown step");
+  const { paths } = await cluster.request<{ paths: object }>("GET", "/openapi.json");
+  const names = Object.keys(paths).flatMap((path) => /^\/actions\/(.+)/.exec(path)?.[1] ?? []);
+  return expect(new Set(highwater.actionNames)).toEqual(new Set(names));
+}
+
+/** The part of `actual` that `expected` describes, with null for what is absent. */
+function subset(actual: unknown, expected: unknown): unknown {
+  if (!(actual instanceof Object && expected instanceof Object)) return actual ?? null;
+  const part = (key: string | number) =>
+    subset(Reflect.get(actual, key), Reflect.get(expected, key));
+  if (Array.isArray(actual)) return actual.map((_, index) => part(index));
+  return Object.fromEntries(Object.keys(expected).map((key) => [key, part(key)]));
+}
+
+async function check(cluster: highwater.Cluster, step: Step): Promise<void> {
+  const label = JSON.stringify(step);
+  if (step.error) {
+    const error = await run(cluster, step).catch((error) => error);
+    expect(error, label).toBeInstanceOf(highwater.HighwaterError);
+    const message = expect.stringContaining(step.error.message);
+    expect(subset(error, step.error), label).toEqual({ ...step.error, message });
+  } else {
+    const result = await run(cluster, step);
+    if ("result" in step) expect(subset(result, step.result), label).toEqual(step.result);
+  }
+}
+
+test.for(cases)("$name", async ({ start, start_error, steps = [] }) => {
+  if (start_error) {
+    return expect(highwater.Cluster.start(start)).rejects.toThrow(start_error);
+  }
+  await using cluster = await highwater.Cluster.start(start);
+  for (const step of steps) await check(cluster, step);
+
+  await cluster.close();
+  await cluster.close();
+  expect(() => process.kill(cluster.pid, 0)).toThrow("ESRCH");
+  for (const address of [cluster.control, ...cluster.brokers]) {
+    const [host, port] = address.split(":");
+    await expect(once(connect(Number(port), host), "connect")).rejects.toThrow("ECONNREFUSED");
+  }
+  await expect(cluster.heal()).rejects.toThrow("is the cluster running?");
+});

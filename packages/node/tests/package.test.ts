@@ -1,0 +1,79 @@
+// What is particular to the npm package: its module formats, its command and its fixture.
+
+import { spawn, spawnSync } from "node:child_process";
+import { once } from "node:events";
+import { cpSync, mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { Cluster, Control, vitestFixture } from "highwater-testkit";
+import { expect, onTestFinished, test, vi } from "vitest";
+
+const COMMAND = "node_modules/.bin/highwater";
+
+function node(args: string[], cwd = ".") {
+  return spawnSync(process.execPath, args, { cwd, encoding: "utf8", timeout: 60_000 });
+}
+
+test.for([
+  ["module", 'import { Cluster } from "highwater-testkit"'],
+  ["commonjs", 'const { Cluster } = require("highwater-testkit")'],
+])("a %s program that never closes its cluster exits, and so does the cluster", async (format) => {
+  const script = `${format[1]}; Cluster.start().then((cluster) => console.log(cluster.control))`;
+  const { status, stdout, stderr } = node([`--input-type=${format[0]}`, "--eval", script]);
+  expect(status, stderr).toBe(0);
+  const control = new Control(stdout.trim());
+  await vi.waitFor(() => expect(control.heal()).rejects.toThrow("ECONNREFUSED"), 60_000);
+});
+
+test("the command passes on the exit status", () => {
+  const { status, stderr } = node([COMMAND, "no-such-command"]);
+  expect(stderr).toContain("no-such-command");
+  expect(status).toBe(2);
+});
+
+test("the command passes on SIGTERM", async () => {
+  const args = ["up", "--brokers=1", "--port=0", "--control=0", "--json", "--while-stdin"];
+  const command = spawn(COMMAND, args, { stdio: ["pipe", "pipe", "ignore"] });
+  await once(command.stdout, "data");
+  command.kill("SIGTERM");
+  expect(await once(command, "exit")).toEqual([0, null]);
+});
+
+test.for([
+  ["linux", "x64", "highwater-testkit-linux-x64, which is not installed"],
+  ["win32", "x64", "has no binary for win32-x64"],
+])("without a binary on %s, the error names the cause", ([platform, arch, message]) => {
+  const project = mkdtempSync(join(tmpdir(), "highwater-"));
+  onTestFinished(() => rmSync(project, { recursive: true }));
+  cpSync("node_modules/highwater-testkit", project, { recursive: true });
+  const values = JSON.stringify({ platform: { value: platform }, arch: { value: arch } });
+  for (const script of ['require("./lib/command")', 'require("./lib").Cluster.start()']) {
+    const result = node(
+      ["--eval", `Object.defineProperties(process, ${values}); ${script}`],
+      project,
+    );
+    expect(result.stderr).toContain(message);
+    expect(result.status).toBe(1);
+  }
+});
+
+test("the fixture prints the log of a failed test", async () => {
+  const printed = vi.spyOn(console, "error").mockImplementation(() => {});
+  onTestFinished(() => printed.mockRestore());
+  const handlers: (() => void)[] = [];
+  await vitestFixture()({ onTestFailed: (handler) => handlers.push(handler) }, async (cluster) => {
+    await cluster.createTopic("orders");
+    await vi.waitFor(() => expect(cluster.log).toContain("topic orders created"), 50_000);
+  });
+  expect(printed).not.toHaveBeenCalled();
+  handlers.forEach((handler) => handler());
+  expect(printed).toHaveBeenCalledExactlyOnceWith(expect.stringContaining("topic orders created"));
+});
+
+test("the types reject what the server rejects", async () => {
+  await using cluster = await Cluster.start({ brokers: 1 });
+  // @ts-expect-error The action does not exist.
+  await expect(cluster.perform({ explode: {} })).rejects.toMatchObject({ status: 400 });
+  // @ts-expect-error The argument is misspelled.
+  await expect(cluster.perform({ kill: { nod: 1 } })).rejects.toMatchObject({ status: 400 });
+});
