@@ -7,7 +7,7 @@ use std::process::Command;
 
 use protocol::ErrorCode;
 use tempfile::TempDir;
-use testkit::client::{Client, new_topic_request};
+use testkit::client::{Client, CoordinatorType, find_coordinator_request, new_topic_request};
 use testkit::real::free_port_range;
 
 use crate::support::process::{Process, highwater, text};
@@ -126,6 +126,50 @@ fn bitnami_variables_serve_under_their_cluster_id() {
     let node = Process::spawn(command.env("KAFKA_KRAFT_CLUSTER_ID", "abcdefghijklmnopqrstuv"));
     assert_eq!(setup.cluster_id(1), "abcdefghijklmnopqrstuv");
     assert!(!node.output().contains("configuration "), "{}", node.output());
+}
+
+#[test]
+fn listed_topics_are_created_once_there_are_enough_brokers() {
+    let _permit = permit::shared();
+    let setup = Setup::new();
+    let voters = setup.voters(1, |_| "127.0.0.1");
+    let topics = "wide:2:2,bad:x:1,odd:1:1:never,narrow:3:1:compact";
+    let start = || Process::spawn(setup.serve(1, &voters).env("KAFKA_CREATE_TOPICS", topics));
+    let mut first = start();
+    first.wait_for_output(r#"cannot create "bad:x:1": "x" is not a number of partitions"#);
+    first.wait_for_output(r#"waiting to create "wide": its 2 replicas need as many brokers"#);
+    first.wait_for_output(r#"cannot create "odd""#);
+    first.wait_for_output(r#"created "narrow""#);
+    first.interrupt();
+
+    let mut first = start();
+    first.wait_for_output(r#""narrow" exists"#);
+    let listeners = format!("listeners=PLAINTEXT://127.0.0.1:{}", setup.broker_port(2));
+    let broker_only = format!("{voters}process.roles=broker\n{listeners}");
+    let _second = Process::spawn(&mut setup.serve(2, &broker_only));
+    retry("both topics", || {
+        let topics = setup.client(1)?.metadata()?.topics.into_iter().map(|topic| {
+            let replicas = topic.partitions[0].replica_nodes.len();
+            format!("{}:{}:{replicas}", topic.name.unwrap(), topic.partitions.len())
+        });
+        let topics = Vec::from_iter(topics);
+        anyhow::ensure!(topics == ["narrow:3:1", "wide:2:2"], "{topics:?}");
+        Ok(())
+    });
+}
+
+#[test]
+fn a_lone_broker_coordinates_groups_without_a_replication_factor() {
+    let _permit = permit::shared();
+    let setup = Setup::new();
+    let _node = Process::spawn(&mut setup.serve(1, "offsets.topic.num.partitions=1"));
+    retry("a coordinator", || {
+        let request = find_coordinator_request(CoordinatorType::Group, "group");
+        let code =
+            ErrorCode::from_code(setup.client(1)?.call(4, request)?.coordinators[0].error_code);
+        anyhow::ensure!(code == ErrorCode::None, "{code:?}");
+        Ok(())
+    });
 }
 
 /// The certificate is a self-signed CA without alternative names.
