@@ -18,6 +18,7 @@ mod describe;
 mod explore;
 mod health;
 mod history_file;
+mod initial_topics;
 mod lab;
 mod lesson;
 mod logging;
@@ -31,6 +32,7 @@ mod sim;
 mod tools;
 mod trace;
 mod up;
+mod zookeeper;
 
 use std::process::ExitCode;
 
@@ -88,6 +90,9 @@ fn command() -> clap::Command {
 }
 
 fn run() -> anyhow::Result<ExitCode> {
+    if let Some(result) = zookeeper::scripts::run_if_named() {
+        return result.map(|()| ExitCode::SUCCESS);
+    }
     settings::reject_split_secrets(std::env::args_os())?;
     let arguments = Arguments::from_arg_matches(&command().get_matches())?;
     // These commands supervise nodes or hold a connection to each.

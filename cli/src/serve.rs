@@ -5,13 +5,13 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 
-use anyhow::{Context, Result, bail, ensure};
-use broker::config::{BrokerConfig, Sources, properties};
+use anyhow::{Context, Result, bail};
+use broker::config::{Assembled, BrokerConfig, Sources, properties};
 use broker::host::{Node, NodeOptions, find_cluster_id, stored_cluster_id};
 use clap::Args;
-use rustix::fs::{Access, access};
 
-use crate::settings::{Settings, configure, parse_sets};
+use crate::settings::{Settings, check_writable, configure, parse_sets};
+use crate::zookeeper::{self, ServerConfig, is_zookeeper_mode, stand_in};
 use crate::{logging, signals};
 
 /// Options of `serve`.
@@ -38,18 +38,72 @@ pub struct ServeArguments {
 
 /// Runs the node until it fails or receives a shutdown signal.
 pub fn run(arguments: &ServeArguments) -> Result<()> {
-    logging::start(&format!("{},h2=warn,tower=warn,hyper=warn", root_log_level()));
+    start_logging();
+    let overrides = parse_sets(&arguments.sets)?;
+    let stop = || signals::shutdown_or_end_of_stdin(arguments.while_stdin);
+    let file = arguments.file.as_deref();
+    if let Some(server) = ServerConfig::detect(file, &overrides, arguments.container)? {
+        return match &arguments.write_config {
+            Some(path) => write_config(path, &server.properties),
+            None => block_on(async { stand_in::run(server, &overrides, stop()?).await }),
+        };
+    }
     let mut sources = Sources::new(std::env::vars_os())?;
     sources.file.clone_from(&arguments.file);
-    sources.overrides = parse_sets(&arguments.sets)?;
+    sources.overrides = overrides;
     sources.is_container = arguments.container;
     let assembled = sources.assemble()?;
-    if arguments.file.is_none() && assembled.settings.is_empty() {
+    if file.is_none() && assembled.settings.is_empty() {
         bail!("no configuration; pass a properties file, KAFKA_* environment variables or --set");
     }
     if let Some(path) = &arguments.write_config {
+        // In ZooKeeper mode, the first line of output is reserved for the join.
+        if !is_zookeeper_mode(&assembled.settings) {
+            assembled.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        }
         return write_config(path, &assembled.settings);
     }
+    if let Some(supervisor) = &arguments.supervisor {
+        let (config, cluster_id) = prepare(arguments, assembled)?;
+        let stop = signals::shutdown_channel(arguments.while_stdin)?;
+        return testkit::real::remote::serve(&config, cluster_id, supervisor, &stop);
+    }
+    block_on(async {
+        // A container without settings may have replaced a ZooKeeper image or a Kafka image.
+        let stop_stand_in = assembled.is_default.then(stop).transpose()?;
+        let stand_in = async {
+            let Some(stop) = stop_stand_in else { return Ok(()) };
+            let run = async {
+                stand_in::run(ServerConfig::load(None, true)?, &Settings::new(), stop).await
+            };
+            if let Err(error) = run.await {
+                tracing::warn!("this container cannot stand in for ZooKeeper: {error:#}");
+            }
+            Ok(())
+        };
+        tokio::try_join!(serve(arguments, assembled, stop()?), stand_in).map(drop)
+    })
+}
+
+/// Starts logging at the level that the images' variable names.
+pub fn start_logging() {
+    logging::start(&format!("{},h2=warn,tower=warn,hyper=warn", root_log_level()));
+}
+
+/// Runs nodes on a new runtime.
+pub fn block_on(nodes: impl Future<Output = Result<()>>) -> Result<()> {
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let result = runtime.block_on(nodes);
+    // A failed node must exit even if a thread is stuck on a disk or a socket.
+    runtime.shutdown_background();
+    result
+}
+
+/// Validates the settings. Returns the cluster id too, if it is known.
+fn prepare(
+    arguments: &ServeArguments,
+    assembled: Assembled,
+) -> Result<(BrokerConfig, Option<String>)> {
     assembled.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     let config = configure(&assembled.settings)?;
     let mut cluster_id = assembled.cluster_id;
@@ -57,31 +111,29 @@ pub fn run(arguments: &ServeArguments) -> Result<()> {
         cluster_id = prefer_stored_id(&config, cluster_id)?;
         check_writable(&config)?;
     }
-    if let Some(supervisor) = &arguments.supervisor {
-        let stop = signals::shutdown_channel(arguments.while_stdin)?;
-        return testkit::real::remote::serve(&config, cluster_id, supervisor, &stop);
-    }
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let result = runtime.block_on(serve(arguments, config, cluster_id));
-    // A failed node must exit even if a thread is stuck on a disk or a socket.
-    runtime.shutdown_background();
-    result
+    Ok((config, cluster_id))
 }
 
 async fn serve(
     arguments: &ServeArguments,
-    config: BrokerConfig,
-    cluster_id: Option<String>,
+    mut assembled: Assembled,
+    stop: impl Future<Output = ()>,
 ) -> Result<()> {
-    let mut shutdown = pin!(signals::shutdown()?);
-    let mut end_of_stdin = pin!(signals::end_of_stdin(arguments.while_stdin));
+    let mut stop = pin!(stop);
+    let mut membership = None;
+    if is_zookeeper_mode(&assembled.settings) {
+        tokio::select! {
+            joined = zookeeper::join(&mut assembled) => membership = Some(joined?),
+            () = &mut stop => return Ok(()),
+        }
+    }
+    let (config, cluster_id) = prepare(arguments, assembled)?;
     let cluster_id = match cluster_id {
         Some(id) => id,
         None => tokio::select! {
             biased;
             id = find_cluster_id(&config) => id?,
-            () = &mut end_of_stdin => return Ok(()),
-            () = &mut shutdown => return Ok(()),
+            () = &mut stop => return Ok(()),
         },
     };
     let (id, is_broker) = (config.node_id, config.roles.broker);
@@ -91,22 +143,25 @@ async fn serve(
     let mut node = tokio::select! {
         biased;
         node = Node::start(config, NodeOptions::new(cluster_id)) => node?,
-        () = &mut end_of_stdin => return Ok(()),
-        () = &mut shutdown => return Ok(()),
+        () = &mut stop => return Ok(()),
     };
     tracing::info!(%id, %listeners, version = env!("CARGO_PKG_VERSION"), "node started");
+    crate::initial_topics::spawn(&node);
     let serving = arguments.container.then(|| node.serving());
+    let uses_zookeeper = membership.is_some();
     let announce = async move {
         if let Some(serving) = serving {
             serving.await;
-            print_readiness_lines(id.0, is_broker);
+            print_readiness_lines(id.0, is_broker, uses_zookeeper);
         }
         std::future::pending::<()>().await;
     };
+    let core = node.broker().cloned();
+    let rejection = async move { membership?.rejection(core?).await };
     tokio::select! {
         () = announce => {}
-        () = end_of_stdin => tracing::info!(%id, "standard input closed"),
-        () = shutdown => {}
+        () = stop => {}
+        Some(error) = rejection => return Err(error),
         error = node.wait_for_failure() => return Err(error.into()),
     }
     tracing::info!(%id, "stopping");
@@ -116,11 +171,14 @@ async fn serve(
 }
 
 /// Prints the lines of Kafka's log that Testcontainers and start scripts wait for.
-fn print_readiness_lines(id: i32, is_broker: bool) {
+fn print_readiness_lines(id: i32, is_broker: bool, uses_zookeeper: bool) {
     let mut lines = format!("[KafkaRaftServer nodeId={id}] Kafka Server started\n");
     if is_broker {
         let running = "Transitioning from RECOVERY to RUNNING";
         lines.insert_str(0, &format!("[BrokerLifecycleManager id={id}] {running}\n"));
+    }
+    if uses_zookeeper {
+        lines += &format!("[KafkaServer id={id}] started (kafka.server.KafkaServer)\n");
     }
     // A closed standard output must not stop the node.
     let _ = std::io::stdout().write_all(lines.as_bytes());
@@ -156,21 +214,4 @@ fn prefer_stored_id(config: &BrokerConfig, given: Option<String>) -> Result<Opti
         tracing::warn!(stored, given, "the log directories are formatted with another cluster id");
     }
     Ok(stored.or(given))
-}
-
-/// Explains the commonest failure in a container: a volume that belongs to another user.
-fn check_writable(config: &BrokerConfig) -> Result<()> {
-    let is_writable = |dir: &PathBuf| {
-        let existing = dir.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
-        access(existing, Access::WRITE_OK).is_ok()
-    };
-    let user = rustix::process::getuid().as_raw();
-    let dirs = &config.log.dirs;
-    ensure!(
-        dirs.iter().any(is_writable),
-        "user {user} cannot write to the log directory {}; run `chown -R {user}` on the volume, or \
-         run the container as the volume's owner",
-        dirs.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(", ")
-    );
-    Ok(())
 }

@@ -42,6 +42,17 @@ pub async fn end_of_stdin(enabled: bool) {
     let _ = ended.await;
 }
 
+/// [`shutdown`], for which the end of standard input counts as a signal with `while_stdin`.
+pub fn shutdown_or_end_of_stdin(while_stdin: bool) -> io::Result<impl Future<Output = ()>> {
+    let signalled = shutdown()?;
+    Ok(async move {
+        tokio::select! {
+            () = signalled => {}
+            () = end_of_stdin(while_stdin) => tracing::info!("standard input closed"),
+        }
+    })
+}
+
 /// [`shutdown`] for synchronous code: the channel receives a message on the first signal.
 /// With `while_stdin`, the end of standard input counts as a signal.
 pub fn shutdown_channel(while_stdin: bool) -> io::Result<mpsc::Receiver<()>> {

@@ -7,6 +7,7 @@
 //! | [`image`] | cluster state built from the records, on brokers and controllers |
 //! | [`state`] | the active controller: requests and time in, records and responses out |
 //! | [`log_reports`] | what brokers report about the logs of leaderless partitions |
+//! | `stand_in` | how a broker that is configured for ZooKeeper joins |
 //! | [`config`], [`placement`] | config definitions and validation; replica placement |
 //! | [`quorum`], [`voters`] | Raft, its storage and its membership |
 //! | [`node`] | one controller: the quorum member plus the active state |
@@ -44,6 +45,8 @@ pub mod quorum;
 pub mod records;
 #[cfg(feature = "host")]
 pub mod rpc;
+#[doc(hidden)]
+pub mod stand_in;
 pub mod state;
 #[cfg(feature = "host")]
 pub mod tasks;

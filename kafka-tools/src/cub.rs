@@ -1,14 +1,19 @@
-//! `cub kafka-ready`: waits until a cluster has enough brokers.
+//! `cub kafka-ready` and `cub zk-ready`: wait until a cluster has enough brokers, or until ZooKeeper
+//! or its stand-in serves requests.
 
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow};
+use anyhow::{Result, anyhow, ensure};
 use clap::{Args, Subcommand};
 
 use crate::cluster::Cluster;
 use crate::error::transient;
 use crate::invocation::Context;
 use crate::settings::Properties;
+use crate::zookeeper::{ConnectString, mode};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The readiness check of Confluent's images.
 #[derive(Debug, Args)]
@@ -36,11 +41,24 @@ enum Command {
         #[arg(short, long, value_name = "PROTOCOL")]
         security: Option<String>,
     },
+    /// Wait until a ZooKeeper server or its stand-in serves requests
+    ZkReady {
+        /// Servers, as in zookeeper.connect
+        connect_string: String,
+        /// Time limit in seconds
+        timeout: u32,
+    },
 }
 
 pub(crate) fn run(options: &Options, context: &mut Context<'_>) -> Result<()> {
-    let Command::KafkaReady { expected_brokers, timeout, bootstrap, config, security } =
-        &options.command;
+    let (expected_brokers, timeout, bootstrap, config, security) = match &options.command {
+        Command::ZkReady { connect_string, timeout } => {
+            return wait_for_zookeeper(connect_string, *timeout);
+        }
+        Command::KafkaReady { expected_brokers, timeout, bootstrap, config, security } => {
+            (expected_brokers, timeout, bootstrap, config, security)
+        }
+    };
     let mut properties = Properties::load(config.as_deref(), &[])?;
     properties.set("bootstrap.servers", bootstrap.as_ref());
     properties.set("default.api.timeout.ms", Some(u64::from(*timeout) * 1000));
@@ -54,4 +72,19 @@ pub(crate) fn run(options: &Options, context: &mut Context<'_>) -> Result<()> {
         }
         Ok(())
     })
+}
+
+fn wait_for_zookeeper(connect_string: &str, timeout_seconds: u32) -> Result<()> {
+    let servers = ConnectString::parse(connect_string)?.servers;
+    let deadline = Instant::now() + Duration::from_secs(timeout_seconds.into());
+    loop {
+        let errors = servers.iter().map(|server| Some(format!("{:#}", mode(server).err()?)));
+        let Some(errors) = errors.collect::<Option<Vec<_>>>() else { return Ok(()) };
+        ensure!(
+            Instant::now() < deadline,
+            "not ready in {timeout_seconds} s: {}",
+            errors.join("; ")
+        );
+        std::thread::sleep(POLL_INTERVAL);
+    }
 }

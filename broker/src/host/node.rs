@@ -7,7 +7,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use controller::node::NodeStatus;
-use controller::rpc::{ControllerHost, MonotonicClock};
+use controller::rpc::{ControllerHandle, ControllerHost, MonotonicClock};
 use controller::tasks::TaskGroup;
 use fetcher::host::run_blocking;
 use protocol::Offset;
@@ -60,6 +60,11 @@ impl Node {
     /// The broker's core, if the node is a broker.
     pub fn broker(&self) -> Option<&Arc<Broker>> {
         self.broker.as_ref().map(|broker| &broker.core)
+    }
+
+    /// The local controller, if the node has one.
+    pub fn controller(&self) -> Option<ControllerHandle> {
+        self.controller.as_ref().map(ControllerHost::handle)
     }
 
     /// The bound address of a broker listener.

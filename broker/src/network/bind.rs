@@ -16,7 +16,7 @@ const DEFAULT_BACKLOG: u32 = 1024;
 
 /// Listens on `host`, which may be a name, an address or empty. The IPv4 clients of a wildcard
 /// listener have IPv4-mapped addresses; [`std::net::IpAddr::to_canonical`] converts them.
-pub(crate) async fn bind(host: &str, port: u16) -> io::Result<TcpListener> {
+pub async fn bind(host: &str, port: u16) -> io::Result<TcpListener> {
     bind_with(host, port, DEFAULT_BACKLOG, None).await
 }
 

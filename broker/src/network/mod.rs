@@ -43,7 +43,8 @@ mod timing;
 mod writer;
 
 pub use crate::config::{ConnectionLimits, ListenerAddress, NetworkSettings};
-pub(crate) use bind::bind;
+#[doc(hidden)]
+pub use bind::bind;
 pub use counters::{ListenerCounters, NetworkCounters};
 pub use kernel_tls::KernelTls;
 pub(crate) use limits::ConnectionQuota;

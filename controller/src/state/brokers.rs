@@ -15,6 +15,7 @@ use replication::time::{Instant, Now};
 use super::ControllerState;
 use crate::log_reports::LogReports;
 use crate::records::{BrokerChange, Endpoint, FeatureRange, Id, RegisterBroker, UnregisterBroker};
+use crate::stand_in::JoinRequest;
 
 /// A broker's lifecycle state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +32,9 @@ impl ControllerState {
         request: &BrokerRegistrationRequest,
         now: Now,
     ) -> BrokerRegistrationResponse {
+        if let Some(join) = JoinRequest::of(request).filter(|_| self.is_stand_in()) {
+            return self.on_join(&join, now.monotonic).to_registration();
+        }
         match self.register(request, now.monotonic) {
             Ok(broker_epoch) => BrokerRegistrationResponse { broker_epoch, ..Default::default() },
             Err(error) => {

@@ -44,6 +44,13 @@ impl ControllerState {
         }
     }
 
+    /// Sets the cluster-wide `min.insync.replicas`.
+    pub(super) fn set_default_min_isr(&mut self, value: &str) {
+        let default = ConfigResource::default_broker();
+        self.clear_elr(&default);
+        self.emit(min_isr_record(&default, Some(value.to_owned())));
+    }
+
     /// Clears all ELRs. An empty ISR is reset to the last leader, as it would be without the
     /// feature (C03). Kafka leaves both unchanged until the partition next changes. A recovery
     /// that is comparing logs continues (C09).

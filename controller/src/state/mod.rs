@@ -30,6 +30,7 @@ mod producer_ids;
 mod reassignment;
 mod recovery;
 mod settings;
+mod stand_in;
 mod topics;
 
 #[cfg(test)]
@@ -184,6 +185,7 @@ impl ControllerState {
             state.boot();
             bootstrap.iter().for_each(|record| state.emit(record.clone()));
         }
+        state.apply_adopted_settings(now.monotonic);
         let records = state.take_batch();
         (state, records)
     }

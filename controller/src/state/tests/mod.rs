@@ -18,6 +18,7 @@ mod reassignment;
 mod recovery;
 mod security;
 mod stalls;
+mod stand_in;
 mod topics;
 
 use std::collections::BTreeMap;
@@ -134,7 +135,7 @@ impl Cluster {
     fn fail_over(&mut self) {
         self.epoch += 1;
         let (state, records) = ControllerState::become_active(
-            config(),
+            ControllerConfig { node_id: self.state.config.node_id, ..config() },
             self.follower.clone(),
             LeaderEpoch(self.epoch),
             self.now,

@@ -1,0 +1,29 @@
+//! Runs setups that were written for ZooKeeper, by translating them into KRaft settings. A
+//! controller, the *stand-in*, takes the place of each ZooKeeper server, and brokers join it.
+//!
+//! | side | file | responsibility |
+//! |---|---|---|
+//! | stand-in | `server_config.rs` | the images' variables and `zoo.cfg` |
+//! | | `stand_in.rs` | runs the controller |
+//! | | `client_port.rs` | serves four-letter commands, and passes brokers on to the controller |
+//! | | `scripts.rs` | `zookeeper-server-start` and `zkServer.sh` |
+//! | broker | `broker_settings.rs` | ZooKeeper-era keys and their KRaft equivalents |
+//! | | `probe.rs` | finds out what is behind `zookeeper.connect` |
+//! | | `join.rs` | joins a stand-in, or serves alone |
+
+mod broker_settings;
+mod client_port;
+mod join;
+mod probe;
+pub mod scripts;
+mod server_config;
+pub mod stand_in;
+
+pub use broker_settings::is_zookeeper_mode;
+pub use join::join;
+pub use server_config::ServerConfig;
+
+/// A loopback port for a controller that only this process connects to.
+fn free_loopback_port() -> std::io::Result<u16> {
+    Ok(std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())
+}

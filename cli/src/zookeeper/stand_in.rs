@@ -1,0 +1,94 @@
+//! Runs a controller in place of a ZooKeeper server.
+//!
+//! A server knows only the quorum ports of the others in its ensemble, so the controller listens on
+//! that port, or on loopback if it is standalone. The client port relays to it.
+
+use std::pin::pin;
+use std::sync::Arc;
+
+use anyhow::{Context, Result};
+use broker::config::{BrokerConfig, HostAndPort};
+use broker::host::{Node, NodeOptions, cluster_id_of, find_cluster_id, stored_cluster_id};
+use controller::stand_in::FIRST_NODE_ID;
+use tokio::task::JoinSet;
+
+use super::client_port::ClientPort;
+use super::{ServerConfig, free_loopback_port};
+use crate::settings::{Settings, check_writable, configure};
+
+/// The controller's directory within `dataDir`, where ZooKeeper may have left its own files.
+const DATA_SUBDIR: &str = "highwater";
+
+/// Runs the stand-in until it fails or `stop` resolves. `overrides` are controller settings.
+pub async fn run(
+    server: ServerConfig,
+    overrides: &Settings,
+    stop: impl Future<Output = ()>,
+) -> Result<()> {
+    let mut stop = pin!(stop);
+    let port = match server.ensemble.get(&server.id) {
+        Some(own) => own.port,
+        None => free_loopback_port()?,
+    };
+    let mut settings = controller_settings(&server, port);
+    settings.extend(overrides.clone());
+    let config = configure(&settings)?;
+    check_writable(&config)?;
+    let client_port = Arc::new(ClientPort::new(&server, port));
+    let mut listeners = JoinSet::new();
+    for port in &server.ports {
+        let listener = broker::network::bind(&server.host, *port).await;
+        let listener = listener.with_context(|| format!("cannot listen on client port {port}"))?;
+        listeners.spawn(client_port.clone().serve(listener));
+    }
+    // Wait strategies look for the words that ZooKeeper logs.
+    let (port, dir) = (server.ports[0], config.log.metadata_dir.display());
+    tracing::info!(%dir, "a controller stands in for ZooKeeper, binding to port {port}");
+    if server.is_secured {
+        tracing::warn!(
+            "ZooKeeper's TLS and SASL settings have no effect: the stand-in accepts any broker, in \
+             plaintext, so keep its ports on a private network"
+        );
+    }
+    let mut node = tokio::select! {
+        biased;
+        node = start(config, &client_port) => node?,
+        () = &mut stop => return Ok(()),
+    };
+    tokio::select! {
+        () = stop => {}
+        error = node.wait_for_failure() => return Err(error.into()),
+    }
+    node.stop().await;
+    tracing::info!("the stand-in stopped");
+    Ok(())
+}
+
+async fn start(config: BrokerConfig, client_port: &ClientPort) -> Result<Node> {
+    let is_new = stored_cluster_id(&config)?.is_none();
+    let mut cluster_id = find_cluster_id(&config).await?;
+    // A derived id would be the same after the stand-in has lost its data, and brokers would then
+    // set all their logs aside as those of deleted topics.
+    if is_new && cluster_id == cluster_id_of(&config)? {
+        cluster_id = kafka_tools::random_uuid().to_base64();
+    }
+    let node = Node::start(config, NodeOptions::new(&cluster_id)).await?;
+    client_port.attach(cluster_id, node.controller().context("the node is no controller")?);
+    Ok(node)
+}
+
+fn controller_settings(server: &ServerConfig, port: u16) -> Settings {
+    let mut voters = server.ensemble.clone();
+    let host = if voters.is_empty() { "127.0.0.1" } else { "" };
+    voters.entry(server.id).or_insert(HostAndPort { host: host.to_owned(), port });
+    let voters = voters.iter().map(|(id, address)| format!("{}@{address}", FIRST_NODE_ID + id));
+    let settings = [
+        ("process.roles", "controller".to_owned()),
+        ("node.id", (FIRST_NODE_ID + server.id).to_string()),
+        ("listeners", format!("CONTROLLER://{host}:{port}")),
+        ("controller.listener.names", "CONTROLLER".to_owned()),
+        ("controller.quorum.voters", voters.collect::<Vec<_>>().join(",")),
+        ("log.dirs", server.data_dir.join(DATA_SUBDIR).display().to_string()),
+    ];
+    settings.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
+}
