@@ -8,6 +8,7 @@ mod admission;
 mod authorization;
 mod caller;
 mod clock;
+mod dial;
 mod discovery;
 mod effects;
 pub mod host;
@@ -18,6 +19,8 @@ mod server;
 pub(crate) mod tls;
 mod wait_log;
 
+#[doc(hidden)]
+pub use dial::retry_while_stalled;
 pub use discovery::Discovery;
 pub use host::{
     CallFailure, ControllerHandle, ControllerHost, ControllerHostConfig, HANDOVER_TIMEOUT,

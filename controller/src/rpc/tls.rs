@@ -36,7 +36,8 @@ pub(super) async fn connect(
     tls: Option<&Connector>,
 ) -> Result<Channel, tonic::transport::Error> {
     match tls {
-        None => endpoint.connect().await,
+        // A connector's timeout includes the name lookup, but the plain one does not.
+        None => super::retry_while_stalled(|| endpoint.connect()).await,
         Some(connector) => {
             with_timeout(endpoint, connector)
                 .connect_with_connector(tls_service(connector.clone()))

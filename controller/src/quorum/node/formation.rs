@@ -11,9 +11,9 @@ use raft::StateRole;
 use raft::eraftpb::{Message, MessageType};
 use replication::time::{Instant, Now};
 
-use super::QuorumNode;
+use super::{QuorumNode, QuorumWait};
 use crate::quorum::stored_vote::MAX_LOG_ID;
-use crate::quorum::{QuorumStorage, node_ids};
+use crate::quorum::{QuorumConfig, QuorumStorage, node_ids};
 
 /// The pre-votes that a candidate with an empty log has received.
 #[derive(Debug, Default)]
@@ -22,6 +22,14 @@ pub(super) struct Formation {
     pub(super) grants: BTreeMap<u64, (Message, Instant)>,
     /// Since when the grants have made a majority.
     majority_since: Option<Instant>,
+}
+
+impl Formation {
+    /// Whether a grant that arrived at `received` still shows that its sender is there. Campaigns
+    /// are at most two election timeouts apart, so a live peer renews its grant.
+    fn is_current(received: Instant, config: &QuorumConfig, now: Instant) -> bool {
+        now.since(received) < config.election_timeout * 3
+    }
 }
 
 impl<S: QuorumStorage> QuorumNode<S> {
@@ -33,12 +41,25 @@ impl<S: QuorumStorage> QuorumNode<S> {
             && self.raw.raft.raft_log.last_index() == 0
     }
 
+    /// What keeps this member from forming the cluster, if it has peers.
+    pub(super) fn formation_wait(&self, now: Now) -> Option<QuorumWait> {
+        let has_granted = |peer: &u64| {
+            let grant = self.formation.grants.get(peer);
+            grant.is_some_and(|(_, at)| Formation::is_current(*at, &self.config, now.monotonic))
+        };
+        let (granted, absent): (Vec<u64>, Vec<u64>) =
+            self.members.peers().into_iter().partition(has_granted);
+        if absent.is_empty() {
+            node_ids(granted).into_iter().min().map(QuorumWait::FirstLeader)
+        } else {
+            Some(QuorumWait::Formation(node_ids(absent)))
+        }
+    }
+
     /// Holds back a grant. Returns all of them once the cluster may be formed.
     pub(super) fn on_formation_grant(&mut self, grant: Message, now: Now) -> Vec<Message> {
         let (formation, at) = (&mut self.formation, now.monotonic);
-        // Campaigns are at most two election timeouts apart, so a live peer renews its grant.
-        let lifetime = self.config.election_timeout * 3;
-        formation.grants.retain(|_, (_, received)| at.since(*received) < lifetime);
+        formation.grants.retain(|_, (_, since)| Formation::is_current(*since, &self.config, at));
         if formation.grants.len() + 1 < self.members.majority() {
             formation.majority_since = None;
         }

@@ -27,6 +27,8 @@ pub enum QuorumWait {
     Replacement(NodeId, Uuid),
     /// It is not a member of the dynamic quorum. This is the only wait that is not a fault.
     Membership,
+    /// Every voter's log is empty, and this one, the lowest, has yet to hear from all the others.
+    FirstLeader(i32),
 }
 
 impl std::fmt::Display for QuorumWait {
@@ -35,6 +37,10 @@ impl std::fmt::Display for QuorumWait {
             Self::Formation(voters) => write!(
                 f,
                 "waiting for voters {voters:?} to form a new cluster or to provide the metadata log"
+            ),
+            Self::FirstLeader(voter) => write!(
+                f,
+                "waiting for voter {voter} to reach the other voters and lead the new cluster"
             ),
             Self::Recovery(voters) => write!(
                 f,
@@ -77,15 +83,12 @@ impl<S: QuorumStorage> QuorumNode<S> {
         }
         let mut peers = self.members.peers();
         match (&self.standing, self.floor()) {
-            (Standing::Recovering(recovery), None) => {
+            (Standing::Recovering(recovery), None) if !peers.is_empty() => {
                 peers.retain(|peer| !recovery.reports.contains_key(peer));
                 return Some(QuorumWait::Recovery(node_ids(peers)));
             }
             (_, Some((_, offset))) if has_leader => return Some(QuorumWait::CatchUp(offset)),
-            (Standing::Blank, _) => {
-                peers.retain(|peer| !self.formation.grants.contains_key(peer));
-                return Some(QuorumWait::Formation(node_ids(peers)));
-            }
+            (Standing::Blank, _) if !peers.is_empty() => return self.formation_wait(now),
             _ => {}
         }
         let leads = self.raw.raft.state == StateRole::Leader;

@@ -66,6 +66,24 @@ fn lowest_voter_leads_a_new_cluster_whichever_starts_last() {
 }
 
 #[test]
+fn a_voter_that_has_heard_from_all_others_names_the_one_it_waits_for() {
+    let mut network = Quorum::new(3, 1);
+    network.partition_pair(ONE, THREE);
+    for id in [ONE, TWO, THREE] {
+        network.start(id, CrashStorage::default());
+    }
+    network.run(Duration::from_millis(400));
+    assert_eq!(waiting_for(&network, ONE), Some(QuorumWait::Formation(vec![3])));
+    assert_eq!(waiting_for(&network, TWO), Some(QuorumWait::FirstLeader(1)));
+
+    network.isolate(TWO, true);
+    network.run(network.members[&TWO].node.config().election_timeout * 4);
+    assert_eq!(waiting_for(&network, TWO), Some(QuorumWait::Formation(vec![1, 3])));
+    network.heal();
+    converge(&mut network);
+}
+
+#[test]
 fn empty_voter_does_not_elect_a_stale_leader() {
     for seed in 0..10 {
         let (mut network, mut down) = stopped_in_turn(seed);
