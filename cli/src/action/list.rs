@@ -6,12 +6,13 @@ use testkit::model::Snapshot;
 use testkit::model::snapshot::State;
 use testkit::real::control::ControlClient;
 
-use crate::describe::{disk_faults, fault_line, printable};
+use crate::describe::{cleared_fault_lines, disk_faults, fault_line, printable};
 
 /// Faults on a node have no id, because `start`, `thaw` or `repair-disk` ends them.
 pub(super) fn run(client: &ControlClient, is_json: bool) -> Result<()> {
     let cluster = client.get("/cluster")?;
     let mut faults = cluster["faults"].as_array().cloned().unwrap_or_default();
+    let cleared = cleared_fault_lines(&cluster);
     let snapshot: Snapshot =
         serde_json::from_value(cluster).context("unexpected response from the control API")?;
     for node in &snapshot.nodes {
@@ -30,6 +31,10 @@ pub(super) fn run(client: &ControlClient, is_json: bool) -> Result<()> {
         println!("no faults");
     } else {
         faults.iter().for_each(|fault| println!("{}", printable(&fault_line(fault))));
+    }
+    for line in cleared.iter().map(|line| printable(line)) {
+        // The JSON list has active faults only.
+        if is_json { eprintln!("{line}") } else { println!("{line}") }
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ use testkit::model::Preset;
 use testkit::real::control::ControlClient;
 use testkit::real::free_port_range;
 
-use crate::support::process::Process;
+use crate::support::process::{Process, highwater, text};
 use crate::support::{BINARY, TIMEOUT, permit, wait_for};
 
 const TOKEN: &str = "HIGHWATER_CONTROL_TOKEN";
@@ -32,6 +32,12 @@ impl Ports {
         command.args(["up", "--control", &self.address(0), "--remote", &self.address(1), "--data"]);
         command.arg(data);
         command
+    }
+
+    fn ready_supervisor(&self, data: &Path) -> Process {
+        let mut up = Process::spawn(&mut self.supervisor(data));
+        up.wait_for_output("ready bootstrap=");
+        up
     }
 
     fn node(&self, id: u16, data: &Path) -> Command {
@@ -59,7 +65,7 @@ impl Ports {
 }
 
 #[test]
-fn faults_reach_nodes_in_other_processes_which_outlive_the_supervisor() {
+fn faults_reach_nodes_in_other_processes() {
     let _permit = permit::heavy();
     let (ports, data) = (Ports::new(), tempfile::tempdir().unwrap());
     let data = data.path();
@@ -79,6 +85,15 @@ fn faults_reach_nodes_in_other_processes_which_outlive_the_supervisor() {
     perform(json!("heal"));
     perform(json!({"wait": {"topic": "t", "isr": [1, 2, 3]}}));
 
+    // The nodes' proxies count what they hold, and the supervisor adds that up.
+    let hold = attempt(json!({"hold": {"message": "Fetch", "to": 1}})).unwrap();
+    let hold = format!("/faults/{}", hold["fault_ids"][0]);
+    wait_for("both fetches to be held", || control.get(&hold).unwrap()["held"] == 2);
+    assert!(control.get(&hold).unwrap()["met"].as_u64() >= Some(2));
+    let links = control.get("/cluster").unwrap()["links"].as_array().unwrap().clone();
+    assert!(links.iter().any(|it| it["from"] == 3 && it["to"] == 1 && it["plane"] == "data"));
+    perform(json!("heal"));
+
     perform(json!({"client-fault": {"action": "disconnect", "api": "Metadata", "count": 1}}));
     let metadata = || Client::connect(&ports.address(6), TIMEOUT).unwrap().metadata();
     assert!(metadata().is_err() && metadata().is_ok());
@@ -96,15 +111,86 @@ fn faults_reach_nodes_in_other_processes_which_outlive_the_supervisor() {
     wait_for("node 1 to be down", || state(0) == "down");
     assert!(rejection(json!({"start": 1})).contains("the host of node 1 is not running"));
     perform(json!({"wait": {"topic": "t", "not_leader": 1, "values": ["a"]}}));
-    nodes[0] = Process::spawn(&mut ports.node(1, data));
-    perform(json!({"wait": {"topic": "t", "isr": [1, 2, 3]}}));
 
+    // A new supervisor does not wait for the missing host.
     up.interrupt();
-    let mut up = Process::spawn(&mut ports.supervisor(data));
-    up.wait_for_output("ready bootstrap=");
+    let up = ports.ready_supervisor(data);
+    let address = || control.get("/cluster").unwrap()["nodes"][0]["address"].clone();
+    assert_eq!((state(0), address()), (json!("down"), Value::Null));
+    nodes[0] = Process::spawn(&mut ports.node(1, data));
+    wait_for("the address of node 1", || address() == ports.address(3));
     perform(json!({"wait": {"topic": "t", "isr": [1, 2, 3], "values": ["a"]}}));
     up.interrupt();
     nodes.into_iter().for_each(Process::interrupt);
+}
+
+#[test]
+fn nodes_replicate_without_a_supervisor_and_report_the_faults_that_ended_with_it() {
+    let _permit = permit::heavy();
+    let (ports, data) = (Ports::new(), tempfile::tempdir().unwrap());
+    let data = data.path();
+    // An acknowledgement then shows that every replica has the record.
+    let all_replicas = ["--set=default.replication.factor=3", "--set=min.insync.replicas=3"];
+    let mut nodes = [1, 2, 3].map(|id| Process::spawn(ports.node(id, data).args(all_replicas)));
+    let metadata = || Client::connect(&ports.address(3), TIMEOUT)?.metadata();
+    wait_for("a cluster", || metadata().is_ok_and(|it| it.brokers.len() == 3));
+    let produce = |value: &str| {
+        let mut command = Command::new(BINARY);
+        command.args(["produce", "--topic", "t", "--bootstrap", &ports.address(3)]);
+        Process::spawn(&mut command).finish_with_input(value);
+    };
+    produce("absent");
+
+    let mut up = ports.ready_supervisor(data);
+    let control = ControlClient::new(&ports.address(0));
+    let perform = |action: Value| drop(control.post("/actions", &action).unwrap());
+    let cluster = || control.get("/cluster").unwrap();
+    let states = || json!([0, 1, 2].map(|index| cluster()["nodes"][index]["state"].clone()));
+    wait_for("all nodes", || states() == json!(["running", "running", "running"]));
+    control.post("/journal", &json!({})).unwrap();
+    perform(json!({"hold": {"message": "Fetch"}}));
+    perform(json!({"client-fault": {"action": "disconnect", "api": "Metadata"}}));
+    up.signal(Signal::STOP);
+    produce("paused");
+
+    up.signal(Signal::CONT);
+    nodes.iter_mut().for_each(|node| node.wait_for_output("applies its faults again"));
+    wait_for("the client fault", || metadata().is_err());
+    wait_for("the link fault", || cluster()["faults"][0]["held"].as_u64() > Some(0));
+    assert_eq!(cluster()["cleared_faults"], Value::Null);
+    assert!(control.get("/journal").unwrap()["dropped"].as_u64() > Some(0));
+
+    up.stop(Signal::KILL);
+    produce("killed");
+    let mut up = ports.ready_supervisor(data);
+    let cleared = cluster()["cleared_faults"].clone();
+    assert_eq!((cleared.as_array().map(Vec::len), &cluster()["faults"]), (Some(2), &json!([])));
+    assert_eq!(cleared[0], "hold Fetch, any to any");
+    assert!(cleared[1].as_str().unwrap().starts_with("client disconnect"), "{cleared}");
+    let report = "cleared when the supervisor restarted: hold Fetch, any to any";
+    up.wait_for_output(report);
+    for command in [&["describe"][..], &["fault", "list"]] {
+        let output = highwater(&[command, &["--control", &ports.address(0)]].concat());
+        assert!(text(&output.stdout).contains(report), "{output:?}");
+    }
+    perform(json!("heal"));
+    assert_eq!(cluster()["cleared_faults"], Value::Null);
+    for node in &mut nodes {
+        node.wait_for_output("cleared a fault of the lost supervisor fault=\"hold Fetch");
+        assert_eq!(node.output().matches("node started").count(), 1, "{}", node.output());
+    }
+
+    wait_for("all nodes", || states() == json!(["running", "running", "running"]));
+    perform(json!({"freeze": 2}));
+    perform(json!({"kill": 3}));
+    up.interrupt();
+    nodes[1].wait_for_output("the node stays frozen");
+    nodes[2].wait_for_output("the node stays down");
+    let _up = ports.ready_supervisor(data);
+    wait_for("the surviving faults", || states() == json!(["running", "frozen", "down"]));
+    perform(json!({"thaw": 2}));
+    wait_for("node 3's host", || control.post("/actions", &json!({"start": 3})).is_ok());
+    perform(json!({"wait": {"topic": "t", "isr": [1, 2, 3], "high_watermark": 3}}));
 }
 
 #[test]
@@ -112,6 +198,7 @@ fn a_node_that_does_not_fit_exits_with_the_cause() {
     let _permit = permit::shared();
     let (ports, data) = (Ports::new(), tempfile::tempdir().unwrap());
     let up = Process::spawn(ports.supervisor(data.path()).env(TOKEN, "s3cret"));
+    wait_for("the supervisor", || std::net::TcpStream::connect(ports.address(1)).is_ok());
     for (token, setting, expected) in [
         ("wr0ng", "num.partitions=1", "the token is missing or wrong"),
         ("s3cret", "controller.quorum.voters=1@127.0.0.1:1", "voters [1, 2, 3], but node 1"),

@@ -94,11 +94,16 @@ impl Process {
         retry("the process to exit", || self.child.try_wait()?.with_context(|| self.output()))
     }
 
+    #[track_caller]
+    pub fn signal(&mut self, signal: Signal) {
+        assert!(!self.has_exited(), "exited early:\n{}", self.output());
+        kill_process(Pid::from_child(&self.child), signal).expect("the signal is sent");
+    }
+
     /// Sends a signal and waits for the process to exit.
     #[track_caller]
     pub fn stop(&mut self, signal: Signal) -> ExitStatus {
-        assert!(!self.has_exited(), "exited early:\n{}", self.output());
-        kill_process(Pid::from_child(&self.child), signal).expect("the signal is sent");
+        self.signal(signal);
         self.wait()
     }
 

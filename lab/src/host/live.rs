@@ -4,7 +4,7 @@
 //! [`Recording`]. The page's requests only read that, so no node ever waits for a browser. The
 //! same thread reads the client journal.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::{Arc, mpsc};
 use std::thread::{self, JoinHandle};
@@ -136,6 +136,7 @@ impl Follower {
     fn run(&self, stopped: &mpsc::Receiver<()>, violations: &mpsc::Receiver<Violation>) {
         let (mut polled, mut cost) = (Instant::now(), Duration::ZERO);
         let (mut backfilled, mut next_unread) = (Instant::now(), 0);
+        let mut cleared = BTreeSet::new();
         loop {
             let is_shown = self.is_shown();
             let shortest = if is_shown { TICK } else { IDLE_POLL_INTERVAL };
@@ -155,6 +156,12 @@ impl Follower {
                 return;
             }
             self.record(poll);
+            for fault in self.cluster.cleared_faults() {
+                let text = format!("Cleared when the supervisor restarted: {fault}");
+                if cleared.insert(fault) {
+                    self.recording.lock().note(self.recorded_us(), &text, false);
+                }
+            }
             for Violation { invariant, what } in violations.try_iter() {
                 self.recording.lock().violation(self.recorded_us(), invariant, &what);
             }

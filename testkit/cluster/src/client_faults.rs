@@ -1,12 +1,15 @@
 //! Client faults on real nodes. The supervisor publishes their rules over the agent link, and
 //! decides which of the matches that brokers report are hits.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use broker::core::client_faults::rule::RuleSet;
 use broker::core::client_faults::{CLAIM_CALL, METADATA_CALL, RULES_KEY};
 use parking_lot::Mutex;
+use serde::Serialize;
 use testkit_model::{ActiveClientFault, ClientFault, ClientFaultTable, Error, ErrorKind};
 
 use crate::agent::Agents;
@@ -29,6 +32,14 @@ impl std::fmt::Debug for ClientFaults {
     }
 }
 
+/// Brokers read the rules. The host of a remote node logs the descriptions if it clears them.
+#[derive(Serialize)]
+struct Published {
+    #[serde(flatten)]
+    rules: RuleSet,
+    descriptions: BTreeMap<u64, String>,
+}
+
 impl ClientFaults {
     fn connect(&self, agents: &Agents) {
         self.agents.lock().get_or_insert_with(|| {
@@ -40,7 +51,10 @@ impl ClientFaults {
 
     fn publish(&self) -> Result<()> {
         let agents = self.agents.lock();
-        let publish = |agents: &Agents| agents.publish_all(RULES_KEY, &self.table.rule_set());
+        let active = self.table.list().into_iter().filter(|it| !it.is_exhausted());
+        let descriptions = active.map(|it| (it.id, format!("client {}", it.fault))).collect();
+        let published = Published { rules: self.table.rule_set(), descriptions };
+        let publish = |agents: &Agents| agents.publish_all(RULES_KEY, &published);
         agents
             .as_ref()
             .map_or(Ok(()), publish)
@@ -80,6 +94,7 @@ impl Faults {
 
     /// Removes all network and client faults, and returns their number.
     pub(crate) fn remove_all(&self) -> Result<usize> {
+        self.cleared.lock().clear();
         Ok(self.remove_if(|_| true) + self.client.clear()?)
     }
 }

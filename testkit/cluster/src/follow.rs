@@ -124,6 +124,11 @@ impl SharedCluster {
         active.map(|active| (active.id, active.fault.to_string())).collect()
     }
 
+    /// Describes the faults that remote nodes cleared when they lost an earlier supervisor.
+    pub fn cleared_faults(&self) -> Vec<String> {
+        self.faults.cleared()
+    }
+
     /// See [`Cluster::perform`]. Other threads can use the cluster while this waits.
     ///
     /// # Errors

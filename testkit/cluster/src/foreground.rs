@@ -35,7 +35,8 @@ pub(crate) const WAIT_REPORT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Receives the progress of [`run`].
 pub trait Observer {
-    /// Called once for each distinct configuration warning, before any node starts.
+    /// Called once for each distinct configuration warning, before any node starts, and for each
+    /// fault that remote nodes cleared when they lost an earlier supervisor.
     fn warning(&mut self, warning: &str);
     /// A node was started as a child process. Dedicated controllers have no client port.
     fn spawned(&mut self, node: NodeId, pid: u32, client_port: Option<u16>) -> Result<()>;
@@ -234,8 +235,9 @@ fn wait_until_ready(
         std::thread::sleep(PROBE_INTERVAL);
     }
     while let Some(remote) = &cluster.supervisor.remote {
+        let is_adopted = remote.nodes.is_adopted();
         let missing = remote.nodes.locate(&mut cluster.plan.nodes);
-        if missing.is_empty() {
+        if missing.is_empty() || is_adopted {
             break;
         }
         if is_report_due() {
@@ -257,6 +259,9 @@ fn wait_until_ready(
         loop {
             // If one of our nodes has exited, another cluster may be responding on its port.
             check_started(cluster)?;
+            if cluster.supervisor.remote.as_ref().is_some_and(|it| it.nodes.is_adopted()) {
+                return Ok(true);
+            }
             let Err(error) = probe(&mut connection, address, &security, brokers.len()) else {
                 break;
             };
@@ -303,9 +308,10 @@ fn probe(
 fn endpoints(plan: &Plan, control: Option<SocketAddr>) -> Ready<'_> {
     let with_metrics = plan.nodes.iter().filter(|_| plan.spec.metrics);
     let urls = with_metrics.map(|node| format!("http://{}/metrics", metrics_address(plan, node)));
+    let brokers = || plan.brokers().filter(|node| node.has_client_address());
     Ready {
-        brokers: plan.brokers().map(|node| node.advertised_address()).collect(),
-        local_brokers: plan.brokers().map(|node| plan.supervisor_address(node)).collect(),
+        brokers: brokers().map(|node| node.advertised_address()).collect(),
+        local_brokers: brokers().map(|node| plan.supervisor_address(node)).collect(),
         local_security: plan.supervisor_security(),
         is_secured: plan.brokers().any(|node| plan.needs_credentials(node)),
         metrics_urls: urls.collect(),
@@ -329,7 +335,7 @@ fn supervise(
     observer: &mut dyn Observer,
 ) -> Result<()> {
     let exits_are_failures = cluster.lock().plan.spec.mode == RunMode::SharedRuntime;
-    let mut failed = Vec::new();
+    let (mut failed, mut cleared) = (Vec::new(), BTreeSet::new());
     let mut is_stopping = false;
     while !is_stopping {
         is_stopping = should_stop(stop, EXIT_POLL_INTERVAL);
@@ -337,7 +343,16 @@ fn supervise(
         if is_stopping && !exits_are_failures {
             break;
         }
-        let mut cluster = cluster.lock();
+        let cluster = &mut *cluster.lock();
+        if let Some(remote) = &cluster.supervisor.remote {
+            remote.nodes.locate(&mut cluster.plan.nodes);
+            for fault in cluster.faults()?.cleared() {
+                if cleared.insert(fault.clone()) {
+                    let fault = fault.escape_debug();
+                    observer.warning(&format!("cleared when the supervisor restarted: {fault}"));
+                }
+            }
+        }
         for node in cluster.supervisor.reap_exited()? {
             observer.exited(node, cluster.supervisor.failure(node));
             failed.extend(exits_are_failures.then_some(node));
@@ -358,6 +373,10 @@ fn is_viable(plan: &Plan, failed: &[NodeId]) -> bool {
 /// Stops all nodes and undoes injected faults, leaving the data directory ready for another run.
 fn shut_down(cluster: &mut Cluster) -> Result<()> {
     cluster.is_closing = true;
+    if cluster.supervisor.remote.is_some() {
+        // Remote nodes keep running. They clear the faults themselves, and report that.
+        return Ok(());
+    }
     cluster.remove_all_faults()?;
     // Nodes on a shared runtime cannot be killed, so they get as long as flushing their logs takes.
     let is_shared = cluster.supervisor.shares_runtime();

@@ -52,6 +52,11 @@ impl NodeLayout {
         format!("{}:{port}", self.host)
     }
 
+    /// Whether this is a broker whose address is known. A remote one has none until it connects.
+    pub(crate) fn has_client_address(&self) -> bool {
+        self.is_broker && self.client_port != 0
+    }
+
     pub(crate) fn client_address(&self) -> String {
         self.address(self.client_port)
     }
@@ -281,7 +286,7 @@ impl Plan {
             RunMode::SharedRuntime => Supervisor::on_shared_runtime(cluster_id, specs)?,
         };
         if self.spec.fault_proxy {
-            supervisor.enable_agents(Ipv4Addr::LOCALHOST.into())?;
+            supervisor.enable_agents()?;
         }
         let (engine, is_closing) = Default::default();
         let mut cluster = Cluster { supervisor, mesh, engine, is_closing, plan: self };

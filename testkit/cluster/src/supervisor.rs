@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
-use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -171,8 +170,8 @@ impl Supervisor {
     }
 
     /// Gives an agent link to every node that starts from now on.
-    pub(crate) fn enable_agents(&mut self, interface: IpAddr) -> Result<()> {
-        self.agent_server = Some(AgentServer::start(interface)?);
+    pub(crate) fn enable_agents(&mut self) -> Result<()> {
+        self.agent_server = Some(AgentServer::start()?);
         Ok(())
     }
 
@@ -381,10 +380,6 @@ impl Supervisor {
     /// # Errors
     /// The error of the first node that did not stop cleanly.
     pub fn stop_all(&mut self, timeout: Duration) -> Result<()> {
-        if let Some(remote) = &self.remote {
-            remote.nodes.stop_all();
-            return Ok(());
-        }
         for node in self.nodes() {
             // A slow or full disk would prevent a clean shutdown. Stopping matters more than that.
             let _ = self.end_io_faults(node);

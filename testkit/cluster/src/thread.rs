@@ -11,6 +11,7 @@ use broker::config::BrokerConfig;
 use controller::gate::Gate;
 use tokio::runtime::{Builder, Runtime};
 
+use crate::proxy::ACCEPT_BACKOFF;
 use crate::task::{NodeTask, POLL_INTERVAL, Phase};
 
 /// Time allowed for a kill or a freeze to take effect.
@@ -185,4 +186,17 @@ pub(crate) fn listen_on(
     listener.set_nonblocking(true)?;
     let _context = runtime.enter();
     tokio::net::TcpListener::from_std(listener)
+}
+
+/// Drives each connection on a task of its own.
+pub(crate) async fn accept_all<F: Future<Output = Option<()>> + Send + 'static>(
+    listener: tokio::net::TcpListener,
+    drive: impl Fn(tokio::net::TcpStream) -> F,
+) {
+    loop {
+        match listener.accept().await {
+            Ok((stream, _)) => drop(tokio::spawn(drive(stream))),
+            Err(_) => tokio::time::sleep(ACCEPT_BACKOFF).await,
+        }
+    }
 }

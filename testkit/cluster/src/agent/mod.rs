@@ -8,7 +8,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
@@ -20,20 +20,18 @@ use broker::host::agent::{ADDRESS_KEY, PUBLISH, State, TOKEN_KEY};
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 
 use crate::NodeId;
 use crate::spec::Settings;
-use crate::thread::{listen_on, single_worker_runtime};
+use crate::thread::{accept_all, listen_on, single_worker_runtime};
 
 const MAX_TOKEN_BYTES: usize = 64;
 /// Time allowed for a new connection to send its token.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time allowed for a running node to apply published state.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(10);
-/// The pause after a failed `accept`, which usually means file descriptor exhaustion.
-const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 #[derive(Default)]
 struct Peer {
@@ -68,9 +66,9 @@ pub(crate) struct AgentServer {
 }
 
 impl AgentServer {
-    pub(crate) fn start(interface: IpAddr) -> Result<AgentServer> {
-        let listener = std::net::TcpListener::bind((interface, 0))
-            .with_context(|| format!("cannot listen for agent links on {interface}"))?;
+    pub(crate) fn start() -> Result<AgentServer> {
+        let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
+            .context("cannot listen for agent links")?;
         let agents = Agents {
             address: listener.local_addr()?,
             peers: Arc::default(),
@@ -80,7 +78,8 @@ impl AgentServer {
         };
         let runtime = single_worker_runtime("agent-links")?;
         let listener = listen_on(&runtime, listener)?;
-        runtime.spawn(agents.clone().accept(listener));
+        let acceptor = agents.clone();
+        runtime.spawn(accept_all(listener, move |stream| acceptor.clone().drive(stream)));
         Ok(AgentServer { agents, runtime: Some(runtime) })
     }
 }
@@ -156,11 +155,25 @@ impl Agents {
     /// Returns the settings with which a node that is about to start can connect. Its previous
     /// token stops working.
     pub(crate) fn admit(&self, node: NodeId) -> Settings {
-        let token = format!("{:032x}", rand::random::<u128>());
+        let token = new_token();
         let mut peers = self.peers.lock();
         let peer = peers.entry(node).or_default();
         (peer.token, peer.link, peer.is_frozen) = (Some(token.clone()), None, false);
         [(ADDRESS_KEY.to_owned(), self.address.to_string()), (TOKEN_KEY.to_owned(), token)].into()
+    }
+
+    /// Uses the link to a remote node's host as the node's own, and sends it the published state.
+    pub(crate) fn attach(&self, node: NodeId, link: Link, is_frozen: bool) {
+        let mut peers = self.peers.lock();
+        if let Ok(state) = encode(&*self.state.lock()) {
+            drop(link.request(PUBLISH, &state, Box::new(drop)));
+        }
+        peers.insert(node, Peer { token: None, link: Some(link), is_frozen });
+    }
+
+    /// Ends the journal entries of a node that has stopped.
+    pub(crate) fn on_link_closed(&self, node: NodeId) {
+        self.journals.all().for_each(|journal| journal.on_node_stopped(node));
     }
 
     /// Records whether a node is frozen, so that nothing waits for its responses.
@@ -200,24 +213,14 @@ impl Agents {
         Ok(())
     }
 
-    async fn accept(self, listener: TcpListener) {
-        loop {
-            match listener.accept().await {
-                Ok((stream, _)) => drop(tokio::spawn(self.clone().drive(stream))),
-                Err(_) => tokio::time::sleep(ACCEPT_BACKOFF).await,
-            }
-        }
-    }
-
     /// Authenticates a connection and drives it until it closes.
     async fn drive(self, stream: TcpStream) -> Option<()> {
         let mut connection = Connection::new(stream).ok()?;
-        let token = tokio::time::timeout(HANDSHAKE_TIMEOUT, connection.read_line(MAX_TOKEN_BYTES));
-        let (node, state, driver) = self.register(&token.await.ok()?.ok()?)?;
+        let (node, state, driver) = self.register(&read_token(&mut connection).await?)?;
         connection.write_line(&state).await.ok()?;
         let agents = self.clone();
         driver.run(connection, Box::new(move |request| agents.on_request(node, request))).await;
-        self.journals.all().for_each(|journal| journal.on_node_stopped(node));
+        self.on_link_closed(node);
         Some(())
     }
 
@@ -231,7 +234,7 @@ impl Agents {
         Some((*node, encode(&*self.state.lock()).ok()?, driver))
     }
 
-    fn on_request(&self, node: NodeId, request: Request) {
+    pub(crate) fn on_request(&self, node: NodeId, request: Request) {
         let handler = self.handlers.lock().get(request.name.as_str()).cloned();
         let result = match handler {
             Some(handler) => handler(node, &request.body),
@@ -241,8 +244,17 @@ impl Agents {
     }
 }
 
+pub(crate) fn new_token() -> String {
+    format!("{:032x}", rand::random::<u128>())
+}
+
+/// Reads the first line that a node sends.
+pub(crate) async fn read_token(connection: &mut Connection) -> Option<String> {
+    tokio::time::timeout(HANDSHAKE_TIMEOUT, connection.read_line(MAX_TOKEN_BYTES)).await.ok()?.ok()
+}
+
 /// Compares tokens in a time that does not depend on where they differ.
-fn is_same(one: &str, other: &str) -> bool {
+pub(crate) fn is_same(one: &str, other: &str) -> bool {
     let differences = one.bytes().zip(other.bytes()).fold(0, |bits, (a, b)| bits | (a ^ b));
     one.len() == other.len() && differences == 0
 }

@@ -30,8 +30,7 @@ fn subscribe(node: &AgentTask) -> mpsc::Receiver<u32> {
 
 #[test]
 fn state_is_applied_at_startup_on_publish_and_after_a_restart() {
-    let (server, runtime) =
-        (AgentServer::start([127, 0, 0, 1].into()).unwrap(), Runtime::new().unwrap());
+    let (server, runtime) = (AgentServer::start().unwrap(), Runtime::new().unwrap());
     let agents = &server.agents;
     agents.publish_all("faults", &1).unwrap();
     let node = connect(&runtime, &agents.admit(1)).unwrap();
@@ -49,8 +48,7 @@ fn state_is_applied_at_startup_on_publish_and_after_a_restart() {
 
 #[test]
 fn requests_work_in_both_directions_and_fail_once_the_peer_is_gone() {
-    let (server, runtime) =
-        (AgentServer::start([127, 0, 0, 1].into()).unwrap(), Runtime::new().unwrap());
+    let (server, runtime) = (AgentServer::start().unwrap(), Runtime::new().unwrap());
     let agents = server.agents.clone();
     let node = connect(&runtime, &agents.admit(7)).unwrap();
     agents.serve("add", |node, number: i32| Ok(node + number));
@@ -75,8 +73,7 @@ fn requests_work_in_both_directions_and_fail_once_the_peer_is_gone() {
 
 #[test]
 fn only_the_token_of_the_latest_start_is_accepted() {
-    let (server, runtime) =
-        (AgentServer::start([127, 0, 0, 1].into()).unwrap(), Runtime::new().unwrap());
+    let (server, runtime) = (AgentServer::start().unwrap(), Runtime::new().unwrap());
     let old = server.agents.admit(1);
     let new = server.agents.admit(1);
     assert!(connect(&runtime, &old).is_none());

@@ -186,6 +186,9 @@ pub(super) struct ClusterResponse {
     /// Links that have open connections or are partitioned.
     links: Vec<Link>,
     faults: FaultList,
+    /// With `--remote`, the faults that were cleared when the supervisor restarted, until `heal`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    cleared_faults: Vec<String>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -221,7 +224,8 @@ impl ClusterResponse {
         };
         let (source, links) = (cluster.snapshot_source(), links(&cluster, faults));
         drop(cluster);
-        Self { mode, snapshot: source.snapshot(internal), links, faults: FaultList::all(faults) }
+        let (snapshot, cleared_faults) = (source.snapshot(internal), faults.cleared());
+        Self { mode, snapshot, links, faults: FaultList::all(faults), cleared_faults }
     }
 }
 

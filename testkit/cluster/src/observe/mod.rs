@@ -82,7 +82,7 @@ impl Cluster {
             let mut node = Node::default();
             (node.id, node.state) = (layout.id, self.state(layout.id).into());
             (node.broker, node.controller) = (layout.is_broker, layout.is_controller);
-            node.address = layout.is_broker.then(|| layout.client_address());
+            node.address = layout.has_client_address().then(|| layout.client_address());
             node.pid = self.pid(layout.id);
             for path in self.supervisor.log_dirs(layout.id).unwrap_or_default() {
                 let mut dir = LogDir::default();

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use controller::rpc::retry_while_stalled;
 use testkit_model::MessageType;
 use tokio::io::{AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
@@ -192,7 +193,7 @@ impl Connection {
         if let Some(tls) = &self.endpoints.tls {
             return tls.connect(self.endpoints.dialer, &self.endpoints.address).await;
         }
-        let stream = TcpStream::connect(&self.endpoints.address).await?;
+        let stream = retry_while_stalled(|| TcpStream::connect(&self.endpoints.address)).await?;
         stream.set_nodelay(true)?;
         Ok(Box::new(stream))
     }

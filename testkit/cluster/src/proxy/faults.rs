@@ -101,9 +101,9 @@ pub(super) enum HeldVerdict {
 /// The active faults, in order of creation.
 #[derive(Debug, Default)]
 pub(super) struct FaultTable {
-    faults: BTreeMap<FaultId, ActiveLinkFault>,
+    pub(super) faults: BTreeMap<FaultId, ActiveLinkFault>,
     /// Removed holds whose messages must be discarded.
-    discarded: BTreeSet<FaultId>,
+    pub(super) discarded: BTreeSet<FaultId>,
     last_id: u64,
 }
 

@@ -15,18 +15,21 @@ mod faults;
 mod http2;
 mod kafka;
 mod message;
+mod mirror;
 mod queue;
 mod registry;
 #[cfg(test)]
 mod tests;
 mod tls;
 
-use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use broker::config::Endpoint;
+use parking_lot::Mutex;
 use testkit_model::MessageType;
 use testkit_model::action::Plane;
 use testkit_model::driver::LinkEffect;
@@ -45,6 +48,7 @@ use super::thread::listen_on;
 
 pub use faults::{ActiveLinkFault, FaultId, LinkFilter};
 pub(crate) use message::message_name;
+pub(crate) use mirror::{LINK_RULES_KEY, LinkCounts, LinkRules};
 pub use tls::LinkTls;
 
 /// Limit per listener. Further connections are closed immediately.
@@ -60,8 +64,6 @@ pub const MAX_LATENCY: Duration = Duration::from_secs(60);
 pub struct Proxy {
     /// `None` once it is being dropped.
     runtime: Option<Runtime>,
-    /// The interface of its listeners.
-    interface: IpAddr,
     faults: Faults,
 }
 
@@ -71,6 +73,9 @@ pub struct Faults {
     registry: Arc<FaultRegistry>,
     /// Brokers apply these themselves. They are kept here because they share ids with the others.
     pub(crate) client: Arc<ClientFaults>,
+    /// The former ids and the descriptions of an earlier supervisor's faults, which its remote nodes
+    /// cleared. Kept until all faults are removed.
+    pub(crate) cleared: Arc<Mutex<BTreeSet<(u64, String)>>>,
 }
 
 impl Proxy {
@@ -79,18 +84,14 @@ impl Proxy {
     /// # Errors
     /// Its runtime cannot be created.
     pub fn start() -> Result<Proxy> {
-        Self::start_on(Ipv4Addr::LOCALHOST.into())
-    }
-
-    pub(crate) fn start_on(interface: IpAddr) -> Result<Proxy> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .thread_name("fault-proxy")
             .enable_all()
             .build()?;
         let registry = Arc::new(FaultRegistry::new());
-        let faults = Faults { registry, client: Arc::default() };
-        Ok(Proxy { runtime: Some(runtime), interface, faults })
+        let faults = Faults { registry, client: Arc::default(), cleared: Arc::default() };
+        Ok(Proxy { runtime: Some(runtime), faults })
     }
 
     /// The handle for injecting network faults.
@@ -127,11 +128,31 @@ impl Proxy {
         self.open(Endpoints { plane: Plane::Control, dialer: Some(from), target: to, address, tls })
     }
 
+    /// Like [`Proxy::to_broker`] without TLS, in the place of the broker's own listener `public`.
+    pub(crate) fn to_broker_at(
+        &self,
+        public: &Endpoint,
+        target: NodeId,
+        address: &str,
+    ) -> Result<SocketAddr> {
+        let listener = self.runtime()?.block_on(broker::network::bind(&public.host, public.port));
+        let listener = listener.with_context(|| format!("cannot listen on {public}"))?;
+        let (plane, address) = (Plane::Data, address.to_owned());
+        self.serve(listener, Endpoints { plane, dialer: None, target, address, tls: None })
+    }
+
+    fn runtime(&self) -> Result<&Runtime> {
+        self.runtime.as_ref().context("the proxy has shut down")
+    }
+
     fn open(&self, endpoints: Endpoints) -> Result<SocketAddr> {
-        let runtime = self.runtime.as_ref().context("the proxy has shut down")?;
-        let listener = listen_on(runtime, std::net::TcpListener::bind((self.interface, 0))?)?;
+        let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+        self.serve(listen_on(self.runtime()?, listener)?, endpoints)
+    }
+
+    fn serve(&self, listener: TcpListener, endpoints: Endpoints) -> Result<SocketAddr> {
         let address = listener.local_addr()?;
-        runtime.spawn(accept(listener, self.faults.registry.clone(), endpoints));
+        self.runtime()?.spawn(accept(listener, self.faults.registry.clone(), endpoints));
         Ok(address)
     }
 }
@@ -240,7 +261,7 @@ impl Faults {
             }
             LinkEffect::Cut => {}
         }
-        Ok(self.registry.change(|table| table.add(filter, effect)))
+        Ok(self.change(|table| table.add(filter, effect)))
     }
 
     /// Allocates an id for a client fault.
@@ -267,13 +288,13 @@ impl Faults {
 
     /// Removes and returns a fault. Held messages are delivered in order, unless `discard` is set.
     pub fn remove(&self, id: FaultId, discard: bool) -> Option<ActiveLinkFault> {
-        self.registry.change(|table| table.end(id, discard))
+        self.change(|table| table.end(id, discard))
     }
 
     /// Removes the faults that match `predicate` and returns their number. Held messages are
     /// delivered.
     pub fn remove_if(&self, predicate: impl Fn(&ActiveLinkFault) -> bool) -> usize {
-        self.registry.change(|table| {
+        self.change(|table| {
             let ended: Vec<ActiveLinkFault> = table.list().into_iter().filter(predicate).collect();
             for fault in &ended {
                 table.end(fault.id, false);
@@ -285,6 +306,11 @@ impl Faults {
     /// The active faults, oldest first.
     pub fn active(&self) -> Vec<ActiveLinkFault> {
         self.registry.with(|table| table.list())
+    }
+
+    /// Describes the faults that ended with an earlier supervisor, oldest first.
+    pub(crate) fn cleared(&self) -> Vec<String> {
+        self.cleared.lock().iter().map(|(_, description)| description.clone()).collect()
     }
 
     /// The fault with this id, if it is active.

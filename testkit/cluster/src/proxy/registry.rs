@@ -7,10 +7,12 @@ use tokio::sync::watch;
 
 use super::connection::Endpoints;
 use super::faults::FaultTable;
+use super::mirror::LinkCounts;
+use crate::agent::Agents;
 use crate::sessions::FollowerSession;
 use crate::{NodeId, Plane};
 
-type Link = (Option<NodeId>, NodeId, Plane);
+pub(super) type Link = (Option<NodeId>, NodeId, Plane);
 
 #[derive(Debug)]
 pub(super) struct FaultRegistry {
@@ -20,6 +22,11 @@ pub(super) struct FaultRegistry {
     connections: Mutex<BTreeMap<Link, usize>>,
     /// The most recent fetch session, by follower and leader.
     sessions: Mutex<BTreeMap<(NodeId, NodeId), FollowerSession>>,
+    /// The links to remote nodes, whose proxies copy the table. Locked while it is changed and
+    /// published, so that they end up with the last change.
+    pub(super) mirrors: Mutex<Option<Agents>>,
+    /// The latest report of each of those proxies.
+    pub(super) remote_counts: Mutex<BTreeMap<NodeId, LinkCounts>>,
 }
 
 /// Keeps a connection counted until it is dropped.
@@ -35,6 +42,8 @@ impl FaultRegistry {
             version: watch::Sender::new(0),
             connections: Mutex::default(),
             sessions: Mutex::default(),
+            mirrors: Mutex::default(),
+            remote_counts: Mutex::default(),
         }
     }
 
@@ -71,7 +80,11 @@ impl FaultRegistry {
     }
 
     pub(super) fn connections(&self) -> BTreeMap<Link, usize> {
-        self.connections.lock().clone()
+        let mut connections = self.connections.lock().clone();
+        for counts in self.remote_counts.lock().values() {
+            connections.extend(counts.connections.iter().copied());
+        }
+        connections
     }
 }
 

@@ -1,39 +1,50 @@
 //! Supervision of nodes on other hosts, such as the containers of a compose file.
 //!
-//! A *node host* ([`serve`]) has its own configuration and data. It connects to the supervisor and
-//! registers its addresses. The supervisor responds with ports of its fault proxy and agent server,
-//! and the host starts the node with those in place of its voters and its advertised inter-broker
-//! address. The connection then carries the node's state one way, and commands such as `kill` the
-//! other way.
+//! A *node host* ([`serve`]) has its own configuration and data, and runs its node whether or not
+//! there is a supervisor. It gives the node a fault proxy (`routes.rs`) and an agent link
+//! (`relay.rs`), which both end in the host. One connection to the supervisor (`session.rs`) carries
+//! the agent's messages, the fault table, heartbeats and commands such as `kill`.
 //!
-//! Traffic between nodes passes through the supervisor, so a host stops its node when the
-//! connection is lost, and starts it again after reconnecting.
+//! Network and client faults belong to the supervisor. A host clears them when it loses the
+//! connection. The same supervisor applies them again, and a new one is notified that they were
+//! cleared. Whether a node is down or frozen is the host's state, which outlasts any supervisor.
 
 mod host;
 mod nodes;
+mod relay;
+mod routes;
+mod session;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use testkit_model::snapshot::State;
 use testkit_model::{Action, Error, ErrorKind};
 
+use crate::proxy::LinkCounts;
 use crate::{NodeId, Supervisor};
 
 pub use host::serve;
 pub(crate) use nodes::RemoteServer;
 
-/// The request with which a host reports its node's state.
-const STATE: &str = "state";
+/// The request that carries a [`Heartbeat`]. The response has the ids of exhausted client faults.
+const HEARTBEAT: &str = "heartbeat";
+/// The request that follows the last message of a node's agent link.
+const AGENT_CLOSED: &str = "agent-closed";
 /// The request that carries a [`Command`].
 const COMMAND: &str = "command";
-/// A host repeats its state this often, which shows that it is not suspended.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
+/// The heartbeat intervals without a message after which the other end counts as suspended. Each
+/// end counts intervals instead of reading a clock, so that it does not blame its own suspension on
+/// the other.
+const MAX_SILENT_INTERVALS: u32 = 10;
+const SILENCE: Duration = HEARTBEAT_INTERVAL.saturating_mul(MAX_SILENT_INTERVALS);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_HANDSHAKE_BYTES: usize = 16 << 10;
 
-/// The first line that a host sends. The response is a `Result<Admission, String>`.
+/// The first line that a host sends. The response is a `Result<SupervisorId, String>`.
 #[derive(Serialize, Deserialize)]
 struct Hello {
     /// The control API's token, in the form of its HTTP header.
@@ -41,40 +52,43 @@ struct Hello {
     registration: Registration,
 }
 
-/// A node's id, and addresses that the supervisor can connect to.
+/// A random number that distinguishes a restarted supervisor from one that was only suspended.
+type SupervisorId = u64;
+
+/// A node's id and addresses.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 struct Registration {
     node: NodeId,
     voters: BTreeMap<NodeId, String>,
-    broker: Option<BrokerAddresses>,
+    /// The address at which the supervisor reaches a broker.
+    clients: Option<String>,
 }
 
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
-struct BrokerAddresses {
-    inter_broker: String,
-    clients: String,
-}
-
-/// The ports of the fault proxy for one node.
-#[derive(Clone, Serialize, Deserialize)]
-struct Routes {
-    /// The port through which the node reaches each voter.
-    voters: BTreeMap<NodeId, u16>,
-    /// The port through which other brokers reach the node.
-    inter_broker: Option<u16>,
-}
-
-/// What a node needs for one start.
+/// The host's second line. Without it, a supervisor that resumes would adopt the connections that
+/// the host has given up on meanwhile.
 #[derive(Serialize, Deserialize)]
-struct Admission {
-    routes: Routes,
-    agent_port: u16,
-    agent_token: String,
+struct Confirmation {
+    state: State,
+    /// Whether the node was in use before this supervisor started.
+    is_established: bool,
+    /// The faults of the previous supervisor that the host cleared.
+    cleared: FaultDescriptions,
 }
+
+/// Descriptions of faults, by id.
+type FaultDescriptions = BTreeMap<u64, String>;
 
 #[derive(Serialize, Deserialize)]
+struct Heartbeat {
+    state: State,
+    counts: LinkCounts,
+    /// Whether the supervisor's responses are late, so that the host may soon reconnect.
+    is_overdue: bool,
+}
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
 enum Command {
-    Start(Admission),
+    Start,
     Kill,
     Stop,
     Freeze,

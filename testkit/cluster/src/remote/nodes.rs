@@ -3,67 +3,82 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, OnceLock, mpsc};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use broker::config::HostAndPort;
-use broker::host::agent::link::{Connection, Link, LinkDriver, Request, decode, encode};
-use broker::host::agent::{ADDRESS_KEY, TOKEN_KEY};
+use broker::core::client_faults::RULES_KEY;
+use broker::core::client_faults::rule::RuleSet;
+use broker::host::agent::link::{
+    Connection, Link, LinkDriver, MAX_BODY_BYTES, Request, decode, encode,
+};
+use broker::host::agent::{JOURNAL, TRACE};
 use parking_lot::Mutex;
 use testkit_model::ErrorKind;
 use testkit_model::driver::NodeOperation;
 use testkit_model::snapshot::State;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
+use tokio::time::{sleep, timeout};
 
 use super::{
-    Admission, COMMAND, Command, HANDSHAKE_TIMEOUT, HEARTBEAT_INTERVAL, Hello, MAX_HANDSHAKE_BYTES,
-    Registration, Routes, no_disk_access,
+    AGENT_CLOSED, COMMAND, Command, Confirmation, HANDSHAKE_TIMEOUT, HEARTBEAT, HEARTBEAT_INTERVAL,
+    Heartbeat, Hello, MAX_HANDSHAKE_BYTES, MAX_SILENT_INTERVALS, Registration, SILENCE,
+    SupervisorId, no_disk_access,
 };
 use crate::agent::Agents;
 use crate::control::ControlToken;
 use crate::driver::rejected;
 use crate::plan::{NodeLayout, Plan};
-use crate::proxy::ACCEPT_BACKOFF;
+use crate::proxy::LinkCounts;
 use crate::supervisor::STOP_TIMEOUT;
-use crate::thread::{listen_on, single_worker_runtime};
-use crate::{Cluster, Hosting, Mesh, NodeId, NodeLaunch, NodeState, Proxy, Supervisor};
+use crate::thread::{accept_all, listen_on, single_worker_runtime};
+use crate::{Cluster, Faults, Hosting, Mesh, NodeId, NodeLaunch, NodeState, Proxy, Supervisor};
 
-/// A connected host that is silent for this long counts as frozen, as after `docker pause`.
-const SILENCE: Duration = Duration::from_secs(2);
 /// Longer than a host takes to give up on a clean shutdown.
 const COMMAND_TIMEOUT: Duration = STOP_TIMEOUT.saturating_add(Duration::from_secs(5));
+/// The time for which a supervisor that adopts a cluster in use waits for all its brokers.
+const ADOPTION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A node whose host has connected at least once.
 struct Member {
     registration: Registration,
-    routes: Routes,
     /// Counts the host's connections, so that an old one cannot overwrite the state.
     generation: u64,
     /// Set while the host is connected.
     link: Option<Link>,
     reported: State,
-    reported_at: Instant,
+    silent_intervals: u32,
+    /// Whether the host may have closed the connection only because this process was suspended.
+    is_reconnecting: bool,
 }
 
 impl Member {
+    /// Whether the host is suspended, as after `docker pause`.
+    fn is_silent(&self) -> bool {
+        self.silent_intervals >= MAX_SILENT_INTERVALS
+    }
+
     fn state(&self) -> NodeState {
         match self.reported {
             State::Down => NodeState::IsDown,
             State::Failed => NodeState::HasFailed,
-            State::Running if self.reported_at.elapsed() < SILENCE => NodeState::Runs,
+            State::Running if !self.is_silent() => NodeState::Runs,
             _ => NodeState::IsFrozen,
         }
     }
 }
 
 struct Shared {
+    id: SupervisorId,
     expected: Vec<NodeLayout>,
     token: Option<ControlToken>,
-    proxy: Arc<Proxy>,
+    faults: Faults,
     agents: Agents,
     members: Mutex<BTreeMap<NodeId, Member>>,
+    /// When the first node connected that was in use before this supervisor started.
+    adopted_at: OnceLock<Instant>,
 }
 
 /// The nodes of a remote cluster. Cheap to clone.
@@ -84,7 +99,7 @@ impl fmt::Debug for RemoteServer {
 }
 
 impl Plan {
-    /// Starts the fault proxy and listens for node hosts at `address`.
+    /// Listens for node hosts at `address`.
     pub(crate) fn launch_remote(self, address: &str) -> Result<Cluster> {
         let listener = std::net::TcpListener::bind(address).with_context(|| {
             format!("--remote {address}: cannot listen there (example: 0.0.0.0:9081)")
@@ -93,17 +108,25 @@ impl Plan {
         let spec = |node| NodeLaunch { settings: self.settings(node), ..NodeLaunch::default() };
         let specs = self.nodes.iter().map(|node| (node.id, spec(node))).collect();
         let mut supervisor = Supervisor::with_nodes(Hosting::OneProcess, None, specs);
-        supervisor.enable_agents(address.ip())?;
-        let proxy = Arc::new(Proxy::start_on(address.ip())?);
+        supervisor.enable_agents()?;
+        let (agents, proxy) = (supervisor.agents()?.clone(), Arc::new(Proxy::start()?));
+        // These replace what an earlier supervisor has published.
+        agents.publish_all(JOURNAL, &false)?;
+        agents.publish_all(TRACE, &false)?;
+        agents.publish_all(RULES_KEY, &RuleSet::default())?;
+        proxy.faults().mirror_to(&agents);
         let nodes = RemoteNodes(Arc::new(Shared {
+            id: rand::random(),
             expected: self.nodes.clone(),
             token: self.spec.control_token.clone(),
-            proxy: proxy.clone(),
-            agents: supervisor.agents()?.clone(),
+            faults: proxy.faults().clone(),
+            agents,
             members: Mutex::default(),
+            adopted_at: OnceLock::new(),
         }));
-        let runtime = single_worker_runtime("remote-nodes")?;
-        runtime.spawn(nodes.clone().accept(listen_on(&runtime, listener)?));
+        let (runtime, acceptor) = (single_worker_runtime("remote-nodes")?, nodes.clone());
+        let listener = listen_on(&runtime, listener)?;
+        runtime.spawn(accept_all(listener, move |stream| acceptor.clone().drive(stream)));
         supervisor.remote = Some(RemoteServer { nodes, address, _runtime: runtime });
         let (engine, is_closing) = Default::default();
         Ok(Cluster { supervisor, mesh: Some(Mesh { proxy }), engine, is_closing, plan: self })
@@ -115,17 +138,19 @@ impl RemoteNodes {
         self.0.members.lock().get(&node).map_or(NodeState::IsDown, Member::state)
     }
 
-    /// Copies the registered client addresses to `layouts`, and returns the unregistered nodes.
+    /// Copies the registered client addresses to `layouts`, and returns the unregistered nodes,
+    /// whose client port becomes 0.
     pub(crate) fn locate(&self, layouts: &mut [NodeLayout]) -> Vec<NodeId> {
         let members = self.0.members.lock();
         let mut missing = Vec::new();
         for layout in layouts {
             let Some(member) = members.get(&layout.id) else {
+                layout.client_port = 0;
                 missing.push(layout.id);
                 continue;
             };
-            if let Some(broker) = &member.registration.broker
-                && let Some((host, port)) = broker.clients.rsplit_once(':')
+            if let Some(clients) = &member.registration.clients
+                && let Some((host, port)) = clients.rsplit_once(':')
             {
                 (layout.host, layout.client_port) = (host.to_owned(), port.parse().unwrap_or(0));
             }
@@ -133,21 +158,30 @@ impl RemoteNodes {
         missing
     }
 
+    /// Whether to stop waiting for the brokers of a cluster that was already in use. Some may be
+    /// down, and only the control API can start those that an earlier supervisor killed.
+    pub(crate) fn is_adopted(&self) -> bool {
+        let Some(adopted_at) = self.0.adopted_at.get() else { return false };
+        let members = self.0.members.lock();
+        let is_degraded = members.len() == self.0.expected.len()
+            && members.values().any(|member| member.state() != NodeState::Runs);
+        let has_broker = members.values().any(|member| member.registration.clients.is_some());
+        has_broker && (is_degraded || adopted_at.elapsed() >= ADOPTION_TIMEOUT)
+    }
+
     /// Has a node's host perform an operation, and waits for the result.
     pub(crate) fn operate(&self, node: NodeId, operation: NodeOperation) -> Result<()> {
-        if operation == NodeOperation::RepairDisk {
-            // No disk fault can be active.
-            return Ok(());
-        }
-        let (link, routes) = self.responsive_host(node)?;
         let command = match operation {
-            NodeOperation::Start => Command::Start(self.admission(node, routes)?),
+            // No disk fault can be active.
+            NodeOperation::RepairDisk => return Ok(()),
+            NodeOperation::Start => Command::Start,
             NodeOperation::Kill => Command::Kill,
             NodeOperation::Stop => Command::Stop,
             NodeOperation::Freeze => Command::Freeze,
             NodeOperation::Thaw => Command::Thaw,
             _ => bail!(no_disk_access("a disk fault")),
         };
+        let link = self.responsive_host(node)?;
         let (sender, response) = mpsc::channel();
         let body = encode(&command).map_err(anyhow::Error::msg)?;
         let _call = link.request(COMMAND, &body, Box::new(move |it| drop(sender.send(it))))?;
@@ -156,93 +190,93 @@ impl RemoteNodes {
         response.map(drop).with_context(|| format!("node {node}"))
     }
 
-    /// Shuts down the brokers and then the dedicated controllers, while the proxy still runs.
-    pub(crate) fn stop_all(&self) {
-        for is_broker in [true, false] {
-            std::thread::scope(|scope| {
-                for node in self.0.expected.iter().filter(|node| node.is_broker == is_broker) {
-                    // The node may be down already, and its host logs any other failure.
-                    scope.spawn(|| drop(self.operate(node.id, NodeOperation::Stop)));
-                }
-            });
-        }
-    }
-
-    fn responsive_host(&self, node: NodeId) -> Result<(Link, Routes)> {
+    fn responsive_host(&self, node: NodeId) -> Result<Link> {
         let problem = match self.0.members.lock().get(&node) {
-            Some(Member { link: Some(_), reported_at, .. }) if reported_at.elapsed() >= SILENCE => {
+            Some(member @ Member { link: Some(_), .. }) if member.is_silent() => {
                 "is not responding; resume it, for example with `docker compose unpause`"
             }
-            Some(Member { link: Some(link), routes, .. }) => {
-                return Ok((link.clone(), routes.clone()));
-            }
+            Some(Member { link: Some(link), .. }) => return Ok(link.clone()),
             _ => "is not running; start it, for example with `docker compose start`",
         };
         Err(rejected(ErrorKind::WrongState, format!("the host of node {node} {problem}")))
     }
 
-    fn admission(&self, node: NodeId, routes: Routes) -> Result<Admission> {
-        let link = self.0.agents.admit(node);
-        let agent_port = link[ADDRESS_KEY].parse::<SocketAddr>()?.port();
-        Ok(Admission { routes, agent_port, agent_token: link[TOKEN_KEY].clone() })
-    }
-
-    async fn accept(self, listener: TcpListener) {
-        loop {
-            match listener.accept().await {
-                Ok((stream, _)) => drop(tokio::spawn(self.clone().drive(stream))),
-                Err(_) => tokio::time::sleep(ACCEPT_BACKOFF).await,
-            }
-        }
-    }
-
     /// Admits a host and follows its reports until it disconnects.
     async fn drive(self, stream: TcpStream) -> Option<()> {
         let mut connection = Connection::new(stream).ok()?;
-        let line = connection.read_line(MAX_HANDSHAKE_BYTES);
-        let hello =
-            decode::<Hello>(&tokio::time::timeout(HANDSHAKE_TIMEOUT, line).await.ok()?.ok()?);
-        let admitted = hello.and_then(|hello| self.admit(hello).map_err(|it| format!("{it:#}")));
-        let response = encode(&admitted.as_ref().map(|(admission, ..)| admission)).ok()?;
-        // A failed write shows when the link is driven.
-        let _ = connection.write_line(&response).await;
-        let (_, node, generation, driver) = admitted.ok()?;
+        let handshake = timeout(HANDSHAKE_TIMEOUT, self.handshake(&mut connection));
+        let (registration, confirmation) = handshake.await.ok()??;
+        let node = registration.node;
+        let (generation, driver) = self.adopt(registration, confirmation);
         let nodes = self.clone();
-        let on_report = move |request: Request| {
-            let reported = decode::<State>(&request.body).map(|state| {
-                nodes.update(node, generation, |member| {
-                    (member.reported, member.reported_at) = (state, Instant::now());
-                });
-            });
-            request.respond(reported.and_then(|()| encode(&())));
-        };
+        let on_request = Box::new(move |request| nodes.on_request(node, generation, request));
         let notice_silence = async {
-            while self.update(node, generation, |_| {}) {
-                tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+            let count =
+                |it: &mut Member| it.silent_intervals = it.silent_intervals.saturating_add(1);
+            while self.update(node, generation, count).is_some() {
+                sleep(HEARTBEAT_INTERVAL).await;
             }
         };
         tokio::select! {
-            _ = driver.run(connection, Box::new(on_report)) => {}
+            _ = driver.run(connection, on_request) => {}
             () = notice_silence => {}
         }
+        if self.update(node, generation, |member| member.is_reconnecting)? {
+            sleep(SILENCE).await;
+        }
         self.update(node, generation, |member| {
-            (member.link, member.reported) = (None, State::Down)
-        });
+            (member.link, member.reported) = (None, State::Down);
+        })?;
+        self.0.faults.add_counts(node, LinkCounts::default());
+        self.0.agents.on_link_closed(node);
         Some(())
     }
 
-    /// Changes a member, unless its host has reconnected since `generation`.
-    fn update(&self, node: NodeId, generation: u64, change: impl FnOnce(&mut Member)) -> bool {
-        let mut members = self.0.members.lock();
-        let Some(member) = members.get_mut(&node).filter(|it| it.generation == generation) else {
-            return false;
-        };
-        change(member);
-        self.0.agents.set_frozen(node, member.state() == NodeState::IsFrozen);
-        true
+    async fn handshake(&self, connection: &mut Connection) -> Option<(Registration, Confirmation)> {
+        let hello = decode::<Hello>(&connection.read_line(MAX_HANDSHAKE_BYTES).await.ok()?);
+        let admitted = hello.and_then(|hello| self.admit(hello).map_err(|it| format!("{it:#}")));
+        connection.write_line(&encode(&admitted.as_ref().map(|_| self.0.id)).ok()?).await.ok()?;
+        let registration = admitted.ok()?;
+        Some((registration, decode(&connection.read_line(MAX_BODY_BYTES).await.ok()?).ok()?))
     }
 
-    fn admit(&self, hello: Hello) -> Result<(Admission, NodeId, u64, LinkDriver)> {
+    fn on_request(&self, node: NodeId, generation: u64, request: Request) {
+        let Shared { faults, agents, .. } = &*self.0;
+        let response = match request.name.as_str() {
+            HEARTBEAT => decode(&request.body).and_then(|heartbeat: Heartbeat| {
+                self.update(node, generation, |member| {
+                    (member.reported, member.silent_intervals) = (heartbeat.state, 0);
+                    member.is_reconnecting = heartbeat.is_overdue;
+                    faults.add_counts(node, heartbeat.counts);
+                });
+                let exhausted =
+                    faults.client.table.list().into_iter().filter(|it| it.is_exhausted());
+                encode(&Vec::from_iter(exhausted.map(|fault| fault.id)))
+            }),
+            AGENT_CLOSED => {
+                agents.on_link_closed(node);
+                encode(&())
+            }
+            _ => return agents.on_request(node, request),
+        };
+        request.respond(response);
+    }
+
+    /// Accesses a member, unless its host has reconnected since `generation`.
+    fn update<T>(
+        &self,
+        node: NodeId,
+        generation: u64,
+        change: impl FnOnce(&mut Member) -> T,
+    ) -> Option<T> {
+        let mut members = self.0.members.lock();
+        let member = members.get_mut(&node).filter(|it| it.generation == generation)?;
+        let result = change(member);
+        self.0.agents.set_frozen(node, member.state() == NodeState::IsFrozen);
+        Some(result)
+    }
+
+    fn admit(&self, hello: Hello) -> Result<Registration> {
         let Hello { authorization, registration } = hello;
         let authorization = authorization.unwrap_or_default();
         ensure!(
@@ -251,24 +285,35 @@ impl RemoteNodes {
         );
         self.check(&registration)?;
         let node = registration.node;
+        let is_other = |known: &Member| known.link.is_some() && known.registration != registration;
+        ensure!(
+            !self.0.members.lock().get(&node).is_some_and(is_other),
+            "node {node} is registered with other addresses; give each node its own id, or \
+             restart the supervisor"
+        );
+        Ok(registration)
+    }
+
+    /// Makes a host's new connection the current one, and returns its generation.
+    fn adopt(&self, registration: Registration, confirmation: Confirmation) -> (u64, LinkDriver) {
+        let (node, (link, driver)) = (registration.node, Link::open());
+        self.0.faults.cleared.lock().extend(confirmation.cleared);
+        if confirmation.is_established {
+            self.0.adopted_at.get_or_init(Instant::now);
+        }
         let mut members = self.0.members.lock();
-        // Reusing the routes bounds the number of proxy listeners.
-        let (routes, generation) = match members.get(&node) {
-            None => (self.open_routes(&registration)?, 0),
-            Some(known) if known.registration == registration => {
-                (known.routes.clone(), known.generation + 1)
-            }
-            Some(_) => bail!(
-                "node {node} is registered with other addresses; give each node its own id, or \
-                 restart the supervisor"
-            ),
+        let generation = members.get(&node).map_or(0, |known| known.generation + 1);
+        self.0.agents.attach(node, link.clone(), confirmation.state == State::Frozen);
+        let member = Member {
+            registration,
+            generation,
+            link: Some(link),
+            reported: confirmation.state,
+            silent_intervals: 0,
+            is_reconnecting: false,
         };
-        let admission = self.admission(node, routes.clone())?;
-        let (link, driver) = Link::open();
-        let (link, reported, reported_at) = (Some(link), State::Running, Instant::now());
-        members
-            .insert(node, Member { registration, routes, generation, link, reported, reported_at });
-        Ok((admission, node, generation, driver))
+        members.insert(node, member);
+        (generation, driver)
     }
 
     /// Compares a registration with the topology that the supervisor was started with.
@@ -277,8 +322,8 @@ impl RemoteNodes {
             self.0.expected.iter().filter(|node| has_role(node)).map(|node| node.id).collect()
         };
         let (brokers, voters) = (ids(|node| node.is_broker), ids(|node| node.is_controller));
-        let Registration { node, broker, .. } = registration;
-        let is_expected = match broker {
+        let Registration { node, clients, .. } = registration;
+        let is_expected = match clients {
             Some(_) => brokers.contains(node),
             None => voters.contains(node) && !brokers.contains(node),
         };
@@ -286,25 +331,12 @@ impl RemoteNodes {
             is_expected && registration.voters.keys().eq(&voters),
             "it expects brokers {brokers:?} and voters {voters:?}, but node {node} is {} and has \
              voters {:?}; correct the node, or the supervisor's --brokers and --controllers",
-            if broker.is_some() { "a broker" } else { "not a broker" },
+            if clients.is_some() { "a broker" } else { "not a broker" },
             registration.voters.keys()
         );
-        let own = broker.iter().flat_map(|broker| [&broker.inter_broker, &broker.clients]);
-        for address in registration.voters.values().chain(own) {
+        if let Some(address) = clients {
             ensure!(HostAndPort::parse(address).is_some(), "{address:?} is not HOST:PORT");
         }
         Ok(())
-    }
-
-    fn open_routes(&self, registration: &Registration) -> Result<Routes> {
-        let (node, proxy) = (registration.node, &self.0.proxy);
-        let mut routes = Routes { voters: BTreeMap::new(), inter_broker: None };
-        for (voter, address) in &registration.voters {
-            routes.voters.insert(*voter, proxy.to_controller(node, *voter, address, None)?.port());
-        }
-        if let Some(broker) = &registration.broker {
-            routes.inter_broker = Some(proxy.to_broker(node, &broker.inter_broker, None)?.port());
-        }
-        Ok(routes)
     }
 }
