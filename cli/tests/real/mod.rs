@@ -55,3 +55,4 @@ mod transactions;
 mod voters;
 mod wiped_node;
 mod zero_copy;
+mod zookeeper;

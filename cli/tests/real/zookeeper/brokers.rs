@@ -1,0 +1,109 @@
+//! Brokers that join a stand-in: their ids, their settings and their restarts.
+
+use kafka_tools::zookeeper::send_command;
+use protocol::ErrorCode;
+use testkit::client::{delete_topics_request, new_topic_request};
+
+use super::{Setup, expect_failure};
+use crate::support::process::stdout_of;
+use crate::support::topics::{connect_to_leader, produce};
+use crate::support::{permit, retry};
+
+#[test]
+fn ids_are_generated_once_and_a_duplicate_or_second_chroot_fails() {
+    let _permit = permit::shared();
+    let setup = Setup::new();
+    let [first, second] = [setup.broker(0, ""), setup.broker(1, "KAFKA_BROKER_ID=-1")];
+    let _stand_in = setup.stand_in(0, "");
+    setup.wait_for_brokers(0, &[1001, 1002]);
+    let listed = || send_command(&setup.server(0), "dump").unwrap();
+    let before = listed();
+    assert!(before.contains(&format!(" PLAINTEXT://{}\n", setup.broker_address(1))), "{before}");
+    first.interrupt();
+    second.interrupt();
+    setup.wipe("data1");
+    let _brokers = [1, 0].map(|number| setup.running_broker(number, ""));
+    assert_eq!(listed(), before);
+    let chroot = format!("KAFKA_ZOOKEEPER_CONNECT={}/other", setup.server(0));
+    expect_failure(setup.broker(2, &chroot), "cannot hold another at /other");
+    let duplicate = setup.broker(2, "KAFKA_BROKER_ID=1001");
+    expect_failure(duplicate, "another running broker has broker.id 1001");
+}
+
+#[test]
+fn controller_settings_come_from_the_brokers_and_survive_a_restart() {
+    let _permit = permit::shared();
+    let setup = Setup::new();
+    let stand_in = setup.stand_in(0, "");
+    let _brokers = [0, 1].map(|id| {
+        let settings = "KAFKA_NUM_PARTITIONS=3 KAFKA_DEFAULT_REPLICATION_FACTOR=2 \
+            KAFKA_MIN_INSYNC_REPLICAS=2 KAFKA_DELETE_TOPIC_ENABLE=false \
+            KAFKA_UNCLEAN_LEADER_ELECTION_ENABLE=true KAFKA_INTER_BROKER_PROTOCOL_VERSION=2.8";
+        setup.broker(id, &format!("KAFKA_BROKER_ID={id} {settings}"))
+    });
+    setup.wait_for_brokers(0, &[0, 1]);
+    stand_in.interrupt();
+    let _stand_in = setup.stand_in(0, "");
+    let created = setup.client(0).call(5, new_topic_request("t", -1, -1)).unwrap().topics.remove(0);
+    assert_eq!((created.error_code, created.num_partitions, created.replication_factor), (0, 3, 2));
+    let configs = created.configs.unwrap();
+    for (key, value) in [("min.insync.replicas", "2"), ("unclean.leader.election.enable", "true")] {
+        let config = configs.iter().find(|config| config.name == key).unwrap();
+        assert_eq!(config.value.as_deref(), Some(value), "{key}");
+    }
+    let deleted = setup.client(1).call(5, delete_topics_request(&["t"])).unwrap();
+    assert_eq!(deleted.responses[0].error_code, ErrorCode::TopicDeletionDisabled.code());
+}
+
+#[test]
+fn old_authorizer_and_scram_users_apply_at_the_controller() {
+    let _permit = permit::shared();
+    let setup = Setup::new();
+    let _stand_in = setup.stand_in(0, "");
+    let authorizer = "KAFKA_AUTHORIZER_CLASS_NAME=kafka.security.authorizer.AclAuthorizer \
+        KAFKA_HIGHWATER_INITIAL_SCRAM_USERS=SCRAM-SHA-256=[name=alice,password=secret]";
+    for (user, expected) in
+        [("admin", ErrorCode::TopicAuthorizationFailed), ("ANONYMOUS", ErrorCode::None)]
+    {
+        let broker =
+            setup.running_broker(0, &format!("{authorizer} KAFKA_SUPER_USERS=User:{user}"));
+        let created = setup.client(0).call(5, new_topic_request("t", 1, 1)).unwrap();
+        assert_eq!(created.topics[0].error_code, expected.code(), "{user}");
+        if expected == ErrorCode::None {
+            let address = setup.broker_address(0);
+            let describe =
+                format!("configs --bootstrap-server {address} --describe --entity-type users");
+            assert!(stdout_of(&mut setup.command(&describe, "")).contains("alice"));
+        }
+        broker.interrupt();
+    }
+}
+
+#[test]
+fn lost_data_on_either_side_is_reported() {
+    let _permit = permit::shared();
+    let setup = Setup::new();
+    let (stand_in, broker) = (setup.stand_in(0, ""), setup.running_broker(0, ""));
+    produce(&mut connect_to_leader(&setup.broker_address(0), "t").1, "t", 0, &[b"record"]);
+    broker.interrupt();
+    stand_in.interrupt();
+
+    let (stand_in, broker) = (setup.stand_in(0, ""), setup.running_broker(0, ""));
+    retry("the record", || {
+        let end = setup.client(0).list_offset("t", 0, -1)?;
+        anyhow::ensure!(end == (0, 1), "{end:?}");
+        Ok(())
+    });
+    broker.interrupt();
+    setup.wipe("data0");
+    let mut broker = setup.running_broker(0, "");
+    assert!(broker.stderr().contains("broker 1001 had 1 replica(s)"), "{}", broker.output());
+    produce(&mut connect_to_leader(&setup.broker_address(0), "t").1, "t", 0, &[b"record"]);
+
+    stand_in.interrupt();
+    setup.wipe("zk0");
+    let _stand_in = setup.stand_in(0, "");
+    assert!(!broker.wait().success());
+    expect_failure(setup.broker(0, ""), "the stand-in has lost its data");
+    assert!(setup.dir.path().join("data0/t-0").exists());
+}
