@@ -106,6 +106,16 @@ impl Client {
         }
     }
 
+    /// Changes the timeout of each read and write.
+    pub fn set_timeout(&mut self, timeout: Duration) -> Result<()> {
+        let stream = match &self.stream {
+            Socket::Plain(stream) => stream,
+            Socket::Tls(stream) => stream.get_ref(),
+        };
+        stream.set_read_timeout(Some(timeout))?;
+        Ok(stream.set_write_timeout(Some(timeout))?)
+    }
+
     /// Sets the `client.id` of later requests. The default is [`crate::CLIENT_ID`].
     #[must_use]
     pub fn with_client_id(self, client_id: &str) -> Client {

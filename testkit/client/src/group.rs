@@ -4,6 +4,7 @@
 //! Like real clients, they rediscover the coordinator and retry after a coordinator error or a lost
 //! connection. The caller validates the results.
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
@@ -20,7 +21,7 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, Request, RequestBody, ResponseBody};
 
-use crate::{Client, CoordinatorType, find_coordinator_request};
+use crate::{Bootstrap, Client, CoordinatorType, address_of, find_coordinator_request};
 
 /// Socket timeout for one attempt. It must exceed the longest rebalance in the tests.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);
@@ -31,7 +32,7 @@ const SUBSCRIPTION: &[u8] = &[0, 0, 0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff];
 /// A connection to a group's coordinator, rediscovered after a failure.
 #[derive(Debug)]
 pub struct GroupClient {
-    bootstrap: Vec<String>,
+    bootstrap: Mutex<Bootstrap>,
     group: String,
     connection: Option<Client>,
     /// Number of coordinator lookups so far.
@@ -41,7 +42,8 @@ pub struct GroupClient {
 impl GroupClient {
     /// Creates a client that connects on first use.
     pub fn new(bootstrap: &str, group: &str) -> Self {
-        let bootstrap = bootstrap.split(',').map(str::to_owned).collect();
+        let bootstrap =
+            Mutex::new(Bootstrap::new(bootstrap.split(',').map(str::to_owned).collect()));
         Self { bootstrap, group: group.into(), connection: None, searches: 0 }
     }
 
@@ -53,23 +55,19 @@ impl GroupClient {
 
     /// Looks up the current coordinator's node id and address.
     pub fn coordinator(&self) -> Result<(i32, String)> {
-        let mut last = anyhow::anyhow!("no bootstrap server responded");
-        for address in &self.bootstrap {
-            match self.find_coordinator(address) {
-                Ok(found) => return Ok(found),
-                Err(error) => last = error,
-            }
-        }
-        Err(last)
+        self.bootstrap().query(Duration::from_secs(3), |client| self.find_coordinator(client))
     }
 
-    fn find_coordinator(&self, address: &str) -> Result<(i32, String)> {
-        let mut client = Client::connect(address, Duration::from_secs(3))?;
+    fn bootstrap(&self) -> MutexGuard<'_, Bootstrap> {
+        self.bootstrap.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn find_coordinator(&self, client: &mut Client) -> Result<(i32, String)> {
         let request = find_coordinator_request(CoordinatorType::Group, &self.group);
         let response = client.call(4, request)?;
         let found = response.coordinators.first().context("the response has no coordinator")?;
         match ErrorCode::from_code(found.error_code) {
-            ErrorCode::None => Ok((found.node_id, format!("{}:{}", found.host, found.port))),
+            ErrorCode::None => Ok((found.node_id, address_of(&found.host, found.port))),
             error => bail!("FindCoordinator: {}", error.kafka_name()),
         }
     }
@@ -93,9 +91,11 @@ impl GroupClient {
         Ok(response)
     }
 
-    /// Drops the connection, so that the next request rediscovers the coordinator.
+    /// Drops the connection, so that the next request rediscovers the coordinator, starting
+    /// with another broker.
     pub fn disconnect(&mut self) {
         self.connection = None;
+        self.bootstrap().rotate();
     }
 
     /// Sends a request, retrying on connection and coordinator errors until `timeout` expires.

@@ -18,6 +18,8 @@ mod aborted;
 #[cfg(feature = "host")]
 mod authentication;
 #[cfg(feature = "host")]
+mod bootstrap;
+#[cfg(feature = "host")]
 #[cfg_attr(clippy, deprecated = "use the method that it calls")]
 mod compat;
 #[cfg(feature = "host")]
@@ -42,6 +44,9 @@ pub mod transactions;
 pub use aborted::Aborted;
 #[cfg(feature = "host")]
 pub use authentication::ClientSecurity;
+#[cfg(feature = "host")]
+#[doc(hidden)]
+pub use bootstrap::{Bootstrap, BrokerStatus, address_of};
 #[cfg(feature = "host")]
 pub use connection::Client;
 #[doc(hidden)]

@@ -3,14 +3,17 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use protocol::records::{BatchBuilder, ProducerStamp};
 use protocol::{ErrorCode, Offset, ProducerEpoch, ProducerId};
 
-use crate::{Client, init_producer_id_request, produce_partition, produce_request};
+use crate::{
+    Bootstrap, Client, address_of, init_producer_id_request, produce_partition, produce_request,
+};
 
 /// Socket and request timeout for one attempt.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1500);
+const METADATA_TIMEOUT: Duration = Duration::from_millis(500);
 const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
 /// A record that was acknowledged.
@@ -27,7 +30,7 @@ pub struct Acknowledged {
 /// A producer for one partition.
 #[derive(Debug)]
 pub struct RetryingProducer {
-    bootstrap: Vec<String>,
+    bootstrap: Bootstrap,
     topic: String,
     partition: i32,
     connection: Option<Client>,
@@ -41,7 +44,7 @@ impl RetryingProducer {
     /// Obtains a producer id from one of the comma-separated `bootstrap` servers.
     pub fn new(bootstrap: &str, topic: &str, partition: i32) -> Result<Self> {
         let mut producer = Self {
-            bootstrap: bootstrap.split(',').map(str::to_owned).collect(),
+            bootstrap: Bootstrap::new(bootstrap.split(',').map(str::to_owned).collect()),
             topic: topic.into(),
             partition,
             connection: None,
@@ -59,15 +62,12 @@ impl RetryingProducer {
         Ok(producer)
     }
 
-    fn request_id(&self) -> Result<i64> {
-        for address in &self.bootstrap {
-            let Ok(mut client) = Client::connect(address, ATTEMPT_TIMEOUT) else { continue };
+    fn request_id(&mut self) -> Result<i64> {
+        self.bootstrap.query(ATTEMPT_TIMEOUT, |client| {
             let response = client.call(4, init_producer_id_request(None))?;
-            if response.error_code == 0 {
-                return Ok(response.producer_id);
-            }
-        }
-        bail!("no broker returned a producer id")
+            ensure!(response.error_code == 0, "the broker returned no producer id");
+            Ok(response.producer_id)
+        })
     }
 
     /// Sends one record and retries until it is acknowledged. Fails after `timeout` or on a
@@ -86,6 +86,7 @@ impl RetryingProducer {
                 Err(AttemptError::Fatal(error)) => return Err(error),
                 Err(AttemptError::Retry(last)) => {
                     self.connection = None;
+                    self.bootstrap.rotate();
                     if started.elapsed() > timeout {
                         bail!("not acknowledged within {timeout:?}: {last}");
                     }
@@ -130,33 +131,28 @@ impl RetryingProducer {
         }
     }
 
-    fn connect_to_leader(&self) -> Result<Client> {
-        let mut last = anyhow::anyhow!("no bootstrap server responded");
-        for address in &self.bootstrap {
-            match self.find_leader(address) {
-                Ok(leader) => return Client::connect(&leader, ATTEMPT_TIMEOUT + RETRY_BACKOFF),
-                Err(error) => last = error,
-            }
-        }
-        Err(last)
+    fn connect_to_leader(&mut self) -> Result<Client> {
+        let find = |client: &mut Client| find_leader(client, &self.topic, self.partition);
+        let leader = self.bootstrap.query(METADATA_TIMEOUT, find)?;
+        Client::connect(&leader, ATTEMPT_TIMEOUT + RETRY_BACKOFF)
     }
+}
 
-    fn find_leader(&self, address: &str) -> Result<String> {
-        let metadata = Client::connect(address, Duration::from_millis(500))?.metadata()?;
-        let partition = metadata
-            .topics
-            .iter()
-            .filter(|topic| topic.name.as_deref() == Some(self.topic.as_str()))
-            .flat_map(|topic| &topic.partitions)
-            .find(|partition| partition.partition_index == self.partition)
-            .context("the partition is not in the metadata")?;
-        let leader = metadata
-            .brokers
-            .iter()
-            .find(|broker| broker.node_id == partition.leader_id)
-            .context("the partition has no leader")?;
-        Ok(format!("{}:{}", leader.host, leader.port))
-    }
+fn find_leader(client: &mut Client, name: &str, index: i32) -> Result<String> {
+    let metadata = client.metadata()?;
+    let partition = metadata
+        .topics
+        .iter()
+        .filter(|topic| topic.name.as_deref() == Some(name))
+        .flat_map(|topic| &topic.partitions)
+        .find(|partition| partition.partition_index == index)
+        .context("the partition is not in the metadata")?;
+    let leader = metadata
+        .brokers
+        .iter()
+        .find(|broker| broker.node_id == partition.leader_id)
+        .context("the partition has no leader")?;
+    Ok(address_of(&leader.host, leader.port))
 }
 
 enum AttemptError {
