@@ -9,7 +9,9 @@ use clap::{ArgMatches, Args, Command, FromArgMatches, arg};
 use serde_json::{Value, json};
 use testkit::model::action::{ActionSpec, Payload};
 use testkit::model::{Action, Outcome, Progress};
-use testkit::real::control::{ControlClient, DEFAULT_ADDRESS};
+use testkit::real::control::ControlClient;
+
+use crate::connection::{CONTROL_HELP, control_client};
 
 const LIST: &str = "list";
 const ROLES: &str = "A node is named by its id or by its current role: controller, \
@@ -23,10 +25,9 @@ impl Args for ActionArguments {
     /// The subcommands are deferred, so that other commands do not pay for them.
     fn augment_args(command: Command) -> Command {
         command.defer(|command| {
-            let control =
-                arg!(--control <ADDRESS> "Address of the control API, or its port on loopback");
+            let control = arg!(--control <ADDRESS>).help(CONTROL_HELP);
             command
-                .arg(control.value_name("HOST:PORT").default_value(DEFAULT_ADDRESS).global(true))
+                .arg(control.value_name("HOST:PORT").global(true))
                 .arg(arg!(--json "Print the result as JSON").global(true))
                 .subcommand(Command::new(LIST).about("Lists the active faults"))
                 .subcommands(ActionSpec::all().iter().map(options::command))
@@ -55,7 +56,7 @@ impl FromArgMatches for ActionArguments {
 impl ActionArguments {
     /// A client for the cluster that `--control` names.
     pub fn client(&self) -> ControlClient {
-        ControlClient::new(self.0.get_one::<String>("control").map_or(DEFAULT_ADDRESS, |it| it))
+        control_client(self.0.get_one("control"))
     }
 
     /// Whether `--json` is set.

@@ -13,16 +13,15 @@ use anyhow::{Context, Result};
 use clap::Args;
 use serde_json::Value;
 use testkit::model::{NodeId, Snapshot};
-use testkit::real::control::{ControlClient, DEFAULT_ADDRESS};
 
 pub use self::notes::disk_faults;
+use crate::connection::{CONTROL_HELP, control_client};
 
 /// Options of `describe`.
 #[derive(Debug, Args)]
 pub struct DescribeArguments {
-    /// Address of the control API, or its port on loopback.
-    #[arg(long, value_name = "HOST:PORT", default_value = DEFAULT_ADDRESS)]
-    control: String,
+    #[arg(long, value_name = "HOST:PORT", help = CONTROL_HELP)]
+    control: Option<String>,
     /// Include internal topics.
     #[arg(long)]
     internal: bool,
@@ -41,7 +40,7 @@ pub struct DescribeArguments {
 /// Fetches and prints the snapshot.
 pub fn run(arguments: &DescribeArguments) -> Result<()> {
     let path = if arguments.internal { "/cluster?internal=true" } else { "/cluster" };
-    let client = ControlClient::new(&arguments.control);
+    let client = control_client(arguments.control.as_ref());
     let cluster = client.get(path)?;
     if arguments.watch {
         let interval = Duration::from_millis(arguments.interval_ms);
@@ -65,6 +64,7 @@ fn render(cluster: &Value) -> Result<String> {
         ("DISAGREEMENTS\n", notes::disagreements(&snapshot)),
         ("WAITING\n", notes::waits(&snapshot)),
         ("FAULTS\n", faults.collect()),
+        ("", cleared_fault_lines(cluster)),
     ];
     let mut text = String::new();
     for (heading, lines) in sections.iter().filter(|(_, lines)| !lines.is_empty()) {
@@ -76,6 +76,12 @@ fn render(cluster: &Value) -> Result<String> {
         }
     }
     Ok(text)
+}
+
+/// Reports the faults that did not survive a restart of `up --remote`.
+pub fn cleared_fault_lines(cluster: &Value) -> Vec<String> {
+    let line = |fault| format!("cleared when the supervisor restarted: {}", cell(fault));
+    items(&cluster["cleared_faults"]).iter().map(line).collect()
 }
 
 /// Escapes control characters, so that a path or a client id cannot drive the terminal.

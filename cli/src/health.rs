@@ -4,10 +4,7 @@ use std::io::{self, ErrorKind};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use broker::host::HEALTH_TAG;
 use clap::Args;
-use protocol::UnknownTaggedField;
-use protocol::messages::DescribeClusterRequest;
 use testkit::client::{Client, ClientSecurity};
 use testkit::real::error_chain;
 
@@ -60,17 +57,11 @@ fn check_broker(address: &str, security: &ClientSecurity, expected: usize) -> Re
 fn check_quorum(client: &mut Client, address: &str) -> Result<()> {
     let deadline = Instant::now() + SETTLE_TIME;
     loop {
-        let field = UnknownTaggedField { tag: HEALTH_TAG, data: Default::default() };
-        let request =
-            DescribeClusterRequest { unknown_tagged_fields: vec![field], ..Default::default() };
-        let fields =
-            client.call(0, request).map_err(|error| explain(error, address))?.unknown_tagged_fields;
-        let wait = fields.iter().find(|field| field.tag == HEALTH_TAG && !field.data.is_empty());
+        let wait = client.quorum_wait().map_err(|error| explain(error, address))?;
         let Some(wait) = wait else { return Ok(()) };
         ensure!(
             Instant::now() < deadline,
-            "{address} is not following the metadata quorum: {}",
-            String::from_utf8_lossy(&wait.data).escape_debug()
+            "{address} is not following the metadata quorum: {wait}"
         );
         std::thread::sleep(POLL_INTERVAL);
     }

@@ -7,12 +7,13 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use broker::config::{BrokerConfig, merge};
+use broker::config::{BrokerConfig, Endpoint, merge};
 use broker::host::{INITIAL_VOTERS_FILE, stored_cluster_id, write_bootstrap_credentials};
 use clap::{ArgGroup, Args, Subcommand};
 use protocol::Uuid;
 use storage::checkpoint::{META_PROPERTIES, read_meta_properties};
 use storage::{Identity, LogDir, RealDisk};
+use testkit_client::address_of;
 
 use crate::invocation::Context;
 use crate::settings::Properties;
@@ -83,12 +84,12 @@ pub(crate) fn run(options: &Options, context: &mut Context<'_>) -> Result<()> {
 }
 
 /// An id that does not start with a dash, which would look like an option.
-fn random_uuid() -> Uuid {
+pub fn random_uuid() -> Uuid {
     let mut ids = std::iter::repeat_with(|| Uuid(rand::random()));
     ids.find(|id| !id.to_base64().starts_with('-')).unwrap_or_default()
 }
 
-fn read_config(path: &Path) -> Result<BrokerConfig> {
+pub(crate) fn read_config(path: &Path) -> Result<BrokerConfig> {
     let settings = merge([&Properties::load(Some(path), &[])?.0]);
     let config = BrokerConfig::from_settings(&settings);
     Ok(config.with_context(|| path.display().to_string())?.0)
@@ -167,21 +168,26 @@ fn write_bootstrap(dir: &Path, add_scram: &[String], voters: Option<&str>) -> Re
     std::fs::write(&path, voters).with_context(|| format!("cannot write {}", path.display()))
 }
 
+/// Where other nodes reach this one's controller, if it has one.
+pub(crate) fn controller_endpoint(config: &BrokerConfig) -> Option<Endpoint> {
+    let advertised = config.listeners.advertised_controller.as_ref();
+    let mut endpoint = advertised.or(config.listeners.controller.first())?.clone();
+    if matches!(endpoint.host.as_str(), "" | "0.0.0.0" | "::") {
+        endpoint.host = "localhost".to_owned();
+    }
+    Some(endpoint)
+}
+
 /// The voters as `ID@HOST:PORT,...`, and the directory id that the options give this node.
 fn initial_voters(
     options: &FormatOptions,
     config: &BrokerConfig,
 ) -> Result<(Option<String>, Option<Uuid>)> {
     if options.standalone {
-        let own = config.listeners.advertised_controller.as_ref();
-        let own = own.or(config.listeners.controller.first());
+        let own = controller_endpoint(config);
         let own = own.context("--standalone needs process.roles to include controller")?;
-        let host = match own.host.as_str() {
-            "" | "0.0.0.0" | "::" => "localhost".to_owned(),
-            host if host.contains(':') => format!("[{host}]"),
-            host => host.to_owned(),
-        };
-        return Ok((Some(format!("{}@{host}:{}", config.node_id, own.port)), None));
+        let address = address_of(&own.host, own.port.into());
+        return Ok((Some(format!("{}@{address}", config.node_id)), None));
     }
     let Some(list) = &options.initial_controllers else { return Ok((None, None)) };
     let (mut voters, mut own_id) = (Vec::new(), None);

@@ -9,7 +9,10 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 
 use crate::error::{Tolerated, is_broken_pipe};
-use crate::{api_versions, configs, consume, cub, format, groups, produce, topics};
+use crate::{
+    acls, api_versions, cluster_id, configs, consume, cub, format, get_offsets, groups, produce,
+    quorum, topics,
+};
 
 /// The id of the words that belong to no option.
 const STRAY: &str = "stray";
@@ -34,10 +37,18 @@ pub enum Tool {
     Storage,
     /// Confluent's `cub`.
     Cub,
+    /// `kafka-acls`.
+    Acls,
+    /// `kafka-get-offsets`.
+    GetOffsets,
+    /// `kafka-metadata-quorum`.
+    MetadataQuorum,
+    /// `kafka-cluster`.
+    Cluster,
 }
 
 /// Each tool's program name and, if it has one, its `highwater` subcommand.
-const NAMES: [(Tool, &str, Option<&str>); 8] = [
+pub(crate) const NAMES: [(Tool, &str, Option<&str>); 12] = [
     (Tool::Topics, "kafka-topics", Some("topics")),
     (Tool::Produce, "kafka-console-producer", Some("produce")),
     (Tool::Consume, "kafka-console-consumer", Some("consume")),
@@ -46,6 +57,10 @@ const NAMES: [(Tool, &str, Option<&str>); 8] = [
     (Tool::ApiVersions, "kafka-broker-api-versions", None),
     (Tool::Storage, "kafka-storage", None),
     (Tool::Cub, "cub", None),
+    (Tool::Acls, "kafka-acls", None),
+    (Tool::GetOffsets, "kafka-get-offsets", None),
+    (Tool::MetadataQuorum, "kafka-metadata-quorum", None),
+    (Tool::Cluster, "kafka-cluster", None),
 ];
 
 /// A tool and the name that it was called by.
@@ -101,6 +116,10 @@ impl Invocation {
             Tool::ApiVersions => api_versions::Options::augment_args,
             Tool::Storage => format::Options::augment_args,
             Tool::Cub => cub::Options::augment_args,
+            Tool::Acls => acls::Options::augment_args,
+            Tool::GetOffsets => get_offsets::Options::augment_args,
+            Tool::MetadataQuorum => quorum::Options::augment_args,
+            Tool::Cluster => cluster_id::Options::augment_args,
         };
         let command = augment(Command::new(self.name))
             .version(env!("CARGO_PKG_VERSION"))
@@ -153,15 +172,16 @@ impl Invocation {
             return;
         }
         error.remove(ContextKind::Suggested);
-        let is_zookeeper = matches!(
-            error.get(ContextKind::InvalidArg),
-            Some(ContextValue::String(option)) if option == "--zookeeper"
-        );
-        if is_zookeeper && !matches!(self.tool, Tool::Storage | Tool::Cub) {
-            let tip = "ZooKeeper is not supported, as in Kafka 4; use '--bootstrap-server \
-                       HOST:PORT' with the address of a broker";
-            error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
-        }
+        let Some(ContextValue::String(option)) = error.get(ContextKind::InvalidArg) else { return };
+        let cause = match option.as_str() {
+            _ if matches!(self.tool, Tool::Storage | Tool::Cub) => return,
+            "--zookeeper" | "--authorizer-properties" => "this tool does not use ZooKeeper",
+            "--bootstrap-controller" => "controllers do not serve clients",
+            _ => return,
+        };
+        let tip =
+            format!("{cause}; use '--bootstrap-server HOST:PORT' with the address of a broker");
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
     }
 
     fn execute(self, matches: &ArgMatches, context: &mut Context<'_>) -> Result<()> {
@@ -176,6 +196,14 @@ impl Invocation {
             }
             Tool::Storage => format::run(&FromArgMatches::from_arg_matches(matches)?, context),
             Tool::Cub => cub::run(&FromArgMatches::from_arg_matches(matches)?, context),
+            Tool::Acls => acls::run(&FromArgMatches::from_arg_matches(matches)?, context),
+            Tool::GetOffsets => {
+                get_offsets::run(&FromArgMatches::from_arg_matches(matches)?, context)
+            }
+            Tool::MetadataQuorum => {
+                quorum::run(&FromArgMatches::from_arg_matches(matches)?, context)
+            }
+            Tool::Cluster => cluster_id::run(&FromArgMatches::from_arg_matches(matches)?, context),
         }
     }
 }

@@ -15,20 +15,28 @@
 #[macro_use(eprint, eprintln)]
 extern crate anstream;
 
+mod acls;
 mod api_versions;
 mod cluster;
+mod cluster_id;
 mod configs;
 mod consume;
 mod cub;
 mod error;
 mod format;
+mod get_offsets;
 mod groups;
 mod invocation;
 mod offsets;
 mod produce;
+mod quorum;
+#[cfg(test)]
+mod recommendation_tests;
 mod settings;
 mod table;
 mod topics;
+pub mod zookeeper;
 
+pub use format::random_uuid;
 pub use invocation::{Invocation, Tool};
-pub use settings::bootstrap_addresses;
+pub use settings::{bootstrap_addresses, bootstrap_from_environment};

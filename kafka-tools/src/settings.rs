@@ -9,21 +9,29 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use broker::config::properties::{self, PropertiesError};
 use clap::Args;
 
+/// Holds `--zookeeper`. It is not `zookeeper.connect`, which a shared properties file may have.
+pub(crate) const ZOOKEEPER_KEY: &str = "highwater.zookeeper";
+
 /// The connection options of the admin tools.
 #[derive(Debug, Args)]
 pub(crate) struct AdminOptions {
-    /// Brokers to connect to, separated by commas (`highwater` subcommands: the local cluster)
-    #[arg(long, value_name = "HOST:PORT", alias = "bootstrap")]
+    /// Brokers to connect to, separated by commas (default: $HIGHWATER_BOOTSTRAP, then for
+    /// `highwater` subcommands the local cluster)
+    #[arg(long, value_name = "HOST:PORT", aliases = ["bootstrap", "broker-list"])]
     bootstrap_server: Option<String>,
+    /// Find the brokers through Highwater's ZooKeeper stand-in, for old scripts
+    #[arg(long, value_name = "HOST:PORT", conflicts_with = "bootstrap_server")]
+    zookeeper: Option<String>,
     /// Client properties: security.protocol, ssl.*, sasl.*, client.id and timeouts
     #[arg(long, value_name = "FILE")]
-    command_config: Option<PathBuf>,
+    pub(crate) command_config: Option<PathBuf>,
 }
 
 impl AdminOptions {
     pub(crate) fn properties(&self) -> Result<Properties> {
         let mut properties = Properties::load(self.command_config.as_deref(), &[])?;
         properties.set("bootstrap.servers", self.bootstrap_server.as_ref());
+        properties.set(ZOOKEEPER_KEY, self.zookeeper.as_ref());
         Ok(properties)
     }
 }
@@ -100,6 +108,11 @@ impl Properties {
             None => Ok(()),
         }
     }
+}
+
+/// The brokers in `HIGHWATER_BOOTSTRAP`, which every command uses unless an option names others.
+pub fn bootstrap_from_environment() -> Option<String> {
+    std::env::var("HIGHWATER_BOOTSTRAP").ok().filter(|list| !list.trim().is_empty())
 }
 
 /// Parses `bootstrap.servers`. As in Kafka, an address may start with a listener name.

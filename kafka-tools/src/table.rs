@@ -18,6 +18,11 @@ pub(crate) fn print(
     columns: &[Column],
     rows: &[Vec<String>],
 ) -> io::Result<()> {
+    pad(columns, rows).iter().try_for_each(|cells| writeln!(out, "{}", cells.join(" ")))
+}
+
+/// The headings and rows, with each cell padded to the width of its column.
+pub(crate) fn pad(columns: &[Column], rows: &[Vec<String>]) -> Vec<Vec<String>> {
     let (mut headings, mut widths) = (Vec::new(), Vec::new());
     for (index, column) in columns.iter().enumerate() {
         let (heading, width) = match *column {
@@ -29,13 +34,13 @@ pub(crate) fn print(
         headings.push(heading.to_owned());
         widths.push(width);
     }
-    for row in [&headings].into_iter().chain(rows) {
+    let padded = [&headings].into_iter().chain(rows).map(|row| {
         let cells = row.iter().zip(&widths).map(|(cell, width)| {
             printable(cell) + &" ".repeat(width.saturating_sub(cell.chars().count()))
         });
-        writeln!(out, "{}", join(cells, " "))?;
-    }
-    Ok(())
+        cells.collect()
+    });
+    padded.collect()
 }
 
 /// Escapes control characters, so that a name chosen by a client cannot drive the terminal.

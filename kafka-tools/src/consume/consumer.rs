@@ -15,15 +15,13 @@ use testkit_client::{Aborted, auto_create_request};
 
 use super::formatter::Formatter;
 use super::member::Member;
-use crate::cluster::{Cluster, Target};
+use crate::cluster::{Cluster, METADATA_MAX_AGE, Target};
 use crate::error::{at_leader, check, code_of, is_retriable};
 use crate::offsets::{self, EARLIEST, LATEST, Partition, Position, leaders};
 use crate::settings::Properties;
 
 /// How long one round of fetches waits for records, over all leaders.
 const FETCH_WAIT: Duration = Duration::from_millis(150);
-/// How often to look for new topics and partitions.
-const METADATA_MAX_AGE: Duration = Duration::from_secs(5);
 const PARTITION_MAX_BYTES: i32 = 1 << 20;
 const FETCH_MAX_BYTES: i32 = 50 << 20;
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -103,7 +101,7 @@ impl Consumer {
     }
 
     pub(super) fn has_connected(&self) -> bool {
-        self.cluster.has_connected
+        self.cluster.has_connected()
     }
 
     pub(super) fn is_stopping(&self) -> bool {

@@ -28,7 +28,8 @@ const REPORT_AFTER: Duration = Duration::from_secs(2);
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("topics").required(true)))]
 pub(crate) struct Options {
-    /// Brokers to connect to, separated by commas (`highwater consume`: the local cluster)
+    /// Brokers to connect to, separated by commas (default: $HIGHWATER_BOOTSTRAP, then for
+    /// `highwater consume` the local cluster)
     #[arg(long, value_name = "HOST:PORT", alias = "bootstrap")]
     bootstrap_server: Option<String>,
     /// The topic

@@ -22,12 +22,16 @@ use crate::settings::Properties;
 /// read-ahead.
 const ROUND_RECORDS: usize = 512;
 const ROUND_BYTES: usize = 1 << 20;
+/// A leader that has just been isolated holds a request until it times out, and by default the
+/// cluster has a new leader after 9 seconds.
+const SUBCOMMAND_REQUEST_TIMEOUT_MS: u32 = 10_000;
 const STOP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Send lines from standard input to a topic (kafka-console-producer).
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Brokers to connect to, separated by commas (`highwater produce`: the local cluster)
+    /// Brokers to connect to, separated by commas (default: $HIGHWATER_BOOTSTRAP, then for
+    /// `highwater produce` the local cluster)
     #[arg(long, value_name = "HOST:PORT", aliases = ["broker-list", "bootstrap"])]
     bootstrap_server: Option<String>,
     /// The topic
@@ -78,6 +82,9 @@ pub(crate) fn run(options: &Options, context: &mut Context<'_>) -> Result<()> {
     properties.set("request.timeout.ms", options.request_timeout_ms);
     properties.set("max.block.ms", options.max_block_ms);
     properties.set_default("client.id", "console-producer");
+    if context.defaults_to_local {
+        properties.set_default("request.timeout.ms", SUBCOMMAND_REQUEST_TIMEOUT_MS);
+    }
     let cluster = Cluster::new(&properties, context)?;
     let mut producer = Producer::new(cluster, &options.topic, &properties)?;
 

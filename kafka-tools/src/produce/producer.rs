@@ -1,7 +1,7 @@
 //! An idempotent producer for one topic, with the Java client's partitioning.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, anyhow};
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use testkit_client::{
 };
 
 use super::lines::NewRecord;
-use crate::cluster::{Cluster, Target, only};
+use crate::cluster::{Cluster, METADATA_MAX_AGE, Target, only};
 use crate::error::{at_leader, check, check_with, code_of, transient};
 use crate::settings::Properties;
 
@@ -35,6 +35,7 @@ pub(super) struct Producer {
     delivery_timeout: Duration,
     /// The leader of each partition. Empty until fetched, and after a failed request.
     leaders: Vec<i32>,
+    leaders_read_at: Instant,
     id: Option<(ProducerId, ProducerEpoch)>,
     /// The next sequence number of each partition.
     sequences: BTreeMap<usize, i32>,
@@ -58,6 +59,7 @@ impl Producer {
             max_block: properties.millis("max.block.ms", default_ms)?,
             delivery_timeout: properties.millis("delivery.timeout.ms", 120_000)?,
             leaders: Vec::new(),
+            leaders_read_at: Instant::now(),
             id: None,
             sequences: BTreeMap::new(),
             sticky_partition: rand::random::<u16>().into(),
@@ -76,9 +78,12 @@ impl Producer {
         if records.is_empty() {
             return Ok(0);
         }
-        if self.leaders.is_empty() {
-            self.cluster.timeout = self.max_block;
+        if self.leaders.is_empty() || self.leaders_read_at.elapsed() >= METADATA_MAX_AGE {
+            // A refresh is part of a delivery, and must outlast an outage just as long.
+            let is_first = self.leaders.is_empty();
+            self.cluster.timeout = if is_first { self.max_block } else { self.delivery_timeout };
             self.leaders = self.cluster.retry(|cluster| leaders(cluster, &self.topic))?;
+            self.leaders_read_at = Instant::now();
         }
         self.cluster.timeout = self.delivery_timeout;
         let mut partitions = BTreeMap::<usize, Vec<NewRecord>>::new();

@@ -139,7 +139,7 @@ fn matching_topics(options: &Options, cluster: &mut Cluster) -> Result<Vec<Metad
 
 /// Compiles a topic filter, in which commas separate alternatives and spaces and enclosing quotes
 /// are ignored.
-fn topic_pattern(filter: &str) -> Result<Regex> {
+pub(crate) fn topic_pattern(filter: &str) -> Result<Regex> {
     whole_name_pattern(filter.replace(',', "|").replace(' ', "").trim_matches(['"', '\'']))
 }
 

@@ -1,23 +1,28 @@
-//! Connections to a cluster: routing, version negotiation and retries.
+//! A client of one cluster: routing and retries.
+
+mod connections;
+mod leaders;
+mod stand_in;
 
 use std::collections::BTreeMap;
-use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use protocol::messages::{
-    ApiVersionsRequest, ApiVersionsResponse, MetadataRequest, MetadataResponse,
-};
-use protocol::{ApiKey, Request, RequestBody, ResponseBody};
+use protocol::messages::{ApiVersionsRequest, MetadataRequest, MetadataResponse};
+use protocol::{Request, RequestBody, ResponseBody};
 use testkit_client::{
-    Client, ClientSecurity, CoordinatorType, describe_quorum_request, find_coordinator_request,
+    Bootstrap, CoordinatorType, address_of, describe_quorum_request, find_coordinator_request,
     metadata_request,
 };
 
-use crate::error::{check, check_with, is_retriable, transient};
+use self::connections::Connections;
+use self::leaders::NewestLeaders;
+use crate::error::{check_with, is_retriable, transient};
 use crate::invocation::Context;
-use crate::settings::{Properties, bootstrap_addresses};
+use crate::settings::{Properties, ZOOKEEPER_KEY, bootstrap_addresses, bootstrap_from_environment};
+use crate::table::printable;
+use crate::zookeeper::ConnectString;
 
 /// The brokers of `highwater up`.
 const LOCAL_CLUSTER: &str = "127.0.0.1:9092,127.0.0.1:9094,127.0.0.1:9096";
@@ -28,65 +33,68 @@ const REPORT_AFTER: Duration = Duration::from_secs(2);
 const MAX_BACKOFF: Duration = Duration::from_millis(250);
 /// The longest wait for the brokers to apply a change.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(2);
-/// JoinGroup and SyncGroup wait for the slowest member, by default for up to five minutes.
-const REBALANCE_TIMEOUT: Duration = Duration::from_secs(305);
+/// How long a broker is assumed to keep following the quorum.
+const SELECTION_MAX_AGE: Duration = Duration::from_secs(1);
+/// How often the producer and consumer look for new leaders, topics and partitions. A deposed
+/// leader may return no error.
+pub(crate) const METADATA_MAX_AGE: Duration = Duration::from_secs(5);
 
 /// Where a request goes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Target<'a> {
-    /// Any reachable broker, bootstrap servers first.
+    /// Any reachable broker, preferably one that follows the metadata quorum.
     Any,
     Broker(i32),
     /// The coordinator of this group.
     Coordinator(&'a str),
 }
 
-struct Connection {
-    client: Client,
-    versions: ApiVersionsResponse,
-}
-
 /// A client of one cluster. It connects on first use.
 pub(crate) struct Cluster {
-    /// The bootstrap servers, followed by the brokers seen since.
-    bootstrap: Vec<String>,
+    bootstrap: Bootstrap,
+    /// `--zookeeper`, which replaces the bootstrap servers until a broker has responded.
+    zookeeper: Option<ConnectString>,
     is_local_default: bool,
-    security: ClientSecurity,
-    client_id: String,
+    /// Whether an advertised address that was never reached ends the retries early.
+    fails_fast: bool,
     /// `request.timeout.ms`: the limit of one attempt.
     pub(crate) request_timeout: Duration,
     /// `default.api.timeout.ms`: the limit of all attempts at one operation.
     pub(crate) timeout: Duration,
     /// Whether a caller is retrying already.
     is_in_attempt: bool,
-    /// Whether any broker has responded so far.
-    pub(crate) has_connected: bool,
+    has_reported_staleness: bool,
     stop: &'static AtomicBool,
-    /// By address, and by whether the connection has the timeout of a rebalance.
-    connections: BTreeMap<(String, bool), Connection>,
-    /// The address that last served [`Target::Any`].
-    preferred: Option<String>,
+    connections: Connections,
+    /// The address that serves [`Target::Any`], and when it was selected.
+    selected: Option<(String, Instant)>,
+    leaders: NewestLeaders,
     brokers: BTreeMap<i32, String>,
     coordinators: BTreeMap<String, (i32, String)>,
 }
 
 impl Cluster {
     pub(crate) fn new(properties: &Properties, context: &Context<'_>) -> Result<Cluster> {
-        let servers = properties.text("bootstrap.servers");
-        ensure!(servers.is_some() || context.defaults_to_local, "--bootstrap-server is required");
-        let default_ms = if servers.is_some() { 60_000 } else { LOCAL_TIMEOUT_MS };
+        let default = bootstrap_from_environment();
+        let servers = properties.text("bootstrap.servers").or(default.as_deref());
+        let zookeeper = properties.text(ZOOKEEPER_KEY).map(ConnectString::parse).transpose();
+        let zookeeper = zookeeper.context("--zookeeper")?;
+        let is_local_default = servers.is_none() && zookeeper.is_none();
+        ensure!(!is_local_default || context.defaults_to_local, "--bootstrap-server is required");
+        let default_ms = if is_local_default { LOCAL_TIMEOUT_MS } else { 60_000 };
         Ok(Cluster {
-            bootstrap: bootstrap_addresses(servers.unwrap_or(LOCAL_CLUSTER))?,
-            is_local_default: servers.is_none(),
-            security: ClientSecurity::from_properties(&properties.0)?,
-            client_id: properties.text("client.id").unwrap_or("adminclient-1").to_owned(),
+            bootstrap: Bootstrap::new(bootstrap_addresses(servers.unwrap_or(LOCAL_CLUSTER))?),
+            zookeeper,
+            is_local_default,
+            fails_fast: context.defaults_to_local,
             request_timeout: properties.millis("request.timeout.ms", 30_000)?,
             timeout: properties.millis("default.api.timeout.ms", default_ms)?,
             is_in_attempt: false,
-            has_connected: false,
+            has_reported_staleness: false,
             stop: context.stop,
-            connections: BTreeMap::new(),
-            preferred: None,
+            connections: Connections::new(properties)?,
+            selected: None,
+            leaders: NewestLeaders::default(),
             brokers: BTreeMap::new(),
             coordinators: BTreeMap::new(),
         })
@@ -94,6 +102,11 @@ impl Cluster {
 
     pub(crate) fn is_stopping(&self) -> bool {
         self.stop.load(Ordering::Relaxed)
+    }
+
+    /// Whether any broker has responded so far.
+    pub(crate) fn has_connected(&self) -> bool {
+        !self.connections.reached.is_empty()
     }
 
     /// The `timeout_ms` field of requests.
@@ -127,7 +140,7 @@ impl Cluster {
             };
             ensure!(!self.is_stopping(), "interrupted: {error:#}");
             if started.elapsed() >= self.timeout {
-                let hint = match self.is_local_default && !self.has_connected {
+                let hint = match self.is_local_default && !self.has_connected() {
                     true => "; start a cluster with `highwater up`, or pass --bootstrap-server",
                     false => "",
                 };
@@ -147,122 +160,95 @@ impl Cluster {
         self.is_in_attempt = true;
     }
 
-    /// After a failure, coordinators and broker addresses are looked up again.
+    /// After a failure, coordinators and broker addresses are looked up again, at another broker.
     pub(crate) fn end_attempt(&mut self, has_failed: bool) {
         self.is_in_attempt = false;
         if has_failed {
             self.coordinators.clear();
             self.brokers.clear();
+            if self.selected.take().is_some() {
+                self.bootstrap.rotate();
+            }
         }
     }
 
     /// Sends a request once and waits for the response.
     pub(crate) fn send<R: Request>(&mut self, to: Target<'_>, request: R) -> Result<R::Response> {
-        Ok(self.exchange(to, request.into())?.try_into()?)
+        let response = self.exchange(to, request.into(), true)?;
+        Ok(response.context("no response")?.try_into()?)
     }
 
     /// Sends a request that has no response: Produce with acks=0.
     pub(crate) fn send_only(&mut self, broker: i32, request: RequestBody) -> Result<()> {
-        let address = self.address_of(broker)?;
-        self.with_connection(&address, request.api_key(), &mut |client, version| {
-            client.send(version, request.clone()).map(drop)
-        })
+        self.exchange(Target::Broker(broker), request, false).map(drop)
     }
 
-    fn exchange(&mut self, to: Target<'_>, request: RequestBody) -> Result<ResponseBody> {
-        let address = match to {
-            Target::Any => return self.exchange_with_any(&request),
-            Target::Broker(id) => self.address_of(id)?,
-            Target::Coordinator(group) => self.coordinator(group)?.1,
-        };
-        self.exchange_with(&address, &request)
-    }
-
-    fn exchange_with_any(&mut self, request: &RequestBody) -> Result<ResponseBody> {
-        let mut candidates: Vec<String> = self.preferred.take().into_iter().collect();
-        for address in &self.bootstrap {
-            if !candidates.contains(address) {
-                candidates.push(address.clone());
-            }
-        }
-        let mut first_error = None;
-        for address in candidates {
-            match self.exchange_with(&address, request) {
-                Ok(response) => {
-                    if let ResponseBody::Metadata(metadata) = &response {
-                        self.learn_brokers(metadata);
-                    }
-                    self.preferred = Some(address);
-                    return Ok(response);
-                }
-                Err(error) if is_retriable(&error) => first_error = first_error.or(Some(error)),
-                Err(error) => return Err(error),
-            }
-        }
-        Err(first_error.context("there is no bootstrap server")?)
-    }
-
-    fn learn_brokers(&mut self, metadata: &MetadataResponse) {
-        let brokers = metadata.brokers.iter();
-        self.brokers = brokers.map(|one| (one.node_id, address(&one.host, one.port))).collect();
-        for address in self.brokers.values() {
-            if !self.bootstrap.contains(address) {
-                self.bootstrap.push(address.clone());
-            }
-        }
-    }
-
-    fn exchange_with(&mut self, address: &str, request: &RequestBody) -> Result<ResponseBody> {
-        let (key, mut response) = (request.api_key(), None);
-        self.with_connection(address, key, &mut |client, version| {
-            let correlation_id = client.send(version, request.clone())?;
-            response = Some(client.receive_body(key, version, correlation_id)?);
-            Ok(())
-        })?;
-        response.context("no response")
-    }
-
-    /// Runs `action` with a connection and the version of `key`. A failed connection is dropped.
-    fn with_connection(
+    fn exchange(
         &mut self,
-        address: &str,
-        key: ApiKey,
-        action: &mut dyn FnMut(&mut Client, i16) -> Result<()>,
-    ) -> Result<()> {
-        let is_rebalance = matches!(key, ApiKey::JoinGroup | ApiKey::SyncGroup);
-        let slot = (address.to_owned(), is_rebalance);
-        let mut connection = match self.connections.remove(&slot) {
-            Some(connection) => connection,
-            None => self.connect(address, is_rebalance).map_err(classify)?,
+        to: Target<'_>,
+        request: RequestBody,
+        has_response: bool,
+    ) -> Result<Option<ResponseBody>> {
+        // A broker that does not respond must leave time to try the others.
+        self.connections.timeout =
+            self.request_timeout.min(self.timeout / 2).max(Duration::from_secs(1));
+        let (broker, address) = match to {
+            Target::Any => (-1, self.any_broker()?),
+            Target::Broker(id) => (id, self.address_of(id)?),
+            Target::Coordinator(group) => self.coordinator(group)?,
         };
-        self.has_connected = true;
-        let served = connection.versions.api_keys.iter().find(|api| api.api_key == key.to_i16());
-        let served =
-            served.with_context(|| format!("{address} does not support {}", key.name()))?;
-        let version = served.max_version.min(newest_version(key));
-        let client = &mut connection.client;
-        let result = client.renew_session().and_then(|()| action(client, version));
-        result.with_context(|| format!("{} to {address}", key.name())).map_err(classify)?;
-        self.connections.insert(slot, connection);
-        Ok(())
+        let response = self.connections.exchange(&address, request, has_response);
+        let response = response.map_err(|error| self.explain(error, broker, &address))?;
+        if let Some(ResponseBody::Metadata(metadata)) = &response {
+            let brokers = metadata.brokers.iter();
+            self.brokers = brokers.map(|it| (it.node_id, address_of(&it.host, it.port))).collect();
+        }
+        Ok(response)
     }
 
-    fn connect(&self, address: &str, is_rebalance: bool) -> Result<Connection> {
-        // A broker that does not respond must leave time to try the others.
-        let usual = self.request_timeout.min(self.timeout / 2).max(Duration::from_secs(1));
-        let timeout = if is_rebalance { REBALANCE_TIMEOUT } else { usual };
-        let mut client =
-            Client::connect_with(address, timeout, &self.security)?.with_client_id(&self.client_id);
-        let versions = client.call(3, api_versions_request()).with_context(|| {
-            format!("{address} is starting, or security.protocol does not match its listener")
-        })?;
-        check(versions.error_code)?;
-        Ok(Connection { client, versions })
+    fn any_broker(&mut self) -> Result<String> {
+        let previous = self.selected.take();
+        if let Some(recent) = previous.as_ref().filter(|it| it.1.elapsed() < SELECTION_MAX_AGE) {
+            let address = recent.0.clone();
+            self.selected = previous;
+            return Ok(address);
+        }
+        if let Some(zookeeper) = self.zookeeper.as_ref().filter(|_| !self.has_connected()) {
+            self.bootstrap = Bootstrap::new(stand_in::brokers(zookeeper)?);
+        }
+        let selected = self.bootstrap.select(&mut |it| self.connections.status(it), is_retriable);
+        // Without a quorum, a dead broker stays in the metadata, so its address may well be right.
+        let current = selected.as_ref().ok().filter(|(_, status)| status.quorum_wait.is_none());
+        let is_live = |address: &String| current.is_some_and(|it| it.1.brokers.contains(address));
+        self.connections.unreachable_since.retain(|address, _| is_live(address));
+        let (address, status) = selected?;
+        if let Some(wait) = status.quorum_wait.filter(|_| !self.has_reported_staleness) {
+            eprintln!("WARN the metadata of {address} may be stale: {wait}");
+            self.has_reported_staleness = true;
+        }
+        if previous.is_none_or(|(previous, _)| previous != address) {
+            self.coordinators.clear();
+        }
+        self.selected = Some((address.clone(), Instant::now()));
+        Ok(address)
+    }
+
+    /// Points out that the address which cannot be reached came from the broker's configuration.
+    fn explain(&self, error: anyhow::Error, broker: i32, address: &str) -> anyhow::Error {
+        let since = self.connections.unreachable_since.get(address);
+        let Some(since) = since.filter(|_| is_retriable(&error)) else { return error };
+        let explained = anyhow!(
+            "broker {broker} advertises {address}, which is unreachable from here ({error:#}); \
+             unless the broker is down, correct its advertised.listeners or pass the address of \
+             another listener as --bootstrap-server"
+        );
+        let is_final = self.fails_fast && since.elapsed() >= self.connections.max_setup_timeout;
+        if is_final { explained } else { transient(explained) }
     }
 
     fn address_of(&mut self, broker: i32) -> Result<String> {
         if !self.brokers.contains_key(&broker) {
-            self.exchange_with_any(&metadata_request(Some(&[])).into())?;
+            self.send(Target::Any, metadata_request(Some(&[])))?;
         }
         let found = self.brokers.get(&broker).cloned();
         found.ok_or_else(|| transient(anyhow!("broker {broker} is not available")))
@@ -276,9 +262,15 @@ impl Cluster {
         let request = find_coordinator_request(CoordinatorType::Group, group);
         let found = only(self.send(Target::Any, request)?.coordinators)?;
         check_with(found.error_code, &found.error_message)?;
-        let coordinator = (found.node_id, address(&found.host, found.port));
+        let coordinator = (found.node_id, address_of(&found.host, found.port));
         self.coordinators.insert(group.to_owned(), coordinator.clone());
         Ok(coordinator)
+    }
+
+    /// The cluster id, for display.
+    pub(crate) fn id(&mut self) -> Result<String> {
+        let id = self.metadata(Some(&[]))?.cluster_id;
+        Ok(printable(&id.context("the broker reports no cluster id")?))
     }
 
     /// The live brokers and the given topics, or all topics.
@@ -292,6 +284,7 @@ impl Cluster {
             if metadata.brokers.is_empty() {
                 return Err(transient(anyhow!("the cluster has no live broker")));
             }
+            cluster.leaders.merge(&mut metadata);
             metadata.brokers.sort_by_key(|broker| broker.node_id);
             metadata.topics.sort_by(|one, other| one.name.cmp(&other.name));
             for topic in &mut metadata.topics {
@@ -339,30 +332,5 @@ pub(crate) fn api_versions_request() -> ApiVersionsRequest {
         client_software_name: "highwater".into(),
         client_software_version: env!("CARGO_PKG_VERSION").into(),
         ..Default::default()
-    }
-}
-
-fn address(host: &str, port: i32) -> String {
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
-}
-
-/// The newest version whose fields the tools fill in. Later ones identify topics by id.
-fn newest_version(key: ApiKey) -> i16 {
-    match key {
-        ApiKey::Produce | ApiKey::Fetch | ApiKey::Metadata => 12,
-        ApiKey::OffsetCommit | ApiKey::OffsetFetch => 9,
-        ApiKey::DeleteTopics => 5,
-        ApiKey::ApiVersions => 3,
-        key => *key.served_versions().end(),
-    }
-}
-
-/// Network errors are transient. Rejected credentials and certificates are not.
-fn classify(error: anyhow::Error) -> anyhow::Error {
-    let io = error.chain().find_map(|cause| cause.downcast_ref::<io::Error>());
-    if io.is_some_and(|io| io.kind() != io::ErrorKind::InvalidData) {
-        transient(error)
-    } else {
-        error
     }
 }
