@@ -12,7 +12,7 @@ import org.testcontainers.kafka.ConfluentKafkaContainer;
 import org.testcontainers.kafka.KafkaContainer;
 import org.testcontainers.utility.DockerImageName;
 
-/** Starts the image with both Testcontainers classes for Java, and reads back what it writes. */
+/** Starts the image with each Testcontainers class for Java, and reads back what it writes. */
 public final class RoundTrip {
     private static final List<String> VALUES = List.of("one", "two", "three");
 
@@ -28,6 +28,15 @@ public final class RoundTrip {
         try (var kafka = new ConfluentKafkaContainer(confluent)) {
             kafka.start();
             roundTrip("ConfluentKafkaContainer", kafka.getBootstrapServers());
+        }
+        withEmbeddedZooKeeper(confluent);
+    }
+
+    @SuppressWarnings("deprecation")
+    private static void withEmbeddedZooKeeper(DockerImageName image) throws Exception {
+        try (var kafka = new org.testcontainers.containers.KafkaContainer(image)) {
+            kafka.start();
+            roundTrip("containers.KafkaContainer", kafka.getBootstrapServers());
         }
     }
 

@@ -11,7 +11,8 @@ import kafkajs from "kafkajs";
 const VALUES = ["one", "two", "three"];
 const topic = "events";
 
-const container = await new KafkaContainer(process.env.HIGHWATER_IMAGE).withKraft().start();
+// The image's tag selects the mode: KRaft from 8.0.0, and ZooKeeper in the container before.
+const container = await new KafkaContainer(process.env.HIGHWATER_IMAGE).start();
 const kafka = new kafkajs.Kafka({
   brokers: [`${container.getHost()}:${container.getMappedPort(9093)}`],
   logLevel: kafkajs.logLevel.NOTHING,

@@ -7,8 +7,8 @@ from testcontainers.community.kafka import KafkaContainer
 
 VALUES = [b"one", b"two", b"three"]
 
-container = KafkaContainer(os.environ["HIGHWATER_IMAGE"]).with_kraft()
-with container:
+
+def round_trip(mode: str, container: KafkaContainer) -> None:
     server = container.get_bootstrap_server()
     producer = KafkaProducer(bootstrap_servers=server)
     for value in VALUES:
@@ -25,4 +25,10 @@ with container:
     received = [next(consumer).value for _ in VALUES]
     consumer.close()
     assert received == VALUES, received
-print(f"Python: read {len(received)} records")
+    print(f"Python, {mode}: read {len(received)} records")
+
+
+with KafkaContainer(os.environ["HIGHWATER_IMAGE"]) as default:
+    round_trip("default mode", default)
+with KafkaContainer(os.environ["HIGHWATER_IMAGE"]).with_kraft() as kraft:
+    round_trip("KRaft", kraft)
