@@ -52,10 +52,13 @@ impl LoginModule {
         self.options.get(name).map(String::as_str)
     }
 
-    /// The names and passwords of the `user_NAME` options.
-    pub(crate) fn users(&self) -> impl Iterator<Item = (&str, &str)> {
+    /// The options whose names start with `prefix`, which is removed.
+    pub(crate) fn options_with_prefix(
+        &self,
+        prefix: &'static str,
+    ) -> impl Iterator<Item = (&str, &str)> {
         let options = self.options.iter();
-        options.filter_map(|(key, value)| Some((key.strip_prefix("user_")?, value.as_str())))
+        options.filter_map(move |(key, value)| Some((key.strip_prefix(prefix)?, value.as_str())))
     }
 }
 
@@ -271,7 +274,7 @@ mod tests {
         let file = JaasFile::parse(FILE).unwrap();
         let [plain, scram] = file.section("KafkaServer").unwrap() else { panic!("two modules") };
         assert!(plain.is("PlainLoginModule") && scram.is("ScramLoginModule"));
-        assert_eq!(plain.users().collect::<Vec<_>>(), [("a", "x;}//\"y")]);
+        assert_eq!(plain.options_with_prefix("user_").collect::<Vec<_>>(), [("a", "x;}//\"y")]);
         assert_eq!(file.section("internal.KafkaServer"), Some(&[][..]));
         for text in
             [FILE.replace('\n', "\r\n"), FILE.replace('\n', "\r"), format!("\u{feff}{FILE}")]

@@ -3,6 +3,8 @@
 //! The default `host` feature adds what needs certificates or the operating system's randomness.
 
 pub mod acl;
+#[cfg_attr(clippy, deprecated = "use the successor that this adapter calls")]
+mod compat;
 pub mod jaas;
 #[cfg(feature = "host")]
 pub mod mtls;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use controller::config::HIDDEN;
+use controller::config::{HIDDEN, reject_signed_tokens};
 use controller::handshake::Authentication;
 use security::jaas::{JaasFile, LoginModule};
 use security::mtls::PrincipalMapper;
@@ -152,22 +152,35 @@ impl SaslListener<'_, '_> {
         for name in names.split(',') {
             let Some(mechanism) = self.mechanism(&key, name.trim()) else { continue };
             let prefix = format!("{}.", mechanism.name().to_lowercase());
-            self.reject_custom_handler(&prefix);
+            if mechanism != Mechanism::OAuthBearer {
+                self.reject_custom_handler(&prefix);
+            }
             let lifetime = u64::try_from(self.number(&prefix, "connections.max.reauth.ms")).ok();
             let lifetime = lifetime.filter(|millis| *millis > 0 && !is_controller);
             // SCRAM users are in the metadata, so that mechanism needs no JAAS configuration.
-            let modules = self.modules(mechanism, mechanism == Mechanism::Plain);
+            let is_required = mechanism.scram().is_none();
+            let modules = match self.modules(mechanism, is_required) {
+                None if is_required => continue,
+                modules => modules.unwrap_or_default(),
+            };
             let lifetime = lifetime.map(Duration::from_millis);
-            settings.enable(mechanism, lifetime, &modules.unwrap_or_default());
+            if let Err(error) = settings.try_enable(mechanism, lifetime, &modules) {
+                self.reader
+                    .conflict(format!("listener {} enables {mechanism}, so {error}", self.name));
+            }
         }
         settings
     }
 
-    /// Parses a mechanism in the value of `key`.
+    /// Parses a mechanism in the value of `key`. OAUTHBEARER is invalid if tokens are to be signed.
     fn mechanism(&mut self, key: &str, name: &str) -> Option<Mechanism> {
         let error = match name.parse::<Mechanism>() {
+            Ok(Mechanism::OAuthBearer) => match reject_signed_tokens(self.reader.settings()) {
+                Ok(()) => return Some(Mechanism::OAuthBearer),
+                Err(error) => error.to_string(),
+            },
             Ok(mechanism) => return Some(mechanism),
-            Err(error) => error,
+            Err(error) => error.to_string(),
         };
         let default = if self.reader.raw(key).is_none() { "that is the default, but " } else { "" };
         self.reader.reject(key, name, format!("{default}{error} (listener {})", self.name));
@@ -188,7 +201,7 @@ impl SaslListener<'_, '_> {
         general
     }
 
-    /// A Java class could refuse clients that the built-in checks accept.
+    /// A Java class could refuse passwords that the built-in checks accept.
     fn reject_custom_handler(&mut self, mechanism_prefix: &str) {
         let listener = listener_prefix(self.name);
         let key = format!("{listener}{mechanism_prefix}sasl.server.callback.handler.class");

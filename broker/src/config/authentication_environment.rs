@@ -57,7 +57,7 @@ impl Users<'_> {
             return settings;
         }
         let mut set = |key: &str, value: String| settings.insert(key.to_owned(), value);
-        set("sasl.enabled.mechanisms", Mechanism::ALL.map(Mechanism::name).join(","));
+        set("sasl.enabled.mechanisms", Mechanism::WITH_PASSWORD.map(Mechanism::name).join(","));
         let controllers = text("controller.listener.names");
         let inter_broker =
             text("inter.broker.listener.name") + &text("security.inter.broker.protocol");
@@ -78,7 +78,9 @@ impl Users<'_> {
                 set(&key, own.map_or("PLAIN", String::as_str).to_owned());
             }
             // A JAAS file takes the place of the variables.
-            for mechanism in Mechanism::ALL.into_iter().filter(|_| !given.contains_key(JAAS_FILE)) {
+            for mechanism in
+                Mechanism::WITH_PASSWORD.into_iter().filter(|_| !given.contains_key(JAAS_FILE))
+            {
                 let (prefix, name) = (listener_prefix(listener), mechanism.name().to_lowercase());
                 set(&format!("{prefix}{name}.sasl.jaas.config"), jaas(mechanism, login, others));
             }

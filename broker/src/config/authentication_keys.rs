@@ -1,8 +1,9 @@
-//! Which listeners use SASL, and which SASL keys therefore have no effect.
+//! Which listeners use SASL or unsecured tokens, and which SASL keys have no effect.
 
 use std::collections::BTreeMap;
 
 use controller::config::Support;
+use security::sasl::Mechanism;
 
 use super::endpoint::SecurityProtocol;
 use super::listeners::{ListenersConfig, read_protocols};
@@ -26,6 +27,23 @@ pub(super) fn protocols_in_use(
             || listeners.controller_names.first() == Some(name)
     });
     protocols
+}
+
+/// The listeners on which this node accepts OAUTHBEARER.
+pub(super) fn token_listeners(
+    properties: &BTreeMap<String, String>,
+    listeners: &ListenersConfig,
+) -> Vec<String> {
+    let mut reader = Reader::new(properties);
+    let protocols = protocols_in_use(&mut reader, listeners);
+    let bound = listeners.broker.iter().chain(listeners.controller.first());
+    let mut names: Vec<String> = bound.map(|endpoint| endpoint.listener.clone()).collect();
+    names.retain(|name| {
+        let enabled = reader.listener_text(name, "sasl.enabled.mechanisms").unwrap_or_default();
+        protocols.get(name).is_some_and(|protocol| protocol.uses_sasl())
+            && enabled.split(',').any(|own| own.trim() == Mechanism::OAuthBearer.name())
+    });
+    names
 }
 
 /// Whether a key, without a listener prefix, matters only to SASL listeners.

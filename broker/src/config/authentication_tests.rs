@@ -52,7 +52,7 @@ fn inline_jaas_wins_over_the_listener_section_and_then_the_general_one() {
 fn unusable_sasl_settings_prevent_startup_and_name_the_cause() {
     let handler = "listener.name.inside.plain.sasl.server.callback.handler.class";
     for (key, value, cause) in [
-        ("sasl.enabled.mechanisms", "PLAIN,OAUTHBEARER", "OAUTHBEARER is not supported"),
+        ("sasl.enabled.mechanisms", "PLAIN,OAUTHBEARER", "no JAAS configuration for OAUTHBEARER"),
         ("listener.name.inside.sasl.enabled.mechanisms", "GSSAPI", "GSSAPI is not supported"),
         ("sasl.mechanism.inter.broker.protocol", "GSSAPI", "GSSAPI is not supported"),
         ("sasl.mechanism.inter.broker.protocol", "SCRAM-SHA-512", "must be in the sasl.enabled"),
@@ -71,6 +71,66 @@ fn unusable_sasl_settings_prevent_startup_and_name_the_cause() {
     ] {
         let error = refused(&sasl(&[(key, value)]));
         assert!(error.contains(cause) && !error.contains("hush"), "{key}={value}: {error}");
+    }
+}
+
+const TOKEN_JAAS_KEY: &str = "listener.name.inside.oauthbearer.sasl.jaas.config";
+
+/// OAUTHBEARER between brokers, with `changes`.
+fn tokens<'a>(changes: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a str)> {
+    let base = [
+        ("sasl.enabled.mechanisms", "PLAIN, OAUTHBEARER"),
+        ("sasl.mechanism.inter.broker.protocol", "OAUTHBEARER"),
+        (TOKEN_JAAS_KEY, "x.OAuthBearerLoginModule required unsecuredLoginStringClaim_sub=node;"),
+    ];
+    sasl(&[&base[..], changes].concat())
+}
+
+#[test]
+fn unsecured_tokens_come_from_a_variable_or_a_file_with_one_warning() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("jaas.conf");
+    let module = "x.OAuthBearerLoginModule required unsecuredLoginStringClaim_sub=other;";
+    std::fs::write(&path, format!("KafkaServer {{ {JAAS} {module} }};")).unwrap();
+    let variable = "KAFKA_LISTENER_NAME_INSIDE_OAUTHBEARER_SASL_JAAS_CONFIG";
+    let key = environment::key_of_variable(variable).unwrap();
+    for changes in [
+        &[(key.as_str(), module)][..],
+        &[(TOKEN_JAAS_KEY, ""), (authentication_keys::JAAS_FILE, path.to_str().unwrap())],
+    ] {
+        let (config, warnings) = loaded(&tokens(changes));
+        assert_eq!(login(&config, "INSIDE"), Some(Login::new(Mechanism::OAuthBearer, "other", "")));
+        let is_expected = |text: String| text.contains("tests only") && text.contains("INSIDE can");
+        assert!(matches!(&warnings[..], [one] if is_expected(one.to_string())), "{warnings:?}");
+    }
+}
+
+#[test]
+fn signed_tokens_and_invalid_token_options_prevent_startup() {
+    for key in [
+        "sasl.oauthbearer.jwks.endpoint.url",
+        "listener.name.inside.sasl.oauthbearer.expected.audience",
+        "listener.name.inside.oauthbearer.sasl.server.callback.handler.class",
+        "listener.name.inside.oauthbearer.sasl.login.callback.handler.class",
+        "listener.name.misspelled.oauthbearer.sasl.oauthbearer.jwks.endpoint.url",
+    ] {
+        let error = refused(&tokens(&[(key, "hush")]));
+        assert!(
+            error.contains(&format!("{key} is set, but")) && !error.contains("hush"),
+            "{error}"
+        );
+        loaded(&sasl(&[(key, "hush")]));
+    }
+    for (jaas, cause) in [
+        (JAAS, "needs an OAuthBearerLoginModule"),
+        ("OAuthBearerLoginModule required;", "unsecuredLoginStringClaim_sub must be set"),
+        (
+            "OAuthBearerLoginModule required unsecuredValidatorAllowableClockSkewMs=x;",
+            "SkewMs must",
+        ),
+    ] {
+        let error = refused(&tokens(&[(TOKEN_JAAS_KEY, jaas)]));
+        assert!(error.contains(cause), "{error}");
     }
 }
 

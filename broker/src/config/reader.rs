@@ -37,6 +37,12 @@ impl<'a> Reader<'a> {
         self.settings.contains_key(key)
     }
 
+    /// Every setting, unparsed.
+    #[cfg(feature = "host")]
+    pub(super) fn settings(&self) -> &'a BTreeMap<String, String> {
+        self.settings
+    }
+
     /// The text of a key whose name is built at run time.
     pub(super) fn raw(&self, key: &str) -> Option<&'a str> {
         self.settings.get(key).map(String::as_str)

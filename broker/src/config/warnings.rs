@@ -31,6 +31,7 @@ pub(super) fn collect(config: &BrokerConfig) -> Vec<ConfigWarning> {
     }
     #[cfg(feature = "host")]
     warnings.extend(config.listeners.tls.iter().filter_map(about_tls_options));
+    warnings.extend(about_unsecured_tokens(config));
     warnings.extend(about_heartbeat(config));
     warnings.extend(about_controller_listeners(config));
     warnings
@@ -149,6 +150,17 @@ fn about_tls_options(
     (!names.is_empty()).then(|| {
         ConfigWarning::Advice(format!(
             "listener {listener} does not offer {names}, which Highwater does not implement"
+        ))
+    })
+}
+
+fn about_unsecured_tokens(config: &BrokerConfig) -> Option<ConfigWarning> {
+    let names = super::authentication_keys::token_listeners(&config.properties, &config.listeners);
+    (!names.is_empty()).then(|| {
+        ConfigWarning::Advice(format!(
+            "OAUTHBEARER is for tests only: its tokens are unsigned, so anyone who can connect to \
+             {} can log in as any user",
+            names.join(" or ")
         ))
     })
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use controller::handshake::Authentication;
 use protocol::Part;
 use security::Principal;
-use security::sasl::{ServerSession, ServerStep};
+use security::sasl::{ServerSession, ServerStep, unix_time};
 use security::scram::random_nonce;
 
 use super::close_reason::CloseReason;
@@ -55,7 +55,7 @@ impl Connection {
     /// Passes a frame to the SASL session. Returns whether it is a request to be served.
     pub(super) async fn authenticate(&mut self, frame: &Bytes) -> Result<bool, CloseReason> {
         let Some(session) = &mut self.identity.sasl else { return Ok(true) };
-        let mut step = session.on_frame(frame, self.shared.started.elapsed());
+        let mut step = session.on_frame_at(frame, self.shared.started.elapsed(), unix_time());
         let response = loop {
             match step {
                 ServerStep::Serve => return Ok(true),

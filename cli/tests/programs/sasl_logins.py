@@ -1,21 +1,37 @@
 """Logs in with librdkafka and kafka-python, with each mechanism and a right and a wrong password.
+For OAUTHBEARER, the scope of an unsecured token takes the place of the password.
 
 usage: sasl_logins.py BOOTSTRAP TOPIC PROTOCOL CA_FILE
 """
 
+import base64
 import io
+import json
 import logging
 import sys
 import time
 
 import confluent_kafka
 import kafka
+from kafka.net.sasl.oauth import AbstractTokenProvider
 
 BOOTSTRAP, TOPIC, PROTOCOL, CA_FILE = sys.argv[1:]
 TIMEOUT = 60
 
 
+class UnsecuredTokens(AbstractTokenProvider):
+    def __init__(self, scope: str) -> None:
+        self.scope = scope
+
+    def token(self) -> str:
+        claims = {"sub": "alice", "scope": self.scope, "exp": time.time() + 3600}
+        parts = (json.dumps(part).encode() for part in ({"alg": "none"}, claims))
+        return "".join(base64.urlsafe_b64encode(part).decode().rstrip("=") + "." for part in parts)
+
+
 def rejection(mechanism: str) -> str:
+    if mechanism == "OAUTHBEARER":
+        return '{"status":"insufficient_scope", "scope":"[kafka]"}'
     if mechanism == "PLAIN":
         return "Authentication failed: Invalid username or password"
     return f"due to invalid credentials with SASL mechanism {mechanism}"
@@ -37,6 +53,8 @@ def with_librdkafka(mechanism: str, password: str) -> str:
             "sasl.mechanism": mechanism,
             "sasl.username": "alice",
             "sasl.password": password,
+            "enable.sasl.oauthbearer.unsecure.jwt": True,
+            "sasl.oauthbearer.config": f"principal=alice scope={password} extension_id=1",
             "error_cb": on_error,
             "log_level": 0,
         }
@@ -66,6 +84,7 @@ def with_kafka_python(mechanism: str, password: str) -> str:
                 sasl_mechanism=mechanism,
                 sasl_plain_username="alice",
                 sasl_plain_password=password,
+                sasl_oauth_token_provider=UnsecuredTokens(password),
             )
         except kafka.errors.KafkaTimeoutError:
             timeout_ms *= 2
@@ -78,8 +97,9 @@ def with_kafka_python(mechanism: str, password: str) -> str:
 
 def main() -> None:
     for produce in (with_librdkafka, with_kafka_python):
-        for mechanism in ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"):
-            for password, expected in (("alice-secret", "delivered"), ("x", rejection(mechanism))):
+        for mechanism in ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"):
+            right = "kafka" if mechanism == "OAUTHBEARER" else "alice-secret"
+            for password, expected in ((right, "delivered"), ("x", rejection(mechanism))):
                 result = produce(mechanism, password)
                 assert expected in result, (produce.__name__, mechanism, result)
     print("ok")

@@ -1,6 +1,7 @@
 //! Nodes whose listeners all require authentication, as Highwater or as Apache Kafka.
 //!
 //! Each of [`USERS`] has the password `NAME-secret` for every mechanism. Nodes log in as `admin`.
+//! OAUTHBEARER is enabled only if the nodes use it, and then requires the scope `kafka`.
 //! The listeners are named `CLIENT`, which brokers use too, and `CONTROLLER`.
 
 use std::collections::BTreeMap;
@@ -29,11 +30,26 @@ type Settings = BTreeMap<String, String>;
 
 /// The valid login of one of [`USERS`].
 pub fn login(mechanism: Mechanism, user: &str) -> Login {
+    if mechanism == Mechanism::OAuthBearer {
+        return Login::from_jaas(mechanism.name(), &token_jaas(user, "")).expect("a login");
+    }
     Login::new(mechanism, user, &format!("{user}-secret"))
+}
+
+/// The JAAS configuration of a node or client with unsecured tokens, with further `options`.
+pub fn token_jaas(user: &str, options: &str) -> String {
+    format!(
+        "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required \
+         unsecuredLoginStringClaim_sub={user} unsecuredLoginStringClaim_scope=kafka \
+         unsecuredValidatorRequiredScope=kafka {options};"
+    )
 }
 
 /// The JAAS configuration of a node.
 pub fn node_jaas(mechanism: Mechanism) -> String {
+    if mechanism == Mechanism::OAuthBearer {
+        return token_jaas("admin", "");
+    }
     let (mut module, mut users) = ("scram.ScramLoginModule", String::new());
     if mechanism == Mechanism::Plain {
         module = "plain.PlainLoginModule";
@@ -174,10 +190,15 @@ impl Secured {
             text += &format!("ssl.truststore.location={}\n", self.certificates.text("ours.pem"));
         }
         if self.uses_sasl {
-            text += "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512\n";
+            let enabled = match setup.mechanism {
+                Mechanism::OAuthBearer => Mechanism::SUPPORTED,
+                _ => &Mechanism::WITH_PASSWORD,
+            };
+            let names: Vec<_> = enabled.iter().map(|mechanism| mechanism.name()).collect();
+            text += &format!("sasl.enabled.mechanisms={}\n", names.join(","));
             for (listener, role) in [("client", "inter.broker"), ("controller", "controller")] {
                 text += &format!("sasl.mechanism.{role}.protocol={}\n", setup.mechanism);
-                for mechanism in Mechanism::ALL {
+                for &mechanism in enabled {
                     let (name, jaas) = (mechanism.name().to_lowercase(), node_jaas(mechanism));
                     text += &format!("listener.name.{listener}.{name}.sasl.jaas.config={jaas}\n");
                 }

@@ -5,6 +5,7 @@
 
 use super::broker_rules::{QUOTAS, STORE_KEYS, listener_key};
 use super::secrets::printable;
+use super::signed_tokens::SIGNED_TOKEN_KEYS;
 use super::{ConfigCatalogue, ConfigError, ConfigResourceType};
 
 /// The TLS keys, besides [`STORE_KEYS`], that a listener can override at startup.
@@ -25,6 +26,11 @@ fn is_listener_sasl_key(base: &str) -> bool {
         Some(("plain" | "scram-sha-256" | "scram-sha-512", key)) => {
             ["sasl.jaas.config", REAUTH].contains(&key)
         }
+        // Ignoring a key for signed tokens would leave the listener unsecured.
+        Some(("oauthbearer", key)) => {
+            ["sasl.jaas.config", REAUTH].contains(&key) || SIGNED_TOKEN_KEYS.contains(&key)
+        }
+        _ if base.starts_with("sasl.oauthbearer.") => SIGNED_TOKEN_KEYS.contains(&base),
         _ => ["sasl.enabled.mechanisms", "sasl.server.max.receive.size", REAUTH].contains(&base),
     }
 }

@@ -38,6 +38,7 @@ fn dynamic_restrictions_that_would_not_be_enforced_are_rejected() {
         ("listener.name.out.principal.builder.class", "com.example.Builder"),
         ("listener.name.out.plain.sasl.jaas.config", "PlainLoginModule required;"),
         ("listener.name.out.sasl.enabled.mechanisms", "PLAIN"),
+        ("listener.name.out.oauthbearer.sasl.server.callback.handler.class", "com.example.Jwt"),
         ("listener.name.out.ssl.client.auth", "required"),
         ("listener.name.out.ssl.principal.mapping.rules", "RULE:^CN=(.*),OU=ops$/$1/"),
         ("listener.security.protocol.map", "PLAINTEXT:SSL"),

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use security::sasl::{ClientHandshake, ClientStep, Login};
+use security::sasl::{ClientHandshake, ClientStep, Login, unix_time};
 use security::scram::random_nonce;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
@@ -80,7 +80,8 @@ async fn authenticate(
     client_id: &str,
 ) -> io::Result<Option<Duration>> {
     let (mut handshake, mut frame) =
-        ClientHandshake::start(login, client_id, random_nonce()).map_err(io::Error::other)?;
+        ClientHandshake::start_at(login, client_id, random_nonce(), unix_time())
+            .map_err(io::Error::other)?;
     loop {
         stream.write_frame(&frame).await?;
         let prefix = stream.read_prefix().await?;

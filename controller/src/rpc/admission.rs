@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use protocol::ApiKey;
 use security::Principal;
-use security::sasl::{SaslSettings, ServerSession, ServerStep};
+use security::sasl::{SaslSettings, ServerSession, ServerStep, unix_time};
 use security::scram::{ScramCredential, ScramMechanism, random_nonce, random_salt};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
@@ -117,7 +117,7 @@ impl Admission {
                 return refuse("the listener requires SASL, but the peer did not authenticate");
             }
             let frame = stream.read_frame(prefix, settings.max_receive_bytes).await?;
-            let mut step = session.on_frame(&frame, Duration::ZERO);
+            let mut step = session.on_frame_at(&frame, Duration::ZERO, unix_time());
             if let ServerStep::FindCredential(user, mechanism) = step {
                 let credential = self.find_credential(&user, mechanism).await;
                 step = session.on_credential(credential, &random_nonce());

@@ -8,6 +8,7 @@ use protocol::frame::{decode_response, encode_request, request_header};
 use protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody};
 
+use super::oauthbearer::ACKNOWLEDGEMENT;
 use super::{Login, Mechanism};
 use crate::scram::ScramClient;
 
@@ -21,7 +22,7 @@ const CORRELATION_ID: i32 = i32::MAX;
 #[non_exhaustive]
 pub enum SaslError {
     /// The server rejected the credentials, with this message.
-    #[error("{}", .0.escape_debug())]
+    #[error("{}", .0.escape_debug().to_string().replace("\\\"", "\""))]
     Rejected(String),
     /// The listener does not offer the mechanism.
     #[error(
@@ -61,6 +62,9 @@ pub struct ClientHandshake {
     nonce: String,
     awaited: ApiKey,
     scram: Option<ScramClient>,
+    unix_time: Duration,
+    /// Whether the server has rejected the bearer token with an error challenge.
+    is_challenged: bool,
 }
 
 impl ClientHandshake {
@@ -68,10 +72,12 @@ impl ClientHandshake {
     pub const MAX_RESPONSE_BYTES: usize = 64 * 1024;
 
     /// Returns the state and the first frame to send. `nonce` must be random and printable.
-    pub fn start(
+    /// A bearer token is issued at `unix_time`, the time since the Unix epoch.
+    pub fn start_at(
         login: &Login,
         client_id: &str,
         nonce: String,
+        unix_time: Duration,
     ) -> Result<(Self, Bytes), SaslError> {
         let (login, client_id) = (login.clone(), client_id.to_owned());
         let mechanism = login.mechanism.name().to_owned();
@@ -81,6 +87,8 @@ impl ClientHandshake {
             nonce,
             awaited: ApiKey::SaslHandshake,
             scram: None,
+            unix_time,
+            is_challenged: false,
         };
         let frame = handshake.encode(SaslHandshakeRequest { mechanism }.into())?;
         Ok((handshake, frame))
@@ -111,6 +119,15 @@ impl ClientHandshake {
                     response.error_message.clone().unwrap_or_else(name),
                 ));
             }
+            ResponseBody::SaslAuthenticate(_) if self.is_challenged => {
+                return Err(protocol_error("the server did not fail after its error challenge"));
+            }
+            ResponseBody::SaslAuthenticate(response)
+                if self.login.issuer.is_some() && !response.auth_bytes.is_empty() =>
+            {
+                self.is_challenged = true;
+                ACKNOWLEDGEMENT.to_owned()
+            }
             ResponseBody::SaslAuthenticate(response) => {
                 let next = match &mut self.scram {
                     Some(scram) => scram.on_message(&response.auth_bytes, &self.login.password),
@@ -131,7 +148,10 @@ impl ClientHandshake {
     }
 
     fn first_token(&mut self) -> String {
-        let Login { mechanism, user, password } = &self.login;
+        let Login { mechanism, user, password, issuer } = &self.login;
+        if let Some(issuer) = issuer {
+            return issuer.initial_response(self.unix_time);
+        }
         let Some(mechanism) = mechanism.scram() else {
             return format!("\0{user}\0{}", password.text);
         };

@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
+use super::oauthbearer::TokenIssuer;
 use crate::jaas::{JaasError, LoginModule};
 use crate::scram::{Password, ScramCredential, ScramMechanism};
 
@@ -17,22 +18,31 @@ pub enum Mechanism {
     ScramSha256,
     /// SCRAM-SHA-512.
     ScramSha512,
+    /// OAUTHBEARER (RFC 7628) with unsecured tokens, which prove nothing. For tests only.
+    OAuthBearer,
 }
 
 impl Mechanism {
     /// Every mechanism.
-    pub const ALL: [Mechanism; 3] =
+    pub const SUPPORTED: &[Mechanism] =
+        &[Mechanism::Plain, Mechanism::ScramSha256, Mechanism::ScramSha512, Mechanism::OAuthBearer];
+
+    /// The mechanisms that check a password.
+    pub const WITH_PASSWORD: [Mechanism; 3] =
         [Mechanism::Plain, Mechanism::ScramSha256, Mechanism::ScramSha512];
 
     /// The name used in configuration and on the wire.
     pub fn name(self) -> &'static str {
-        self.scram().map_or("PLAIN", ScramMechanism::name)
+        match self {
+            Mechanism::OAuthBearer => "OAUTHBEARER",
+            _ => self.scram().map_or("PLAIN", ScramMechanism::name),
+        }
     }
 
     /// The hash function, for a SCRAM mechanism.
     pub fn scram(self) -> Option<ScramMechanism> {
         match self {
-            Mechanism::Plain => None,
+            Mechanism::Plain | Mechanism::OAuthBearer => None,
             Mechanism::ScramSha256 => Some(ScramMechanism::Sha256),
             Mechanism::ScramSha512 => Some(ScramMechanism::Sha512),
         }
@@ -40,7 +50,11 @@ impl Mechanism {
 
     /// The name of its JAAS login module, without the package.
     pub(super) fn module(self) -> &'static str {
-        if self == Mechanism::Plain { "PlainLoginModule" } else { "ScramLoginModule" }
+        match self {
+            Mechanism::Plain => "PlainLoginModule",
+            Mechanism::ScramSha256 | Mechanism::ScramSha512 => "ScramLoginModule",
+            Mechanism::OAuthBearer => "OAuthBearerLoginModule",
+        }
     }
 }
 
@@ -54,7 +68,7 @@ impl FromStr for Mechanism {
     type Err = LoginError;
 
     fn from_str(name: &str) -> Result<Self, LoginError> {
-        let found = Self::ALL.into_iter().find(|mechanism| mechanism.name() == name);
+        let found = Self::SUPPORTED.iter().copied().find(|mechanism| mechanism.name() == name);
         found.ok_or_else(|| LoginError::Mechanism(name.to_owned()))
     }
 }
@@ -65,7 +79,8 @@ impl FromStr for Mechanism {
 pub enum LoginError {
     /// The mechanism with this name is not supported.
     #[error(
-        "the SASL mechanism {} is not supported; use PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512",
+        "the SASL mechanism {} is not supported; use PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or \
+         OAUTHBEARER",
         .0.escape_debug()
     )]
     Mechanism(String),
@@ -75,9 +90,21 @@ pub enum LoginError {
     /// No login module has both credentials.
     #[error("the JAAS configuration needs the options username and password")]
     NoCredentials,
+    /// OAUTHBEARER lacks its login module.
+    #[error("the JAAS configuration needs an OAuthBearerLoginModule")]
+    NoTokenModule,
+    /// A JAAS option is missing or invalid.
+    #[error("the JAAS option {} must be {expected}", .name.escape_debug())]
+    #[non_exhaustive]
+    InvalidOption {
+        /// The name of the option.
+        name: String,
+        /// What is expected of it.
+        expected: &'static str,
+    },
 }
 
-/// A mechanism, user name and password. `Debug` omits the password.
+/// A mechanism, a user name, and a password or the claims of tokens. `Debug` omits the last two.
 ///
 /// ```
 /// use security::sasl::{Login, Mechanism};
@@ -92,12 +119,16 @@ pub struct Login {
     pub(super) mechanism: Mechanism,
     pub(super) user: Arc<str>,
     pub(super) password: Arc<Password>,
+    /// Set if the mechanism is OAUTHBEARER.
+    pub(super) issuer: Option<Arc<TokenIssuer>>,
 }
 
 impl Login {
-    /// Creates a login.
+    /// Creates a login. OAUTHBEARER ignores the password, and makes the user its tokens' subject.
     pub fn new(mechanism: Mechanism, user: &str, password: &str) -> Login {
-        Login { mechanism, user: user.into(), password: Arc::new(Password::new(password)) }
+        let issuer =
+            (mechanism == Mechanism::OAuthBearer).then(|| Arc::new(TokenIssuer::for_user(user)));
+        Login { mechanism, user: user.into(), password: Arc::new(Password::new(password)), issuer }
     }
 
     /// Creates a login from the values of `sasl.mechanism` and `sasl.jaas.config`.
@@ -106,10 +137,16 @@ impl Login {
     }
 
     /// Takes the credentials from the mechanism's own login module, or else from any that has them.
+    /// For OAUTHBEARER, they are the `unsecuredLogin` options of its own module.
     pub fn from_modules(
         mechanism: Mechanism,
         modules: &[LoginModule],
     ) -> Result<Login, LoginError> {
+        if mechanism == Mechanism::OAuthBearer {
+            let issuer = TokenIssuer::from_modules(modules)?;
+            let login = Login::new(mechanism, &issuer.user, "");
+            return Ok(Login { issuer: Some(Arc::new(issuer)), ..login });
+        }
         let own = modules.iter().filter(|module| module.is(mechanism.module()));
         let login = own.chain(modules).find_map(|module| {
             Some(Login::new(mechanism, module.option("username")?, module.option("password")?))

@@ -3,12 +3,21 @@
 
 mod client;
 mod login;
+mod oauthbearer;
 mod server;
 mod settings;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod token_tests;
 
 pub use client::{ClientHandshake, ClientStep, SaslError};
 pub use login::{Login, LoginError, Mechanism};
 pub use server::{ServerSession, ServerStep};
 pub use settings::SaslSettings;
+
+/// The system clock, as the time since the Unix epoch that tokens are issued and checked at.
+#[cfg(feature = "host")]
+pub fn unix_time() -> std::time::Duration {
+    std::time::UNIX_EPOCH.elapsed().unwrap_or_default()
+}

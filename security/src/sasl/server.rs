@@ -3,7 +3,7 @@
 //! A client may send one ApiVersions request, then SaslHandshake, then its tokens: bare after
 //! version 0 of the handshake, and otherwise in SaslAuthenticate requests. If its session has a
 //! lifetime, it must repeat the handshake as the same user before any request that follows the
-//! expiry (KIP-368).
+//! expiry (KIP-368). A session that began with a bearer token ends no later than that token.
 //!
 //! Messages for the client are Kafka's. Causes are for the log. They quote no input except the name
 //! of a known user, because a user name field sometimes holds a password.
@@ -16,6 +16,7 @@ use protocol::frame::{RequestStart, encode_response};
 use protocol::messages::{SaslAuthenticateResponse, SaslHandshakeResponse};
 use protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody};
 
+use super::oauthbearer::{ACKNOWLEDGEMENT, InitialResponse, TokenRejection};
 use super::{Mechanism, SaslSettings};
 use crate::Principal;
 use crate::scram::{Challenge, ClientFirst, ScramCredential, ScramMechanism};
@@ -49,6 +50,7 @@ enum State {
     AwaitingFirstToken,
     AwaitingCredential(ClientFirst, ScramMechanism),
     AwaitingProof(Challenge),
+    AwaitingAcknowledgement(TokenRejection),
     Authenticated { expires_at: Option<Duration> },
     Failed,
 }
@@ -113,8 +115,9 @@ impl ServerSession {
             && self.reauthenticated_at.is_none_or(|at| now >= at + MIN_REAUTHENTICATION_INTERVAL)
     }
 
-    /// Processes a frame from the client.
-    pub fn on_frame(&mut self, frame: &Bytes, now: Duration) -> ServerStep {
+    /// Processes a frame from the client. A bearer token is checked against `unix_time`, the time
+    /// since the Unix epoch.
+    pub fn on_frame_at(&mut self, frame: &Bytes, now: Duration, unix_time: Duration) -> ServerStep {
         if self.admits(frame, now) {
             return ServerStep::Serve;
         }
@@ -127,14 +130,27 @@ impl ServerSession {
                 self.reauthenticated_at = Some(now);
                 self.on_handshake(frame, false)
             }
+            State::Authenticated { .. } if self.chosen.0 == Mechanism::OAuthBearer => {
+                Err("the session expired (the token's exp, or connections.max.reauth.ms)"
+                    .to_owned())
+            }
             State::Authenticated { .. } => {
                 Err("the session expired (connections.max.reauth.ms)".to_owned())
             }
-            State::AwaitingFirstToken => self.token(frame).map(|it| self.on_first_token(&it, now)),
+            State::AwaitingFirstToken => {
+                self.token(frame).map(|it| self.on_first_token(&it, now, unix_time))
+            }
+            State::AwaitingAcknowledgement(rejection) => self.token(frame).map(|token| {
+                if token == ACKNOWLEDGEMENT {
+                    return self.reject(Some(&rejection.challenge), rejection.cause);
+                }
+                // As in Kafka, the client may try another token instead.
+                self.on_bearer_token(&token, now, unix_time)
+            }),
             State::AwaitingProof(challenge) => self.token(frame).map(|token| {
                 let user = &challenge.first.user;
                 match challenge.verify(&token) {
-                    Ok(signature) => self.complete(user, signature.into(), now),
+                    Ok(signature) => self.complete(user, signature.into(), now, None),
                     Err(cause) => self.reject(None, &format!("{cause} for user {user:?}")),
                 }
             }),
@@ -185,8 +201,8 @@ impl ServerSession {
         let mut response = SaslHandshakeResponse { mechanisms, ..Default::default() };
         let Some(&chosen) = enabled.iter().find(|(own, _)| own.name() == request.mechanism) else {
             response.error_code = ErrorCode::UnsupportedSaslMechanism.code();
-            let known = Mechanism::ALL.map(Mechanism::name).into_iter();
-            let name = known.chain(["GSSAPI", "OAUTHBEARER"]).find(|it| *it == request.mechanism);
+            let known = Mechanism::SUPPORTED.iter().map(|known| known.name());
+            let name = known.chain(["GSSAPI"]).find(|it| *it == request.mechanism);
             let cause =
                 format!("{} is not in sasl.enabled.mechanisms", name.unwrap_or("the mechanism"));
             return Ok(ServerStep::Fail { response: Some(self.encode(response.into())), cause });
@@ -205,10 +221,13 @@ impl ServerSession {
         }
     }
 
-    fn on_first_token(&mut self, token: &[u8], now: Duration) -> ServerStep {
+    fn on_first_token(&mut self, token: &[u8], now: Duration, unix_time: Duration) -> ServerStep {
         if self.identity.as_ref().is_some_and(|(_, first)| *first != self.chosen.0) {
             let cause = "re-authentication must keep the mechanism".to_owned();
             return ServerStep::Fail { response: None, cause };
+        }
+        if self.chosen.0 == Mechanism::OAuthBearer {
+            return self.on_bearer_token(token, now, unix_time);
         }
         let Some(mechanism) = self.chosen.0.scram() else { return self.on_plain(token, now) };
         match ClientFirst::parse(token) {
@@ -241,13 +260,50 @@ impl ServerSession {
             Some(true) if !identity.is_empty() && identity != user => {
                 self.reject(Some(OTHER_IDENTITY), "the authorization id is not the user name")
             }
-            Some(true) => self.complete(user, Bytes::new(), now),
+            Some(true) => self.complete(user, Bytes::new(), now, None),
         }
     }
 
-    /// Starts a session for a user whose credentials are right.
-    fn complete(&mut self, user: &str, token: Bytes, now: Duration) -> ServerStep {
-        let ((mechanism, lifetime), principal) = (self.chosen, Principal::user(user));
+    fn on_bearer_token(
+        &mut self,
+        message: &[u8],
+        now: Duration,
+        unix_time: Duration,
+    ) -> ServerStep {
+        let message = match InitialResponse::parse(message) {
+            Ok(message) => message,
+            Err(cause) => return self.reject(None, cause),
+        };
+        let validator = self.settings.validator.as_ref().expect("the mechanism is enabled");
+        let token = match validator.validate(message.token, unix_time) {
+            Ok(token) => token,
+            Err(rejection) => {
+                let step = self.respond(rejection.challenge.clone().into(), None);
+                self.state = State::AwaitingAcknowledgement(rejection);
+                return step;
+            }
+        };
+        if let Some(other) = message.authorization_id.filter(|other| *other != token.user) {
+            let message = format!(
+                "Authentication failed: Client requested an authorization id ({other}) that is \
+                 different from the token's principal name ({})",
+                token.user
+            );
+            return self.reject(Some(&message), "the authorization id is not the user name");
+        }
+        self.complete(&token.user, Bytes::new(), now, Some(token.remaining))
+    }
+
+    /// Starts a session for a user whose credentials are right, and expire after `valid_for`.
+    fn complete(
+        &mut self,
+        user: &str,
+        token: Bytes,
+        now: Duration,
+        valid_for: Option<Duration>,
+    ) -> ServerStep {
+        let ((mechanism, limit), principal) = (self.chosen, Principal::user(user));
+        let lifetime = limit.into_iter().chain(valid_for).min();
         if let Some((first, _)) = self.identity.as_ref().filter(|(first, _)| *first != principal) {
             let message = format!(
                 "Cannot change principals during re-authentication from User.{}: User.{user}",

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use subtle::ConstantTimeEq;
 
-use super::Mechanism;
+use super::oauthbearer::TokenValidator;
+use super::{LoginError, Mechanism};
 use crate::jaas::LoginModule;
 use crate::scram::ScramMechanism;
 
@@ -21,32 +22,41 @@ pub struct SaslSettings {
     pub(super) mechanisms: Vec<(Mechanism, Option<Duration>)>,
     /// Passwords are hashed, so that the time to compare them does not depend on their length.
     plain_users: BTreeMap<String, Vec<u8>>,
+    /// Set if OAUTHBEARER is enabled.
+    pub(super) validator: Option<TokenValidator>,
 }
 
 impl SaslSettings {
     /// Creates settings with no mechanism enabled.
     pub fn new(max_receive_bytes: usize, failure_delay: Duration) -> SaslSettings {
-        let (mechanisms, plain_users) = Default::default();
-        SaslSettings { max_receive_bytes, failure_delay, mechanisms, plain_users }
+        let (mechanisms, plain_users, validator) = Default::default();
+        SaslSettings { max_receive_bytes, failure_delay, mechanisms, plain_users, validator }
     }
 
-    /// Enables a mechanism. `lifetime` is `connections.max.reauth.ms`, or `None` if sessions never
-    /// expire. The users of PLAIN are the `user_NAME` options of its `modules`.
-    pub fn enable(
+    /// Enables a mechanism. `lifetime` is `connections.max.reauth.ms`, or `None` for no limit. The
+    /// users of PLAIN are the `user_NAME` options of its `modules`.
+    ///
+    /// # Errors
+    /// OAUTHBEARER has no login module, or an invalid `unsecuredValidator` option.
+    pub fn try_enable(
         &mut self,
         mechanism: Mechanism,
         lifetime: Option<Duration>,
         modules: &[LoginModule],
-    ) {
+    ) -> Result<(), LoginError> {
+        if mechanism == Mechanism::OAuthBearer {
+            self.validator = Some(TokenValidator::from_modules(modules)?);
+        }
         if !self.is_enabled(mechanism) {
             self.mechanisms.push((mechanism, lifetime));
         }
         if mechanism == Mechanism::Plain {
             let own = modules.iter().filter(|module| module.is(mechanism.module()));
-            for (user, password) in own.flat_map(LoginModule::users) {
+            for (user, password) in own.flat_map(|module| module.options_with_prefix("user_")) {
                 self.plain_users.entry(user.to_owned()).or_insert_with(|| digest(password));
             }
         }
+        Ok(())
     }
 
     /// Whether clients may use a mechanism.

@@ -15,8 +15,10 @@ use crate::Principal;
 use crate::jaas::LoginModule;
 use crate::scram::ScramCredential;
 
-const SECOND: Duration = Duration::from_secs(1);
-const START: Duration = Duration::ZERO;
+pub(super) const SECOND: Duration = Duration::from_secs(1);
+pub(super) const START: Duration = Duration::ZERO;
+/// The time since the Unix epoch at [`START`].
+pub(super) const UNIX_START: Duration = Duration::from_secs(1000);
 
 fn session(mechanisms: &[Mechanism], lifetime: Option<Duration>) -> ServerSession {
     let jaas = r#"a.PlainLoginModule required username="node" password="hush" user_tim="tanstaaftanstaaf"
@@ -24,7 +26,7 @@ fn session(mechanisms: &[Mechanism], lifetime: Option<Duration>) -> ServerSessio
     let modules = [LoginModule::parse(jaas).unwrap()];
     let mut settings = SaslSettings::new(1024, Duration::ZERO);
     for mechanism in mechanisms {
-        settings.enable(*mechanism, lifetime, &modules);
+        settings.try_enable(*mechanism, lifetime, &modules).unwrap();
     }
     ServerSession::new(Arc::new(settings))
 }
@@ -39,19 +41,20 @@ fn handshake(version: i16) -> Bytes {
     frame(version, SaslHandshakeRequest { mechanism: "PLAIN".into() })
 }
 
-fn metadata() -> Bytes {
+pub(super) fn metadata() -> Bytes {
     frame(12, MetadataRequest::default())
 }
 
 /// Returns when the client would renew its session, or its error and the server's cause.
-fn authenticate(
+pub(super) fn authenticate(
     server: &mut ServerSession,
     login: &Login,
     now: Duration,
 ) -> Result<Option<Duration>, String> {
-    let (mut client, mut request) = ClientHandshake::start(login, "test", "abc".into()).unwrap();
+    let (mut client, mut request) =
+        ClientHandshake::start_at(login, "test", "abc".into(), UNIX_START + now).unwrap();
     loop {
-        let mut step = server.on_frame(&request.slice(4..), now);
+        let mut step = server.on_frame_at(&request.slice(4..), now, UNIX_START + now);
         if let ServerStep::FindCredential(user, mechanism) = step {
             let credential = || ScramCredential::from_password(mechanism, "hush", b"salt", 4096);
             step = server.on_credential(["alice", "bob"].contains(&&*user).then(credential), "xyz");
@@ -70,14 +73,14 @@ fn authenticate(
     }
 }
 
-fn is_served(server: &mut ServerSession, frame: &Bytes, now: Duration) -> bool {
-    matches!(server.on_frame(frame, now), ServerStep::Serve)
+pub(super) fn is_served(server: &mut ServerSession, frame: &Bytes, now: Duration) -> bool {
+    matches!(server.on_frame_at(frame, now, UNIX_START + now), ServerStep::Serve)
 }
 
 #[test]
 fn each_mechanism_accepts_only_the_right_password() {
-    for mechanism in Mechanism::ALL {
-        let mut server = session(&Mechanism::ALL, None);
+    for mechanism in Mechanism::WITH_PASSWORD {
+        let mut server = session(&Mechanism::WITH_PASSWORD, None);
         let login = Login::new(mechanism, "alice", "hush");
         assert_eq!(authenticate(&mut server, &login, START), Ok(None));
         assert_eq!(server.principal(), Some(&Principal::user("alice")));
@@ -85,7 +88,7 @@ fn each_mechanism_accepts_only_the_right_password() {
         assert!(!format!("{login:?} {:?}", server.settings()).contains("hush"));
         let mut messages = Vec::new();
         for (user, password) in [("alice", "hush!"), ("hush", "alice"), ("node", "hush")] {
-            let mut server = session(&Mechanism::ALL, None);
+            let mut server = session(&Mechanism::WITH_PASSWORD, None);
             let login = Login::new(mechanism, user, password);
             let error = authenticate(&mut server, &login, START).unwrap_err();
             assert!(!error.contains("hush"), "{error}");
@@ -109,8 +112,11 @@ fn plain_tokens_are_checked_after_a_version_0_handshake() {
         ("", false),
     ] {
         let mut server = session(&[Mechanism::Plain], None);
-        assert!(matches!(server.on_frame(&handshake(0), START), ServerStep::Respond(_)));
-        match server.on_frame(&token.into(), START) {
+        assert!(matches!(
+            server.on_frame_at(&handshake(0), START, UNIX_START),
+            ServerStep::Respond(_)
+        ));
+        match server.on_frame_at(&token.into(), START, UNIX_START) {
             ServerStep::Respond(response) => assert!(is_accepted && response == [0_u8; 4][..]),
             step => {
                 assert!(!is_accepted && matches!(step, ServerStep::Fail { response: None, .. }))
@@ -127,7 +133,7 @@ fn only_one_api_versions_request_is_served_before_authentication() {
     let token = frame(1, SaslAuthenticateRequest { auth_bytes, ..Default::default() });
     let closes = |frames: &[&Bytes]| {
         let mut server = session(&[Mechanism::Plain], None);
-        let mut steps = frames.iter().map(|frame| server.on_frame(frame, START));
+        let mut steps = frames.iter().map(|frame| server.on_frame_at(frame, START, UNIX_START));
         steps.position(|step| matches!(step, ServerStep::Close(_)))
     };
     assert_eq!(closes(&[&versions, &handshake(1), &token, &metadata(), &versions]), None);
@@ -150,7 +156,7 @@ fn disabled_mechanism_is_reported_with_the_enabled_ones() {
 fn session_expires_unless_the_same_user_reauthenticates() {
     let alice = Login::new(Mechanism::Plain, "alice", "hush");
     let authenticated = || {
-        let mut server = session(&Mechanism::ALL, Some(10 * SECOND));
+        let mut server = session(&Mechanism::WITH_PASSWORD, Some(10 * SECOND));
         assert_eq!(authenticate(&mut server, &alice, START), Ok(Some(8 * SECOND)));
         server
     };

@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow};
 use broker::config::properties::stray_syntax;
 use broker::config::{SecurityProtocol, client_tls_settings};
+use controller::config::reject_signed_tokens;
 use security::jaas::{JaasFile, file_in_jvm_options};
-use security::sasl::{ClientHandshake, ClientStep, Login};
+use security::sasl::{ClientHandshake, ClientStep, Login, Mechanism, unix_time};
 use security::scram::random_nonce;
 
 use crate::{Client, ClientTls};
@@ -41,7 +42,8 @@ impl ClientSecurity {
     /// ```
     ///
     /// # Errors
-    /// A value is invalid, a file is unreadable, or the mechanism is not supported.
+    /// A value is invalid, a file is unreadable, the mechanism is not supported, or OAUTHBEARER is
+    /// to use signed tokens.
     pub fn from_properties(properties: &BTreeMap<String, String>) -> Result<ClientSecurity> {
         let value = |key: &str| properties.get(key).map(|value| value.trim());
         let word = |key: &str| match value(key).and_then(stray_syntax) {
@@ -63,8 +65,11 @@ impl ClientSecurity {
         if protocol.uses_sasl() {
             let mechanism = word("sasl.mechanism")?.context(
                 "sasl.mechanism is not set, and its default GSSAPI is not supported; use PLAIN, \
-                 SCRAM-SHA-256 or SCRAM-SHA-512",
+                 SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER",
             )?;
+            if mechanism == Mechanism::OAuthBearer.name() {
+                reject_signed_tokens(properties)?;
+            }
             security.login = Some(match value("sasl.jaas.config") {
                 Some(jaas_config) => Login::from_jaas(mechanism, jaas_config)?,
                 None => login_from_file(mechanism)?,
@@ -104,7 +109,7 @@ impl Client {
     pub fn authenticate(&mut self, login: &Login) -> Result<()> {
         let started = Instant::now();
         let (mut handshake, mut frame) =
-            ClientHandshake::start(login, &self.client_id, random_nonce())?;
+            ClientHandshake::start_at(login, &self.client_id, random_nonce(), unix_time())?;
         loop {
             self.send_raw(&[&frame[..]])?;
             match handshake.on_response(self.read_frame()?)? {

@@ -10,6 +10,7 @@ mod messages;
 mod metadata;
 mod properties;
 mod scenario_files;
+mod tokens;
 mod traces;
 
 use std::path::{Path, PathBuf};
@@ -31,6 +32,7 @@ fn target() -> Target {
         "properties" => (properties::run, properties::seeds),
         "checkpoints" => (checkpoints::run, checkpoints::seeds),
         "scenarios" => (scenario_files::run, scenario_files::seeds),
+        "tokens" => (tokens::run, tokens::seeds),
         "traces" => (traces::run, traces::seeds),
         other => panic!("FUZZ_TARGET is {other:?}; tools/fuzz/src/main.rs lists the targets"),
     }

@@ -3,13 +3,14 @@
 use anyhow::{Context, ensure};
 use protocol::messages::ApiVersionsRequest;
 use testkit::client::{
-    Client, CoordinatorType, Mechanism, add_partitions_to_txn_request, create_topic_request,
+    Client, CoordinatorType, Login, Mechanism, add_partitions_to_txn_request, create_topic_request,
     end_txn_request, find_coordinator_request, init_producer_id_request,
 };
 use testkit::model::driver::LinkEffect;
 use testkit::real::{LinkFilter, partitions_of};
 
-use crate::support::secured::{Secured, Setup, login};
+use super::wire::wait_for_expiry;
+use crate::support::secured::{AUTHORIZER, Secured, Setup, login, token_jaas};
 use crate::support::topics::produce;
 use crate::support::{TIMEOUT, permit, retry, wait_for};
 
@@ -58,6 +59,34 @@ fn replicate(nodes: &Secured) {
     }
 }
 
+/// Replicates before and after the expiry of a session that lasts as long as those of the nodes.
+fn replicate_across_expiry(nodes: &Secured, witness: &Login) {
+    create_topic(nodes);
+    replicate(nodes);
+    commit_transaction(nodes);
+    wait_for_expiry(&mut nodes.connect(1, witness).expect("a login"));
+    replicate(nodes);
+    commit_transaction(nodes);
+}
+
+#[test]
+fn nodes_log_in_with_new_tokens_as_theirs_expire() {
+    let _permit = permit::shared();
+    let jaas = token_jaas("admin", r#"unsecuredLoginLifetimeSeconds="3""#);
+    let settings = &[
+        AUTHORIZER[0],
+        ("super.users", "User:admin;User:alice"),
+        ("listener.name.client.oauthbearer.sasl.jaas.config", &jaas),
+        ("listener.name.controller.oauthbearer.sasl.jaas.config", &jaas),
+    ];
+    let mechanism = Mechanism::OAuthBearer;
+    let mut nodes = Secured::with(Setup { nodes: 3, mechanism, settings, ..Setup::default() });
+    replicate_across_expiry(&nodes, &Login::from_jaas("OAUTHBEARER", &jaas).expect("a login"));
+    // The other controllers connect to the restarted one long after their first tokens expired.
+    nodes.start_node(3);
+    nodes.wait_until_all_live();
+}
+
 #[test]
 fn scram_over_tls_carries_replication_and_markers_across_session_expiry() {
     let _permit = permit::shared();
@@ -72,18 +101,7 @@ fn scram_over_tls_carries_replication_and_markers_across_session_expiry() {
         ],
         ..Setup::default()
     });
-    create_topic(&nodes);
-    replicate(&nodes);
-    commit_transaction(&nodes);
-    let mut witness = nodes.connect(1, &login(Mechanism::ScramSha512, "bob")).expect("bob");
-    wait_for("sessions to expire", || {
-        witness
-            .send(0, ApiVersionsRequest::default().into())
-            .and_then(|_| witness.read_frame())
-            .is_err()
-    });
-    replicate(&nodes);
-    commit_transaction(&nodes);
+    replicate_across_expiry(&nodes, &login(Mechanism::ScramSha512, "bob"));
     // The controllers must authenticate each other before any of them has a quorum.
     (1..=3).for_each(|node| nodes.kill(node));
     (1..=3).for_each(|node| nodes.start_node(node));

@@ -1,7 +1,9 @@
-//! Third-party clients log in with each mechanism, and report a wrong password as they do against
-//! Apache Kafka.
+//! Third-party clients log in with each mechanism, and report a wrong password or scope as they do
+//! against Apache Kafka.
 
 use std::process::Command;
+
+use testkit::client::Mechanism;
 
 use crate::support::clients::{run_client, script};
 use crate::support::secured::{Secured, Setup};
@@ -10,7 +12,8 @@ use crate::support::{kafka, permit, workspace_root};
 /// Sessions are short, so that clients that support it re-authenticate.
 fn start(protocol: &str, is_kafka: bool) -> Secured {
     let settings = &[("listener.name.client.scram-sha-512.connections.max.reauth.ms", "3000")];
-    Secured::with(Setup { protocol, is_kafka, settings, ..Setup::default() })
+    let mechanism = Mechanism::OAuthBearer;
+    Secured::with(Setup { protocol, mechanism, is_kafka, settings, ..Setup::default() })
 }
 
 fn python(nodes: &Secured, protocol: &str) -> Command {

@@ -3,5 +3,6 @@
 mod between_nodes;
 mod clients;
 mod principals;
+mod tokens;
 mod up;
 mod wire;

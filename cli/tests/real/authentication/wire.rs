@@ -38,11 +38,11 @@ again as bob: Cannot change principals during re-authentication from User.alice:
 after expiry: renewed open, not renewed closed
 ";
 
-fn state(client: &mut Client) -> &'static str {
+pub(super) fn state(client: &mut Client) -> &'static str {
     if client.metadata().is_ok() { "open" } else { "closed" }
 }
 
-fn handshake(client: &mut Client, version: i16, mechanism: &str) -> String {
+pub(super) fn handshake(client: &mut Client, version: i16, mechanism: &str) -> String {
     let response = client.call(version, SaslHandshakeRequest { mechanism: mechanism.into() });
     let mut response = response.expect("a response");
     response.mechanisms.sort();
@@ -51,6 +51,15 @@ fn handshake(client: &mut Client, version: i16, mechanism: &str) -> String {
         ErrorCode::from_code(response.error_code).kafka_name(),
         response.mechanisms.join(", ")
     )
+}
+
+/// Waits until the broker closes the connection because its session has expired.
+pub(super) fn wait_for_expiry(client: &mut Client) {
+    // Unlike `call`, `send` does not renew the session.
+    wait_for("the session to expire", || {
+        let sent = client.send(12, testkit::client::metadata_request(None).into());
+        sent.and_then(|_| client.read_frame()).is_err()
+    });
 }
 
 fn before_authentication(connect: &dyn Fn() -> Client) -> String {
@@ -84,7 +93,7 @@ fn before_authentication(connect: &dyn Fn() -> Client) -> String {
 
 fn transcript(nodes: &Secured) -> String {
     let mut text = before_authentication(&|| Client::connect(&nodes.address(1), TIMEOUT).unwrap());
-    for mechanism in Mechanism::ALL {
+    for mechanism in Mechanism::WITH_PASSWORD {
         for user in ["alice", "nobody"] {
             let started = Instant::now();
             let error =
@@ -105,11 +114,7 @@ fn transcript(nodes: &Secured) -> String {
     }
     let expiring = || nodes.connect(1, &login(Mechanism::ScramSha512, "alice")).expect("alice");
     let (mut renewed, mut expired) = (expiring(), expiring());
-    // Unlike `call`, `send` does not renew the session.
-    wait_for("the session to expire", || {
-        let sent = expired.send(12, testkit::client::metadata_request(None).into());
-        sent.and_then(|_| expired.read_frame()).is_err()
-    });
+    wait_for_expiry(&mut expired);
     text + &format!("after expiry: renewed {}, not renewed closed\n", state(&mut renewed))
 }
 
