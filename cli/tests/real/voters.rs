@@ -2,6 +2,7 @@
 //! restarted node reads the voter set from its log.
 
 use std::collections::BTreeMap;
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fs, thread};
 
@@ -15,7 +16,7 @@ use testkit::real::{Cluster, NodeId};
 
 use crate::support::model::leader_of;
 use crate::support::process::stdout_of;
-use crate::support::{Presets, TIMEOUT, cluster, kafka, permit};
+use crate::support::{BINARY, Presets, TIMEOUT, cluster, kafka, permit};
 
 /// Four nodes, three of which are voters.
 fn three_of_four() -> Cluster {
@@ -133,9 +134,23 @@ fn a_fourth_controller_joins_and_the_first_leaves_while_a_client_writes() {
 }
 
 #[test]
+fn the_quorum_tool_adds_and_removes_controllers() {
+    let _permit = permit::shared();
+    change_voters_with(|bootstrap| {
+        let mut command = Command::new(BINARY);
+        command.args(["kafka-metadata-quorum.sh", "--bootstrap-server", bootstrap]);
+        command
+    });
+}
+
+#[test]
 #[ignore = "needs Java and Kafka"]
 fn live_kafka_quorum_tool_adds_and_removes_controllers() {
     let _permit = permit::heavy();
+    change_voters_with(|bootstrap| kafka::tool("MetadataQuorumCommand", bootstrap));
+}
+
+fn change_voters_with(tool: fn(&str) -> Command) {
     let mut cluster = three_of_four();
     wait_for_voters(&mut cluster, 1, &[1, 2, 3]);
     let dir = tempfile::tempdir().expect("a directory");
@@ -149,14 +164,29 @@ fn live_kafka_quorum_tool_adds_and_removes_controllers() {
         data.display()
     );
     fs::write(&file, properties).expect("a file");
-    let run = |arguments: &[&str]| {
-        stdout_of(kafka::tool("MetadataQuorumCommand", &cluster.bootstrap()).args(arguments))
-    };
+    let run = |arguments: &[&str]| stdout_of(tool(&cluster.bootstrap()).args(arguments));
     let file = file.display().to_string();
-    run(&["--command-config", &file, "add-controller"]);
+    let table = run(&["describe", "--replication", "--human-readable"]);
+    let roles: Vec<_> = table.lines().filter_map(|row| row.split_whitespace().last()).collect();
+    assert_eq!(roles[..4], ["Status", "Leader", "Follower", "Follower"], "{table}");
+    assert!(
+        roles[4..].iter().all(|role| *role == "Observer") && table.contains(" ms ago"),
+        "{table}"
+    );
+    let id = meta(&cluster, 4, "directory.id");
+    let endpoint = format!("CONTROLLER://127.0.0.1:{port}");
+    assert_eq!(
+        run(&["--command-config", &file, "add-controller"]),
+        format!("Added controller 4 with directory id {id} and endpoints: {endpoint}\n")
+    );
     let status = run(&["describe", "--status"]);
-    assert!(status.contains(&format!("CONTROLLER://127.0.0.1:{port}")), "{status}");
+    let voter = format!(r#", {{"id": 4, "directoryId": "{id}", "endpoints": ["{endpoint}"]}}]"#);
+    assert!(status.contains(&voter), "{status}");
     let id = meta(&cluster, 1, "directory.id");
-    run(&["remove-controller", "--controller-id", "1", "--controller-directory-id", &id]);
+    let directory = format!("--controller-directory-id={id}");
+    assert_eq!(
+        run(&["remove-controller", "--controller-id", "1", &directory]),
+        format!("Removed KRaft controller 1 with directory id {id}\n")
+    );
     wait_for_voters(&mut cluster, 1, &[2, 3, 4]);
 }

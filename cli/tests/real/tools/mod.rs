@@ -1,6 +1,7 @@
 //! The Kafka-style tools against real nodes.
 
 mod consumers;
+mod routing;
 mod secure;
 mod startup;
 mod transcript;
@@ -17,6 +18,11 @@ use crate::support::{BINARY, cluster};
 fn one_broker() -> ClusterBuilder {
     let builder = cluster().brokers(1).set("offsets.topic.num.partitions", 1);
     builder.set("offsets.topic.replication.factor", 1).set("group.initial.rebalance.delay.ms", 0)
+}
+
+fn with_authorizer() -> ClusterBuilder {
+    let class = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    one_broker().set("authorizer.class.name", class).set("super.users", "User:ANONYMOUS")
 }
 
 /// The binary called by the first word of `line`, with the other words as arguments.
@@ -50,8 +56,8 @@ fn run(line: &str) -> String {
 #[test]
 fn unsupported_flags_and_values_are_rejected_by_name() {
     for (line, name) in [
-        ("kafka-topics.sh --list --zookeeper zk:2181", "--zookeeper"),
-        ("kafka-configs --zookeeper=zk:2181", "use '--bootstrap-server HOST:PORT'"),
+        ("kafka-topics.sh --list --zookeeper zk:port", "--zookeeper"),
+        ("kafka-console-consumer --zookeeper=zk:2181", "use '--bootstrap-server HOST:PORT'"),
         ("kafka-topics --list", "--bootstrap-server"),
         ("highwater topics --list --bootstrap-server kafka", "\"kafka\""),
         ("kafka-configs --describe --bootstrap-controller c:9093", "--bootstrap-controller"),
@@ -59,12 +65,28 @@ fn unsupported_flags_and_values_are_rejected_by_name() {
         ("kafka-console-consumer --topic t --formatter my.Formatter", "my.Formatter"),
         ("kafka-console-consumer --topic t --property print.key=yes", "print.key=yes"),
         ("kafka-consumer-groups --list --state asleep", "asleep"),
+        ("kafka-acls --authorizer-properties zookeeper.connect=zk:2181", "'--bootstrap-server"),
+        ("kafka-acls --add --topic t", "--allow-principal"),
+        ("kafka-acls --add --topic t --allow-principal alice", "User:alice"),
+        ("kafka-acls --add --topic t --allow-principal User:a --operation Peek", "Peek"),
+        ("kafka-acls --add --allow-principal User:a", "--topic"),
+        ("kafka-acls --add --topic t --resource-pattern-type ANY", "literal or prefixed"),
+        ("kafka-acls --add --topic t --consumer --allow-principal User:a", "--group"),
+        ("kafka-acls --add --topic t --producer --operation Read", "--operation"),
+        ("kafka-acls --add --topic t --idempotent", "--producer"),
+        ("kafka-acls --list --allow-principal User:a", "--allow-principal"),
+        ("kafka-get-offsets --time yesterday", "yesterday"),
+        ("kafka-get-offsets --partitions 0,x", "0,x"),
+        ("kafka-get-offsets --topic-partitions t:1-2-3", "t:1-2-3"),
+        ("kafka-metadata-quorum describe", "--status"),
+        ("kafka-metadata-quorum remove-controller -i 1 -d short", "short"),
+        ("kafka-cluster unregister --id 1", "unregister"),
         ("kafka-storage format -t a -c b --feature x=1", "--feature"),
     ] {
         let (_, error) = expect(1, line, "");
         assert!(error.contains(name) && !error.contains("as a value"), "{line}: {error}");
     }
-    assert!(expect(2, "cub zk-ready zk:2181 1", "").1.contains("zk-ready"));
+    assert!(expect(2, "cub sr-ready registry 8081 1", "").1.contains("sr-ready"));
 }
 
 #[test]
@@ -73,6 +95,22 @@ fn help_and_completions_include_the_tools() {
     for shell in ["bash", "zsh", "fish"] {
         let script = run(&format!("highwater completions {shell}"));
         assert!(script.contains("if-not-exists") && script.contains("metrics-port"), "{shell}");
+    }
+}
+
+#[test]
+fn acls_are_removed_only_after_confirmation() {
+    let _permit = crate::support::permit::shared();
+    let cluster = with_authorizer().start().unwrap();
+    let acls = format!("kafka-acls --bootstrap-server {} --topic t", cluster.bootstrap());
+    run(&format!("{acls} --add --allow-principal User:a"));
+    let prompt = "Are you sure you want to delete all ACLs for resource filter \
+                  `ResourcePattern(resourceType=TOPIC, name=t, patternType=LITERAL)`? (y/n)\n";
+    for (input, code, is_kept) in [("", 1, true), ("n\n", 0, true), ("Y\n", 0, false)] {
+        let (stdout, stderr) = expect(code, &format!("{acls} --remove"), input);
+        assert!(stdout.starts_with(prompt), "{stdout}");
+        assert_eq!(stderr.contains("--force"), input.is_empty(), "{stderr}");
+        assert_eq!(run(&format!("{acls} --list")).contains("User:a"), is_kept, "{input:?}");
     }
 }
 
