@@ -19,11 +19,16 @@ x-highwater: &highwater
 
 x-node: &node
   <<: *highwater
-  # Without these two lines, the nodes connect to each other directly and need no `lab` service.
+  # The `lab` service can inject faults into the node, which also runs without it.
   command: [serve, --supervisor, "lab:9081"]
-  depends_on: [lab]
+
+# The defaults of the tools, as in `docker compose exec highwater-1 /highwater topics --list`.
+x-tools: &tools
+  HIGHWATER_BOOTSTRAP: highwater-1:19092,highwater-2:19092,highwater-3:19092
+  HIGHWATER_CONTROL: lab:9080
 
 x-environment: &environment
+  <<: *tools
   CLUSTER_ID: aGlnaHdhdGVyLWNvbXBvcw
   KAFKA_PROCESS_ROLES: broker,controller
   KAFKA_CONTROLLER_QUORUM_VOTERS: 1@highwater-1:9093,2@highwater-2:9093,3@highwater-3:9093
@@ -76,11 +81,14 @@ services:
       KAFKA_ADVERTISED_LISTENERS: INTERNAL://highwater-3:19092,EXTERNAL://127.0.0.1:9096,REPLICATION://highwater-3:19093
     healthcheck: *healthcheck
 
-  # Traffic between the nodes passes through this service, which is how it injects link faults.
+  # No traffic passes through this service. Stopping it clears the link and client faults.
   lab:
     <<: *highwater
     command: [up, --lab, --control, "0.0.0.0:9080", --remote, "0.0.0.0:9081", --data, /nodes]
     ports: ["127.0.0.1:9080:9080"]
+    environment: *tools
+    # The image declares this volume. Without a mount, each new container would leave one behind.
+    tmpfs: [/var/lib/highwater]
     # For `highwater action read-replica`.
     volumes:
       - highwater-1:/nodes/node1/data:ro
@@ -92,7 +100,9 @@ services:
     profiles: [monitoring]
     image: ${PROMETHEUS_IMAGE:-prom/prometheus:v3.5.0}
     ports: ["127.0.0.1:9090:9090"]
-    volumes: ["./docker/monitoring/prometheus.yml:/etc/prometheus/prometheus.yml:ro"]
+    volumes:
+      - ./docker/monitoring/prometheus.yml:/etc/prometheus/prometheus.yml:ro
+      - prometheus:/prometheus
 
   grafana:
     <<: *restricted
@@ -110,3 +120,4 @@ volumes:
   highwater-1:
   highwater-2:
   highwater-3:
+  prometheus:
