@@ -72,7 +72,8 @@ fn a_voter_that_has_heard_from_all_others_names_the_one_it_waits_for() {
     for id in [ONE, TWO, THREE] {
         network.start(id, CrashStorage::default());
     }
-    network.run(Duration::from_millis(400));
+    // The grace period has not passed by then.
+    network.run(Duration::from_millis(200));
     assert_eq!(waiting_for(&network, ONE), Some(QuorumWait::Formation(vec![3])));
     assert_eq!(waiting_for(&network, TWO), Some(QuorumWait::FirstLeader(1)));
 
