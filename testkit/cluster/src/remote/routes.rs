@@ -53,7 +53,10 @@ pub(super) fn reroute(config: &BrokerConfig, proxy: &Proxy) -> Result<Settings> 
             proxy.to_controller(node, voter.id.get(), &voter.address.to_string(), None)?;
         voters.push(format!("{}@{through}", voter.id));
     }
-    settings.insert(VOTERS.to_owned(), voters.join(","));
+    let voters = voters.join(",");
+    // The node's own messages name these addresses.
+    tracing::info!(voters, "the node reaches the voters through its fault proxy");
+    settings.insert(VOTERS.to_owned(), voters);
     let mut own = [&listeners.broker[..], &listeners.controller[..]].concat();
     if config.roles.broker
         && let Some(endpoint) = own.iter_mut().find(|it| it.listener == listeners.inter_broker_name)
