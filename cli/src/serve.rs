@@ -11,7 +11,7 @@ use broker::host::{Node, NodeOptions, find_cluster_id, stored_cluster_id};
 use clap::Args;
 
 use crate::settings::{Settings, check_writable, configure, parse_sets};
-use crate::zookeeper::{self, ServerConfig, is_zookeeper_mode, stand_in};
+use crate::zookeeper::{self, ServerConfig, explain_failure, is_zookeeper_mode, stand_in};
 use crate::{logging, signals};
 
 /// Options of `serve`.
@@ -162,7 +162,9 @@ async fn serve(
         () = announce => {}
         () = stop => {}
         Some(error) = rejection => return Err(error),
-        error = node.wait_for_failure() => return Err(error.into()),
+        error = node.wait_for_failure() => {
+            return Err(if uses_zookeeper { explain_failure(error) } else { error.into() });
+        }
     }
     tracing::info!(%id, "stopping");
     node.stop().await;

@@ -50,6 +50,8 @@ services:
       ZOOKEEPER_SERVER_ID: 3
       ZOOKEEPER_CLIENT_PORT: 22181
       ZOOKEEPER_SERVERS: official:2888:3888;bitnami:2888:3888;confluent:2888:3888
+      # As if from an env_file that it shares with the brokers.
+      KAFKA_ZOOKEEPER_CONNECT: confluent:22181
       KAFKA_OPTS: -Dzookeeper.4lw.commands.whitelist=*
     volumes: ["confluent:/var/lib/zookeeper/data"]
     healthcheck:

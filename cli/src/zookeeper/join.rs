@@ -8,7 +8,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use broker::config::{Assembled, BrokerConfig, HostAndPort};
 use broker::core::Broker;
 use broker::core::lifecycle::LifecycleState;
-use broker::host::stored_cluster_id;
+use broker::host::{FatalError, stored_cluster_id};
 use controller::client::{CallError, ControllerClient, ControllerClientConfig};
 use controller::stand_in::{FIRST_NODE_ID, JOIN_VERSION, JoinRequest, JoinResponse, is_adopted};
 use kafka_tools::random_uuid;
@@ -21,6 +21,8 @@ use super::probe::{Service, StandIn, identify};
 
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const LOST_DATA: &str = "the stand-in has lost its data, or zookeeper.connect names another one. \
+    Restore its data directory, which belongs on a volume";
 
 /// What a broker keeps from its join.
 pub struct Membership {
@@ -153,10 +155,7 @@ impl Candidate {
         };
         let cause = match self.has_own_metadata() {
             true => "this broker wrote it while it served alone. Go back to that setup",
-            false => {
-                "the stand-in has lost its data or is another one. Restore its data directory, \
-                 which belongs on a volume"
-            }
+            false => LOST_DATA,
         };
         bail!(
             "{} belongs to cluster {stored}, but the ZooKeeper stand-in holds cluster {cluster_id}: \
@@ -181,6 +180,14 @@ impl Candidate {
             request.add_scram_users(users);
         }
         request
+    }
+}
+
+/// Names the likely cause if a running broker fails because its controllers are of another cluster.
+pub fn explain_failure(error: FatalError) -> anyhow::Error {
+    match error.to_string().contains("belong to another cluster") {
+        true => anyhow!("{LOST_DATA}, or delete the broker's data to start empty"),
+        false => error.into(),
     }
 }
 

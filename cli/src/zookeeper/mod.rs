@@ -20,7 +20,7 @@ mod server_config;
 pub mod stand_in;
 
 pub use broker_settings::is_zookeeper_mode;
-pub use join::join;
+pub use join::{explain_failure, join};
 pub use server_config::ServerConfig;
 
 /// A loopback port for a controller that only this process connects to.

@@ -2,12 +2,13 @@
 //! image are first turned into the keys of `zoo.cfg`.
 
 use std::collections::BTreeMap;
+use std::net::{TcpListener, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use broker::config::{HostAndPort, environment, properties};
 use controller::stand_in::FIRST_NODE_ID;
-use kafka_tools::zookeeper::DEFAULT_PORT;
+use kafka_tools::zookeeper::{ConnectString, DEFAULT_PORT};
 
 use crate::settings::Settings;
 
@@ -32,7 +33,7 @@ const DATA_DIRS: [&str; 7] = [
     HOST_DATA_DIR,
 ];
 const HOST_DATA_DIR: &str = "/tmp/zookeeper";
-/// A service with one of these is a Kafka node, whatever else it sets.
+/// The keys that mark a service as a Kafka node.
 const KAFKA_KEYS: [&str; 4] =
     ["zookeeper.connect", "process.roles", "listeners", "advertised.listeners"];
 const MAX_SERVER_ID: i32 = i32::MAX - FIRST_NODE_ID;
@@ -74,7 +75,7 @@ impl ServerConfig {
         let is_zookeeper = variables.keys().any(|name| is_server_variable(name))
             || keys.is_empty() && variables.contains_key("ALLOW_ANONYMOUS_LOGIN")
             || keys.is_empty() && is_container && mounted_file().is_some();
-        if !is_zookeeper || is_kafka(&keys) || is_kafka(overrides) {
+        if !is_zookeeper || is_kafka(overrides) || is_kafka(&keys) && !names_this_host(&keys) {
             return Ok(None);
         }
         // The minimal image names its volume in this key.
@@ -159,6 +160,17 @@ fn is_server_variable(name: &str) -> bool {
         || VARIABLES.iter().any(|(_, names)| names.contains(&name))
 }
 
+/// Whether `zookeeper.connect` leads here. If all services share their variables, only that
+/// distinguishes the server from the brokers. Loopback does not count, because a broker uses it too.
+fn names_this_host(keys: &Settings) -> bool {
+    let connect = keys.get("zookeeper.connect").filter(|_| !keys.contains_key("process.roles"));
+    let servers = connect.and_then(|text| ConnectString::parse(text).ok()).map(|it| it.servers);
+    let resolve = |server: HostAndPort| (server.host, server.port).to_socket_addrs().ok();
+    let mut addresses = servers.into_iter().flatten().filter_map(resolve).flatten();
+    // Binding fails on another host's address, and beside a stand-in that is already running.
+    addresses.any(|address| !address.ip().is_loopback() && TcpListener::bind(address).is_ok())
+}
+
 fn enables_sasl(name: &str, value: &str) -> bool {
     name.starts_with("ZOOKEEPER_AUTH_PROVIDER")
         || name == "ZOO_ENABLE_AUTH" && ["yes", "true"].contains(&value)
@@ -182,6 +194,9 @@ fn keys_of(variables: &Settings) -> Settings {
     for (key, names) in VARIABLES {
         keys.extend(first(names).map(|value| (key.to_owned(), value.clone())));
     }
+    let extra = variables.get("ZOO_CFG_EXTRA").into_iter().flat_map(|it| it.split_whitespace());
+    let extra = extra.filter_map(|entry| entry.split_once('='));
+    keys.extend(extra.map(|(key, value)| (key.to_owned(), value.to_owned())));
     keys
 }
 
@@ -255,6 +270,12 @@ mod tests {
     fn ensemble_of_one_is_standalone() {
         let config = parse(&[("ZOO_SERVERS", "server.1=zoo1:2888:3888")]).unwrap();
         assert!(config.ensemble.is_empty() && config.ports == [2181]);
+    }
+
+    #[test]
+    fn extra_keys_of_the_official_image_apply() {
+        let config = parse(&[("ZOO_CFG_EXTRA", "clientPort=7 secureClientPort=8")]).unwrap();
+        assert!(config.is_secured && config.ports == [7, 8]);
     }
 
     #[test]

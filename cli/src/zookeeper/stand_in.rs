@@ -6,10 +6,10 @@
 use std::pin::pin;
 use std::sync::Arc;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use broker::config::{BrokerConfig, HostAndPort};
 use broker::host::{Node, NodeOptions, cluster_id_of, find_cluster_id, stored_cluster_id};
-use controller::stand_in::FIRST_NODE_ID;
+use controller::stand_in::{FIRST_NODE_ID, is_adopted};
 use tokio::task::JoinSet;
 
 use super::client_port::ClientPort;
@@ -25,6 +25,9 @@ pub async fn run(
     overrides: &Settings,
     stop: impl Future<Output = ()>,
 ) -> Result<()> {
+    if let Some(key) = overrides.keys().find(|key| is_adopted(key)) {
+        bail!("a ZooKeeper stand-in takes {key} from the brokers; set it there");
+    }
     let mut stop = pin!(stop);
     let port = match server.ensemble.get(&server.id) {
         Some(own) => own.port,

@@ -96,14 +96,14 @@ fn lost_data_on_either_side_is_reported() {
     });
     broker.interrupt();
     setup.wipe("data0");
-    let mut broker = setup.running_broker(0, "");
+    let broker = setup.running_broker(0, "");
     assert!(broker.stderr().contains("broker 1001 had 1 replica(s)"), "{}", broker.output());
     produce(&mut connect_to_leader(&setup.broker_address(0), "t").1, "t", 0, &[b"record"]);
 
     stand_in.interrupt();
     setup.wipe("zk0");
     let _stand_in = setup.stand_in(0, "");
-    assert!(!broker.wait().success());
+    expect_failure(broker, "the stand-in has lost its data");
     expect_failure(setup.broker(0, ""), "the stand-in has lost its data");
     assert!(setup.dir.path().join("data0/t-0").exists());
 }
