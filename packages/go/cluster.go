@@ -81,12 +81,16 @@ func New(t testing.TB, options Options) *Cluster {
 	t.Cleanup(func() {
 		t.Helper()
 		if t.Failed() {
+			time.Sleep(logDelay)
 			t.Logf("highwater log:\n%s", cluster.Log())
 		}
 		cluster.Close()
 	})
 	return cluster
 }
+
+// logDelay outlasts the 100 ms for which a node collects events before it logs them.
+const logDelay = 300 * time.Millisecond
 
 // Launch starts a cluster on free ports, and returns when it is ready. It is for TestMain and other
 // code without a [testing.TB]; the caller must call [Cluster.Close].

@@ -106,11 +106,12 @@ def test_a_failed_test_shows_the_clusters_log(pytester: pytest.Pytester) -> None
 
         @pytest.mark.highwater(brokers=1, config={"no.such.key": True})
         def test_fails(highwater):
+            highwater.create_topic("last")
             assert "," in highwater.bootstrap
     """)
     result = pytester.runpytest("--strict-markers")
     result.assert_outcomes(failed=1)
-    result.stdout.fnmatch_lines(["*highwater log*", "*no.such.key*"])
+    result.stdout.fnmatch_lines(["*highwater log*", "*no.such.key*", "*topic last created*"])
 
 
 @pytest.mark.highwater(config=LONG_SESSION)

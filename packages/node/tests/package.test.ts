@@ -2,10 +2,10 @@
 
 import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
-import { cpSync, mkdtempSync, rmSync } from "node:fs";
+import { cpSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { Cluster, Control, vitestFixture } from "highwater-testkit";
+import { Cluster, Control } from "highwater-testkit";
 import { expect, onTestFinished, test, vi } from "vitest";
 
 const COMMAND = "node_modules/.bin/highwater";
@@ -57,17 +57,19 @@ test.for([
   }
 });
 
-test("the fixture prints the log of a failed test", async () => {
-  const printed = vi.spyOn(console, "error").mockImplementation(() => {});
-  onTestFinished(() => printed.mockRestore());
-  const handlers: (() => void)[] = [];
-  await vitestFixture()({ onTestFailed: (handler) => handlers.push(handler) }, async (cluster) => {
-    await cluster.createTopic("orders");
-    await vi.waitFor(() => expect(cluster.log).toContain("topic orders created"), 50_000);
-  });
-  expect(printed).not.toHaveBeenCalled();
-  handlers.forEach((handler) => handler());
-  expect(printed).toHaveBeenCalledExactlyOnceWith(expect.stringContaining("topic orders created"));
+test("the fixture prints the log of a failed test, up to its last event", () => {
+  const directory = mkdtempSync("failing-");
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const source = `import { vitestFixture } from "highwater-testkit";
+    import { test as base } from "vitest";
+    const test = base.extend({ highwater: vitestFixture({ brokers: 1 }) });
+    test("passes", ({ highwater }) => highwater.createTopic("quiet"));
+    test("fails", ({ highwater }) => highwater.createTopic("last").then(() => { throw Error(); }));`;
+  writeFileSync(join(directory, "log.test.js"), source);
+  const run = ["node_modules/.bin/vitest", "run", "--root", directory, "--test-timeout", "50000"];
+  const { stdout, stderr } = node(run);
+  expect(stdout + stderr).toContain("topic last created");
+  expect(stdout + stderr).not.toContain("topic quiet created");
 });
 
 test("the types reject what the server rejects", async () => {

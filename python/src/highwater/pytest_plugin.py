@@ -1,10 +1,14 @@
 """The `highwater` fixture. pytest loads this module when the package is installed."""
 
+import time
 from collections.abc import Iterator
 
 import pytest
 
 from . import Cluster, HighwaterError
+
+# A node collects events for 100 ms before it logs them.
+_LOG_DELAY_SECONDS = 0.3
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -21,6 +25,9 @@ def highwater(request: pytest.FixtureRequest) -> Iterator[Cluster]:
         cluster = Cluster(*marker.args, **marker.kwargs) if marker else Cluster()
     except HighwaterError as error:
         raise pytest.fail.Exception(str(error), pytrace=False) from None
+    failures = request.session.testsfailed
     with cluster:
         yield cluster
+        if request.session.testsfailed > failures:
+            time.sleep(_LOG_DELAY_SECONDS)
         request.node.add_report_section("teardown", "highwater log", cluster.log)

@@ -25,6 +25,8 @@ final class HighwaterExtension
         implements ParameterResolver, BeforeEachCallback, BeforeTestExecutionCallback,
                 AfterEachCallback, AfterAllCallback, InvocationInterceptor {
     private static final Namespace NAMESPACE = Namespace.create(HighwaterExtension.class);
+    /** A node collects events for 100 ms before it logs them. */
+    private static final long LOG_DELAY_MS = 300;
     private static final String SPRING_EXTENSION =
             "org.springframework.test.context.junit.jupiter.SpringExtension";
 
@@ -110,6 +112,11 @@ final class HighwaterExtension
     private static void printLog(ExtensionContext context, Throwable failure) {
         if (failure instanceof TestAbortedException) {
             return;
+        }
+        try {
+            Thread.sleep(LOG_DELAY_MS);
+        } catch (InterruptedException interrupted) {
+            Thread.currentThread().interrupt();
         }
         Optional<ExtensionContext> holder =
                 usesSpring(context) ? test(context).or(() -> Optional.of(context)) : owner(context);
