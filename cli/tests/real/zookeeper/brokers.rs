@@ -5,7 +5,7 @@ use protocol::ErrorCode;
 use testkit::client::{delete_topics_request, new_topic_request};
 
 use super::{Setup, expect_failure};
-use crate::support::process::stdout_of;
+use crate::support::process::{Process, stdout_of};
 use crate::support::topics::{connect_to_leader, produce};
 use crate::support::{permit, retry};
 
@@ -106,4 +106,17 @@ fn lost_data_on_either_side_is_reported() {
     expect_failure(broker, "the stand-in has lost its data");
     expect_failure(setup.broker(0, ""), "the stand-in has lost its data");
     assert!(setup.dir.path().join("data0/t-0").exists());
+}
+
+#[test]
+fn old_commands_wait_for_a_broker_and_find_it_through_the_stand_in() {
+    let _permit = permit::shared();
+    let setup = Setup::new();
+    let _stand_in = setup.stand_in(0, "");
+    let topics = format!("kafka-topics.sh --zookeeper {}", setup.server(0));
+    let line = format!("{topics} --create --topic t --partitions 1 --replication-factor 1");
+    let mut create = Process::spawn(&mut setup.command(&line, ""));
+    let _broker = setup.running_broker(0, "");
+    assert!(create.wait().success(), "{}", create.output());
+    assert_eq!(stdout_of(&mut setup.command(&format!("{topics} --list"), "")), "t\n");
 }
