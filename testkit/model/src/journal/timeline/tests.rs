@@ -173,6 +173,21 @@ fn a_partition_error_is_a_stall_while_the_client_can_retry() {
 }
 
 #[test]
+fn a_producer_that_retries_a_partition_stays_stalled_and_keeps_the_stall_when_it_exits() {
+    let error = "NOT_ENOUGH_REPLICAS";
+    let failed = json!({"errors": [error], "partitions": [{"topic": "t", "error": error}]});
+    let mut timelines = Timelines::default();
+    for at_ms in (0..=130_000).step_by(10_000) {
+        timelines.add(&request(at_ms, "Produce", failed.clone()));
+        timelines.add(&on_partition("Produce", at_ms + 1, 1, 1));
+    }
+    let stalled = "Stalled for 2 min: Produce to t-0 failed with NOT_ENOUGH_REPLICAS (affects t-0)";
+    assert_eq!(client(&timelines, 130_500).status.text, stalled);
+    timelines.add(&closed(131_000, "closed by the client"));
+    assert_eq!(totals(&client(&timelines, 140_000)), ["14 errors", "1 stall"]);
+}
+
+#[test]
 fn a_late_error_from_the_previous_leader_is_no_stall() {
     let error = "NOT_LEADER_OR_FOLLOWER";
     let late = json!({"latency_us": 400_000, "errors": [error], "partitions": [{"topic": "t", "error": error}]});

@@ -47,8 +47,8 @@ impl Wait {
         Fact { from_us: self.since_us, cause_us: self.cause_us, ..stall }
     }
 
-    /// Ends the wait. It was a stall if it lasted long enough.
-    pub(super) fn end(self, at_us: u64) -> Option<Fact> {
+    /// The stall that the wait is if it ends at `at_us`, unless it is too short.
+    pub(super) fn end(&self, at_us: u64) -> Option<Fact> {
         (at_us.saturating_sub(self.since_us) >= STALL_US).then(|| self.stall_until(at_us))
     }
 }
@@ -135,6 +135,9 @@ impl PartitionWaits {
             } else if is_blocked {
                 used.is_fetched = is_fetch;
                 used.begin_wait(&key, at_us, &sentences::cause(request));
+                // Its retries prove the stall so far, even if the producer then gives up.
+                stalls
+                    .extend(used.wait.as_ref().filter(|_| !is_fetch).and_then(|it| it.end(at_us)));
             } else {
                 continue;
             }
@@ -146,7 +149,9 @@ impl PartitionWaits {
             stalls.extend(self.on_session_served(at_us, entry.node));
         } else if !is_fetch {
             for used in self.0.values_mut() {
-                used.wait.take_if(|wait| at_us.saturating_sub(wait.since_us) > DELIVERY_TIMEOUT_US);
+                if at_us.saturating_sub(used.used_us) > DELIVERY_TIMEOUT_US {
+                    used.wait = None;
+                }
             }
         }
         stalls
