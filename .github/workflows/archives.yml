@@ -75,6 +75,7 @@ jobs:
         run: |
           tar -xzf target/dist/highwater-testkit-linux-x64-*.tgz
           HIGHWATER_BINARY=package/bin/highwater tools/release/packages node
+          tools/release/test-packages node
       - name: Attach the files to a draft release; nothing goes to a package registry
         env:
           GH_TOKEN: ${{ github.token }}

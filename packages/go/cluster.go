@@ -18,6 +18,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math"
 	"os"
 	"os/exec"
 	"regexp"
@@ -66,7 +67,7 @@ type Cluster struct {
 	token   string
 	process *exec.Cmd
 	stdin   io.Closer
-	log     logBuffer
+	log     logFile
 	closing sync.Once
 }
 
@@ -100,7 +101,10 @@ func Launch(options Options) (*Cluster, error) {
 		return nil, err
 	}
 	c := &Cluster{token: token, process: process}
-	process.Stderr = &c.log
+	if err := c.log.create(); err != nil {
+		return nil, err
+	}
+	process.Stderr = c.log.file
 	if c.stdin, err = process.StdinPipe(); err != nil {
 		return nil, err
 	}
@@ -193,7 +197,7 @@ func (c *Cluster) Brokers() []string { return strings.Split(c.Bootstrap, ",") }
 
 // Log returns the cluster's log so far: warnings, elections, ISR changes and truncations. With
 // --processes, the nodes log to files in the data directory instead.
-func (c *Cluster) Log() string { return c.log.String() }
+func (c *Cluster) Log() string { return c.log.read() }
 
 // Close stops the cluster and deletes its data. Later calls do nothing.
 func (c *Cluster) Close() {
@@ -204,23 +208,36 @@ func (c *Cluster) Close() {
 		kill := time.AfterFunc(stopTimeout, func() { _ = c.process.Process.Kill() })
 		defer kill.Stop()
 		_ = c.process.Wait()
+		c.log.close()
 	})
 }
 
-// logBuffer can be read while the process writes to it.
-type logBuffer struct {
+// logFile holds the process's standard error. A pipe would fill up while a debugger stops the test.
+type logFile struct {
 	mutex sync.Mutex
-	text  strings.Builder
+	file  *os.File
+	text  string
 }
 
-func (b *logBuffer) Write(data []byte) (int, error) {
-	b.mutex.Lock()
-	defer b.mutex.Unlock()
-	return b.text.Write(data)
+func (l *logFile) create() (err error) {
+	if l.file, err = os.CreateTemp("", "highwater-log-"); err != nil {
+		return err
+	}
+	return os.Remove(l.file.Name())
 }
 
-func (b *logBuffer) String() string {
-	b.mutex.Lock()
-	defer b.mutex.Unlock()
-	return b.text.String()
+// read returns the text so far, or after close, the final text.
+func (l *logFile) read() string {
+	l.mutex.Lock()
+	defer l.mutex.Unlock()
+	// The child shares the file position, so it must not move.
+	if text, err := io.ReadAll(io.NewSectionReader(l.file, 0, math.MaxInt64)); err == nil {
+		l.text = string(text)
+	}
+	return l.text
+}
+
+func (l *logFile) close() {
+	l.read()
+	_ = l.file.Close()
 }

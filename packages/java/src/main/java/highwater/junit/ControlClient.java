@@ -52,7 +52,9 @@ final class ControlClient {
             try {
                 token = Files.readString(Path.of(file)).replaceFirst("^\uFEFF", "");
             } catch (IOException error) {
-                throw new HighwaterException(TOKEN_FILE_VARIABLE + ": cannot read the file: " + error, error);
+                // The error names the path, which may be the token itself, set in the wrong variable.
+                throw new HighwaterException(
+                        TOKEN_FILE_VARIABLE + ": cannot read the file: " + error.getClass().getSimpleName());
             }
         }
         // HttpRequest would quote an invalid header value in its exception.
