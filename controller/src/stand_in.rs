@@ -75,7 +75,7 @@ pub struct JoinRequest {
     /// The broker's values of the keys that are [adopted](is_adopted).
     #[prost(btree_map = "string, string", tag = "7")]
     pub settings: BTreeMap<String, String>,
-    /// SCRAM credentials to create unless they exist, from `UserCredential::to_line`.
+    /// SCRAM credentials to create once, from `UserCredential::to_line`.
     #[prost(bytes = "vec", repeated, tag = "8")]
     pub(crate) credentials: Vec<Vec<u8>>,
 }

@@ -319,6 +319,7 @@ impl ControllerState {
             }
             if key == MIN_INSYNC_REPLICAS {
                 self.clear_elr(resource);
+                self.record_dynamic_min_isr(resource, value.as_ref());
             }
             self.emit(Config {
                 resource_type: i32::from(resource.kind.code()),

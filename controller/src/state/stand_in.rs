@@ -10,6 +10,8 @@
 //! | `generated.<id>` | the id's broker epoch at the time, then the incarnation and the listeners |
 //! | `broker.<id>.<key>` | a broker's own setting |
 //! | `adopted.<key>` | the setting that applies |
+//! | `dynamic.min.insync.replicas` | the cluster-wide value, if a client has set it |
+//! | `user.<mechanism>.<name>` | empty; marks an initial SCRAM user, which is created only once |
 
 use std::collections::BTreeSet;
 
@@ -29,6 +31,8 @@ const CHROOT: &str = "chroot";
 const GENERATED: &str = "generated.";
 const BROKER: &str = "broker.";
 const ADOPTED: &str = "adopted.";
+const DYNAMIC_MIN_ISR: &str = "dynamic.min.insync.replicas";
+const USER: &str = "user.";
 
 fn resource() -> ConfigResource {
     ConfigResource { kind: ConfigResourceType::Broker, name: "zookeeper".into() }
@@ -79,7 +83,7 @@ impl ControllerState {
         self.store(CHROOT.to_owned(), Some(&request.chroot));
         self.adopt(id, &settings, &mut warnings);
         self.apply_adopted_settings(now);
-        self.create_missing_users(&request.credentials);
+        self.create_initial_users(&request.credentials);
         let replicas =
             self.image.partitions().filter(|(_, _, it)| it.replicas.contains(&NodeId(id)));
         if let (true, count @ 1..) = (request.is_empty, replicas.count()) {
@@ -152,10 +156,20 @@ impl ControllerState {
             }
         }
         self.replace(ADOPTED, &after);
-        // With ELR, the cluster-wide value hides every broker's own.
-        if before.get(MIN_INSYNC_REPLICAS) != after.get(MIN_INSYNC_REPLICAS) {
+        // With ELR, the cluster-wide value hides every broker's own, so it follows them unless a
+        // client has set it.
+        if before.get(MIN_INSYNC_REPLICAS) != after.get(MIN_INSYNC_REPLICAS)
+            && !self.stored("").contains_key(DYNAMIC_MIN_ISR)
+        {
             let value = after.get(MIN_INSYNC_REPLICAS).map_or("1", |text| text.trim());
             self.set_default_min_isr(value);
+        }
+    }
+
+    /// Records a client's change of `min.insync.replicas`, which a join must not undo.
+    pub(super) fn record_dynamic_min_isr(&mut self, of: &ConfigResource, value: Option<&String>) {
+        if self.is_stand_in() && *of == ConfigResource::default_broker() {
+            self.store(DYNAMIC_MIN_ISR.to_owned(), value);
         }
     }
 
@@ -180,12 +194,17 @@ impl ControllerState {
         ControllerConfig::from_properties(cluster_id, *node_id, *seed, &properties)
     }
 
-    fn create_missing_users(&mut self, lines: &[Vec<u8>]) {
+    /// Creates each user once, so that a deleted one does not return with a broker's restart.
+    fn create_initial_users(&mut self, lines: &[Vec<u8>]) {
+        let known = self.stored(USER);
         let parse = |line: &Vec<u8>| UserCredential::from_line(str::from_utf8(line).ok()?);
         for UserCredential { user, mechanism, credential, .. } in lines.iter().filter_map(parse) {
-            if self.image.scram_credential(&user, mechanism).is_none() {
+            let key = format!("{}.{user}", mechanism.name());
+            if !known.contains_key(&key) && self.image.scram_credential(&user, mechanism).is_none()
+            {
                 self.emit(UserScramCredential::new(&user, mechanism, Some(&credential)));
             }
+            self.store(format!("{USER}{key}"), Some(&String::new()));
         }
     }
 

@@ -1,5 +1,9 @@
 //! Joins at a controller that stands in for ZooKeeper.
 
+use ::security::scram::{ScramMechanism, UserCredential};
+use protocol::messages::AlterUserScramCredentialsRequest;
+use protocol::messages::alter_user_scram_credentials_request::ScramCredentialDeletion;
+
 use super::*;
 use crate::stand_in::{FIRST_NODE_ID, JOIN_VERSION, JoinRequest, JoinResponse};
 
@@ -85,4 +89,40 @@ fn invalid_setting_and_second_chroot_change_nothing() {
         assert!(send(&mut cluster, &join).error.unwrap().contains(cause));
     }
     assert_eq!(*cluster.state.image(), before);
+}
+
+#[test]
+fn dynamic_min_isr_wins_over_a_joining_brokers() {
+    for dynamic in ["1", "3"] {
+        let mut cluster = stand_in();
+        let key = "min.insync.replicas";
+        assert_eq!(super::configs::alter(&mut cluster, 4, "", key, 0, Some(dynamic)).0, 0);
+        cluster.fail_over();
+        for settings in [&[(key, "2")][..], &[]] {
+            send(&mut cluster, &request(Some(0), settings));
+            let defaults = cluster.state.image().configs(&ConfigResource::default_broker());
+            assert_eq!(defaults.unwrap()[key], dynamic);
+        }
+    }
+}
+
+#[test]
+fn deleted_initial_user_stays_deleted() {
+    let mut cluster = stand_in();
+    let user = UserCredential::parse("SCRAM-SHA-256=[name=a,password=b]", b"salt").unwrap();
+    let join = JoinRequest { credentials: vec![user.to_line().into()], ..request(Some(0), &[]) };
+    let exists = |cluster: &Cluster| {
+        let mechanism = ScramMechanism::from_name("SCRAM-SHA-256").unwrap();
+        cluster.state.image().scram_credential("a", mechanism).is_some()
+    };
+    send(&mut cluster, &join);
+    assert!(exists(&cluster));
+    let deletion = ScramCredentialDeletion { name: "a".into(), mechanism: 1, ..Default::default() };
+    cluster.send(
+        0,
+        AlterUserScramCredentialsRequest { deletions: vec![deletion], ..Default::default() },
+    );
+    cluster.fail_over();
+    send(&mut cluster, &join);
+    assert!(!exists(&cluster));
 }
