@@ -48,8 +48,8 @@ pub(super) fn explain(settings: &BTreeMap<String, String>, errors: &mut Vec<Conf
     }
     if settings.contains_key("zookeeper.connect") && !settings.contains_key("process.roles") {
         errors.push(ConfigError::Conflict(
-            "zookeeper.connect is set, but ZooKeeper mode is not supported, as in Kafka 4; set \
-             process.roles and the controller.* keys of KRaft mode"
+            "zookeeper.connect is set, but only `highwater serve` runs a broker in ZooKeeper mode; \
+             here, set process.roles and the controller.* keys of KRaft mode"
                 .to_owned(),
         ));
     }

@@ -213,6 +213,8 @@ pub struct Broker {
     pub(crate) scheduler: Scheduler,
     /// Topics with an auto-creation request in flight.
     pub(crate) creating_topics: Arc<Mutex<BTreeSet<String>>>,
+    /// When this broker was created.
+    pub(crate) started_at: Instant,
     producer_expiry: ProducerExpiry,
     verifies_transactions: AtomicBool,
     log_reporter: LogReporter,
@@ -245,6 +247,7 @@ impl Broker {
         };
         let transactions =
             TransactionCoordinator::new(dependencies, host.clone(), config.transactions.clone());
+        let started_at = host.clock.now().monotonic;
         Arc::new(Self {
             log_reporter: LogReporter::new(replicas.clone(), lifecycle.clone()),
             groups,
@@ -254,7 +257,8 @@ impl Broker {
             quotas: QuotaManager::new(config.quota_window),
             authorization: Authorization::new(replicas.static_configs()),
             scheduler: Scheduler::new(host.clone()),
-            producer_expiry: ProducerExpiry::new(&replicas, host.clock.now().monotonic),
+            producer_expiry: ProducerExpiry::new(&replicas, started_at),
+            started_at,
             verifies_transactions: AtomicBool::new(config.transactions.verifies),
             config,
             producer_ids,

@@ -27,6 +27,8 @@ use crate::core::{Broker, CallContext};
 const AUTO_CREATE_VERSION: i16 = 7;
 /// Keeps partition directory names within the file name limit.
 const MAX_NAME_LENGTH: usize = 249;
+/// How long after its start a broker waits for others before it lowers a replication factor.
+const CAP_DELAY: Duration = Duration::from_secs(3);
 
 pub(super) fn handle(
     core: &Arc<Broker>,
@@ -49,10 +51,11 @@ pub(super) fn is_valid_name(name: &str) -> bool {
 /// Starts creating the topics that have no request in flight. Clients poll Metadata for the result.
 /// Without a `client`, the request is the broker's own and needs no permission.
 pub(super) fn create_missing(core: &Arc<Broker>, client: Option<&CallContext>, names: &[String]) {
+    let ready: Vec<&String> = names.iter().filter(|name| !awaits_brokers(core, name)).collect();
     let mut topics: Vec<String> = Vec::new();
     {
         let mut creating = core.creating_topics.lock();
-        for name in names {
+        for name in ready {
             if is_valid_name(name) && creating.insert(name.clone()) {
                 topics.push(name.clone());
             }
@@ -118,6 +121,29 @@ fn replica_cap(core: &Broker, name: &str) -> Option<i16> {
     topics.split(',').any(|topic| topic.trim() == name).then_some(brokers.max(1))
 }
 
+/// The key and value of an internal topic's replication factor, if the cap lowers it.
+fn lowered_factor(core: &Broker, name: &str) -> Option<(&'static str, i16)> {
+    let config = &core.config;
+    let (key, configured) = match name {
+        GROUP_TOPIC => {
+            ("offsets.topic.replication.factor", config.offsets_topic_replication_factor)
+        }
+        TRANSACTION_TOPIC => (
+            "transaction.state.log.replication.factor",
+            config.transaction_topic_replication_factor,
+        ),
+        _ => return None,
+    };
+    (replica_cap(core, name)? < configured).then_some((key, configured))
+}
+
+/// Whether brokers that were started together with this one may still register. A client that races
+/// them would otherwise fix the topic's replicas at too few.
+fn awaits_brokers(core: &Broker, name: &str) -> bool {
+    lowered_factor(core, name).is_some()
+        && core.host.clock.now().monotonic.since(core.started_at) < CAP_DELAY
+}
+
 fn creatable(core: &Broker, name: &str) -> CreatableTopic {
     let config = &core.config;
     let broker_value = |key: &str| super::describe_configs::broker_value(core, key);
@@ -148,6 +174,13 @@ fn creatable(core: &Broker, name: &str) -> CreatableTopic {
         ),
         _ => (config.num_partitions, config.default_replication_factor, Vec::new()),
     };
+    if let Some((key, configured)) = lowered_factor(core, name) {
+        tracing::warn!(
+            "creating {name} with {replication_factor} replica(s) instead of {configured}, because \
+             no more brokers are registered; it will not gain replicas later, so set {key} if the \
+             cluster has more brokers"
+        );
+    }
     let configs = configs.into_iter().filter_map(|(key, value)| {
         Some(CreatableTopicConfig {
             name: key.to_owned(),
@@ -174,6 +207,7 @@ mod tests {
 
     use super::is_valid_name;
     use crate::core::host::CallError;
+    use crate::core::{Broker, HandlerConfig};
     use crate::handlers::testing::{Call, TestBroker, response_of};
 
     fn creation(call: &Call) -> &CreateTopicsRequest {
@@ -244,6 +278,28 @@ mod tests {
         let topic = super::creatable(&broker.core, "__transaction_state");
         let min_isr = topic.configs.iter().find(|config| config.name == "min.insync.replicas");
         assert_eq!((topic.replication_factor, min_isr.unwrap().value.as_deref()), (2, Some("3")));
+    }
+
+    #[test]
+    fn a_factor_is_lowered_only_after_other_brokers_had_time_to_register() {
+        let name = "__consumer_offsets";
+        let mut broker = TestBroker::with_configs(&[("highwater.capped.internal.topics", name)]);
+        assert!(!super::awaits_brokers(&broker.core, name), "three brokers are enough");
+        let config =
+            HandlerConfig { offsets_topic_replication_factor: 4, ..broker.core.config.clone() };
+        let Broker { cluster_id, host, replicas, lifecycle, .. } = &*broker.core;
+        broker.core = Broker::new(
+            cluster_id.clone(),
+            config,
+            host.clone(),
+            replicas.clone(),
+            lifecycle.clone(),
+        );
+        super::create_missing(&broker.core, None, &[name.to_owned()]);
+        assert!(broker.calls().is_empty());
+        broker.clock.advance(3000);
+        super::create_missing(&broker.core, None, &[name.to_owned()]);
+        assert_eq!(creation(&broker.one_call()).topics[0].replication_factor, 3);
     }
 
     #[test]

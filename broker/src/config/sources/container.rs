@@ -2,13 +2,25 @@
 
 use std::path::{Path, PathBuf};
 
-use controller::config::split_list;
+use controller::config::{ConfigError, split_list};
 
 use super::defaults::{Family, INTERNAL_REPLICAS};
 use super::inputs::{Settings, Sources, is_set, is_zookeeper_mode, read_properties};
 
 const MOUNTED_FILE: &str = "/mnt/shared/config/server.properties";
 const SAMPLE_FILE: &str = "/etc/kafka/docker/server.properties";
+/// The content of the sample file, as the image has it.
+const SAMPLE: [(&str, &str); 9] = [
+    ("node.id", "1"),
+    ("process.roles", "broker,controller"),
+    ("listeners", "PLAINTEXT://:9092,CONTROLLER://:9093"),
+    ("advertised.listeners", "PLAINTEXT://localhost:9092"),
+    ("controller.listener.names", "CONTROLLER"),
+    ("controller.quorum.bootstrap.servers", "localhost:9093"),
+    ("offsets.topic.replication.factor", "1"),
+    ("transaction.state.log.replication.factor", "1"),
+    ("transaction.state.log.min.isr", "1"),
+];
 
 const CONFLUENT_DATA: &str = "/var/lib/kafka/data";
 const BITNAMI_DATA: &str = "/bitnami/kafka/data";
@@ -24,6 +36,33 @@ const DATA_DIRS: [&str; 5] = [
 
 pub(super) fn mounted_file(sources: &Sources) -> Option<PathBuf> {
     Some(sources.path(MOUNTED_FILE)).filter(|path| sources.is_container && path.exists())
+}
+
+/// The defaults in a sample file that the user has edited or replaced, for a node with neither roles
+/// nor `zookeeper.connect`. The image's own entries are left out, because derived ones fit better.
+pub(super) fn edited_defaults(
+    sources: &Sources,
+    given: &Settings,
+) -> Result<Settings, ConfigError> {
+    let path = sources.path(SAMPLE_FILE);
+    let has_mode = ["process.roles", "zookeeper.connect"].iter().any(|key| is_set(given, key));
+    if !sources.is_container || has_mode || !path.is_file() {
+        return Ok(Settings::new());
+    }
+    let mut defaults = read_properties(&path)?;
+    if SAMPLE.iter().all(|(key, value)| defaults.get(*key).is_some_and(|own| own == value)) {
+        defaults.retain(|key, _| SAMPLE.iter().all(|(own, _)| own != key));
+    }
+    for (key, replacement) in [
+        ("node.id", "broker.id"),
+        ("advertised.listeners", "listeners"),
+        ("controller.quorum.bootstrap.servers", "controller.quorum.voters"),
+    ] {
+        if given.contains_key(replacement) {
+            defaults.remove(key);
+        }
+    }
+    Ok(defaults)
 }
 
 /// Drops the KRaft settings of the image's sample file if an override selects ZooKeeper mode, which

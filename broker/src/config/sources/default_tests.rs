@@ -131,6 +131,36 @@ fn missing_settings_follow_from_the_given_ones() {
             "advertised.listeners= offsets.topic.replication.factor=",
         ),
         (
+            "PROCESS_ROLES=broker ADVERTISED_HOST_NAME=old PORT=1",
+            "listeners=PLAINTEXT://:9092 advertised.listeners=",
+        ),
+        (
+            "CONTROLLER_LISTENER_NAMES=CONTROLLER ADVERTISED_HOST_NAME=old PORT=1",
+            "advertised.listeners=PLAINTEXT://localhost:9092",
+        ),
+        (
+            &format!("{zookeeper} CREATE_TOPICS=a:1:3 DEFAULT_REPLICATION_FACTOR=3"),
+            "offsets.topic.replication.factor= transaction.state.log.min.isr= \
+             highwater.capped.internal.topics=",
+        ),
+        (
+            &format!("{zookeeper} CREATE_TOPICS=a:1:2 DEFAULT_REPLICATION_FACTOR=2"),
+            "offsets.topic.replication.factor=2 transaction.state.log.replication.factor=2",
+        ),
+        (
+            "PROCESS_ROLES=broker,controller CONTROLLER_QUORUM_VOTERS=1@a:1 BROKER_RACK=r",
+            "highwater.capped.internal.topics= offsets.topic.replication.factor=",
+        ),
+        ("CFG_PROCESS_ROLES=broker", "controller.quorum.bootstrap.servers=localhost:9093"),
+        (
+            "CONTROLLER_QUORUM_VOTERS=1@a:9093,2@b:9093,3@c:9093",
+            "advertised.listeners=PLAINTEXT://localhost:9092",
+        ),
+        (
+            "CONTROLLER_QUORUM_VOTERS=1@a:9093,2@b:9093,3@c:9093 MIN_INSYNC_REPLICAS=2",
+            "advertised.listeners=",
+        ),
+        (
             "PROCESS_ROLES=broker,controller CONFIG_PROVIDERS=env LISTENERS=${env:L}",
             "listeners=${env:L}",
         ),
@@ -178,5 +208,18 @@ fn a_node_that_may_be_one_of_several_warns_that_it_is_alone() {
         let warnings = Image::new().assemble(variables).warnings;
         let about_quorum = warnings.iter().filter(|text| text.contains("a cluster of its own"));
         assert_eq!((about_quorum.count(), warnings.len()), (expected, expected), "{variables}");
+    }
+}
+
+#[test]
+fn an_edited_sample_file_supplies_defaults_to_a_node_without_roles() {
+    let image = Image::new();
+    assert!(image.assemble("").is_default);
+    image.write("etc/kafka/docker/server.properties", "node.id=5\nnum.partitions=4");
+    let assembled = image.assemble("");
+    assert!(!assembled.is_default && assembled.settings["node.id"] == "5");
+    assert_eq!(image.assemble("KAFKA_NUM_PARTITIONS=2").settings["num.partitions"], "2");
+    for variables in ["KAFKA_PROCESS_ROLES=broker,controller", "KAFKA_CFG_NODE_ID=0"] {
+        assert!(!image.assemble(variables).settings.contains_key("num.partitions"), "{variables}");
     }
 }

@@ -17,6 +17,9 @@ const TRANSACTION_REPLICAS: &str = "transaction.state.log.replication.factor";
 pub(super) const INTERNAL_REPLICAS: [&str; 3] =
     [OFFSETS_REPLICAS, TRANSACTION_REPLICAS, "transaction.state.log.min.isr"];
 
+/// Keys that have no purpose in a cluster of one broker.
+const PLACEMENT_KEYS: [&str; 2] = ["broker.rack", "replica.selector.class"];
+
 const CONTROLLER_PORT: u16 = 9093;
 
 /// The image that a node's variables were written for.
@@ -34,10 +37,14 @@ pub(super) fn apply(settings: &mut Settings, family: Family) -> Vec<String> {
     let has_roles = is_set(settings, "process.roles");
     let is_kraft = !is_zookeeper_mode(settings);
     let mut node = Node {
-        assumes_one_broker: family != Family::Apache || is_kraft && !has_roles,
+        assumes_one_broker: family == Family::Bitnami || is_kraft && !has_roles,
         settings,
+        family,
         warnings: Vec::new(),
     };
+    if family == Family::Wurstmeister && node.key_for_several_brokers().is_none() {
+        node.assumes_one_broker = true;
+    }
     if has_roles && node.refers_to_provider() {
         node.fill_replicas(false);
         return node.warnings;
@@ -55,16 +62,27 @@ pub(super) fn apply(settings: &mut Settings, family: Family) -> Vec<String> {
         && [VOTERS, BOOTSTRAP_SERVERS].iter().all(|key| list(node.settings, key).len() <= 1);
     if !is_kraft || node.has_role("broker") {
         // Bitnami's image advertises the container's host name.
-        node.fill_advertised(is_sole_voter && family != Family::Bitnami, has_listeners);
+        let is_local = family != Family::Bitnami
+            && (is_sole_voter || !has_roles && !has_listeners && node.may_be_only_broker());
+        if is_local && !is_sole_voter && !is_set(node.settings, ADVERTISED) {
+            node.warnings.push(format!(
+                "{ADVERTISED} is not set, so this node advertises localhost; set it if the \
+                 cluster has other brokers"
+            ));
+        }
+        node.fill_advertised(is_local, has_listeners);
         node.fill_inter_broker_name();
     }
     node.fill_protocols();
-    node.fill_replicas(!is_kraft || is_sole_voter && node.has_role("broker"));
+    let expects_others = is_set(node.settings, VOTERS)
+        && PLACEMENT_KEYS.iter().any(|key| is_set(node.settings, key));
+    node.fill_replicas(!is_kraft || is_sole_voter && node.has_role("broker") && !expects_others);
     node.warnings
 }
 
 struct Node<'a> {
     settings: &'a mut Settings,
+    family: Family,
     /// Whether the replaced image has the defaults of a single broker, rather than Kafka's.
     assumes_one_broker: bool,
     warnings: Vec<String>,
@@ -131,12 +149,28 @@ impl Node<'_> {
         found
     }
 
+    /// The settings that count replicas.
+    fn replica_counts(&self) -> impl Iterator<Item = (&'static str, u32)> {
+        let others = [
+            "default.replication.factor",
+            "min.insync.replicas",
+            "share.coordinator.state.topic.replication.factor",
+        ];
+        let keys = INTERNAL_REPLICAS.into_iter().chain(others);
+        keys.filter_map(|key| Some((key, self.settings.get(key)?.trim().parse().ok()?)))
+    }
+
     /// A setting that only a cluster of several brokers can satisfy.
     fn key_for_several_brokers(&self) -> Option<&'static str> {
-        let keys = INTERNAL_REPLICAS.into_iter();
-        let mut keys = keys.chain(["default.replication.factor", "min.insync.replicas"]);
-        let number = |key: &str| self.settings.get(key)?.parse::<u32>().ok();
-        keys.find(|key| number(key).is_some_and(|replicas| replicas > 1))
+        self.replica_counts().find(|(_, replicas)| *replicas > 1).map(|(key, _)| key)
+    }
+
+    /// Whether this may be the default node, in a quorum whose other members are only controllers.
+    fn may_be_only_broker(&self) -> bool {
+        let own = self.controller_endpoint("listeners");
+        self.has_role("controller")
+            && own.is_some_and(|address| address.port == CONTROLLER_PORT)
+            && self.key_for_several_brokers().is_none()
     }
 
     fn fill_controller_name(&mut self) {
@@ -201,6 +235,10 @@ impl Node<'_> {
         let needs_others = self.key_for_several_brokers();
         // Validation then demands the voters.
         let is_rejected = needs_others.is_some() && !self.assumes_one_broker;
+        if !is_given && self.family == Family::Bitnami && !self.has_role("controller") {
+            // The controller may share this node's network, as in a pod.
+            self.fill(BOOTSTRAP_SERVERS, format!("localhost:{CONTROLLER_PORT}"));
+        }
         if is_given || is_rejected || !self.has_role("controller") {
             return;
         }
@@ -307,6 +345,12 @@ impl Node<'_> {
         if self.assumes_one_broker {
             INTERNAL_REPLICAS.into_iter().for_each(|key| self.fill(key, 1));
             return;
+        }
+        // Files for wurstmeister's image need not set these, so two brokers would wait for a third.
+        let most = self.replica_counts().map(|(_, replicas)| replicas).max();
+        if self.family == Family::Wurstmeister && most == Some(2) {
+            self.fill(OFFSETS_REPLICAS, 2);
+            self.fill(TRANSACTION_REPLICAS, 2);
         }
         let topics = [
             (OFFSETS_REPLICAS, "__consumer_offsets"),

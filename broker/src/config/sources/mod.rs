@@ -53,14 +53,19 @@ impl Sources {
         container::yield_to_zookeeper(&self, &mut file);
         let keys = environment::from_variables(self.variables.clone()).settings;
         let keys = merge([&keys, &self.overrides]);
-        let is_default = self.is_container && path.is_none() && keys.is_empty();
         let given = merge([&file, &keys]);
         let family = match bitnami::is_in_use(&self) {
             true => Family::Bitnami,
             false if wurstmeister::is_in_use(&self, &given) => Family::Wurstmeister,
             false => Family::Apache,
         };
-        let mut settings = merge([&file, &bitnami::initial_quorum(&self, &given)?, &keys]);
+        let edited = match family {
+            Family::Bitnami => Settings::new(),
+            _ => container::edited_defaults(&self, &given)?,
+        };
+        let is_default =
+            self.is_container && path.is_none() && keys.is_empty() && edited.is_empty();
+        let mut settings = merge([&edited, &file, &bitnami::initial_quorum(&self, &given)?, &keys]);
         wurstmeister::convert_addresses(&mut settings)?;
         apache::default_listeners(&self, &mut settings);
         let mut warnings = Vec::new();

@@ -6,6 +6,12 @@ use super::inputs::{Settings, Sources, endpoints, is_set, is_zookeeper_mode};
 use crate::config::endpoint::HostAndPort;
 
 const KEYS: [&str; 4] = ["host.name", "port", "advertised.host.name", "advertised.port"];
+const KRAFT_KEYS: [&str; 4] = [
+    "process.roles",
+    "controller.listener.names",
+    "controller.quorum.voters",
+    "controller.quorum.bootstrap.servers",
+];
 
 pub(super) fn is_in_use(sources: &Sources, given: &Settings) -> bool {
     let markers = ["KAFKA_ADVERTISED_HOST_NAME", "KAFKA_CREATE_TOPICS"];
@@ -18,7 +24,7 @@ pub(super) fn is_in_use(sources: &Sources, given: &Settings) -> bool {
 pub(super) fn convert_addresses(settings: &mut Settings) -> Result<(), ConfigError> {
     let is_advertised = KEYS[2..].iter().any(|key| is_set(settings, key));
     // Files for KRaft keep these variables from older ones, and Kafka ignores them there.
-    let is_kraft = is_set(settings, "process.roles") && is_set(settings, "listeners");
+    let is_kraft = KRAFT_KEYS.iter().any(|key| is_set(settings, key));
     if !is_zookeeper_mode(settings) && (!is_advertised || is_kraft) {
         return Ok(());
     }
