@@ -5,7 +5,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use broker::config::{Assembled, BrokerConfig, Sources, properties};
 use broker::host::{Node, NodeOptions, find_cluster_id, stored_cluster_id};
 use clap::Args;
@@ -43,6 +43,10 @@ pub fn run(arguments: &ServeArguments) -> Result<()> {
     let stop = || signals::shutdown_or_end_of_stdin(arguments.while_stdin);
     let file = arguments.file.as_deref();
     if let Some(server) = ServerConfig::detect(file, &overrides, arguments.container)? {
+        ensure!(
+            arguments.supervisor.is_none(),
+            "--supervisor cannot run a ZooKeeper stand-in; configure a controller with process.roles"
+        );
         return match &arguments.write_config {
             Some(path) => write_config(path, &server.properties),
             None => block_on(async { stand_in::run(server, &overrides, stop()?).await }),
@@ -64,6 +68,11 @@ pub fn run(arguments: &ServeArguments) -> Result<()> {
         return write_config(path, &assembled.settings);
     }
     if let Some(supervisor) = &arguments.supervisor {
+        ensure!(
+            !is_zookeeper_mode(&assembled.settings),
+            "--supervisor cannot run a broker in ZooKeeper mode; replace zookeeper.connect with \
+             process.roles and controller.quorum.voters, or omit --supervisor"
+        );
         let (config, cluster_id) = prepare(arguments, assembled)?;
         let stop = signals::shutdown_channel(arguments.while_stdin)?;
         return testkit::real::remote::serve(&config, cluster_id, supervisor, &stop);

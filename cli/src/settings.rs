@@ -76,8 +76,9 @@ pub fn check_writable(config: &BrokerConfig) -> Result<()> {
     let dirs = &config.log.dirs;
     ensure!(
         dirs.iter().any(is_writable),
-        "user {user} cannot write to the log directory {}; run `chown -R {user}` on the volume, or \
-         run the container as the volume's owner",
+        "user {user} cannot write to the log directory {}; in a compose file, add `user: root` to \
+         the service or use a named volume on the image's data path, or run `chown -R {user}` on \
+         the directory",
         dirs.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(", ")
     );
     Ok(())

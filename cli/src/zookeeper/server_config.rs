@@ -21,6 +21,12 @@ const VARIABLES: [(&str, &[&str]); 5] = [
     ("secureClientPort", &["ZOOKEEPER_SECURE_CLIENT_PORT", "ZOO_TLS_PORT_NUMBER"]),
 ];
 const SERVER_LISTS: [&str; 2] = ["ZOOKEEPER_SERVERS", "ZOO_SERVERS"];
+/// The files that make a container a Kafka node.
+const KAFKA_FILES: [&str; 3] = [
+    "/mnt/shared/config/server.properties",
+    "/bitnami/kafka/config/server.properties",
+    "/opt/bitnami/kafka/config/server.properties",
+];
 const MOUNTED_FILES: [&str; 2] = ["/conf/zoo.cfg", "/opt/bitnami/zookeeper/conf/zoo.cfg"];
 /// Where the images keep their data. The first is the default in a container.
 const DATA_DIRS: [&str; 7] = [
@@ -33,9 +39,19 @@ const DATA_DIRS: [&str; 7] = [
     HOST_DATA_DIR,
 ];
 const HOST_DATA_DIR: &str = "/tmp/zookeeper";
-/// The keys that mark a service as a Kafka node.
-const KAFKA_KEYS: [&str; 4] =
-    ["zookeeper.connect", "process.roles", "listeners", "advertised.listeners"];
+/// The keys that mark a service as a Kafka node, whatever else it has.
+const KAFKA_KEYS: [&str; 7] = [
+    "zookeeper.connect",
+    "process.roles",
+    "listeners",
+    "advertised.listeners",
+    "node.id",
+    "controller.listener.names",
+    "controller.quorum.voters",
+];
+/// Variables of Bitnami's Kafka image that are not keys.
+const KAFKA_VARIABLES: [&str; 3] =
+    ["ALLOW_PLAINTEXT_LISTENER", "KAFKA_ENABLE_KRAFT", "KAFKA_MOUNTED_CONF_DIR"];
 const MAX_SERVER_ID: i32 = i32::MAX - FIRST_NODE_ID;
 
 /// One ZooKeeper server.
@@ -72,10 +88,19 @@ impl ServerConfig {
             let keys = keys.filter(|keys| keys.contains_key("dataDir") && !is_kafka(keys));
             return keys.map(|_| Self::load(Some(file), is_container)).transpose();
         }
+        // Any key outweighs a variable that clients have too. The minimal image sets `log.dirs`.
+        let has_keys = keys.keys().any(|key| key != "log.dirs")
+            || KAFKA_VARIABLES.iter().any(|name| variables.contains_key(*name));
+        let is_hint = |name: &String| name.starts_with("ZOO_") || name == "ALLOW_ANONYMOUS_LOGIN";
+        let has_hint = variables.keys().any(is_hint) || is_container && mounted_file().is_some();
         let is_zookeeper = variables.keys().any(|name| is_server_variable(name))
-            || keys.is_empty() && variables.contains_key("ALLOW_ANONYMOUS_LOGIN")
-            || keys.is_empty() && is_container && mounted_file().is_some();
-        if !is_zookeeper || is_kafka(overrides) || is_kafka(&keys) && !names_this_host(&keys) {
+            || has_hint && (!has_keys || keys.contains_key("zookeeper.connect"));
+        let has_kafka_file = is_container && KAFKA_FILES.iter().any(|it| Path::new(it).is_file());
+        if !is_zookeeper
+            || has_kafka_file
+            || is_kafka(overrides)
+            || is_kafka(&keys) && !names_this_host(&keys)
+        {
             return Ok(None);
         }
         // The minimal image names its volume in this key.
@@ -150,13 +175,21 @@ impl ServerConfig {
 fn variables() -> Settings {
     let text = |text: std::ffi::OsString| text.to_string_lossy().trim().to_owned();
     let variables = std::env::vars_os().map(|(name, value)| (text(name), text(value)));
-    variables.filter(|(_, value)| !value.is_empty()).collect()
+    variables.filter(|(name, value)| !value.is_empty() && !is_service_link(name, value)).collect()
 }
 
-/// Clients and Kubernetes set other variables that start with `ZOOKEEPER_`.
+/// Whether Kubernetes sets this variable in every pod, for a service with a name like `zoo`.
+fn is_service_link(name: &str, value: &str) -> bool {
+    value.starts_with("tcp://")
+        || ["_SERVICE_HOST", "_SERVICE_PORT", "_TCP_ADDR", "_TCP_PORT", "_TCP_PROTO"]
+            .iter()
+            .any(|part| name.contains(part))
+}
+
+/// Whether the variable gives a server its identity, ports or directory.
 fn is_server_variable(name: &str) -> bool {
-    name.starts_with("ZOO_")
-        || ["ZOOKEEPER_SERVERS", "ZOOKEEPER_TICK_TIME"].contains(&name)
+    SERVER_LISTS.contains(&name)
+        || name == "ZOOKEEPER_TICK_TIME"
         || VARIABLES.iter().any(|(_, names)| names.contains(&name))
 }
 

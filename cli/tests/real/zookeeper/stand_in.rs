@@ -103,3 +103,36 @@ fn stand_ins_that_are_no_ensemble_are_rejected() {
     let connect = format!("KAFKA_ZOOKEEPER_CONNECT={},{}", setup.server(0), setup.server(1));
     expect_failure(setup.broker(0, &connect), "hold separate clusters");
 }
+
+#[test]
+fn stray_zookeeper_variables_do_not_make_a_broker_a_stand_in() {
+    let setup = Setup::new();
+    let links = "ZOO_PORT=tcp://10.0.0.1:2181 ZOO_SERVICE_HOST=10.0.0.1 ZOO_PORT_2181_TCP_PROTO=tcp \
+                 ZOOKEEPER_CLIENT_PORT=tcp://10.0.0.1:2181 ZOOKEEPER_SERVICE_PORT=2181";
+    for (variables, is_stand_in) in [
+        ("KAFKA_CFG_NODE_ID=1 ZOO_ENABLE_AUTH=no", false),
+        ("KAFKA_NODE_ID=1 ZOOKEEPER_CLIENT_PORT=2181", false),
+        ("KAFKA_NUM_PARTITIONS=2 ZOO_ENABLE_AUTH=no ALLOW_ANONYMOUS_LOGIN=yes", false),
+        ("ALLOW_PLAINTEXT_LISTENER=yes ALLOW_ANONYMOUS_LOGIN=yes", false),
+        (links, false),
+        (&format!("{links} ZOO_MY_ID=1"), true),
+        ("ZOO_ENABLE_AUTH=no KAFKA_LOG_DIRS=data", true),
+    ] {
+        let mut command = setup.command("serve --container --write-config out", variables);
+        assert!(command.status().unwrap().success(), "{variables}");
+        let written = std::fs::read_to_string(setup.dir.path().join("out")).unwrap();
+        assert_eq!(written.contains("dataDir"), is_stand_in, "{variables}: {written}");
+    }
+}
+
+#[test]
+fn supervisor_is_rejected_with_the_cause() {
+    let setup = Setup::new();
+    let arguments = format!("serve --supervisor {}", setup.server(1));
+    let broker = format!("KAFKA_ZOOKEEPER_CONNECT={}", setup.server(0));
+    for (variables, cause) in [(&*broker, "broker in ZooKeeper mode"), ("ZOO_MY_ID=1", "stand-in")]
+    {
+        let process = Process::spawn(&mut setup.command(&arguments, variables));
+        assert!(expect_failure(process, cause).contains("--supervisor cannot run"));
+    }
+}
