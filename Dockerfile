@@ -31,8 +31,9 @@ ENV KAFKA_HOME=/opt/kafka
 EXPOSE 9092
 STOPSIGNAL SIGTERM
 # No ENTRYPOINT, because `command:` names a program in the images that this one replaces. No VOLUME,
-# because the node keeps its data on whichever volume the user mounts.
-CMD ["/etc/kafka/docker/run"]
+# because the node keeps its data on whichever volume the user mounts. The command is outside the
+# directories that users mount over.
+CMD ["/usr/bin/highwater-start"]
 
 # The last stage is the default target.
 FROM scratch AS minimal

@@ -43,6 +43,7 @@ generated=
 if [ -n "${!KAFKA_CFG_*}" ] && [ ! -e $CONFIG ] && highwater serve --container --write-config $CONFIG; then
     generated=$(<$CONFIG)
 fi
+trap 'if [ -n "$generated" ] && [ "$(<$CONFIG)" = "$generated" ]; then rm $CONFIG; fi' EXIT
 
 run_scripts &
 status=0
@@ -52,8 +53,5 @@ if [ -n "$(jobs -r)" ]; then
     warn "the init scripts are still running after $START_AFTER_SECONDS s; starting the node beside them"
 else
     wait $! || status=$?
-fi
-if [ -n "$generated" ] && [ "$(<$CONFIG)" = "$generated" ]; then
-    rm $CONFIG
 fi
 exit $status
