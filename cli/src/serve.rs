@@ -60,6 +60,7 @@ pub fn run(arguments: &ServeArguments) -> Result<()> {
     if file.is_none() && assembled.settings.is_empty() {
         bail!("no configuration; pass a properties file, KAFKA_* environment variables or --set");
     }
+    reject_command_placeholders(&assembled.settings)?;
     if let Some(path) = &arguments.write_config {
         // In ZooKeeper mode, the first line of output is reserved for the join.
         if !is_zookeeper_mode(&assembled.settings) {
@@ -82,6 +83,10 @@ pub fn run(arguments: &ServeArguments) -> Result<()> {
         let stop_stand_in = assembled.is_default.then(stop).transpose()?;
         let stand_in = async {
             let Some(stop) = stop_stand_in else { return Ok(()) };
+            tracing::info!(
+                "no setting is given, so this container runs a broker and, as a separate cluster, \
+                 a ZooKeeper stand-in; set ZOO_MY_ID=1 to run only the stand-in"
+            );
             let run = async {
                 stand_in::run(ServerConfig::load(None, true)?, &Settings::new(), stop).await
             };
@@ -92,6 +97,17 @@ pub fn run(arguments: &ServeArguments) -> Result<()> {
         };
         tokio::try_join!(serve(arguments, assembled, stop()?), stand_in).map(drop)
     })
+}
+
+/// wurstmeister's image replaces `_{NAME_COMMAND}` in a listener with the output of a command.
+fn reject_command_placeholders(settings: &Settings) -> Result<()> {
+    for key in ["listeners", "advertised.listeners"] {
+        ensure!(
+            !settings.get(key).is_some_and(|value| value.contains("_COMMAND}")),
+            "{key} refers to a *_COMMAND variable, and those are not supported; write the host name or port itself"
+        );
+    }
+    Ok(())
 }
 
 /// Starts logging at the level that the images' variable names.

@@ -21,6 +21,8 @@ use super::probe::{Service, StandIn, identify};
 
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const START_EMPTY: &str =
+    "delete the broker's data to start empty (`docker compose down --volumes`)";
 const LOST_DATA: &str = "the stand-in has lost its data, or zookeeper.connect names another one. \
     Restore its data directory, which belongs on a volume";
 
@@ -159,7 +161,7 @@ impl Candidate {
         };
         bail!(
             "{} belongs to cluster {stored}, but the ZooKeeper stand-in holds cluster {cluster_id}: \
-             {cause}, or delete the broker's data to start empty",
+             {cause}, or {START_EMPTY}",
             self.config.log.metadata_dir.display()
         )
     }
@@ -186,7 +188,7 @@ impl Candidate {
 /// Names the likely cause if a running broker fails because its controllers are of another cluster.
 pub fn explain_failure(error: FatalError) -> anyhow::Error {
     match error.to_string().contains("belong to another cluster") {
-        true => anyhow!("{LOST_DATA}, or delete the broker's data to start empty"),
+        true => anyhow!("{LOST_DATA}, or {START_EMPTY}"),
         false => error.into(),
     }
 }
@@ -212,7 +214,7 @@ impl Membership {
             if core.lifecycle.last_rejection() == Some(ErrorCode::InconsistentClusterId) {
                 return Some(anyhow!(
                     "the ZooKeeper stand-in's data is older than this broker's; restore its data \
-                     directory, or delete the broker's data to start empty"
+                     directory, or {START_EMPTY}"
                 ));
             }
             tokio::time::sleep(POLL_INTERVAL).await;

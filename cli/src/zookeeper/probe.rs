@@ -71,6 +71,9 @@ pub(super) async fn identify(servers: &[HostAndPort], hint: &str) -> Result<Serv
         if Instant::now() >= next_report {
             next_report = Instant::now() + REPORT_INTERVAL;
             let causes = probes.iter().map(|(server, probe)| match probe {
+                Probe::Unknown(cause) if ["localhost", "127.0.0.1"].contains(&&*server.host) => {
+                    format!("{server}: {cause}; in a container, use the service's name instead")
+                }
                 Probe::Unknown(cause) => format!("{server}: {cause}"),
                 _ => format!("{server}: the stand-in has no leader yet"),
             });

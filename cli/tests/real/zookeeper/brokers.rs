@@ -120,3 +120,10 @@ fn old_commands_wait_for_a_broker_and_find_it_through_the_stand_in() {
     assert!(create.wait().success(), "{}", create.output());
     assert_eq!(stdout_of(&mut setup.command(&format!("{topics} --list"), "")), "t\n");
 }
+
+#[test]
+fn a_listener_with_a_command_placeholder_names_the_cause() {
+    let setup = Setup::new();
+    let listener = "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://_{HOSTNAME_COMMAND}:9092";
+    expect_failure(setup.broker(0, listener), "*_COMMAND variable, and those are not supported");
+}

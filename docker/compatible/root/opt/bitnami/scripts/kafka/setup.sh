@@ -18,6 +18,7 @@ run_scripts() {
             continue
         fi
         info "running $script"
+        ! grep -q $'\r$' "$script" || warn "$script has CRLF line ends, which bash does not accept; convert them to LF"
         local command=("$script")
         # shellcheck disable=SC2016 # The new shell expands it.
         [ -x "$script" ] || command=(bash -e -o pipefail -c 'source "$1"; source "$0"' "$script" /opt/bitnami/scripts/liblog.sh)
