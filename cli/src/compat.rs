@@ -4,7 +4,7 @@ use anyhow::{Context, Result};
 use serde_json::Value;
 
 use crate::action::{self, ActionArguments};
-use crate::describe::fault_line;
+use crate::describe::{fault_line, fault_warning_lines};
 
 /// The actions whose released output differs from that of `action`. Each has a route under
 /// `/faults`, whose response has the facts that are printed.
@@ -37,7 +37,8 @@ fn format_response(response: &Value) -> Option<String> {
         return Some(format!("{summary}\n"));
     }
     if let Some(faults) = response["faults"].as_array() {
-        return Some(faults.iter().map(|fault| fault_line(fault) + "\n").collect());
+        let lines = faults.iter().map(fault_line).chain(fault_warning_lines(response));
+        return Some(lines.map(|line| line + "\n").collect());
     }
     let ended = &response["ended"];
     if let Some(count) = ended.as_u64() {

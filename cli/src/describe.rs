@@ -64,7 +64,7 @@ fn render(cluster: &Value) -> Result<String> {
         ("DISAGREEMENTS\n", notes::disagreements(&snapshot)),
         ("WAITING\n", notes::waits(&snapshot)),
         ("FAULTS\n", faults.collect()),
-        ("", cleared_fault_lines(cluster)),
+        ("", fault_warning_lines(cluster)),
     ];
     let mut text = String::new();
     for (heading, lines) in sections.iter().filter(|(_, lines)| !lines.is_empty()) {
@@ -78,10 +78,11 @@ fn render(cluster: &Value) -> Result<String> {
     Ok(text)
 }
 
-/// Reports the faults that did not survive a restart of `up --remote`.
-pub fn cleared_fault_lines(cluster: &Value) -> Vec<String> {
+/// Reports the faults that the nodes of `up --remote` have cleared, or have not received.
+pub fn fault_warning_lines(cluster: &Value) -> Vec<String> {
     let line = |fault| format!("cleared when the supervisor restarted: {}", cell(fault));
-    items(&cluster["cleared_faults"]).iter().map(line).collect()
+    let warnings = items(&cluster["fault_warnings"]).iter().map(cell);
+    items(&cluster["cleared_faults"]).iter().map(line).chain(warnings).collect()
 }
 
 /// Escapes control characters, so that a path or a client id cannot drive the terminal.

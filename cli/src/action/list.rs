@@ -6,13 +6,13 @@ use testkit::model::Snapshot;
 use testkit::model::snapshot::State;
 use testkit::real::control::ControlClient;
 
-use crate::describe::{cleared_fault_lines, disk_faults, fault_line, printable};
+use crate::describe::{disk_faults, fault_line, fault_warning_lines, printable};
 
 /// Faults on a node have no id, because `start`, `thaw` or `repair-disk` ends them.
 pub(super) fn run(client: &ControlClient, is_json: bool) -> Result<()> {
     let cluster = client.get("/cluster")?;
     let mut faults = cluster["faults"].as_array().cloned().unwrap_or_default();
-    let cleared = cleared_fault_lines(&cluster);
+    let warnings = fault_warning_lines(&cluster);
     let snapshot: Snapshot =
         serde_json::from_value(cluster).context("unexpected response from the control API")?;
     for node in &snapshot.nodes {
@@ -32,7 +32,7 @@ pub(super) fn run(client: &ControlClient, is_json: bool) -> Result<()> {
     } else {
         faults.iter().for_each(|fault| println!("{}", printable(&fault_line(fault))));
     }
-    for line in cleared.iter().map(|line| printable(line)) {
+    for line in warnings.iter().map(|line| printable(line)) {
         // The JSON list has active faults only.
         if is_json { eprintln!("{line}") } else { println!("{line}") }
     }

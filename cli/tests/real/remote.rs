@@ -1,5 +1,7 @@
 //! `up --remote` with `serve --supervisor`, as in `docker-compose.yml`.
 
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
 
@@ -38,6 +40,11 @@ impl Ports {
         let mut up = Process::spawn(&mut self.supervisor(data));
         up.wait_for_output("ready bootstrap=");
         up
+    }
+
+    /// The output of a subcommand that uses the control API.
+    fn run(&self, arguments: &[&str]) -> String {
+        text(&highwater(&[arguments, &["--control", &self.address(0)]].concat()).stdout)
     }
 
     fn node(&self, id: u16, data: &Path) -> Command {
@@ -111,6 +118,18 @@ fn faults_reach_nodes_in_other_processes() {
     wait_for("node 1 to be down", || state(0) == "down");
     assert!(rejection(json!({"start": 1})).contains("the host of node 1 is not running"));
     perform(json!({"wait": {"topic": "t", "not_leader": 1, "values": ["a"]}}));
+    let warning = "node 1 is not connected to the supervisor and may be serving; it applies fault";
+    for (command, has_warning) in [
+        (&["fault", "cut", "1", "3"][..], true),
+        (&["fault", "cut", "2", "3", "--plane", "data"], false),
+        (&["action", "isolate", "1"], true),
+        (&["fault", "client", "disconnect", "--api", "DeleteTopics"], true),
+        (&["fault", "list"], true),
+    ] {
+        let output = ports.run(command);
+        assert!(!output.is_empty() && output.contains(warning) == has_warning, "{output}");
+    }
+    perform(json!("heal"));
 
     // A new supervisor does not wait for the missing host.
     up.interrupt();
@@ -134,12 +153,20 @@ fn nodes_replicate_without_a_supervisor_and_report_the_faults_that_ended_with_it
     let mut nodes = [1, 2, 3].map(|id| Process::spawn(ports.node(id, data).args(all_replicas)));
     let metadata = || Client::connect(&ports.address(3), TIMEOUT)?.metadata();
     wait_for("a cluster", || metadata().is_ok_and(|it| it.brokers.len() == 3));
-    let produce = |value: &str| {
+    let produce = |topic: &str, acks: &str| {
         let mut command = Command::new(BINARY);
-        command.args(["produce", "--topic", "t", "--bootstrap", &ports.address(3)]);
-        Process::spawn(&mut command).finish_with_input(value);
+        command.args([
+            "produce",
+            "--topic",
+            topic,
+            "--request-required-acks",
+            acks,
+            "--bootstrap",
+            &ports.address(3),
+        ]);
+        Process::spawn(&mut command).finish_with_input("a");
     };
-    produce("absent");
+    produce("t", "all");
 
     let mut up = ports.ready_supervisor(data);
     let control = ControlClient::new(&ports.address(0));
@@ -151,17 +178,28 @@ fn nodes_replicate_without_a_supervisor_and_report_the_faults_that_ended_with_it
     perform(json!({"hold": {"message": "Fetch"}}));
     perform(json!({"client-fault": {"action": "disconnect", "api": "Metadata"}}));
     up.signal(Signal::STOP);
-    produce("paused");
+    nodes.iter_mut().for_each(|node| node.wait_for_output("it is not responding"));
+    // Requests are served without the client fault, but the followers still cannot fetch.
+    produce("paused", "1");
+    wait_for("the ISR to shrink", || {
+        let describe =
+            ["topics", "--describe", "--under-replicated-partitions", "--bootstrap-server"];
+        text(&highwater(&[&describe[..], &[&ports.address(3)]].concat()).stdout).contains("paused")
+    });
 
     up.signal(Signal::CONT);
     nodes.iter_mut().for_each(|node| node.wait_for_output("applies its faults again"));
     wait_for("the client fault", || metadata().is_err());
     wait_for("the link fault", || cluster()["faults"][0]["held"].as_u64() > Some(0));
     assert_eq!(cluster()["cleared_faults"], Value::Null);
+    let lapse = "fault 2 lapsed while the supervisor was unreachable: client disconnect";
+    up.wait_for_output(lapse);
+    let list = ports.run(&["fault", "list"]);
+    assert!(list.contains(lapse) && !list.contains("fault 1 lapsed"), "{list}");
     assert!(control.get("/journal").unwrap()["dropped"].as_u64() > Some(0));
 
     up.stop(Signal::KILL);
-    produce("killed");
+    produce("t", "all");
     let mut up = ports.ready_supervisor(data);
     let cleared = cluster()["cleared_faults"].clone();
     assert_eq!((cleared.as_array().map(Vec::len), &cluster()["faults"]), (Some(2), &json!([])));
@@ -170,8 +208,8 @@ fn nodes_replicate_without_a_supervisor_and_report_the_faults_that_ended_with_it
     let report = "cleared when the supervisor restarted: hold Fetch, any to any";
     up.wait_for_output(report);
     for command in [&["describe"][..], &["fault", "list"]] {
-        let output = highwater(&[command, &["--control", &ports.address(0)]].concat());
-        assert!(text(&output.stdout).contains(report), "{output:?}");
+        let output = ports.run(command);
+        assert!(output.contains(report), "{output}");
     }
     perform(json!("heal"));
     assert_eq!(cluster()["cleared_faults"], Value::Null);
@@ -190,7 +228,7 @@ fn nodes_replicate_without_a_supervisor_and_report_the_faults_that_ended_with_it
     wait_for("the surviving faults", || states() == json!(["running", "frozen", "down"]));
     perform(json!({"thaw": 2}));
     wait_for("node 3's host", || control.post("/actions", &json!({"start": 3})).is_ok());
-    perform(json!({"wait": {"topic": "t", "isr": [1, 2, 3], "high_watermark": 3}}));
+    perform(json!({"wait": {"topic": "t", "isr": [1, 2, 3], "high_watermark": 2}}));
 }
 
 #[test]
@@ -198,7 +236,7 @@ fn a_node_that_does_not_fit_exits_with_the_cause() {
     let _permit = permit::shared();
     let (ports, data) = (Ports::new(), tempfile::tempdir().unwrap());
     let up = Process::spawn(ports.supervisor(data.path()).env(TOKEN, "s3cret"));
-    wait_for("the supervisor", || std::net::TcpStream::connect(ports.address(1)).is_ok());
+    wait_for("the supervisor", || TcpStream::connect(ports.address(1)).is_ok());
     for (token, setting, expected) in [
         ("wr0ng", "num.partitions=1", "the token is missing or wrong"),
         ("s3cret", "controller.quorum.voters=1@127.0.0.1:1", "voters [1, 2, 3], but node 1"),
@@ -213,5 +251,14 @@ fn a_node_that_does_not_fit_exits_with_the_cause() {
             node.output()
         );
     }
+
+    // A node of protocol version 0.
+    let broker = json!({"inter_broker": "127.0.0.1:1", "clients": "127.0.0.1:2"});
+    let registration = json!({"node": 3, "voters": {"1": "", "2": "", "3": ""}, "broker": broker});
+    let hello = json!({"authorization": "Bearer s3cret", "registration": registration});
+    let (mut stream, mut response) = (TcpStream::connect(ports.address(1)).unwrap(), String::new());
+    writeln!(stream, "{hello}").unwrap();
+    BufReader::new(stream).read_line(&mut response).unwrap();
+    assert!(response.contains("the node has version 0 of the supervisor protocol"), "{response}");
     up.interrupt();
 }

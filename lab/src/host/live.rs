@@ -156,9 +156,11 @@ impl Follower {
                 return;
             }
             self.record(poll);
-            for fault in self.cluster.cleared_faults() {
-                let text = format!("Cleared when the supervisor restarted: {fault}");
-                if cleared.insert(fault) {
+            let ended = self.cluster.cleared_faults().into_iter();
+            let ended = ended.map(|it| format!("Cleared when the supervisor restarted: {it}"));
+            let lapses = self.cluster.fault_lapses().into_iter().map(|it| format!("Warning: {it}"));
+            for text in ended.chain(lapses) {
+                if cleared.insert(text.clone()) {
                     self.recording.lock().note(self.recorded_us(), &text, false);
                 }
             }

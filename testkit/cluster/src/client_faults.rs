@@ -94,7 +94,7 @@ impl Faults {
 
     /// Removes all network and client faults, and returns their number.
     pub(crate) fn remove_all(&self) -> Result<usize> {
-        self.cleared.lock().clear();
+        self.gaps.lock().forget_past();
         Ok(self.remove_if(|_| true) + self.client.clear()?)
     }
 }

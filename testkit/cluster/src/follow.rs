@@ -129,11 +129,18 @@ impl SharedCluster {
         self.faults.cleared()
     }
 
+    /// A sentence for each fault that a remote node stopped applying for a while.
+    pub fn fault_lapses(&self) -> Vec<String> {
+        self.faults.lapses()
+    }
+
     /// See [`Cluster::perform`]. Other threads can use the cluster while this waits.
     ///
     /// # Errors
     /// See [`testkit_model::ErrorKind`].
     pub fn perform(&self, action: &Action) -> Result<Outcome, Error> {
-        self.engine.perform(&mut ClusterDriver::shared(&self.cluster), action)
+        let mut outcome = self.engine.perform(&mut ClusterDriver::shared(&self.cluster), action)?;
+        self.faults.add_warnings(&mut outcome.summary, &outcome.fault_ids);
+        Ok(outcome)
     }
 }

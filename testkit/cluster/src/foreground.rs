@@ -346,10 +346,12 @@ fn supervise(
         let cluster = &mut *cluster.lock();
         if let Some(remote) = &cluster.supervisor.remote {
             remote.nodes.locate(&mut cluster.plan.nodes);
-            for fault in cluster.faults()?.cleared() {
-                if cleared.insert(fault.clone()) {
-                    let fault = fault.escape_debug();
-                    observer.warning(&format!("cleared when the supervisor restarted: {fault}"));
+            let faults = cluster.faults()?;
+            let ended = faults.cleared().into_iter();
+            let ended = ended.map(|it| format!("cleared when the supervisor restarted: {it}"));
+            for warning in ended.chain(faults.lapses()) {
+                if cleared.insert(warning.clone()) {
+                    observer.warning(&warning.escape_debug().to_string());
                 }
             }
         }

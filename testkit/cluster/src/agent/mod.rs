@@ -32,6 +32,8 @@ const MAX_TOKEN_BYTES: usize = 64;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time allowed for a running node to apply published state.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(10);
+/// A publisher checks this often whether the node that it waits for has become frozen.
+const FROZEN_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Default)]
 struct Peer {
@@ -205,12 +207,32 @@ impl Agents {
         }
         drop(peers);
         for (node, call) in calls {
-            match call.and_then(|call| call.wait(sent, PUBLISH_TIMEOUT)) {
-                Ok(_) | Err(LinkError::Closed) => {}
+            match call.and_then(|call| self.wait_unless_frozen(node, call, sent)) {
+                Ok(()) | Err(LinkError::Closed) => {}
                 Err(error) => return Err(anyhow!("cannot update {key} on node {node}: {error}")),
             }
         }
         Ok(())
+    }
+
+    /// Waits for a node to apply published state. A suspended host counts as frozen only after it
+    /// has been silent for a while, which may be during this wait.
+    fn wait_unless_frozen(
+        &self,
+        node: NodeId,
+        call: InFlight,
+        sent: Instant,
+    ) -> Result<(), LinkError> {
+        while sent.elapsed() < PUBLISH_TIMEOUT {
+            match call.response.recv_timeout(FROZEN_POLL_INTERVAL) {
+                Err(mpsc::RecvTimeoutError::Timeout) => {}
+                response => return response.unwrap_or(Err(LinkError::Closed)).map(drop),
+            }
+            if self.peers.lock().get(&node).is_some_and(|peer| peer.is_frozen) {
+                return Ok(());
+            }
+        }
+        call.wait(sent, PUBLISH_TIMEOUT).map(drop)
     }
 
     /// Authenticates a connection and drives it until it closes.

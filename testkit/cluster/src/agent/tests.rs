@@ -72,6 +72,21 @@ fn requests_work_in_both_directions_and_fail_once_the_peer_is_gone() {
 }
 
 #[test]
+fn publishing_stops_waiting_for_a_node_that_becomes_frozen() {
+    let server = AgentServer::start().unwrap();
+    let (agents, (link, _never_run)) = (&server.agents, Link::open());
+    agents.attach(1, link, false);
+    std::thread::scope(|scope| {
+        let publisher = scope.spawn(|| agents.publish_all("faults", &1));
+        while agents.state.lock().is_empty() {
+            std::thread::yield_now();
+        }
+        agents.set_frozen(1, true);
+        publisher.join().unwrap().unwrap();
+    });
+}
+
+#[test]
 fn only_the_token_of_the_latest_start_is_accepted() {
     let (server, runtime) = (AgentServer::start().unwrap(), Runtime::new().unwrap());
     let old = server.agents.admit(1);

@@ -12,7 +12,7 @@ use super::error::ApiError;
 use super::openapi::reference;
 use super::operations::{Api, ApiResult, Handler, Operation, delete_faults, json, named_action};
 use super::requests::ApiRequest;
-use super::responses::{ClientFaultInfo, FaultList, HealResponse, ReleaseResponse};
+use super::responses::{AnyFault, ClientFaultInfo, FaultList, HealResponse, ReleaseResponse};
 use crate::FaultId;
 use crate::driver::ClusterDriver;
 use crate::supervisor::STOP_TIMEOUT;
@@ -34,6 +34,9 @@ struct NodeResponse {
 #[schema(as = Made)]
 struct InjectResponse {
     faults: FaultList,
+    /// With `--remote`, a sentence for each node that the faults cover but that is not connected.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    fault_warnings: Vec<String>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -104,14 +107,17 @@ fn transition(api: &Api, request: &ApiRequest) -> ApiResult {
 }
 
 fn inject(api: &Api, request: &ApiRequest) -> ApiResult {
-    let ids = api.perform(&request.named_action()?)?.fault_ids.into_iter();
-    let faults = FaultList(ids.filter_map(|id| api.fault(FaultId(id)).ok()).collect());
-    json(&InjectResponse { faults })
+    let ids = api.perform(&request.named_action()?)?.fault_ids;
+    let faults = FaultList(ids.iter().filter_map(|id| api.fault(FaultId(*id)).ok()).collect());
+    json(&InjectResponse { faults, fault_warnings: api.faults.undelivered(|id| ids.contains(&id)) })
 }
 
 fn client_fault(api: &Api, request: &ApiRequest) -> ApiResult {
     let ids = api.perform(&request.action("client-fault")?)?.fault_ids;
-    let fault = ids.first().and_then(|id| api.fault(FaultId(*id)).ok());
+    let mut fault = ids.first().and_then(|id| api.fault(FaultId(*id)).ok());
+    if let Some(AnyFault::Client(fault)) = &mut fault {
+        api.faults.add_warnings(&mut fault.summary, &ids);
+    }
     json(&fault.ok_or_else(|| ApiError::conflict("another request has removed the fault"))?)
 }
 

@@ -161,7 +161,9 @@ impl Api {
                 "a request cannot wait for {ms} ms; use at most {MAX_WAIT_MS}, and repeat it"
             )));
         }
-        Ok(self.engine.perform(&mut ClusterDriver::shared(&self.cluster), action)?)
+        let mut outcome = self.engine.perform(&mut ClusterDriver::shared(&self.cluster), action)?;
+        self.faults.add_warnings(&mut outcome.summary, &outcome.fault_ids);
+        Ok(outcome)
     }
 
     pub fn fault(&self, id: FaultId) -> Result<AnyFault, ApiError> {

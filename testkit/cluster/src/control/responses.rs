@@ -83,7 +83,7 @@ pub(super) struct ClientFaultInfo {
     /// Whether the fault has reached its `count`.
     exhausted: bool,
     /// A one-line description.
-    summary: String,
+    pub summary: String,
     // The schema of `ClientFault` rejects other fields, so it cannot be combined with these.
     #[serde(flatten)]
     #[schema(value_type = Object)]
@@ -189,6 +189,10 @@ pub(super) struct ClusterResponse {
     /// With `--remote`, the faults that were cleared when the supervisor restarted, until `heal`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     cleared_faults: Vec<String>,
+    /// With `--remote`, a sentence for each fault that has lapsed since the last `heal`, and for each
+    /// node that an active fault covers but that is not connected.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    fault_warnings: Vec<String>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -225,7 +229,8 @@ impl ClusterResponse {
         let (source, links) = (cluster.snapshot_source(), links(&cluster, faults));
         drop(cluster);
         let (snapshot, cleared_faults) = (source.snapshot(internal), faults.cleared());
-        Self { mode, snapshot, links, faults: FaultList::all(faults), cleared_faults }
+        let (faults, fault_warnings) = (FaultList::all(faults), faults.warnings());
+        Self { mode, snapshot, links, faults, cleared_faults, fault_warnings }
     }
 }
 

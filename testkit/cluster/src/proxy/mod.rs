@@ -22,7 +22,7 @@ mod registry;
 mod tests;
 mod tls;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,6 +43,7 @@ use self::registry::FaultRegistry;
 use self::tls::Stream;
 use super::NodeId;
 use super::client_faults::ClientFaults;
+use super::remote::Gaps;
 use super::sessions::FollowerSession;
 use super::thread::listen_on;
 
@@ -73,9 +74,8 @@ pub struct Faults {
     registry: Arc<FaultRegistry>,
     /// Brokers apply these themselves. They are kept here because they share ids with the others.
     pub(crate) client: Arc<ClientFaults>,
-    /// The former ids and the descriptions of an earlier supervisor's faults, which its remote nodes
-    /// cleared. Kept until all faults are removed.
-    pub(crate) cleared: Arc<Mutex<BTreeSet<(u64, String)>>>,
+    /// The faults that remote nodes have not applied.
+    pub(crate) gaps: Arc<Mutex<Gaps>>,
 }
 
 impl Proxy {
@@ -90,7 +90,7 @@ impl Proxy {
             .enable_all()
             .build()?;
         let registry = Arc::new(FaultRegistry::new());
-        let faults = Faults { registry, client: Arc::default(), cleared: Arc::default() };
+        let faults = Faults { registry, client: Arc::default(), gaps: Arc::default() };
         Ok(Proxy { runtime: Some(runtime), faults })
     }
 
@@ -306,11 +306,6 @@ impl Faults {
     /// The active faults, oldest first.
     pub fn active(&self) -> Vec<ActiveLinkFault> {
         self.registry.with(|table| table.list())
-    }
-
-    /// Describes the faults that ended with an earlier supervisor, oldest first.
-    pub(crate) fn cleared(&self) -> Vec<String> {
-        self.cleared.lock().iter().map(|(_, description)| description.clone()).collect()
     }
 
     /// The fault with this id, if it is active.

@@ -14,7 +14,7 @@ use testkit_model::snapshot::State;
 use super::relay::Relay;
 use super::routes::{registration, reroute};
 use super::session::{Event, Reporter, Sessions};
-use super::{Command, Hello, SILENCE};
+use super::{Command, Hello, PROTOCOL_VERSION, SILENCE};
 use crate::control::ControlToken;
 use crate::foreground::should_stop;
 use crate::supervisor::STOP_TIMEOUT;
@@ -41,6 +41,7 @@ pub fn serve(
         .with_context(|| format!("--supervisor {supervisor:?}: expected HOST:PORT"))?;
     let hello = Hello {
         authorization: ControlToken::from_env()?.map(|token| token.authorization()),
+        version: PROTOCOL_VERSION,
         registration: registration(config).context("--supervisor")?,
     };
     let hello = encode(&hello).map_err(anyhow::Error::msg)?;

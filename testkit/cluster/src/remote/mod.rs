@@ -6,9 +6,11 @@
 //! the agent's messages, the fault table, heartbeats and commands such as `kill`.
 //!
 //! Network and client faults belong to the supervisor. A host clears them when it loses the
-//! connection. The same supervisor applies them again, and a new one is notified that they were
-//! cleared. Whether a node is down or frozen is the host's state, which outlasts any supervisor.
+//! connection, except that network faults outlast a supervisor that is only slow. The next
+//! supervisor is notified of what was cleared (`gaps.rs`), and applies it again if it is the same
+//! one. Whether a node is down or frozen is the host's state, which outlasts any supervisor.
 
+mod gaps;
 mod host;
 mod nodes;
 mod relay;
@@ -26,9 +28,12 @@ use testkit_model::{Action, Error, ErrorKind};
 use crate::proxy::LinkCounts;
 use crate::{NodeId, Supervisor};
 
+pub(crate) use gaps::Gaps;
 pub use host::serve;
 pub(crate) use nodes::RemoteServer;
 
+/// Changes whenever the messages do. Version 0 did not send it.
+const PROTOCOL_VERSION: u32 = 1;
 /// The request that carries a [`Heartbeat`]. The response has the ids of exhausted client faults.
 const HEARTBEAT: &str = "heartbeat";
 /// The request that follows the last message of a node's agent link.
@@ -49,6 +54,10 @@ const MAX_HANDSHAKE_BYTES: usize = 16 << 10;
 struct Hello {
     /// The control API's token, in the form of its HTTP header.
     authorization: Option<String>,
+    #[serde(default)]
+    version: u32,
+    /// A supervisor of version 0 misses this field, and so reports the mismatch too.
+    #[serde(rename = "member", alias = "registration")]
     registration: Registration,
 }
 
@@ -71,8 +80,10 @@ struct Confirmation {
     state: State,
     /// Whether the node was in use before this supervisor started.
     is_established: bool,
-    /// The faults of the previous supervisor that the host cleared.
+    /// The faults that the host has cleared since its previous connection.
     cleared: FaultDescriptions,
+    /// Whether that connection was to this supervisor, whose faults they then are.
+    is_same_supervisor: bool,
 }
 
 /// Descriptions of faults, by id.

@@ -24,8 +24,8 @@ use tokio::time::{sleep, timeout};
 
 use super::{
     AGENT_CLOSED, COMMAND, Command, Confirmation, HANDSHAKE_TIMEOUT, HEARTBEAT, HEARTBEAT_INTERVAL,
-    Heartbeat, Hello, MAX_HANDSHAKE_BYTES, MAX_SILENT_INTERVALS, Registration, SILENCE,
-    SupervisorId, no_disk_access,
+    Heartbeat, Hello, MAX_HANDSHAKE_BYTES, MAX_SILENT_INTERVALS, PROTOCOL_VERSION, Registration,
+    SILENCE, SupervisorId, no_disk_access,
 };
 use crate::agent::Agents;
 use crate::control::ControlToken;
@@ -115,6 +115,7 @@ impl Plan {
         agents.publish_all(TRACE, &false)?;
         agents.publish_all(RULES_KEY, &RuleSet::default())?;
         proxy.faults().mirror_to(&agents);
+        proxy.faults().gaps.lock().disconnected.extend(self.nodes.iter().map(|node| node.id));
         let nodes = RemoteNodes(Arc::new(Shared {
             id: rand::random(),
             expected: self.nodes.clone(),
@@ -221,7 +222,11 @@ impl RemoteNodes {
             _ = driver.run(connection, on_request) => {}
             () = notice_silence => {}
         }
-        if self.update(node, generation, |member| member.is_reconnecting)? {
+        let is_reconnecting = self.update(node, generation, |member| {
+            self.0.faults.gaps.lock().disconnected.insert(node);
+            member.is_reconnecting
+        })?;
+        if is_reconnecting {
             sleep(SILENCE).await;
         }
         self.update(node, generation, |member| {
@@ -277,11 +282,16 @@ impl RemoteNodes {
     }
 
     fn admit(&self, hello: Hello) -> Result<Registration> {
-        let Hello { authorization, registration } = hello;
+        let Hello { authorization, version, registration } = hello;
         let authorization = authorization.unwrap_or_default();
         ensure!(
             self.0.token.as_ref().is_none_or(|token| token.authorizes(authorization.as_bytes())),
             "the token is missing or wrong; set HIGHWATER_CONTROL_TOKEN as for the supervisor"
+        );
+        ensure!(
+            version == PROTOCOL_VERSION,
+            "the node has version {version} of the supervisor protocol, and the supervisor has \
+             version {PROTOCOL_VERSION}; run the nodes with the supervisor's version of Highwater"
         );
         self.check(&registration)?;
         let node = registration.node;
@@ -297,13 +307,17 @@ impl RemoteNodes {
     /// Makes a host's new connection the current one, and returns its generation.
     fn adopt(&self, registration: Registration, confirmation: Confirmation) -> (u64, LinkDriver) {
         let (node, (link, driver)) = (registration.node, Link::open());
-        self.0.faults.cleared.lock().extend(confirmation.cleared);
         if confirmation.is_established {
             self.0.adopted_at.get_or_init(Instant::now);
         }
         let mut members = self.0.members.lock();
         let generation = members.get(&node).map_or(0, |known| known.generation + 1);
         self.0.agents.attach(node, link.clone(), confirmation.state == State::Frozen);
+        let gaps = &mut *self.0.faults.gaps.lock();
+        gaps.disconnected.remove(&node);
+        let past =
+            if confirmation.is_same_supervisor { &mut gaps.lapsed } else { &mut gaps.cleared };
+        past.extend(confirmation.cleared);
         let member = Member {
             registration,
             generation,

@@ -89,21 +89,25 @@ impl Relay {
         }
     }
 
-    /// Clears the lost supervisor's faults, which delivers what they hold, and returns them.
+    /// Forgets the supervisor, and clears and returns the client faults, which need its verdicts.
     pub(super) fn detach(&self) -> Result<FaultDescriptions, String> {
-        let mut cleared = {
+        let cleared = {
             let mut links = self.links.lock();
             links.supervisor = None;
             std::mem::take(&mut links.client_faults)
         };
-        cleared.extend(self.faults.active().iter().map(|fault| (fault.id.0, fault.description())));
-        let no_faults = State::from([
-            (LINK_RULES_KEY.to_owned(), encode(&LinkRules::default())?),
-            (RULES_KEY.to_owned(), encode(&RuleSet::default())?),
-        ]);
-        // A frozen node applies the change when it is thawed, so nothing waits for it.
-        drop(self.publish(&encode(&no_faults)?)?);
-        Ok(cleared)
+        self.replace(RULES_KEY, encode(&RuleSet::default())?).map(|()| cleared)
+    }
+
+    /// Clears the link faults, which delivers what they hold, and returns them.
+    pub(super) fn clear_link_faults(&self) -> Result<FaultDescriptions, String> {
+        let cleared = self.faults.active().iter().map(|it| (it.id.0, it.description())).collect();
+        self.replace(LINK_RULES_KEY, encode(&LinkRules::default())?).map(|()| cleared)
+    }
+
+    /// A frozen node applies the change when it is thawed, so nothing waits for it.
+    fn replace(&self, key: &str, value: String) -> Result<(), String> {
+        self.publish(&encode(&State::from([(key.to_owned(), value)]))?).map(drop)
     }
 
     pub(super) fn forget_exhausted(&self, ids: &[u64]) {

@@ -63,6 +63,13 @@ pub(super) fn reroute(config: &BrokerConfig, proxy: &Proxy) -> Result<Settings> 
     {
         let private = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
         proxy.to_broker_at(endpoint, node, &private.to_string())?;
+        if settings.get("authorizer.class.name").is_some_and(|class| !class.trim().is_empty()) {
+            tracing::warn!(
+                "under --supervisor, every connection to the inter-broker listener {} appears to \
+                 come from 127.0.0.1, so ACLs cannot distinguish its clients by host",
+                endpoint.listener
+            );
+        }
         (endpoint.host, endpoint.port) = (private.ip().to_string(), private.port());
         settings.insert("listeners".to_owned(), list(&own));
         settings.insert("advertised.listeners".to_owned(), list(&listeners.advertised));

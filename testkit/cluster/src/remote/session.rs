@@ -22,6 +22,9 @@ use super::{
 const RECONNECT_INTERVAL: Duration = Duration::from_millis(200);
 /// A node that has run for this long may be in use, even if it has never had a supervisor.
 const ESTABLISHED_AFTER: Duration = Duration::from_secs(5);
+/// The time for which link faults outlast a supervisor that does not respond. Under load it may
+/// stall for seconds, which must not end a network partition.
+const LINK_FAULT_TIMEOUT: Duration = Duration::from_secs(30);
 const ABSENCE_REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// What the host's main thread acts on.
@@ -86,8 +89,12 @@ pub(super) struct Sessions {
     reporter: Reporter,
     events: mpsc::Sender<Event>,
     started: Instant,
-    /// The last supervisor, and its faults at the time it was lost.
-    previous: Option<(SupervisorId, FaultDescriptions)>,
+    /// The last supervisor.
+    previous: Option<SupervisorId>,
+    /// Its faults that have been cleared since it was lost.
+    cleared: FaultDescriptions,
+    /// Since when it has not responded, while its link faults are still applied.
+    silent_since: Option<Instant>,
 }
 
 impl Sessions {
@@ -97,7 +104,16 @@ impl Sessions {
         reporter: Reporter,
         events: mpsc::Sender<Event>,
     ) -> Sessions {
-        Sessions { address, hello, reporter, events, started: Instant::now(), previous: None }
+        Sessions {
+            address,
+            hello,
+            reporter,
+            events,
+            started: Instant::now(),
+            previous: None,
+            cleared: FaultDescriptions::new(),
+            silent_since: None,
+        }
     }
 
     /// Runs until the host ends, or a supervisor rejects a node that is not established.
@@ -107,6 +123,13 @@ impl Sessions {
         let mut reported: Option<(bool, Instant)> = None;
         loop {
             let attempt = timeout(HANDSHAKE_TIMEOUT, self.handshake()).await;
+            // A suspended supervisor's port accepts connections, so only a timeout points to one.
+            let is_gone = matches!(attempt, Ok(Err(_) | Ok(Err(_))));
+            let is_overdue =
+                |since: Instant| attempt.is_err() && since.elapsed() >= LINK_FAULT_TIMEOUT;
+            if self.silent_since.is_some_and(|since| is_gone || is_overdue(since)) {
+                self.clear_link_faults();
+            }
             let (is_rejection, problem) = match attempt.unwrap_or_else(|it| Err(it.into())) {
                 Ok(Ok((connection, id))) => {
                     self.follow(connection, id).await;
@@ -142,7 +165,7 @@ impl Sessions {
     }
 
     /// The inner error is the supervisor's reason for rejecting the node.
-    async fn handshake(&self) -> io::Result<Result<(Connection, SupervisorId), String>> {
+    async fn handshake(&mut self) -> io::Result<Result<(Connection, SupervisorId), String>> {
         let stream = retry_while_stalled(|| TcpStream::connect(&self.address)).await?;
         let mut connection = Connection::new(stream)?;
         connection.write_line(&self.hello).await?;
@@ -151,11 +174,15 @@ impl Sessions {
             Ok(id) => id,
             Err(cause) => return Ok(Err(cause)),
         };
-        let replaced = self.previous.as_ref().filter(|(previous, _)| *previous != id);
+        let is_same_supervisor = self.previous == Some(id);
+        if !is_same_supervisor {
+            self.clear_link_faults();
+        }
         let confirmation = encode(&Confirmation {
             state: *self.reporter.state.lock(),
             is_established: self.is_established(),
-            cleared: replaced.map(|(_, cleared)| cleared.clone()).unwrap_or_default(),
+            cleared: self.cleared.clone(),
+            is_same_supervisor,
         });
         connection.write_line(&confirmation.map_err(io::Error::other)?).await?;
         Ok(Ok((connection, id)))
@@ -164,7 +191,8 @@ impl Sessions {
     /// Serves a supervisor until it is lost, and then clears its faults.
     async fn follow(&mut self, connection: Connection, id: SupervisorId) {
         let (address, relay) = (&self.address, self.reporter.relay.clone());
-        let is_new = self.previous.as_ref().is_none_or(|(previous, _)| *previous != id);
+        let is_new = self.previous.replace(id) != Some(id);
+        (self.cleared, self.silent_since) = (FaultDescriptions::new(), None);
         if is_new {
             tracing::info!("adopted by the supervisor at {address}");
         } else {
@@ -185,21 +213,35 @@ impl Sessions {
         };
         let cause = tokio::select! {
             error = driver.run(connection, Box::new(on_request)) => error.to_string(),
-            () = self.reporter.send_heartbeats() => "it is not responding".to_owned(),
+            () = self.reporter.send_heartbeats() => {
+                self.silent_since = Some(Instant::now());
+                format!("it is not responding; link faults stay for {LINK_FAULT_TIMEOUT:?}")
+            }
         };
-        let cleared = relay.detach().unwrap_or_else(|error| {
-            tracing::error!("cannot clear the supervisor's faults: {error}");
-            FaultDescriptions::new()
-        });
+        let client_faults = relay.detach();
         let state = match *self.reporter.state.lock() {
             State::Running => "keeps running",
             State::Frozen => "stays frozen until a supervisor thaws it or this process restarts",
             _ => "stays down until a supervisor starts it or this process restarts",
         };
         tracing::warn!("lost the supervisor at {address} ({cause}); the node {state}");
-        for fault in cleared.values() {
-            tracing::warn!(?fault, "cleared a fault of the lost supervisor");
+        self.record_cleared(client_faults);
+        if self.silent_since.is_none() {
+            self.clear_link_faults();
         }
-        self.previous = Some((id, cleared));
+    }
+
+    fn clear_link_faults(&mut self) {
+        self.silent_since = None;
+        self.record_cleared(self.reporter.relay.clear_link_faults());
+    }
+
+    fn record_cleared(&mut self, faults: Result<FaultDescriptions, String>) {
+        let faults =
+            faults.inspect_err(|it| tracing::error!("cannot clear the supervisor's faults: {it}"));
+        for (id, fault) in faults.unwrap_or_default() {
+            tracing::warn!(?fault, "cleared a fault of the lost supervisor");
+            self.cleared.insert(id, fault);
+        }
     }
 }
