@@ -5,16 +5,16 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result};
 use clap::{ArgGroup, Args, Subcommand};
-use protocol::Uuid;
 use protocol::messages::add_raft_voter_request::Listener;
 use protocol::messages::describe_quorum_response::{Node, PartitionData, ReplicaState};
 use protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest};
+use protocol::{ErrorCode, Uuid};
 use storage::RealDisk;
 use storage::checkpoint::read_meta_properties;
 use testkit_client::{address_of, describe_quorum_request};
 
 use crate::cluster::{Cluster, Target, only};
-use crate::error::{check_with, transient};
+use crate::error::{check_with, code_of, transient};
 use crate::format::{controller_endpoint, read_config};
 use crate::invocation::Context;
 use crate::settings::AdminOptions;
@@ -196,6 +196,28 @@ impl Quorum {
     }
 }
 
+/// Retries `attempt`, which adds or removes `voter`. An attempt that timed out may have made the
+/// change, so that the next one is rejected. That counts as success if the voters have changed.
+fn change_voters(
+    cluster: &mut Cluster,
+    voter: (i32, Uuid),
+    is_added: bool,
+    attempt: impl Fn(&mut Cluster) -> Result<()>,
+) -> Result<()> {
+    let is_done = |cluster: &mut Cluster| {
+        let voters = Quorum::read(cluster)?.partition.current_voters;
+        Ok(voters.iter().any(|it| (it.replica_id, it.replica_directory_id) == voter) == is_added)
+    };
+    let rejection = if is_added { ErrorCode::DuplicateVoter } else { ErrorCode::VoterNotFound };
+    let was_done = cluster.retry(is_done)?;
+    cluster.retry(|cluster| match attempt(cluster) {
+        Err(error) if code_of(&error) == Some(rejection) && !was_done && is_done(cluster)? => {
+            Ok(())
+        }
+        result => result,
+    })
+}
+
 fn add(options: &Options, is_dry: bool, cluster: &mut Cluster, out: &mut dyn Write) -> Result<()> {
     let path = options.admin.command_config.as_deref();
     let path = path.context("add-controller needs the controller's file as --command-config")?;
@@ -222,7 +244,7 @@ fn add(options: &Options, is_dry: bool, cluster: &mut Cluster, out: &mut dyn Wri
         ..Default::default()
     };
     if !is_dry {
-        cluster.retry(|cluster| {
+        change_voters(cluster, (id, directory_id), true, |cluster| {
             let response = cluster.send(Target::Any, request.clone())?;
             Ok(check_with(response.error_code, &response.error_message)?)
         })?;
@@ -246,7 +268,7 @@ fn remove(
         ..Default::default()
     };
     if !is_dry {
-        cluster.retry(|cluster| {
+        change_voters(cluster, (id, directory_id), false, |cluster| {
             let response = cluster.send(Target::Any, request.clone())?;
             Ok(check_with(response.error_code, &response.error_message)?)
         })?;

@@ -2,20 +2,22 @@
 //! restarted node reads the voter set from its log.
 
 use std::collections::BTreeMap;
+use std::io::{self, Read, Write};
+use std::net::{TcpListener, TcpStream};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fs, thread};
 
 use protocol::messages::add_raft_voter_request::Listener;
 use protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest};
-use protocol::{ErrorCode, Uuid};
+use protocol::{ApiKey, ErrorCode, Uuid};
 use testkit::client::describe_quorum_request;
 use testkit::model::Action;
 use testkit::producer::RetryingProducer;
 use testkit::real::{Cluster, NodeId};
 
 use crate::support::model::leader_of;
-use crate::support::process::stdout_of;
+use crate::support::process::{stdout_of, text};
 use crate::support::{BINARY, Presets, TIMEOUT, cluster, kafka, permit};
 
 /// Four nodes, three of which are voters.
@@ -133,12 +135,44 @@ fn a_fourth_controller_joins_and_the_first_leaves_while_a_client_writes() {
     wait_for_voters(&mut cluster, 1, &[2, 3, 4]);
 }
 
+/// Returns the address of a relay to `broker` that loses the response to the first voter change.
+fn lossy_relay(broker: &str) -> String {
+    fn read_frame(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
+        let mut size = [0; 4];
+        stream.read_exact(&mut size)?;
+        let mut frame = size.to_vec();
+        stream.take(u32::from_be_bytes(size).into()).read_to_end(&mut frame)?;
+        Ok(frame)
+    }
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = listener.local_addr().expect("an address").to_string();
+    let changes =
+        [ApiKey::AddRaftVoter, ApiKey::RemoveRaftVoter].map(|it| it.to_i16().to_be_bytes());
+    let (broker, mut has_lost) = (broker.to_owned(), false);
+    let mut relay = move |mut client: TcpStream| -> io::Result<()> {
+        let mut server = TcpStream::connect(&broker)?;
+        loop {
+            let request = read_frame(&mut client)?;
+            server.write_all(&request)?;
+            let response = read_frame(&mut server)?;
+            if !has_lost && changes.contains(&[request[4], request[5]]) {
+                has_lost = true;
+                return Ok(());
+            }
+            client.write_all(&response)?;
+        }
+    };
+    thread::spawn(move || listener.incoming().flatten().for_each(|client| drop(relay(client))));
+    address
+}
+
 #[test]
 fn the_quorum_tool_adds_and_removes_controllers() {
     let _permit = permit::shared();
     change_voters_with(|bootstrap| {
         let mut command = Command::new(BINARY);
-        command.args(["kafka-metadata-quorum.sh", "--bootstrap-server", bootstrap]);
+        let relay = lossy_relay(bootstrap.split(',').next().expect("a broker"));
+        command.args(["kafka-metadata-quorum.sh", "--bootstrap-server", &relay]);
         command
     });
 }
@@ -189,4 +223,8 @@ fn change_voters_with(tool: fn(&str) -> Command) {
         format!("Removed KRaft controller 1 with directory id {id}\n")
     );
     wait_for_voters(&mut cluster, 1, &[2, 3, 4]);
+    let mut again = tool(&cluster.bootstrap());
+    let again = again.args(["remove-controller", "--controller-id", "1", &directory]).output();
+    let error = text(&again.expect("the tool").stderr);
+    assert!(error.contains("VoterNotFoundException"), "{error}");
 }

@@ -73,7 +73,6 @@ impl Connections {
         self.with_connection(address, key, timeout, |connection| {
             let version = connection.version(key).context("the broker does not support it")?;
             let client = &mut connection.client;
-            client.renew_session()?;
             let correlation_id = client.send(version, request)?;
             has_response.then(|| client.receive_body(key, version, correlation_id)).transpose()
         })
@@ -101,7 +100,9 @@ impl Connections {
             Some(connection) => connection,
             None => self.connect(address).map_err(classify)?,
         };
-        let result = connection.client.set_timeout(timeout).and_then(|()| action(&mut connection));
+        let client = &mut connection.client;
+        let ready = client.set_timeout(timeout).and_then(|()| client.renew_session());
+        let result = ready.and_then(|()| action(&mut connection));
         let value =
             result.with_context(|| format!("{} to {address}", key.name())).map_err(classify)?;
         self.open.insert(address.to_owned(), connection);
