@@ -175,7 +175,7 @@ impl Invocation {
         let Some(ContextValue::String(option)) = error.get(ContextKind::InvalidArg) else { return };
         let cause = match option.as_str() {
             _ if matches!(self.tool, Tool::Storage | Tool::Cub) => return,
-            "--zookeeper" | "--authorizer-properties" => "this tool does not use ZooKeeper",
+            "--zookeeper" => "this tool does not use ZooKeeper",
             "--bootstrap-controller" => "controllers do not serve clients",
             _ => return,
         };

@@ -20,7 +20,12 @@ pub(crate) struct AdminOptions {
     #[arg(long, value_name = "HOST:PORT", aliases = ["bootstrap", "broker-list"])]
     bootstrap_server: Option<String>,
     /// Find the brokers through Highwater's ZooKeeper stand-in, for old scripts
-    #[arg(long, value_name = "HOST:PORT", conflicts_with = "bootstrap_server")]
+    #[arg(
+        long,
+        value_name = "HOST:PORT",
+        conflicts_with = "bootstrap_server",
+        alias = "authorizer-properties"
+    )]
     zookeeper: Option<String>,
     /// Client properties: security.protocol, ssl.*, sasl.*, client.id and timeouts
     #[arg(long, value_name = "FILE")]
@@ -31,7 +36,10 @@ impl AdminOptions {
     pub(crate) fn properties(&self) -> Result<Properties> {
         let mut properties = Properties::load(self.command_config.as_deref(), &[])?;
         properties.set("bootstrap.servers", self.bootstrap_server.as_ref());
-        properties.set(ZOOKEEPER_KEY, self.zookeeper.as_ref());
+        // The prefix is that of `kafka-acls --authorizer-properties`.
+        let zookeeper =
+            self.zookeeper.as_ref().map(|it| it.trim_start_matches("zookeeper.connect="));
+        properties.set(ZOOKEEPER_KEY, zookeeper);
         Ok(properties)
     }
 }

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, ensure};
 use broker::config::properties::stray_syntax;
 use broker::config::{SecurityProtocol, client_tls_settings};
 use controller::config::reject_signed_tokens;
 use security::jaas::{JaasFile, file_in_jvm_options};
-use security::sasl::{ClientHandshake, ClientStep, Login, Mechanism, unix_time};
+use security::sasl::{ClientHandshake, ClientStep, Login, Mechanism, SaslError, unix_time};
 use security::scram::random_nonce;
 
 use crate::{Client, ClientTls};
@@ -60,6 +60,10 @@ impl ClientSecurity {
         let mut security = ClientSecurity::default();
         if protocol.uses_tls() {
             let settings = client_tls_settings(properties).map_err(|error| anyhow!("{error}"))?;
+            ensure!(
+                settings.trusted.is_some(),
+                "there are no trusted certificates; set ssl.truststore.location, because the system's are not used"
+            );
             security.tls = Some(ClientTls::from_settings(&settings)?);
         }
         if protocol.uses_sasl() {
@@ -112,7 +116,16 @@ impl Client {
             ClientHandshake::start_at(login, &self.client_id, random_nonce(), unix_time())?;
         loop {
             self.send_raw(&[&frame[..]])?;
-            match handshake.on_response(self.read_frame()?)? {
+            let step = match handshake.on_response(self.read_frame()?) {
+                // OAUTHBEARER's message is only a JSON status.
+                Err(SaslError::Rejected(status)) if status.starts_with('{') => {
+                    let message =
+                        format!("the broker rejected the token, and logs the cause: {status}");
+                    return Err(SaslError::Rejected(message).into());
+                }
+                step => step?,
+            };
+            match step {
                 ClientStep::Send(next) => frame = next,
                 ClientStep::Done { renew_after } => {
                     let due = renew_after.and_then(|after| started.checked_add(after));

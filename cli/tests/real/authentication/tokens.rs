@@ -186,9 +186,14 @@ fn tools_log_in_with_a_token_whose_user_is_authorized() {
         let output = output.expect("the tool runs");
         (output.status.success(), text(&output.stdout) + &text(&output.stderr))
     };
+    let expired = format!(
+        "sasl.jaas.config={}",
+        token_jaas("admin", r#"unsecuredLoginLifetimeSeconds="-3600""#)
+    );
     let signed = "sasl.oauthbearer.token.endpoint.url=file:///no/such/token";
     for (user, more, expected) in [
         ("alice", "", "TopicAuthorizationException"),
+        ("admin", &expired, "the broker rejected the token"),
         ("admin", signed, "sasl.oauthbearer.token.endpoint.url"),
         ("admin", "", "Created topic t"),
     ] {

@@ -65,7 +65,6 @@ fn unsupported_flags_and_values_are_rejected_by_name() {
         ("kafka-console-consumer --topic t --formatter my.Formatter", "my.Formatter"),
         ("kafka-console-consumer --topic t --property print.key=yes", "print.key=yes"),
         ("kafka-consumer-groups --list --state asleep", "asleep"),
-        ("kafka-acls --authorizer-properties zookeeper.connect=zk:2181", "'--bootstrap-server"),
         ("kafka-acls --add --topic t", "--allow-principal"),
         ("kafka-acls --add --topic t --allow-principal alice", "User:alice"),
         ("kafka-acls --add --topic t --allow-principal User:a --operation Peek", "Peek"),
