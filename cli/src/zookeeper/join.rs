@@ -21,8 +21,7 @@ use super::probe::{Service, StandIn, identify};
 
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-const START_EMPTY: &str =
-    "delete the broker's data to start empty (`docker compose down --volumes`)";
+const START_EMPTY: &str = "delete the broker's data directory, volume or container to start empty";
 const LOST_DATA: &str = "the stand-in has lost its data, or zookeeper.connect names another one. \
     Restore its data directory, which belongs on a volume";
 

@@ -72,7 +72,9 @@ pub(super) async fn identify(servers: &[HostAndPort], hint: &str) -> Result<Serv
             next_report = Instant::now() + REPORT_INTERVAL;
             let causes = probes.iter().map(|(server, probe)| match probe {
                 Probe::Unknown(cause) if ["localhost", "127.0.0.1"].contains(&&*server.host) => {
-                    format!("{server}: {cause}; in a container, use the service's name instead")
+                    format!(
+                        "{server}: {cause}; if it is in another container, use that service's name"
+                    )
                 }
                 Probe::Unknown(cause) => format!("{server}: {cause}"),
                 _ => format!("{server}: the stand-in has no leader yet"),
