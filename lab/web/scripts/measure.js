@@ -82,11 +82,11 @@ const scattered = (run) => (0.1 + run * 0.37) % 1;
 
 try {
   console.log("| Measurement | Median | Slowest |\n|---|---|---|");
-  await report("Page load to first frame, empty cache", 7, async () => {
+  await report("Page load to first screen, empty cache", 7, async () => {
     const { page } = await newLab();
     await page.addInitScript(() => {
       const check = () =>
-        document.querySelector(".next button")
+        document.querySelector("main")?.ariaBusy === "false"
           ? (window.readyMs = performance.now())
           : requestAnimationFrame(check);
       check();
