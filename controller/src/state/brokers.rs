@@ -32,7 +32,7 @@ impl ControllerState {
         request: &BrokerRegistrationRequest,
         now: Now,
     ) -> BrokerRegistrationResponse {
-        if let Some(join) = JoinRequest::of(request).filter(|_| self.is_stand_in()) {
+        if let Some(join) = JoinRequest::of(request).filter(|_| self.accepts_joins()) {
             return self.on_join(&join, now.monotonic).to_registration();
         }
         match self.register(request, now.monotonic) {

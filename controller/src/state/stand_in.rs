@@ -55,8 +55,13 @@ impl<'a> Claim<'a> {
 }
 
 impl ControllerState {
-    pub(super) fn is_stand_in(&self) -> bool {
+    pub(super) fn accepts_joins(&self) -> bool {
         self.config.node_id.get() >= FIRST_NODE_ID
+    }
+
+    /// Whether a broker has joined. The node id is no proof, since any controller may have it.
+    fn is_stand_in(&self) -> bool {
+        self.image.configs(&resource()).is_some_and(|stored| stored.contains_key(CHROOT))
     }
 
     pub(super) fn on_join(&mut self, request: &JoinRequest, now: Instant) -> JoinResponse {
@@ -168,7 +173,7 @@ impl ControllerState {
 
     /// Records a client's change of `min.insync.replicas`, which a join must not undo.
     pub(super) fn record_dynamic_min_isr(&mut self, of: &ConfigResource, value: Option<&String>) {
-        if self.is_stand_in() && *of == ConfigResource::default_broker() {
+        if self.accepts_joins() && *of == ConfigResource::default_broker() {
             self.store(DYNAMIC_MIN_ISR.to_owned(), value);
         }
     }

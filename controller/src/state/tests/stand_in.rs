@@ -33,6 +33,21 @@ fn ordinary_controller_rejects_a_join() {
 }
 
 #[test]
+fn controller_with_a_high_id_keeps_its_own_settings_until_a_broker_joins() {
+    let own = [
+        ("num.partitions", "4"),
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+    ];
+    let properties = own.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
+    let config =
+        ControllerConfig::from_properties(CLUSTER, NodeId(FIRST_NODE_ID + 1), 7, &properties);
+    let mut cluster = Cluster::with_config(config.unwrap());
+    cluster.join(1);
+    assert_eq!(cluster.state.config.default_partitions, 4);
+    assert!(cluster.state.authorizer.is_some());
+}
+
+#[test]
 fn generated_ids_are_unique_and_survive_a_retry_and_a_failover() {
     let mut cluster = stand_in();
     cluster.join(1002);
