@@ -33,6 +33,7 @@ pub fn golden_lines() -> Vec<Golden> {
         "messages.jsonl",
         "group-coordinator-records.jsonl",
         "transaction-coordinator-records.jsonl",
+        "share-coordinator-records.jsonl",
     ];
     let mut lines = Vec::new();
     for file in files {
