@@ -84,6 +84,7 @@ mod pattern;
 mod random;
 pub mod record;
 mod shard;
+mod share;
 pub mod transactions;
 
 #[doc(hidden)]
@@ -95,3 +96,4 @@ pub use shard::{
     ShardOutput, Token, Topics, Write, append_error, fail_response, reject_request,
     validate_request,
 };
+pub use share::ShareGroupConfig;
