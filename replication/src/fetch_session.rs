@@ -3,6 +3,7 @@
 //! - [`FetchSessionCache`] creates, updates, closes and evicts sessions. It turns each request into
 //!   a [`FetchContext`], which lists the partitions to read and filters the results.
 //! - [`FetchSessionHandler`] builds a follower's next request and validates the response.
+//! - [`ShareSessions`] is the shard of the cache for share consumers (KIP-932).
 //!
 //! An incremental fetch costs time proportional to the changes, not to the session's size:
 //! [`FetchContext::read_active`] skips idle partitions, and a [`Subscription`] reports when one
@@ -17,6 +18,7 @@ mod context;
 mod handler;
 mod pacing;
 mod partitions;
+mod share;
 mod subscription;
 
 pub use active::{ReadView, Subscriber};
@@ -30,6 +32,10 @@ pub use context::{
 pub use handler::{FetchSessionHandler, ResponseVerdict, SessionFetch, SessionMetadata};
 pub use pacing::{PACED_PARTITIONS, is_paced, request_pacing};
 pub use partitions::{PartitionSet, PartitionSlot, SessionPartition};
+pub use share::{
+    ClosedShareSession, ShareContext, SharePartitionId, ShareSessionPartition, ShareSessionState,
+    ShareSessionStats, ShareSessions,
+};
 pub use subscription::{SessionWait, Subscription, WatchedRead};
 
 use protocol::messages::fetch_request::FetchPartition;

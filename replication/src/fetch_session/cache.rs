@@ -18,6 +18,7 @@ use super::context::{
     INVALID_FETCH_SESSION_EPOCH, SessionRequest, lock,
 };
 use super::partitions::{PartitionSet, SessionPartition};
+use super::share::ShareSessions;
 use crate::partition::FetchReader;
 use crate::time::Instant;
 use protocol::types::{SessionEpoch, SessionId};
@@ -140,6 +141,7 @@ struct Shard {
 /// The sessions of a broker.
 pub struct FetchSessionCache {
     shards: Vec<Mutex<Shard>>,
+    share_sessions: ShareSessions,
     slots_per_shard: usize,
     ids_per_shard: i32,
     eviction_age: Duration,
@@ -163,6 +165,7 @@ impl FetchSessionCache {
         let shards = config.shards.clamp(1, 1024);
         Self {
             shards: (0..shards).map(|_| Mutex::new(Shard::default())).collect(),
+            share_sessions: ShareSessions::default(),
             slots_per_shard: config.slots / shards,
             ids_per_shard: i32::MAX / shards as i32,
             eviction_age: config.eviction_age,
@@ -170,6 +173,11 @@ impl FetchSessionCache {
             next_shard: AtomicUsize::new(0),
             evictions: AtomicU64::new(0),
         }
+    }
+
+    /// The shard for share sessions. They use none of the slots, and the counts below omit them.
+    pub fn share_sessions(&self) -> &ShareSessions {
+        &self.share_sessions
     }
 
     /// Applies a request to the session state machine (S01) and returns its context.
