@@ -47,9 +47,9 @@ pub use dyn_disk::{DynDisk, DynFile};
 pub use error::{LogError, Result, is_out_of_descriptors};
 pub use files::METADATA_DIR;
 pub use log::{
-    AdoptedRemoval, AppendInfo, BatchTimestamp, Cleanable, FetchDataInfo, FlushScope, FlushTicket,
-    LeaderAppend, LeaderAppendOptions, Log, LogMove, MoveProgress, OpenLog, Repair, Swap,
-    TimestampAndOffset, remove_partition_dir,
+    AdoptedRemoval, AppendInfo, BatchSlice, BatchTimestamp, Cleanable, FetchDataInfo, FlushScope,
+    FlushTicket, LeaderAppend, LeaderAppendOptions, Log, LogMove, MoveProgress, OpenLog, Repair,
+    Swap, TimestampAndOffset, remove_partition_dir,
 };
 pub use log_dir::{Identity, LoadOptions, LoadedLogs, LogDir, LogDirError, choose_dir};
 pub use parallel::map_in_parallel;

@@ -2,10 +2,12 @@
 //! [`BatchScan`] reads and validates whole batches, for recovery and cleaning.
 
 use std::io;
+use std::path::PathBuf;
 
 use protocol::records::{BATCH_HEADER_BYTES, BatchHeader, BatchView};
 
 use crate::disk::DiskFile;
+use crate::error::LogError;
 
 /// One read covers several small batches, or the header of one large batch.
 const HEADER_CHUNK_BYTES: usize = 1024;
@@ -35,6 +37,21 @@ pub(crate) struct HeaderScan<'a, F> {
 impl<'a, F: DiskFile> HeaderScan<'a, F> {
     pub(crate) fn new(file: &'a F, position: u64, end: u64) -> Self {
         Self { file, position, end, chunk: Vec::new(), chunk_start: position }
+    }
+
+    /// The next header in already validated data, where an invalid batch means corruption.
+    pub(crate) fn next_valid(
+        &mut self,
+        path: impl FnOnce() -> PathBuf,
+    ) -> Result<Option<(u64, BatchHeader)>, LogError> {
+        match self.next() {
+            Ok(Step::Batch(position, header)) => Ok(Some((position, header))),
+            Ok(Step::End) => Ok(None),
+            Ok(Step::Invalid(position, reason)) => {
+                Err(LogError::CorruptFile { path: path(), position, reason })
+            }
+            Err(source) => Err(LogError::Storage { path: path(), action: "read", source }),
+        }
     }
 
     pub(crate) fn next(&mut self) -> io::Result<Step<BatchHeader>> {

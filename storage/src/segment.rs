@@ -18,7 +18,7 @@ use crate::error::{IoContext, LogError, Result, is_out_of_descriptors};
 use crate::files;
 use crate::offset_index::{OffsetIndex, OffsetReader};
 use crate::recent::{BatchLocation, RecentBatches};
-use crate::scan::{HeaderScan, Step};
+use crate::scan::HeaderScan;
 use crate::segment_path::SegmentPath;
 use crate::slice::LogSlice;
 use crate::time_index::{TimeIndex, TimestampOffset};
@@ -337,13 +337,7 @@ impl Segment {
         &self,
         scan: &mut HeaderScan<'_, DynFile>,
     ) -> Result<Option<(u64, BatchHeader)>> {
-        match scan.next().map_err(self.failed("read", files::LOG))? {
-            Step::Batch(position, header) => Ok(Some((position, header))),
-            Step::End => Ok(None),
-            Step::Invalid(position, reason) => {
-                Err(LogError::CorruptFile { path: self.path(files::LOG), position, reason })
-            }
-        }
+        scan.next_valid(|| self.path(files::LOG))
     }
 
     /// A lazy view of the bytes `[position, position + len)`.

@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -23,6 +24,18 @@ pub struct LogSlice<F> {
 impl<F: DiskFile> LogSlice<F> {
     pub(crate) fn new(file: Arc<F>, position: u64, len: usize, dir: Arc<Path>) -> Self {
         Self { file, position, len, dir }
+    }
+
+    /// The file, and the slice's position in it.
+    pub(crate) fn location(&self) -> (&F, u64) {
+        (&self.file, self.position)
+    }
+
+    /// The part of this slice at `bytes`.
+    pub(crate) fn narrow(&self, bytes: Range<usize>) -> Self {
+        assert!(bytes.end <= self.len, "{bytes:?} is outside a slice of {} bytes", self.len);
+        let position = self.position + bytes.start as u64;
+        Self::new(self.file.clone(), position, bytes.len(), self.dir.clone())
     }
 }
 

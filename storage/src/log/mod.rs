@@ -6,6 +6,7 @@
 //! | `open.rs` | opening and crash recovery (T12) |
 //! | `append.rs` | leader appends (X01), follower appends (T11, X05), rolling |
 //! | `read.rs` | reads (F01, F05), positions, aborted transactions (F03) |
+//! | `batch_slice.rs` | the batch headers of a read, for share fetches |
 //! | `timestamps.rs` | lookup by timestamp (F07) |
 //! | `truncate.rs` | truncation (T02, T11, F08), advancing the log start offset (I02) |
 //! | `retention.rs` | retention, two-step deletion, log removal |
@@ -20,6 +21,7 @@
 //! | `invariants.rs` | assertions, which stay on in release builds |
 
 mod append;
+mod batch_slice;
 mod clean;
 mod epoch_checkpoint;
 mod flush;
@@ -53,6 +55,7 @@ use crate::files;
 use crate::segment::{IndexLimits, Segment};
 
 pub use append::{AppendInfo, BatchTimestamp, LeaderAppend, LeaderAppendOptions};
+pub use batch_slice::BatchSlice;
 pub use clean::{Cleanable, Swap};
 pub use flush::{FlushScope, FlushTicket};
 pub use open::OpenLog;
