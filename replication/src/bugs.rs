@@ -59,6 +59,12 @@ pub enum HistoricalBug {
     StableBeforeMarkerIsCommitted,
     /// Removes tombstones and markers without regard to other replicas, as Kafka 4.4.0 does (T13).
     UncoordinatedCompaction,
+    /// Confirms a share consumer's acknowledgement before its state is committed (W02).
+    ShareAckBeforeCommit,
+    /// Lets a share consumer acquire records that another member holds (W01).
+    ShareAcquiresHeldRecords,
+    /// Does not store the start offset from `share.auto.offset.reset`, as Kafka 4.4.0 does (W03).
+    ShareStartOffsetNotStored,
 }
 
 /// The name, origin and effect of a bug.
@@ -99,6 +105,9 @@ impl HistoricalBug {
         HistoricalBug::UnverifiedTransaction,
         HistoricalBug::StableBeforeMarkerIsCommitted,
         HistoricalBug::UncoordinatedCompaction,
+        HistoricalBug::ShareAckBeforeCommit,
+        HistoricalBug::ShareAcquiresHeldRecords,
+        HistoricalBug::ShareStartOffsetNotStored,
     ];
 
     /// Finds a bug by its current or released name.
@@ -219,6 +228,21 @@ impl HistoricalBug {
                 "uncoordinated-compaction",
                 "Kafka 4.4.0, T13",
                 "a follower continues past tombstones and markers that the leader has removed",
+            ),
+            HistoricalBug::ShareAckBeforeCommit => description(
+                "share-ack-before-commit",
+                "KIP-932, W02",
+                "an acknowledgement is confirmed before the share coordinator has committed it",
+            ),
+            HistoricalBug::ShareAcquiresHeldRecords => description(
+                "share-acquires-held-records",
+                "KIP-932, W01",
+                "a share fetch acquires records whose lock another member holds",
+            ),
+            HistoricalBug::ShareStartOffsetNotStored => description(
+                "share-start-offset-not-stored",
+                "Kafka 4.4.0, W03",
+                "a new leader applies share.auto.offset.reset again if nothing was acknowledged",
             ),
         }
     }

@@ -75,6 +75,7 @@
 //! | [`fetch_session`], [`preferred_replica`] | incremental fetch, fetch from follower |
 //! | [`purgatory`], [`timer`], [`delayed_fetch`], [`delayed_produce`] | delayed requests |
 //! | [`producer_state`] | idempotence and transactions |
+//! | [`share_partition`] | delivery state of share groups |
 //! | [`quota`] | rate measurement and throttling |
 //! | [`removal`] | replication after compaction has removed tombstones and markers |
 //! | [`trace`], [`bugs`] | trace events, switchable historical bugs |
@@ -151,6 +152,7 @@ pub mod purgatory;
 pub mod quota;
 pub mod removal;
 pub mod replica_state;
+pub mod share_partition;
 pub mod time;
 pub mod timer;
 pub mod trace;
