@@ -7,6 +7,7 @@ use controller::config::{ConfigCatalogue, ConfigError, Support, is_printable_key
 use super::broker_config::BrokerConfig;
 use super::reader::{listener_prefix, without_listener_prefix};
 use super::report::ConfigWarning;
+use crate::core::share_settings::ShareSettings;
 
 /// Prefixes of plug-in keys, which have no catalogue entries.
 const PLUGIN_PREFIXES: [&str; 3] = ["rlmm.config.", "rsm.config.", "config.providers."];
@@ -34,6 +35,8 @@ pub(super) fn collect(config: &BrokerConfig) -> Vec<ConfigWarning> {
     warnings.extend(about_unsecured_tokens(config));
     warnings.extend(about_heartbeat(config));
     warnings.extend(about_controller_listeners(config));
+    let about_share_groups = ShareSettings::warnings(&config.properties);
+    warnings.extend(about_share_groups.into_iter().map(ConfigWarning::Advice));
     warnings
 }
 

@@ -40,6 +40,7 @@ pub mod replica_manager;
 pub mod reply;
 mod scheduler;
 pub mod settings;
+pub(crate) mod share_settings;
 #[doc(hidden)]
 pub mod view;
 
@@ -70,6 +71,7 @@ use producer_ids::ProducerIds;
 use quotas::{Meter, QuotaManager};
 use replica_manager::{DelayedRequest, ReplicaManager};
 use scheduler::Scheduler;
+use share_settings::ShareSettings;
 
 #[doc(hidden)]
 #[allow(deprecated)]
@@ -207,6 +209,8 @@ pub struct Broker {
     /// The link to the client journal.
     #[doc(hidden)]
     pub journal: JournalLink,
+    /// The static settings of share groups.
+    pub(crate) share_settings: Arc<ShareSettings>,
     /// `None` unless an authorizer is configured.
     pub(crate) authorization: Option<Authorization>,
     /// Delayed callbacks of request handlers.
@@ -236,6 +240,7 @@ impl Broker {
             lifecycle.report_case_insensitive_dir();
         }
         let seed = replicas.seed();
+        let share_settings = Arc::new(ShareSettings::read(replicas.static_configs()));
         let groups =
             GroupCoordinator::new(replicas.clone(), host.clone(), config.groups.clone(), seed);
         let producer_ids = Arc::new(ProducerIds::new(host.clone()));
@@ -261,6 +266,7 @@ impl Broker {
             started_at,
             verifies_transactions: AtomicBool::new(config.transactions.verifies),
             config,
+            share_settings,
             producer_ids,
             host,
             replicas,

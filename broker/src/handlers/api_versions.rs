@@ -164,12 +164,14 @@ mod tests {
         let eligible = ("eligible.leader.replicas.version".to_owned(), 0, 1);
         let quorum = ("kraft.version".to_owned(), 0, 1);
         let transaction = ("transaction.version".to_owned(), 0, 2);
-        let all = [metadata, eligible, group, transaction, quorum];
+        let share = ("share.version".to_owned(), 0, 1);
+        let all = [metadata, eligible, group, transaction, share, quorum];
         assert_eq!(supported(&broker.call(4, request(None, -1))), all);
         let finalized = reported.finalized_features.iter();
         let finalized =
             finalized.map(|f| (f.name.as_str(), f.min_version_level, f.max_version_level));
-        assert_eq!(finalized.collect::<Vec<_>>(), [("metadata.version", 33, 33)]);
+        let levels = [("metadata.version", 33, 33), ("share.version", 1, 1)];
+        assert_eq!(finalized.collect::<Vec<_>>(), levels);
         assert_eq!(reported.finalized_features_epoch, broker.core.metadata().image.offset().get());
         broker.call(2, request(None, -1));
     }

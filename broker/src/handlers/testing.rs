@@ -271,6 +271,7 @@ impl TestBroker {
             register(1, None, false),
             register(2, Some("b"), false),
             register(3, None, true),
+            share_version(1),
         ]);
         broker
     }
@@ -447,6 +448,11 @@ pub(crate) fn produce(acks: i16, topic: &str, batches: &[(i32, Bytes)]) -> Produ
 pub(crate) fn log_end(broker: &TestBroker, topic: &str, partition: i32) -> i64 {
     let name = TopicPartition::new(topic, partition);
     broker.core.replicas.log_end_offset(&name).unwrap().get()
+}
+
+/// The record that finalizes `share.version`.
+pub(crate) fn share_version(level: i32) -> MetadataRecord {
+    controller::records::FeatureLevel { name: "share.version".into(), level }.into()
 }
 
 fn register(id: i32, rack: Option<&str>, fenced: bool) -> MetadataRecord {

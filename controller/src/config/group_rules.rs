@@ -2,6 +2,7 @@
 //! Many group configs are bounded by broker configs.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use super::{ConfigCatalogue, ConfigError, ConfigLayers, ConfigValue};
 use crate::collections::insert_all;
@@ -217,8 +218,7 @@ fn check_assignor(given: &str, layers: &ConfigLayers<'_>) -> Result<(), ConfigEr
 
 /// `earliest`, `latest`, or `by_duration:` and an ISO 8601 duration of days and shorter units.
 fn check_offset_reset(given: &str) -> Result<(), ConfigError> {
-    let duration = given.strip_prefix("by_duration:").and_then(duration_nanos);
-    if duration.is_some_and(|nanos| nanos >= 0) || matches!(given, "earliest" | "latest") {
+    if offset_reset_duration(given).is_some() || matches!(given, "earliest" | "latest") {
         return Ok(());
     }
     let key = "share.auto.offset.reset";
@@ -230,6 +230,15 @@ fn check_offset_reset(given: &str) -> Result<(), ConfigError> {
              'latest' or of the format 'by_duration:<PnDTnHnMn.nS>'."
         ),
     })
+}
+
+/// The duration in a `share.auto.offset.reset` of the form `by_duration:PT1H`. `None` for any other
+/// value, including a negative duration.
+pub fn offset_reset_duration(value: &str) -> Option<Duration> {
+    const NANOS_PER_SECOND: u128 = 1_000_000_000;
+    let nanos = u128::try_from(duration_nanos(value.strip_prefix("by_duration:")?)?).ok()?;
+    let seconds = u64::try_from(nanos / NANOS_PER_SECOND).ok()?;
+    Some(Duration::new(seconds, u32::try_from(nanos % NANOS_PER_SECOND).ok()?))
 }
 
 /// Parses an ISO 8601 duration to nanoseconds, as Java does: a sign, `P`, days, `T`, hours, minutes

@@ -28,7 +28,9 @@ pub use broker_rules::{
 };
 pub use catalogue::{ConfigCatalogue, ConfigDef, ConfigDefault, ConfigScope, Fallback, Importance};
 pub use error::ConfigError;
-pub use group_rules::{validate_client_metrics_configs, validate_group_configs};
+pub use group_rules::{
+    offset_reset_duration, validate_client_metrics_configs, validate_group_configs,
+};
 pub use layers::{ConfigLayers, ConfigSynonym, EffectiveConfig};
 pub use resource::{ConfigResource, ConfigResourceType, ConfigSource};
 pub(crate) use secrets::redact;

@@ -91,8 +91,18 @@ impl ControllerState {
                     && !(feature.min_version..=feature.max_version).contains(&level)
             })
         });
-        match incompatible {
-            Some(broker) => invalid(format!("Broker {} does not support this level.", broker.id)),
+        if let Some(broker) = incompatible {
+            return invalid(format!("Broker {} does not support this level.", broker.id));
+        }
+        // A broker that lists other features, but not this one, predates it.
+        let older = self.image.brokers().find(|broker| {
+            !broker.features.is_empty() && broker.features.iter().all(|one| *one.name != **name)
+        });
+        match older.filter(|_| level > current) {
+            Some(broker) => invalid(format!(
+                "Broker {} does not support this feature. Upgrade or unregister it first.",
+                broker.id
+            )),
             None => Ok(()),
         }
     }

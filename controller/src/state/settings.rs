@@ -144,6 +144,8 @@ pub fn default_features() -> Vec<FeatureSupport> {
         feature("group.version", 0, 1, 1),
         // KIP-890: every transaction has an epoch of its own.
         feature("transaction.version", 0, 2, 2),
+        // KIP-932: share groups.
+        feature("share.version", 0, 1, 1),
     ]
 }
 

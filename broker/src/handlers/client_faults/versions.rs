@@ -9,11 +9,14 @@ use crate::core::reply::Outcome;
 
 /// The feature levels that make clients use an API version: the API, that version, the feature and
 /// its level. At transaction version 2, for example, a producer does not send AddPartitionsToTxn.
-const FEATURE_LEVELS: [(ApiKey, i16, &str, i16); 4] = [
+const FEATURE_LEVELS: [(ApiKey, i16, &str, i16); 7] = [
     (ApiKey::Produce, 12, "transaction.version", 2),
     (ApiKey::EndTxn, 5, "transaction.version", 2),
     (ApiKey::TxnOffsetCommit, 5, "transaction.version", 2),
     (ApiKey::ConsumerGroupHeartbeat, 0, "group.version", 1),
+    (ApiKey::ShareGroupHeartbeat, 1, "share.version", 1),
+    (ApiKey::ShareFetch, 1, "share.version", 1),
+    (ApiKey::ShareAcknowledge, 1, "share.version", 1),
 ];
 
 /// A `max-version` fault, as one broker sees it.

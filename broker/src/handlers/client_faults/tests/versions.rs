@@ -51,10 +51,11 @@ fn every_broker_lowers_the_features_that_an_older_one_lacks() {
     broker.apply(&[level("group.version", 1), level("transaction.version", 2)]);
     let normal = broker.call(4, request());
     for (api, version, levels) in [
-        (ApiKey::Produce, 12, &[1, 2][..]),
-        (ApiKey::Produce, 11, &[1, 1]),
-        (ApiKey::EndTxn, 4, &[1, 1]),
-        (ApiKey::ConsumerGroupHeartbeat, -1, &[2]),
+        (ApiKey::Produce, 12, &[1, 1, 2][..]),
+        (ApiKey::Produce, 11, &[1, 1, 1]),
+        (ApiKey::EndTxn, 4, &[1, 1, 1]),
+        (ApiKey::ConsumerGroupHeartbeat, -1, &[1, 2]),
+        (ApiKey::ShareGroupHeartbeat, -1, &[1, 2]),
     ] {
         inject(&broker, 9, &[limit(api, version, Some(2))]);
         let response = broker.call(4, request());
@@ -62,7 +63,7 @@ fn every_broker_lowers_the_features_that_an_older_one_lacks() {
         assert_eq!(finalized.collect::<Vec<_>>(), levels, "{api} v{version}");
         assert_eq!(max_version(&response, api), max_version(&normal, api));
         let is_newer = response.finalized_features_epoch > normal.finalized_features_epoch;
-        assert_eq!(is_newer, levels != [1, 2]);
+        assert_eq!(is_newer, levels != [1, 1, 2]);
     }
     assert_eq!(write_errors(&broker), [0, 0]);
 }
