@@ -40,7 +40,7 @@ use crate::core::reply::{Outcome, Responder, throttled};
 use crate::core::{Broker, CallContext};
 
 /// The frame's length prefix, which Kafka counts towards the quota.
-const SIZE_PREFIX_BYTES: usize = 4;
+pub(super) const SIZE_PREFIX_BYTES: usize = 4;
 /// The first version that lets consumers fetch from followers.
 const FIRST_FOLLOWER_FETCH_VERSION: i16 = 11;
 /// The first version whose response can identify the current leader.

@@ -17,6 +17,7 @@ mod describe_log_dirs;
 mod describe_producers;
 mod describe_topic_partitions;
 mod entries;
+mod feature_gate;
 mod fetch;
 mod find_coordinator;
 mod forward;
@@ -114,6 +115,18 @@ pub const SERVED: &[ApiKey] = &[
     ApiKey::DeleteAcls,
     ApiKey::DescribeUserScramCredentials,
     ApiKey::AlterUserScramCredentials,
+    ApiKey::ShareGroupHeartbeat,
+    ApiKey::ShareGroupDescribe,
+    ApiKey::ShareFetch,
+    ApiKey::ShareAcknowledge,
+    ApiKey::InitializeShareGroupState,
+    ApiKey::ReadShareGroupState,
+    ApiKey::WriteShareGroupState,
+    ApiKey::DeleteShareGroupState,
+    ApiKey::ReadShareGroupStateSummary,
+    ApiKey::DescribeShareGroupOffsets,
+    ApiKey::AlterShareGroupOffsets,
+    ApiKey::DeleteShareGroupOffsets,
 ];
 
 /// Whether a broker serves this version of an API.
@@ -154,7 +167,7 @@ fn serve(core: &Arc<Broker>, context: CallContext, request: RequestBody, reply: 
     if core.quotas.is_on() {
         metering::dispatch_metered(core, context, request, reply);
     } else {
-        authorization::dispatch(core, context, request, reply);
+        feature_gate::dispatch(core, context, request, reply);
     }
 }
 

@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | `producer_byte_rate` | Produce request bytes | the write proceeds and the client is throttled |
 //! | `consumer_byte_rate` | consumer Fetch response bytes | empty response, not charged; throttled |
+//! | `consumer_byte_rate` | ShareFetch response bytes | the records are sent and the client is throttled |
 //! | `request_percentage` | handler time, as a percentage of one thread | throttled for at most one window; a Fetch returns nothing |
 //! | `connection_creation_rate` | connections per address (KIP-612) | not charged; closed after at most one window |
 //!
@@ -15,7 +16,8 @@
 //!
 //! Differences from Kafka: clients without a quota are not measured, so a new quota starts from
 //! zero usage. Time spent sending a response is not charged, because it occupies no thread.
-//! Forwarded requests are charged only on the broker.
+//! Forwarded requests are charged only on the broker. A throttled ShareFetch keeps its records:
+//! Kafka drops them, so they stay locked until they time out and lose a delivery attempt.
 //!
 //! With no quotas configured, the cost per request is one atomic load.
 
@@ -186,6 +188,12 @@ impl QuotaManager {
             self.charge(Kind::Fetched, meter, -(bytes as f64), now);
         }
         throttle
+    }
+
+    /// Charges a ShareFetch response and returns the throttle time. Its records are already
+    /// acquired, so the response is sent in any case.
+    pub(crate) fn on_share_fetched(&self, meter: &Meter, bytes: usize, now: Instant) -> Duration {
+        self.charge(Kind::Fetched, meter, bytes as f64, now).max(self.charge_handler(meter, now))
     }
 
     /// Charges a new connection. Returns zero to accept it, or the delay before closing it.

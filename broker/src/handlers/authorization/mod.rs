@@ -74,6 +74,13 @@ pub(super) fn dispatch(
     }
 }
 
+/// Whether the client of a ShareFetch or ShareAcknowledge may read `topic`. Their handlers check
+/// this on every request, because a share session holds topics that the request does not name.
+pub(super) fn may_read_topic(core: &Broker, context: &CallContext, topic: &str) -> bool {
+    core.access(context, ApiKey::ShareFetch)
+        .is_none_or(|access| access.authorize(Operation::Read, ResourceType::Topic, topic))
+}
+
 /// The result of applying an API's rules.
 struct Verdict {
     /// Responses that hold the errors of the denied entries.
@@ -136,8 +143,12 @@ impl Check<'_> {
     }
 
     fn may_subscribe(&self, request: &RequestBody) -> bool {
-        let RequestBody::ConsumerGroupHeartbeat(request) = request else { return false };
-        let mut topics = request.subscribed_topic_names.iter().flatten();
+        let subscription = match request {
+            RequestBody::ConsumerGroupHeartbeat(request) => &request.subscribed_topic_names,
+            RequestBody::ShareGroupHeartbeat(request) => &request.subscribed_topic_names,
+            _ => return false,
+        };
+        let mut topics = subscription.iter().flatten();
         topics.all(|name| self.access.authorize(Operation::Describe, ResourceType::Topic, name))
     }
 
@@ -155,8 +166,15 @@ impl Check<'_> {
         let response = entries::fail(request, &mut selection);
         if selection.selected > 0 {
             verdict.denied.extend(response);
-            // Even without entries, Produce counts towards the quota, and OffsetFetch can fail.
-            let is_always_served = matches!(api, ApiKey::Produce | ApiKey::OffsetFetch);
+            // Even without entries, Produce counts towards the quota, and the others can fail.
+            let is_always_served = matches!(
+                api,
+                ApiKey::Produce
+                    | ApiKey::OffsetFetch
+                    | ApiKey::DescribeShareGroupOffsets
+                    | ApiKey::AlterShareGroupOffsets
+                    | ApiKey::DeleteShareGroupOffsets
+            );
             verdict.is_served = selection.kept > 0 || is_always_served;
         }
     }
@@ -200,7 +218,19 @@ fn message(api: ApiKey) -> Option<&'static str> {
     use ApiKey::*;
     let has_message = matches!(
         api,
-        AlterConfigs | DescribeAcls | DescribeConfigs | DescribeProducers | IncrementalAlterConfigs
+        AlterConfigs
+            | AlterShareGroupOffsets
+            | DeleteShareGroupOffsets
+            | DeleteShareGroupState
+            | DescribeAcls
+            | DescribeConfigs
+            | DescribeProducers
+            | DescribeShareGroupOffsets
+            | IncrementalAlterConfigs
+            | InitializeShareGroupState
+            | ReadShareGroupState
+            | ReadShareGroupStateSummary
+            | WriteShareGroupState
     );
     has_message.then_some("authorization failed")
 }

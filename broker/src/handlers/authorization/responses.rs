@@ -2,12 +2,15 @@
 //! to those of the client. Nothing is logged, because the client did not name these resources.
 
 use protocol::messages::consumer_group_describe_response::DescribedGroup;
+use protocol::messages::share_group_describe_response::DescribedGroup as DescribedShareGroup;
 use protocol::{ErrorCode, ResponseBody};
 use security::acl::ResourceType::{Group, Topic, TransactionalId};
 use security::acl::{Access, Operation};
 
 use crate::core::metadata_cache::MetadataCache;
 use crate::handlers::operations;
+
+const HIDDEN_TOPIC: &str = "the group consumes a topic that you may not describe";
 
 pub(super) fn filter(access: &Access, metadata: &MetadataCache, response: &mut ResponseBody) {
     let is_visible = |kind, name: &str| access.allows(Operation::Describe, kind, name);
@@ -27,6 +30,14 @@ pub(super) fn filter(access: &Access, metadata: &MetadataCache, response: &mut R
         }
         ResponseBody::ConsumerGroupDescribe(response) => {
             response.groups.iter_mut().for_each(|group| filter_consumer_group(access, group));
+        }
+        ResponseBody::ShareGroupDescribe(response) => {
+            response.groups.iter_mut().for_each(|group| filter_share_group(access, group));
+        }
+        ResponseBody::DescribeShareGroupOffsets(response) => {
+            for group in &mut response.groups {
+                group.topics.retain(|topic| is_visible(Topic, &topic.topic_name));
+            }
         }
         ResponseBody::OffsetFetch(response) => {
             response.topics.retain(|topic| is_visible(Topic, &topic.name));
@@ -66,7 +77,22 @@ fn filter_consumer_group(access: &Access, group: &mut DescribedGroup) {
         *group = DescribedGroup {
             group_id: std::mem::take(&mut group.group_id),
             error_code: ErrorCode::TopicAuthorizationFailed.code(),
-            error_message: Some("the group consumes a topic that you may not describe".to_owned()),
+            error_message: Some(HIDDEN_TOPIC.to_owned()),
+            ..Default::default()
+        };
+    }
+}
+
+/// Like [`filter_consumer_group`]. A member of a share group has no target assignment.
+fn filter_share_group(access: &Access, group: &mut DescribedShareGroup) {
+    let mut topics = group.members.iter().flat_map(|member| &member.assignment.topic_partitions);
+    if topics.all(|topic| access.allows(Operation::Describe, Topic, &topic.topic_name)) {
+        operations::restrict(&mut group.authorized_operations, access, Group, &group.group_id);
+    } else {
+        *group = DescribedShareGroup {
+            group_id: std::mem::take(&mut group.group_id),
+            error_code: ErrorCode::TopicAuthorizationFailed.code(),
+            error_message: Some(HIDDEN_TOPIC.to_owned()),
             ..Default::default()
         };
     }

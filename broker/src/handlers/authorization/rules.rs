@@ -78,6 +78,25 @@ pub(super) fn of(request: &RequestBody, version: i16) -> Option<&'static [Rule]>
         },
         Api::OffsetDelete(_) => &[Whole(Delete, Group), Each(Read, Topic)],
 
+        Api::ShareGroupHeartbeat(_) => &[Whole(Read, Group), DescribeSubscription],
+        Api::ShareGroupDescribe(_) => &[Each(Describe, Group), Filtered],
+        // Read on each topic of the session, and on each topic with acknowledgements.
+        Api::ShareFetch(_) | Api::ShareAcknowledge(_) => match resource_name(request, Group) {
+            Some(_) => &[Whole(Read, Group), Handler],
+            // The handler rejects a request without a group.
+            None => &[Handler],
+        },
+        Api::DescribeShareGroupOffsets(_) => {
+            &[Each(Describe, Group), Each(Describe, Topic), Filtered]
+        }
+        Api::AlterShareGroupOffsets(_) => &[Whole(Read, Group), Each(Read, Topic)],
+        Api::DeleteShareGroupOffsets(_) => &[Whole(Delete, Group), Each(Read, Topic)],
+        Api::InitializeShareGroupState(_)
+        | Api::ReadShareGroupState(_)
+        | Api::WriteShareGroupState(_)
+        | Api::DeleteShareGroupState(_)
+        | Api::ReadShareGroupStateSummary(_) => &[Whole(ClusterAction, Cluster)],
+
         Api::InitProducerId(request) => match request.transactional_id {
             Some(_) => &[Whole(Write, TransactionalId)],
             None => &[Unless(IdempotentWrite), WriteToAnyTopic],
@@ -149,6 +168,8 @@ pub(in crate::handlers) fn resource_name(
         (Cluster, _) => security::acl::CLUSTER_NAME,
         (Group, Api::AddOffsetsToTxn(request)) => &request.group_id,
         (Group, Api::TxnOffsetCommit(request)) => &request.group_id,
+        (Group, Api::ShareFetch(request)) => request.group_id.as_ref()?,
+        (Group, Api::ShareAcknowledge(request)) => request.group_id.as_ref()?,
         (Group, request) => crate::handlers::groups::group_of(request)?,
         (TransactionalId, Api::Produce(request)) => request.transactional_id.as_ref()?,
         (TransactionalId, Api::InitProducerId(request)) => request.transactional_id.as_ref()?,

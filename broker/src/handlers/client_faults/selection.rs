@@ -30,7 +30,17 @@ impl FilterScope {
     pub fn of(api: ApiKey) -> Self {
         use ApiKey::*;
         let (has_topics, has_partitions, has_groups) = match api {
-            OffsetCommit | OffsetFetch | OffsetDelete | TxnOffsetCommit => (true, true, true),
+            OffsetCommit
+            | OffsetFetch
+            | OffsetDelete
+            | TxnOffsetCommit
+            | DescribeShareGroupOffsets
+            | AlterShareGroupOffsets
+            | InitializeShareGroupState
+            | ReadShareGroupState
+            | WriteShareGroupState
+            | DeleteShareGroupState
+            | ReadShareGroupStateSummary => (true, true, true),
             Produce
             | Fetch
             | ListOffsets
@@ -46,7 +56,9 @@ impl FilterScope {
             | ListPartitionReassignments
             | DescribeProducers
             | DescribeTopicPartitions => (true, true, false),
-            DescribeConfigs | AlterConfigs | IncrementalAlterConfigs => (true, false, true),
+            DescribeConfigs | AlterConfigs | IncrementalAlterConfigs | DeleteShareGroupOffsets => {
+                (true, false, true)
+            }
             CreateTopics | DeleteTopics | CreatePartitions => (true, false, false),
             FindCoordinator
             | AddOffsetsToTxn
@@ -57,7 +69,11 @@ impl FilterScope {
             | DescribeGroups
             | DeleteGroups
             | ConsumerGroupHeartbeat
-            | ConsumerGroupDescribe => (false, false, true),
+            | ConsumerGroupDescribe
+            | ShareGroupHeartbeat
+            | ShareGroupDescribe
+            | ShareFetch
+            | ShareAcknowledge => (false, false, true),
             _ => (false, false, false),
         };
         let can_be_stale = matches!(api, Metadata | DescribeTopicPartitions);

@@ -4,7 +4,7 @@ use controller::ConfigResourceType;
 use protocol::messages::*;
 use protocol::{ErrorCode, RequestBody, ResponseBody};
 
-use super::{Entry, Selection, append, fetch, metadata, security_apis};
+use super::{Entry, Selection, append, fetch, metadata, security_apis, share};
 use crate::handlers::describe_log_dirs;
 
 /// The FindCoordinator key type of groups.
@@ -83,6 +83,7 @@ pub(in crate::handlers) fn fail(
         .or_else(|| replica_administration(request, s))
         .or_else(|| cluster(request, s))
         .or_else(|| security_apis::fail(request, s))
+        .or_else(|| share::fail(request, s))
 }
 
 fn partitions(request: &mut RequestBody, s: &mut Selection<'_>) -> Option<ResponseBody> {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::{ResponseBody, Uuid};
 
-use super::metadata;
+use super::{metadata, share};
 
 /// Merges two lists of topics, given the name (and id) field, the partitions and their index field.
 macro_rules! merge_partitions {
@@ -158,13 +158,12 @@ fn merge_coordinator_response(response: &mut ResponseBody, failed: ResponseBody)
                 merge_partitions!(into.topics, from.topics, name, partitions.partition_index);
             });
         }
-        // Other APIs fail as a whole, and a fetch response already has its errors.
-        _ => {}
+        (response, failed) => share::merge(response, failed),
     }
 }
 
 /// Removes the elements of `into` that have a key in `from`, then appends `from`.
-fn replace<T>(into: &mut Vec<T>, from: Vec<T>, key: fn(&T) -> String) {
+pub(super) fn replace<T>(into: &mut Vec<T>, from: Vec<T>, key: fn(&T) -> String) {
     let keys: BTreeSet<String> = from.iter().map(key).collect();
     into.retain(|element| !keys.contains(&key(element)));
     into.extend(from);
@@ -186,7 +185,7 @@ pub(in crate::handlers) fn upsert<T>(
     }
 }
 
-fn merge_topics<T, P>(
+pub(super) fn merge_topics<T, P>(
     into: &mut Vec<T>,
     mut from: Vec<T>,
     identity: fn(&T) -> (&str, Option<Uuid>),

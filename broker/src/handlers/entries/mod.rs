@@ -9,6 +9,7 @@ mod fetch;
 mod merge;
 mod metadata;
 mod security_apis;
+mod share;
 
 use std::sync::Arc;
 

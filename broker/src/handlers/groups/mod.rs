@@ -73,6 +73,9 @@ pub(super) fn group_of(request: &RequestBody) -> Option<&str> {
         RequestBody::OffsetFetch(request) => &request.group_id,
         RequestBody::OffsetDelete(request) => &request.group_id,
         RequestBody::ConsumerGroupHeartbeat(request) => &request.group_id,
+        RequestBody::ShareGroupHeartbeat(request) => &request.group_id,
+        RequestBody::AlterShareGroupOffsets(request) => &request.group_id,
+        RequestBody::DeleteShareGroupOffsets(request) => &request.group_id,
         _ => return None,
     })
 }
