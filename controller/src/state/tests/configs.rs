@@ -274,6 +274,37 @@ fn legacy_alter_configs_replaces_all_overrides() {
 }
 
 #[test]
+fn a_feature_is_not_enabled_while_a_broker_predates_it() {
+    let mut cluster = Cluster::empty();
+    assert_eq!(cluster.follower.features().get("share.version"), Some(&1));
+    let set = |cluster: &mut Cluster, max_version_level, upgrade_type| {
+        let feature = "share.version".into();
+        let update =
+            FeatureUpdateKey { feature, max_version_level, upgrade_type, ..Default::default() };
+        let request = UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() };
+        cluster.send(2, request)
+    };
+    let register = |cluster: &mut Cluster, names: &[&str]| {
+        let mut request = Cluster::registration(1, 9);
+        let feature = |name: &&str| protocol::messages::broker_registration_request::Feature {
+            name: (*name).into(),
+            max_supported_version: 1,
+            ..Default::default()
+        };
+        request.features = names.iter().map(feature).collect();
+        assert_eq!(cluster.send(4, request).error_code, 0);
+    };
+    register(&mut cluster, &["group.version"]);
+    assert_eq!(set(&mut cluster, 0, 2).error_code, 0);
+    let rejected = set(&mut cluster, 1, 1);
+    assert_eq!(rejected.error_code, ErrorCode::InvalidUpdateVersion.code());
+    assert!(rejected.error_message.unwrap().contains("Broker 1 does not support this feature"));
+    register(&mut cluster, &["group.version", "share.version"]);
+    assert_eq!(set(&mut cluster, 1, 1).error_code, 0);
+    assert_eq!(cluster.follower.features().get("share.version"), Some(&1));
+}
+
+#[test]
 fn unsupported_feature_levels_are_rejected() {
     let mut cluster = Cluster::of(&[1]);
     let mut update = |feature: &str, level: i16, upgrade_type: i8| {
