@@ -807,7 +807,11 @@ export interface ClientItem {
     | "read"
     | "outage"
     | "exit"
-    | "note";
+    | "note"
+    | "redelivery"
+    | "accept"
+    | "release"
+    | "reject";
   tone: Tone;
   from_us: number;
   at_us: number;

@@ -55,9 +55,7 @@ fn is_notable(entry: &Entry) -> Option<bool> {
         return Some(true);
     }
     // Clients negotiate versions through an error, and abandon their last poll when they close.
-    let is_empty_poll = request.api == "Fetch"
-        && request.errors.is_empty()
-        && request.partitions.iter().all(|it| it.end_offset.is_none());
+    let is_empty_poll = request.is_empty_poll() && request.errors.is_empty();
     let is_discovery =
         DISCOVERY.contains(&&*request.api) && (!has_failed || request.api == "ApiVersions");
     (!request.is_idle() && !is_empty_poll && !is_discovery).then_some(has_failed)

@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use controller::ClusterImage;
 use controller::records::MetadataSnapshot;
 use parking_lot::Mutex;
+use protocol::ApiKey;
 use serde::{Deserialize, Serialize};
 
 use super::metadata_cache::MetadataCache;
@@ -40,6 +41,19 @@ pub fn is_internal_client(client_id: &str) -> bool {
             is_number(node)
                 && (role == "transactions" || role.strip_prefix("fetcher-").is_some_and(is_number))
         })
+}
+
+/// Whether clients send requests of `api`. Only brokers call the share coordinator.
+pub fn is_client_api(api: ApiKey) -> bool {
+    use ApiKey::*;
+    !matches!(
+        api,
+        InitializeShareGroupState
+            | ReadShareGroupState
+            | WriteShareGroupState
+            | DeleteShareGroupState
+            | ReadShareGroupStateSummary
+    )
 }
 
 /// The decision for one matching request.

@@ -11,6 +11,8 @@ use crate::frame::Tone;
 
 const NOTE: &str = "This is what clients last saw. The client journal has no ISRs, follower lag or \
     group states, and lists a member until it leaves or is replaced.";
+const SHARE_NOTE: &str = "A share group commits no offsets, and a partition can have more members \
+    than the one that is shown.";
 
 /// Returns the `Overview` of `lab/web/api.d.ts` at the end of a client journal.
 ///
@@ -23,12 +25,18 @@ pub fn journal_overview(entries: &[Entry]) -> serde_json::Value {
     for entry in entries {
         let Some(request) = entry.request() else { continue };
         match request.api.as_str() {
-            "Produce" | "Fetch" => reader.on_records(entry, request),
+            // A share request names its group, but goes to a leader.
+            "Produce" | "Fetch" | "ShareFetch" | "ShareAcknowledge" => {
+                reader.on_records(entry, request)
+            }
             "InitProducerId" | "EndTxn" => reader.on_transaction_end(request),
             _ => reader.on_group_request(entry, request),
         }
     }
-    let overview = Overview::new(reader.partitions, Some(reader.groups), vec![NOTE.to_owned()]);
+    let has_share_group =
+        entries.iter().filter_map(Entry::request).any(|it| it.session_epoch.is_some());
+    let notes = [NOTE].into_iter().chain(has_share_group.then_some(SHARE_NOTE)).map(str::to_owned);
+    let overview = Overview::new(reader.partitions, Some(reader.groups), notes.collect());
     serde_json::json!(overview)
 }
 
@@ -98,11 +106,8 @@ impl<'a> Reader<'a> {
                 group.members.retain(|known| known.id != member);
             }
             _ if !request.succeeded() => {}
-            "LeaveGroup" => group.members.retain(|known| known.id != member),
-            "ConsumerGroupHeartbeat" if request.generation < Some(0) => {
-                group.members.retain(|known| known.id != member);
-            }
-            "JoinGroup" | "SyncGroup" | "ConsumerGroupHeartbeat" => {
+            _ if request.is_leave() => group.members.retain(|known| known.id != member),
+            "JoinGroup" | "SyncGroup" | "ConsumerGroupHeartbeat" | "ShareGroupHeartbeat" => {
                 on_member(group, entry, request)
             }
             _ => {}
@@ -130,7 +135,10 @@ fn on_member(group: &mut Group, entry: &Entry, request: &Request) {
             topics.iter().flat_map(|it| it.partitions.iter().map(|at| (it.topic.clone(), *at)));
         let owned: Vec<(String, i32)> = owned.collect();
         // A member that still has one of these partitions was removed without noticing.
-        group.members.retain(|it| it.assignment.iter().flatten().all(|it| !owned.contains(it)));
+        // The members of a share group have partitions in common.
+        if request.api != "ShareGroupHeartbeat" {
+            group.members.retain(|it| it.assignment.iter().flatten().all(|it| !owned.contains(it)));
+        }
         member.assignment = Some(owned);
     }
     group.members.push(member);

@@ -23,13 +23,17 @@ const ICONS = {
   outage: "blocked",
   exit: "power",
   note: "info",
+  redelivery: "back",
+  accept: "check",
+  release: "restart",
+  reject: "close",
   action: "next",
   leader: "leader",
   program: "play",
 };
 
 /** The kinds that a lane draws as a bar. The others, except notes, are icons. */
-const BARS = new Set(["write", "read", "commit", "stall"]);
+const BARS = new Set(["write", "read", "commit", "accept", "stall"]);
 
 /** Icons that are closer than this share of the axis stand side by side, one of each kind. */
 const CLUSTER_WIDTH = 0.07;

@@ -56,6 +56,10 @@ impl Runner<'_> {
             "         acknowledged to the program: {}; output that it never sent is not counted as lost",
             tally.from_program
         ));
+        if tally.share_deliveries > 0 {
+            let deliveries = tally.share_deliveries;
+            self.line(&format!("         delivered to its share consumers: {deliveries}; a redelivery is not counted as duplicated"));
+        }
         let unchecked = tally.unchecked_records();
         self.omissions
             .extend(unchecked.map(|it| format!("not counted, of the program's records: {it}")));

@@ -128,6 +128,10 @@ arguments! {
         /// Match only fetches that return records. The fault must come after the request.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         pub with_records: bool,
+        /// Match only ShareFetch and ShareAcknowledge requests that acknowledge records. An error
+        /// then fails only the acknowledgements.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub with_acknowledgements: bool,
         /// The broker that receives the request. The default is `any`.
         #[serde(default, deserialize_with = "endpoint")]
         #[schema(value_type = Option<Endpoint>)]
@@ -176,6 +180,7 @@ impl fmt::Display for ClientFault {
             self.group.as_ref().map(|group| format!("group {group}")),
             self.transaction.as_ref().map(|id| format!("transaction {id}")),
             self.with_records.then(|| "with records".to_owned()),
+            self.with_acknowledgements.then(|| "with acknowledgements".to_owned()),
             self.client_id.as_ref().map(|client_id| format!("client {client_id}")),
             self.node.as_ref().map(|node| format!("node {node}")),
             (self.skip > 0).then(|| format!("skipping {}", self.skip)),

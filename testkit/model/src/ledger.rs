@@ -35,6 +35,8 @@ pub struct Tally {
     pub unchecked: usize,
     /// Journal entries that were dropped, with any records that they held.
     pub missed_entries: u64,
+    /// The deliveries of records to a program's share consumers. `duplicated` covers only logs.
+    pub share_deliveries: usize,
 }
 
 impl Tally {
@@ -59,6 +61,7 @@ impl fmt::Display for Tally {
             (self.uncounted, "that compaction may have removed"),
             (self.unacknowledged, "never acknowledged"),
             (self.uncommitted, "in transactions that did not commit"),
+            (self.share_deliveries, "delivered to share consumers"),
         ];
         let omitted = omitted.iter().filter(|(count, _)| *count > 0);
         let omitted = omitted.map(|(count, what)| format!("{count} {what}"));

@@ -85,7 +85,10 @@ macro_rules! convert {
 impl Rule {
     /// The released form of `rule`, unless it has a later filter or effect.
     pub fn from_successor(rule: rule::Rule) -> Option<Self> {
-        if rule.filter.transaction.is_some() || rule.filter.with_records {
+        if rule.filter.transaction.is_some()
+            || rule.filter.with_records
+            || rule.filter.with_acknowledgements
+        {
             return None;
         }
         let (filter, effect) =

@@ -26,6 +26,9 @@ pub struct Filter {
     pub transaction: Option<String>,
     /// Whether the response must have records of a selected partition.
     pub with_records: bool,
+    /// Whether the request must acknowledge records of a selected partition.
+    #[serde(default)]
+    pub with_acknowledgements: bool,
 }
 
 impl Filter {

@@ -7,6 +7,7 @@
 mod data;
 mod observation;
 mod request;
+mod share;
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,14 +20,15 @@ use serde::{Deserialize, Serialize};
 
 pub use self::data::Data;
 pub use self::observation::Observation;
-pub(crate) use self::observation::{Codes, Summary};
+pub(crate) use self::observation::{Codes, Summary, Withheld};
 pub use self::request::{
     Applied, Assigned, Coordinator, CoordinatorKind, Delivery, FaultHit, Partition, Record, Request,
 };
+pub use self::share::{AcknowledgeType, Acknowledgement, Acquired, ShareConfig};
 
 /// The logger name of the event log, for `RUST_LOG`.
 pub(crate) const EVENT_LOGGER: &str = "broker::events";
-/// The most partitions, topics or coordinators that the journal lists for one request.
+/// The most partitions, topics, coordinators or offset ranges that the journal lists for one request.
 pub(crate) const MAX_ITEMS: usize = 1000;
 /// Longer names and ids are truncated.
 const MAX_NAME_CHARS: usize = 512;

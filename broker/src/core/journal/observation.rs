@@ -1,12 +1,12 @@
 //! Collects what happens to one client request, from its arrival until its client has the outcome.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use parking_lot::Mutex;
-use protocol::ErrorCode;
+use protocol::{ErrorCode, Uuid};
 use replication::time::Instant;
 use replication::trace::{Event, RequestInfo};
 
@@ -25,6 +25,16 @@ pub(crate) struct Codes {
     pub(crate) sent: Option<ErrorCode>,
 }
 
+/// The parts of a share request that client faults have failed, by topic id and partition. Its
+/// handler still runs, because the session must advance.
+#[derive(Debug, Default)]
+pub(crate) struct Withheld {
+    /// The partitions that get an error instead of being read.
+    pub(crate) reads: BTreeMap<(Uuid, i32), ErrorCode>,
+    /// The partitions whose acknowledgements are not the client's any more.
+    pub(crate) acknowledgements: BTreeSet<(Uuid, i32)>,
+}
+
 /// What is known about a request.
 #[derive(Debug, Default)]
 pub(crate) struct Summary {
@@ -35,6 +45,9 @@ pub(crate) struct Summary {
     positions: BTreeMap<String, BTreeMap<i32, Option<usize>>>,
     /// The handler's trace events. They wait here, because a client fault may change the response.
     pub(crate) events: Vec<(Event, RequestInfo)>,
+    pub(crate) withheld: Withheld,
+    /// The number of acquired and acknowledged ranges that are listed.
+    pub(crate) ranges: usize,
     has_reached_handler: bool,
 }
 
@@ -137,6 +150,11 @@ impl Observation {
                 summary.request.applied = Applied::No;
             }
         });
+    }
+
+    /// The error with which a client fault has failed the read of a partition in a ShareFetch.
+    pub(crate) fn injected_read_error(&self, topic: Uuid, partition: i32) -> Option<ErrorCode> {
+        self.0.as_ref()?.summary.lock().withheld.reads.get(&(topic, partition)).copied()
     }
 
     /// Records that the request has passed the client faults.

@@ -3,7 +3,7 @@
 use protocol::ApiKey;
 use serde::{Deserialize, Serialize};
 
-use super::Data;
+use super::{Acknowledgement, Acquired, Data, ShareConfig};
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
@@ -66,7 +66,7 @@ pub struct Request {
     /// The keys of a FindCoordinator request.
     #[serde(skip_serializing_if = "is_default")]
     pub coordinators: Vec<Coordinator>,
-    /// The topics of a Metadata or CreateTopics request, or a KIP-848 member's new subscription.
+    /// The topics of a Metadata or CreateTopics request, or the new subscription in a heartbeat.
     #[serde(skip_serializing_if = "is_default")]
     pub topics: Vec<String>,
     /// The partitions that the request or its response names.
@@ -75,6 +75,15 @@ pub struct Request {
     /// The number of partitions beyond the first 1,000, which are not listed.
     #[serde(skip_serializing_if = "is_default")]
     pub omitted_partitions: usize,
+    /// The share session epoch: 0 opens a session, and -1 closes it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub session_epoch: Option<i32>,
+    /// The settings of the group of a ShareFetch.
+    #[serde(skip_serializing_if = "is_default")]
+    pub share_config: Option<ShareConfig>,
+    /// The number of acquired and acknowledged ranges beyond the first 1,000, which are not listed.
+    #[serde(skip_serializing_if = "is_default")]
+    pub omitted_ranges: usize,
 }
 
 impl Request {
@@ -93,12 +102,35 @@ impl Request {
         self.delivery == Delivery::Delivered && partition.error.is_none()
     }
 
+    /// Whether it is a Fetch or a ShareFetch.
+    pub fn is_fetch(&self) -> bool {
+        matches!(self.api.as_str(), "Fetch" | "ShareFetch")
+    }
+
+    /// Whether it is a fetch that neither returned nor acknowledged records.
+    pub fn is_empty_poll(&self) -> bool {
+        let is_empty = |it: &Partition| it.end_offset.is_none() && it.acknowledgements.is_empty();
+        self.is_fetch() && self.partitions.iter().all(is_empty)
+    }
+
+    /// Whether it is a heartbeat with which a member also joins, gets its assignment and leaves.
+    pub fn is_member_heartbeat(&self) -> bool {
+        matches!(self.api.as_str(), "ConsumerGroupHeartbeat" | "ShareGroupHeartbeat")
+    }
+
+    /// Whether a member leaves its group with it.
+    pub fn is_leave(&self) -> bool {
+        self.api == "LeaveGroup"
+            || (self.is_member_heartbeat() && self.generation.is_some_and(|epoch| epoch < 0))
+    }
+
     /// Whether it is an empty poll or a heartbeat that changed nothing, and no fault hit it.
     pub fn is_idle(&self) -> bool {
         let has_no_news = match self.api.as_str() {
-            "Fetch" => self.partitions.iter().all(|partition| partition.end_offset.is_none()),
+            "Fetch" => self.is_empty_poll(),
+            "ShareFetch" => self.is_empty_poll() && self.session_epoch > Some(0),
             "Heartbeat" => true,
-            "ConsumerGroupHeartbeat" => {
+            _ if self.is_member_heartbeat() => {
                 self.assignment.is_none() && self.topics.is_empty() && self.generation > Some(0)
             }
             _ => false,
@@ -201,10 +233,12 @@ pub struct Partition {
     /// The error that the client got.
     #[serde(skip_serializing_if = "is_default")]
     pub error: Option<String>,
-    /// Whether the leader appended the batch, or the coordinator stored the offset.
+    /// Whether the leader appended the batch or applied the acknowledgements, or the coordinator
+    /// stored the offset.
     #[serde(skip_serializing_if = "is_default")]
     pub applied: bool,
-    /// A batch's base offset, a fetch's position, or the offset that is committed or returned.
+    /// A batch's base offset, a fetch's position, the first acquired offset, or the offset that is
+    /// committed or returned.
     #[serde(skip_serializing_if = "is_default")]
     pub offset: Option<i64>,
     /// The exclusive end of the records that were appended or read, even if the response was lost.
@@ -229,6 +263,15 @@ pub struct Partition {
     /// The batch's first records: all of them, within the bounds of a request.
     #[serde(skip_serializing_if = "is_default")]
     pub records: Vec<Record>,
+    /// What a ShareFetch acquired, even if the client did not get it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub acquired: Vec<Acquired>,
+    /// The acknowledgements in a ShareFetch or ShareAcknowledge.
+    #[serde(skip_serializing_if = "is_default")]
+    pub acknowledgements: Vec<Acknowledgement>,
+    /// The error that the client got for them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub acknowledge_error: Option<String>,
 }
 
 /// A produced record.

@@ -4,10 +4,12 @@
 //! | file | responsibility |
 //! |---|---|
 //! | `requests.rs`, `responses.rs` | the fields of each API that the journal lists |
+//! | `share.rs` | those of ShareFetch and ShareAcknowledge |
 //! | `trace.rs` | trace events and log lines for the effects of client faults |
 
 mod requests;
 mod responses;
+mod share;
 #[cfg(test)]
 mod tests;
 mod trace;
@@ -18,7 +20,7 @@ use std::sync::{Arc, Weak};
 use protocol::{RequestBody, ResponseBody, Uuid};
 use security::Principal;
 
-use crate::core::client_faults::is_internal_client;
+use crate::core::client_faults::{is_client_api, is_internal_client};
 use crate::core::journal::{Delivery, Observation};
 use crate::core::metadata_cache::MetadataCache;
 use crate::core::reply::{Outcome, Responder};
@@ -28,7 +30,9 @@ use crate::core::{Broker, CallContext, ClientGone};
 pub(super) fn is_from_client(context: &CallContext, request: &RequestBody) -> bool {
     let is_follower = matches!(request, RequestBody::Fetch(fetch)
         if fetch.replica_id >= 0 || fetch.replica_state.replica_id >= 0);
-    !is_follower && !context.client_id.as_deref().is_some_and(is_internal_client)
+    !is_follower
+        && is_client_api(request.api_key())
+        && !context.client_id.as_deref().is_some_and(is_internal_client)
 }
 
 /// Begins to observe a request. Returns the context and the responder with which to handle it.
@@ -39,8 +43,9 @@ pub(super) fn observe(
     reply: Responder,
 ) -> (CallContext, Responder) {
     let (connection, client_id) = (Arc::<dyn ClientGone>::from(context.gone), &context.client_id);
-    let summary =
+    let mut summary =
         requests::summarize(request, context.api_version, &core.metadata(), core.journal.is_on());
+    share::note_request(&mut summary, core, request);
     let origin = (connection.connection(), client_id.as_deref());
     let observation = Observation::begin(&core.journal, core.host.clock.clone(), origin, summary);
     let gone =

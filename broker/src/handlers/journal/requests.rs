@@ -117,6 +117,10 @@ fn note_fields(request: &mut Request, body: &RequestBody) {
             note_member(request, &it.group_id, &it.member_id, Some(it.member_epoch));
             request.topics = names(it.subscribed_topic_names.iter().flatten());
         }
+        RequestBody::ShareGroupHeartbeat(it) => {
+            note_member(request, &it.group_id, &it.member_id, Some(it.member_epoch));
+            request.topics = names(it.subscribed_topic_names.iter().flatten());
+        }
         RequestBody::OffsetCommit(it) => {
             note_member(
                 request,
@@ -162,7 +166,12 @@ fn names<'a>(names: impl Iterator<Item = &'a String>) -> Vec<String> {
     names.take(MAX_ITEMS).map(|name| clipped(name)).collect()
 }
 
-fn note_member(request: &mut Request, group: &str, member: &str, generation: Option<i32>) {
+pub(super) fn note_member(
+    request: &mut Request,
+    group: &str,
+    member: &str,
+    generation: Option<i32>,
+) {
     (request.group, request.generation) = (Some(clipped(group)), generation);
     request.member = (!member.is_empty()).then(|| clipped(member));
 }

@@ -6,7 +6,7 @@ use protocol::budget::DEFAULT_BUDGET_BYTES;
 use protocol::messages::ConsumerProtocolAssignment;
 use protocol::{Decoder, ErrorCode, Message, ResponseBody, Uuid};
 
-use super::topic_name;
+use super::{share, topic_name};
 use crate::core::journal::{
     Applied, Assigned, Codes, Delivery, MAX_ITEMS, Partition, Request, Summary, clipped,
 };
@@ -63,6 +63,9 @@ pub(super) fn note_own(
         None if may_be_stored || errors.contains(&ErrorCode::RequestTimedOut) => Applied::Unknown,
         None => Applied::No,
     };
+    if let Some(response) = response.filter(|_| summary.request.session_epoch.is_some()) {
+        share::note_own(summary, response, metadata);
+    }
 }
 
 /// Notes the response that is sent. A client that is gone learns nothing from it.
@@ -76,7 +79,7 @@ pub(super) fn note_sent(summary: &mut Summary, response: &ResponseBody, metadata
         }
     });
     let errors = errors(response);
-    let is_fetch = matches!(response, ResponseBody::Fetch(_));
+    let is_fetch = summary.request.is_fetch();
     let has_no_partitions = summary.codes.iter().all(|codes| codes.sent.is_none());
     for (partition, codes) in summary.request.partitions.iter_mut().zip(&mut summary.codes) {
         if has_no_partitions {
@@ -92,18 +95,20 @@ pub(super) fn note_sent(summary: &mut Summary, response: &ResponseBody, metadata
     if is_delivered {
         summary.request.errors = errors.iter().map(ErrorCode::to_string).collect();
         note_fields(&mut summary.request, response, metadata);
+        share::note_sent(summary, response, metadata);
     }
 }
 
 /// The distinct errors of a response.
 fn errors(response: &ResponseBody) -> Vec<ErrorCode> {
     let mut errors = Vec::new();
-    response.visit_errors(&mut |code| {
-        let error = ErrorCode::from_code(code);
+    let mut note = |error: ErrorCode| {
         if !error.is_none() && !errors.contains(&error) {
             errors.push(error);
         }
-    });
+    };
+    response.visit_errors(&mut |code| note(ErrorCode::from_code(code)));
+    share::acknowledge_errors(response).for_each(note);
     errors
 }
 
@@ -132,6 +137,16 @@ fn visit_partitions(
                 ..Returned::new(it.partition_index, it.error_code)
             });
             topic(&it.topic, it.topic_id, &mut all);
+        }),
+        ResponseBody::ShareFetch(response) => response.responses.iter().for_each(|it| {
+            let mut all =
+                it.partitions.iter().map(|it| Returned::new(it.partition_index, it.error_code));
+            topic("", it.topic_id, &mut all);
+        }),
+        ResponseBody::ShareAcknowledge(response) => response.responses.iter().for_each(|it| {
+            let mut all =
+                it.partitions.iter().map(|it| Returned::new(it.partition_index, it.error_code));
+            topic("", it.topic_id, &mut all);
         }),
         ResponseBody::ListOffsets(response) => response.topics.iter().for_each(|it| {
             let all = it.partitions.iter();
@@ -178,6 +193,18 @@ fn visit_partitions(
 
 /// Copies the fields that describe the whole response.
 fn note_fields(request: &mut Request, response: &ResponseBody, metadata: &MetadataCache) {
+    macro_rules! note_heartbeat {
+        ($it:ident) => {{
+            request.member = $it.member_id.as_deref().map(clipped).or(request.member.take());
+            request.generation = Some($it.member_epoch);
+            request.assignment = $it.assignment.as_ref().map(|assignment| {
+                let topics = assignment.topic_partitions.iter().take(MAX_ITEMS);
+                topics
+                    .map(|it| assigned(&topic_name(metadata, "", it.topic_id), &it.partitions))
+                    .collect()
+            });
+        }};
+    }
     match response {
         ResponseBody::FindCoordinator(response) => {
             for coordinator in &mut request.coordinators {
@@ -199,16 +226,8 @@ fn note_fields(request: &mut Request, response: &ResponseBody, metadata: &Metada
         ResponseBody::SyncGroup(it) if it.error_code == 0 => {
             request.assignment = classic_assignment(&it.assignment);
         }
-        ResponseBody::ConsumerGroupHeartbeat(it) if it.error_code == 0 => {
-            request.member = it.member_id.as_deref().map(clipped).or(request.member.take());
-            request.generation = Some(it.member_epoch);
-            request.assignment = it.assignment.as_ref().map(|assignment| {
-                let topics = assignment.topic_partitions.iter().take(MAX_ITEMS);
-                topics
-                    .map(|it| assigned(&topic_name(metadata, "", it.topic_id), &it.partitions))
-                    .collect()
-            });
-        }
+        ResponseBody::ConsumerGroupHeartbeat(it) if it.error_code == 0 => note_heartbeat!(it),
+        ResponseBody::ShareGroupHeartbeat(it) if it.error_code == 0 => note_heartbeat!(it),
         ResponseBody::InitProducerId(it) if it.error_code == 0 => {
             request.producer_id = Some(it.producer_id);
             request.producer_epoch = Some(it.producer_epoch);

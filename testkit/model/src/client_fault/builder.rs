@@ -18,6 +18,7 @@ impl ClientFault {
             group: None,
             transaction: None,
             with_records: false,
+            with_acknowledgements: false,
             node: None,
             error: None,
             when: None,
@@ -134,6 +135,12 @@ impl ClientFault {
     #[must_use]
     pub fn with_records(self) -> Self {
         Self { with_records: true, ..self }
+    }
+
+    /// Matches share requests that acknowledge records.
+    #[must_use]
+    pub fn with_acknowledgements(self) -> Self {
+        Self { with_acknowledgements: true, ..self }
     }
 
     /// Matches requests to this broker.

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use broker::core::client_faults::is_internal_client;
 use broker::core::client_faults::rule::{Effect, Filter};
+use broker::core::client_faults::{is_client_api, is_internal_client};
 use broker::handlers::{FilterScope, SERVED};
 use protocol::{ApiKey, ErrorCode};
 
@@ -46,7 +46,7 @@ fn parse_api(name: &str) -> Result<ApiKey, InvalidClientFault> {
     let is_named =
         |api: &ApiKey| is_same_name(api.name(), name) || is_same_name(api.kafka_name(), name);
     match ApiKey::ALL.into_iter().find(is_named) {
-        Some(api) if SERVED.contains(&api) => Ok(api),
+        Some(api) if SERVED.contains(&api) && is_client_api(api) => Ok(api),
         Some(api) => invalid(
             "api",
             format!(
@@ -102,7 +102,8 @@ impl ClientFault {
     /// The filter leaves out a node that is named by role, and stale metadata is still empty.
     pub(super) fn compile(&self) -> Result<(Filter, Effect), InvalidClientFault> {
         let api = self.api.as_deref().map(parse_api).transpose()?;
-        let api = api.or(self.with_records.then_some(ApiKey::Fetch));
+        let fetch = if self.with_acknowledgements { ApiKey::ShareFetch } else { ApiKey::Fetch };
+        let api = api.or(self.with_records.then_some(fetch));
         self.check_arguments()?;
         let effect = self.effect(api)?;
         self.check_with_records(api, &effect)?;
@@ -118,6 +119,7 @@ impl ClientFault {
         filter.group.clone_from(&self.group);
         filter.transaction.clone_from(&self.transaction);
         filter.with_records = self.with_records;
+        filter.with_acknowledgements = self.with_acknowledgements;
         Ok((filter, effect))
     }
 
@@ -139,6 +141,7 @@ impl ClientFault {
             ("group", self.group.is_some()),
             ("transaction", self.transaction.is_some()),
             ("with_records", self.with_records),
+            ("with_acknowledgements", self.with_acknowledgements),
             ("when", self.when.is_some()),
             ("skip", self.skip > 0),
             ("probability", self.probability.is_some()),
@@ -163,9 +166,9 @@ impl ClientFault {
                 | Effect::DropResponse
         );
         match api.filter(|_| self.with_records) {
-            Some(api) if api != ApiKey::Fetch => invalid(
+            Some(api) if !matches!(api, ApiKey::Fetch | ApiKey::ShareFetch) => invalid(
                 "with_records",
-                format!("with_records applies to Fetch, not to {}", api.name()),
+                format!("with_records applies to Fetch and ShareFetch, not to {}", api.name()),
             ),
             Some(_) if !comes_after => invalid(
                 "with_records",
@@ -305,8 +308,19 @@ impl ClientFault {
 
     fn check_scope(&self, api: Option<ApiKey>) -> Result<(), InvalidClientFault> {
         let is_stale = self.action == ClientFaultAction::StaleMetadata;
-        let Some(api) = api.or(is_stale.then_some(ApiKey::Metadata)) else { return Ok(()) };
+        let acknowledge = self.with_acknowledgements.then_some(ApiKey::ShareAcknowledge);
+        let Some(api) = api.or(is_stale.then_some(ApiKey::Metadata)).or(acknowledge) else {
+            return Ok(());
+        };
         let (scope, name) = (FilterScope::of(api), api.name());
+        if self.with_acknowledgements
+            && !matches!(api, ApiKey::ShareFetch | ApiKey::ShareAcknowledge)
+        {
+            let message = format!(
+                "with_acknowledgements applies to ShareFetch and ShareAcknowledge, not to {name}"
+            );
+            return invalid("with_acknowledgements", message);
+        }
         if is_stale && !scope.can_be_stale {
             let apis = "Metadata and DescribeTopicPartitions";
             return invalid("api", format!("stale-metadata applies to {apis}, not to {name}"));
@@ -326,7 +340,8 @@ impl ClientFault {
             let message = "a coordinator's key is a group or a transaction; remove one of the two";
             return invalid("group", message);
         }
-        if self.topic.is_some() && self.group.is_some() && !scope.has_partitions {
+        let has_resources = !scope.has_partitions && api != ApiKey::DeleteShareGroupOffsets;
+        if self.topic.is_some() && self.group.is_some() && has_resources {
             let message = format!("a {name} resource is a topic or a group; remove one of the two");
             return invalid("group", message);
         }

@@ -71,6 +71,12 @@ fn invalid_faults_name_the_field_and_a_remedy() {
             "with_records",
             "not to Produce",
         ),
+        (
+            json!({"action": "pause", "api": "Fetch", "with_acknowledgements": true}),
+            "with_acknowledgements",
+            "not to Fetch",
+        ),
+        (json!({"action": "pause", "api": "WriteShareGroupState"}), "api", "between nodes"),
         (json!({"action": "pause", "api": "Fetch", "transaction": "x"}), "transaction", "never"),
         (json!({"action": "pause", "version": 3}), "version", "use the max-version"),
         (json!({"action": "unreachable", "api": "Fetch"}), "api", "use disconnect"),

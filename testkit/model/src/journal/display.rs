@@ -79,6 +79,11 @@ fn subject(request: &Request) -> Vec<String> {
     words.extend(request.commit.map(|commit| if commit { "commit" } else { "abort" }.to_owned()));
     words.extend(request.group.as_ref().map(|id| keyed(CoordinatorKind::Group, id)));
     words.extend(request.generation.filter(|it| *it >= 0).map(|it| format!("generation {it}")));
+    match request.session_epoch {
+        Some(0) => words.push("(opens its session)".to_owned()),
+        Some(-1) => words.push("(closes its session)".to_owned()),
+        _ => {}
+    }
     match request.acks {
         Some(-1) => words.push("acks=all".to_owned()),
         Some(acks) => words.push(format!("acks={acks}")),
@@ -95,7 +100,9 @@ fn subject(request: &Request) -> Vec<String> {
     words.push(listed(keys, request.coordinators.len()));
     words.push(listed(request.topics.iter().map(|it| quote(it)), request.topics.len()));
     // A fetch may name many partitions, of which few have news.
-    let has_news = |it: &&Partition| it.end_offset.is_some() || it.error.is_some();
+    let has_news = |it: &&Partition| {
+        it.end_offset.is_some() || it.error.is_some() || !it.acknowledgements.is_empty()
+    };
     let (news, rest): (Vec<_>, Vec<_>) = request.partitions.iter().partition(has_news);
     let partitions = news.into_iter().chain(rest).map(|it| partition(request, it));
     words.push(listed(partitions, request.partitions.len() + request.omitted_partitions));
@@ -117,7 +124,9 @@ fn partition(request: &Request, partition: &Partition) -> String {
         let values = values.map(|value| value.map_or("null".to_owned(), ToString::to_string));
         text += &format!(" [{}]", listed(values, partition.record_count));
     }
+    text += &share_ranges(partition);
     match (partition.offset, partition.end_offset) {
+        _ if request.session_epoch.is_some() => {}
         (Some(from), Some(end)) if request.acks.is_none() => text += &format!(" [{from},{end})"),
         (Some(offset), _) => text += &format!(" at {offset}"),
         (None, _) => {}
@@ -127,6 +136,28 @@ fn partition(request: &Request, partition: &Partition) -> String {
     }
     if partition.error.is_some() && request.partitions.iter().any(|it| it.error.is_none()) {
         text += " (failed)";
+    }
+    text
+}
+
+/// ` accept [0,2) acquired [2,4) delivery 1`, or nothing.
+fn share_ranges(partition: &Partition) -> String {
+    let range = |first: i64, last: i64| format!("[{first},{})", last.saturating_add(1));
+    let Partition { acknowledgements, acquired, .. } = partition;
+    let mut text = String::new();
+    if !acknowledgements.is_empty() {
+        let all = (acknowledgements.iter())
+            .map(|it| format!("{} {}", it.kind.name(), range(it.first_offset, it.last_offset)));
+        text += &format!(" {}", listed(all, acknowledgements.len()));
+        if partition.acknowledge_error.is_some() && partition.error.is_none() {
+            text += " (failed)";
+        }
+    }
+    if !acquired.is_empty() {
+        let all = acquired.iter().map(|it| {
+            format!("{} delivery {}", range(it.first_offset, it.last_offset), it.delivery_count)
+        });
+        text += &format!(" acquired {}", listed(all, acquired.len()));
     }
     text
 }
@@ -142,10 +173,12 @@ fn outcome(request: &Request) -> String {
         _ => "pending".to_owned(),
     };
     // A client cannot see whether a request that failed took effect.
-    let is_surprising = request.partitions.iter().any(|it| it.applied && it.error.is_some())
+    let has_error = |it: &Partition| it.error.is_some() || it.acknowledge_error.is_some();
+    let is_surprising = request.partitions.iter().any(|it| it.applied && has_error(it))
         || (request.partitions.is_empty() && !request.faults.is_empty());
     match request.applied {
-        _ if request.succeeded() || request.read_committed.is_some() => {}
+        _ if request.succeeded() || request.read_committed.is_some() || request.is_empty_poll() => {
+        }
         Applied::Yes if request.delivery != Delivery::Delivered || is_surprising => {
             text += ", applied"
         }

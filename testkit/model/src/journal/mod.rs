@@ -19,6 +19,7 @@ mod cursor;
 mod display;
 mod entry;
 mod retries;
+mod share;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -30,13 +31,14 @@ use std::time::Duration;
 
 use broker::core::journal::Report;
 pub use broker::core::journal::{
-    Applied, Assigned, Coordinator, CoordinatorKind, Data, Delivery, FaultHit, Partition, Record,
-    Request,
+    AcknowledgeType, Acknowledgement, Acquired, Applied, Assigned, Coordinator, CoordinatorKind,
+    Data, Delivery, FaultHit, Partition, Record, Request, ShareConfig,
 };
 use parking_lot::Mutex;
 
 pub use self::cursor::Cursor;
 pub use self::entry::{Entry, Event, Page, ProgramChange};
+pub use self::share::{SharePartition, ShareRecord, ShareRecords, ShareState};
 use self::store::Store;
 use crate::NodeId;
 

@@ -218,7 +218,10 @@ fn size_bytes(entry: &Entry) -> usize {
         | Event::Program { name: text, .. }
         | Event::Step { text } => text.len(),
         Event::Request(request) => {
-            let partitions = request.partitions.iter().map(|it| size_of_val(it) + it.topic.len());
+            let partitions = request.partitions.iter().map(|it| {
+                let ranges = size_of_val(&it.acquired[..]) + size_of_val(&it.acknowledgements[..]);
+                size_of_val(it) + it.topic.len() + ranges
+            });
             let assigned = request.assignment.iter().flatten();
             let assigned = assigned.map(|it| it.topic.len() + size_of_val(&it.partitions[..]));
             let keys = request.coordinators.iter().map(|it| &it.key);

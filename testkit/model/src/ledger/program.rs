@@ -48,6 +48,7 @@ pub(super) struct Program {
     acknowledged: usize,
     aborted: usize,
     unchecked: usize,
+    share_deliveries: usize,
     size_bytes: usize,
 }
 
@@ -92,6 +93,12 @@ impl Ledger {
                     request.partitions.iter().for_each(|batch| self.on_batch(request, batch));
                 }
                 Some(ApiKey::EndTxn) => self.on_transaction_end(request),
+                Some(ApiKey::ShareFetch) => {
+                    let ranges = request.partitions.iter().flat_map(|it| &it.acquired);
+                    let counts = ranges.map(|it| it.offsets().size_hint().0);
+                    let total = &mut self.program.share_deliveries;
+                    *total = counts.fold(*total, usize::saturating_add);
+                }
                 // Records under the same name were in a topic that has been deleted.
                 Some(ApiKey::CreateTopics) if request.succeeded() => {
                     request.topics.iter().for_each(|topic| self.forget(topic));
@@ -197,6 +204,7 @@ impl Ledger {
         tally.from_program = program.acknowledged;
         tally.uncommitted = program.aborted + in_transactions(false);
         tally.unchecked = program.unchecked + in_transactions(true);
+        tally.share_deliveries = program.share_deliveries;
         tally.missed_entries = program.cursor.missed();
     }
 }

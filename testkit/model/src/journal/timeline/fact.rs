@@ -40,6 +40,14 @@ pub enum Kind {
     Exit,
     /// Anything else, such as the start of a transactional producer.
     Note,
+    /// A share consumer acquired records that had been delivered before.
+    Redelivery,
+    /// A share consumer accepted records.
+    Accept,
+    /// A share consumer released records.
+    Release,
+    /// A share consumer rejected records.
+    Reject,
 }
 
 /// How good or bad something is.
@@ -61,7 +69,7 @@ impl Kind {
     pub(super) fn tone(self) -> Tone {
         match self {
             Self::Error | Self::Duplicate => Tone::Danger,
-            Self::Write | Self::Read | Self::Commit => Tone::Ok,
+            Self::Write | Self::Read | Self::Commit | Self::Accept => Tone::Ok,
             Self::Rebalance | Self::Exit | Self::Note => Tone::Info,
             _ => Tone::Waiting,
         }
@@ -79,6 +87,10 @@ impl Kind {
             Self::Rebalance => ("rebalance", "rebalances"),
             Self::Commit => ("commit", "commits"),
             Self::Abort => ("abort", "aborts"),
+            Self::Redelivery => ("redelivery", "redeliveries"),
+            Self::Accept => ("accepted", "accepted"),
+            Self::Release => ("released", "released"),
+            Self::Reject => ("rejected", "rejected"),
             _ => return None,
         })
     }
@@ -98,12 +110,14 @@ pub(super) struct Fact {
     pub(super) summary: Option<String>,
     /// The number of folded facts.
     pub(super) repeats: usize,
-    /// The number of records of a write or duplicate, and otherwise `repeats`.
+    /// The number of records of a write, a duplicate or a share consumer's fact, and otherwise `repeats`.
     pub(super) amount: usize,
     /// The journal's own line, if the fact is evidence.
     pub(super) evidence: Option<String>,
     /// Whether the client's transaction was open afterwards.
     pub(super) in_transaction: bool,
+    /// The number of acquired records that the client had yet to acknowledge afterwards.
+    pub(super) unacknowledged: usize,
 }
 
 impl Fact {
@@ -121,6 +135,7 @@ impl Fact {
             amount,
             evidence,
             in_transaction,
+            unacknowledged: 0,
         }
     }
 
@@ -162,6 +177,7 @@ pub(super) fn fold<'a>(facts: impl Iterator<Item = &'a Fact>, gap_us: u64) -> Ve
             Some(index) => {
                 let group = &mut folded[index];
                 (group.at_us, group.in_transaction) = (fact.at_us, fact.in_transaction);
+                group.unacknowledged = fact.unacknowledged;
                 group.repeats += fact.repeats;
                 group.amount += fact.amount;
                 group.text.clone_from(&fact.text);

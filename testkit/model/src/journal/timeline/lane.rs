@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::fact::{Fact, Kind, STALL_US, fold};
 use super::sentences::{self, broker, group, name, offsets, records};
+use super::share::HeldRecords;
 use super::view::Role;
 use super::waits::{MAX_TRACKED, PartitionWaits, RECENT_US, Wait};
 use crate::NodeId;
@@ -42,7 +43,7 @@ impl Identity {
 
 /// Whether a slow response holds up its client. A fetch is meant to wait, unless a fault delays it.
 pub(super) fn blocks_client(request: &Request) -> bool {
-    request.api != "Fetch" || !request.faults.is_empty()
+    !request.is_fetch() || !request.faults.is_empty()
 }
 
 /// A batch that is or may be in the log, and of which another copy may follow.
@@ -78,6 +79,8 @@ pub(super) struct Lane {
     pub(super) first_us: u64,
     pub(super) last_us: u64,
     pub(super) group: Option<String>,
+    pub(super) is_share_consumer: bool,
+    held: HeldRecords,
     /// The wait for any progress since a failure or an outage.
     pub(super) trouble: Option<Wait>,
     pub(super) partitions: PartitionWaits,
@@ -109,6 +112,8 @@ impl Lane {
             first_us: at_us,
             last_us: at_us,
             group: None,
+            is_share_consumer: false,
+            held: HeldRecords::default(),
             trouble: None,
             partitions: PartitionWaits::default(),
             pending: None,
@@ -167,6 +172,7 @@ impl Lane {
 
     /// `is_last` means that its client id has no connection left, in any role.
     pub(super) fn on_disconnected(&mut self, at_us: u64, id: u64, by_client: bool, is_last: bool) {
+        self.held.on_session_end(Some(id));
         // A client in trouble closes a connection in order to open another.
         let is_done = self.connections.remove(&id).is_some() && self.trouble.is_none();
         let has_left = by_client && self.connections.is_empty() && (is_done || is_last);
@@ -184,10 +190,11 @@ impl Lane {
         self.brokers.clear();
         self.attempts.clear();
         self.outcomes.clear();
+        self.held = HeldRecords::default();
     }
 
     pub(super) fn on_request(&mut self, entry: &Entry, request: &Request, is_evidence: bool) {
-        let (at_us, is_fetch) = (entry.at_us, request.api == "Fetch");
+        let (at_us, is_fetch) = (entry.at_us, request.is_fetch());
         let since_us = at_us.saturating_sub(request.latency_us);
         // A broker can notice late that a client has left, or has retried on another connection.
         let exit = self
@@ -211,6 +218,9 @@ impl Lane {
                 _ => {}
             }
         }
+        if has_ended && request.session_epoch.is_some() {
+            self.held.on_request(entry, request, &mut facts);
+        }
         if request.succeeded() {
             facts.extend(self.on_success(at_us, request));
         }
@@ -224,7 +234,11 @@ impl Lane {
         if is_failure {
             facts.push(Fact::new(Kind::Error, at_us, sentences::failure(entry, request)));
             // An admin request with the same client id may be another client's.
-            if is_awaited && Identity::of(entry, request).role != Role::Client {
+            // A share consumer fetches on after a failed acknowledgement.
+            if is_awaited
+                && Identity::of(entry, request).role != Role::Client
+                && request.api != "ShareAcknowledge"
+            {
                 self.begin_trouble(at_us, sentences::cause(request), is_fetch);
             }
         } else if is_rebalancing {
@@ -247,12 +261,13 @@ impl Lane {
         self.first_us = self.first_us.min(entry.at_us.saturating_sub(request.latency_us));
         if request.group.is_some() && self.identity.role == Role::Consumer {
             self.group.clone_from(&request.group);
+            self.is_share_consumer = request.api.starts_with("Share");
         }
         if request.delivery == Delivery::Delivered || request.delivery == Delivery::NotExpected {
             self.connections.extend(entry.connection.map(|id| (id, entry.node)));
             if let Some(node) = entry.node {
                 let (used_us, has_fetched) = self.brokers.entry(node).or_default();
-                (*used_us, *has_fetched) = (entry.at_us, *has_fetched || request.api == "Fetch");
+                (*used_us, *has_fetched) = (entry.at_us, *has_fetched || request.is_fetch());
             }
             // A client that reconnects at once had not exited.
             if self.has_exited() {
@@ -267,11 +282,13 @@ impl Lane {
 
     /// Whether a request, which led to `facts`, shows that the client is working again.
     fn is_progress(&self, request: &Request, facts: &[Fact]) -> bool {
-        let is_work = |it: &Fact| matches!(it.kind, Kind::Write | Kind::Read | Kind::Duplicate);
+        let is_work = |it: &Fact| {
+            matches!(it.kind, Kind::Write | Kind::Read | Kind::Duplicate | Kind::Redelivery)
+        };
         let needs_fetch = self.trouble.as_ref().is_some_and(|wait| wait.needs_fetch);
         let is_success = match (self.identity.role, request.api.as_str()) {
             (Role::Producer, api) => ["Produce", "EndTxn", "InitProducerId"].contains(&api),
-            (_, api) => api == "Fetch" || !needs_fetch,
+            _ => request.is_fetch() || !needs_fetch,
         };
         (is_success && request.succeeded()) || facts.iter().any(is_work)
     }
@@ -426,10 +443,7 @@ impl Lane {
                 let (id, epoch) = (request.producer_id?, request.producer_epoch?);
                 fact(Kind::Note, format!("Got producer id {id} with epoch {epoch}"))
             }
-            "LeaveGroup" => fact(Kind::Note, format!("Left {}", group())),
-            "ConsumerGroupHeartbeat" if request.generation.is_some_and(|epoch| epoch < 0) => {
-                fact(Kind::Note, format!("Left {}", group()))
-            }
+            _ if request.is_leave() => fact(Kind::Note, format!("Left {}", group())),
             _ if request.assignment.is_some() => {
                 fact(Kind::Rebalance, sentences::assignment(request))
             }
@@ -457,7 +471,7 @@ impl Lane {
 
     fn push(&mut self, mut fact: Fact) {
         fact.at_us = fact.at_us.max(self.facts.last().map_or(0, |last| last.at_us));
-        fact.in_transaction = self.in_transaction;
+        (fact.in_transaction, fact.unacknowledged) = (self.in_transaction, self.held.awaited());
         self.facts.push(fact);
         if self.facts.len() > MAX_FACTS {
             self.compact();

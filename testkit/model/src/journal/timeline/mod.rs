@@ -6,6 +6,7 @@
 //! | `fact` | one thing that happened, and how repetitions are folded |
 //! | `lane` | the facts of one client, and what each of its requests adds |
 //! | `sentences` | the words for requests and errors |
+//! | `share` | what a share consumer acquires and acknowledges |
 //! | `view` | the timelines at one moment |
 //! | `waits` | what a client is waiting for, as a whole and for each partition |
 //!
@@ -24,6 +25,7 @@
 mod fact;
 mod lane;
 mod sentences;
+mod share;
 #[cfg(test)]
 mod tests;
 mod view;

@@ -93,12 +93,17 @@ pub(super) fn assignment(request: &Request) -> String {
 /// "Produce to orders-0" or "EndTxn (commit)".
 pub(super) fn subject(request: &Request) -> String {
     let api = quote(&request.api);
-    let has_errors = request.partitions.iter().any(|it| it.error.is_some());
-    let named = request.partitions.iter().filter(|it| it.error.is_some() || !has_errors);
-    let names = listed(named.clone().map(name), named.count());
+    let has_error = |it: &Partition| it.error.is_some() || it.acknowledge_error.is_some();
+    let has_errors = request.partitions.iter().any(has_error);
+    let named = request.partitions.iter().filter(|it| has_error(it) || !has_errors);
+    let names = listed(named.clone().map(name), named.clone().count());
     match (request.api.as_str(), request.commit) {
         ("Produce", _) if !names.is_empty() => format!("{api} to {names}"),
-        ("Fetch", _) if !names.is_empty() => format!("{api} from {names}"),
+        ("ShareFetch", _) if has_errors && named.clone().all(|it| it.error.is_none()) => {
+            format!("Acknowledging records of {names} in a {api}")
+        }
+        ("Fetch" | "ShareFetch", _) if !names.is_empty() => format!("{api} from {names}"),
+        ("ShareAcknowledge", _) if !names.is_empty() => format!("{api} for {names}"),
         (_, Some(true)) => format!("{api} (commit)"),
         (_, Some(false)) => format!("{api} (abort)"),
         _ if request.group.is_some() => format!("{api} for {}", group(request)),
@@ -126,10 +131,16 @@ pub(super) fn failure(entry: &Entry, request: &Request) -> String {
         },
     };
     text += &injected(request);
-    let was_applied = request.partitions.iter().any(|it| it.applied && !request.acknowledged(it));
+    let was_applied = request
+        .partitions
+        .iter()
+        .any(|it| it.applied && (!request.acknowledged(it) || it.acknowledge_error.is_some()));
     match request.api.as_str() {
         "Produce" if was_applied => text += ". The broker had appended the records",
         "OffsetCommit" | "TxnOffsetCommit" if was_applied => text += ". The offsets were stored",
+        "ShareFetch" | "ShareAcknowledge" if was_applied => {
+            text += ". The acknowledgements were applied"
+        }
         "EndTxn" if request.applied == Applied::Yes => text += ". It took effect",
         _ => {}
     }
@@ -158,6 +169,8 @@ fn meaning(error: &str) -> Option<&'static str> {
         }
         "PRODUCER_FENCED" | "INVALID_PRODUCER_EPOCH" => "the producer's epoch is out of date",
         "OUT_OF_ORDER_SEQUENCE_NUMBER" => "an earlier batch is missing",
+        "INVALID_RECORD_STATE" => "the client no longer holds these records",
+        "SHARE_SESSION_NOT_FOUND" => "the broker does not have the client's share session",
         _ => return None,
     })
 }

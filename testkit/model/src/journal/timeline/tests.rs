@@ -351,3 +351,51 @@ fn a_long_run_keeps_its_totals_and_evidence_within_bounds() {
     assert!(view.clients[0].items[0].evidence);
     assert_eq!(view.omissions, ["The oldest events of app (producer) are left out."]);
 }
+
+/// A ShareFetch for t-0 that acknowledges and then acquires offsets.
+fn share_fetch(at_ms: u64, mut partition: Value, errors: &[&str]) -> Entry {
+    partition["topic"] = json!("t");
+    let fields = json!({"group": "g", "session_epoch": 1, "errors": errors,
+        "share_config": {"delivery_count_limit": 2}, "partitions": [partition]});
+    request(at_ms, "ShareFetch", fields)
+}
+
+fn acquired(first_offset: i64, delivery_count: i16) -> Value {
+    json!({"acquired": [{"first_offset": first_offset, "last_offset": 3, "delivery_count": delivery_count}]})
+}
+
+#[test]
+fn a_share_consumer_is_not_idle_while_it_holds_records() {
+    let mut timelines = timelines(&[share_fetch(0, acquired(0, 1), &[])]);
+    let waiting = "It has not acknowledged 4 records, and has been silent for 5.0 s";
+    assert_eq!(client(&timelines, 5000).status.text, waiting);
+    let ranges = json!([{"last_offset": 2, "type": "accept"},
+        {"first_offset": 3, "last_offset": 3, "type": "release"}]);
+    let mut long_poll =
+        share_fetch(6000, json!({"acknowledgements": ranges, "applied": true}), &[]);
+    long_poll.request_mut().unwrap().latency_us = 2_000_000;
+    timelines.add(&long_poll);
+    assert_eq!(client(&timelines, 10_000).status.text, "Idle for 4.0 s");
+    timelines.add(&share_fetch(11_000, acquired(3, 2), &[]));
+    let client = client(&timelines, 11_000);
+    let expected = [
+        "Acquired offsets 0 to 3 of t-0",
+        "Accepted offsets 0 to 2 of t-0",
+        "Released offset 3 of t-0",
+        "Acquired offset 3 of t-0 as a redelivery (delivery count 2, the limit)",
+    ];
+    assert_eq!(texts(&client), expected);
+    assert_eq!(totals(&client), ["1 redelivery", "3 accepted", "1 released"]);
+    assert_eq!(client.description, "consumer in share group g");
+}
+
+#[test]
+fn a_failed_acknowledgement_accepts_nothing_and_a_new_leader_redelivers() {
+    let error = "INVALID_RECORD_STATE";
+    let failed = json!({"acknowledgements": [{"last_offset": 3, "type": "accept"}], "acknowledge_error": error});
+    let first = |at_ms| share_fetch(at_ms, acquired(0, 1), &[]);
+    let client = client(&timelines(&[first(0), share_fetch(10, failed, &[error]), first(20)]), 20);
+    let text = "Acknowledging records of t-0 in a ShareFetch failed with INVALID_RECORD_STATE on \
+                broker 1: the client no longer holds these records";
+    assert_eq!((texts(&client)[1], totals(&client)), (text, vec!["1 error", "4 redeliveries"]));
+}

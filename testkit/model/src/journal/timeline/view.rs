@@ -248,6 +248,12 @@ impl Lane {
                 );
                 status(State::Stalled, Tone::Waiting, text)
             }
+            _ if last.unacknowledged > 0 => {
+                let (records, time) = (count(last.unacknowledged, "record"), duration(idle_us));
+                let text =
+                    format!("It has not acknowledged {records}, and has been silent for {time}");
+                status(State::Stalled, Tone::Waiting, text)
+            }
             _ => status(State::Idle, Tone::Info, format!("Idle for {}", duration(idle_us))),
         }
     }
@@ -280,6 +286,9 @@ impl Lane {
                 format!("producer with transactional id {}", quote(id))
             }
             (Role::Producer, ..) => "producer".to_owned(),
+            (Role::Consumer, _, Some(group)) if self.is_share_consumer => {
+                format!("consumer in share group {}", quote(group))
+            }
             (Role::Consumer, _, Some(group)) => format!("consumer in group {}", quote(group)),
             (Role::Consumer, ..) => "consumer".to_owned(),
             (Role::Client, ..) => "client".to_owned(),

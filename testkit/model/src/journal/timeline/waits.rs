@@ -101,11 +101,8 @@ impl PartitionWaits {
         request: &Request,
         is_blocked: bool,
     ) -> Vec<Fact> {
-        let (at_us, is_fetch) = (entry.at_us, request.api == "Fetch");
-        let has_left = request.api == "LeaveGroup"
-            || (request.api == "ConsumerGroupHeartbeat"
-                && request.generation.is_some_and(|epoch| epoch < 0));
-        if request.succeeded() && (has_left || request.assignment.is_some()) {
+        let (at_us, is_fetch) = (entry.at_us, request.is_fetch());
+        if request.succeeded() && (request.is_leave() || request.assignment.is_some()) {
             let assigned = || request.assignment.iter().flatten();
             return self.retain(at_us, |topic, index| {
                 assigned().any(|it| it.topic == topic && it.partitions.contains(&index))
