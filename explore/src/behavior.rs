@@ -8,13 +8,14 @@ use scenarios::file::printable;
 use testkit::model::journal::{Entry, Event, Partition, Request, program_requests};
 
 /// The requests to a group coordinator that faults are aimed at.
-const GROUP_APIS: [ApiKey; 6] = [
+const GROUP_APIS: [ApiKey; 7] = [
     ApiKey::OffsetCommit,
     ApiKey::TxnOffsetCommit,
     ApiKey::OffsetFetch,
     ApiKey::JoinGroup,
     ApiKey::SyncGroup,
     ApiKey::ConsumerGroupHeartbeat,
+    ApiKey::ShareGroupHeartbeat,
 ];
 /// The same for a transaction coordinator.
 const TRANSACTION_APIS: [ApiKey; 4] =
@@ -24,14 +25,22 @@ pub(crate) fn is_for_group_coordinator(api: ApiKey) -> bool {
     GROUP_APIS.contains(&api)
 }
 
+/// Whether the subject of a site of `api` is a topic.
+pub(crate) fn is_for_leader(api: ApiKey) -> bool {
+    matches!(api, ApiKey::Produce | ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::ShareAcknowledge)
+}
+
 /// One kind of request: an API with one topic, group or transactional id.
+///
+/// Timing decides whether acknowledgements have their own request or travel in a ShareFetch, so the
+/// site of ShareAcknowledge stands for both.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Site {
     pub(crate) api: ApiKey,
-    /// The topic of a Produce or Fetch, and otherwise the group or transactional id. `None` if that
-    /// differs between runs.
+    /// The topic of a request to a leader, and otherwise the group or transactional id. `None` if
+    /// that differs between runs.
     pub(crate) subject: Option<String>,
-    /// The fewest such requests in any run. A Fetch counts only if it returned records.
+    /// The fewest such requests in any run. A fetch counts only if it returned records.
     pub(crate) requests: u64,
     /// The same for each partition of the topic. It is 0 if some run did not use the partition.
     pub(crate) partitions: BTreeMap<i32, u64>,
@@ -41,6 +50,8 @@ pub(crate) struct Site {
     pub(crate) is_transactional: bool,
     /// The transactional id, if every run has the same.
     pub(crate) transaction: Option<String>,
+    /// The group that the request names, if every run has the same.
+    pub(crate) group: Option<String>,
     /// Whether a record had no key, so that the client may choose its partition at random.
     pub(crate) has_unkeyed_records: bool,
     /// The program's client id, if the file's own steps send such requests while it runs.
@@ -71,24 +82,32 @@ fn names(journal: &[Entry]) -> BTreeSet<&str> {
     names.map(String::as_str).collect()
 }
 
-/// The partitions that a Produce writes, or that a Fetch returns records of.
+/// The partitions that a Produce writes, or of which a request gets or acknowledges records.
 fn partitions(api: ApiKey, request: &Request) -> impl Iterator<Item = &Partition> {
     request.partitions.iter().filter(move |partition| match api {
         ApiKey::Produce => true,
-        ApiKey::Fetch => partition.end_offset.is_some(),
+        ApiKey::Fetch | ApiKey::ShareFetch => partition.end_offset.is_some(),
+        ApiKey::ShareAcknowledge => !partition.acknowledgements.is_empty(),
         _ => false,
     })
+}
+
+/// The APIs of the sites that a request can belong to.
+fn site_apis(request: &Request) -> impl Iterator<Item = ApiKey> {
+    let carried = (request.api == "ShareFetch").then_some(ApiKey::ShareAcknowledge);
+    carried.into_iter().chain(request.api_key())
 }
 
 /// The sites of one run. `stable` has the names that all runs use.
 fn sites(journal: &[Entry], stable: &BTreeSet<&str>) -> Vec<Site> {
     let if_stable = |name: &Option<String>| name.clone().filter(|it| stable.contains(it.as_str()));
     let mut sites: Vec<Site> = Vec::new();
-    for entry in journal.iter().filter(|entry| entry.is_from_program()) {
-        let Some(request) = entry.request() else { continue };
-        let Some(api) = request.api_key() else { continue };
+    let entries = journal.iter().filter(|entry| entry.is_from_program());
+    let requests = entries.filter_map(|entry| Some((entry, entry.request()?)));
+    let requests = requests.flat_map(|(entry, it)| site_apis(it).map(move |api| (entry, it, api)));
+    for (entry, request, api) in requests {
         let subjects: BTreeSet<Option<String>> = match api {
-            ApiKey::Produce | ApiKey::Fetch => {
+            _ if is_for_leader(api) => {
                 partitions(api, request).map(|it| Some(it.topic.clone())).collect()
             }
             _ if is_for_group_coordinator(api) => [if_stable(&request.group)].into(),
@@ -109,6 +128,7 @@ fn sites(journal: &[Entry], stable: &BTreeSet<&str>) -> Vec<Site> {
                     is_idempotent: request.producer_id.is_some_and(|id| id >= 0),
                     is_transactional: request.transactional_id.is_some(),
                     transaction: if_stable(&request.transactional_id),
+                    group: if_stable(&request.group),
                     has_unkeyed_records: false,
                     client_id: entry.client_id.clone().filter(|_| is_shared),
                 });
@@ -133,7 +153,8 @@ fn since_start(journal: &[Entry]) -> &[Entry] {
 
 fn is_sent_by_steps(journal: &[Entry], api: ApiKey, topic: Option<&str>) -> bool {
     let own = journal.iter().filter(|entry| !entry.is_from_program());
-    let mut own = own.filter_map(Entry::request).filter(|request| request.api == api.name());
+    let mut own =
+        own.filter_map(Entry::request).filter(|request| site_apis(request).any(|it| it == api));
     own.any(|request| partitions(api, request).any(|it| Some(it.topic.as_str()) == topic))
 }
 
@@ -162,7 +183,12 @@ impl Site {
         let partition = partition.map_or(String::new(), |index| format!("-{index}"));
         match self.api {
             ApiKey::Produce => format!("Produce to {subject}{partition}"),
-            ApiKey::Fetch => format!("Fetch of records from {subject}{partition}"),
+            ApiKey::Fetch | ApiKey::ShareFetch => {
+                format!("{api} of records from {subject}{partition}")
+            }
+            ApiKey::ShareAcknowledge => {
+                format!("acknowledgement of records from {subject}{partition}")
+            }
             _ if is_for_group_coordinator(self.api) => format!("{api} of group {subject}"),
             _ => format!("{api} of producer {subject}"),
         }
@@ -186,9 +212,15 @@ impl Behavior {
             let sites = sites.iter().filter(|site| apis.contains(&site.api));
             sites.filter_map(|site| site.subject.clone()).collect()
         };
-        let group =
-            subjects(&[ApiKey::JoinGroup, ApiKey::ConsumerGroupHeartbeat]).into_iter().next();
-        let (written, mut inputs) = (subjects(&[ApiKey::Produce]), subjects(&[ApiKey::Fetch]));
+        let group = subjects(&[
+            ApiKey::JoinGroup,
+            ApiKey::ConsumerGroupHeartbeat,
+            ApiKey::ShareGroupHeartbeat,
+        ])
+        .into_iter()
+        .next();
+        let (written, mut inputs) =
+            (subjects(&[ApiKey::Produce]), subjects(&[ApiKey::Fetch, ApiKey::ShareFetch]));
         inputs.retain(|topic| {
             !written.contains(topic)
                 || journals.iter().any(|it| is_sent_by_steps(it, ApiKey::Produce, Some(topic)))

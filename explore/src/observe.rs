@@ -4,7 +4,7 @@ use std::process::ExitStatus;
 
 use protocol::ApiKey;
 use scenarios::file::{Instance, OutputCheck, ProgramRun, Report, printable};
-use scenarios::output::{Baseline, count, derive, listed, written_topics};
+use scenarios::output::{Baseline, count, derive, listed, skipped_share_input, written_topics};
 use testkit::model::journal::{Entry, program_requests};
 
 use crate::behavior::Behavior;
@@ -125,6 +125,8 @@ fn usable<'a>(
         return Err(format!("the program was not started: {reason}"));
     };
     let has_connected = run.journal.iter().any(Entry::is_from_program);
+    let has_output = !written_topics(&run.journal).is_empty();
+    let skipped = skipped_share_input(&run.journal).filter(|_| !has_output);
     let problem = match (failure(instance), &run.output) {
         (status, _) if !has_connected => {
             let what = status.map_or("never connected".to_owned(), |status| {
@@ -136,8 +138,11 @@ fn usable<'a>(
             format!("the program {what} to the cluster.\n\n{help}")
         }
         (Some(status), _) => format!("the program failed ({status}) in a run without faults."),
+        (None, Some(_)) if skipped.is_some() => {
+            format!("the program's {} to a scenario file.", skipped.unwrap_or_default())
+        }
         (None, None) => format!("a run without faults did not finish: {reason}"),
-        (None, Some(_)) if options.check.is_none() && written_topics(&run.journal).is_empty() => {
+        (None, Some(_)) if options.check.is_none() && !has_output => {
             no_output(&Behavior::of(&[&run.journal]), options.file.is_some())
         }
         (None, Some(output)) => return Ok((run, output)),
@@ -168,6 +173,10 @@ fn no_output(behavior: &Behavior, has_file: bool) -> String {
          If it needs input, pass a scenario file that creates its topics and produces records. \
          `highwater scenario new` writes one to start from."
             .to_owned()
+    } else if behavior.sends(ApiKey::ShareGroupHeartbeat) {
+        "the program's share consumer received no record, and nothing was written.\n\n\
+         Check that the file produces to the topics that it subscribes to."
+            .to_owned()
     } else if is_consumer.into_iter().any(|api| behavior.sends(api)) {
         "the program's consumer received no record, and nothing was written.\n\n\
          Check that the file produces to the topics that it reads. The input is there before the \
@@ -196,7 +205,8 @@ fn last_lines(output: &str) -> String {
 fn describe(behavior: &Behavior, baseline: &Baseline, run: &ProgramRun) -> String {
     let mut text = String::new();
     if behavior.consumes() {
-        let group = behavior.group.as_deref().map(|it| format!(" in group {}", printable(it)));
+        let noun = if behavior.sends(ApiKey::ShareFetch) { "share group" } else { "group" };
+        let group = behavior.group.as_deref().map(|it| format!(" in {noun} {}", printable(it)));
         text = format!("reads {}{}, ", listed(&behavior.inputs), group.unwrap_or_default());
     }
     let records = &baseline.expectation.records;

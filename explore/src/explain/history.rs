@@ -6,7 +6,9 @@ use std::ops::{Deref, Range};
 use std::time::Duration;
 
 use scenarios::output::{Record, RecordId};
-use testkit::model::journal::{Applied, Delivery, Entry, Event, Partition, ProgramChange, Request};
+use testkit::model::journal::{
+    Applied, Delivery, Entry, Event, Partition, ProgramChange, Request, ShareRecords,
+};
 
 use super::Recording;
 use super::sources::{self, Source};
@@ -79,6 +81,13 @@ impl<'a> Part<'a> {
         self.offset()..self.partition.end_offset.unwrap_or(-1)
     }
 
+    /// Whether a fetch returned this offset. A ShareFetch can skip some within its range.
+    fn has_offset(self, offset: i64) -> bool {
+        let acquired = &self.partition.acquired;
+        self.offsets().contains(&offset)
+            && (acquired.is_empty() || acquired.iter().any(|it| it.offsets().contains(&offset)))
+    }
+
     pub(super) fn group(self) -> &'a str {
         self.call.request.group.as_deref().unwrap_or("?")
     }
@@ -141,6 +150,7 @@ impl fmt::Display for Redelivery<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (first, second) = (self.first.offsets(), self.second.offsets());
         let both = first.start.max(second.start)..first.end.min(second.end);
+        let both = both.filter(|it| self.first.has_offset(*it) && self.second.has_offset(*it));
         write!(f, "{} of {}", sources::offsets(both), self.second)
     }
 }
@@ -153,6 +163,7 @@ pub(super) struct History<'a> {
     pub(super) interruptions: Vec<Interruption>,
     /// The offset commits that took effect, in order.
     pub(super) commits: Vec<Part<'a>>,
+    pub(super) shares: ShareRecords,
     attempts: BTreeMap<RecordId, Vec<Attempt<'a>>>,
     sources: BTreeMap<RecordId, Source>,
 }
@@ -194,8 +205,15 @@ impl<'a> History<'a> {
             }
         }
         let sources = sources::trace(expectation, journal);
-        let mut history =
-            Self { recording, calls, interruptions, commits: Vec::new(), attempts, sources };
+        let mut history = Self {
+            recording,
+            calls,
+            interruptions,
+            commits: Vec::new(),
+            shares: ShareRecords::of_program(journal),
+            attempts,
+            sources,
+        };
         let takes_effect = |call: &&Call<'a>| match call.api.as_str() {
             "OffsetCommit" => true,
             "TxnOffsetCommit" => history.is_committed(**call),
@@ -230,10 +248,12 @@ impl<'a> History<'a> {
     /// The fetches that gave the program `source`, or any records if it is unknown.
     pub(super) fn deliveries(&self, source: Option<&Source>) -> Vec<Part<'a>> {
         let has_source = |part: &Part<'_>| match source {
-            Some(source) => part.is_of(source) && part.offsets().contains(&source.offset),
+            Some(source) => part.is_of(source) && part.has_offset(source.offset),
             None => !part.offsets().is_empty(),
         };
-        self.parts("Fetch").filter(|part| part.is_acknowledged() && has_source(part)).collect()
+        let fetches =
+            self.calls.iter().filter(|call| call.is_fetch()).flat_map(|call| call.parts());
+        fetches.filter(|part| part.is_acknowledged() && has_source(part)).collect()
     }
 
     /// The first time since `time` that the program fetched `source` again, or any input.
@@ -246,8 +266,7 @@ impl<'a> History<'a> {
         let later = deliveries.iter().enumerate().filter(|(_, it)| it.call.ended() >= time);
         later.into_iter().find_map(|(index, &second)| {
             let overlaps = |it: &&Part<'_>| {
-                it.has_partition_of(second) && it.offsets().contains(&second.offset())
-                    || source.is_some()
+                it.has_partition_of(second) && it.has_offset(second.offset()) || source.is_some()
             };
             Some(Redelivery { first: *deliveries[..index].iter().find(overlaps)?, second })
         })

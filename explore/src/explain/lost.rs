@@ -9,22 +9,28 @@ use testkit::model::journal::{Applied, Delivery};
 
 use super::history::{Attempt, Call, History, Part};
 use super::sources::{Source, name, offsets};
-use super::{Cause, MAX_TRIED_RECORDS, Match, has_failed};
+use super::{Cause, MAX_TRIED_RECORDS, Match, has_failed, share};
 
 type Rule = fn(&Missing<'_, '_>) -> Option<Match>;
 
 /// The rules that also explain why a program that is still running will never write a record.
-const SKIP_RULES: [Rule; 4] = [reused_sequence, acknowledged, reset_to_latest, failed_transaction];
+const SKIP_RULES: [Rule; 5] = [
+    reused_sequence,
+    acknowledged,
+    share::never_delivered_again,
+    reset_to_latest,
+    failed_transaction,
+];
 
 /// One missing record.
-struct Missing<'h, 'a> {
-    history: &'h History<'a>,
+pub(super) struct Missing<'h, 'a> {
+    pub(super) history: &'h History<'a>,
     /// All missing records.
-    violation: &'h Violation,
+    pub(super) violation: &'h Violation,
     difference: &'h Difference,
-    source: Option<&'h Source>,
+    pub(super) source: Option<&'h Source>,
     /// The attempts to write it, without those that account for a copy that was read.
-    attempts: Vec<Attempt<'a>>,
+    pub(super) attempts: Vec<Attempt<'a>>,
 }
 
 pub(super) fn explain(history: &History<'_>, violation: &Violation) -> Option<Match> {
@@ -62,19 +68,19 @@ fn first_match(history: &History<'_>, violation: &Violation, rules: &[Rule]) -> 
 }
 
 impl<'a> Missing<'_, 'a> {
-    fn name(&self) -> String {
+    pub(super) fn name(&self) -> String {
         name(&self.difference.record)
     }
 
     /// A sentence on the extent of the loss.
-    fn total(&self) -> String {
+    pub(super) fn total(&self) -> String {
         match self.violation.copies() {
             1 => "The record is missing from the output.".to_owned(),
             copies => format!("In all, {copies} records are missing from the output."),
         }
     }
 
-    fn positions(&self) -> impl Iterator<Item = usize> {
+    pub(super) fn positions(&self) -> impl Iterator<Item = usize> {
         self.attempts.iter().map(|attempt| attempt.call.position)
     }
 
@@ -294,7 +300,8 @@ fn failed_transaction(missing: &Missing<'_, '_>) -> Option<Match> {
     // A restart from the last commit would have repeated the work.
     let is_restarted =
         interruption.is_some_and(|it| commit.is_none_or(|commit| commit.call.started() > it.at));
-    if is_restarted || history.redelivery(source, failed_at).is_some() {
+    let is_shared = delivery.is_some_and(|it| it.call.session_epoch.is_some());
+    if is_restarted || is_shared || history.redelivery(source, failed_at).is_some() {
         return None;
     }
     let (title, sequel, remedy) = match delivery {

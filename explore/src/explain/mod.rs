@@ -9,11 +9,13 @@
 //! | `sources.rs` | the input record behind each output record |
 //! | `lost.rs` | rules for missing records |
 //! | `repeated.rs` | rules for duplicated, reordered and unexpected records |
+//! | `share.rs` | rules for the input of share groups |
 //! | `unfinished.rs` | open transactions, stalls, failed checks, and runs that match no rule |
 
 mod history;
 mod lost;
 mod repeated;
+mod share;
 mod sources;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -77,6 +79,14 @@ pub enum Cause {
     UnfencedZombie,
     /// A consumer without a valid offset skipped to the end of its input.
     ResetToLatest,
+    /// A share consumer accepted a record before its output was acknowledged.
+    AcceptBeforeOutput,
+    /// A share consumer rejected a record whose output was not written.
+    RecordRejected,
+    /// A share group archived a record at its delivery limit.
+    DeliveryLimit,
+    /// A share group delivered a record again, and its output was repeated.
+    ShareRedelivery,
     /// A transaction was neither committed nor aborted.
     OpenTransaction,
     /// The program stopped working.

@@ -8,7 +8,7 @@ use testkit::model::journal::{Delivery, ProgramChange};
 use super::history::{Attempt, History, Redelivery};
 use super::lost::offsets_outside_transaction;
 use super::sources::{Source, name};
-use super::{Cause, MAX_TRIED_RECORDS, Match};
+use super::{Cause, MAX_TRIED_RECORDS, Match, share};
 
 /// Two copies of a record, with the attempts that wrote them.
 struct Copies<'h, 'a> {
@@ -135,6 +135,9 @@ impl Copies<'_, '_> {
         }
         let redelivery = history.redelivery(source, Duration::ZERO)?;
         evidence.push(redelivery.second.call.position);
+        if let Some(found) = share::redelivered(&redelivery, &format!("so {locations}")) {
+            return Some(Match { evidence, ..found });
+        }
         if history.requests("TxnOffsetCommit").next().is_none() {
             let after = interruption.map_or("Then".to_owned(), |it| format!("After {it},"));
             let text = format!(
@@ -232,6 +235,9 @@ fn retry_without_idempotence(text: String, evidence: Vec<usize>) -> Match {
 }
 
 fn reprocessing(history: &History<'_>, redelivery: &Redelivery<'_>, result: &str) -> Match {
+    if let Some(found) = share::redelivered(redelivery, result) {
+        return found;
+    }
     let (first, second) = (redelivery.first.call, redelivery.second.call);
     let interruption =
         history.interruption_after(first.started()).filter(|it| it.at <= second.ended());

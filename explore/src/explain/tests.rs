@@ -1,5 +1,7 @@
 //! The rules, on journals that are written here and on recorded ones.
 
+mod share;
+
 use std::path::Path;
 use std::{env, fs};
 

@@ -9,13 +9,14 @@ use super::history::{Call, History};
 use super::{Cause, MAX_TRIED_RECORDS, Match, has_failed};
 
 /// Requests that say nothing about a program's work, unless they fail.
-const HOUSEKEEPING: [&str; 6] = [
+const HOUSEKEEPING: [&str; 7] = [
     "ApiVersions",
     "Metadata",
     "FindCoordinator",
     "GetTelemetrySubscriptions",
     "Heartbeat",
     "ConsumerGroupHeartbeat",
+    "ShareGroupHeartbeat",
 ];
 
 /// This many aborts after the last commit explain a lack of progress.
@@ -112,7 +113,7 @@ pub(super) fn no_progress(history: &History<'_>, violation: &Violation) -> Match
     let until = stopped.or(journal.last()).map_or(Duration::ZERO, Entry::at);
     let is_work = |call: &&Call<'_>| match call.api.as_str() {
         _ if has_failed(call) => true,
-        "Fetch" => call.partitions.iter().any(|it| it.end_offset.is_some()),
+        _ if call.is_fetch() => !call.is_empty_poll(),
         api => !HOUSEKEEPING.contains(&api),
     };
     if let Some(last) = history.calls.iter().filter(is_work).rfind(|it| it.started() <= until) {
@@ -141,10 +142,12 @@ pub(super) fn failed_check(history: &History<'_>, violation: &Violation) -> Matc
         cause: Cause::CheckFailed,
         title: "The check fails",
         text: format!("{}{facts}", sentence(violation)),
-        remedy: (!history.deliveries(None).is_empty()).then_some(
-            "If effects are repeated, make them idempotent, or store the offset with them in one \
-             transaction. If they are missing, commit offsets only after them.",
-        ),
+        remedy: history.deliveries(None).first().map(|it| match it.call.session_epoch {
+            Some(_) => "If effects are repeated, make them idempotent, because a share group delivers at \
+                 least once. If they are missing, accept records only after them.",
+            None => "If effects are repeated, make them idempotent, or store the offset with them in one \
+                 transaction. If they are missing, commit offsets only after them.",
+        }),
         evidence,
     }
 }

@@ -6,11 +6,13 @@
 //!
 //! The number next to a fault is its rank. Lower ranks run first.
 
+mod share;
+
 use protocol::ApiKey;
 use serde_json::{Value, json};
 
 use super::{Category, Fault, Topology};
-use crate::behavior::{Site, is_for_group_coordinator};
+use crate::behavior::{Site, is_for_group_coordinator, is_for_leader};
 
 /// Faults below this rank are also aimed at the last request and at one in the middle.
 const EVERY_POSITION_BELOW: usize = 10;
@@ -58,6 +60,8 @@ pub(crate) fn single_faults(topology: Topology<'_>) -> Vec<Fault> {
         match site.api {
             ApiKey::Produce => catalog.produce(),
             ApiKey::Fetch => catalog.fetch(),
+            ApiKey::ShareFetch => catalog.share_fetch(),
+            ApiKey::ShareAcknowledge => catalog.acknowledge(),
             ApiKey::OffsetCommit | ApiKey::TxnOffsetCommit => catalog.commit(),
             ApiKey::EndTxn => catalog.end_transaction(),
             api if is_for_group_coordinator(api) => catalog.join(),
@@ -86,7 +90,9 @@ impl Catalog<'_> {
         let site = self.site;
         let (is_acknowledged, is_replicated) = (site.acks != Some(0), site.acks == Some(-1));
         let text = "crash the program while @ is on its way, and lose that request";
-        self.crash(0, text, Pause::BeforeAndDiscard, Some(400));
+        // A share consumer's acknowledgements wait for the long poll that is in progress.
+        let wait_ms = if self.topology.behavior.sends(ApiKey::ShareFetch) { 1200 } else { 400 };
+        self.crash(0, text, Pause::BeforeAndDiscard, Some(wait_ms));
         if !site.is_transactional {
             let text = "hold @ for 6 s, then crash the program and lose that request";
             self.crash(10, text, Pause::BeforeAndDiscard, Some(STALL_MS));
@@ -418,19 +424,22 @@ impl Catalog<'_> {
     fn filtered(&self, effect: Value) -> Value {
         let site = self.site;
         let subject = match site.api {
-            ApiKey::Produce | ApiKey::Fetch => "topic",
+            api if is_for_leader(api) => "topic",
             api if is_for_group_coordinator(api) => "group",
             _ => "transaction",
         };
         let mut arguments = json!({
-            "api": site.api.name(),
+            "api": (site.api != ApiKey::ShareAcknowledge).then_some(site.api.name()),
+            "with_acknowledgements": (site.api == ApiKey::ShareAcknowledge).then_some(true),
             subject: site.subject,
             "partition": self.partition,
             "client_id": site.client_id,
         });
-        // Only its response shows whether a Fetch matters, and reading changes nothing.
-        let fetch =
-            (site.api == ApiKey::Fetch).then(|| json!({"with_records": true, "when": "after"}));
+        // Only its response shows whether a fetch matters, and reading changes nothing. A ShareFetch
+        // acquires records, which a real error would not leave locked.
+        let needs_records = site.api == ApiKey::Fetch
+            || (site.api == ApiKey::ShareFetch && effect["action"] != "error");
+        let fetch = needs_records.then(|| json!({"with_records": true, "when": "after"}));
         if let Some(fields) = arguments.as_object_mut() {
             fields.retain(|_, value| !value.is_null());
             let more = fetch.iter().chain([&effect]).filter_map(Value::as_object).flatten();
@@ -475,7 +484,13 @@ impl Catalog<'_> {
         let requests = match self.partition {
             Some(partition) => self.site.partitions.get(&partition).copied().unwrap_or(0),
             // The journal folds plain heartbeats, so their number is unknown.
-            None if self.site.api == ApiKey::ConsumerGroupHeartbeat => 1,
+            None if matches!(
+                self.site.api,
+                ApiKey::ConsumerGroupHeartbeat | ApiKey::ShareGroupHeartbeat
+            ) =>
+            {
+                1
+            }
             None => self.site.requests,
         };
         let fault = Fault {

@@ -35,6 +35,8 @@ pub enum Category {
     Rebalance,
     /// A transaction times out.
     TransactionTimeout,
+    /// The acquisition lock of a share consumer's records expires.
+    LockTimeout,
     /// A partition's leader is killed, isolated or moved.
     Leader,
     /// A coordinator is killed, isolated or moved.
@@ -57,6 +59,7 @@ impl fmt::Display for Category {
             Self::FatalError => "abortable and fatal errors",
             Self::Rebalance => "rebalances",
             Self::TransactionTimeout => "transaction timeouts",
+            Self::LockTimeout => "expired record locks",
             Self::Leader => "leader failures",
             Self::Coordinator => "coordinator failures",
             Self::UncleanElection => "unclean elections",

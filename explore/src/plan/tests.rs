@@ -58,6 +58,22 @@ fn transactional_copier(id: &str) -> Vec<Entry> {
     journal(&[consumer("billing"), transaction].concat())
 }
 
+/// It acknowledges once in a ShareFetch, and once in a ShareAcknowledge.
+fn share_copier() -> Vec<Entry> {
+    let request = |api, mut partition: Value| {
+        partition["topic"] = json!("orders");
+        json!({"api": api, "group": "billing", "session_epoch": 1, "partitions": [partition]})
+    };
+    let accepted = json!({"acknowledgements": [{"type": "accept"}]});
+    journal(&[
+        json!({"api": "ShareGroupHeartbeat", "group": "billing"}),
+        request("ShareFetch", json!({"offset": 0, "end_offset": 2})),
+        produce(-1),
+        request("ShareFetch", accepted.clone()),
+        request("ShareAcknowledge", accepted),
+    ])
+}
+
 fn input() -> Input {
     Input::with_steps("[{produce: {topic: orders, values: [a]}}]").unwrap()
 }
@@ -91,6 +107,7 @@ fn every_plan_is_a_valid_scenario_with_its_own_description() {
     let programs = [
         (input(), copier("a \"group\": @")),
         (Input::on_demand(), transactional_copier("copier-1")),
+        (input(), share_copier()),
     ];
     for (input, journal) in programs {
         let singles = faults_with(&input, [&journal, &journal], true);
@@ -144,6 +161,26 @@ fn the_likeliest_faults_come_first() {
             faults.contains(&format!("lose the response to the {ordinal} Produce to invoices"))
         );
     }
+}
+
+#[test]
+fn a_share_consumer_s_acknowledgements_are_one_site_whichever_request_carries_them() {
+    let faults = faults(&share_copier());
+    let of_acknowledgements =
+        faults.iter().filter(|it| it.arguments["with_acknowledgements"] == true);
+    let texts = of_acknowledgements.take(6).map(|fault| {
+        assert_eq!((&fault.arguments["api"], fault.requests), (&Value::Null, 2));
+        fault.to_string().replace("the first acknowledgement of records from orders", "@")
+    });
+    let expected = [
+        "crash the program just after @",
+        "fail the Produce that follows @ with TOPIC_AUTHORIZATION_FAILED",
+        "lose the response to @",
+        "kill the leader with records in flight, just before @-0",
+        "expire the records' lock just before @",
+        "kill the share coordinator just before @-0",
+    ];
+    assert_eq!(Vec::from_iter(texts), expected);
 }
 
 #[test]

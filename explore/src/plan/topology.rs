@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use protocol::ApiKey;
 use testkit::model::{BackendKind, NodeId};
 
-use crate::behavior::Behavior;
+use crate::behavior::{Behavior, is_for_leader};
 use crate::input::Input;
 
 /// The cluster, as far as it decides what to plan.
@@ -57,10 +56,14 @@ impl Topology<'_> {
         keys.into_iter().all(|key| self.setting(key) != Some(1))
     }
 
+    pub(super) fn can_move_share_coordinators(&self) -> bool {
+        self.setting("share.coordinator.state.topic.replication.factor") != Some(1)
+    }
+
     /// The faults that are left out, one phrase each.
     pub(crate) fn not_planned(&self) -> Vec<String> {
         let sites = self.behavior.sites.iter();
-        let sites = sites.filter(|site| matches!(site.api, ApiKey::Produce | ApiKey::Fetch));
+        let sites = sites.filter(|site| is_for_leader(site.api));
         let topics = sites.filter_map(|site| site.subject.as_deref());
         let single: BTreeSet<&str> =
             topics.filter(|topic| self.replication_factor(topic) == Some(1)).collect();

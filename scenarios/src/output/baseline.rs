@@ -3,10 +3,10 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use testkit::model::journal::{Entry, program_requests};
+use testkit::model::journal::{Entry, ShareRecords, program_requests};
 
 use super::identity::label;
-use super::observation::consumed_partitions;
+use super::observation::{consumed_partitions, uses_share_group};
 use super::text::{count, listed};
 use super::{
     End, Expectation, Guarantee, Identity, KeyRecords, Observation, OutputError, Record,
@@ -43,6 +43,7 @@ pub fn derive(
     for (observation, journal) in runs {
         check_end(observation)?;
         check_input_is_consumed(observation, journal)?;
+        check_input_is_acknowledged(journal)?;
     }
     let is_observable = |run: &Observation| !run.records.is_empty() || run.check.is_some();
     let Some((first, journal)) = runs.iter().find(|(run, _)| is_observable(run)) else {
@@ -129,6 +130,28 @@ fn check_input_is_consumed(run: &Observation, journal: &[Entry]) -> Result<(), O
     }
 }
 
+/// The same for share groups. Records before the first delivered one precede the group's start.
+fn check_input_is_acknowledged(journal: &[Entry]) -> Result<(), OutputError> {
+    let (input, delivered) = (input_records(journal), ShareRecords::of_program(journal));
+    for ((group, topic, partition), records) in delivered.partitions() {
+        let start = records.keys().next().copied().unwrap_or(0);
+        let left = input.iter().find(|it| {
+            (&it.topic, it.partition) == (topic, *partition)
+                && it.offset >= start
+                && records.get(&it.offset).is_none_or(|record| record.is_in_flight())
+        });
+        if let Some(Record { offset, .. }) = left {
+            return Err(OutputError(format!(
+                "without faults, the program ended before share group {} had accepted or rejected \
+                 offset {offset} of {topic}-{partition}, so its whole output is unknown. Give it \
+                 only as much input as it processes, and close its consumer before it exits",
+                printable(group)
+            )));
+        }
+    }
+    Ok(())
+}
+
 /// The ids of each key in one run, in order.
 type ByKey = BTreeMap<Option<String>, Vec<String>>;
 
@@ -200,7 +223,8 @@ fn derive_topic(
     let groups = runs[0].iter().map(|(key, ids)| {
         let is_determined = || {
             let records = &records_of[key];
-            runs.iter().all(|run| run[key] == *ids)
+            !sources.is_shared
+                && runs.iter().all(|run| run[key] == *ids)
                 && records.iter().all(|record| record.partition == records[0].partition)
                 && sources.is_one_partition(records)
         };
@@ -213,6 +237,8 @@ fn derive_topic(
 /// Traces output to the input. Kafka orders records only within a partition, so runs that agree on
 /// the order of records from several partitions may do so by luck.
 struct Sources {
+    /// Whether a share group delivers the input, in any order.
+    is_shared: bool,
     reads_one_partition: bool,
     searches_values: bool,
     input: Vec<Record>,
@@ -222,6 +248,7 @@ impl Sources {
     fn of(journal: &[Entry], output_records: usize) -> Self {
         let input = input_records(journal);
         Self {
+            is_shared: uses_share_group(journal),
             reads_one_partition: consumed_partitions(journal).len() <= 1,
             searches_values: input.len() * output_records <= MAX_TRACED_PAIRS,
             input,

@@ -6,7 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use testkit::model::journal::{Entry, Event, ProgramChange, program_requests};
 
-use super::observation::{is_internal, written_batches};
+use super::observation::{is_internal, uses_share_group, written_batches};
 use super::text::{count, listed};
 use super::{
     Difference, End, Expectation, Guarantee, MAX_READ_RECORDS, Observation, OutputError, Record,
@@ -136,7 +136,9 @@ impl Expectation {
             comparison.add(ViolationKind::Duplicated, duplicated, "");
         }
         comparison.add(ViolationKind::Unexpected, select(|expected, _| expected == 0), "");
-        match reported_failure(observation, journal) {
+        let unordered = uses_share_group(journal).then(|| "a share group keeps none".to_owned());
+        let has_order = self.sequences().any(|(ids, is_ordered)| is_ordered && ids.len() > 1);
+        match unordered.filter(|_| has_order).or_else(|| reported_failure(observation, journal)) {
             None => comparison.add(ViolationKind::Reordered, self.reordered(&expected, &found), ""),
             Some(reason) => comparison.not_checked.push(format!("order, since {reason}")),
         }

@@ -35,7 +35,7 @@ pub use expectation::{Expectation, Guarantee, KeyRecords, RecordId, Records};
 pub use identity::Identity;
 pub use observation::{
     CheckResult, End, MAX_READ_RECORDS, Observation, Record, input_records, is_fatal_produce_error,
-    written_topics,
+    skipped_share_input, written_topics,
 };
 #[doc(hidden)]
 pub use text::{count, listed};

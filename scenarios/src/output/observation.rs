@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 use testkit::harness::ErrorCode;
 use testkit::model::journal::{Data, Entry, Partition, program_requests};
 
+use crate::file::printable;
+
 /// The most records that are read from all output topics together.
 pub const MAX_READ_RECORDS: usize = 100_000;
 
@@ -128,14 +130,35 @@ pub fn written_topics(journal: &[Entry]) -> BTreeSet<String> {
 
 /// The partitions from which the program fetched records.
 pub(super) fn consumed_partitions(journal: &[Entry]) -> BTreeSet<(&str, i32)> {
-    let fetches = program_requests(journal).filter(|request| request.api == "Fetch");
+    let fetches = program_requests(journal).filter(|request| request.is_fetch());
     let with_records = fetches.flat_map(|it| &it.partitions).filter(|it| it.end_offset.is_some());
     with_records.map(|it| (it.topic.as_str(), it.partition)).collect()
 }
 
+/// Whether the program reads through a share group, which delivers records in no fixed order.
+pub(super) fn uses_share_group(journal: &[Entry]) -> bool {
+    program_requests(journal).any(|request| request.api == "ShareFetch")
+}
+
+/// Explains that the program's share group has delivered nothing and starts at the latest offset,
+/// if that is so.
+pub fn skipped_share_input(journal: &[Entry]) -> Option<String> {
+    let fetches = || program_requests(journal).filter(|request| request.api == "ShareFetch");
+    let fetch = fetches().find(|it| it.share_config.is_some_and(|it| it.starts_at_latest))?;
+    let group = printable(fetch.group.as_deref()?);
+    let of_group = fetches().filter(|it| it.group == fetch.group);
+    of_group.flat_map(|it| &it.partitions).all(|it| it.acquired.is_empty()).then(|| {
+        format!(
+            "share group {group} delivered no record. It starts at the latest offset, which skips \
+             input that is there before the program. Add the step `set-group-config: {{group: \
+             {group}, config: {{share.auto.offset.reset: earliest}}}}`"
+        )
+    })
+}
+
 /// The records that the scenario's own steps wrote to the topics that the program fetches.
 pub fn input_records(journal: &[Entry]) -> Vec<Record> {
-    let fetches = program_requests(journal).filter(|request| request.api == "Fetch");
+    let fetches = program_requests(journal).filter(|request| request.is_fetch());
     let topics: BTreeSet<&String> =
         fetches.flat_map(|it| &it.partitions).map(|it| &it.topic).collect();
     let own = journal.iter().filter(|entry| !entry.is_from_program()).filter_map(Entry::request);

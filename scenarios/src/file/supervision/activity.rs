@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use testkit::model::journal::{Applied, Delivery, Entry, Event, ProgramChange, Request};
 
+use super::shares::{Shares, is_for_share_group};
 use crate::output::is_fatal_produce_error;
 
 /// A topic and a partition index.
@@ -55,7 +56,8 @@ pub(super) struct Activity {
     /// The offset of each group that has looked it up or committed it since then. It is 0 if the
     /// group has none.
     pub(super) committed: BTreeMap<PartitionId, BTreeMap<String, i64>>,
-    /// The topics of which a group has assigned partitions.
+    pub(super) shares: Shares,
+    /// The topics of which a consumer group has assigned partitions.
     pub(super) subscribed: BTreeSet<String>,
     pub(super) groups: BTreeSet<String>,
     /// The topics that any instance has tried to fetch.
@@ -105,6 +107,9 @@ impl Transaction {
 impl Activity {
     /// Takes account of a completed entry.
     pub(super) fn observe(&mut self, entry: &Entry, now: Duration) {
+        if entry.is_from_program() && self.shares.observe(entry) {
+            (self.last_progress, self.milestones) = (now, self.milestones + 1);
+        }
         match &entry.event {
             Event::Program { name, change } => self.on_program(name, change, now),
             Event::Step { .. } => {
@@ -132,7 +137,7 @@ impl Activity {
         for entry in entries.iter().filter(|it| it.is_from_program()) {
             let Some(request) = entry.request() else { continue };
             let api = request.api.as_str();
-            self.has_fetched |= api == "Fetch";
+            self.has_fetched |= request.is_fetch();
             self.on_member(request, entry.connection);
             is_writing |= WRITES.contains(&api);
             is_joining |= self.alive > 0 && matches!(api, "JoinGroup" | "SyncGroup");
@@ -242,13 +247,20 @@ impl Activity {
         }
         // A client keeps looking up a topic that does not exist, and probes for unsupported APIs.
         let is_lookup = matches!(api, "Metadata" | "ApiVersions" | "GetTelemetrySubscriptions");
-        if WORK.contains(&api) || request.assignment.is_some() || (is_failed && !is_lookup) {
+        let moves_records = request.session_epoch.is_some() && !request.is_empty_poll();
+        if WORK.contains(&api)
+            || moves_records
+            || request.assignment.is_some()
+            || (is_failed && !is_lookup)
+        {
             self.last_active = now;
         }
         if WRITES.contains(&api) {
             self.on_write(request);
         }
-        self.subscribed.extend(request.assignment.iter().flatten().map(|it| it.topic.clone()));
+        if !is_for_share_group(api) {
+            self.subscribed.extend(request.assignment.iter().flatten().map(|it| it.topic.clone()));
+        }
         self.on_member(request, connection);
         self.on_partitions(request, now);
         self.on_transaction(request, connection, now);
@@ -266,10 +278,14 @@ impl Activity {
         if let (Some(group), Some(member), Some(connection)) =
             (&request.group, &request.member, connection)
         {
-            // A transaction's offsets are committed on the producer's connection.
+            // A transaction's offsets are committed on the producer's connection, and share sessions
+            // have their own.
             if api == "LeaveGroup" && request.succeeded() {
                 self.forget_members(group, Some(member));
-            } else if !member.is_empty() && api != "TxnOffsetCommit" {
+            } else if !member.is_empty()
+                && api != "TxnOffsetCommit"
+                && request.session_epoch.is_none()
+            {
                 self.members.insert((group.clone(), member.clone()), connection);
             }
         }
@@ -294,7 +310,7 @@ impl Activity {
     }
 
     fn on_partitions(&mut self, request: &Request, now: Duration) {
-        self.has_fetched |= request.api == "Fetch";
+        self.has_fetched |= request.is_fetch();
         let transaction =
             request.transactional_id.as_ref().and_then(|id| self.transactions.get(id));
         let is_futile = transaction.is_some_and(|it| it.aborts >= MAX_ABORTS);

@@ -40,7 +40,7 @@ pub(super) enum Input {
     Uncommitted,
     /// It has fetched everything, and has no group.
     Fetched,
-    /// Its group has committed everything.
+    /// Its group has committed everything, or is a share group that will deliver nothing again.
     Committed,
 }
 

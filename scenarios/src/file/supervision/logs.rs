@@ -104,12 +104,25 @@ impl<'c, 'h> Logs<'c, 'h> {
         unreached.retain(|_| is_incomplete && grouped.is_empty());
         let inputs: BTreeSet<&PartitionId> =
             grouped.iter().chain(fetched).chain(&unreached).collect();
+        let shared = Vec::from_iter(self.partitions(&activity.shares.topics()).map(|(id, _)| id));
         if inputs.is_empty() && !consumes && activity.groups.is_empty() {
             return Ok(Input::None);
-        } else if inputs.is_empty() || !activity.has_fetched {
+        } else if (inputs.is_empty() && shared.is_empty()) || !activity.has_fetched {
             return Ok(Input::Unread);
         }
-        let mut input = if grouped.is_empty() { Input::Fetched } else { Input::Committed };
+        let has_no_group = grouped.is_empty() && !inputs.is_empty();
+        let mut input = if has_no_group { Input::Fetched } else { Input::Committed };
+        for id in &shared {
+            for progress in activity.shares.progress(id) {
+                // A group that starts at the latest offset may just not have got its records yet.
+                let undelivered = progress.undelivered.or(is_incomplete.then_some(0));
+                if undelivered.map_or(Ok(false), |offset| self.has_records(id, offset))? {
+                    return Ok(Input::Unread);
+                } else if progress.has_records_in_flight {
+                    input = Input::Uncommitted;
+                }
+            }
+        }
         for id in inputs {
             let committed = activity.committed.get(id).and_then(|groups| groups.values().min());
             let committed = committed.copied().unwrap_or(0);

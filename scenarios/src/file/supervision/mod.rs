@@ -4,6 +4,7 @@
 //! | module | responsibility |
 //! |---|---|
 //! | `activity` | summarizes the journal |
+//! | `shares` | follows the records of share groups |
 //! | `logs` | reads the input and output topics |
 //! | `repairs` | finds what the steps have left broken |
 //! | `decision` | decides whether to wait, restart or finish, from a summary of all that |
@@ -12,6 +13,7 @@ mod activity;
 mod decision;
 mod logs;
 mod repairs;
+mod shares;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -28,7 +30,9 @@ use super::command::{POLL_INTERVAL, describe};
 use super::instances::Started;
 use super::session::{Session, release};
 use super::{CommandStep, ExpectOutput, printable};
-use crate::output::{Comparison, End, Expectation, Observation, written_topics};
+use crate::output::{
+    Comparison, End, Expectation, Observation, skipped_share_input, written_topics,
+};
 
 /// How long the program experiences an outage that the steps have left.
 const OUTAGE_TIME: Duration = Duration::from_millis(1500);
@@ -36,6 +40,8 @@ const OUTAGE_TIME: Duration = Duration::from_millis(1500);
 const MAX_OUTAGE_TIME: Duration = Duration::from_secs(10);
 /// The time that a new instance has to fence the transaction of a dead one.
 const FENCING_TIME: Duration = Duration::from_secs(1);
+/// The time that a program has to process a record whose lock has expired.
+const REDELIVERY_TIME: Duration = Duration::from_secs(5);
 /// The time between SIGTERM and SIGKILL if what the program does at its exit can matter, and if not.
 const STOP_TIMEOUTS: [Duration; 2] = [Duration::from_secs(10), Duration::from_secs(2)];
 /// The logs are read at most and at least this often.
@@ -315,8 +321,10 @@ impl Supervisor<'_, '_, '_> {
             // A program that waits for its coordinator is not at fault.
             stalled: since(activity.joining_since.map_or(activity.last_progress, |_| self.now)),
             longest_pause: activity.longest_pause,
-            no_progress_timeout: self.step.timeout().unwrap_or(NO_PROGRESS_TIMEOUT),
-            has_worked: activity.has_worked,
+            no_progress_timeout: self.step.timeout().unwrap_or(
+                NO_PROGRESS_TIMEOUT.max(activity.shares.lock_duration() + REDELIVERY_TIME),
+            ),
+            has_worked: activity.has_worked || activity.shares.skips_input(),
             may_restart: self.step.restart,
             futile_restarts: self.futile_restarts,
             is_broken: self.outage_since.is_some() || self.has_endless_fault,
@@ -489,7 +497,8 @@ impl Supervisor<'_, '_, '_> {
     /// Compares the observation with the expectation, and reports the result.
     fn conclude(self, observation: Observation) -> Result<()> {
         let Self { session, expectation, journal, activity, had_outage, .. } = self;
-        let comparison = expectation.compare(&observation, &all_entries(&journal).0)?;
+        let entries = all_entries(&journal).0;
+        let comparison = expectation.compare(&observation, &entries)?;
         let is_hit = session.state.injected.client_faults.iter().any(|it| it.hits > 0);
         let all = &mut session.instances()?.all;
         all.iter_mut().for_each(|it| it.is_awaited = true);
@@ -507,6 +516,10 @@ impl Supervisor<'_, '_, '_> {
             }
             _ => None,
         };
+        let failure = failure.map(|failure| match skipped_share_input(&entries) {
+            Some(hint) => format!("{failure}; {hint}"),
+            None => failure,
+        });
         let summary = printable(&comparison.to_string());
         let omissions = comparison.not_checked.iter();
         session
