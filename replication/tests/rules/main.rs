@@ -27,5 +27,7 @@ mod random_histories;
 mod session_client;
 mod session_model;
 mod sessions;
+mod share_model;
+mod share_partition;
 mod trace;
 mod watermark;
