@@ -65,6 +65,7 @@ PROGRAMS = [
     Program("OffsetsOutsideTransaction.java", guarantee="exactly-once", violation="duplicated"),
     Program("AbortWithoutRewind.java", guarantee="exactly-once", violation="lost"),
     Program("ReorderedRetries.java", file="documents.yaml", violation="reordered"),
+    Program("AcceptBeforeFlush.java", file="share.yaml", violation="lost"),
     Program("swallowed_exception.js", violation="lost"),
     Program("duplicated_retries.js", file=None, guarantee="exactly-once", violation="duplicated"),
     Program("StreamsCopier.java", guarantee="exactly-once"),
@@ -72,6 +73,7 @@ PROGRAMS = [
     Program("aiokafka_copier.py", guarantee="exactly-once"),
     Program("kafkajs_copier.js", guarantee="exactly-once"),
     Program("franz_copier.go", guarantee="exactly-once", deep_runs=160),
+    Program("franz_share_copier.go", file="share.yaml", deep_runs=110),
     Program("dead_letter_copier.py", id="/order"),
 ]
 
