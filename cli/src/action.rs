@@ -15,7 +15,8 @@ use crate::connection::{CONTROL_HELP, control_client};
 
 const LIST: &str = "list";
 const ROLES: &str = "A node is named by its id or by its current role: controller, \
-    leader:TOPIC[:PARTITION], coordinator:GROUP or transaction-coordinator:ID.";
+    leader:TOPIC[:PARTITION], coordinator:GROUP, transaction-coordinator:ID or \
+    share-coordinator:TOPIC:PARTITION:GROUP.";
 
 /// Options of `action`. Its subcommands come from the table of actions.
 #[derive(Debug)]

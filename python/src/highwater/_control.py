@@ -8,8 +8,8 @@ from ._http import HighwaterError, HttpClient, resolve_token
 from .actions import Action, ClientFaultAction
 
 Node: TypeAlias = int | str
-"""A node id, or a role: "controller", "leader:TOPIC[:PARTITION]", "coordinator:GROUP" or
-"transaction-coordinator:ID"."""
+"""A node id, or a role: "controller", "leader:TOPIC[:PARTITION]", "coordinator:GROUP",
+"transaction-coordinator:ID" or "share-coordinator:TOPIC:PARTITION:GROUP"."""
 
 Config: TypeAlias = Mapping[str, str | int | float | bool]
 

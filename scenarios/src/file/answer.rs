@@ -82,6 +82,8 @@ pub(crate) fn checks_response(action: &Action) -> bool {
         | Action::AwaitConsume
         | Action::AwaitPoll
         | Action::CommitOffsets(_)
+        | Action::ShareFetch(_)
+        | Action::ShareAcknowledge(_)
         | Action::ListOffsets(_)
         | Action::EpochEnd(_)
         | Action::Elect(_)

@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use serde_json::Value;
-use testkit::model::config::{Rejection, check_broker_setting, check_topic_setting};
+use testkit::model::config::{
+    Rejection, check_broker_setting, check_group_setting, check_topic_setting,
+};
 use testkit::model::{ClusterSetup, NodeId, Target, did_you_mean};
 
 use super::mistake::{Report, quoted, suggest};
@@ -18,7 +20,8 @@ use super::yaml::Node;
 use super::{CommandStep, MAX_PARTITIONS, MAX_TOTAL_MS, Trigger};
 
 /// Topics that the cluster creates when a client needs them.
-const INTERNAL_TOPICS: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
+const INTERNAL_TOPICS: [&str; 3] =
+    ["__consumer_offsets", "__transaction_state", "__share_group_state"];
 /// The arguments that hold broker ids, possibly in nested lists.
 const BROKER_ARGUMENTS: [&str; 10] = [
     "replica",
@@ -156,6 +159,9 @@ impl Scope {
                 ("to", _) if matches!(action, "move-leader" | "move-coordinator") => {
                     self.check_brokers(value, report)
                 }
+                ("config", _) if action == "set-group-config" => {
+                    check_config(value, ConfigKind::Group, report)
+                }
                 ("config", _) => check_config(value, ConfigKind::Topic, report),
                 ("timeout_ms" | "max_wait_ms" | "duration_ms", _) => self.add_time(value, report),
                 ("fault", _) if value.number().is_none() => self.check_fault(value, report),
@@ -194,7 +200,13 @@ impl Scope {
 
     fn check_target(&self, node: &Node, needs_broker: bool, report: &mut Report) {
         match (node.name().parse(), &self.cluster) {
-            (Ok(Target::Leader { topic, partition }), _) => {
+            (
+                Ok(
+                    Target::Leader { topic, partition }
+                    | Target::ShareCoordinator { topic, partition, .. },
+                ),
+                _,
+            ) => {
                 self.check_partition(&topic, node, partition.into(), node, report);
             }
             (Ok(Target::Node(_)), Some(cluster)) if needs_broker => {
@@ -280,12 +292,14 @@ fn check_id(node: &Node, role: &str, ids: &[Range<NodeId>], report: &mut Report)
 pub(super) enum ConfigKind {
     Broker,
     Topic,
+    Group,
 }
 
 pub(super) fn check_config(config: &Node, kind: ConfigKind, report: &mut Report) {
     let (own, other, other_place) = match kind {
         ConfigKind::Broker => ("broker", "topic", "a topic's `config`"),
         ConfigKind::Topic => ("topic", "broker", "`cluster.config`"),
+        ConfigKind::Group => ("group", "broker", "`cluster.config`"),
     };
     for (key, value) in config.entries() {
         if report.is_full() {
@@ -294,6 +308,7 @@ pub(super) fn check_config(config: &Node, kind: ConfigKind, report: &mut Report)
         let checked = match kind {
             ConfigKind::Broker => check_broker_setting(key.name(), value.name()),
             ConfigKind::Topic => check_topic_setting(key.name(), value.name()),
+            ConfigKind::Group => check_group_setting(key.name(), value.name()),
         };
         let name = quoted(key.name());
         match checked {

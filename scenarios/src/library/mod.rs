@@ -12,7 +12,7 @@ use crate::catalog::{Entry, script};
 use crate::embedded::yaml;
 
 /// The subjects, in the order that they are listed.
-pub(crate) const SUBJECTS: [&str; 11] = [
+pub(crate) const SUBJECTS: [&str; 12] = [
     "truncation",
     "high-watermark",
     "isr",
@@ -23,6 +23,7 @@ pub(crate) const SUBJECTS: [&str; 11] = [
     "topics",
     "producers",
     "compaction",
+    "share-groups",
     "quorum",
 ];
 
@@ -92,6 +93,8 @@ pub(crate) static ENTRIES: &[Entry] = &[
     yaml!("compaction/missed-abort", "T13-abort"),
     yaml!("compaction/missed-commit", "T13-commit"),
     yaml!("compaction/later-abort", "T13-later-abort"),
+    yaml!("share-groups/leader-change", "share-groups/leader-change"),
+    yaml!("share-groups/expired-lock", "share-groups/expired-lock"),
     script!("quorum/durable-vote", "Q01", quorum::durable_vote::scenario),
     yaml!("quorum/leadership-transfer", "Q02"),
     yaml!("quorum/lost-majority", "Q03"),

@@ -290,6 +290,8 @@ pub enum CoordinatorType {
     Group = 0,
     /// The key is a transactional id.
     Transaction = 1,
+    /// The key is a share partition, as `GROUP:TOPIC_ID:PARTITION`.
+    Share = 2,
 }
 
 /// Builds a FindCoordinator request for version 4 or later.

@@ -259,6 +259,10 @@ impl Driver for ClusterDriver<'_> {
         send_behind(first, request)
     }
 
+    fn keep_connection(&mut self, pending: &Pending) -> Option<Pending> {
+        crate::exchange::keep_connection(pending)
+    }
+
     fn files(&mut self, node: NodeId) -> Result<NodeFiles> {
         let log_dirs = self.with(|cluster| cluster.supervisor.files(node))?;
         Ok(NodeFiles { disk: DynDisk::new(RealDisk), log_dirs })
@@ -388,6 +392,10 @@ impl Driver for KafkaDriver<'_> {
 
     fn send_behind(&mut self, first: &Pending, request: Request) -> Result<Pending> {
         send_behind(first, request)
+    }
+
+    fn keep_connection(&mut self, pending: &Pending) -> Option<Pending> {
+        crate::exchange::keep_connection(pending)
     }
 
     fn files(&mut self, node: NodeId) -> Result<NodeFiles> {

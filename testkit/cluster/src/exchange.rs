@@ -12,6 +12,7 @@ use testkit_model::driver::{Pending, Request};
 const CONNECT_BACKOFF: Duration = Duration::from_millis(10);
 
 /// The state of a request in a [`Pending`].
+#[derive(Clone)]
 struct InFlight {
     /// Shared with the requests that are pipelined on the same connection.
     client: Arc<Mutex<Client>>,
@@ -50,6 +51,11 @@ pub fn send_with(client: Client, request: Request) -> Result<Pending> {
 pub fn send_behind(first: &Pending, request: Request) -> Result<Pending> {
     let first: &InFlight = first.downcast_ref().context("not a request on a socket")?;
     send_on(Arc::clone(&first.client), request)
+}
+
+/// A handle that keeps the connection of `pending` open after its response.
+pub(crate) fn keep_connection(pending: &Pending) -> Option<Pending> {
+    Some(Box::new(pending.downcast_ref::<InFlight>()?.clone()))
 }
 
 fn send_on(client: Arc<Mutex<Client>>, request: Request) -> Result<Pending> {

@@ -123,6 +123,15 @@ pub fn check_topic_setting(key: &str, value: &str) -> Result<(), Rejection> {
     check_value(topics.get(key).ok_or_else(|| unknown(key, topics, brokers))?, value)
 }
 
+/// Checks one group setting. The limits that the brokers put on its value are not checked.
+///
+/// # Errors
+/// The key is unknown or the value is invalid.
+pub fn check_group_setting(key: &str, value: &str) -> Result<(), Rejection> {
+    let (brokers, groups) = (ConfigCatalogue::broker(), ConfigCatalogue::group());
+    check_value(groups.get(key).ok_or_else(|| unknown(key, groups, brokers))?, value)
+}
+
 /// Describes the conflicts between settings that [`check_broker_setting`] has accepted.
 pub fn conflicts(settings: &BTreeMap<&str, &str>) -> Vec<String> {
     let all = settings.iter().map(|(key, value)| (*key, *value)).chain(NODE);

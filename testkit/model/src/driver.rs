@@ -216,6 +216,12 @@ pub trait Driver {
         unsupported(self.kind(), "request pipelining")
     }
 
+    /// A handle that keeps the connection of `pending` open, for [`Driver::send_behind`]. `None` if
+    /// the driver has no connections that it could keep.
+    fn keep_connection(&mut self, _pending: &Pending) -> Option<Pending> {
+        None
+    }
+
     /// Closes a request's connection and abandons the response.
     fn disconnect(&mut self, _pending: Pending) -> Result<()> {
         Ok(())

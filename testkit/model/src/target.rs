@@ -8,8 +8,8 @@ use serde::{Serialize, Serializer};
 
 use crate::NodeId;
 
-const FORMS: &str = "a node id, controller, leader:TOPIC[:PARTITION], coordinator:GROUP or \
-    transaction-coordinator:ID";
+const FORMS: &str = "a node id, controller, leader:TOPIC[:PARTITION], coordinator:GROUP, \
+    transaction-coordinator:ID or share-coordinator:TOPIC:PARTITION:GROUP";
 
 /// A node, named by id or by the role it has when the action runs.
 ///
@@ -37,12 +37,30 @@ pub enum Target {
     Coordinator(String),
     /// The coordinator of a transactional id, written `transaction-coordinator:ID`.
     TransactionCoordinator(String),
+    /// The broker that stores a share group's state for one partition, written
+    /// `share-coordinator:TOPIC:PARTITION:GROUP`.
+    ShareCoordinator {
+        /// The share group's id.
+        group: String,
+        /// Topic name.
+        topic: String,
+        /// Partition index.
+        partition: i32,
+    },
 }
 
 impl Target {
     /// The leader of a partition.
     pub fn leader(topic: impl Into<String>, partition: i32) -> Self {
         Self::Leader { topic: topic.into(), partition }
+    }
+
+    /// The group comes last, because only its id can contain a colon.
+    fn parse_share_coordinator(text: &str) -> Option<Self> {
+        let (topic, rest) = text.split_once(':')?;
+        let (index, group) = rest.split_once(':')?;
+        let (group, topic) = (group.to_owned(), topic.to_owned());
+        Some(Self::ShareCoordinator { group, topic, partition: index.parse().ok()? })
     }
 }
 
@@ -62,6 +80,7 @@ impl FromStr for Target {
             Some((_, "")) => None,
             Some(("coordinator", group)) => Some(Self::Coordinator(group.to_owned())),
             Some(("transaction-coordinator", id)) => Some(Self::TransactionCoordinator(id.into())),
+            Some(("share-coordinator", key)) => Self::parse_share_coordinator(key),
             Some(("leader", name)) => match name.split_once(':') {
                 None => Some(Self::leader(name, 0)),
                 Some((topic, index)) => index.parse().ok().map(|index| Self::leader(topic, index)),
@@ -81,6 +100,9 @@ impl fmt::Display for Target {
             Self::Leader { topic, partition } => write!(f, "leader:{topic}:{partition}"),
             Self::Coordinator(group) => write!(f, "coordinator:{group}"),
             Self::TransactionCoordinator(id) => write!(f, "transaction-coordinator:{id}"),
+            Self::ShareCoordinator { group, topic, partition } => {
+                write!(f, "share-coordinator:{topic}:{partition}:{group}")
+            }
         }
     }
 }
@@ -152,4 +174,8 @@ macro_rules! number_or_text {
 }
 pub(crate) use number_or_text;
 
-number_or_text!(Target, "^([0-9]+|controller|leader:.+|(transaction-)?coordinator:.+)$", FORMS);
+number_or_text!(
+    Target,
+    "^([0-9]+|controller|leader:.+|(transaction-|share-)?coordinator:.+)$",
+    FORMS
+);

@@ -34,6 +34,7 @@ mod random_runs;
 mod record_actions;
 mod removal;
 mod rule_coverage;
+mod share_actions;
 mod snapshots;
 mod support;
 mod trace_events;

@@ -1,6 +1,9 @@
 //! The arguments of actions on group and transaction coordinators.
 
-use super::{Action, Transaction, arguments};
+use std::collections::BTreeMap;
+
+use super::validate::config_keys;
+use super::{Action, Text, Transaction, arguments};
 use crate::NodeId;
 use crate::error::{Error, Result};
 
@@ -15,8 +18,21 @@ arguments! {
         pub group: Option<String>,
         /// A `transactional.id`.
         pub transaction: Option<String>,
+        /// With `group`, selects the share coordinator of a partition of this topic instead.
+        pub topic: Option<String>,
+        /// With `topic`, the partition index. The default is 0.
+        pub partition: Option<i32>,
         /// The new coordinator. The default is the next in-sync replica.
         pub to: Option<NodeId>,
+    }
+
+    /// Changes a group's configuration.
+    #[derive(Default)]
+    pub struct SetGroupConfig {
+        /// The group id.
+        pub group: String,
+        /// Group configuration, such as `share.auto.offset.reset`.
+        pub config: BTreeMap<String, Text>,
     }
 
     /// Ends the sessions of a group's members.
@@ -52,7 +68,13 @@ pub(super) fn coordinator_key(field: &'static str, id: &str) -> Result<()> {
 
 impl MoveCoordinator {
     pub(super) fn validate(&self) -> Result<()> {
+        if self.partition.is_some() && self.topic.is_none() {
+            return Err(Error::invalid("partition", "`partition` requires `topic`"));
+        }
         match (&self.group, &self.transaction) {
+            (None, _) if self.topic.is_some() => {
+                Err(Error::invalid("topic", "`topic` requires the `group` that shares it"))
+            }
             (Some(group), None) => coordinator_key("group", group),
             (None, Some(_)) => Ok(()),
             _ => Err(Error::invalid(
@@ -60,6 +82,12 @@ impl MoveCoordinator {
                 "move-coordinator requires either `group` or `transaction`",
             )),
         }
+    }
+}
+
+impl SetGroupConfig {
+    pub(super) fn validate(&self) -> Result<()> {
+        coordinator_key("group", &self.group).and(config_keys(&self.config))
     }
 }
 

@@ -15,17 +15,19 @@ mod records;
 #[cfg(test)]
 mod reference;
 mod requests;
+mod share;
 mod spec;
 mod table;
 mod topics;
 mod validate;
 
 pub use clients::*;
-pub use coordinators::{ExpireMember, ExpireOffsets, MoveCoordinator};
+pub use coordinators::{ExpireMember, ExpireOffsets, MoveCoordinator, SetGroupConfig};
 pub use faults::*;
 pub(crate) use macros::arguments;
 pub use records::{Header, NewRecord, Payload};
 pub use requests::*;
+pub use share::{AcknowledgeType, ShareAcknowledge, ShareFetch};
 pub use spec::{ActionSpec, Argument, Shape, Switch};
 pub use table::Action;
 pub use topics::*;

@@ -239,7 +239,14 @@ actions! {
             positional(&["topic", "offset"]), edits_logs();
     }
     "Groups and transactions" {
-        /// Moves the coordinator of a group or a transactional id to another broker.
+        /// Changes a group's configuration.
+        ///
+        /// The group need not exist yet. A share group starts at the end of a partition unless
+        /// `share.auto.offset.reset` is set before its first fetch.
+        SetGroupConfig(SetGroupConfig) = "set-group-config" where SetGroupConfig::validate,
+            positional(&["group", "config"]);
+        /// Moves the coordinator of a group, a transactional id or a share partition to another
+        /// broker.
         ///
         /// This is `move-leader` on its partition of the internal topic, so other ids in that
         /// partition move too. Returns when the new coordinator has loaded its state. The id need
@@ -312,6 +319,17 @@ actions! {
         ///
         /// The outcome's `offset` is that of its first partition.
         CommitOffsets(CommitOffsets) = "commit-offsets", positional(&["topic", "consumer"]);
+        /// Sends one ShareFetch request as a member of a share group, and checks the response.
+        ///
+        /// The first one joins the group. The member keeps one connection and share session, so its
+        /// records stay acquired until it acknowledges them, their locks expire, or it fetches from
+        /// another broker. It sends no heartbeats between actions. The acquire mode is
+        /// `record_limit`. A closed connection is reported as `NETWORK_EXCEPTION`.
+        ShareFetch(ShareFetch) = "share-fetch" where ShareFetch::validate,
+            positional(&["topic", "group", "consumer"]);
+        /// Sends one ShareAcknowledge request for a `share-fetch` member, and checks the response.
+        ShareAcknowledge(ShareAcknowledge) = "share-acknowledge" where ShareAcknowledge::validate,
+            positional(&["topic", "group", "consumer", "offsets"]);
         /// Fetches a partition up to its high watermark, and checks the response.
         ///
         /// Reads at most 100,000 records. As for `produce`, `error` can be `NETWORK_EXCEPTION` or

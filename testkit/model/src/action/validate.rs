@@ -1,12 +1,14 @@
 //! Finds the mistakes in an action that need no cluster to detect.
 
+use std::collections::BTreeMap;
+
 use protocol::ErrorCode;
 use serde_json::Value;
 
 use super::coordinators::coordinator_key;
 use super::{
     Acks, Action, Argument, CreateTopic, Cut, Intercept, LoseRecords, Plane, Produce, Release,
-    SetConfig, Shape, Slow, SlowDisk,
+    SetConfig, Shape, Slow, SlowDisk, Text,
 };
 use crate::error::{Error, ErrorKind, Result};
 use crate::text::quote;
@@ -115,6 +117,10 @@ pub(crate) fn target(field: &'static str, target: Option<&Target>) -> Result<()>
         Some(Target::Coordinator(id) | Target::TransactionCoordinator(id)) => {
             coordinator_key(field, id)
         }
+        Some(Target::ShareCoordinator { group, topic, partition }) => {
+            let leader = Target::leader(topic, *partition);
+            self::target(field, Some(&leader)).and(coordinator_key(field, group))
+        }
         _ => Ok(()),
     }
 }
@@ -192,9 +198,13 @@ impl LoseRecords {
 
 impl SetConfig {
     pub(super) fn validate(&self) -> Result<()> {
-        require!(!self.config.is_empty(), "config", "`config` is empty; set at least one key");
-        Ok(())
+        config_keys(&self.config)
     }
+}
+
+pub(super) fn config_keys(config: &BTreeMap<String, Text>) -> Result<()> {
+    require!(!config.is_empty(), "config", "`config` is empty; set at least one key");
+    Ok(())
 }
 
 impl Slow {

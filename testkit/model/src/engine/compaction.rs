@@ -8,8 +8,8 @@ use protocol::messages::FetchResponse;
 use protocol::records::BatchViews;
 use testkit_client::{error_name, fetch_partition, fetch_request};
 
+use super::configs::Resource;
 use super::state::timed_out;
-use super::topics::describe_configs_request;
 use super::{Run, outcome};
 use crate::action::{Compact, FETCH_BY_NAME, Produce, Text};
 use crate::error::Result;
@@ -40,7 +40,7 @@ impl Run<'_> {
         if self.engine.ledger().is_compacted(topic) {
             return Ok(false);
         }
-        let request = describe_configs_request(topic, vec![CLEANUP_POLICY.to_owned()]);
+        let request = Resource::Topic.describe_request(topic, vec![CLEANUP_POLICY.to_owned()]);
         let Ok(ResponseBody::DescribeConfigs(response)) = self.call_any(None, 4, request)? else {
             return Ok(false);
         };

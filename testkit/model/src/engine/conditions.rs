@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use super::coordinators::Key;
-use super::state::{describe, holder, node_name, partition, role_name, serving, timed_out};
+use super::state::{describe, node_name, partition, role_name, serving, timed_out};
 use super::topics::log_start;
 use super::{Run, outcome};
 use crate::action::Text;
@@ -362,7 +362,7 @@ impl Run<'_> {
             return Ok(());
         }
         let target = condition.node.clone().unwrap_or(Target::leader(topic, seen.partition));
-        let node = match holder(snapshot, &target) {
+        let node = match self.holder(snapshot, &target)? {
             Ok(node) => node,
             Err(state) => {
                 result.mismatches.push(state);

@@ -120,7 +120,7 @@ impl Run<'_> {
         self.complete_consume(sent.ok_or_else(|| Error::wrong_state(message))?)
     }
 
-    fn topic_id(&mut self, node: NodeId, topic: &str) -> Result<Uuid> {
+    pub(super) fn topic_id(&mut self, node: NodeId, topic: &str) -> Result<Uuid> {
         let known = match self.call(node, 12, metadata_request(Some(&[topic])).into())? {
             ResponseBody::Metadata(it) => it.topics.into_iter().find(|it| it.error_code == 0),
             _ => None,

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use broker::core::internal_topics::{GROUP_TOPIC, TRANSACTION_TOPIC, partition_of};
+use broker::core::internal_topics::{
+    GROUP_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_TOPIC, partition_of,
+};
 use protocol::messages::describe_transactions_response::TransactionState;
 use protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use protocol::messages::{
@@ -42,6 +44,8 @@ pub struct OpenTransaction {
 pub(super) enum Key<'a> {
     Group(&'a str),
     Transaction(&'a str),
+    /// The [`SharePartition::key`](super::share::SharePartition::key) of a share partition.
+    Share(&'a str),
 }
 
 impl<'a> Key<'a> {
@@ -49,6 +53,7 @@ impl<'a> Key<'a> {
         match self {
             Self::Group(id) => (CoordinatorType::Group, GROUP_TOPIC, id),
             Self::Transaction(id) => (CoordinatorType::Transaction, TRANSACTION_TOPIC, id),
+            Self::Share(key) => (CoordinatorType::Share, SHARE_STATE_TOPIC, key),
         }
     }
 
@@ -63,6 +68,7 @@ impl<'a> Key<'a> {
         match self {
             Self::Group(id) => format!("the coordinator of group {}", quote(id)),
             Self::Transaction(id) => format!("the coordinator of transaction {}", quote(id)),
+            Self::Share(_) => "the share coordinator".to_owned(),
         }
     }
 }
@@ -122,17 +128,25 @@ impl Run<'_> {
     }
 
     pub(super) fn move_coordinator(&mut self, change: &MoveCoordinator) -> Result<Outcome> {
-        let key = match &change.group {
-            Some(group) => Key::Group(group),
-            None => Key::Transaction(change.transaction.as_deref().unwrap_or_default()),
+        let shared = match change.group.as_deref().zip(change.topic.as_deref()) {
+            Some((group, topic)) => {
+                Some(self.share_partition(group, topic, change.partition.unwrap_or(0))?)
+            }
+            None => None,
+        };
+        let key = match (&shared, &change.group) {
+            (Some(shared), _) => Key::Share(&shared.key),
+            (None, Some(group)) => Key::Group(group),
+            (None, None) => Key::Transaction(change.transaction.as_deref().unwrap_or_default()),
         };
         self.create_internal_topic(key)?;
         let (topic, partition) = key.partition(&self.existing(key.parts().1, 0)?);
         let moved =
             self.move_leader(&MoveLeader { topic: topic.into(), partition, to: change.to })?;
-        self.until_served(key, |run, node| match key {
-            Key::Group(group) => Ok(run.offsets_on(node, group)?.map(drop)),
-            Key::Transaction(id) => Ok(run.transaction_on(node, id)?.map(drop)),
+        self.until_served(key, |run, node| match (&shared, key) {
+            (Some(shared), _) => run.has_loaded(node, shared),
+            (None, Key::Transaction(id)) => Ok(run.transaction_on(node, id)?.map(drop)),
+            (None, group) => Ok(run.offsets_on(node, group.parts().2)?.map(drop)),
         })?;
         let summary = format!("node {} is {}", moved.node.unwrap_or(-1), key.coordinator());
         Ok(Outcome { summary, ..moved })

@@ -208,7 +208,7 @@ impl Run<'_> {
     }
 
     /// Waits until the group has a coordinator that has loaded it.
-    fn group_coordinator(&mut self, group: &str) -> Result<NodeId> {
+    pub(super) fn group_coordinator(&mut self, group: &str) -> Result<NodeId> {
         let (key, timeout) = (Key::Group(group), self.driver.timeout());
         self.create_internal_topic(key)?;
         self.wait_until(&key.coordinator(), timeout, |run| {

@@ -5,11 +5,13 @@
 //! | `state` | roles, polling and administrative requests, which the others build on |
 //! | `nodes` | process and disk actions, `rolling-restart` and `reset` |
 //! | `faults` | network and client faults, and their names |
-//! | `topics` | `create-topic`, `set-config`, `produce` and `read-replica` |
+//! | `topics` | `create-topic`, `produce` and `read-replica` |
+//! | `configs` | `set-config` and `set-group-config` |
 //! | `requests` | offset lookups, `elect`, `reassign` and deletions |
 //! | `consume` | fetches without a session |
 //! | `poll`, `transactions` | consumers and transactional producers that keep state |
 //! | `members` | `join-group` and `commit-offsets` |
+//! | `share` | `share-fetch` and `share-acknowledge` |
 //! | `coordinators`, `expiry` | `move-coordinator`, offsets and transaction states, and expiring them |
 //! | `consumer_view` | `read_committed` records and lag |
 //! | `corruption` | `corrupt-records` |
@@ -31,6 +33,7 @@ macro_rules! observed {
 
 mod compaction;
 mod conditions;
+mod configs;
 mod consume;
 mod consumer_view;
 mod coordinators;
@@ -45,6 +48,7 @@ mod poll;
 mod progress;
 mod quorum;
 mod requests;
+mod share;
 mod state;
 mod topics;
 mod transactions;
@@ -117,6 +121,8 @@ struct Injected {
     /// The `consume` actions that `await-consume` completes, oldest first.
     pending_consumes: VecDeque<consume::InFlight>,
     consumers: poll::Consumers,
+    /// The `share-fetch` members, by group and name.
+    share_members: BTreeMap<(String, String), share::Member>,
     /// The idempotent producers, by name.
     idempotent: BTreeMap<String, transactions::Producer>,
     /// The transactional producers, by transactional id.
@@ -296,6 +302,7 @@ impl Run<'_> {
             Action::ExpireOffsets(expire) => self.expire_offsets(&expire.group),
             Action::CreateTopic(create) => self.create_topic(create),
             Action::SetConfig(set) => self.set_config(set),
+            Action::SetGroupConfig(set) => self.set_group_config(set),
             Action::Produce(produce) => self.produce(produce),
             Action::AwaitProduce => self.await_produce(),
             Action::Commit(end) => self.end_transaction(&end.transaction, true),
@@ -304,6 +311,8 @@ impl Run<'_> {
             Action::AwaitPoll => self.await_poll(),
             Action::JoinGroup(join) => self.join_group(join),
             Action::CommitOffsets(commit) => self.commit_offsets(commit),
+            Action::ShareFetch(fetch) => self.share_fetch(fetch),
+            Action::ShareAcknowledge(acknowledge) => self.share_acknowledge(acknowledge),
             Action::Consume(request) => self.consume(request),
             Action::AwaitConsume => self.await_consume(),
             Action::Campaign(node) => self.campaign(node),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use broker::core::internal_topics::INTERNAL_TOPICS;
+use broker::core::internal_topics::is_internal;
 use protocol::{ErrorCode, ResponseBody};
 use testkit_client::{delete_topics_request, metadata_request};
 
@@ -207,7 +207,7 @@ impl Run<'_> {
         *self.engine.injected() = Injected::default();
         self.engine.follow_journal(self.driver);
         self.engine.ledger().clear();
-        let deleted = topics.iter().filter(|topic| !INTERNAL_TOPICS.contains(topic)).count();
+        let deleted = topics.iter().filter(|topic| !is_internal(topic)).count();
         Ok(outcome(format!("all nodes are running; deleted {}", count(deleted, "topic"))))
     }
 

@@ -92,9 +92,16 @@ impl Run<'_> {
             Target::TransactionCoordinator(id) => {
                 self.create_internal_topic(Key::Transaction(id))?
             }
+            Target::ShareCoordinator { group, topic, partition } => {
+                let shared = self.share_partition(group, topic, *partition)?;
+                self.create_internal_topic(Key::Share(&shared.key))?;
+            }
             Target::Controller => {}
         }
-        let found = self.poll(self.lag(), |run| Ok(holder(&run.driver.snapshot(true)?, target)))?;
+        let found = self.poll(self.lag(), |run| {
+            let snapshot = run.driver.snapshot(true)?;
+            run.holder(&snapshot, target)
+        })?;
         found.map_err(|state| {
             Error::wrong_state(format!("cannot resolve {}: {state}", quote(&target.to_string())))
         })
@@ -102,6 +109,34 @@ impl Run<'_> {
 
     pub(super) fn resolve_optional(&mut self, target: &Option<Target>) -> Result<Option<NodeId>> {
         target.as_ref().map(|target| self.resolve(target)).transpose()
+    }
+
+    /// The node that has a role in a snapshot.
+    pub(super) fn holder(
+        &mut self,
+        snapshot: &Snapshot,
+        target: &Target,
+    ) -> Result<Observed<NodeId>> {
+        let leader = |topic: &str, index| match partition(snapshot, topic, index)?.leader {
+            ..0 => Err(format!("{topic}-{index} has no leader")),
+            leader => Ok(leader),
+        };
+        let coordinator = |key: Key<'_>| {
+            let (topic, index) = key.partition(snapshot);
+            leader(topic, index)
+        };
+        Ok(match target {
+            Target::Node(node) => Ok(*node),
+            Target::Controller => {
+                snapshot.active_controller.ok_or_else(|| "there is no active controller".to_owned())
+            }
+            Target::Leader { topic, partition } => leader(topic, *partition),
+            Target::Coordinator(group) => coordinator(Key::Group(group)),
+            Target::TransactionCoordinator(id) => coordinator(Key::Transaction(id)),
+            Target::ShareCoordinator { group, topic, partition } => {
+                coordinator(Key::Share(&self.share_partition(group, topic, *partition)?.key))
+            }
+        })
     }
 
     /// Returns a snapshot that contains the partition, which may have been created a moment ago.
@@ -284,27 +319,6 @@ pub(super) fn partition<'a>(
             }
         }
     })
-}
-
-/// The node that has a role in a snapshot.
-pub(super) fn holder(snapshot: &Snapshot, target: &Target) -> Observed<NodeId> {
-    let leader = |topic: &str, index| match partition(snapshot, topic, index)?.leader {
-        ..0 => Err(format!("{topic}-{index} has no leader")),
-        leader => Ok(leader),
-    };
-    let coordinator = |key: Key<'_>| {
-        let (topic, index) = key.partition(snapshot);
-        leader(topic, index)
-    };
-    match target {
-        Target::Node(node) => Ok(*node),
-        Target::Controller => {
-            snapshot.active_controller.ok_or_else(|| "there is no active controller".to_owned())
-        }
-        Target::Leader { topic, partition } => leader(topic, *partition),
-        Target::Coordinator(group) => coordinator(Key::Group(group)),
-        Target::TransactionCoordinator(id) => coordinator(Key::Transaction(id)),
-    }
 }
 
 /// Checks that the elected leader is running and has assumed its role in the current epoch. A

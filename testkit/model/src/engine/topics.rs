@@ -1,33 +1,28 @@
-//! Creates and configures topics, produces to them and reads their replicas.
+//! Creates topics, produces to them and reads their replicas.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use protocol::messages::DescribeConfigsRequest;
-use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::records::BatchBuilder;
 use protocol::{ApiKey, ErrorCode, Offset, RequestBody, ResponseBody};
-use testkit_client::{
-    create_topic_request, metadata_request, produce_request, responses, set_config_request,
-};
+use testkit_client::{create_topic_request, metadata_request, produce_request, responses};
 
+use super::configs::Resource;
 use super::consume::expect_leader;
 use super::consumer_view::Uncommitted;
 use super::requests::expect_error;
 use super::state::{Observed, partition, serving, state_name};
 use super::transactions::TRANSACTIONAL_PRODUCE_VERSION;
 use super::{Run, outcome};
-use crate::action::{Acks, CreateTopic, Produce, ReadReplica, SetConfig, Text, error_code};
-use crate::config::{Rejection, check_topic_setting};
+use crate::action::{Acks, CreateTopic, Produce, ReadReplica, Text, error_code};
 use crate::driver::{Driver, Pending, Request};
 use crate::error::{Error, ErrorKind, Result};
 use crate::ledger::Findings;
 use crate::log_files::{LogDamage, ReplicaFiles, ReplicaRead};
 use crate::snapshot::{Partition, State};
-use crate::text::{count, list, quote};
+use crate::text::{count, quote};
 use crate::{NodeId, Outcome, Record, Tally, Target};
 
-const TOPIC_RESOURCE: i8 = 2;
 const DEFAULT_REPLICATION_FACTOR: usize = 3;
 const PRODUCE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time that a broker has to report that a Produce request timed out.
@@ -68,7 +63,7 @@ pub(super) fn too_many_records(topic: &str, index: i32) -> Error {
 
 impl Run<'_> {
     pub(super) fn create_topic(&mut self, create: &CreateTopic) -> Result<Outcome> {
-        check_keys(&create.config)?;
+        Resource::Topic.check_keys(&create.config)?;
         let topic = create.topic.as_str();
         let config: Vec<(&str, &str)> =
             create.config.iter().map(|(key, value)| (key.as_str(), value.0.as_str())).collect();
@@ -123,39 +118,11 @@ impl Run<'_> {
         Ok(outcome(format!("created topic {topic} with {partitions}")))
     }
 
-    fn on_config(&mut self, config: &BTreeMap<String, Text>) {
+    pub(super) fn on_config(&mut self, config: &BTreeMap<String, Text>) {
         let unclean = config.get("unclean.leader.election.enable");
         if unclean.is_some_and(|value| value.0.trim().eq_ignore_ascii_case("true")) {
             self.expect_data_loss();
         }
-    }
-
-    pub(super) fn set_config(&mut self, set: &SetConfig) -> Result<Outcome> {
-        check_keys(&set.config)?;
-        let topic = set.topic.as_str();
-        self.existing(topic, 0)?;
-        let mut request = set_config_request(TOPIC_RESOURCE, topic, "", "");
-        request.resources[0].configs.clear();
-        for (key, value) in &set.config {
-            let mut one = set_config_request(TOPIC_RESOURCE, topic, key, &value.0);
-            request.resources[0].configs.append(&mut one.resources[0].configs);
-        }
-        // The change can cause an election before its response arrives.
-        self.on_config(&set.config);
-        self.admin(&format!("configure topic {topic}"), 1, request.into(), &|body| {
-            let ResponseBody::IncrementalAlterConfigs(response) = body else { return None };
-            response.responses.first().map(|it| (it.error_code, it.error_message.clone()))
-        })?;
-        self.note_cleanup_policy(topic, &set.config);
-        let keys: Vec<String> = set.config.keys().cloned().collect();
-        self.await_brokers(4, describe_configs_request(topic, keys.clone()), &|body| {
-            let ResponseBody::DescribeConfigs(response) = body else { return false };
-            response.results.iter().flat_map(|result| &result.configs).all(|config| {
-                let values = config.value.as_ref().zip(set.config.get(&config.name));
-                values.is_none_or(|(actual, wanted)| actual.eq_ignore_ascii_case(&wanted.0))
-            })
-        })?;
-        Ok(outcome(format!("topic {topic}: set {}", list(&keys))))
     }
 
     /// Sends the batch exactly once. A retry could duplicate it, and would hide a client fault.
@@ -450,27 +417,6 @@ impl Run<'_> {
         }
         Ok(tally)
     }
-}
-
-pub(super) fn describe_configs_request(topic: &str, keys: Vec<String>) -> RequestBody {
-    let resource = DescribeConfigsResource {
-        resource_type: TOPIC_RESOURCE,
-        resource_name: topic.into(),
-        configuration_keys: Some(keys),
-        ..Default::default()
-    };
-    DescribeConfigsRequest { resources: vec![resource], ..Default::default() }.into()
-}
-
-/// The controller would reject an unknown key too, but without a suggestion.
-fn check_keys(config: &BTreeMap<String, Text>) -> Result<()> {
-    for (key, value) in config {
-        if let Err(Rejection::Unknown(Some(near))) = check_topic_setting(key, &value.0) {
-            let message = format!("unknown topic config {}; did you mean {near}?", quote(key));
-            return Err(Error::invalid("config", message));
-        }
-    }
-    Ok(())
 }
 
 /// A replica's log start offset, or 0 if it did not report one.
