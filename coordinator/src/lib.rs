@@ -2,8 +2,8 @@
 //! does no I/O: it takes requests and the current time, and returns records and responses.
 //!
 //! A [`Shard`] holds the groups and committed offsets of one `__consumer_offsets` partition on its
-//! leader. [`transactions`] does the same for `__transaction_state`. The dependency on
-//! `replication` is only for its time types.
+//! leader. [`transactions`] does the same for `__transaction_state`, and `share_state` for
+//! `__share_group_state`. The dependency on `replication` is only for its time types.
 //!
 //! # Host contract
 //!
@@ -22,6 +22,8 @@
 //! 4. **Timers.** Call [`Shard::handle_tick`] at [`Shard::next_deadline`].
 //! 5. **Leadership loss.** [`Shard::handle_unloaded`] fails the requests pending inside the shard.
 //!    Use [`fail_response`] to turn responses awaiting the high watermark into `NOT_COORDINATOR`.
+//! 6. **Share groups.** Their records are [`ShareRecord`]s: load them with [`Shard::replay_share`],
+//!    and append [`Write::share_records`] too. Perform each [`StateOperation`] of an output.
 //!
 //! Persisted state changes only in `replay` and `handle_written`. Soft state (timers, pending
 //! joins, the generation being formed) can change on any input and is lost on failover.
@@ -85,6 +87,8 @@ mod random;
 pub mod record;
 mod shard;
 mod share;
+#[doc(hidden)]
+pub mod share_state;
 pub mod transactions;
 
 #[doc(hidden)]
@@ -96,4 +100,4 @@ pub use shard::{
     ShardOutput, Token, Topics, Write, append_error, fail_response, reject_request,
     validate_request,
 };
-pub use share::ShareGroupConfig;
+pub use share::{ShareGroupConfig, ShareRecord, StateChange, StateFailures, StateOperation};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use controller::config::{HIDDEN, Support, is_printable_key};
-use controller::{ClusterImage, ConfigResource, ConfigResourceType, ImageDelta};
+use controller::{ClusterImage, ConfigCatalogue, ConfigResource, ConfigResourceType, ImageDelta};
 use protocol::NodeId;
 
 use super::Broker;
@@ -16,6 +16,14 @@ use crate::config::limited_listener;
 mod tests;
 
 impl Broker {
+    /// The effective value of a broker config on this broker.
+    pub(crate) fn config_value(&self, key: &str) -> Option<String> {
+        let def = ConfigCatalogue::broker().get(key)?;
+        let metadata = self.metadata();
+        let layers = broker_layers(&metadata.image, self.node, self.replicas.static_configs());
+        layers.broker_config(def).value
+    }
+
     /// `transaction.partition.verification.enable`.
     pub(crate) fn verifies_transactions(&self) -> bool {
         self.verifies_transactions.load(Ordering::Relaxed)

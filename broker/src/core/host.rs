@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use controller::image::ConfigMap;
-use protocol::{LeaderEpoch, NodeId, RequestBody, ResponseBody, TopicIdPartition};
+use protocol::{LeaderEpoch, NodeId, Request, RequestBody, ResponseBody, TopicIdPartition};
 use replication::time::{Instant, Now};
 use replication::trace::TraceSink;
 
@@ -156,6 +156,23 @@ pub struct Host {
     /// Requests a tick by the given instant, which may precede the deadline that the last tick
     /// returned.
     pub wake_by: Arc<dyn Fn(Instant) + Send + Sync>,
+}
+
+impl Host {
+    /// Sends a request to another broker. `reply` receives `None` if the call fails or times out.
+    pub(crate) fn call_peer<R: Request>(
+        &self,
+        peer: NodeId,
+        version: i16,
+        request: R,
+        timeout: Duration,
+        reply: impl FnOnce(Option<R::Response>) + Send + 'static,
+    ) {
+        let reply = Box::new(move |result: Result<ResponseBody, CallError>| {
+            reply(result.ok().and_then(|response| response.try_into().ok()));
+        });
+        self.peers.call(peer, version, request.into(), timeout, reply);
+    }
 }
 
 impl std::fmt::Debug for Host {

@@ -1,14 +1,49 @@
 //! The coordinators' internal topics, and the mapping of keys to their partitions.
 
+use controller::{ClusterImage, ConfigResource};
+
+use super::share_settings::share_groups_enabled;
+
 /// Stores group metadata and committed offsets.
 pub const GROUP_TOPIC: &str = "__consumer_offsets";
 /// Stores transaction state.
 pub const TRANSACTION_TOPIC: &str = "__transaction_state";
-/// The topics that clients see as internal and may not write to.
+/// Stores the state of share partitions.
+pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
+/// The topics of the group and transaction coordinators. [`is_internal`] covers all coordinators.
 pub const INTERNAL_TOPICS: [&str; 2] = [GROUP_TOPIC, TRANSACTION_TOPIC];
 
-/// The partition for a group id or transactional id, computed as Kafka does. `None` if `partitions`
-/// is zero.
+/// The configs that leave the deletion of state records to the share coordinator.
+pub(crate) const SHARE_STATE_CONFIGS: [(&str, &str); 2] =
+    [("cleanup.policy", "delete"), ("retention.ms", "-1")];
+
+/// Whether this is the name of a coordinator's topic.
+pub fn is_internal(name: &str) -> bool {
+    INTERNAL_TOPICS.contains(&name) || name == SHARE_STATE_TOPIC
+}
+
+/// Whether clients see the topic as internal and may not write to it. A user's topic that has the
+/// name of the share coordinator's stays an ordinary one until share groups are enabled.
+pub(crate) fn is_internal_in(image: &ClusterImage, name: &str) -> bool {
+    if name != SHARE_STATE_TOPIC {
+        return is_internal(name);
+    }
+    share_groups_enabled(image) || image.topic_id(name).is_none() || has_share_state_configs(image)
+}
+
+/// Whether [`SHARE_STATE_TOPIC`] sets [`SHARE_STATE_CONFIGS`]. Otherwise it is a user's topic from
+/// before the name was reserved, or one that would lose state, and no coordinator touches it.
+pub(crate) fn has_share_state_configs(image: &ClusterImage) -> bool {
+    let Some(configs) = image.configs(&ConfigResource::topic(SHARE_STATE_TOPIC)) else {
+        return false;
+    };
+    let is_set =
+        |(key, value): &(&str, &str)| configs.get(*key).is_some_and(|it| it.trim() == *value);
+    SHARE_STATE_CONFIGS.iter().all(is_set)
+}
+
+/// The partition for a group id, transactional id or share partition key, computed as Kafka does.
+/// `None` if `partitions` is zero.
 pub fn partition_of(key: &str, partitions: i32) -> Option<i32> {
     let hash = java_hash(key);
     // `i32::MIN` has no absolute value; Kafka maps it to 0.

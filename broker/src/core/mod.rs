@@ -9,7 +9,8 @@
 //!
 //! | layer | responsibility |
 //! |---|---|
-//! | [`coordinators`] | groups and transactions, on a shared runtime |
+//! | `share` | share partitions on their leader, and share fetches |
+//! | [`coordinators`] | groups, transactions and the state of share partitions, on one runtime |
 //! | [`replica_manager`] | produce, fetch, roles, ISR changes, delayed requests |
 //! | [`log_manager`] | log directories, recovery, checkpoints, retention, compaction |
 //! | [`partition`] | one replica's state and log, under one lock |
@@ -24,6 +25,7 @@ pub mod counts;
 #[doc(hidden)]
 pub mod details;
 mod dynamic_config;
+pub(crate) mod gather;
 pub mod host;
 pub mod internal_topics;
 #[doc(hidden)]
@@ -40,7 +42,10 @@ pub mod replica_manager;
 pub mod reply;
 mod scheduler;
 pub mod settings;
+#[doc(hidden)]
+pub mod share;
 pub(crate) mod share_settings;
+pub(crate) mod topic_creation;
 #[doc(hidden)]
 pub mod view;
 
@@ -60,6 +65,7 @@ use security::Principal;
 use authorization::Authorization;
 use client_faults::ClientFaults;
 use coordinators::groups::{GroupConfig, GroupCoordinator};
+use coordinators::share_state::{Persister, ShareCoordinator};
 use coordinators::transactions::{Dependencies, TransactionCoordinator, TransactionSettings};
 use host::Host;
 use journal::{JournalLink, Observation};
@@ -71,6 +77,7 @@ use producer_ids::ProducerIds;
 use quotas::{Meter, QuotaManager};
 use replica_manager::{DelayedRequest, ReplicaManager};
 use scheduler::Scheduler;
+use share::ShareManager;
 use share_settings::ShareSettings;
 
 #[doc(hidden)]
@@ -199,6 +206,13 @@ pub struct Broker {
     pub groups: Arc<GroupCoordinator>,
     /// The transaction coordinator.
     pub transactions: Arc<TransactionCoordinator>,
+    /// The share coordinator.
+    pub(crate) share_state: Arc<ShareCoordinator>,
+    /// The client of all brokers' share coordinators.
+    pub(crate) persister: Arc<Persister>,
+    /// The share partitions that this broker leads.
+    #[doc(hidden)]
+    pub shares: Arc<ShareManager>,
     /// Client quotas.
     pub quotas: QuotaManager,
     /// The producer id allocator.
@@ -241,8 +255,18 @@ impl Broker {
         }
         let seed = replicas.seed();
         let share_settings = Arc::new(ShareSettings::read(replicas.static_configs()));
+        let share_state =
+            ShareCoordinator::new(&replicas, host.clone(), share_settings.coordinator.clone());
+        let persister = Arc::new(Persister::default());
+        let shares = ShareManager::new(
+            host.clone(),
+            replicas.clone(),
+            persister.clone(),
+            share_settings.clone(),
+        );
         let groups =
             GroupCoordinator::new(replicas.clone(), host.clone(), config.groups.clone(), seed);
+        groups.enable_share_groups(&share_settings, persister.clone());
         let producer_ids = Arc::new(ProducerIds::new(host.clone()));
         let dependencies = Dependencies {
             replicas: replicas.clone(),
@@ -253,10 +277,13 @@ impl Broker {
         let transactions =
             TransactionCoordinator::new(dependencies, host.clone(), config.transactions.clone());
         let started_at = host.clock.now().monotonic;
-        Arc::new(Self {
+        let broker = Arc::new(Self {
             log_reporter: LogReporter::new(replicas.clone(), lifecycle.clone()),
             groups,
             transactions,
+            share_state,
+            persister,
+            shares,
             node: replicas.node(),
             cluster_id,
             quotas: QuotaManager::new(config.quota_window),
@@ -276,7 +303,9 @@ impl Broker {
             creating_topics: Arc::default(),
             strays_removed: Mutex::new(false),
             joined: Mutex::new(false),
-        })
+        });
+        broker.persister.attach(&broker);
+        broker
     }
 
     /// The current metadata snapshot.
@@ -303,6 +332,8 @@ impl Broker {
         if *self.joined.lock() {
             self.replicas.apply_metadata(image, delta);
             self.log_reporter.on_metadata(delta);
+            self.share_state.on_metadata(delta);
+            self.shares.on_metadata(delta);
             self.groups.on_metadata(delta);
             self.transactions.on_metadata();
         } else if self.lifecycle.is_registered_in(&image) {
@@ -311,6 +342,7 @@ impl Broker {
             self.log_reporter.find_missing_logs(&image);
             self.replicas.apply_metadata(image, &everything);
             self.log_reporter.on_metadata(&everything);
+            self.share_state.on_metadata(&everything);
             self.groups.on_metadata(&everything);
             self.transactions.on_metadata();
         } else {
@@ -336,6 +368,7 @@ impl Broker {
         let lifecycle = self.lifecycle.on_tick(self.host.clock.now());
         let wanted =
             lifecycle.into_iter().chain(self.groups.on_tick()).chain(self.transactions.on_tick());
+        let wanted = wanted.chain(self.shares.on_tick()).chain(self.share_state.on_tick());
         wanted.chain(self.scheduler.on_tick()).fold(next, Instant::min)
     }
 
@@ -359,6 +392,9 @@ impl Broker {
         self.replicas.drop_pending_requests();
         self.groups.drop_pending_requests();
         self.transactions.drop_pending_requests();
+        self.shares.drop_pending_requests();
+        self.persister.drop_pending_requests();
+        self.share_state.drop_pending_requests();
         self.producer_ids.drop_pending_requests();
         self.scheduler.clear();
     }

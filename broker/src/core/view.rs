@@ -8,7 +8,7 @@ use protocol::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::Broker;
-use super::internal_topics::INTERNAL_TOPICS;
+use super::internal_topics::is_internal_in;
 
 /// The state of the controller on a node.
 #[derive(Clone, Copy, Debug)]
@@ -173,11 +173,11 @@ impl NodeView {
         controller: Option<LocalController<'_>>,
         internal: bool,
     ) -> NodeView {
-        let include = |topic: &str| internal || !INTERNAL_TOPICS.contains(&topic);
         let (cache, empty) = (broker.map(Broker::metadata), ClusterImage::default());
         let committed = controller.map_or(&empty, |controller| controller.image);
         let applied = cache.as_ref().map_or(committed, |cache| &cache.image);
         let newest = if committed.offset() > applied.offset() { committed } else { applied };
+        let include = |topic: &str| internal || !is_internal_in(newest, topic);
         NodeView {
             quorum: controller.map(QuorumView::of),
             applied_offset: applied.offset().get(),

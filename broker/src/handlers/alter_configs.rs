@@ -24,7 +24,6 @@ use protocol::messages::{
 };
 use protocol::{ErrorCode, ResponseBody};
 
-use super::describe_configs::broker_value;
 use super::forward::to_controller;
 use crate::core::reply::{Outcome, Responder};
 use crate::core::{Broker, CallContext};
@@ -256,7 +255,7 @@ fn validate_thread_count(core: &Broker, key: &str, value: &str) -> Result<(), St
     }
     let requested = ConfigCatalogue::broker().get(key).and_then(|def| def.validate(value).ok());
     let requested = requested.and_then(|requested| requested.as_i64());
-    let current = broker_value(core, key).and_then(|current| current.trim().parse().ok());
+    let current = core.config_value(key).and_then(|current| current.trim().parse().ok());
     match (requested, current) {
         (Some(requested), Some(current)) => {
             check_thread_count(key, requested, current).map_err(|error| error.to_string())

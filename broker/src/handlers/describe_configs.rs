@@ -28,9 +28,9 @@ use protocol::messages::describe_configs_response::{
 };
 use protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 
-use super::create_topics::is_valid_name;
 use crate::core::metadata_cache::MetadataCache;
 use crate::core::settings::StaticConfigs;
+use crate::core::topic_creation::is_valid_name;
 use crate::core::{Broker, CallContext};
 use response_budget::ResponseBudget;
 
@@ -78,14 +78,6 @@ pub(super) fn handle(
         }
     });
     DescribeConfigsResponse { results: results.collect(), ..DescribeConfigsResponse::default() }
-}
-
-/// The effective value of a broker config on this broker.
-pub(super) fn broker_value(core: &Broker, key: &str) -> Option<String> {
-    let def = ConfigCatalogue::broker().get(key)?;
-    let metadata = core.metadata();
-    let layers = layers(&metadata, core.node.get(), core.replicas.static_configs());
-    layers.broker_config(def).value
 }
 
 fn layers<'a>(

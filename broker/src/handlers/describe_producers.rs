@@ -13,7 +13,7 @@ use protocol::messages::describe_producers_response::{
 use protocol::messages::{DescribeProducersRequest, DescribeProducersResponse};
 use protocol::{ErrorCode, TopicPartition, Uuid};
 
-use crate::core::Broker;
+use crate::core::{Broker, topic_creation};
 
 pub(super) fn handle(
     core: &Broker,
@@ -40,7 +40,7 @@ pub(super) fn handle(
 }
 
 fn describe(core: &Broker, name: &TopicPartition) -> PartitionResponse {
-    if !super::create_topics::is_valid_name(&name.topic) {
+    if !topic_creation::is_valid_name(&name.topic) {
         let message = "invalid topic name".to_owned();
         return error_response(name, ErrorCode::InvalidTopicException, Some(message));
     }

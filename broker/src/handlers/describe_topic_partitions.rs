@@ -22,9 +22,9 @@ use protocol::{ApiKey, ErrorCode, NodeId};
 use security::acl::{Operation, ResourceType};
 
 use super::operations;
-use crate::core::internal_topics::INTERNAL_TOPICS;
+use crate::core::internal_topics::is_internal_in;
 use crate::core::metadata_cache::MetadataCache;
-use crate::core::{Broker, CallContext};
+use crate::core::{Broker, CallContext, topic_creation};
 
 pub(super) fn handle(
     core: &Broker,
@@ -156,7 +156,7 @@ impl Page<'_> {
         self.response.topics.push(DescribeTopicPartitionsResponseTopic {
             name: Some(topic.name.to_string()),
             topic_id: topic.id,
-            is_internal: INTERNAL_TOPICS.contains(&topic.name.as_ref()),
+            is_internal: is_internal_in(&self.metadata.image, &topic.name),
             partitions,
             topic_authorized_operations: operations::TOPIC,
             ..DescribeTopicPartitionsResponseTopic::default()
@@ -168,7 +168,7 @@ impl Page<'_> {
     }
 
     fn add_missing(&mut self, name: &str) -> bool {
-        let error = if super::create_topics::is_valid_name(name) {
+        let error = if topic_creation::is_valid_name(name) {
             ErrorCode::UnknownTopicOrPartition
         } else {
             ErrorCode::InvalidTopicException
@@ -176,7 +176,7 @@ impl Page<'_> {
         self.response.topics.push(DescribeTopicPartitionsResponseTopic {
             error_code: error.code(),
             name: Some(name.to_owned()),
-            is_internal: INTERNAL_TOPICS.contains(&name),
+            is_internal: is_internal_in(&self.metadata.image, name),
             topic_authorized_operations: operations::TOPIC,
             ..DescribeTopicPartitionsResponseTopic::default()
         });

@@ -1,25 +1,29 @@
-//! FindCoordinator: returns the leader of the internal topic partition that a group id or
-//! transactional id hashes to.
+//! FindCoordinator: returns the leader of the internal topic partition that a group id,
+//! transactional id or share partition hashes to.
 //!
 //! v0 supports only groups, v1 adds key types and an error message, v3 is flexible, v4 batches
-//! keys, v5 adds transaction errors that this broker never returns, and v6 adds share groups. Key
-//! type 2 (share) gets `INVALID_REQUEST`, as in Kafka with share groups disabled, and so do unknown
-//! types. Any key is accepted; validating an empty group id is left to the coordinator.
+//! keys, v5 adds transaction errors that this broker never returns, and v6 adds share
+//! partitions. An unknown key type gets `INVALID_REQUEST`, and so does a share partition key that is
+//! not `group:topicId:partition`. Validating an empty group id is left to the coordinator.
 //!
 //! The internal topic is created on demand. Until the partition has a reachable leader, the result
 //! is the retriable `COORDINATOR_NOT_AVAILABLE`.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
+use coordinator::share_state::SharePartitionKey;
 use protocol::messages::find_coordinator_response::Coordinator;
 use protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use protocol::{ApiKey, ErrorCode, NodeId};
 use security::acl::{Access, Operation, ResourceType};
 
-use super::create_topics::create_missing;
-use crate::core::internal_topics::{GROUP_TOPIC, TRANSACTION_TOPIC, partition_of};
+use crate::core::internal_topics::{
+    GROUP_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_TOPIC, partition_of,
+};
 use crate::core::metadata_cache::MetadataCache;
 use crate::core::reply::Responder;
+use crate::core::topic_creation::create_missing;
 use crate::core::{Broker, CallContext};
 
 /// The first version that batches keys.
@@ -42,8 +46,9 @@ pub(super) fn handle(
         if let Some(access) = &access {
             authorize(access, context.api_version, request.key_type, key)?;
         }
+        let key = canonical(context.api_version, request.key_type, key)?;
         has_keys = true;
-        find(&metadata, &context.listener, request.key_type, key)
+        find(&metadata, &context.listener, request.key_type, &key)
     };
     let response = if context.api_version >= FIRST_BATCHED {
         let coordinators =
@@ -74,11 +79,21 @@ fn authorize(access: &Access, version: i16, key_type: i8, key: &str) -> Result<(
     if access.authorize(operation, kind, name) { Ok(()) } else { Err(kind.error()) }
 }
 
+/// The form of a key that is hashed.
+fn canonical(version: i16, key_type: i8, key: &str) -> Result<Cow<'_, str>, ErrorCode> {
+    if topic_of(key_type) != Some(SHARE_STATE_TOPIC) {
+        return Ok(key.into());
+    }
+    let parsed = SharePartitionKey::parse(key).filter(|_| version >= FIRST_WITH_SHARE_KEYS);
+    parsed.map(|key| key.to_string().into()).ok_or(ErrorCode::InvalidRequest)
+}
+
 /// The internal topic for this coordinator type.
 fn topic_of(key_type: i8) -> Option<&'static str> {
     match key_type {
         0 => Some(GROUP_TOPIC),
         1 => Some(TRANSACTION_TOPIC),
+        2 => Some(SHARE_STATE_TOPIC),
         _ => None,
     }
 }
@@ -217,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn unsupported_key_type_is_invalid_and_creates_no_topic() {
+    fn unknown_key_type_or_malformed_key_is_invalid_and_creates_no_topic() {
         let broker = TestBroker::new();
         for key_type in [2, 9] {
             let response = broker.call(6, batched(key_type, &["x"]));

@@ -27,10 +27,10 @@ use protocol::{ApiKey, ErrorCode, NodeId};
 use security::acl::{Access, Operation, ResourceType};
 
 use super::operations;
-use crate::core::internal_topics::INTERNAL_TOPICS;
+use crate::core::internal_topics::is_internal_in;
 use crate::core::metadata_cache::MetadataCache;
 use crate::core::reply::Responder;
-use crate::core::{Broker, CallContext};
+use crate::core::{Broker, CallContext, topic_creation};
 
 /// The first version that supports `LISTENER_NOT_FOUND`.
 const FIRST_WITH_LISTENER_ERROR: i16 = 6;
@@ -48,7 +48,7 @@ pub(super) fn handle(
     let mut missing = Vec::new();
     let response = describe_from(core, context, &request, &core.metadata(), &mut missing);
     if creates_topics(core, &request) && !missing.is_empty() {
-        super::create_topics::create_missing(core, Some(context), &missing);
+        topic_creation::create_missing(core, Some(context), &missing);
     }
     let all = is_for_all_topics(&request, context.api_version);
     super::local_leaders::respond(core, response, all, reply);
@@ -152,7 +152,7 @@ fn denial(
         error_code: ErrorCode::TopicAuthorizationFailed.code(),
         name: by_name.map(str::to_owned),
         topic_id: requested.topic_id,
-        is_internal: may_describe && INTERNAL_TOPICS.contains(&name),
+        is_internal: may_describe && is_internal_in(&metadata.image, name),
         ..MetadataResponseTopic::default()
     })
 }
@@ -201,7 +201,7 @@ fn look_up(
 ) -> MetadataResponseTopic {
     let refused = |error: ErrorCode, name: Option<String>| MetadataResponseTopic {
         error_code: error.code(),
-        is_internal: name.as_deref().is_some_and(|name| INTERNAL_TOPICS.contains(&name)),
+        is_internal: name.as_deref().is_some_and(|name| is_internal_in(&metadata.image, name)),
         name,
         topic_id: requested.topic_id,
         ..MetadataResponseTopic::default()
@@ -218,7 +218,7 @@ fn look_up(
     };
     match metadata.image.topic_by_name(name) {
         Some(topic) => describe(metadata, topic, listener),
-        None if !super::create_topics::is_valid_name(name) => {
+        None if !topic_creation::is_valid_name(name) => {
             refused(ErrorCode::InvalidTopicException, Some(name.clone()))
         }
         None => {
@@ -235,7 +235,7 @@ fn describe(metadata: &MetadataCache, topic: &TopicImage, listener: &str) -> Met
         error_code: 0,
         name: Some(topic.name.to_string()),
         topic_id: topic.id,
-        is_internal: INTERNAL_TOPICS.contains(&topic.name.as_ref()),
+        is_internal: is_internal_in(&metadata.image, &topic.name),
         partitions: partitions.collect(),
         ..MetadataResponseTopic::default()
     }

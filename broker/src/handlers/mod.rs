@@ -37,6 +37,7 @@ mod produce;
 mod quota_tests;
 mod repeats;
 mod sasl;
+mod share_state;
 #[cfg(test)]
 mod test_requests;
 #[cfg(test)]
@@ -246,7 +247,11 @@ fn dispatch(core: &Arc<Broker>, context: CallContext, request: RequestBody, repl
         | RequestBody::DeleteGroups(_)
         | RequestBody::OffsetDelete(_)
         | RequestBody::ConsumerGroupHeartbeat(_)
-        | RequestBody::ConsumerGroupDescribe(_)) => {
+        | RequestBody::ConsumerGroupDescribe(_)
+        | RequestBody::ShareGroupHeartbeat(_)
+        | RequestBody::ShareGroupDescribe(_)
+        | RequestBody::AlterShareGroupOffsets(_)
+        | RequestBody::DeleteShareGroupOffsets(_)) => {
             groups::handle(core, &context, request, reply);
         }
         RequestBody::TxnOffsetCommit(request) => {
@@ -260,6 +265,11 @@ fn dispatch(core: &Arc<Broker>, context: CallContext, request: RequestBody, repl
         | RequestBody::ListTransactions(_)) => {
             transactions::handle(core, &context, request, reply);
         }
+        request @ (RequestBody::InitializeShareGroupState(_)
+        | RequestBody::ReadShareGroupState(_)
+        | RequestBody::WriteShareGroupState(_)
+        | RequestBody::DeleteShareGroupState(_)
+        | RequestBody::ReadShareGroupStateSummary(_)) => share_state::handle(core, &request, reply),
         request => forward::to_controller(core, &context, request, reply),
     }
 }

@@ -18,7 +18,7 @@ use protocol::messages::{ProduceRequest, ProduceResponse};
 use protocol::{ErrorCode, NodeId, Records, TopicPartition, Uuid};
 use replication::trace::RequestInfo;
 
-use crate::core::internal_topics::INTERNAL_TOPICS;
+use crate::core::internal_topics::is_internal_in;
 use crate::core::metadata_cache::MetadataCache;
 use crate::core::quotas::Meter;
 use crate::core::replica_manager::{ProduceEntry, ProduceOutcome, RequestTrace};
@@ -178,7 +178,7 @@ fn admit(
         topic.is_some_and(|topic| topic.partitions.contains_key(&slot.partition))
     };
     // A missing internal partition gets `UNKNOWN_TOPIC_OR_PARTITION` like any other.
-    if INTERNAL_TOPICS.contains(&&*slot.topic) && exists() {
+    if is_internal_in(&metadata.image, &slot.topic) && exists() {
         let message = format!("cannot produce to internal topic {}", slot.topic);
         return Err(ProduceOutcome::refused(ErrorCode::InvalidTopicException, Some(message)));
     }

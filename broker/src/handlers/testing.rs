@@ -33,6 +33,7 @@ use crate::core::host::{
     CallError, Certificates, ClientIdentity, Clock, ControllerLink, ControllerReply, FetcherLink,
     FollowedPartition, Host, PeerLink,
 };
+use crate::core::internal_topics::{SHARE_STATE_CONFIGS, SHARE_STATE_TOPIC};
 use crate::core::lifecycle::{BrokerLifecycle, LifecycleConfig};
 use crate::core::log_manager::{OpenReplicas, open_dirs};
 use crate::core::replica_manager::{ReplicaManager, ReplicaManagerConfig};
@@ -313,6 +314,15 @@ impl TestBroker {
             );
         }
         self.apply(&records);
+        topic_id
+    }
+
+    /// Commits the share coordinator's topic with the configs that it is created with.
+    pub(crate) fn add_share_state_topic(&self, id: u8, placement: Placement<'_>) -> Uuid {
+        let topic_id = self.add_topic(SHARE_STATE_TOPIC, id, placement);
+        for (key, value) in SHARE_STATE_CONFIGS {
+            self.set_config(2, SHARE_STATE_TOPIC, key, value);
+        }
         topic_id
     }
 

@@ -1,5 +1,5 @@
-//! Partition access for coordinators: reading during load, appending as the leader, and watching
-//! the high watermark.
+//! Partition access for coordinators: reading during load, appending and pruning as the leader, and
+//! watching the high watermark.
 //!
 //! These calls run under a shard lock. Their side effects (wakeups, trace events, ISR proposals,
 //! directory failures) are collected in [`CoordinatorEffects`] and applied after it is released.
@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
+use replication::partition::Wake;
 use replication::time::Now;
 use storage::{LeaderAppend, LeaderAppendOptions, LogError};
 
@@ -81,6 +82,28 @@ impl ReplicaManager {
             .map_err(|error| effects.refuse(error))?;
         effects.then(wakeups);
         Ok(appended.base_offset)
+    }
+
+    /// Raises the log start offset to `offset` as the leader in `epoch`, and returns by how much.
+    /// Followers learn it from their next fetch, and retention then deletes the segments below it.
+    pub(crate) fn prune_for_coordinator(
+        &self,
+        partition: &Partition,
+        epoch: LeaderEpoch,
+        offset: Offset,
+        effects: &mut CoordinatorEffects,
+    ) -> Result<u64, ErrorCode> {
+        let mut replica = partition.lock();
+        if replica.state.leader_epoch() != epoch {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        let (facts, before) = (replica.facts(), replica.log.log_start_offset());
+        let target = replica.state.delete_records_target(offset, &facts);
+        let target = target.map_err(|error| error.code())?;
+        if replica.log.increment_log_start(target).map_err(|error| effects.refuse(error))? {
+            effects.then(DeferredEffects::waking(Wake { fetch: true, ..Wake::NONE }));
+        }
+        Ok(replica.log.log_start_offset().get().abs_diff(before.get()))
     }
 
     /// Applies deferred side effects. The caller must hold no lock.

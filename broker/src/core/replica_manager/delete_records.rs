@@ -11,7 +11,7 @@ use replication::partition::Wake;
 use super::ReplicaManager;
 use super::append::log_error_code;
 use super::delayed::{DelayedDeleteRecords, DelayedRequest, WaitingDeletion};
-use crate::core::internal_topics::INTERNAL_TOPICS;
+use crate::core::internal_topics::is_internal_in;
 use crate::core::partition::{DeferredEffects, Partition};
 
 /// The result for one partition.
@@ -95,7 +95,7 @@ impl ReplicaManager {
         name: &TopicPartition,
         requested: Offset,
     ) -> Result<(Arc<Partition>, Offset), ErrorCode> {
-        if INTERNAL_TOPICS.contains(&&*name.topic) {
+        if is_internal_in(&self.metadata().image, &name.topic) {
             return Err(ErrorCode::InvalidTopicException);
         }
         let partition = self.partition(name, Uuid::ZERO).map_err(super::LookupError::code)?;

@@ -15,7 +15,7 @@ use protocol::{ApiKey, ErrorCode, ResponseBody};
 use security::acl::{Operation, ResourceType};
 
 use super::{error_for_version, producer};
-use crate::core::internal_topics::INTERNAL_TOPICS;
+use crate::core::internal_topics::is_internal_in;
 use crate::core::metadata_cache::MetadataCache;
 use crate::core::reply::{Outcome, Responder};
 use crate::core::{Broker, CallContext};
@@ -66,8 +66,9 @@ pub(super) fn handle(
         reply(Outcome::Response(response.into()));
     };
     let access = core.access(context, ApiKey::AddPartitionsToTxn);
+    let metadata = core.metadata();
     let may_write = |topic: &str| {
-        !INTERNAL_TOPICS.contains(&topic)
+        !is_internal_in(&metadata.image, topic)
             && access
                 .as_ref()
                 .is_none_or(|one| one.authorize(Operation::Write, ResourceType::Topic, topic))

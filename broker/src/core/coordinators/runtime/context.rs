@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coordinator::Token;
+use coordinator::{RecordError, Token};
+use protocol::records::{BatchBuilder, Codec};
 use protocol::{ErrorCode, LeaderEpoch, Offset};
 use replication::time::{Instant, Now};
 
@@ -170,6 +171,12 @@ impl<'a, S: Shard> Context<'a, S> {
         })
     }
 
+    /// Deletes the records below `offset`, which must be committed, and returns their number.
+    pub fn prune(&mut self, offset: Offset) -> Result<u64, ErrorCode> {
+        let (epoch, effects) = (self.state.epoch, &mut self.deferred.log_effects);
+        self.runtime.replicas.prune_for_coordinator(self.partition, epoch, offset, effects)
+    }
+
     /// Queues `item` until the high watermark passes `offset`. `token` orders items at one offset.
     pub fn await_commit(&mut self, offset: Offset, token: Token, item: S::Uncommitted) {
         let deadline = self.now.monotonic + self.runtime.commit_timeout;
@@ -260,8 +267,9 @@ impl<'a, S: Shard> Context<'a, S> {
             self.state.removal_offset = removal_offset();
         }
         let read = replicas.read_for_coordinator(self.partition, epoch, next, *load_bytes, effects);
-        if removal_offset() > next.max(self.state.removal_offset) {
-            // The cleaner has removed a tombstone or marker, possibly for a replayed record (T13).
+        let is_pruned = next > Offset::ZERO && self.partition.lock().log.log_start_offset() > next;
+        if is_pruned || removal_offset() > next.max(self.state.removal_offset) {
+            // A tombstone or marker has been removed, possibly one for a replayed record (T13).
             *shard = (self.state.new_shard)();
             self.state.phase = Phase::Loading { next: Offset::ZERO };
             return;
@@ -289,4 +297,18 @@ impl<'a, S: Shard> Context<'a, S> {
             }
         }
     }
+}
+
+/// Builds the batch for [`Context::write`] from one encoded record.
+pub(in crate::core::coordinators) fn single_record_batch(
+    record: Result<(Bytes, Option<Bytes>), RecordError>,
+    compression: Codec,
+    now: Now,
+) -> Result<Bytes, String> {
+    let (key, value) = record.map_err(|error| error.to_string())?;
+    let mut builder = BatchBuilder::new(Offset::ZERO).compression(compression);
+    builder
+        .append(now.wall_clock_ms, Some(&key), value.as_deref(), [])
+        .map_err(|error| error.to_string())?;
+    builder.build().map_err(|error| error.to_string())
 }

@@ -21,7 +21,7 @@ use crate::core::host::Host;
 use crate::core::internal_topics::partition_of;
 use crate::core::partition::Partition;
 use crate::core::replica_manager::ReplicaManager;
-pub(super) use context::Context;
+pub(super) use context::{Context, single_record_batch};
 use context::{Deferred, ShardState};
 pub(super) use loader::LogEntry;
 
@@ -51,6 +51,10 @@ pub(super) trait Shard: Sized {
     /// Work for the coordinator to do once the shard is unlocked.
     type Effects: Default;
 
+    /// Whether the topic of that name belongs to the coordinator. If not, it gets no shards.
+    fn owns_topic(_metadata: &Self::Metadata) -> bool {
+        true
+    }
     /// Applies one log entry during loading. An error abandons the load.
     fn replay(&mut self, entry: LogEntry) -> Result<(), String>;
     /// Called when the shard becomes active.
@@ -136,12 +140,16 @@ impl<S: Shard> Runtime<S> {
     }
 
     /// Creates and unloads shards to match partition leadership. Loading happens on later ticks.
+    /// Returns the effects of the shards that stay loaded.
     pub(super) fn on_metadata<F: Fn() -> S + Send + 'static>(
         &self,
         metadata: &S::Metadata,
         constructor: impl Fn(i32, LeaderEpoch) -> F,
-    ) {
-        let led = self.led_partitions();
+    ) -> Vec<(Arc<ShardHandle<S>>, S::Effects)> {
+        let mut led = self.led_partitions();
+        if !led.is_empty() && !S::owns_topic(metadata) {
+            led.clear();
+        }
         let (mut kept, mut lost) = (Vec::new(), Vec::new());
         let mut shards = self.shards.write();
         shards.retain(|index, handle| {
@@ -166,11 +174,11 @@ impl<S: Shard> Runtime<S> {
         for handle in lost {
             self.run(&handle, metadata, |shard, context| context.unload(shard));
         }
-        if S::SURVIVES_EPOCH_BUMP {
-            for (handle, epoch) in kept {
-                self.run(&handle, metadata, |_, context| context.bump_epoch(epoch));
-            }
-        }
+        let bumped = kept.into_iter().filter(|_| S::SURVIVES_EPOCH_BUMP).map(|(handle, epoch)| {
+            let effects = self.run(&handle, metadata, |_, context| context.bump_epoch(epoch));
+            (handle, effects)
+        });
+        bumped.collect()
     }
 
     /// Requests an immediate tick if there are any shards, so that new ones start loading.

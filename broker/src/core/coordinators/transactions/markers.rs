@@ -9,22 +9,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use coordinator::transactions::{Marker, MarkerOutcome};
-use parking_lot::Mutex;
 use protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use protocol::messages::write_txn_markers_response::{
     WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
 };
 use protocol::messages::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use protocol::records::EndTransactionMarker;
-use protocol::{
-    ErrorCode, LeaderEpoch, NodeId, Offset, ProducerEpoch, ProducerId, RequestBody, ResponseBody,
-    TopicPartition,
-};
+use protocol::{ErrorCode, LeaderEpoch, NodeId, Offset, ProducerEpoch, ProducerId, TopicPartition};
 
 use super::TransactionCoordinator;
 use super::shard::TxnShard;
 use crate::core::coordinators::groups::GroupMarker;
 use crate::core::coordinators::runtime::ShardHandle;
+use crate::core::gather::gather;
 use crate::core::internal_topics::GROUP_TOPIC;
 use crate::core::partition::TransactionEnd;
 
@@ -90,15 +87,8 @@ impl TransactionCoordinator {
             self.write_markers(request, Box::new(move |response| on_response(Some(response))));
             return;
         }
-        let reply = Box::new(move |result| {
-            on_response(match result {
-                Ok(ResponseBody::WriteTxnMarkers(response)) => Some(response),
-                _ => None,
-            });
-        });
         let timeout = self.settings.commit_timeout + self.settings.commit_timeout;
-        let request = RequestBody::WriteTxnMarkers(request);
-        self.host.peers.call(leader, VERSION, request, timeout, reply);
+        self.host.call_peer(leader, VERSION, request, timeout, on_response);
     }
 
     /// Writes markers as the partition leader and responds once they are committed.
@@ -139,50 +129,22 @@ impl TransactionCoordinator {
             }
             response.markers.push(empty_result(&marker));
         }
-        let collector = Arc::new(Mutex::new(ResponseCollector {
-            response,
-            missing: 1 + group_markers.len(),
-            reply: Some(reply),
-        }));
-        for (position, index, marker) in group_markers {
-            let collector = collector.clone();
-            let on_written = move |error| collect_results(&collector, [(position, error)]);
+        let mut replies = gather(group_markers.len() + 1, move |results: Vec<Vec<_>>| {
+            for (ResultIndex(marker, topic, index), error) in results.into_iter().flatten() {
+                let topic = &mut response.markers[marker].topics[topic];
+                topic.partitions[index].error_code = ErrorCode::code(error);
+            }
+            reply(response);
+        });
+        for ((position, index, marker), reply) in group_markers.into_iter().zip(&mut replies) {
+            let on_written = move |error| reply(vec![(position, error)]);
             self.dependencies.groups.write_marker(index, &marker, on_written);
         }
-        let on_written = move |errors: Vec<ErrorCode>| {
-            collect_results(&collector, positions.into_iter().zip(errors))
-        };
+        let Some(reply) = replies.next() else { return };
+        let on_written =
+            move |errors: Vec<ErrorCode>| reply(positions.into_iter().zip(errors).collect());
         let timeout = self.settings.commit_timeout;
         self.dependencies.replicas.append_markers(entries, timeout, Box::new(on_written));
-    }
-}
-
-/// Collects the marker results of one request.
-struct ResponseCollector {
-    response: WriteTxnMarkersResponse,
-    missing: usize,
-    reply: Option<MarkersReply>,
-}
-
-/// Records some results, and sends the response if they are the last.
-fn collect_results(
-    collector: &Mutex<ResponseCollector>,
-    results: impl IntoIterator<Item = (ResultIndex, ErrorCode)>,
-) {
-    let mut gathered = collector.lock();
-    for (ResultIndex(marker, topic, index), error) in results {
-        let topic = &mut gathered.response.markers[marker].topics[topic];
-        topic.partitions[index].error_code = error.code();
-    }
-    gathered.missing -= 1;
-    if gathered.missing > 0 {
-        return;
-    }
-    let response = std::mem::take(&mut gathered.response);
-    let reply = gathered.reply.take();
-    drop(gathered);
-    if let Some(reply) = reply {
-        reply(response);
     }
 }
 

@@ -6,18 +6,17 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use bytes::Bytes;
 use coordinator::Token;
 use coordinator::transactions::{
     Marker, MarkerOutcome, PendingProducerId, TransactionConfig, TransactionShard, TxnRequest,
     TxnResponse, TxnShardOutput, TxnWrite,
 };
-use protocol::records::BatchBuilder;
-use protocol::{ErrorCode, Offset, ProducerId};
-use replication::time::{Instant, Now};
+use protocol::records::Codec;
+use protocol::{ErrorCode, ProducerId};
+use replication::time::Instant;
 
 use super::TransactionReply;
-use crate::core::coordinators::runtime::{Context, LogEntry, Shard};
+use crate::core::coordinators::runtime::{Context, LogEntry, Shard, single_record_batch};
 use crate::core::internal_topics::TRANSACTION_TOPIC;
 
 /// The transactions of one `__transaction_state` partition.
@@ -108,7 +107,7 @@ impl TxnShard {
             context.effects().markers.extend(output.markers);
             context.effects().id_requests.extend(output.id_requests);
             for write in output.writes {
-                match context.write(encode(&write, now)) {
+                match context.write(single_record_batch(write.encode(), Codec::default(), now)) {
                     // Every write has its own offset, so no token is needed to order them.
                     Ok(base) => context.await_commit(base, Token(0), write),
                     Err(error) => {
@@ -189,13 +188,4 @@ impl Shard for TxnShard {
     fn next_deadline(&self) -> Option<Instant> {
         self.machine.next_deadline()
     }
-}
-
-fn encode(write: &TxnWrite, now: Now) -> Result<Bytes, String> {
-    let (key, value) = write.encode().map_err(|error| error.to_string())?;
-    let mut builder = BatchBuilder::new(Offset::ZERO);
-    builder
-        .append(now.wall_clock_ms, Some(&key), value.as_deref(), [])
-        .map_err(|error| error.to_string())?;
-    builder.build().map_err(|error| error.to_string())
 }

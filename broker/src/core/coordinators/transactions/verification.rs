@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use coordinator::transactions::{ProducerIdAndEpoch, TxnPartition, TxnRequest, TxnResponse};
-use protocol::messages::AddPartitionsToTxnRequest;
 use protocol::messages::add_partitions_to_txn_request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
-use protocol::{ErrorCode, NodeId, RequestBody, ResponseBody};
+use protocol::messages::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
+use protocol::{ErrorCode, NodeId};
 
 use super::TransactionCoordinator;
 
@@ -47,11 +47,10 @@ impl TransactionCoordinator {
             });
             return self.request(id, request, on_response);
         }
-        let request =
-            RequestBody::AddPartitionsToTxn(build_request(id, producer, &partitions, add));
-        let on_response = Box::new(move |result| {
+        let request = build_request(id, producer, &partitions, add);
+        let on_response = move |response: Option<AddPartitionsToTxnResponse>| {
             let mut errors = all(&partitions, ErrorCode::CoordinatorNotAvailable);
-            if let Ok(ResponseBody::AddPartitionsToTxn(response)) = result {
+            if let Some(response) = response {
                 match ErrorCode::from_code(response.error_code) {
                     ErrorCode::None => {}
                     // This broker was denied. The producer must not take the error for its own.
@@ -69,9 +68,9 @@ impl TransactionCoordinator {
                 }
             }
             reply(errors);
-        });
+        };
         let timeout = self.settings.commit_timeout + self.settings.commit_timeout;
-        self.host.peers.call(leader, VERSION, request, timeout, on_response);
+        self.host.call_peer(leader, VERSION, request, timeout, on_response);
     }
 }
 
