@@ -49,7 +49,7 @@ impl Output {
 }
 
 impl From<ShardOutput> for Output {
-    fn from(ShardOutput { writes, responses }: ShardOutput) -> Self {
+    fn from(ShardOutput { writes, responses, .. }: ShardOutput) -> Self {
         Self { writes, answers: responses }
     }
 }

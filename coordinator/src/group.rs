@@ -1,4 +1,4 @@
-//! Operations common to classic and consumer groups.
+//! Operations common to classic, consumer and share groups.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,6 +8,7 @@ use protocol::{ErrorCode, Offset};
 use crate::classic::ClassicGroup;
 use crate::consumer::ConsumerGroup;
 use crate::record::Record;
+use crate::share::ShareGroup;
 
 /// The groups of a shard by id.
 pub(crate) type Groups = BTreeMap<Arc<str>, Group>;
@@ -28,6 +29,8 @@ pub(crate) enum GroupKind {
     Classic(ClassicGroup),
     /// Uses ConsumerGroupHeartbeat (KIP-848).
     Consumer(ConsumerGroup),
+    /// Uses ShareGroupHeartbeat (KIP-932), and has no committed offsets.
+    Share(ShareGroup),
 }
 
 impl Group {
@@ -42,28 +45,35 @@ impl Group {
     pub(crate) fn as_classic(&self) -> Option<&ClassicGroup> {
         match &self.kind {
             GroupKind::Classic(group) => Some(group),
-            GroupKind::Consumer(_) => None,
+            GroupKind::Consumer(_) | GroupKind::Share(_) => None,
         }
     }
 
     pub(crate) fn as_classic_mut(&mut self) -> Option<&mut ClassicGroup> {
         match &mut self.kind {
             GroupKind::Classic(group) => Some(group),
-            GroupKind::Consumer(_) => None,
+            GroupKind::Consumer(_) | GroupKind::Share(_) => None,
         }
     }
 
     pub(crate) fn as_consumer(&self) -> Option<&ConsumerGroup> {
         match &self.kind {
             GroupKind::Consumer(group) => Some(group),
-            GroupKind::Classic(_) => None,
+            GroupKind::Classic(_) | GroupKind::Share(_) => None,
         }
     }
 
     pub(crate) fn as_consumer_mut(&mut self) -> Option<&mut ConsumerGroup> {
         match &mut self.kind {
             GroupKind::Consumer(group) => Some(group),
-            GroupKind::Classic(_) => None,
+            GroupKind::Classic(_) | GroupKind::Share(_) => None,
+        }
+    }
+
+    pub(crate) fn as_share(&self) -> Option<&ShareGroup> {
+        match &self.kind {
+            GroupKind::Share(group) => Some(group),
+            GroupKind::Classic(_) | GroupKind::Consumer(_) => None,
         }
     }
 
@@ -72,6 +82,7 @@ impl Group {
         match &self.kind {
             GroupKind::Classic(_) => "classic",
             GroupKind::Consumer(_) => "consumer",
+            GroupKind::Share(_) => "share",
         }
     }
 
@@ -80,6 +91,7 @@ impl Group {
         match &self.kind {
             GroupKind::Classic(group) => group.state_name(),
             GroupKind::Consumer(group) => group.state_name(),
+            GroupKind::Share(group) => group.state_name(),
         }
     }
 
@@ -88,6 +100,7 @@ impl Group {
         match &self.kind {
             GroupKind::Classic(group) => group.protocol_type(),
             GroupKind::Consumer(_) => "consumer",
+            GroupKind::Share(_) => "share",
         }
     }
 
@@ -96,6 +109,7 @@ impl Group {
         match &self.kind {
             GroupKind::Classic(group) => group.is_empty(),
             GroupKind::Consumer(group) => group.is_empty(),
+            GroupKind::Share(group) => group.members.is_empty(),
         }
     }
 
@@ -104,14 +118,17 @@ impl Group {
         match &self.kind {
             GroupKind::Classic(group) => group.is_subscribed_to(topic),
             GroupKind::Consumer(group) => group.is_subscribed_to(topic),
+            GroupKind::Share(group) => group.subscribed_topics().contains(topic),
         }
     }
 
-    /// Tombstones for the group's metadata, excluding its offsets.
+    /// Tombstones for the group's metadata, excluding its offsets. A share group has none here: it
+    /// never expires, and DeleteGroups deletes its state first.
     pub(crate) fn tombstones(&self, id: &str) -> Vec<Record> {
         match &self.kind {
             GroupKind::Classic(group) => group.tombstones(id),
             GroupKind::Consumer(group) => group.tombstones(id),
+            GroupKind::Share(_) => Vec::new(),
         }
     }
 

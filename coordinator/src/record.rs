@@ -1,8 +1,8 @@
 //! Encoding and decoding of `__consumer_offsets` records.
 //!
 //! A key starts with an int16 record type and a value with an int16 version. A null value
-//! (tombstone) deletes the key. Unknown record types, such as those of share and streams groups,
-//! are skipped along with their tombstones.
+//! (tombstone) deletes the key. Unknown record types, such as those of streams groups, are skipped
+//! along with their tombstones. Share groups have their own type, [`crate::ShareRecord`].
 
 use bytes::{BufMut, Bytes, BytesMut};
 use protocol::messages::{
@@ -43,19 +43,22 @@ pub enum RecordError {
 }
 
 macro_rules! records {
-    ($($(#[$doc:meta])* $variant:ident($key:ident . $group:ident, $value:ident) = $number:literal;)*) => {
-        /// A record's key and value. A `None` value is a tombstone.
+    (
+        $(#[$attribute:meta])* pub enum $name:ident;
+        $($(#[$doc:meta])* $variant:ident($key:ident . $group:ident, $value:ident) = $number:literal;)*
+    ) => {
+        $(#[$attribute])*
         #[derive(Clone, PartialEq, Debug)]
-        pub enum Record {
+        pub enum $name {
             $($(#[$doc])* $variant($key, Option<$value>),)*
         }
 
-        impl Record {
+        impl $name {
             /// Decodes a record. Returns `None` for an unknown record type.
-            pub fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<Record>, RecordError> {
+            pub fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<$name>, RecordError> {
                 let (number, key) = split(key)?;
                 Ok(Some(match number {
-                    $($number => Record::$variant(
+                    $($number => $name::$variant(
                         Message::from_bytes(key, 0)?,
                         value.map(decode_value).transpose()?,
                     ),)*
@@ -66,7 +69,7 @@ macro_rules! records {
             /// Encodes the key and value in Kafka's format.
             pub fn encode(&self) -> Result<(Bytes, Option<Bytes>), RecordError> {
                 match self {
-                    $(Record::$variant(key, value) => {
+                    $($name::$variant(key, value) => {
                         let key = prefixed($number, key, 0)?;
                         let value = match value {
                             Some(value) => {
@@ -83,7 +86,14 @@ macro_rules! records {
             /// The group that the record belongs to.
             pub fn group(&self) -> &str {
                 match self {
-                    $(Record::$variant(key, _) => key.group_id(),)*
+                    $($name::$variant(key, _) => key.group_id(),)*
+                }
+            }
+
+            /// Whether the record deletes its key.
+            pub fn is_tombstone(&self) -> bool {
+                match self {
+                    $($name::$variant(_, value) => value.is_none(),)*
                 }
             }
         }
@@ -96,12 +106,16 @@ macro_rules! records {
     };
 }
 
+pub(crate) use records;
+
 /// A record key. Every key contains a group id.
-trait Key {
+pub(crate) trait Key {
     fn group_id(&self) -> &str;
 }
 
 records! {
+    /// A record's key and value. A `None` value is a tombstone.
+    pub enum Record;
     /// A committed offset in the format used before Kafka 0.9.
     LegacyOffsetCommit(LegacyOffsetCommitKey.group, LegacyOffsetCommitValue) = 0;
     /// A committed offset.
@@ -125,7 +139,7 @@ records! {
 }
 
 /// A record value and the version in which Kafka 4.4 writes it.
-trait Value: Message {
+pub(crate) trait Value: Message {
     fn written_version(&self) -> i16 {
         *Self::VERSIONS.end()
     }

@@ -32,6 +32,7 @@ pub(super) fn drop_repeats(request: &mut RequestBody) {
     match request {
         RequestBody::DescribeGroups(request) => drop_repeated_ids(&mut request.groups),
         RequestBody::ConsumerGroupDescribe(request) => drop_repeated_ids(&mut request.group_ids),
+        RequestBody::ShareGroupDescribe(request) => drop_repeated_ids(&mut request.group_ids),
         RequestBody::OffsetFetch(request) => drop_repeated_offsets(request),
         _ => {}
     }

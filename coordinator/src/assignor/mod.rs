@@ -1,6 +1,6 @@
-//! The server-side assignors of KIP-848: `uniform` and `range`.
+//! The server-side assignors of KIP-848: `uniform` and `range`. Share groups use [`simple`].
 //!
-//! Both are pure functions of a [`GroupSpec`] and assign every subscribed partition to exactly one
+//! The two are pure functions of a [`GroupSpec`] and assign every subscribed partition to exactly one
 //! subscriber. `uniform` balances partition counts and avoids unnecessary movement. `range` assigns
 //! each member one contiguous range per topic and co-partitions topics of equal size.
 //!
@@ -9,6 +9,7 @@
 mod heterogeneous;
 mod homogeneous;
 mod range;
+pub(crate) mod simple;
 #[cfg(test)]
 mod tests;
 

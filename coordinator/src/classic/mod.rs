@@ -131,6 +131,10 @@ pub(crate) fn join(
             with_group(groups, context, &id, |classic| classic.join(call, request));
             return;
         }
+        Some(GroupKind::Share(_)) => {
+            let response = join_error(call.version, "", ErrorCode::InconsistentGroupProtocol);
+            return context.output.respond(call.token, response);
+        }
         Some(GroupKind::Consumer(_)) | None if !request.member_id.is_empty() => {
             let error = ErrorCode::UnknownMemberId;
             let response = join_error(call.version, &request.member_id, error);
@@ -159,7 +163,7 @@ fn create_and_join(
             records = before.tombstones(&id);
             Some(Box::new(before))
         }
-        Some(GroupKind::Classic(_)) | None => None,
+        Some(GroupKind::Classic(_) | GroupKind::Share(_)) | None => None,
     };
     records.push(record::of_new_group(&id, &group));
     groups.insert(id.clone(), Group { written, kind: GroupKind::Classic(group) });
@@ -181,7 +185,7 @@ pub(crate) fn sync(
             let id = request.group_id.clone();
             with_group(groups, context, &id, |classic| classic.sync(call, request));
         }
-        Some((true, _)) | None => {
+        Some((true, _) | (_, GroupKind::Share(_))) | None => {
             context.output.respond(call.token, sync_error(ErrorCode::UnknownMemberId));
         }
     }
@@ -201,7 +205,7 @@ pub(crate) fn heartbeat(
                 classic.heartbeat(call, &request);
             });
         }
-        None => {
+        Some(GroupKind::Share(_)) | None => {
             let error_code = ErrorCode::UnknownMemberId.code();
             context
                 .output
@@ -223,7 +227,7 @@ pub(crate) fn leave(
             let id = request.group_id.clone();
             with_group(groups, context, &id, |classic| classic.leave(call, request));
         }
-        None => {
+        Some(GroupKind::Share(_)) | None => {
             let members = leaving_members(call.version, request);
             let unknown = members.into_iter().map(|m| (m, Err(ErrorCode::UnknownMemberId)));
             context.output.respond(call.token, leave_response(call.version, unknown.collect()));

@@ -53,6 +53,7 @@ impl<'g> Base<'g> {
         };
         let found = match &group.kind {
             GroupKind::Consumer(group) => Found::Consumer(group),
+            GroupKind::Share(_) => return Err(not_a_consumer_group(id)),
             GroupKind::Classic(_) if !joins => return Err(not_a_consumer_group(id)),
             GroupKind::Classic(group) if group.is_empty() => Found::Empty(group),
             GroupKind::Classic(group) => Found::Classic(group),
@@ -135,7 +136,7 @@ pub(super) fn write_then(
 ) {
     if !records.is_empty() {
         let then = crate::shard::Continuation::Consumer(then);
-        context.output.writes.push(Write { records, producer: None, responses, then });
+        context.output.writes.push(Write { responses, ..Write::new(records, then) });
     }
 }
 

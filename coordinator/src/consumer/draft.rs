@@ -8,49 +8,65 @@ use super::member::Member;
 use crate::assignor::Partitions;
 use crate::record::Record;
 
-/// A group and the records staged for it.
-pub(super) struct Draft<'a> {
-    base: &'a ConsumerGroup,
-    changed: Option<Box<ConsumerGroup>>,
-    records: Vec<Record>,
+/// A group whose persisted state is the result of its records.
+pub(crate) trait Replay: Clone {
+    type Record;
+
+    /// Applies a record. The caller handles the group's own tombstone.
+    fn apply(&mut self, record: &Self::Record);
 }
 
-impl<'a> Draft<'a> {
-    pub(super) fn of(base: &'a ConsumerGroup) -> Draft<'a> {
+impl Replay for ConsumerGroup {
+    type Record = Record;
+
+    fn apply(&mut self, record: &Record) {
+        apply(self, record);
+    }
+}
+
+/// A group and the records staged for it.
+pub(crate) struct Draft<'a, G: Replay = ConsumerGroup> {
+    base: &'a G,
+    changed: Option<Box<G>>,
+    records: Vec<G::Record>,
+}
+
+impl<'a, G: Replay> Draft<'a, G> {
+    pub(crate) fn of(base: &'a G) -> Draft<'a, G> {
         Draft { base, changed: None, records: Vec::new() }
     }
 
     /// The group before any staged record.
-    pub(super) fn base(&self) -> &'a ConsumerGroup {
+    pub(crate) fn base(&self) -> &'a G {
         self.base
     }
 
     /// The group with all staged records applied, except those from [`Draft::push_last`].
-    pub(super) fn group(&self) -> &ConsumerGroup {
+    pub(crate) fn group(&self) -> &G {
         self.changed.as_deref().unwrap_or(self.base)
     }
 
     /// Stages and applies a record.
-    pub(super) fn push(&mut self, record: Record) {
+    pub(crate) fn push(&mut self, record: G::Record) {
         let changed = self.changed.get_or_insert_with(|| Box::new(self.base.clone()));
-        apply(changed, &record);
+        changed.apply(&record);
         self.records.push(record);
     }
 
     /// Stages and applies several records.
-    pub(super) fn extend(&mut self, records: impl IntoIterator<Item = Record>) {
+    pub(crate) fn extend(&mut self, records: impl IntoIterator<Item = G::Record>) {
         for record in records {
             self.push(record);
         }
     }
 
     /// Stages a record that no later step reads, which avoids copying the group.
-    pub(super) fn push_last(&mut self, record: Record) {
+    pub(crate) fn push_last(&mut self, record: G::Record) {
         self.records.push(record);
     }
 
     /// The staged records, in order.
-    pub(super) fn into_records(self) -> Vec<Record> {
+    pub(crate) fn into_records(self) -> Vec<G::Record> {
         self.records
     }
 }

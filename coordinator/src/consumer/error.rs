@@ -1,10 +1,10 @@
-//! The error type of consumer group request handlers.
+//! The error type of consumer and share group request handlers.
 
 use protocol::ErrorCode;
 
 /// An error to return to the client.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct ApiError {
+pub(crate) struct ApiError {
     /// The Kafka error code.
     pub code: ErrorCode,
     /// The response's error message.
@@ -12,15 +12,15 @@ pub(super) struct ApiError {
 }
 
 impl ApiError {
-    pub(super) fn new(code: ErrorCode, message: impl Into<String>) -> ApiError {
+    pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> ApiError {
         ApiError { code, message: Some(message.into()) }
     }
 
-    pub(super) fn invalid(message: impl Into<String>) -> ApiError {
+    pub(crate) fn invalid(message: impl Into<String>) -> ApiError {
         ApiError::new(ErrorCode::InvalidRequest, message)
     }
 
-    pub(super) fn unknown_member(member: &str, group: &str) -> ApiError {
+    pub(crate) fn unknown_member(member: &str, group: &str) -> ApiError {
         ApiError::new(
             ErrorCode::UnknownMemberId,
             format!("Member {member} is not a member of group {group}."),

@@ -10,7 +10,7 @@ use super::member::Member;
 use crate::assignor::Partitions;
 
 /// The initial group epoch and assignment epoch.
-pub(super) const FIRST_EPOCH: i32 = 1;
+pub(crate) const FIRST_EPOCH: i32 = 1;
 
 /// The result of resolving a regular expression.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -53,7 +53,7 @@ mod step;
 mod subscription;
 mod target;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod timers;
 
 use std::sync::Arc;
@@ -63,9 +63,14 @@ use protocol::{ErrorCode, Offset};
 
 pub(crate) use classic::{classic_heartbeat, join, leave, sync};
 pub(crate) use describe::describe;
-pub(crate) use group::ConsumerGroup;
+pub(crate) use draft::{Draft, Replay};
+pub(crate) use error::ApiError;
+pub(crate) use group::{ConsumerGroup, FIRST_EPOCH};
 pub(crate) use heartbeat::{heartbeat, validate_heartbeat};
 pub(crate) use migration::decode_assignment;
+pub(crate) use settings::{of_group as group_setting, to_ms};
+pub(crate) use subscription::metadata_hash;
+pub(crate) use target::may_compute;
 
 use crate::group::{Group, GroupKind, Groups};
 use crate::record::Record;
@@ -167,7 +172,7 @@ pub(crate) fn on_timer(groups: &mut Groups, context: &mut Context<'_>, key: Time
 }
 
 /// The delay for a timer that fires while its group has a pending write.
-const AFTER_WRITE: Duration = Duration::from_millis(1);
+pub(crate) const AFTER_WRITE: Duration = Duration::from_millis(1);
 
 /// Whether the current input has already produced records for the timer's group.
 fn has_pending_write(context: &Context<'_>, key: &TimerKey) -> bool {

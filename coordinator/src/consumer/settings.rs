@@ -41,7 +41,8 @@ pub(super) fn assignment_interval(context: &Context<'_>, group: &str) -> Duratio
     )
 }
 
-fn of_group(
+/// The group's own value of `key` within the bounds, or else the broker's default.
+pub(crate) fn of_group(
     context: &Context<'_>,
     group: &str,
     key: &str,
@@ -57,7 +58,7 @@ fn of_group(
 }
 
 /// Converts to protocol milliseconds, saturating.
-pub(super) fn to_ms(duration: Duration) -> i32 {
+pub(crate) fn to_ms(duration: Duration) -> i32 {
     i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
 }
 

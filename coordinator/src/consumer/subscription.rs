@@ -25,7 +25,7 @@ pub(super) fn ids(group: &ConsumerGroup, member: &Member, topics: &dyn Topics) -
 
 /// Hashes the topics' ids, names, partitions and racks, or returns zero without topics. The hash
 /// equals Kafka's, so moving a log between implementations triggers no rebalance.
-pub(super) fn metadata_hash<'a>(
+pub(crate) fn metadata_hash<'a>(
     names: impl IntoIterator<Item = &'a str>,
     topics: &dyn Topics,
 ) -> i64 {

@@ -55,7 +55,8 @@ pub(super) fn maybe_update(draft: &mut Draft<'_>, context: &Context<'_>, group_i
     draft.push(records.target_epoch(epoch, now_ms));
 }
 
-fn may_compute(last_ms: i64, interval: Duration, now_ms: i64) -> bool {
+/// Whether the assignment interval has elapsed since the last assignment.
+pub(crate) fn may_compute(last_ms: i64, interval: Duration, now_ms: i64) -> bool {
     let interval_ms = i64::try_from(interval.as_millis()).unwrap_or(i64::MAX);
     last_ms == 0 || interval_ms == 0 || now_ms >= last_ms.saturating_add(interval_ms)
 }

@@ -138,6 +138,7 @@ fn check_member(
                 })
             })
         }
+        Some(GroupKind::Share(_)) => Err(ErrorCode::GroupIdNotFound),
         None if generation < 0 => Ok(()),
         None if version >= GROUP_NOT_FOUND => Err(ErrorCode::GroupIdNotFound),
         None => Err(ErrorCode::IllegalGeneration),

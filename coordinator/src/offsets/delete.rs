@@ -69,6 +69,7 @@ fn check_group<'g>(groups: &'g Groups, id: &str) -> Result<&'g Group, ErrorCode>
     match &group.kind {
         GroupKind::Classic(classic) => classic.check_delete_offsets()?,
         GroupKind::Consumer(_) => {}
+        GroupKind::Share(_) => return Err(ErrorCode::GroupIdNotFound),
     }
     Ok(group)
 }
@@ -118,6 +119,8 @@ pub(crate) fn delete_groups(
         let error = match groups.get(&*id).map(|group| (group, group.check_delete())) {
             None => ErrorCode::GroupIdNotFound,
             Some((_, Err(error))) => error,
+            // A share group is deleted only by a request that names no other group.
+            Some((group, Ok(()))) if group.as_share().is_some() => ErrorCode::InvalidRequest,
             Some((group, Ok(()))) => {
                 records.extend(offsets.tombstones(&id));
                 records.extend(group.tombstones(&id));

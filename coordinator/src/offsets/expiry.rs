@@ -32,6 +32,7 @@ enum RetentionStart {
 fn retention_start(group: &Group) -> RetentionStart {
     match &group.kind {
         GroupKind::Consumer(_) => RetentionStart::Commit,
+        GroupKind::Share(_) => RetentionStart::Never,
         GroupKind::Classic(classic) if classic.protocol_type.is_none() => RetentionStart::Commit,
         GroupKind::Classic(classic) => match classic.state {
             State::Empty => {

@@ -224,6 +224,7 @@ fn check_member(
     match groups.get(&*commit.group_id).map(|group| &group.kind) {
         None if generation < 0 => Ok(()),
         None => Err(ErrorCode::IllegalGeneration),
+        Some(GroupKind::Share(_)) => Err(ErrorCode::GroupIdNotFound),
         Some(_) if has_no_member => Ok(()),
         Some(GroupKind::Classic(group)) => group.check_txn_commit(id, instance_id, generation),
         Some(GroupKind::Consumer(group)) => {

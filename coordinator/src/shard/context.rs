@@ -5,6 +5,7 @@ use replication::time::Now;
 
 use super::{ShardConfig, ShardOutput, Timers, Token, Topics};
 use crate::random::Random;
+use crate::share;
 
 /// The identity of the requesting client.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -30,6 +31,8 @@ pub(crate) struct Call<'a> {
 pub(crate) struct Context<'a> {
     /// The broker's settings.
     pub config: &'a ShardConfig,
+    /// The settings and operations of share groups.
+    pub share: &'a mut share::Shared,
     /// The cluster's topics.
     pub topics: &'a dyn Topics,
     /// The time of the input.

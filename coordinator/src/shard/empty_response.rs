@@ -9,15 +9,17 @@ use protocol::messages::offset_commit_response::{
 use protocol::messages::offset_fetch_response::{
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponseTopic,
 };
+use protocol::messages::share_group_describe_response::DescribedGroup as ShareGroup;
 use protocol::messages::txn_offset_commit_response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
 use protocol::messages::{
-    ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatResponse, DeleteGroupsResponse,
-    DescribeGroupsResponse, HeartbeatResponse, JoinGroupResponse, LeaveGroupResponse,
-    ListGroupsResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteResponse,
-    OffsetFetchRequest, OffsetFetchResponse, SyncGroupResponse, TxnOffsetCommitRequest,
-    TxnOffsetCommitResponse,
+    AlterShareGroupOffsetsResponse, ConsumerGroupDescribeResponse, ConsumerGroupHeartbeatResponse,
+    DeleteGroupsResponse, DeleteShareGroupOffsetsResponse, DescribeGroupsResponse,
+    HeartbeatResponse, JoinGroupResponse, LeaveGroupResponse, ListGroupsResponse,
+    OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteResponse, OffsetFetchRequest,
+    OffsetFetchResponse, ShareGroupDescribeResponse, ShareGroupHeartbeatResponse,
+    SyncGroupResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 use protocol::{RequestBody, ResponseBody};
 
@@ -58,6 +60,18 @@ pub(super) fn empty_response(version: i16, request: &RequestBody) -> Option<Resp
                 .iter()
                 .map(|id| ConsumerGroup { group_id: id.clone(), ..ConsumerGroup::default() });
             ConsumerGroupDescribeResponse { groups: named.collect(), ..Default::default() }.into()
+        }
+        RequestBody::ShareGroupHeartbeat(_) => ShareGroupHeartbeatResponse::default().into(),
+        RequestBody::ShareGroupDescribe(request) => {
+            let named = request
+                .group_ids
+                .iter()
+                .map(|id| ShareGroup { group_id: id.clone(), ..ShareGroup::default() });
+            ShareGroupDescribeResponse { groups: named.collect(), ..Default::default() }.into()
+        }
+        RequestBody::AlterShareGroupOffsets(_) => AlterShareGroupOffsetsResponse::default().into(),
+        RequestBody::DeleteShareGroupOffsets(_) => {
+            DeleteShareGroupOffsetsResponse::default().into()
         }
         _ => return None,
     })

@@ -2,12 +2,13 @@
 
 use protocol::messages::{
     ConsumerGroupHeartbeatResponse, HeartbeatResponse, LeaveGroupResponse, ListGroupsResponse,
-    OffsetDeleteResponse, OffsetFetchResponse,
+    OffsetDeleteResponse, OffsetFetchResponse, ShareGroupHeartbeatResponse,
 };
 use protocol::{ErrorCode, RequestBody, ResponseBody};
 
 use super::empty_response::empty_response;
 use crate::classic::{join_error, sync_error};
+use crate::share;
 
 /// The error that a client sees when an append to the coordinator's partition fails with `error`.
 pub fn append_error(error: ErrorCode) -> ErrorCode {
@@ -108,6 +109,21 @@ pub fn fail_response(version: i16, response: ResponseBody, error: ErrorCode) -> 
             let response = ConsumerGroupHeartbeatResponse::default();
             ConsumerGroupHeartbeatResponse { error_code, ..response }.into()
         }
+        ResponseBody::ShareGroupHeartbeat(_) => {
+            ShareGroupHeartbeatResponse { error_code, ..Default::default() }.into()
+        }
+        ResponseBody::ShareGroupDescribe(mut response) => {
+            for group in &mut response.groups {
+                *group = protocol::messages::share_group_describe_response::DescribedGroup {
+                    group_id: std::mem::take(&mut group.group_id),
+                    error_code,
+                    ..Default::default()
+                };
+            }
+            response.into()
+        }
+        ResponseBody::AlterShareGroupOffsets(_) => share::alter_error(error.into()).into(),
+        ResponseBody::DeleteShareGroupOffsets(_) => share::delete_error(error.into()).into(),
         other => other,
     }
 }

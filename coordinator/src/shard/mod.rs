@@ -9,6 +9,7 @@ mod failure;
 mod list;
 mod output;
 mod sessions;
+mod share_groups;
 mod timers;
 mod topics;
 mod validation;
@@ -39,6 +40,7 @@ use crate::group::Groups;
 use crate::offsets::{self, Offsets};
 use crate::random::Random;
 use crate::record::Record;
+use crate::share::{self, AdminRequest};
 
 /// An error response built for this version can be encoded in every version.
 const FITS_ALL_VERSIONS: i16 = 6;
@@ -51,6 +53,7 @@ pub struct Shard {
     timers: Timers,
     groups: Groups,
     offsets: Offsets,
+    share: share::Shared,
     is_loaded: bool,
     /// Used only during loading.
     downgrades: Downgrades,
@@ -67,6 +70,7 @@ impl Shard {
             timers: Timers::default(),
             groups: Groups::new(),
             offsets: Offsets::default(),
+            share: share::Shared::default(),
             is_loaded: false,
             downgrades: Downgrades::default(),
             written: None,
@@ -141,6 +145,7 @@ impl Shard {
         self.with_scope(topics, now, |groups, _, context| {
             classic::on_loaded(groups, context, &unfinished);
             consumer::on_loaded(groups, context);
+            share::on_loaded(groups, context);
         })
     }
 
@@ -149,13 +154,16 @@ impl Shard {
     #[must_use]
     pub fn handle_unloaded(&mut self) -> Vec<Response> {
         self.timers.clear();
-        classic::on_unloaded(&mut self.groups)
+        let mut responses = classic::on_unloaded(&mut self.groups);
+        responses.extend(share::on_unloaded(&mut self.share));
+        responses
     }
 
     /// Handles OffsetCommit, TxnOffsetCommit, OffsetFetch, OffsetDelete, JoinGroup, SyncGroup,
-    /// Heartbeat, LeaveGroup, DescribeGroups, ListGroups, DeleteGroups, ConsumerGroupHeartbeat or
-    /// ConsumerGroupDescribe. The host splits multi-group requests by shard and merges the
-    /// responses.
+    /// Heartbeat, LeaveGroup, DescribeGroups, ListGroups, DeleteGroups, ConsumerGroupHeartbeat,
+    /// ConsumerGroupDescribe, ShareGroupHeartbeat, ShareGroupDescribe, AlterShareGroupOffsets or
+    /// DeleteShareGroupOffsets. The host splits multi-group requests by shard and merges the
+    /// responses. DeleteGroups deletes a share group only if it names no other group.
     ///
     /// # Panics
     ///
@@ -192,10 +200,14 @@ impl Shard {
                 }
             }
         }
+        for (at, record) in (0..).zip(&write.share_records) {
+            self.replay_share(record, base_offset + at);
+        }
         self.with_scope(topics, now, |groups, _, context| {
             match write.then {
                 Continuation::Classic(then) => classic::on_written(groups, context, then),
                 Continuation::Consumer(then) => consumer::on_written(groups, context, then),
+                Continuation::Share(then) => share::on_written(groups, context, then),
                 Continuation::Nothing => {}
             }
             for (token, response) in write.responses {
@@ -221,6 +233,7 @@ impl Shard {
                 Continuation::Consumer(then) => {
                     consumer::on_write_failed(groups, context, then, error)
                 }
+                Continuation::Share(then) => share::on_write_failed(groups, context, then, error),
                 Continuation::Nothing => {}
             }
             for (token, response) in write.responses {
@@ -245,6 +258,9 @@ impl Shard {
                     TimerKey::ClassicJoin { .. }
                     | TimerKey::ClassicSync { .. }
                     | TimerKey::ClassicMember { .. } => classic::on_timer(groups, context, &key),
+                    TimerKey::ShareSession { group, member } => {
+                        share::expire_session(groups, context, &group, &member)
+                    }
                     other => consumer::on_timer(groups, context, other),
                 }
             }
@@ -256,11 +272,12 @@ impl Shard {
         self.timers.next()
     }
 
-    /// Handles a topic metadata change by deleting the offsets of deleted topics. Consumer groups
-    /// detect the change on their next heartbeat.
+    /// Handles a topic metadata change by deleting the offsets of deleted topics. Consumer and
+    /// share groups update their assignments on their next heartbeat.
     pub fn handle_topics_changed(&mut self, topics: &dyn Topics, now: Now) -> ShardOutput {
-        self.with_scope(topics, now, |_, offsets, context| {
+        self.with_scope(topics, now, |groups, offsets, context| {
             offsets::on_topics_changed(offsets, context);
+            share::on_topics_changed(groups, context);
         })
     }
 
@@ -279,6 +296,7 @@ impl Shard {
         let mut output = ShardOutput::default();
         let mut context = Context {
             config: &self.config,
+            share: &mut self.share,
             topics,
             now,
             random: &mut self.random,
@@ -315,9 +333,12 @@ fn dispatch(
         RequestBody::OffsetDelete(request) => {
             offsets::delete_offsets(groups, offsets, context, call, request);
         }
-        RequestBody::DeleteGroups(request) => {
-            offsets::delete_groups(groups, offsets, context, call, request);
-        }
+        RequestBody::DeleteGroups(request) => match request.groups_names.as_slice() {
+            [id] if groups.get(&**id).is_some_and(|group| group.as_share().is_some()) => {
+                share::admin(groups, context, call.token, AdminRequest::DeleteGroup(id.clone()));
+            }
+            _ => offsets::delete_groups(groups, offsets, context, call, request),
+        },
         RequestBody::JoinGroup(request) => classic::join(groups, context, call, request),
         RequestBody::SyncGroup(request) => classic::sync(groups, context, call, request),
         RequestBody::Heartbeat(request) => classic::heartbeat(groups, context, call, request),
@@ -329,6 +350,16 @@ fn dispatch(
         }
         RequestBody::ConsumerGroupDescribe(request) => {
             consumer::describe(groups, context, call, request);
+        }
+        RequestBody::ShareGroupHeartbeat(request) => {
+            share::heartbeat(groups, context, call, &request)
+        }
+        RequestBody::ShareGroupDescribe(request) => share::describe(groups, context, call, request),
+        RequestBody::AlterShareGroupOffsets(request) => {
+            share::admin(groups, context, call.token, AdminRequest::AlterOffsets(request));
+        }
+        RequestBody::DeleteShareGroupOffsets(request) => {
+            share::admin(groups, context, call.token, AdminRequest::DeleteOffsets(request));
         }
         other => panic!("{} is not an API of the group coordinator", other.api_key()),
     }

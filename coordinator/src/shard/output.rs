@@ -7,6 +7,7 @@ use super::Call;
 use crate::classic;
 use crate::consumer;
 use crate::record::Record;
+use crate::share::{self, ShareRecord, StateOperation};
 
 /// Identifies a pending request. Chosen by the host, and unique among pending requests.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -29,14 +30,23 @@ pub struct Response {
 #[derive(Debug)]
 #[must_use = "dropping a write leaves its requests without a response"]
 pub struct Write {
-    /// The records. Never empty.
+    /// The records. Empty only if there are `share_records`.
     pub records: Vec<Record>,
+    /// The records of a share group. A write never has both kinds.
+    pub share_records: Vec<ShareRecord>,
     /// The producer, if the batch is transactional.
     pub producer: Option<(ProducerId, ProducerEpoch)>,
     /// Responses that await this write.
     pub(crate) responses: Vec<(Token, ResponseBody)>,
     /// The action to run after the append.
     pub(crate) then: Continuation,
+}
+
+impl Write {
+    /// A write without a producer or responses.
+    pub(crate) fn new(records: Vec<Record>, then: Continuation) -> Write {
+        Write { records, share_records: Vec::new(), producer: None, responses: Vec::new(), then }
+    }
 }
 
 /// The action to run when an append succeeds or fails, besides responding.
@@ -49,6 +59,8 @@ pub(crate) enum Continuation {
     Classic(classic::Continuation),
     /// Resumes a consumer group operation.
     Consumer(consumer::Continuation),
+    /// Resumes a share group operation.
+    Share(share::Continuation),
 }
 
 /// Effects for the host to apply, writes first.
@@ -60,12 +72,14 @@ pub struct ShardOutput {
     pub writes: Vec<Write>,
     /// Responses that need no further append.
     pub responses: Vec<Response>,
+    /// Calls to the share coordinator.
+    pub state_operations: Vec<StateOperation>,
 }
 
 impl ShardOutput {
     /// Whether there is nothing to do.
     pub fn is_empty(&self) -> bool {
-        self.writes.is_empty() && self.responses.is_empty()
+        self.writes.is_empty() && self.responses.is_empty() && self.state_operations.is_empty()
     }
 
     /// Responds immediately.
@@ -91,7 +105,7 @@ impl ShardOutput {
         response: impl Into<ResponseBody>,
     ) {
         let responses = vec![(call.token, response.into())];
-        self.writes.push(Write { records, producer: None, responses, then: Continuation::Nothing });
+        self.writes.push(Write { responses, ..Write::new(records, Continuation::Nothing) });
     }
 
     /// Appends records in a producer's transaction, then responds.
@@ -104,11 +118,15 @@ impl ShardOutput {
     ) {
         let responses = vec![(call.token, response.into())];
         let producer = Some(producer);
-        self.writes.push(Write { records, producer, responses, then: Continuation::Nothing });
+        self.writes.push(Write {
+            producer,
+            responses,
+            ..Write::new(records, Continuation::Nothing)
+        });
     }
 
     /// Appends records, then runs `then`. No response is attached.
     pub(crate) fn write_then(&mut self, records: Vec<Record>, then: Continuation) {
-        self.writes.push(Write { records, producer: None, responses: Vec::new(), then });
+        self.writes.push(Write::new(records, then));
     }
 }

@@ -6,7 +6,7 @@ use replication::time::Now;
 
 use super::{Shard, ShardOutput, TimerKey, Topics};
 use crate::group::GroupKind;
-use crate::{classic, consumer};
+use crate::{classic, consumer, share};
 
 /// A member of a group, or a client that has been given a member id but has not joined with it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -46,6 +46,10 @@ impl Shard {
                 let members = group.members().iter();
                 members.map(|(id, it)| Session::new(id, &it.instance_id, &it.client_id)).collect()
             }
+            Some(GroupKind::Share(group)) => {
+                let members = group.members.iter();
+                members.map(|(id, it)| Session::new(id, &None, &it.client_id)).collect()
+            }
         }
     }
 
@@ -60,10 +64,18 @@ impl Shard {
     ) -> ShardOutput {
         let (group, member): (Arc<str>, Arc<str>) = (group.into(), member.into());
         self.with_scope(topics, now, |groups, _, context| {
-            if groups.get(&group).is_some_and(|group| group.as_consumer().is_some()) {
-                consumer::on_timer(groups, context, TimerKey::ConsumerSession { group, member });
-            } else {
-                classic::expire_session(groups, context, &group, &member);
+            match groups.get(&group).map(|group| &group.kind) {
+                Some(GroupKind::Consumer(_)) => {
+                    consumer::on_timer(
+                        groups,
+                        context,
+                        TimerKey::ConsumerSession { group, member },
+                    );
+                }
+                Some(GroupKind::Share(_)) => {
+                    share::expire_session(groups, context, &group, &member)
+                }
+                _ => classic::expire_session(groups, context, &group, &member),
             }
         })
     }

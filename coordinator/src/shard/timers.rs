@@ -26,6 +26,8 @@ pub(crate) enum TimerKey {
     ConsumerSync { group: Arc<str>, member: Arc<str> },
     /// Refresh of a consumer group's regular expressions.
     ConsumerRegex { group: Arc<str> },
+    /// Session timeout of a share group member.
+    ShareSession { group: Arc<str>, member: Arc<str> },
 }
 
 /// Timers indexed by key and by deadline.

@@ -10,7 +10,7 @@ use protocol::messages::JoinGroupRequest;
 use protocol::{ErrorCode, RequestBody, ResponseBody};
 
 use super::{ShardConfig, Topics, reject_request};
-use crate::{consumer, offsets};
+use crate::{consumer, offsets, share};
 
 /// The first SyncGroup version that must name the protocol.
 const SYNC_NAMES_PROTOCOL: i16 = 5;
@@ -26,6 +26,9 @@ pub fn validate_request(
     let error = match request {
         RequestBody::ConsumerGroupHeartbeat(heartbeat) => {
             return consumer::validate_heartbeat(config, version, heartbeat).map(Into::into);
+        }
+        RequestBody::ShareGroupHeartbeat(heartbeat) => {
+            return share::validate_heartbeat(heartbeat).map(Into::into);
         }
         RequestBody::TxnOffsetCommit(commit) if commit.group_id.is_empty() => {
             let error = ErrorCode::InvalidGroupId;
@@ -53,10 +56,13 @@ fn lacks_group_id(request: &RequestBody) -> bool {
         RequestBody::Heartbeat(request) => request.group_id.is_empty(),
         RequestBody::LeaveGroup(request) => request.group_id.is_empty(),
         RequestBody::OffsetDelete(request) => request.group_id.is_empty(),
+        RequestBody::AlterShareGroupOffsets(request) => request.group_id.is_empty(),
+        RequestBody::DeleteShareGroupOffsets(request) => request.group_id.is_empty(),
         // If only some ids are empty, the shard reports those.
         RequestBody::ConsumerGroupDescribe(request) => {
             request.group_ids.iter().all(String::is_empty)
         }
+        RequestBody::ShareGroupDescribe(request) => request.group_ids.iter().all(String::is_empty),
         _ => false,
     }
 }

@@ -9,12 +9,15 @@ use crate::classic::ClassicGroup;
 use crate::consumer::decode_assignment;
 use crate::group::GroupKind;
 
-/// A group of either protocol, including what is written but not yet replicated.
+/// A group of any type, including what is written but not yet replicated.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct GroupView {
     /// The group id.
     pub id: String,
+    /// Whether it is a share group. Its members can have partitions in common, and it has no offsets.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_share: bool,
     /// The state, as ListGroups names it.
     pub state: String,
     /// The generation, or the group epoch (KIP-848).
@@ -46,12 +49,14 @@ impl Shard {
             let (generation, members) = match &group.kind {
                 GroupKind::Classic(group) => (group.generation, classic_members(group)),
                 GroupKind::Consumer(group) => group.epoch_and_members(topics),
+                GroupKind::Share(group) => group.epoch_and_members(topics),
             };
             let offsets = self.offsets.of_group(id).into_iter().flatten().map(|(topic, all)| {
                 (topic.to_string(), all.iter().map(|(index, it)| (*index, it.offset)).collect())
             });
             GroupView {
                 id: id.to_string(),
+                is_share: group.as_share().is_some(),
                 state: group.state_name().to_owned(),
                 generation,
                 members,

@@ -1,6 +1,9 @@
-//! The broker configs that apply to share groups, with Kafka's defaults.
+//! The broker configs that apply to share groups, with Kafka's defaults, and a group's overrides.
 
 use std::time::Duration;
+
+use crate::consumer::group_setting;
+use crate::shard::Context;
 
 /// The `group.share.*` configs of the group coordinator.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -43,5 +46,36 @@ impl Default for ShareGroupConfig {
             min_assignment_interval: ms(0),
             max_assignment_interval: ms(15_000),
         }
+    }
+}
+
+impl ShareGroupConfig {
+    pub(super) fn session_timeout_of(&self, context: &Context<'_>, group: &str) -> Duration {
+        let (min, max) = (self.min_session_timeout, self.max_session_timeout);
+        group_setting(context, group, "share.session.timeout.ms", self.session_timeout, min, max)
+    }
+
+    pub(super) fn heartbeat_interval_of(&self, context: &Context<'_>, group: &str) -> Duration {
+        let (min, max) = (self.min_heartbeat_interval, self.max_heartbeat_interval);
+        group_setting(
+            context,
+            group,
+            "share.heartbeat.interval.ms",
+            self.heartbeat_interval,
+            min,
+            max,
+        )
+    }
+
+    pub(super) fn assignment_interval_of(&self, context: &Context<'_>, group: &str) -> Duration {
+        let (min, max) = (self.min_assignment_interval, self.max_assignment_interval);
+        group_setting(
+            context,
+            group,
+            "share.assignment.interval.ms",
+            self.assignment_interval,
+            min,
+            max,
+        )
     }
 }

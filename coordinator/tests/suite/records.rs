@@ -86,6 +86,21 @@ fn every_known_record_is_read_and_written_byte_for_byte() {
 }
 
 #[test]
+fn every_share_group_record_is_read_and_written_byte_for_byte() {
+    let lines = golden();
+    let lines: Vec<&Golden> = lines.iter().filter(|line| (10..=15).contains(&line.key)).collect();
+    let (keys, values): (Vec<&Golden>, Vec<_>) =
+        lines.iter().partition(|line| line.message.ends_with("Key"));
+    assert!(values.len() >= 12, "only {} values were compared", values.len());
+    for line in values {
+        let key = keys.iter().find(|key| key.key == line.key).expect("a key");
+        let bytes = (prefixed(key.key, &key.bytes), Some(prefixed(line.version, &line.bytes)));
+        let record = coordinator::ShareRecord::decode(bytes.0.clone(), bytes.1.clone());
+        assert_eq!(record.unwrap().unwrap().encode(), Ok(bytes), "{}", line.message);
+    }
+}
+
+#[test]
 fn unknown_record_types_and_their_tombstones_are_skipped() {
     for number in [9, 10, 17, 25, 999, -1] {
         let key = prefixed(number, b"\0\x02s1");

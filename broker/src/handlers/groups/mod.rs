@@ -1,11 +1,12 @@
-//! Consumer group APIs. Each request is routed to the coordinator shard for its group. A request
+//! Group APIs. Each request is routed to the coordinator shard for its group. A request
 //! for several groups is split across shards, and the responses are merged in request order.
 //!
 //! | API | split by |
 //! |---|---|
 //! | JoinGroup, SyncGroup, Heartbeat, LeaveGroup, OffsetCommit, OffsetDelete, ConsumerGroupHeartbeat | - |
+//! | ShareGroupHeartbeat, AlterShareGroupOffsets, DeleteShareGroupOffsets | - |
 //! | OffsetFetch | group, from v8 |
-//! | DescribeGroups, DeleteGroups, ConsumerGroupDescribe | group |
+//! | DescribeGroups, DeleteGroups, ConsumerGroupDescribe, ShareGroupDescribe | group |
 //! | ListGroups | all partitions that this broker leads |
 
 #[cfg(test)]
@@ -22,7 +23,8 @@ use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DeleteGroupsRequest,
     DeleteGroupsResponse, DescribeGroupsRequest, DescribeGroupsResponse, ListGroupsRequest,
-    ListGroupsResponse, OffsetFetchRequest, OffsetFetchResponse,
+    ListGroupsResponse, OffsetFetchRequest, OffsetFetchResponse, ShareGroupDescribeRequest,
+    ShareGroupDescribeResponse,
 };
 use protocol::{ErrorCode, RequestBody, ResponseBody};
 
@@ -50,6 +52,7 @@ pub(super) fn handle(
         RequestBody::ConsumerGroupDescribe(request) => {
             describe_consumers(core, context, request, reply);
         }
+        RequestBody::ShareGroupDescribe(request) => describe_shares(core, context, request, reply),
         RequestBody::DeleteGroups(request) => delete(core, context, request, reply),
         RequestBody::ListGroups(request) => list(core, context, &request, reply),
         request => {
@@ -198,6 +201,25 @@ fn describe_consumers(
                 authorized_operations(include_operations, group.error_code);
         }
         super::respond(reply, ConsumerGroupDescribeResponse { groups, ..Default::default() });
+    };
+    fan_out_by_group(core, context, request.group_ids, String::as_str, part, finish);
+}
+
+fn describe_shares(
+    core: &Arc<Broker>,
+    context: &CallContext,
+    request: ShareGroupDescribeRequest,
+    reply: Responder,
+) {
+    let include_operations = request.include_authorized_operations;
+    let part = |group_ids| ShareGroupDescribeRequest { group_ids, ..Default::default() }.into();
+    let finish = move |parts: Vec<ShareGroupDescribeResponse>| {
+        let mut groups: Vec<_> = parts.into_iter().flat_map(|part| part.groups).collect();
+        for group in &mut groups {
+            group.authorized_operations =
+                authorized_operations(include_operations, group.error_code);
+        }
+        super::respond(reply, ShareGroupDescribeResponse { groups, ..Default::default() });
     };
     fan_out_by_group(core, context, request.group_ids, String::as_str, part, finish);
 }

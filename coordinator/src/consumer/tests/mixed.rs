@@ -324,7 +324,7 @@ impl Harness {
             Some(GroupKind::Classic(group)) => {
                 (group.members().map(|member| member.id.to_string()).collect(), group.generation)
             }
-            None => (BTreeSet::new(), 0),
+            Some(GroupKind::Share(_)) | None => (BTreeSet::new(), 0),
         }
     }
 

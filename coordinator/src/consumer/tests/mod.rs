@@ -18,7 +18,7 @@ use crate::record::Record;
 use crate::shard::{Caller, Response, Shard, ShardConfig, ShardOutput, Token, Topics};
 
 /// The number of property test cases: `PROPTEST_CASES` if set, otherwise `default`.
-pub(super) fn cases(default: u32) -> u32 {
+pub(crate) fn cases(default: u32) -> u32 {
     let Some(text) = std::env::var_os("PROPTEST_CASES") else { return default };
     let count = text.to_str().and_then(|text| text.parse().ok()).filter(|count| *count > 0);
     count.unwrap_or_else(|| panic!("PROPTEST_CASES must be a positive integer, got {text:?}"))
@@ -26,7 +26,7 @@ pub(super) fn cases(default: u32) -> u32 {
 
 /// Fake cluster metadata.
 #[derive(Clone, Default)]
-pub(super) struct Cluster {
+pub(crate) struct Cluster {
     pub topics: BTreeMap<String, (Uuid, i32)>,
     pub version: u64,
     /// Configs of all groups.
@@ -35,7 +35,7 @@ pub(super) struct Cluster {
 
 impl Cluster {
     /// Creates a topic or sets its partition count.
-    pub(super) fn put(&mut self, name: &str, partitions: i32) {
+    pub(crate) fn put(&mut self, name: &str, partitions: i32) {
         let mut id = [0; 16];
         id[..name.len()].copy_from_slice(name.as_bytes());
         self.topics.insert(name.to_owned(), (Uuid(id), partitions));

@@ -5,12 +5,14 @@
 //! loading, appending and locking.
 
 mod shard;
+mod share;
 mod topics;
 mod transactional;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use controller::ImageDelta;
@@ -21,12 +23,13 @@ use protocol::{ErrorCode, LeaderEpoch, RequestBody, ResponseBody, TopicPartition
 use replication::time::Instant;
 use security::acl::Access;
 
-use super::runtime::Runtime;
+use super::runtime::{Context, Runtime, ShardHandle};
 use crate::core::details::ShardView;
 use crate::core::host::Host;
 use crate::core::internal_topics::GROUP_TOPIC;
 use crate::core::replica_manager::ReplicaManager;
 use shard::GroupShard;
+use share::ShareGroups;
 use topics::TopicsView;
 pub(crate) use transactional::GroupMarker;
 pub use transactional::Verified;
@@ -65,7 +68,7 @@ pub struct GroupStats {
     pub active: u64,
     /// Partitions that are loading or failed to load.
     pub loading: u64,
-    /// Groups by type (`classic`, `consumer`) and state, as ListGroups names them.
+    /// Groups by type (`classic`, `consumer`, `share`) and state, as ListGroups names them.
     pub groups: BTreeMap<(&'static str, &'static str), u64>,
 }
 
@@ -83,6 +86,9 @@ pub struct GroupCoordinator {
     seed: u64,
     runtime: Runtime<GroupShard>,
     seen: Mutex<TopicsSeen>,
+    this: Weak<Self>,
+    share: OnceLock<ShareGroups>,
+    share_rebalances: Arc<AtomicU64>,
 }
 
 impl fmt::Debug for GroupCoordinator {
@@ -100,12 +106,15 @@ impl GroupCoordinator {
         config: GroupConfig,
         seed: u64,
     ) -> Arc<Self> {
-        let coordinator = Arc::new(Self {
+        let coordinator = Arc::new_cyclic(|this| Self {
             runtime: Runtime::new(replicas.clone(), host, config.load_bytes, config.commit_timeout),
             replicas,
             config,
             seed,
             seen: Mutex::default(),
+            this: this.clone(),
+            share: OnceLock::new(),
+            share_rebalances: Arc::default(),
         });
         let weak = Arc::downgrade(&coordinator);
         let watcher = Box::new(move |partition: &TopicPartition| {
@@ -220,7 +229,7 @@ impl GroupCoordinator {
             }
             return;
         };
-        self.runtime.run(&handle, &topics, |shard, context| {
+        self.run(&handle, &topics, |shard, context| {
             shard.on_request(caller, version, request, verified, reply, context);
         });
     }
@@ -233,7 +242,7 @@ impl GroupCoordinator {
     ) -> Result<Vec<String>, ErrorCode> {
         let mut result = Err(ErrorCode::NotCoordinator);
         if let Some(handle) = self.partition_of(group).and_then(|index| self.runtime.get(index)) {
-            self.runtime.run(&handle, &self.topics(), |shard, context| {
+            self.run(&handle, &self.topics(), |shard, context| {
                 result = shard.expire_sessions(group, is_selected, context);
             });
         }
@@ -243,13 +252,18 @@ impl GroupCoordinator {
     /// Creates and unloads shards to match partition leadership. Call this after the replica
     /// manager has applied the same metadata.
     pub fn on_metadata(&self, delta: &ImageDelta) {
-        self.runtime.on_metadata(&self.topics(), |index, epoch| {
+        let committed = self.runtime.on_metadata(&self.topics(), |index, epoch| {
             let (config, seed) = (self.config.clone(), self.seed_of(index, epoch));
-            move || GroupShard::new(&config, seed)
+            let share = self.share.get().map(|share| share.config.clone()).unwrap_or_default();
+            let rebalances = self.share_rebalances.clone();
+            move || GroupShard::new(&config, share.clone(), seed, rebalances.clone())
         });
+        for (handle, operations) in committed {
+            self.perform(&handle, operations);
+        }
         if self.have_topics_changed(delta) {
             for handle in self.runtime.all() {
-                self.runtime.run(&handle, &self.topics(), GroupShard::on_topics_changed);
+                self.run(&handle, &self.topics(), GroupShard::on_topics_changed);
             }
         }
         self.runtime.request_tick();
@@ -257,13 +271,23 @@ impl GroupCoordinator {
 
     /// Advances loading and runs due timers. Returns the deadline for the next call.
     pub fn on_tick(&self) -> Option<Instant> {
-        self.runtime.on_tick(&self.topics(), |_, ()| {})
+        self.runtime.on_tick(&self.topics(), |handle, operations| self.perform(handle, operations))
+    }
+
+    /// Runs `input` under the shard's lock, then performs the operations that have been committed.
+    fn run(
+        &self,
+        handle: &Arc<ShardHandle<GroupShard>>,
+        topics: &TopicsView,
+        input: impl FnOnce(&mut GroupShard, &mut Context<'_, GroupShard>),
+    ) {
+        self.perform(handle, self.runtime.run(handle, topics, input));
     }
 
     fn on_progress(&self, partition: i32) {
         if let Some(handle) = self.runtime.get(partition) {
             // Every input ends by checking the high watermark.
-            self.runtime.run(&handle, &self.topics(), |_, _| {});
+            self.run(&handle, &self.topics(), |_, _| {});
         }
     }
 

@@ -4,11 +4,13 @@
 //! delayed until the high watermark passes them, so no client sees state a failover could undo.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use coordinator::{
-    Caller, Record, Response, Session, ShardOutput, Token, Write, append_error, fail_response,
-    reject_request,
+    Caller, Record, Response, Session, ShardOutput, ShareGroupConfig, ShareRecord, StateFailures,
+    StateOperation, Token, Write, append_error, fail_response, reject_request,
 };
 use protocol::messages::HeartbeatResponse;
 use protocol::records::{BatchBuilder, Codec, ProducerStamp};
@@ -27,6 +29,14 @@ pub(super) struct GroupShard {
     compression: Codec,
     /// The API version and callback of each request that has no response yet.
     pending: BTreeMap<Token, (i16, GroupReply)>,
+    /// Counts the epoch bumps of share groups, over all shards.
+    share_rebalances: Arc<AtomicU64>,
+}
+
+/// What waits for the high watermark.
+pub(super) enum Uncommitted {
+    Response(Box<DelayedResponse>),
+    Operation(StateOperation),
 }
 
 /// A response that waits for the high watermark.
@@ -37,15 +47,30 @@ pub(super) struct DelayedResponse {
 }
 
 impl DelayedResponse {
+    fn await_commit(self, offset: Offset, token: Token, context: &mut Context<'_, GroupShard>) {
+        context.await_commit(offset, token, Uncommitted::Response(Box::new(self)));
+    }
+
     fn fail(self, error: ErrorCode, context: &mut Context<'_, GroupShard>) {
         context.respond(self.reply, fail_response(self.version, self.response, error));
     }
 }
 
 impl GroupShard {
-    pub(super) fn new(config: &GroupConfig, seed: u64) -> Self {
-        let machine = coordinator::Shard::new(config.shard.clone(), seed);
-        Self { machine, compression: config.compression, pending: BTreeMap::new() }
+    pub(super) fn new(
+        config: &GroupConfig,
+        share: ShareGroupConfig,
+        seed: u64,
+        share_rebalances: Arc<AtomicU64>,
+    ) -> Self {
+        let mut machine = coordinator::Shard::new(config.shard.clone(), seed);
+        machine.set_share_config(share);
+        Self {
+            machine,
+            compression: config.compression,
+            pending: BTreeMap::new(),
+            share_rebalances,
+        }
     }
 
     /// Handles a request. If it writes transactional offsets, `verified` must still be valid.
@@ -141,11 +166,8 @@ impl GroupShard {
             Ok(offset) => {
                 self.machine.handle_marker(marker.ending.producer.0, marker.commit, offset);
                 let (token, response) = (context.next_token(), marker_response(ErrorCode::None));
-                context.await_commit(
-                    offset,
-                    token,
-                    DelayedResponse { version: 0, reply, response },
-                );
+                DelayedResponse { version: 0, reply, response }
+                    .await_commit(offset, token, context);
             }
         }
     }
@@ -158,20 +180,53 @@ impl GroupShard {
         }
     }
 
+    /// Called when every call of a share group's operation has a response.
+    pub(super) fn on_state_result(
+        &mut self,
+        operation: &StateOperation,
+        failures: &StateFailures,
+        context: &mut Context<'_, Self>,
+    ) {
+        if context.check_active().is_ok() {
+            let (topics, now) = (context.metadata, context.now);
+            let output = self.machine.handle_state_result(operation, failures, topics, now);
+            self.apply(output, context);
+        }
+    }
+
+    /// Fails an operation that was not sent.
+    pub(super) fn fail_operation(
+        &mut self,
+        operation: &StateOperation,
+        context: &mut Context<'_, Self>,
+    ) {
+        let keys = operation.changes.iter().map(|change| (change.topic_id, change.partition));
+        let failures = keys.map(|key| (key, ErrorCode::CoordinatorNotAvailable.into())).collect();
+        self.on_state_result(operation, &failures, context);
+    }
+
     /// Appends the writes in order and feeds each result back into the state machine.
-    fn apply(&mut self, output: ShardOutput, context: &mut Context<'_, Self>) {
+    fn apply(&mut self, mut output: ShardOutput, context: &mut Context<'_, Self>) {
         let (topics, now) = (context.metadata, context.now);
-        let mut writes = VecDeque::from(output.writes);
-        self.respond(output.responses, context);
-        while let Some(write) = writes.pop_front() {
-            let more = match context.write(encode(&write, self.compression, now)) {
+        let mut writes = VecDeque::new();
+        loop {
+            writes.extend(output.writes);
+            self.respond(output.responses, context);
+            for operation in output.state_operations {
+                let token = context.next_token();
+                context.await_commit(operation.seen, token, Uncommitted::Operation(operation));
+            }
+            let Some(write) = writes.pop_front() else { return };
+            output = match context.write(encode(&write, self.compression, now)) {
                 Ok(base) => {
+                    let is_bump = |record| matches!(record, &ShareRecord::Metadata(_, Some(_)));
+                    if write.share_records.iter().any(is_bump) {
+                        self.share_rebalances.fetch_add(1, Ordering::Relaxed);
+                    }
                     self.machine.handle_written(write, base, now.wall_clock_ms, topics, now)
                 }
                 Err(error) => self.machine.handle_write_failed(write, error, topics, now),
             };
-            writes.extend(more.writes);
-            self.respond(more.responses, context);
         }
     }
 
@@ -183,11 +238,8 @@ impl GroupShard {
             };
             match seen {
                 None => context.respond(reply, response),
-                Some(offset) => context.await_commit(
-                    offset,
-                    token,
-                    DelayedResponse { version, reply, response },
-                ),
+                Some(offset) => DelayedResponse { version, reply, response }
+                    .await_commit(offset, token, context),
             }
         }
     }
@@ -204,8 +256,8 @@ impl Shard for GroupShard {
 
     type Metadata = TopicsView;
     type Response = ResponseBody;
-    type Uncommitted = DelayedResponse;
-    type Effects = ();
+    type Uncommitted = Uncommitted;
+    type Effects = Vec<StateOperation>;
 
     fn replay(&mut self, entry: LogEntry) -> Result<(), String> {
         match entry {
@@ -213,9 +265,16 @@ impl Shard for GroupShard {
                 self.machine.handle_marker(producer, commit, offset);
             }
             LogEntry::Record { offset, timestamp_ms, key, value, transaction } => {
-                let record = Record::decode(key, value).map_err(|error| error.to_string())?;
-                // Skip unknown record types: share groups, streams groups, later Kafka releases.
-                let Some(record) = record else { return Ok(()) };
+                let record = Record::decode(key.clone(), value.clone());
+                let Some(record) = record.map_err(|error| error.to_string())? else {
+                    // Skip unknown record types: streams groups and later Kafka releases.
+                    let record =
+                        ShareRecord::decode(key, value).map_err(|error| error.to_string())?;
+                    if let Some(record) = record {
+                        self.machine.replay_share(&record, offset);
+                    }
+                    return Ok(());
+                };
                 match transaction {
                     Some(producer) => self.machine.replay_transactional(producer, &record, offset),
                     None => self.machine.replay(&record, offset, timestamp_ms),
@@ -232,26 +291,36 @@ impl Shard for GroupShard {
 
     fn on_tick(&mut self, context: &mut Context<'_, Self>) {
         self.run_due_timers(context);
-        context.expire(|delayed, context| {
-            delayed.fail(append_error(ErrorCode::RequestTimedOut), context);
+        context.expire(|item, context| {
+            match item {
+                Uncommitted::Response(delayed) => {
+                    delayed.fail(append_error(ErrorCode::RequestTimedOut), context)
+                }
+                Uncommitted::Operation(operation) => self.fail_operation(&operation, context),
+            }
             None
         });
     }
 
-    fn on_committed(&mut self, items: Vec<DelayedResponse>, context: &mut Context<'_, Self>) {
-        for delayed in items {
-            context.respond(delayed.reply, delayed.response);
+    fn on_committed(&mut self, items: Vec<Uncommitted>, context: &mut Context<'_, Self>) {
+        for item in items {
+            match item {
+                Uncommitted::Response(delayed) => context.respond(delayed.reply, delayed.response),
+                Uncommitted::Operation(operation) => context.effects().push(operation),
+            }
         }
     }
 
-    fn on_unloaded(&mut self, items: Vec<DelayedResponse>, context: &mut Context<'_, Self>) {
+    fn on_unloaded(&mut self, items: Vec<Uncommitted>, context: &mut Context<'_, Self>) {
         for Response { token, response, .. } in self.machine.handle_unloaded() {
             if let Some((_, reply)) = self.pending.remove(&token) {
                 context.respond(reply, response);
             }
         }
-        for delayed in items {
-            delayed.fail(ErrorCode::NotCoordinator, context);
+        for item in items {
+            if let Uncommitted::Response(delayed) = item {
+                delayed.fail(ErrorCode::NotCoordinator, context);
+            }
         }
     }
 
@@ -267,8 +336,9 @@ fn encode(write: &Write, compression: Codec, now: Now) -> Result<Bytes, String> 
         let stamp = ProducerStamp { id, epoch, ..ProducerStamp::NONE };
         builder = builder.producer(stamp).transactional();
     }
-    for record in &write.records {
-        let (key, value) = record.encode().map_err(|error| error.to_string())?;
+    let share_records = write.share_records.iter().map(ShareRecord::encode);
+    for encoded in write.records.iter().map(Record::encode).chain(share_records) {
+        let (key, value) = encoded.map_err(|error| error.to_string())?;
         builder
             .append(now.wall_clock_ms, Some(&key), value.as_deref(), [])
             .map_err(|error| error.to_string())?;

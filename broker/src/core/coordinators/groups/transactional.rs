@@ -78,8 +78,7 @@ impl GroupCoordinator {
             return reply(ErrorCode::NotLeaderOrFollower);
         };
         let reply: GroupReply = Box::new(move |response| reply(error_in(response)));
-        self.runtime
-            .run(&handle, &self.topics(), |shard, context| shard.on_marker(marker, reply, context));
+        self.run(&handle, &self.topics(), |shard, context| shard.on_marker(marker, reply, context));
     }
 }
 
