@@ -78,6 +78,7 @@ use quotas::{Meter, QuotaManager};
 use replica_manager::{DelayedRequest, ReplicaManager};
 use scheduler::Scheduler;
 use share::ShareManager;
+use share::fetch::ShareFetches;
 use share_settings::ShareSettings;
 
 #[doc(hidden)]
@@ -227,6 +228,8 @@ pub struct Broker {
     pub(crate) share_settings: Arc<ShareSettings>,
     /// `None` unless an authorizer is configured.
     pub(crate) authorization: Option<Authorization>,
+    /// Share sessions and share fetches.
+    pub(crate) share_fetches: Arc<ShareFetches>,
     /// Delayed callbacks of request handlers.
     pub(crate) scheduler: Scheduler,
     /// Topics with an auto-creation request in flight.
@@ -278,6 +281,7 @@ impl Broker {
             TransactionCoordinator::new(dependencies, host.clone(), config.transactions.clone());
         let started_at = host.clock.now().monotonic;
         let broker = Arc::new(Self {
+            share_fetches: ShareFetches::new(replicas.clone(), shares.clone()),
             log_reporter: LogReporter::new(replicas.clone(), lifecycle.clone()),
             groups,
             transactions,
@@ -324,6 +328,7 @@ impl Broker {
             self.quotas.set_limits(&|key| image.quota_limits(key));
         }
         self.apply_dynamic_configs(&image, delta);
+        self.share_fetches.on_metadata(&image);
         if let Some(authorization) = &self.authorization
             && (*self.joined.lock() || self.lifecycle.is_registered_in(&image))
         {
@@ -370,6 +375,13 @@ impl Broker {
             lifecycle.into_iter().chain(self.groups.on_tick()).chain(self.transactions.on_tick());
         let wanted = wanted.chain(self.shares.on_tick()).chain(self.share_state.on_tick());
         wanted.chain(self.scheduler.on_tick()).fold(next, Instant::min)
+    }
+
+    /// Reports the end of a connection, by its [`ClientGone::connection`]. The share sessions that it
+    /// opened end with it.
+    #[doc(hidden)]
+    pub fn on_connection_closed(&self, connection: u64) {
+        self.share_fetches.on_connection_closed(connection);
     }
 
     /// Begins controlled shutdown, which moves leadership away (C03). The host keeps ticking until

@@ -37,6 +37,7 @@ mod produce;
 mod quota_tests;
 mod repeats;
 mod sasl;
+mod share_fetch;
 mod share_state;
 #[cfg(test)]
 mod test_requests;
@@ -177,6 +178,10 @@ fn dispatch(core: &Arc<Broker>, context: CallContext, request: RequestBody, repl
     match request {
         RequestBody::Produce(request) => produce::handle(core, &context, request, reply),
         RequestBody::Fetch(request) => fetch::handle(core, &context, request, reply),
+        RequestBody::ShareFetch(request) => share_fetch::fetch(core, &context, request, reply),
+        RequestBody::ShareAcknowledge(request) => {
+            share_fetch::acknowledge(core, &context, request, reply);
+        }
         RequestBody::ListOffsets(request) => {
             respond(reply, list_offsets::handle(core, &context, &request));
         }

@@ -52,6 +52,9 @@ fn partitions_accessed(body: &RequestBody) -> usize {
         RequestBody::Fetch(request) => {
             request.topics.iter().map(|topic| topic.partitions.len()).sum()
         }
+        RequestBody::ShareFetch(request) => {
+            request.topics.iter().map(|topic| topic.partitions.len()).sum()
+        }
         RequestBody::ListOffsets(request) => {
             request.topics.iter().map(|topic| topic.partitions.len()).sum()
         }
@@ -113,6 +116,7 @@ impl RequestService for CoreService {
 
     fn on_close(&self, connection: &ConnectionInfo, reason: &dyn std::fmt::Display) {
         self.0.journal.on_close(connection.id, reason);
+        self.0.on_connection_closed(connection.id);
     }
 
     fn hold_connection(&self, address: IpAddr) -> Duration {

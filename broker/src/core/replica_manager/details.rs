@@ -22,12 +22,12 @@ impl ReplicaManager {
         for session in &details.sessions {
             let key = FetchKey::Session(session.id.into());
             self.fetches.inspect(&key, 1, &mut |fetch, deadline| {
-                fetches.push(fetch.view(name, Some(session), now, deadline));
+                fetches.extend(fetch.as_fetch().map(|it| it.view(name, Some(session), now, deadline)));
             });
         }
         let room = MAX_ENTRIES.saturating_sub(fetches.len());
         self.fetches.inspect(&FetchKey::Partition(name.clone()), room, &mut |fetch, deadline| {
-            fetches.push(fetch.view(name, None, now, deadline));
+            fetches.extend(fetch.as_fetch().map(|it| it.view(name, None, now, deadline)));
         });
         details
     }

@@ -60,8 +60,10 @@ pub use append::{ProduceEntry, ProduceOutcome, ProduceReply};
 pub use coordinator_io::{CoordinatorEffects, ProgressWatcher};
 pub use delayed::DelayedRequest;
 pub use delete_records::{DeleteRecordsOutcome, DeleteRecordsReply};
+pub(crate) use fetch::{
+    DelayedShareFetch, FetchKey, RemovalOffsets, SharePosition, ShareReadLimits, error_result,
+};
 pub use fetch::{FetchParams, FetchReply, FetchResult};
-pub(crate) use fetch::{RemovalOffsets, error_result};
 pub use markers::{MarkerEntry, MarkersWritten};
 pub use offsets::{EpochEndResult, OffsetQuery, OffsetResult, special};
 
@@ -70,7 +72,7 @@ pub(crate) use request_trace::RequestTrace;
 use throttle::Throttles;
 
 use delayed::{DelayedDeleteRecords, DelayedProduce};
-use fetch::DelayedFetch;
+use fetch::WaitingFetch;
 
 /// Broker settings for the replica manager and its log manager.
 #[derive(Clone)]
@@ -127,8 +129,8 @@ pub struct ReplicaManager {
     logs: LogManager,
     metadata: RwLock<Arc<MetadataCache>>,
     produces: Purgatory<DelayedProduce>,
-    fetches: Purgatory<DelayedFetch>,
-    /// The number of fetches that have been delayed.
+    fetches: Purgatory<WaitingFetch>,
+    /// The next sequence number of a delayed fetch or a share fetch.
     delayed_fetches: AtomicU64,
     deletions: Purgatory<DelayedDeleteRecords>,
     sessions: FetchSessionCache,

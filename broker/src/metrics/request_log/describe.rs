@@ -1,11 +1,12 @@
-//! Summarizes requests and responses for the request log. Fetch and Produce are logged per
-//! partition; other APIs only by their response error codes. Records are logged by size, and
+//! Summarizes requests and responses for the request log. Fetch, ShareFetch and Produce are logged
+//! per partition; other APIs only by their response error codes. Records are logged by size, and
 //! possible secrets such as config values are never logged.
 
 use std::collections::BTreeMap;
 
 use protocol::messages::{
     FetchRequest, FetchResponse, ProduceRequest, ProduceResponse, RequestBody, ResponseBody,
+    ShareFetchRequest, ShareFetchResponse,
 };
 use protocol::{ErrorCode, Records, Uuid};
 use serde_json::{Value, json};
@@ -17,6 +18,7 @@ const MAX_PARTITIONS: usize = 100;
 pub(super) fn request(body: &RequestBody, version: i16) -> Value {
     match body {
         RequestBody::Fetch(request) => fetch_request(request, version),
+        RequestBody::ShareFetch(request) => share_fetch_request(request),
         RequestBody::Produce(request) => produce_request(request),
         _ => json!({}),
     }
@@ -26,6 +28,7 @@ pub(super) fn request(body: &RequestBody, version: i16) -> Value {
 pub(super) fn response(body: &ResponseBody) -> Value {
     match body {
         ResponseBody::Fetch(response) => fetch_response(response),
+        ResponseBody::ShareFetch(response) => share_fetch_response(response),
         ResponseBody::Produce(response) => produce_response(response),
         other => errors(other),
     }
@@ -136,6 +139,53 @@ fn fetch_response(response: &FetchResponse) -> Value {
         }),
         omitted,
     )
+}
+
+fn share_fetch_request(request: &ShareFetchRequest) -> Value {
+    let (summaries, omitted) = topics(
+        &request.topics,
+        |topic| ("", &topic.topic_id),
+        |topic| &topic.partitions,
+        |partition| {
+            json!({
+                "partitionIndex": partition.partition_index,
+                "acknowledgementBatches": partition.acknowledgement_batches.len(),
+            })
+        },
+    );
+    with_omitted(
+        json!({
+            "groupId": request.group_id,
+            "memberId": request.member_id,
+            "shareSessionEpoch": request.share_session_epoch,
+            "maxWaitMs": request.max_wait_ms,
+            "minBytes": request.min_bytes,
+            "maxBytes": request.max_bytes,
+            "maxRecords": request.max_records,
+            "topics": summaries,
+        }),
+        omitted,
+    )
+}
+
+fn share_fetch_response(response: &ShareFetchResponse) -> Value {
+    let (summaries, omitted) = topics(
+        &response.responses,
+        |topic| ("", &topic.topic_id),
+        |topic| &topic.partitions,
+        |partition| {
+            let acquired = &partition.acquired_records;
+            json!({
+                "partitionIndex": partition.partition_index,
+                "errorCode": partition.error_code,
+                "acknowledgeErrorCode": partition.acknowledge_error_code,
+                "firstAcquiredOffset": acquired.first().map(|range| range.first_offset),
+                "lastAcquiredOffset": acquired.last().map(|range| range.last_offset),
+                "recordsSizeInBytes": partition.records.len(),
+            })
+        },
+    );
+    with_omitted(json!({ "errorCode": response.error_code, "responses": summaries }), omitted)
 }
 
 fn produce_request(request: &ProduceRequest) -> Value {

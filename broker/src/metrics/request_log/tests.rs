@@ -124,6 +124,24 @@ fn fetch_entry_has_timings_sizes_session_and_offsets() {
 }
 
 #[test]
+fn share_fetch_entry_has_the_member_and_the_acquired_offsets() {
+    use protocol::messages::share_fetch_response as share;
+    use protocol::messages::{ShareFetchRequest, ShareFetchResponse};
+
+    let request = ShareFetchRequest { member_id: Some("m".into()), ..Default::default() };
+    let acquired = share::AcquiredRecords { first_offset: 3, last_offset: 5, ..Default::default() };
+    let partition = share::PartitionData { acquired_records: vec![acquired], ..Default::default() };
+    let partitions = vec![partition];
+    let responses = vec![share::ShareFetchableTopicResponse { partitions, ..Default::default() }];
+    let response = ShareFetchResponse { responses, ..Default::default() };
+    let entry = line(&request.into(), &response.into(), "c");
+    assert_eq!(entry["request"]["memberId"], "m");
+    let partition = &entry["response"]["responses"][0]["partitions"][0];
+    assert_eq!(partition["firstAcquiredOffset"], 3);
+    assert_eq!(partition["lastAcquiredOffset"], 5);
+}
+
+#[test]
 fn entry_escapes_the_client_id_and_limits_partitions() {
     let (request, response) = fetch(5000);
     let entry = line(&request, &response, "a\"b\\c\nd\u{0}\u{1f980}");

@@ -11,9 +11,8 @@ use std::sync::{Arc, Weak};
 use protocol::{SessionId, TopicPartition};
 use replication::PartitionError;
 use replication::delayed_fetch::{PartitionStatus, try_complete};
-use replication::fetch_session::{FetchContext, WatchedRead};
+use replication::fetch_session::{FetchContext, SharePartitionId, WatchedRead};
 use replication::partition::FetchIsolation;
-use replication::purgatory::{DelayedOperation, Trigger};
 use replication::time::Instant;
 use replication::trace::FetchCompletion;
 use security::acl::Access;
@@ -30,6 +29,10 @@ use crate::core::replica_manager::{ReplicaManager, RequestTrace};
 pub(crate) enum FetchKey {
     Partition(TopicPartition),
     Session(SessionId),
+    /// A group's share partition, which has loaded or has records or locks to spare again.
+    SharePartition(Arc<str>, SharePartitionId),
+    /// One share fetch, by its sequence number.
+    ShareRequest(u64),
 }
 
 impl FetchKey {
@@ -65,10 +68,8 @@ impl fmt::Debug for DelayedFetch {
     }
 }
 
-impl DelayedOperation for DelayedFetch {
-    type Key = FetchKey;
-
-    fn is_satisfied(&self, _trigger: Trigger<'_, FetchKey>) -> bool {
+impl DelayedFetch {
+    pub(super) fn is_satisfied(&self) -> bool {
         let min_bytes = self.params.min_bytes;
         let completion = match &self.wait {
             FetchWait::Partitions(watched) => {
@@ -85,9 +86,7 @@ impl DelayedOperation for DelayedFetch {
         self.completion.set(completion);
         completion.is_some()
     }
-}
 
-impl DelayedFetch {
     fn status(&self, partition: &Partition, read: &WatchedRead) -> PartitionStatus {
         if partition.is_removed() {
             return PartitionStatus::Missing;

@@ -19,17 +19,21 @@
 //! | file | responsibility |
 //! |---|---|
 //! | `mod.rs` | reads, then responds or waits; completes a delayed fetch |
+//! | `waiting.rs` | the two kinds of operation in the purgatory: fetches and share fetches |
 //! | `delayed.rs` | a waiting fetch, checked by [`replication::delayed_fetch::try_complete`] |
 //! | `trace.rs` | the trace events of a response |
 //! | `read_pass.rs` | one pass over the partitions, within the response's size limit |
 //! | `partition_read.rs` | one partition: its records, and the follower's progress |
+//! | `share_read.rs` | one partition for a share fetch: its batch headers |
 //! | `types.rs` | parameters and results |
 
 mod delayed;
 mod partition_read;
 mod read_pass;
+mod share_read;
 mod trace;
 mod types;
+mod waiting;
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -37,16 +41,21 @@ use std::sync::atomic::Ordering;
 
 use replication::fetch_session::FetchContext;
 use replication::partition::FetchReader;
+use replication::time::Instant;
 use replication::trace::FetchCompletion;
 use security::acl::Access;
 
 use super::{DelayedRequest, ReplicaManager, RequestTrace};
 use crate::core::partition::Partition;
-pub(super) use delayed::{DelayedFetch, FetchKey};
+use delayed::DelayedFetch;
+pub(crate) use delayed::FetchKey;
 use read_pass::{BytesRead, ReadPass};
+pub(crate) use share_read::{SharePosition, ShareReadLimits};
 use types::OnFetched;
 pub use types::{FetchParams, FetchReply, FetchResult};
 pub(crate) use types::{RemovalOffsets, error_result};
+pub(crate) use waiting::DelayedShareFetch;
+pub(super) use waiting::WaitingFetch;
 
 impl ReplicaManager {
     /// Reads the partitions and calls `reply`, immediately or later. If the fetch is delayed,
@@ -103,7 +112,7 @@ impl ReplicaManager {
             completion: Cell::new(None),
             trace,
         };
-        match self.park(&self.fetches, fetch, &keys, deadline) {
+        match self.park(&self.fetches, WaitingFetch::Fetch(fetch), &keys, deadline) {
             Ok(handle) => {
                 let manager = Arc::downgrade(self);
                 Some(DelayedRequest::new(move || {
@@ -120,14 +129,47 @@ impl ReplicaManager {
         }
     }
 
-    /// Completes the delayed fetches that a change to `partition` has satisfied, oldest first.
+    /// `fetch.max.bytes`: the size limit for a response.
+    pub(crate) fn fetch_max_bytes(&self) -> i32 {
+        self.config.fetch_max_bytes
+    }
+
+    /// The sequence number and arrival time of a new share fetch.
+    pub(crate) fn begin_share_fetch(&self) -> (u64, Instant) {
+        (self.delayed_fetches.fetch_add(1, Ordering::Relaxed), self.now().monotonic)
+    }
+
+    /// Adds a share fetch to the purgatory. It completes before this returns if it is satisfied.
+    pub(crate) fn delay_share_fetch(
+        &self,
+        fetch: Box<dyn DelayedShareFetch>,
+        sequence: u64,
+        keys: &[FetchKey],
+        deadline: Instant,
+    ) {
+        let fetch = WaitingFetch::Share { sequence, fetch };
+        if let Err(fetch) = self.park(&self.fetches, fetch, keys, deadline) {
+            self.complete_fetch(fetch, None);
+        }
+    }
+
+    /// Completes the share fetches that a change under `key` has satisfied. No lock may be held.
+    pub(crate) fn wake_share_fetches(&self, key: &FetchKey) {
+        self.complete_oldest_first(self.fetches.check(key));
+    }
+
+    /// Completes the delayed fetches that a change to `partition` has satisfied.
     pub(super) fn wake_fetches(&self, partition: &Partition) {
         let name = partition.id().topic_partition.clone();
         let mut satisfied = self.fetches.check(&FetchKey::Partition(name));
         for session in partition.subscribed_sessions() {
             satisfied.extend(self.fetches.check(&FetchKey::Session(session)));
         }
-        satisfied.sort_by_key(|fetch| fetch.sequence);
+        self.complete_oldest_first(satisfied);
+    }
+
+    fn complete_oldest_first(&self, mut satisfied: Vec<WaitingFetch>) {
+        satisfied.sort_by_key(WaitingFetch::sequence);
         for fetch in satisfied {
             self.complete_fetch(fetch, None);
         }
@@ -135,7 +177,11 @@ impl ReplicaManager {
 
     /// Completes a delayed fetch by reading its partitions again. `forced` is the reason if its
     /// condition was not satisfied.
-    pub(super) fn complete_fetch(&self, fetch: DelayedFetch, forced: Option<FetchCompletion>) {
+    pub(super) fn complete_fetch(&self, fetch: WaitingFetch, forced: Option<FetchCompletion>) {
+        let fetch = match fetch {
+            WaitingFetch::Fetch(fetch) => fetch,
+            WaitingFetch::Share { fetch, .. } => return fetch.complete(forced),
+        };
         let DelayedFetch { params, access, wait, mut context, reply, completion, trace, .. } =
             fetch;
         let mut pass = ReadPass::new(self, &params, access.as_ref(), self.now(), trace.is_some());

@@ -1,0 +1,225 @@
+//! Reads one partition for a share fetch. Only batch headers enter the process, and they are read
+//! after the partition is unlocked. The records stay in their file until they are sent.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use protocol::records::BatchHeader;
+use protocol::{ErrorCode, LeaderEpoch, Offset, ProducerId, Records, TopicIdPartition};
+use replication::LogOffsetMetadata;
+use replication::partition::FetchIsolation;
+use replication::share_partition::{AcquiredRange, LogBatch, LogRead};
+use storage::{BatchSlice, LogError};
+
+use crate::core::partition::{Partition, Replica};
+use crate::core::replica_manager::ReplicaManager;
+use crate::core::replica_manager::read_error::ReadError;
+
+/// The most headers that one read scans, so that a long run of aborted batches cannot occupy a thread.
+const MAX_BATCHES: usize = 10_000;
+
+/// Where a share partition reads its log.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SharePosition {
+    /// The epoch in which the share partition was loaded.
+    pub(crate) leader_epoch: LeaderEpoch,
+    pub(crate) isolation: FetchIsolation,
+    /// The first offset that can be acquired. It may be below the log start offset.
+    pub(crate) fetch_offset: Offset,
+    /// No offset from here on has been acquired yet.
+    pub(crate) in_flight_end: Offset,
+}
+
+/// The limits of one read.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ShareReadLimits {
+    pub(crate) max_bytes: usize,
+    /// Whether the first batch may exceed `max_bytes` (F01).
+    pub(crate) min_one_batch: bool,
+    /// The scan stops after this many offsets beyond those in flight.
+    pub(crate) max_records: i64,
+}
+
+/// The batches that a read found.
+#[derive(Debug)]
+pub(crate) struct ShareRead {
+    fetch_offset: Offset,
+    log_start: Offset,
+    readable_end: Offset,
+    batches: Vec<LogBatch>,
+    /// The position of each of `batches` in `slice`.
+    bytes: Vec<Range<usize>>,
+    slice: Option<BatchSlice>,
+}
+
+/// The last offset of each aborted transaction, by producer and first offset.
+type Aborted = BTreeMap<(ProducerId, Offset), Offset>;
+
+impl ShareRead {
+    /// What the share partition acquires from.
+    pub(crate) fn offsets(&self) -> LogRead<'_> {
+        let ShareRead { fetch_offset, log_start, readable_end, .. } = *self;
+        LogRead { fetch_offset, log_start, readable_end, batches: &self.batches }
+    }
+
+    /// The file region from the first to the last batch that has one of the `acquired` offsets.
+    pub(crate) fn records(&self, acquired: &[AcquiredRange]) -> Records {
+        let (Some(slice), Some(first), Some(last)) =
+            (&self.slice, acquired.first(), acquired.last())
+        else {
+            return Records::empty();
+        };
+        let from = self.batches.partition_point(|batch| batch.last_offset < first.first_offset);
+        let to = self.batches.partition_point(|batch| batch.first_offset <= last.last_offset);
+        if from >= to {
+            return Records::empty();
+        }
+        slice.records(self.bytes[from].start..self.bytes[to - 1].end)
+    }
+
+    fn scan(&mut self, aborted: &Aborted, new_from: Offset, wanted: i64) -> Result<(), LogError> {
+        let Some(slice) = &self.slice else { return Ok(()) };
+        let mut new_records = 0;
+        slice.scan(|header, bytes| {
+            let (first_offset, last_offset) = (header.base_offset(), header.last_offset());
+            // The cleaner leaves an empty batch to preserve its producer's state.
+            let is_deliverable = header.count() > 0 && !is_aborted(header, aborted);
+            if is_deliverable {
+                new_records += (last_offset.get() - first_offset.max(new_from).get() + 1).max(0);
+            }
+            self.batches.push(LogBatch { first_offset, last_offset, is_deliverable });
+            self.bytes.push(bytes);
+            new_records < wanted && self.batches.len() < MAX_BATCHES
+        })
+    }
+}
+
+/// As in Kafka, the marker of an aborted transaction is delivered like any other. The client
+/// acknowledges it as a gap.
+fn is_aborted(header: &BatchHeader, aborted: &Aborted) -> bool {
+    let producer = header.producer_id();
+    let latest = aborted.range(..=(producer, header.base_offset())).next_back();
+    header.is_transactional()
+        && !header.is_control()
+        && latest.is_some_and(|((id, _), last)| *id == producer && header.base_offset() <= *last)
+}
+
+impl ReplicaManager {
+    /// Locates the batches from `position`. Returns `None` if the first exceeds the size limit.
+    ///
+    /// # Errors
+    /// The partition's error code, if this broker no longer leads it or cannot read it.
+    pub(crate) fn read_for_share(
+        &self,
+        partition: &Partition,
+        position: &SharePosition,
+        limits: &ShareReadLimits,
+    ) -> Result<Option<ShareRead>, ErrorCode> {
+        self.check_share_log(partition)?;
+        let located = locate(partition.lock().untracked(), position, limits);
+        let scanned = located.and_then(|located| {
+            let Some((mut read, aborted)) = located else { return Ok(None) };
+            let new_from = position.in_flight_end.max(position.fetch_offset);
+            read.scan(&aborted, new_from, limits.max_records)?;
+            Ok(Some(read))
+        });
+        scanned.map_err(|error| {
+            let code = error.code();
+            if let Some(failure) = error.into_storage_failure() {
+                self.on_storage_failure(partition, &failure);
+            }
+            code
+        })
+    }
+
+    /// The bytes at `position` that count towards `min_bytes`, or `None` if a read would fail. It has
+    /// no effects, so a delayed fetch can use it as its condition.
+    pub(crate) fn share_bytes_available(
+        &self,
+        partition: &Partition,
+        position: &SharePosition,
+        min_bytes: u64,
+    ) -> Option<u64> {
+        self.check_share_log(partition).ok()?;
+        let mut locked = partition.lock();
+        let replica = locked.untracked();
+        let (from, end) = readable_range(replica, position).ok()?;
+        if from >= end.offset {
+            return Some(0);
+        }
+        if min_bytes <= 1 {
+            // Any batch is enough, so there is no need to look up its position.
+            return Some(1);
+        }
+        let start = replica.log.offset_metadata(from).ok()?;
+        // As in a Fetch, records in a later segment end the wait (F04).
+        Some(end.position_diff(&start).map_or(min_bytes, |bytes| bytes.max(0) as u64))
+    }
+
+    /// Fails if the log has been deleted or taken offline.
+    pub(crate) fn check_share_log(&self, partition: &Partition) -> Result<(), ErrorCode> {
+        if !partition.is_removed() {
+            return Ok(());
+        }
+        let id = partition.id();
+        Err(self.share_log(id).err().unwrap_or(ErrorCode::NotLeaderOrFollower))
+    }
+
+    /// Looks up the log of a share partition whose topic id has been resolved.
+    ///
+    /// # Errors
+    /// The partition's error code. A deleted topic is an unknown partition, not an unknown id (S07).
+    pub(crate) fn share_log(&self, id: &TopicIdPartition) -> Result<Arc<Partition>, ErrorCode> {
+        self.partition(&id.topic_partition, id.topic_id).map_err(|missing| match missing.code() {
+            ErrorCode::UnknownTopicId | ErrorCode::InconsistentTopicId => {
+                ErrorCode::UnknownTopicOrPartition
+            }
+            code => code,
+        })
+    }
+}
+
+/// The offset to read from and the end of the readable range.
+fn readable_range(
+    replica: &mut Replica,
+    position: &SharePosition,
+) -> Result<(Offset, LogOffsetMetadata), ReadError> {
+    // A former leader reports that it is one, not that the epoch has changed.
+    replica.state.check_current_leader_epoch(LeaderEpoch::NONE, true)?;
+    replica.state.check_current_leader_epoch(position.leader_epoch, true)?;
+    let from = position.fetch_offset.max(replica.log.log_start_offset());
+    Ok((from, replica.readable_end(position.isolation)?))
+}
+
+/// The part of a read that needs the partition lock. The read has no batches yet.
+fn locate(
+    replica: &mut Replica,
+    position: &SharePosition,
+    limits: &ShareReadLimits,
+) -> Result<Option<(ShareRead, Aborted)>, ReadError> {
+    let (from, end) = readable_range(replica, position)?;
+    let log = &replica.log;
+    let (mut slice, mut aborted) = (None, Aborted::new());
+    if from < end.offset {
+        let data = log.read(from, limits.max_bytes, end, limits.min_one_batch)?;
+        if data.first_batch_incomplete {
+            return Ok(None);
+        }
+        slice = log.batch_slice(&data);
+        if slice.is_some() && position.isolation == FetchIsolation::TransactionCommitted {
+            for one in log.aborted_transactions(from, data.upper_bound_offset)? {
+                aborted.insert((one.producer_id, one.first_offset), one.last_offset);
+            }
+        }
+    }
+    let read = ShareRead {
+        fetch_offset: position.fetch_offset,
+        log_start: log.log_start_offset(),
+        readable_end: end.offset,
+        batches: Vec::new(),
+        bytes: Vec::new(),
+        slice,
+    };
+    Ok(Some((read, aborted)))
+}
