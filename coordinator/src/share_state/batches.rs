@@ -62,6 +62,15 @@ pub(super) fn merge<'a>(
     merged
 }
 
+/// The number of acknowledged and archived offsets in merged batches.
+pub(super) fn complete_count(batches: &[StateBatch]) -> i32 {
+    let complete = batches.iter().filter(|batch| Progress::of(batch).is_complete);
+    let lengths = complete.map(|batch| batch.last_offset.distance_from(batch.first_offset));
+    let count =
+        lengths.fold(0, |count: i64, length| count.saturating_add(length).saturating_add(1));
+    i32::try_from(count).unwrap_or(i32::MAX)
+}
+
 /// Appends a range, joining it to the last batch if it continues that one.
 fn extend(merged: &mut Vec<StateBatch>, first: Offset, last: Offset, progress: Progress) {
     match merged.last_mut() {

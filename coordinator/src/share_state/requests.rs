@@ -3,8 +3,9 @@
 use std::cmp::Ordering;
 
 use protocol::{ErrorCode, LeaderEpoch, Offset};
+use replication::EpochEntry;
 
-use super::batches::merge;
+use super::batches::{complete_count, merge};
 use super::record::{Change, Snapshot, Update};
 use super::{
     Entry, SharePartitionKey, ShareStateShard, StateError, StateRecord, StateRequest,
@@ -34,8 +35,8 @@ impl ShareStateShard {
             (StateRequest::Initialize { state_epoch, start_offset }, _) => {
                 (initialize(entry, *state_epoch, *start_offset, now_ms), StateResponse::Done)
             }
-            (StateRequest::Read { leader_epoch }, Some(entry)) => {
-                self.read(entry, *leader_epoch, now_ms)
+            (StateRequest::Read { leader_epoch, log_epochs }, Some(entry)) => {
+                self.read(entry, *leader_epoch, log_epochs, now_ms)
             }
             (StateRequest::Write(write), Some(entry)) => {
                 (Some(self.write(entry, write, now_ms)), StateResponse::Done)
@@ -61,8 +62,15 @@ impl ShareStateShard {
         &self,
         entry: &Entry,
         leader_epoch: LeaderEpoch,
+        log_epochs: &[EpochEntry],
         now_ms: i64,
     ) -> (Option<Change>, StateResponse) {
+        if let Some(snapshot) = truncated(entry, leader_epoch, log_epochs, now_ms) {
+            let StateSummary { state_epoch, start_offset, .. } = snapshot.summary;
+            let state =
+                StoredState { state_epoch, start_offset, batches: snapshot.batches.clone() };
+            return (Some(Change::Snapshot(snapshot)), StateResponse::State(state));
+        }
         let Snapshot { snapshot_epoch, summary, ref batches, .. } = entry.state;
         let StateSummary { state_epoch, start_offset, delivery_complete_count, .. } = summary;
         let change = (leader_epoch > summary.leader_epoch).then(|| {
@@ -108,6 +116,37 @@ impl ShareStateShard {
     }
 }
 
+/// The state without the offsets that the new leader's log has lost, if it has any (W05). Earlier
+/// leaders stored only committed offsets, which a clean election keeps below the next epoch's start.
+fn truncated(
+    entry: &Entry,
+    leader_epoch: LeaderEpoch,
+    log_epochs: &[EpochEntry],
+    now_ms: i64,
+) -> Option<Snapshot> {
+    let Snapshot { summary, ref batches, .. } = entry.state;
+    if summary.leader_epoch == LeaderEpoch::NONE || leader_epoch <= summary.leader_epoch {
+        return None;
+    }
+    let next_epoch = log_epochs.iter().find(|it| it.epoch > summary.leader_epoch)?;
+    let end = next_epoch.start_offset.max(Offset::ZERO);
+    if summary.start_offset <= end && batches.last().is_none_or(|last| last.last_offset < end) {
+        return None;
+    }
+    let mut snapshot = Snapshot { created_ms: now_ms, ..entry.next_snapshot(now_ms) };
+    snapshot.batches.retain_mut(|batch| {
+        batch.last_offset = batch.last_offset.min(end - 1);
+        batch.first_offset < end
+    });
+    snapshot.summary = StateSummary {
+        leader_epoch,
+        start_offset: summary.start_offset.min(end),
+        delivery_complete_count: complete_count(&snapshot.batches),
+        ..summary
+    };
+    Some(snapshot)
+}
+
 /// Unlike in Kafka, a repeated state epoch changes nothing: a retry that arrives late would undo
 /// acknowledgements. The new state has no leader epoch until a leader reads it.
 fn initialize(
@@ -142,7 +181,7 @@ fn validate(
 ) -> Result<(), StateError> {
     let (leader_epoch, state_epoch) = match request {
         StateRequest::Initialize { state_epoch, .. } => (None, Some(*state_epoch)),
-        StateRequest::Read { leader_epoch } => (Some(leader_epoch.get()), None),
+        StateRequest::Read { leader_epoch, .. } => (Some(leader_epoch.get()), None),
         StateRequest::Write(write) => (Some(write.leader_epoch.get()), Some(write.state_epoch)),
         StateRequest::Delete { .. } | StateRequest::ReadSummary => (None, None),
     };

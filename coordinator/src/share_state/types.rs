@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use protocol::{ErrorCode, LeaderEpoch, Offset, Uuid};
+use replication::EpochEntry;
 
 /// Identifies a share partition: one topic partition as one share group consumes it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -112,6 +113,8 @@ pub enum StateRequest {
     Read {
         /// The reader's leader epoch.
         leader_epoch: LeaderEpoch,
+        /// The latest entries of the reader's leader epoch cache, which reveal truncation (W05).
+        log_epochs: Vec<EpochEntry>,
     },
     /// WriteShareGroupState.
     Write(StateWrite),

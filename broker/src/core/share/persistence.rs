@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use coordinator::share_state::{StateBatch, StateError, StateWrite, StoredState};
 use protocol::{ErrorCode, Offset};
+use replication::EpochEntry;
 use replication::bugs::{self, HistoricalBug};
 use replication::partition::FetchIsolation;
 use replication::share_partition::{
@@ -19,6 +20,9 @@ use crate::core::share_settings::OffsetReset;
 /// Each state with its id in the share coordinator's APIs.
 const DELIVERY_STATES: [(RecordState, i8); 3] =
     [(RecordState::Available, 0), (RecordState::Acknowledged, 2), (RecordState::Archived, 4)];
+
+/// The most epoch cache entries in a read. Omitting older ones can only hide a truncation.
+const MAX_LOG_EPOCHS: usize = 128;
 
 type Handle = Arc<SharePartitionHandle>;
 
@@ -37,10 +41,27 @@ impl ShareManager {
         }
     }
 
-    /// Reads the state, which also fences the writes of earlier leaders (W02).
+    /// Reads the state. That fences the writes of earlier leaders (W02), and discards what they
+    /// stored about records that the log has lost (W05).
     pub(super) fn read_state(self: &Arc<Self>, handle: &Handle) {
-        let reply = self.reply_to(handle, Self::on_read);
-        self.persister.read(handle.key().clone(), handle.leader_epoch(), reply);
+        match self.log_epochs(handle) {
+            Ok(log_epochs) => {
+                let reply = self.reply_to(handle, Self::on_read);
+                self.persister.read(handle.key().clone(), handle.leader_epoch(), log_epochs, reply);
+            }
+            Err(code) => self.activate(handle, Err(code.into())),
+        }
+    }
+
+    fn log_epochs(&self, handle: &Handle) -> Result<Vec<EpochEntry>, ErrorCode> {
+        let found = self.replicas.partition(&handle.id().topic_partition, handle.id().topic_id);
+        let partition = found.map_err(|error| error.code())?;
+        let replica = partition.lock();
+        if replica.state.leader_epoch() != handle.leader_epoch() {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        let entries = replica.log.epochs().entries();
+        Ok(entries[entries.len().saturating_sub(MAX_LOG_EPOCHS)..].to_vec())
     }
 
     fn on_read(self: &Arc<Self>, handle: &Handle, result: Result<StoredState, StateError>) {

@@ -20,6 +20,7 @@ use coordinator::share_state::{
 };
 use parking_lot::Mutex;
 use protocol::{ErrorCode, LeaderEpoch, NodeId, Offset, ResponseBody};
+use replication::EpochEntry;
 use replication::time::Instant;
 
 use super::StateReply;
@@ -150,6 +151,7 @@ impl Persister {
         self: &Arc<Self>,
         key: SharePartitionKey,
         leader_epoch: LeaderEpoch,
+        log_epochs: Vec<EpochEntry>,
         reply: impl FnOnce(Result<StoredState, StateError>) + Send + 'static,
     ) {
         let state = |response| match response {
@@ -157,7 +159,7 @@ impl Persister {
             _ => Err(ErrorCode::UnknownServerError.into()),
         };
         let reply = Box::new(move |result: StateResult| reply(result.and_then(state)));
-        self.call(key, StateRequest::Read { leader_epoch }, reply);
+        self.call(key, StateRequest::Read { leader_epoch, log_epochs }, reply);
     }
 
     /// Stores a change. Success means that it is committed.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
+use bytes::{Buf, BufMut, Bytes};
 use coordinator::share_state::{
     StateError, StateRequest, StateResponse, StateResult, StateSummary, StateWrite, StoredState,
 };
@@ -17,10 +17,35 @@ use protocol::messages::{
 use protocol::{
     ApiKey, ErrorCode, LeaderEpoch, Offset, RequestBody, ResponseBody, UnknownTaggedField, Uuid,
 };
+use replication::EpochEntry;
 
 /// The top-level tagged field of DeleteShareGroupState that holds a state epoch, as a big-endian
 /// int32. Kafka has no such field, and ignores it.
 const STATE_EPOCH_TAG: u32 = 10_000;
+
+/// The tagged field of a ReadShareGroupState partition that holds entries of the leader epoch cache,
+/// each a big-endian int32 epoch and int64 start offset. Kafka has no such field either.
+const LOG_EPOCHS_TAG: u32 = 10_000;
+const LOG_EPOCH_BYTES: usize = 12;
+
+fn encode_log_epochs(entries: &[EpochEntry]) -> UnknownTaggedField {
+    let mut data = Vec::with_capacity(entries.len() * LOG_EPOCH_BYTES);
+    for entry in entries {
+        data.put_i32(entry.epoch.get());
+        data.put_i64(entry.start_offset.get());
+    }
+    UnknownTaggedField { tag: LOG_EPOCHS_TAG, data: data.into() }
+}
+
+fn decode_log_epochs(fields: &[UnknownTaggedField]) -> Vec<EpochEntry> {
+    let field = fields.iter().find(|it| it.tag == LOG_EPOCHS_TAG);
+    let entries = field.into_iter().flat_map(|field| field.data.chunks_exact(LOG_EPOCH_BYTES));
+    let decode = |mut bytes: &[u8]| EpochEntry {
+        epoch: LeaderEpoch(bytes.get_i32()),
+        start_offset: Offset(bytes.get_i64()),
+    };
+    entries.map(decode).collect()
+}
 
 /// The entries of one message, by topic id and partition.
 pub(crate) type Entries<T> = BTreeMap<(Uuid, i32), T>;
@@ -132,7 +157,10 @@ pub(crate) fn split_request(request: &RequestBody) -> Option<(&str, Entries<Stat
             StateRequest::Initialize { state_epoch: it.state_epoch, start_offset }
         }),
         RequestBody::ReadShareGroupState(request) => {
-            split!(request, |it| StateRequest::Read { leader_epoch: LeaderEpoch(it.leader_epoch) })
+            split!(request, |it| StateRequest::Read {
+                leader_epoch: LeaderEpoch(it.leader_epoch),
+                log_epochs: decode_log_epochs(&it.unknown_tagged_fields),
+            })
         }
         RequestBody::WriteShareGroupState(request) => split!(request, |it| {
             StateRequest::Write(StateWrite {
@@ -190,7 +218,10 @@ pub(super) fn build_request(
         .into(),
         ApiKey::ReadShareGroupState => request!(
             read::ReadShareGroupStateRequest, ReadStateData,
-            StateRequest::Read { leader_epoch } => { leader_epoch: leader_epoch.get(), }
+            StateRequest::Read { leader_epoch, log_epochs } => {
+                leader_epoch: leader_epoch.get(),
+                unknown_tagged_fields: vec![encode_log_epochs(log_epochs)],
+            }
         )
         .into(),
         ApiKey::WriteShareGroupState => request!(
