@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `selection.rs` | which entries of a request a filter selects |
 //! | `fetch.rs` | errors that keep a fetch session consistent |
+//! | `share.rs` | the end of a share session that a fault reports as lost |
 //! | `stale.rs` | stale entries in metadata responses |
 //! | `versions.rs` | what an older broker advertises and rejects |
 //! | `response.rs` | faults whose hits are decided once the response is ready |
@@ -18,15 +19,16 @@
 mod fetch;
 mod response;
 mod selection;
+mod share;
 mod stale;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 mod versions;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use protocol::{ErrorCode, RequestBody, ResponseBody};
+use protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody};
 
 use self::response::Responding;
 pub use self::selection::FilterScope;
@@ -120,6 +122,8 @@ impl Intercepted {
                 && limit.affects(api, self.context.api_version);
         }
         if filter.api.is_some_and(|key| key != api.to_i16())
+            || (filter.with_acknowledgements
+                && !matches!(api, ApiKey::ShareFetch | ApiKey::ShareAcknowledge))
             || !filter.matches_connection(node, client_id)
             || filter
                 .transaction
@@ -219,6 +223,7 @@ impl Intercepted {
     /// Passes what is left of the request to its handler, and applies the plan to the outcome.
     fn serve(self: Box<Self>) {
         let Intercepted { core, context, mut request, reply, mut plan, .. } = *self;
+        let reply = share::closing_lost_session(&core, &request, reply);
         let mut skips_handler = false;
         for (index, failure) in plan.failures.iter().enumerate().filter(|(_, one)| one.is_before) {
             let earlier = &plan.failures[..index];

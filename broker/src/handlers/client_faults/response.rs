@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use protocol::messages::FetchResponse;
 use protocol::messages::fetch_response::PartitionData;
+use protocol::messages::{FetchResponse, ShareFetchResponse, share_fetch_response};
 use protocol::{ErrorCode, Records, ResponseBody};
 
 use super::hold_for;
@@ -15,7 +15,7 @@ use crate::core::client_faults::InstalledRule;
 use crate::core::client_faults::rule::{Effect, Filter};
 use crate::core::journal::Observation;
 use crate::core::reply::{Outcome, Responder};
-use crate::handlers::entries::{Entry, is_session_error};
+use crate::handlers::entries::{Entry, is_session_error, is_share_request_error};
 
 /// An outcome on its way to the client.
 pub(super) struct Responding {
@@ -50,7 +50,9 @@ impl Responding {
         let filter = &installed.rule.filter;
         installed.can_hit()
             && !matches!(self.outcome, Outcome::Close)
-            && (!filter.with_records || !self.partitions_with_records(filter).is_empty())
+            && (!filter.with_records
+                || !self.partitions_with_records(filter).is_empty()
+                || !self.acquired_partitions(filter).is_empty())
     }
 
     fn apply(mut self: Box<Self>, installed: &InstalledRule) {
@@ -82,7 +84,19 @@ impl Responding {
     /// Replaces the selected records with an error. The session stays consistent, because the
     /// client's position does not advance and records are always sent with their offsets.
     fn fail(&mut self, filter: &Filter, error_code: i16) {
-        if is_session_error(ErrorCode::from_code(error_code)) {
+        let error = ErrorCode::from_code(error_code);
+        let acquired = self.acquired_partitions(filter);
+        if !acquired.is_empty() {
+            // The records stay acquired until their lock expires or the session ends.
+            for partition in acquired {
+                (partition.error_code, partition.records) = (error_code, Records::empty());
+                partition.acquired_records.clear();
+            }
+            if is_share_request_error(error) {
+                let response = ShareFetchResponse { error_code, ..ShareFetchResponse::default() };
+                self.outcome = Outcome::Response(response.into());
+            }
+        } else if is_session_error(error) {
             let response = FetchResponse { error_code, ..FetchResponse::default() };
             self.outcome = Outcome::Response(response.into());
         }
@@ -95,6 +109,32 @@ impl Responding {
                 ..PartitionData::default()
             };
         }
+    }
+
+    /// The partitions of a ShareFetch response that `filter` selects and that have acquired records.
+    fn acquired_partitions(
+        &mut self,
+        filter: &Filter,
+    ) -> Vec<&mut share_fetch_response::PartitionData> {
+        let (Outcome::Response(ResponseBody::ShareFetch(response))
+        | Outcome::Throttled(Some(ResponseBody::ShareFetch(response)), _)) = &mut self.outcome
+        else {
+            return Vec::new();
+        };
+        // The request has already matched the group.
+        let (metadata, group, mut selected) =
+            (self.core.metadata(), filter.group.as_deref(), Vec::new());
+        for topic in &mut response.responses {
+            let name = metadata.image.topic_name(topic.topic_id).map_or("", |name| &**name);
+            selected.extend(topic.partitions.iter_mut().filter(|it| {
+                !it.acquired_records.is_empty()
+                    && matches(
+                        filter,
+                        Entry { group, ..Entry::partition(name, it.partition_index) },
+                    )
+            }));
+        }
+        selected
     }
 
     /// The partitions of a Fetch response that `filter` selects and that have records.

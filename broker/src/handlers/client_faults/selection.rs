@@ -34,6 +34,8 @@ impl FilterScope {
             | OffsetFetch
             | OffsetDelete
             | TxnOffsetCommit
+            | ShareFetch
+            | ShareAcknowledge
             | DescribeShareGroupOffsets
             | AlterShareGroupOffsets
             | InitializeShareGroupState
@@ -71,9 +73,7 @@ impl FilterScope {
             | ConsumerGroupHeartbeat
             | ConsumerGroupDescribe
             | ShareGroupHeartbeat
-            | ShareGroupDescribe
-            | ShareFetch
-            | ShareAcknowledge => (false, false, true),
+            | ShareGroupDescribe => (false, false, true),
             _ => (false, false, false),
         };
         let can_be_stale = matches!(api, Metadata | DescribeTopicPartitions);
@@ -117,7 +117,10 @@ pub(super) fn names_transaction(request: &RequestBody, id: &str) -> bool {
 
 /// Whether `filter` depends on the body of a request.
 pub(super) fn names_entries(filter: &Filter) -> bool {
-    filter.topic.is_some() || filter.partition.is_some() || filter.group.is_some()
+    filter.topic.is_some()
+        || filter.partition.is_some()
+        || filter.group.is_some()
+        || filter.with_acknowledgements
 }
 
 /// Selects the entries that match `filter`, except those that an `earlier` fault has failed.
@@ -135,5 +138,6 @@ pub(super) fn select<'a>(
     selection.message = Some("injected by a client fault");
     selection.partition = filter.partition;
     selection.is_by_topic = filter.topic.is_some() || filter.partition.is_some();
+    selection.is_by_acknowledgement = filter.with_acknowledgements;
     selection
 }

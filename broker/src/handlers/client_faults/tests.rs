@@ -24,7 +24,7 @@ const ERROR: i16 = ErrorCode::PolicyViolation.code();
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Lets each fault hit `limit` times.
-struct Counter {
+pub(in crate::handlers) struct Counter {
     limit: u64,
     hits: Mutex<BTreeMap<u64, u64>>,
 }
@@ -37,13 +37,17 @@ impl Arbiter for Counter {
 }
 
 impl Counter {
-    fn total(&self) -> u64 {
+    pub(in crate::handlers) fn total(&self) -> u64 {
         self.hits.lock().values().sum()
     }
 }
 
 /// Replaces the broker's faults.
-fn inject(broker: &TestBroker, limit: u64, faults: &[(Filter, Effect)]) -> Arc<Counter> {
+pub(in crate::handlers) fn inject(
+    broker: &TestBroker,
+    limit: u64,
+    faults: &[(Filter, Effect)],
+) -> Arc<Counter> {
     let counter = Arc::new(Counter { limit, hits: Mutex::default() });
     let arbiter: Arc<dyn Arbiter> = counter.clone();
     let rule = |((filter, effect), id)| Rule { id, filter, effect };

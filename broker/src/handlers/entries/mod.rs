@@ -10,6 +10,7 @@ mod merge;
 mod metadata;
 mod security_apis;
 mod share;
+mod share_session;
 
 use std::sync::Arc;
 
@@ -18,6 +19,7 @@ use protocol::{ErrorCode, Uuid};
 pub(super) use self::errors::{TRANSACTION_KEY, fail};
 pub(super) use self::fetch::is_session_error;
 pub(super) use self::merge::{merge, upsert};
+pub(super) use self::share_session::{is_share_request_error, share_session};
 use crate::core::metadata_cache::MetadataCache;
 use crate::core::{Broker, CallContext};
 
@@ -63,6 +65,8 @@ pub(super) struct Selection<'a> {
     pub(super) partition: Option<i32>,
     /// Whether entries are selected by their topic or partition.
     pub(super) is_by_topic: bool,
+    /// Whether only a share request's acknowledgements are selected.
+    pub(super) is_by_acknowledgement: bool,
     /// Whether selected entries are removed from the request.
     pub(super) removes: bool,
     pub(super) selected: usize,
@@ -89,6 +93,7 @@ impl<'a> Selection<'a> {
             message: None,
             partition: None,
             is_by_topic: false,
+            is_by_acknowledgement: false,
             removes: false,
             selected: 0,
             kept: 0,

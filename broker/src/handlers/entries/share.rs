@@ -4,7 +4,7 @@ use protocol::messages::*;
 use protocol::{RequestBody, ResponseBody, Uuid};
 
 use super::merge::{merge_topics, replace, upsert};
-use super::{Entry, Selection, append};
+use super::{Entry, Selection, append, share_session};
 
 /// Fails the selected partitions of a group's topics. `$name` is the name of `$topic`, `$key` the
 /// field that identifies it on both sides, and `$index` the index of `$partition`. A topic without
@@ -41,21 +41,14 @@ macro_rules! fail_topics {
 
 pub(super) fn fail(request: &mut RequestBody, s: &mut Selection<'_>) -> Option<ResponseBody> {
     let (error_code, error_message) = (s.error.code(), s.message());
-    macro_rules! fail_group {
-        ($type:ident, $group:expr) => {{
-            s.take_whole(Entry { group: $group, ..Entry::default() });
-            $type { error_code, error_message, ..Default::default() }.into()
-        }};
-    }
     Some(match request {
         RequestBody::ShareGroupHeartbeat(request) => {
-            fail_group!(ShareGroupHeartbeatResponse, Some(&request.group_id))
+            s.take_whole(Entry::group(&request.group_id));
+            ShareGroupHeartbeatResponse { error_code, error_message, ..Default::default() }.into()
         }
-        RequestBody::ShareFetch(request) => {
-            fail_group!(ShareFetchResponse, request.group_id.as_deref())
-        }
+        RequestBody::ShareFetch(request) => share_session::fail_fetch(request, s).into(),
         RequestBody::ShareAcknowledge(request) => {
-            fail_group!(ShareAcknowledgeResponse, request.group_id.as_deref())
+            share_session::fail_acknowledge(request, s).into()
         }
         RequestBody::ShareGroupDescribe(request) => describe_groups(request, s).into(),
         RequestBody::DescribeShareGroupOffsets(request) => describe_offsets(request, s).into(),
@@ -192,6 +185,16 @@ pub(super) fn merge(response: &mut ResponseBody, failed: ResponseBody) {
     }
     use ResponseBody::*;
     match (response, failed) {
+        (ShareFetch(into), ShareFetch(from)) if into.error_code == 0 => {
+            share_session::merge_fetch(into, from)
+        }
+        (ShareAcknowledge(into), ShareAcknowledge(from)) if into.error_code == 0 => merge_topics(
+            &mut into.responses,
+            from.responses,
+            |topic| ("", Some(topic.topic_id)),
+            |topic| &mut topic.partitions,
+            |partition| partition.partition_index,
+        ),
         (ShareGroupDescribe(into), ShareGroupDescribe(from)) => {
             replace(&mut into.groups, from.groups, |group| group.group_id.clone());
         }

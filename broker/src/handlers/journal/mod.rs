@@ -11,7 +11,7 @@ mod requests;
 mod responses;
 mod share;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 mod trace;
 
 use std::borrow::Cow;
@@ -74,7 +74,7 @@ pub(super) fn observe_handler(
     })
 }
 
-fn response_of(outcome: &Outcome) -> Option<&ResponseBody> {
+pub(super) fn response_of(outcome: &Outcome) -> Option<&ResponseBody> {
     match outcome {
         Outcome::Response(response) => Some(response),
         Outcome::Throttled(response, _) => response.as_ref(),

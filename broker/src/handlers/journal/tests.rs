@@ -15,7 +15,7 @@ type Then = Box<dyn FnOnce() + Send>;
 
 /// Keeps the reports, and the responses that wait for them.
 #[derive(Default)]
-struct Sink(Mutex<(Vec<Report>, Vec<Then>)>);
+pub(in crate::handlers) struct Sink(Mutex<(Vec<Report>, Vec<Then>)>);
 
 impl JournalSink for Sink {
     fn report(&self, report: Report, then: Option<Then>) {
@@ -27,7 +27,7 @@ impl JournalSink for Sink {
 
 impl Sink {
     /// Releases the responses, and returns the reported states of the requests.
-    fn store(&self) -> Vec<Request> {
+    pub(in crate::handlers) fn store(&self) -> Vec<Request> {
         let (reports, waiting) = std::mem::take(&mut *self.0.lock());
         waiting.into_iter().for_each(|then| then());
         let request = |report| match report {

@@ -77,7 +77,10 @@ fn acquire(
     let is_fetching = params.max_records > 0 && params.max_bytes > 0;
     let (mut partitions, mut failed) = (Vec::new(), Vec::new());
     for listed in session.partitions(&|id| image.topic_name(id).cloned(), is_fetching) {
-        let checked = check_partition(core, context, image, listed.id, listed.topic);
+        let checked = match context.observation().injected_read_error(listed.id.0, listed.id.1) {
+            Some(error) => Err(error),
+            None => check_partition(core, context, image, listed.id, listed.topic),
+        };
         let target = checked.map_err(ShareError::from).and_then(|id| {
             let target = || core.share_fetches.target(&session, &id, listed.is_new);
             is_fetching.then(target).transpose()

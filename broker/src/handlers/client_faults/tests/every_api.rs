@@ -5,11 +5,21 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::*;
-use crate::handlers::test_requests::{Path, codes, every_version, exchange, request};
+use crate::core::client_faults::is_client_api;
+use crate::handlers::test_requests::{self, Path, codes, exchange, request};
 
 /// APIs that name partitions but have no error field for them.
 const WITHOUT_PARTITION_ERRORS: [ApiKey; 2] =
     [ApiKey::DescribeLogDirs, ApiKey::ListPartitionReassignments];
+
+fn every_version() -> impl Iterator<Item = (ApiKey, i16)> {
+    test_requests::every_version().filter(|(api, _)| is_client_api(*api))
+}
+
+/// Leaves out the APIs whose partition errors need an open session. `share_fetch` tests them.
+fn without_sessions() -> impl Iterator<Item = (ApiKey, i16)> {
+    every_version().filter(|(api, _)| !matches!(api, ApiKey::ShareFetch | ApiKey::ShareAcknowledge))
+}
 
 /// A broker with topics `t0` and `t1`. It has no replicas, so no request changes it.
 fn fixture() -> TestBroker {
@@ -22,7 +32,7 @@ fn fixture() -> TestBroker {
 #[test]
 fn an_unfiltered_error_fails_the_whole_request_without_reaching_a_handler() {
     let broker = fixture();
-    for (api, version) in every_version() {
+    for (api, version) in without_sessions() {
         let request = request(api, version, false);
         let counter = inject(&broker, 9, &[(any(), Effect::ErrorBefore(ERROR))]);
         broker.send(version, request.clone());
@@ -73,7 +83,7 @@ fn a_filtered_error_fails_only_the_matching_entries() {
     let topic = |name: &str| Filter { topic: Some(name.into()), ..any() };
     let group = |name: &str| Filter { group: Some(name.into()), ..any() };
     let partition = |index| Filter { partition: Some(index), ..topic("t0") };
-    for (api, version) in every_version() {
+    for (api, version) in without_sessions() {
         let scope = FilterScope::of(api);
         let cases: [(_, _, _, &[&str], &[&str]); 3] = [
             (scope.has_topics, topic("t0"), topic("t2"), &["t0"], &["t1"]),

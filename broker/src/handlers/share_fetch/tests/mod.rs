@@ -1,6 +1,7 @@
 //! Test fixture: members of group `g` that read topic `t`. Broker 2 is the share coordinator, so the
 //! test decides when a load or a state write completes.
 
+mod faults;
 mod long_poll;
 mod reads;
 mod sessions;
