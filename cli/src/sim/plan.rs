@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use clap::Args;
-use clap::builder::{PossibleValue, PossibleValuesParser};
-use testkit::sim::{FaultPattern, Faults, NAME_ALIASES, SimPlan};
+use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use testkit::sim::{FaultPattern, Faults, NAME_ALIASES, ShareGroups, SimPlan};
 
 use crate::bugs::BugArgument;
 
@@ -52,6 +52,10 @@ pub struct PlanArguments {
     /// Brokers cannot detect this (KIP-890), so an occasional run fails.
     #[arg(long, alias = "late-ends", requires = "transactions")]
     late_end_txn: bool,
+    /// Which runs also have share groups (KIP-932), with their own topic and faults. `sometimes` is one
+    /// seed in four, and the option alone means `always`.
+    #[arg(long, value_name = "WHEN", default_value = "sometimes", num_args = 0..=1, default_missing_value = "always", value_parser = share_groups_parser())]
+    share_groups: ShareGroups,
     /// Use compacted topics with aggressive log cleaning.
     #[arg(long, alias = "cleaning")]
     compaction: bool,
@@ -81,6 +85,12 @@ fn name_parser(names: impl IntoIterator<Item = &'static str>) -> PossibleValuesP
     )
 }
 
+fn share_groups_parser() -> impl TypedValueParser<Value = ShareGroups> {
+    let choices = || ShareGroups::ALL.iter().copied();
+    PossibleValuesParser::new(choices().map(ShareGroups::name))
+        .map(move |name| choices().find(|choice| choice.name() == name).unwrap_or_default())
+}
+
 impl PlanArguments {
     /// Builds the plan. Fails if a bug is unknown.
     pub fn plan(&self) -> anyhow::Result<SimPlan> {
@@ -105,6 +115,7 @@ impl PlanArguments {
         plan.kip848_members = self.consumer_members.into();
         plan.transactions = self.transactions.into();
         plan.late_ends = self.late_end_txn;
+        plan.share_groups = self.share_groups;
         plan.cleaning = self.compaction;
         plan.racks = self.racks;
         plan.unclean = self.unclean;
@@ -140,6 +151,11 @@ mod tests {
     }
 
     #[test]
+    fn share_groups_without_a_value_means_always() {
+        assert_eq!(plan_of("--share-groups --racks").share_groups, ShareGroups::Always);
+    }
+
+    #[test]
     fn released_spellings_are_aliases() {
         for (released, preferred) in [
             ("--patience 4 --cleaning", "--timeout 4 --compaction"),
@@ -158,6 +174,7 @@ mod tests {
             "--duration 3 --timeout 4 --faults none --patterns isolated-leader,replica-moves --pause-ms 50 --interval-ms 6",
             "--faults power-loss,holds --patterns none --partitions 3 --min-isr 2 --classic-members 1 --unclean",
             "--consumer-members 2 --transactions 4 --late-end-txn --compaction --racks --bug no-epoch-fencing",
+            "--share-groups never",
         ] {
             let command = format!("highwater sim --seed 8 {options} --only-events 1,12");
             assert_eq!(plan_of(options).command(8, &[1, 12]), command);

@@ -1,7 +1,8 @@
 //! Simulated producers, consumers and group members.
 //!
-//! Each client is a state machine with one request in flight. It refreshes metadata and retries
-//! like a real client, and reports what it observes to the invariant checker.
+//! Each client is a state machine, and all but the share consumer have one request in flight. It
+//! refreshes metadata and retries like a real client, and reports what it observes to the invariant
+//! checker.
 
 mod consumer;
 mod kip848_member;
@@ -9,6 +10,7 @@ mod member;
 mod producer;
 mod recording;
 mod requests;
+mod share_consumer;
 mod transactional_producer;
 mod transactions;
 
@@ -28,10 +30,12 @@ pub use consumer::{ConsumerSettings, SimConsumer};
 pub use kip848_member::{Kip848MemberSettings, SimKip848Member};
 pub use member::{EmbeddedProtocol, MemberSettings, SimMember};
 pub use producer::{ProducerConfig, SimProducer};
+pub use share_consumer::ShareConsumerConfig;
+use share_consumer::SimShareConsumer;
 pub use transactional_producer::{SimTransactionalProducer, TransactionalProducerSettings};
 
 use super::network::{Address, RpcOutcome, RpcRequest};
-use super::world::{Purpose, Simulation, WorldEvent};
+use super::world::{Purpose, Rpc, Simulation, WorldEvent};
 
 /// Client id of the individual requests sent by scenarios and tests.
 pub const RAW_CLIENT: u32 = 0;
@@ -98,7 +102,7 @@ impl Ownership {
 
 /// A simulated client of any kind.
 #[derive(Debug)]
-pub enum Client {
+pub(crate) enum Client {
     /// A non-transactional producer.
     Producer(SimProducer),
     /// A transactional producer.
@@ -109,6 +113,8 @@ pub enum Client {
     Member(SimMember),
     /// A group member using the KIP-848 protocol.
     Kip848Member(SimKip848Member),
+    /// A share group member.
+    ShareConsumer(Box<SimShareConsumer>),
 }
 
 impl Client {
@@ -117,7 +123,7 @@ impl Client {
         match self {
             Client::Producer(producer) => Some(producer.partition()),
             Client::Consumer(consumer) => Some(consumer.partition()),
-            Client::TransactionalProducer(_) | Client::Member(_) | Client::Kip848Member(_) => None,
+            _ => None,
         }
     }
 
@@ -134,15 +140,16 @@ impl Client {
                 let group = member.group().to_owned();
                 member.on_wake(&|partition| checker.committed(&group, partition), now.monotonic)
             }
+            Client::ShareConsumer(consumer) => consumer.on_wake(now.monotonic),
         }
     }
 
-    /// The member's group id.
+    /// A consumer group member's group id.
     fn group(&self) -> Option<&str> {
         match self {
             Client::Member(member) => Some(member.group()),
             Client::Kip848Member(member) => Some(member.group()),
-            Client::Producer(_) | Client::TransactionalProducer(_) | Client::Consumer(_) => None,
+            _ => None,
         }
     }
 
@@ -155,13 +162,16 @@ impl Client {
         }
     }
 
-    fn on_response(&mut self, reply: Option<ResponseBody>, now: Now) -> Vec<Effect> {
+    fn on_response(&mut self, rpc: Rpc, reply: Option<ResponseBody>, now: Now) -> Vec<Effect> {
         match self {
             Client::Producer(producer) => producer.on_response(reply, now),
             Client::TransactionalProducer(producer) => producer.on_response(reply, now),
             Client::Consumer(consumer) => consumer.on_response(reply),
             Client::Member(member) => member.on_response(reply),
             Client::Kip848Member(member) => member.on_response(reply),
+            Client::ShareConsumer(consumer) => {
+                consumer.on_response((rpc.to, rpc.response_kind), reply, now.monotonic)
+            }
         }
     }
 }
@@ -321,6 +331,7 @@ impl Simulation {
         match self.clients.get_mut(&id) {
             Some(Client::Member(member)) => member.leave(),
             Some(Client::Kip848Member(member)) => member.leave(temporarily),
+            Some(Client::ShareConsumer(consumer)) => consumer.leave(),
             _ => {}
         }
     }
@@ -330,6 +341,7 @@ impl Simulation {
         match self.clients.get_mut(&id) {
             Some(Client::Member(member)) => member.hang(),
             Some(Client::Kip848Member(member)) => member.hang(),
+            Some(Client::ShareConsumer(consumer)) => consumer.hang(),
             Some(Client::TransactionalProducer(producer)) => producer.hang(),
             _ => {}
         }
@@ -340,6 +352,7 @@ impl Simulation {
         match self.clients.get(&id) {
             Some(Client::Member(member)) => member.has_left(),
             Some(Client::Kip848Member(member)) => member.has_left(),
+            Some(Client::ShareConsumer(consumer)) => consumer.has_left(),
             _ => false,
         }
     }
@@ -376,7 +389,8 @@ impl Simulation {
         }
     }
 
-    /// Stops producers and group members from starting new work.
+    /// Stops producers and consumer group members from starting new work. Share consumers accept
+    /// every record from now on.
     pub fn quiesce_clients(&mut self) {
         for client in self.clients.values_mut() {
             match client {
@@ -384,6 +398,7 @@ impl Simulation {
                 Client::TransactionalProducer(producer) => producer.quiesce(),
                 Client::Member(member) => member.quiesce(),
                 Client::Kip848Member(member) => member.quiesce(),
+                Client::ShareConsumer(consumer) => consumer.quiesce(),
                 Client::Consumer(_) => {}
             }
         }
@@ -406,7 +421,7 @@ impl Simulation {
         self.clients.values().all(|client| match client {
             Client::Producer(producer) => producer.is_done(),
             Client::TransactionalProducer(producer) => producer.is_done(),
-            Client::Consumer(_) | Client::Member(_) | Client::Kip848Member(_) => true,
+            _ => true,
         })
     }
 
@@ -420,7 +435,7 @@ impl Simulation {
         self.apply_client_effects(id, effects);
     }
 
-    pub(super) fn deliver_to_client(&mut self, id: u32, reply: RpcOutcome) {
+    pub(super) fn deliver_to_client(&mut self, id: u32, rpc: Rpc, reply: RpcOutcome) {
         let now = self.client_now();
         let Some(client) = self.clients.get_mut(&id) else {
             return;
@@ -430,7 +445,7 @@ impl Simulation {
             _ => None,
         };
         let kind = recording::ResponseKind::of(body.as_ref());
-        let effects = client.on_response(body, now);
+        let effects = client.on_response(rpc, body, now);
         self.record_client(id, kind, &effects);
         self.apply_client_effects(id, effects);
     }

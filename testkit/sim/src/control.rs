@@ -141,7 +141,7 @@ impl Simulation {
 
     /// Stops all traffic and then closes the logs, in the same order as the real host.
     fn close_broker(&mut self, id: NodeId) -> Result<()> {
-        self.abandon_all_of(id);
+        self.abandon_all_of(Address::Node(id));
         let process = self.process(id).with_context(|| format!("node {id} is not running"))?;
         let served = process.connections.all_gone();
         process.broker_wake = Instant(Duration::MAX);
@@ -153,8 +153,8 @@ impl Simulation {
         Ok(())
     }
 
-    fn abandon_all_of(&mut self, id: NodeId) {
-        let own = self.rpcs.iter().filter(|(_, rpc)| rpc.from == Address::Node(id));
+    pub(super) fn abandon_all_of(&mut self, sender: Address) {
+        let own = self.rpcs.iter().filter(|(_, rpc)| rpc.from == sender);
         for rpc in own.map(|(rpc, _)| *rpc).collect::<Vec<_>>() {
             self.abandon(rpc);
         }
@@ -193,7 +193,7 @@ impl Simulation {
             self.active_controller = None;
         }
         // The operating system closes both outgoing and incoming connections.
-        self.abandon_all_of(id);
+        self.abandon_all_of(Address::Node(id));
         let served: Vec<u64> =
             self.rpcs.iter().filter(|(_, rpc)| rpc.to == id).map(|(rpc, _)| *rpc).collect();
         for rpc in served {

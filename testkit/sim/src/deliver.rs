@@ -108,6 +108,7 @@ impl Simulation {
                     process.connections.gone(rpc);
                     process.parked_reads.retain(|read| read.rpc != rpc);
                 }
+                self.on_share_connection_closed(id, rpc);
             }
         }
         Ok(())
@@ -133,6 +134,7 @@ impl Simulation {
             Address::Node(_) if self.journal.is_some() => INTERNAL_CLIENT_ID.to_owned(),
             _ => self.client_faults.client_id(from, rpc),
         };
+        let connection = self.share_connections.id(rpc);
         let Some(process) = self.process(id) else {
             return;
         };
@@ -156,12 +158,19 @@ impl Simulation {
                     meter: None,
                     gone: Box::new(Connection {
                         request: rpc,
+                        id: connection,
                         connections: process.connections.clone(),
                     }),
                 };
                 let outbox = process.outbox.clone();
                 let reply = Box::new(move |outcome| outbox.push(Action::Respond(rpc, outcome)));
-                broker::handlers::handle_request(&process.broker, context, body, reply);
+                let broker = process.broker.clone();
+                self.observe_share_request(id, rpc, &body);
+                broker::handlers::handle_request(&broker, context, body, reply);
+                // A real broker reads a connection's last request before it sees the close.
+                if self.share_connections.is_closed(rpc) {
+                    self.on_share_connection_closed(id, rpc);
+                }
             }
             RpcRequest::Call { client, version, body } => {
                 let broker_id = match from {

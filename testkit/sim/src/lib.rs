@@ -32,6 +32,7 @@
 //! | `clients` | producers, consumers and group members |
 //! | `client_faults`, `journal` | faults in the requests of those clients; the client journal |
 //! | `observe`, `acknowledgements`, `violations` | feed node state and writes to the invariant checker; list its findings |
+//! | `share_groups`, `share_connections` | feed it share groups; the connections of share sessions |
 //! | `run` | generates, executes and shrinks random runs |
 //! | `trace_lines` | writes the trace as JSON Lines |
 //! | `probe` | lets a recorder watch every message and step |
@@ -63,6 +64,8 @@ mod run;
 mod sending;
 mod settle;
 mod setup;
+mod share_connections;
+mod share_groups;
 mod snapshot;
 mod timer;
 mod trace_lines;
@@ -72,8 +75,8 @@ mod world;
 
 pub use clients::{
     ConsumerSettings, EmbeddedProtocol, Kip848MemberSettings, MemberSettings, ProducerConfig,
-    SimConsumer, SimKip848Member, SimMember, SimProducer, SimTransactionalProducer,
-    TransactionalProducerSettings,
+    ShareConsumerConfig, SimConsumer, SimKip848Member, SimMember, SimProducer,
+    SimTransactionalProducer, TransactionalProducerSettings,
 };
 pub use clock::{SimClock, VirtualTime};
 #[doc(hidden)]
@@ -88,7 +91,7 @@ pub use probe::SimProbe;
 pub use quorum_storage::SimQuorumStorage;
 pub use run::{
     Event, FaultPattern, Faults, NAME_ALIASES, RandomRun, Recording, RunFailure, RunReport, Script,
-    Shrunk, SimPlan,
+    ShareGroups, Shrunk, SimPlan,
 };
 pub use setup::SimSetup;
 pub use trace_lines::write_trace_lines;

@@ -213,10 +213,16 @@ impl Connections {
 /// The broker's handle to one request's connection.
 pub(super) struct Connection {
     pub(super) request: u64,
+    /// Set if the connection outlives the request.
+    pub(super) id: Option<u64>,
     pub(super) connections: Connections,
 }
 
 impl ClientGone for Connection {
+    fn connection(&self) -> Option<u64> {
+        self.id
+    }
+
     fn is_gone(&self) -> bool {
         !self.connections.waiting.lock().contains_key(&self.request)
     }

@@ -210,6 +210,7 @@ impl Simulation {
 
     /// Marks all of a node's replicas as down.
     pub(super) fn forget_replicas(&mut self, id: NodeId) {
+        self.observe_share_node_down(id);
         let gone: Vec<TopicIdPartition> = self
             .observer
             .seen
@@ -247,6 +248,7 @@ impl Simulation {
             self.observer.awaits_unclean_election = false;
             self.checker.allow_unclean_elections();
         }
+        self.observe_unclean_elections();
         self.checker.on_cluster(cluster_facts(&self.cluster));
         Ok(())
     }

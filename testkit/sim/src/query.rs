@@ -13,6 +13,7 @@ use protocol::{LeaderEpoch, NodeId, Offset, ResponseBody, TopicIdPartition, Topi
 use testkit_checker::invariants::{BatchEntry, RecordEntry, ReplicaFacts, TxnPart};
 use testkit_client::create_topic_request;
 
+use super::clients::Client;
 use super::world::Simulation;
 
 /// Timeout of the `wait_*` methods, in virtual time.
@@ -91,6 +92,12 @@ impl Simulation {
         let topic_id =
             self.cluster.topic_id(topic).with_context(|| format!("unknown topic {topic}"))?;
         Ok(TopicIdPartition { topic_id, topic_partition: TopicPartition::new(topic, index) })
+    }
+
+    /// The partitions of a topic; none if it does not exist.
+    pub(super) fn partition_ids(&self, topic: &str) -> Vec<TopicIdPartition> {
+        let count = self.cluster.topic_by_name(topic).map_or(0, |topic| topic.partitions.len());
+        (0..count as i32).filter_map(|index| self.partition_id(topic, index).ok()).collect()
     }
 
     /// A partition's committed metadata.
@@ -295,6 +302,11 @@ impl Simulation {
         }
         for member in self.clients.keys().filter_map(|id| self.kip848_member(*id)) {
             let _ = write!(text, "; {member}");
+        }
+        for client in self.clients.values() {
+            if let Client::ShareConsumer(consumer) = client {
+                let _ = write!(text, "; {consumer}");
+            }
         }
         text
     }

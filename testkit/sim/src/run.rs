@@ -16,6 +16,7 @@ mod perform;
 mod plan;
 #[cfg(test)]
 mod regressions;
+mod share_groups;
 mod shrink;
 mod transactions;
 
@@ -39,6 +40,7 @@ pub use event::Event;
 pub use generate::{FaultPattern, Script};
 pub use options::NAME_ALIASES;
 pub use plan::{Faults, SimPlan};
+pub use share_groups::ShareGroups;
 pub use shrink::{RunFailure, Shrunk};
 
 /// Summary of a successful run.
@@ -84,6 +86,7 @@ struct Run<'a> {
     transactional_producers: Vec<(u32, Vec<i32>, TransactionalProducerSettings)>,
     /// Client ids of the current group members.
     group: Vec<u32>,
+    share: Option<share_groups::ShareWorkload>,
     /// A node that lost data and may still be in an ISR. Until it recovers, no other process may
     /// exit uncleanly, and with `min.insync.replicas=1` no other fault is injected.
     recovering: Option<NodeId>,
@@ -101,6 +104,8 @@ struct Run<'a> {
 }
 
 const TOPIC: &str = "t";
+/// The replicas of consecutive partitions.
+const REPLICAS: [&[i32]; 3] = [&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]];
 /// Minimum time between the last event and the clearing of all faults.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 
@@ -171,6 +176,7 @@ impl<'a> RandomRun<'a> {
             committed_consumers: Vec::new(),
             transactional_producers: Vec::new(),
             group: Vec::new(),
+            share: None,
             recovering: None,
             min_isr: script.min_isr,
             is_crash_free: true,
@@ -195,12 +201,12 @@ impl<'a> RandomRun<'a> {
 impl Run<'_> {
     fn play(&mut self, script: &Script) -> Result<RunReport> {
         self.simulation.wait_until_all_live()?;
-        let replicas: [&[i32]; 3] = [&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]];
         let configs: &[(&str, &str)] =
             if self.plan.cleaning { &[("cleanup.policy", "compact")] } else { &[] };
         let partitions: Vec<&[i32]> =
-            replicas.into_iter().cycle().take(self.partitions() as usize).collect();
+            REPLICAS.into_iter().cycle().take(self.partitions() as usize).collect();
         self.simulation.create_topic(TOPIC, &partitions, configs)?;
+        self.set_up_share_groups(&script.events)?;
         let start = self.simulation.now();
         for event in &script.events {
             self.advance(start + event.at)?;
@@ -268,11 +274,13 @@ impl Run<'_> {
             simulation.producers_are_done()
         })?;
         self.simulation.run_until("a healthy cluster", timeout, Simulation::is_healthy)?;
-        if self.plan.transactions > 0 && !self.plan.unclean {
+        let has_share_transactions = self.share.as_ref().is_some_and(|it| it.has_transactions);
+        if self.plan.transactions > 0 && !self.plan.unclean || has_share_transactions {
             let ended = Simulation::transactions_are_ended;
             self.simulation.run_until("all transactions to complete", timeout, ended)?;
             self.simulation.run_until("a healthy cluster", timeout, Simulation::is_healthy)?;
         }
+        self.share_groups_reach_the_end(timeout)?;
         self.simulation.check_everything()?;
         let mut records = 0;
         for index in 0..self.partitions() {

@@ -81,6 +81,7 @@ impl Simulation {
         if broker {
             self.wait_for_disk(id)?;
             self.observe(id)?;
+            self.observe_share_groups(id);
         }
         self.maybe_end_process(id, now)?;
         self.arm_timer(id);
@@ -234,6 +235,7 @@ impl Simulation {
                         Outcome::Throttled(None, _) | Outcome::NoResponse => RpcOutcome::Silent,
                         _ => RpcOutcome::Broken,
                     };
+                    self.observe_share_response(rpc, &response);
                     self.respond(rpc, response);
                 }
                 Action::Abandon(rpc) => self.abandon(rpc),

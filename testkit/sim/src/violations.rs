@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use testkit_checker::invariants::Violation;
+use testkit_checker::invariants::{ShareCoverage, Violation};
 
 use super::world::Simulation;
 
@@ -21,6 +21,8 @@ pub struct Coverage {
     /// Acknowledged `acks=all` batches that were not compared with the committed log, because their
     /// topic was created or deleted while the request was in flight.
     pub unchecked_writes: u64,
+    /// What the share group invariants have seen.
+    pub share: ShareCoverage,
 }
 
 impl Coverage {
@@ -31,6 +33,24 @@ impl Coverage {
         self.records += other.records;
         self.allows_data_loss |= other.allows_data_loss;
         self.unchecked_writes += other.unchecked_writes;
+        self.share.merge(other.share);
+    }
+
+    /// What a verdict covers of share groups, if there were any.
+    pub fn share_groups_summary(&self) -> Option<String> {
+        let ShareCoverage { runs, accepted, redelivered, archived, removed, .. } = self.share;
+        let ShareCoverage { leader_changes, coordinator_changes, .. } = self.share;
+        let partly = match self.share.partly_checked_runs {
+            0 => String::new(),
+            count => format!("; an unclean election suspended some checks in {count} runs"),
+        };
+        (runs > 0).then(|| {
+            format!(
+                "share groups in {runs} runs: {accepted} records accepted, {archived} archived, \
+                 {removed} deleted or aborted first, {redelivered} redeliveries; {leader_changes} \
+                 leader and {coordinator_changes} share coordinator changes{partly}"
+            )
+        })
     }
 
     /// The line that a verdict needs if there are [`Coverage::unchecked_writes`].
@@ -55,6 +75,7 @@ impl Simulation {
             records: ids.map(|id| self.checker.true_high_watermark(&id).get().unsigned_abs()).sum(),
             allows_data_loss: self.checker.model().unclean_elections,
             unchecked_writes: self.observer.unchecked_writes,
+            share: self.checker.share_coverage(),
         }
     }
 

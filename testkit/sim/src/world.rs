@@ -94,6 +94,8 @@ pub struct Simulation {
     pub(super) clients: BTreeMap<u32, Client>,
     /// The client history, if one is being recorded.
     pub(super) history: Option<Recorder>,
+    /// A topic whose producers are left out of the history.
+    pub(super) unrecorded_topic: Option<&'static str>,
     /// Responses to individual requests that have not been taken yet.
     pub(super) raw_responses: BTreeMap<u64, RpcOutcome>,
     pub(super) trace: SimTrace,
@@ -103,6 +105,8 @@ pub struct Simulation {
     pub(super) checker: Checker,
     pub(super) tolerates_violations: bool,
     pub(super) observer: Observer,
+    pub(super) share_observer: super::share_groups::ShareObserver,
+    pub(super) share_connections: super::share_connections::ShareConnections,
     pub(super) faults: SimRandom,
     pub(super) client_faults: super::client_faults::SimClientFaults,
     pub(super) journal: Option<testkit_model::journal::Journal>,
@@ -150,6 +154,7 @@ impl Simulation {
             next_rpc: 1,
             clients: BTreeMap::new(),
             history: None,
+            unrecorded_topic: None,
             raw_responses: BTreeMap::new(),
             trace,
             cluster: ClusterImage::default(),
@@ -157,6 +162,8 @@ impl Simulation {
             checker: Checker::new(setup.model),
             tolerates_violations: false,
             observer: Observer::default(),
+            share_observer: Default::default(),
+            share_connections: Default::default(),
             faults: random.fork(),
             client_faults: Default::default(),
             journal: None,
@@ -306,7 +313,7 @@ impl Simulation {
     }
 
     /// Wraps a violation with the preceding trace events. Callers can downcast to [`Violation`].
-    fn failure(&self, violation: Violation) -> anyhow::Error {
+    pub(super) fn failure(&self, violation: Violation) -> anyhow::Error {
         let report = self.report(&violation);
         anyhow::Error::new(violation).context(report)
     }
@@ -465,6 +472,9 @@ impl Simulation {
         };
         self.rpcs.insert(id, rpc);
         self.schedule(self.now() + timeout, WorldEvent::RpcTimeout(id));
+        if let (Address::Client(client), RpcRequest::Kafka { body, .. }) = (from, &request) {
+            self.share_connections.on_send(id, client, to, body);
+        }
         let kind = request.request_kind();
         let payload = MessageBody::Request(id, request);
         self.transmit(SimMessage { from, to: Address::Node(to), kind, payload });
@@ -499,6 +509,7 @@ impl Simulation {
                 kind: MessageKind::Close,
                 payload: MessageBody::Close(id),
             });
+            self.close_share_connection(id);
         }
     }
 
@@ -530,14 +541,17 @@ impl Simulation {
         let MessageBody::Response(id, response) = payload else {
             return;
         };
-        if self.rpcs.remove(&id).is_none() {
+        let Some(rpc) = self.rpcs.remove(&id) else {
             return;
+        };
+        if matches!(response, RpcOutcome::Broken) {
+            self.close_share_connection(id);
         }
         if client == RAW_CLIENT {
             self.check_acknowledgements(id, &response);
             self.raw_responses.insert(id, response);
         } else {
-            self.deliver_to_client(client, response);
+            self.deliver_to_client(client, rpc, response);
         }
     }
 }

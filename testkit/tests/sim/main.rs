@@ -35,6 +35,7 @@ mod record_actions;
 mod removal;
 mod rule_coverage;
 mod share_actions;
+mod share_groups;
 mod snapshots;
 mod support;
 mod trace_events;

@@ -3,7 +3,7 @@
 //! Every plan has a short default sweep and an ignored `long_sweep`. `HIGHWATER_SEEDS=from..to`
 //! overrides the seeds of both.
 
-use testkit::sim::{FaultPattern, Faults, SimPlan};
+use testkit::sim::{FaultPattern, Faults, ShareGroups, SimPlan};
 
 use crate::support::seeds_from_env;
 
@@ -59,6 +59,8 @@ sweeps! {
     transactions_with_compaction(5, 60) { transactions: 2, cleaning: true }
     transactions_with_follower_fetching(5, 50) { transactions: 2, racks: true }
     transactions_on_three_partitions(5, 50) { transactions: 3, partitions: 3 }
+    share_groups(8, 300) { share_groups: ShareGroups::Always }
+    share_groups_with_unclean_elections(3, 100) { share_groups: ShareGroups::Always, unclean: true }
 }
 
 /// Faults outside the fault model are skipped, so check that none is always skipped.

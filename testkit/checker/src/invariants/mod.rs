@@ -30,6 +30,12 @@
 //! | INV-K4 | the whole ISR has the latest committed record of each key | `compaction` |
 //! | INV-K5 | every replica that may lead gives a `read_committed` reader the same table | `compaction` |
 //! | INV-L1 | after faults heal, leaders are elected, ISRs recover, requests complete and all records are read | the simulator |
+//! | INV-S1 | within a leader epoch, one share group member holds a record at a time | `share` |
+//! | INV-S2 | a record whose acceptance was confirmed is not delivered again, in leader epoch order | `share` |
+//! | INV-S3 | every committed record is accepted, or archived for a reason | `share` |
+//! | INV-S4 | a share partition's start offset is monotonic | `share` |
+//! | INV-S5 | share groups get only committed records, and under `read_committed` none that is aborted | `share` |
+//! | INV-S6 | a deposed leader confirms no acknowledgement after its successor has read the state | `share` |
 //! | INV-X1 | `read_committed` returns all records of committed transactions and none of other transactions | `transactions` |
 //! | INV-X2 | a transaction has one outcome, consistent with its producer's request and response | `transactions` |
 //! | INV-X3 | the last stable offset is the start of the first transaction without a committed marker, capped at the high watermark | `transactions` |
@@ -41,7 +47,8 @@
 //! Unclean elections deliberately give up committed records. A [`FaultModel`] that allows them
 //! disables the checks that depend on those records: INV-I1 (below the high watermark), INV-I2,
 //! INV-I3, INV-I5, INV-I6, INV-I8 (latest offsets), INV-I14, INV-I15 (durability and producer
-//! offset order), INV-K1, INV-K4, INV-X1 and INV-X2.
+//! offset order), INV-K1, INV-K4, INV-X1 and INV-X2. The share group invariants ignore the
+//! model, and follow each election instead ([`ShareEvent`]).
 
 mod clients;
 mod cluster;
@@ -49,6 +56,7 @@ mod compaction;
 mod groups;
 mod logs;
 mod partition;
+mod share;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -72,6 +80,8 @@ pub use cluster::{BrokerFacts, ClusterFacts, PartitionFacts};
 pub use groups::GroupEvent;
 use groups::GroupTracker;
 use partition::PartitionTracker;
+use share::ShareTracker;
+pub use share::{AcknowledgeType, ShareCoverage, ShareEvent, ShareGroupFacts};
 use transactions::TransactionTracker;
 pub use transactions::{TransactionEvent, TxnName, TxnPart};
 
@@ -218,6 +228,7 @@ pub struct Checker {
     cluster: ClusterTracker,
     clients: ClientTracker,
     groups: BTreeMap<String, GroupTracker>,
+    shares: BTreeMap<String, BTreeMap<TopicIdPartition, ShareTracker>>,
     transactions: TransactionTracker,
     violations: Vec<Violation>,
 }
@@ -231,6 +242,7 @@ impl Checker {
             cluster: ClusterTracker::default(),
             clients: ClientTracker::default(),
             groups: BTreeMap::new(),
+            shares: BTreeMap::new(),
             transactions: TransactionTracker::default(),
             violations: Vec::new(),
         }

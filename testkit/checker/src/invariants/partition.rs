@@ -16,7 +16,7 @@ use super::compaction::Compaction;
 use super::transactions::{Decided, LogTransactions, TxnOutcomes};
 use super::{
     BatchEntry, BrokerFacts, FaultModel, LogChange, PartitionFacts, RecordEntry, ReplicaFacts,
-    Violation, violation,
+    TxnPart, Violation, violation,
 };
 
 /// The last observed state of a replica.
@@ -41,6 +41,7 @@ pub(super) struct ReplicaTracker {
 pub(super) struct PartitionTracker {
     committed: Vec<BatchEntry>,
     high_watermark: Offset,
+    highest_log_start: Offset,
     replicas: BTreeMap<NodeId, ReplicaTracker>,
     /// Set once any replica reports that its log is compacted.
     compaction: Option<Compaction>,
@@ -76,6 +77,26 @@ impl PartitionTracker {
         &self.committed
     }
 
+    /// The highest log start offset that any replica has had.
+    pub(super) fn highest_log_start(&self) -> Offset {
+        self.highest_log_start
+    }
+
+    pub(super) fn has_transactions(&self) -> bool {
+        self.committed.iter().any(|batch| batch.part != TxnPart::None)
+    }
+
+    pub(super) fn is_marker(&self, offset: Offset) -> bool {
+        batch_at(&self.committed, offset)
+            .is_some_and(|it| matches!(it.part, TxnPart::Marker { .. }))
+    }
+
+    /// For a transactional record, whether it was committed, once that is decided.
+    pub(super) fn outcome_at(&self, offset: Offset) -> Option<Option<bool>> {
+        let batch = batch_at(&self.committed, offset).filter(|it| it.part == TxnPart::Records)?;
+        Some(self.outcomes.of_batch(batch.base))
+    }
+
     pub(super) fn on_down(&mut self, node: NodeId) {
         if let Some(gone) = self.replicas.remove(&node)
             && let Some(compaction) = &mut self.compaction
@@ -95,6 +116,7 @@ impl PartitionTracker {
         if change.reopened {
             self.on_down(node);
         }
+        self.highest_log_start = self.highest_log_start.max(facts.log_start);
         if facts.compacts && self.compaction.is_none() {
             self.compaction = Some(Compaction::new(&self.committed));
         }
@@ -457,10 +479,14 @@ impl PartitionTracker {
     }
 }
 
+fn batch_at(batches: &[BatchEntry], offset: Offset) -> Option<&BatchEntry> {
+    let at = batches.partition_point(|batch| batch.next <= offset);
+    batches.get(at).filter(|batch| batch.base <= offset)
+}
+
 /// The record at an offset.
 pub(super) fn record_at(batches: &[BatchEntry], offset: Offset) -> Option<&RecordEntry> {
-    let at = batches.partition_point(|batch| batch.next <= offset);
-    batches.get(at)?.records.iter().find(|record| record.offset == offset)
+    batch_at(batches, offset)?.records.iter().find(|record| record.offset == offset)
 }
 
 fn ids<'a>(nodes: impl Iterator<Item = &'a NodeId>) -> Vec<i32> {

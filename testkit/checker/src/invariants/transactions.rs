@@ -177,6 +177,11 @@ impl TxnOutcomes {
         }
     }
 
+    /// Whether the transactional batch at `base` was committed, once that is decided.
+    pub(super) fn of_batch(&self, base: Offset) -> Option<bool> {
+        self.by_batch.get(&base).copied()
+    }
+
     /// Returns the committed records visible under `read_committed`.
     ///
     /// # Errors

@@ -85,12 +85,16 @@ impl Simulation {
         let Some(history) = &self.history else {
             return;
         };
+        let is_recorded =
+            |id: &TopicIdPartition| self.unrecorded_topic != Some(&id.topic_partition.topic);
         match self.clients.get(&id) {
-            Some(Client::Producer(producer)) => {
+            Some(Client::Producer(producer)) if is_recorded(producer.partition()) => {
                 let sending = producer.sending().map(|act| (producer.partition(), act));
                 self.record_producer(history, id, sending, effects);
             }
-            Some(Client::TransactionalProducer(producer)) => {
+            Some(Client::TransactionalProducer(producer))
+                if producer.partitions().all(is_recorded) =>
+            {
                 self.record_producer(history, id, producer.sending(), effects);
             }
             Some(Client::Consumer(consumer)) => {

@@ -182,6 +182,10 @@ impl SimTransactionalProducer {
         self.quiesced = true;
     }
 
+    pub(super) fn partitions(&self) -> impl Iterator<Item = &TopicIdPartition> {
+        self.views.iter().map(|view| &view.partition)
+    }
+
     pub(super) fn supersede(&mut self) {
         self.is_superseded = true;
     }

@@ -73,6 +73,7 @@ impl From<&RunPlan> for SimPlan {
             cleaning: plan.cleaning,
             racks: plan.racks,
             late_ends: plan.late_ends,
+            share_groups: crate::ShareGroups::default(),
             bugs: plan.bugs.iter().map(|bug| (*bug).into()).collect(),
         }
     }

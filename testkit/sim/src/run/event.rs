@@ -9,6 +9,7 @@ use testkit_model::action::Plane;
 
 use super::disk_loss::DiskLoss;
 use super::io_faults::describe;
+use super::share_groups::{ShareAction, ShareRole};
 use crate::clients::{ConsumerSettings, ProducerConfig, TransactionalProducerSettings};
 use crate::disk::{IoFaultKind, IoOperation, OneShotFault};
 use crate::network::{MessageClass, MessageKind};
@@ -57,6 +58,8 @@ pub(crate) enum Target {
     Controller,
     /// The transaction coordinator.
     Coordinator,
+    /// A role in the share group workload.
+    Share(ShareRole),
 }
 
 impl fmt::Display for Target {
@@ -67,6 +70,7 @@ impl fmt::Display for Target {
             Target::Follower(partition, at) => write!(f, "follower {at} of partition {partition}"),
             Target::Controller => f.write_str("the controller"),
             Target::Coordinator => f.write_str("the transaction coordinator"),
+            Target::Share(role) => role.fmt(f),
         }
     }
 }
@@ -175,6 +179,8 @@ pub(crate) enum Action {
     Transact { partitions: Vec<i32>, settings: TransactionalProducerSettings },
     /// Hang a transactional producer, start another with the same id, or both.
     Renew { which: u64, hangs: bool, replaced: bool },
+    /// An event of the share group workload.
+    Share(ShareAction),
 }
 
 impl Action {
@@ -206,6 +212,9 @@ impl Action {
     /// Whether this disrupts the cluster, and so may be skipped while a node recovers from data
     /// loss.
     pub(super) fn breaks(&self) -> bool {
+        if let Action::Share(action) = self {
+            return action.breaks();
+        }
         !matches!(
             self,
             Action::Produce { .. }
@@ -296,6 +305,7 @@ impl fmt::Display for Action {
                 write!(f, "elect the preferred leader of partition {partition}")
             }
             Action::When { messages, then } => write!(f, "as soon as {messages} are sent: {then}"),
+            Action::Share(action) => action.fmt(f),
             Action::Produce { .. }
             | Action::Consume { .. }
             | Action::JoinClassic

@@ -67,6 +67,7 @@ impl SimPlan {
         self.add_transactions(seed, &mut events);
         self.add_disk_losses(seed, &mut events, &mut properties);
         self.add_occasional_writes(seed, &mut events);
+        self.add_share_groups(seed, &mut events, &mut properties);
         Script { seed, min_isr, latency_max, snapshots, properties, events }
     }
 

@@ -114,6 +114,7 @@ impl SimPlan {
             format!("--classic-members {}", self.members),
             format!("--consumer-members {}", self.kip848_members),
             format!("--transactions {}", self.transactions),
+            format!("--share-groups {}", self.share_groups.name()),
         ];
         for (flag, is_set) in [
             ("--late-end-txn", self.late_ends),

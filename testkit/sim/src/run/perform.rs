@@ -139,6 +139,9 @@ impl Run<'_> {
             }),
             Target::Controller => self.simulation.active_controller().map(|(id, _)| id),
             Target::Coordinator => self.coordinator(),
+            Target::Share(role) => self.partition_with(role).and_then(|(topic, index)| {
+                self.simulation.partition_image(topic, index).map(|image| image.leader)
+            }),
         };
         found.filter(|id| self.simulation.node_ids().contains(id))
     }
@@ -205,11 +208,11 @@ impl Run<'_> {
                 Ok(())
             }
             Action::Reassign { partition, replicas } => {
-                self.reassign(*partition, replicas);
+                self.reassign(TOPIC, *partition, replicas);
                 Ok(())
             }
             Action::Elect { partition } => {
-                self.elect(*partition);
+                self.elect(TOPIC, *partition);
                 Ok(())
             }
             Action::Produce { partition, settings } => {
@@ -241,6 +244,7 @@ impl Run<'_> {
             }
             Action::Transact { partitions, settings } => self.transact(partitions, settings),
             Action::Renew { which, hangs, replaced } => self.renew(*which, *hangs, *replaced),
+            Action::Share(action) => self.perform_share_action(action),
         }
     }
 
@@ -420,15 +424,15 @@ impl Run<'_> {
         }
     }
 
-    fn reassign(&mut self, partition: i32, replicas: &[i32]) {
-        self.log(format!("reassign partition {partition} to {replicas:?}"));
-        let request = reassignment_request(TOPIC, partition, replicas);
+    pub(super) fn reassign(&mut self, topic: &str, partition: i32, replicas: &[i32]) {
+        self.log(format!("reassign {topic}-{partition} to {replicas:?}"));
+        let request = reassignment_request(topic, partition, replicas);
         self.simulation.send_to_controller(0, request);
     }
 
-    fn elect(&mut self, partition: i32) {
-        self.log(format!("elect the preferred leader of partition {partition}"));
-        let request = elect_leaders_request(TOPIC, partition, 0);
+    pub(super) fn elect(&mut self, topic: &str, partition: i32) {
+        self.log(format!("elect the preferred leader of {topic}-{partition}"));
+        let request = elect_leaders_request(topic, partition, 0);
         self.simulation.send_to_controller(2, request);
     }
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::generate::FaultPattern;
+use super::share_groups::ShareGroups;
 
 /// The kinds of faults a run may inject.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -119,6 +120,8 @@ pub struct SimPlan {
     /// Number of transactional producers. Also adds a `read_committed` consumer per partition,
     /// producer fencing and coordinator faults. Ignored with unclean elections.
     pub transactions: usize,
+    /// Which runs also have share groups, with their own topic, producers and faults.
+    pub share_groups: ShareGroups,
     /// Compact the topic and `__consumer_offsets`, with small segments and an aggressive cleaner.
     pub cleaning: bool,
     /// Assign racks and add two consumers that fetch from followers (KIP-392). One of them
@@ -159,6 +162,7 @@ impl Default for SimPlan {
             members: 0,
             kip848_members: 0,
             transactions: 0,
+            share_groups: ShareGroups::default(),
             cleaning: false,
             racks: false,
             late_ends: false,

@@ -3,6 +3,7 @@
 
 mod scripted;
 mod search;
+mod share_groups;
 mod shrinking;
 
 use anyhow::Result;

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use replication::bugs::HistoricalBug;
-use testkit::sim::{FaultPattern, Faults, RandomRun, RunFailure, SimPlan};
+use testkit::sim::{FaultPattern, Faults, RandomRun, RunFailure, ShareGroups, SimPlan};
 
 use crate::support::seeds_from_env;
 
@@ -39,6 +39,11 @@ fn plan(bug: HistoricalBug) -> SimPlan {
         ),
         HistoricalBug::StableBeforeMarkerIsCommitted => with!(base, transactions = 2),
         HistoricalBug::UncoordinatedCompaction => with!(base, cleaning = true),
+        HistoricalBug::ShareAckBeforeCommit
+        | HistoricalBug::ShareAcquiresHeldRecords
+        | HistoricalBug::ShareStartOffsetNotStored => {
+            with!(base, share_groups = ShareGroups::Always)
+        }
         _ => base,
     }
 }
@@ -80,6 +85,16 @@ fn random_runs_find_a_replica_that_missed_a_tombstone_or_marker() {
     let (_, failure) =
         find(HistoricalBug::UncoordinatedCompaction, 0..200).expect("a failing seed");
     assert_eq!(failure.by, "K5", "{}", failure.whole);
+}
+
+#[test]
+fn random_runs_find_the_share_group_bugs() {
+    let bugs = [
+        HistoricalBug::ShareAckBeforeCommit,
+        HistoricalBug::ShareAcquiresHeldRecords,
+        HistoricalBug::ShareStartOffsetNotStored,
+    ];
+    search(&bugs, 0..200);
 }
 
 #[test]

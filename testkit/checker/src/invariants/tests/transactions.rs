@@ -30,7 +30,7 @@ fn stable(last_stable: i64, end: i64) -> ReplicaFacts {
 
 /// A single leader with `a` at offset 0, in a transaction whose commit is requested, and
 /// non-transactional `b` at offset 1.
-fn open() -> Checker {
+pub(super) fn open() -> Checker {
     let mut checker = Checker::new(FaultModel::default());
     checker.on_transaction(TRANSACTION, TransactionEvent::Writes(vec![value("a")]));
     checker.on_transaction(TRANSACTION, TransactionEvent::EndRequested { commit: true });
@@ -40,7 +40,7 @@ fn open() -> Checker {
     checker
 }
 
-fn ended(commits: bool) -> Checker {
+pub(super) fn ended(commits: bool) -> Checker {
     let mut checker = open();
     let change = appended(&[marker(2, commits)]);
     checker.on_replica(LEADER, &partition(), stable(3, 3), change);
