@@ -29,7 +29,14 @@ pub(super) fn handle(
     context: &CallContext,
     request: &ListOffsetsRequest,
 ) -> ListOffsetsResponse {
-    let version = context.api_version;
+    respond_to(core, context.api_version, request)
+}
+
+pub(super) fn respond_to(
+    core: &Broker,
+    version: i16,
+    request: &ListOffsetsRequest,
+) -> ListOffsetsResponse {
     let repeated = repeated_partitions(request);
     let mut refused = BTreeSet::new();
     let mut topics: Vec<ListOffsetsTopicResponse> = Vec::new();

@@ -275,6 +275,9 @@ fn dispatch(core: &Arc<Broker>, context: CallContext, request: RequestBody, repl
         | RequestBody::WriteShareGroupState(_)
         | RequestBody::DeleteShareGroupState(_)
         | RequestBody::ReadShareGroupStateSummary(_)) => share_state::handle(core, &request, reply),
+        RequestBody::DescribeShareGroupOffsets(request) => {
+            share_state::describe_offsets(core, context.api_version, request, reply);
+        }
         request => forward::to_controller(core, &context, request, reply),
     }
 }

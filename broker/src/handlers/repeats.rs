@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use protocol::messages::OffsetFetchRequest;
+use protocol::messages::{DescribeShareGroupOffsetsRequest, OffsetFetchRequest};
 use protocol::{RequestBody, Uuid};
 
 const MAX_MENTIONS: usize = 2;
@@ -41,6 +41,24 @@ pub(super) fn drop_repeats(request: &mut RequestBody) {
 fn drop_repeated_ids(ids: &mut Vec<String>) {
     let mut mentions = Mentions::new();
     ids.retain(|id| mentions.keep(id.clone()));
+}
+
+/// As for OffsetFetch. A topic whose partitions were all mentioned before is dropped with them.
+pub(super) fn drop_repeated_share_offsets(request: &mut DescribeShareGroupOffsetsRequest) {
+    let mut whole = Mentions::new();
+    request.groups.retain(|group| group.topics.is_some() || whole.keep(group.group_id.clone()));
+
+    let mut by_group = BTreeMap::new();
+    for group in &mut request.groups {
+        let Some(topics) = &mut group.topics else { continue };
+        let by_topic: &mut BTreeMap<_, _> = by_group.entry(group.group_id.clone()).or_default();
+        topics.retain_mut(|topic| {
+            let mentions = by_topic.entry(topic.topic_name.clone()).or_insert_with(Mentions::new);
+            let was_empty = topic.partitions.is_empty();
+            topic.partitions.retain(|index| mentions.keep(*index));
+            was_empty || !topic.partitions.is_empty()
+        });
+    }
 }
 
 fn drop_repeated_offsets(request: &mut OffsetFetchRequest) {

@@ -5,6 +5,10 @@
 //! response follows once all are committed. v1 of the write and of the summary adds the
 //! delivery-complete count (KIP-1226). Results are sorted, whereas Kafka's are in hash order.
 
+mod describe_offsets;
+#[cfg(test)]
+mod tests;
+
 use std::sync::Arc;
 
 use coordinator::share_state::SharePartitionKey;
@@ -14,6 +18,7 @@ use crate::core::Broker;
 use crate::core::coordinators::share_state::wire;
 use crate::core::gather::gather;
 use crate::core::reply::{Outcome, Responder};
+pub(super) use describe_offsets::describe_offsets;
 
 pub(super) fn handle(core: &Broker, request: &RequestBody, reply: Responder) {
     let Some((group, entries)) = wire::split_request(request) else { return reply(Outcome::Close) };
