@@ -4,6 +4,8 @@
 use bytes::Bytes;
 use controller::records::{MetadataSnapshot, decode_batch, encode_batch};
 use controller::{ClusterImage, ImageDelta};
+use coordinator::share_state::{ShareStateShard, StateRecord};
+use protocol::Offset;
 
 /// More than the number of kinds of metadata record.
 const RECORD_KINDS: u8 = 31;
@@ -25,7 +27,10 @@ pub(crate) fn run(input: &[u8]) {
         && let Some((key, value)) = rest.split_at_checked(usize::from(*length))
     {
         let (key, value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
-        let _ = coordinator::Record::decode(key, Some(value));
+        let _ = coordinator::Record::decode(key.clone(), Some(value.clone()));
+        if let Ok(Some(record)) = StateRecord::decode(key, Some(value)) {
+            ShareStateShard::new(1).replay(Offset::ZERO, record);
+        }
     }
 }
 
@@ -34,7 +39,8 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
     let batch = |kind: u8| vec![0x0a, 3, kind << 3 | 0x82, kind >> 4, 0];
     let mut seeds: Vec<Vec<u8>> = (1..=RECORD_KINDS).map(batch).collect();
     let mut key = Vec::new();
-    for (line, bytes) in crate::golden("group-coordinator-records.jsonl") {
+    let files = ["group-coordinator-records.jsonl", "share-coordinator-records.jsonl"];
+    for (line, bytes) in files.into_iter().flat_map(crate::golden) {
         let prefixed = |field: &str| {
             let prefix = line[field].as_i64().unwrap_or(0) as i16;
             [prefix.to_be_bytes().to_vec(), bytes.clone()].concat()
