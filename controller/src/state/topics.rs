@@ -28,7 +28,8 @@ const MAX_PARTITIONS_PER_REQUEST: i64 = 10_000;
 /// The name reserved for the metadata log.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 /// Names whose directories must stay available, although the topics may not exist yet.
-const INTERNAL_TOPICS: [&str; 3] = [METADATA_TOPIC, "__consumer_offsets", "__transaction_state"];
+const INTERNAL_TOPICS: [&str; 4] =
+    [METADATA_TOPIC, "__consumer_offsets", "__transaction_state", "__share_group_state"];
 
 impl ControllerState {
     pub(super) fn on_create_topics(

@@ -33,7 +33,8 @@ fn case_matters_unless_a_broker_has_a_case_insensitive_volume() {
     assert_eq!(errors[0], None);
     assert!(error.starts_with("Topic 'Orders' collides with topic 'orders'"), "{error}");
     assert!(error.contains("broker 2 has a log directory on a case-insensitive volume"), "{error}");
-    let errors = create(&mut cluster, &["ORDERS", "__Cluster_Metadata", "__CONSUMER_OFFSETS"]);
+    let names = ["ORDERS", "__Cluster_Metadata", "__CONSUMER_OFFSETS", "__Share_Group_State"];
+    let errors = create(&mut cluster, &names);
     assert!(errors.iter().all(Option::is_some), "{errors:?}");
     assert_eq!(create(&mut cluster, &["__consumer_offsets"]), [None]);
 
