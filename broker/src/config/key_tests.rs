@@ -202,11 +202,12 @@ fn every_key_marked_as_effective_reaches_code_that_uses_it() {
 }
 
 /// The dynamic keys outside the topic settings, by prefix, and a test that changes each at run time.
-const DYNAMIC_TESTS: [(&str, &str); 10] = [
+const DYNAMIC_TESTS: [(&str, &str); 11] = [
     (
         "group.consumer.assignment.",
         "dynamic_assignment_interval_applies_to_groups_without_their_own",
     ),
+    ("group.share.assignment.", "dynamic_assignment_interval_applies_to_share_groups"),
     ("highwater.request.log.enable", "secrets_stay_out_of_every_log"),
     ("log.cleaner.", "cleaner_settings_change_at_run_time"),
     ("max.connection", "dynamic_connection_limits_take_effect_and_survive_a_restart"),

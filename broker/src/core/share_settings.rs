@@ -56,8 +56,6 @@ pub(crate) struct ShareSettings {
     pub(crate) max_group_size: usize,
     /// The share sessions of this broker.
     pub(crate) max_sessions: usize,
-    /// How long the group coordinator waits before it initializes a share partition again.
-    pub(crate) initialize_retry_interval: Duration,
     pub(crate) coordinator: ShareCoordinatorSettings,
 }
 
@@ -205,9 +203,6 @@ impl Reader<'_> {
             max_record_locks: locks.map(size),
             max_group_size: size(max_group_size),
             max_sessions: size(max_sessions),
-            initialize_retry_interval: millis(
-                self.number("group.share.initialize.retry.interval.ms"),
-            ),
             coordinator: self.coordinator(),
         }
     }

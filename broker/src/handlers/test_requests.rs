@@ -35,9 +35,8 @@ fn rename(value: &mut Value, key: &str, index: u8, group_resources: bool) {
         }
         (value, "resourceName") if group_resources => *value = json!(format!("g{index}")),
         (value, "resourceType") => *value = json!(if group_resources { 32 } else { 2 }),
-        (value, "name" | "topic" | "topicName" | "topicNames" | "resourceName") => {
-            *value = json!(format!("t{index}"));
-        }
+        (value, "name" | "topic" | "topicName" | "topicNames" | "resourceName")
+        | (value, "subscribedTopicNames") => *value = json!(format!("t{index}")),
         (value, "groupId" | "groups" | "groupIds" | "groupsNames" | "key" | "coordinatorKeys") => {
             *value = json!(format!("g{index}"));
         }

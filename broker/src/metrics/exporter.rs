@@ -157,5 +157,7 @@ fn add_broker(
     families::partitions::add(page, &partitions);
     families::fetchers::add(page, &(broker.fetchers)(), &mut state.fetches, now, started);
     families::groups::add(page, &core.groups.stats(), observer.offsets_committed.get());
+    families::groups::add_share_rebalances(page, core.groups.share_rebalances());
+    families::share::add(page, core);
     families::node::add_request_log(page, &observer.log);
 }

@@ -88,6 +88,28 @@ fn dynamic_assignment_interval_applies_to_groups_without_their_own() {
 }
 
 #[test]
+fn dynamic_assignment_interval_applies_to_share_groups() {
+    let broker = TestBroker::new();
+    broker.add_topic("__consumer_offsets", 2, &[(1, &[1])]);
+    broker.core.on_tick();
+    let reassigns = |group: &str| {
+        let [first, second] = ["a", "b"].map(|member| {
+            let request = protocol::messages::ShareGroupHeartbeatRequest {
+                group_id: group.to_owned(),
+                member_id: member.to_owned(),
+                subscribed_topic_names: Some(vec!["t".to_owned()]),
+                ..Default::default()
+            };
+            broker.call(1, request).member_epoch
+        });
+        second > first
+    };
+    assert!(!reassigns("before"));
+    broker.set_config(BROKER, "", "group.share.assignment.interval.ms", "0");
+    assert!(reassigns("after"));
+}
+
+#[test]
 fn debug_output_of_a_broker_hides_secrets() {
     let broker = TestBroker::with_configs(&[("ssl.key.password", "hush")]);
     broker.set_config(BROKER, "1", "listener.name.ssl.ssl.keystore.key", "hush");
@@ -118,7 +140,7 @@ fn each_new_value_without_effect_warns_once_without_being_quoted() {
         (BROKER, "1", "num.recovery.threads.per.data.dir"),
         (BROKER, "1", "num.replica.fetchers"),
         (BROKER, "2", "background.threads"),
-        (GROUP, "g\n", "share.session.timeout.ms"),
+        (GROUP, "g\n", "streams.session.timeout.ms"),
         (TOPIC, "a", "local.retention.ms"),
         (TOPIC, "a", "retention.ms"),
         (TOPIC, "b", "local.retention.ms"),
@@ -129,7 +151,7 @@ fn each_new_value_without_effect_warns_once_without_being_quoted() {
         "num.io.threads of all brokers is accepted but has no effect",
         "num.recovery.threads.per.data.dir of broker \"1\" has no effect; set it in the properties \
          file and restart",
-        r#"share.session.timeout.ms of group "g\n" is accepted but has no effect"#,
+        r#"streams.session.timeout.ms of group "g\n" is accepted but has no effect"#,
     ];
     assert_eq!(warned, expected.map(|text| format!("dynamic configuration {text}")));
     assert_eq!(commit(&[(TOPIC, "a", "segment.ms")]), Vec::<String>::new());

@@ -7,6 +7,8 @@
 mod responses;
 mod rules;
 #[cfg(test)]
+mod share_tests;
+#[cfg(test)]
 mod tests;
 
 use std::sync::Arc;

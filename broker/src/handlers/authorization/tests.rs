@@ -16,23 +16,23 @@ use super::*;
 use crate::handlers::test_requests::{codes, every_version, exchange, request};
 use crate::handlers::testing::{NOW_MS, TestBroker, batch, log_end, produce, response_of};
 
-const ANONYMOUS: &str = "User:ANONYMOUS";
+pub(super) const ANONYMOUS: &str = "User:ANONYMOUS";
 const DENIED: i16 = ErrorCode::TopicAuthorizationFailed.code();
 
-fn broker_with(acls: &[Acl]) -> TestBroker {
+pub(super) fn broker_with(acls: &[Acl]) -> TestBroker {
     let broker = TestBroker::with_configs(&[("authorizer.class.name", STANDARD_AUTHORIZER)]);
     acls.iter().for_each(|acl| broker.apply(&[AccessControlEntry::adding(acl).into()]));
     broker
 }
 
 /// Adds topics `t0` and `t1`, which another broker leads, so that no request changes them.
-fn with_topics(broker: TestBroker) -> TestBroker {
+pub(super) fn with_topics(broker: TestBroker) -> TestBroker {
     broker.add_topic("t0", 1, &[(2, &[2]), (2, &[2])]);
     broker.add_topic("t1", 2, &[(2, &[2]), (2, &[2])]);
     broker
 }
 
-fn is_denial(code: i16) -> bool {
+pub(super) fn is_denial(code: i16) -> bool {
     [Topic, Group, Cluster, TransactionalId].iter().any(|kind| kind.error().code() == code)
 }
 

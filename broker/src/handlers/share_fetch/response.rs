@@ -12,7 +12,7 @@ use replication::share_partition::{AcquiredRange, ShareError};
 
 use crate::core::metadata_cache::MetadataCache;
 use crate::core::reply::{Outcome, Responder};
-use crate::core::share::fetch::ShareFetchResult;
+use crate::core::share::fetch::{ShareFetchResult, ShareRequestCounts};
 use crate::core::{Broker, CallContext};
 use crate::handlers::respond;
 
@@ -112,7 +112,7 @@ pub(super) fn responder(
 ) -> impl FnOnce(Vec<Part>) + Send + use<> {
     let (core, listener, session) = (core.clone(), context.listener.clone(), session.clone());
     move |parts| {
-        let entries = entries(&session, parts);
+        let entries = entries(&session, parts, &core.share_fetches.requests);
         if session.epoch() == SessionEpoch::FINAL {
             // Only now, because a failed acknowledgement leaves its records acquired.
             core.share_fetches.close_session(&session);
@@ -147,15 +147,21 @@ pub(super) fn responder(
 }
 
 /// The partitions with an acknowledgement result, or a fetch result that the session reports (S09).
-fn entries(session: &ShareContext, parts: Vec<Part>) -> BTreeMap<SharePartitionId, Entry> {
+fn entries(
+    session: &ShareContext,
+    parts: Vec<Part>,
+    counts: &ShareRequestCounts,
+) -> BTreeMap<SharePartitionId, Entry> {
     let mut entries = BTreeMap::<_, Entry>::new();
     for part in parts {
         match part {
             Part::Acknowledged(id, result) => {
+                counts.acknowledgements.add(result.is_err());
                 entries.entry(id).or_default().acknowledge_error = result.err();
             }
             Part::Fetched(results) => {
                 for ShareFetchResult { id, error, records, acquired } in results {
+                    counts.fetches.add(error.is_some());
                     if session.report(id, !acquired.is_empty(), error.is_some()) {
                         let entry = entries.entry(id).or_default();
                         (entry.fetch_error, entry.records) = (error, records);

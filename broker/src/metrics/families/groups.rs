@@ -12,6 +12,7 @@ const CLASSIC_STATES: [(&str, &str); 5] = [
     ("Empty", "empty"),
 ];
 const CONSUMER_STATES: [&str; 5] = ["Empty", "Assigning", "Reconciling", "Stable", "Dead"];
+const SHARE_STATES: [&str; 3] = ["Empty", "Stable", "Dead"];
 
 pub(in crate::metrics) fn add(page: &mut Page, stats: &GroupStats, offsets_committed: u64) {
     let of = |kind: &str, state: &str| {
@@ -33,17 +34,19 @@ pub(in crate::metrics) fn add(page: &mut Page, stats: &GroupStats, offsets_commi
     page.gauges(
         &format!("{metrics}_group_count"),
         "Groups coordinated by this broker, by protocol.",
-        ["classic", "consumer"].map(|kind| (Labels::of(&[("protocol", kind)]), all_of(kind))),
+        ["classic", "consumer", "share"]
+            .map(|kind| (Labels::of(&[("protocol", kind)]), all_of(kind))),
     );
-    let states = CONSUMER_STATES.map(|state| {
-        let label = state.to_ascii_lowercase();
-        (Labels::of(&[("state", &label)]), of("consumer", state))
-    });
-    page.gauges(
-        &format!("{metrics}_consumer_group_count"),
-        "Consumer (KIP-848) groups, by state.",
-        states,
-    );
+    for (kind, states, help) in [
+        ("consumer", &CONSUMER_STATES[..], "Consumer (KIP-848) groups, by state."),
+        ("share", &SHARE_STATES[..], "Share groups, by state."),
+    ] {
+        let states = states.iter().map(|state| {
+            let label = state.to_ascii_lowercase();
+            (Labels::of(&[("state", &label)]), of(kind, state))
+        });
+        page.gauges(&format!("{metrics}_{kind}_group_count"), help, states);
+    }
     page.gauges(
         &format!("{metrics}_num_partitions"),
         "Partitions of __consumer_offsets led by this broker, by state.",
@@ -55,4 +58,9 @@ pub(in crate::metrics) fn add(page: &mut Page, stats: &GroupStats, offsets_commi
         "Offsets committed.",
         offsets_committed,
     );
+}
+
+pub(in crate::metrics) fn add_share_rebalances(page: &mut Page, rebalances: u64) {
+    let name = "kafka_server_group_coordinator_metrics_share_group_rebalance_count";
+    page.counter(name, "Rebalances of share groups.", rebalances);
 }

@@ -9,6 +9,7 @@ pub(super) mod node;
 pub(super) mod partitions;
 pub(super) mod replicas;
 pub(super) mod requests;
+pub(super) mod share;
 pub(super) mod topics;
 
 use crate::counting::Snapshot;

@@ -36,6 +36,28 @@ pub(crate) struct ShareFetches {
     shares: Arc<ShareManager>,
     delayed: Counter,
     expired: Counter,
+    pub(crate) requests: ShareRequestCounts,
+}
+
+/// The results in ShareFetch and ShareAcknowledge responses, one for each partition.
+#[derive(Debug, Default)]
+pub(crate) struct ShareRequestCounts {
+    pub(crate) fetches: ResultCounts,
+    pub(crate) acknowledgements: ResultCounts,
+}
+
+/// Counts results, and the errors among them.
+#[derive(Debug, Default)]
+pub(crate) struct ResultCounts {
+    pub(crate) total: Counter,
+    pub(crate) failed: Counter,
+}
+
+impl ResultCounts {
+    pub(crate) fn add(&self, has_failed: bool) {
+        self.total.add(1);
+        self.failed.add(u64::from(has_failed));
+    }
 }
 
 /// The counters behind the share fetch metrics.
@@ -62,8 +84,8 @@ impl ShareFetches {
                 replicas.wake_share_fetches(&FetchKey::SharePartition(key.group.clone(), id));
             }
         }));
-        let (delayed, expired) = Default::default();
-        Arc::new(Self { replicas, shares, delayed, expired })
+        let (delayed, expired, requests) = Default::default();
+        Arc::new(Self { replicas, shares, delayed, expired, requests })
     }
 
     /// The share sessions.

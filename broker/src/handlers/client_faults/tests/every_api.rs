@@ -77,14 +77,33 @@ fn check_filtered(api: ApiKey, before: &Value, after: &Value, wanted: &[&str], o
     }
 }
 
+/// The APIs in whose responses an error of the group, such as `NOT_COORDINATOR`, hides the others.
+const SHARE_OFFSET_APIS: [ApiKey; 3] = [
+    ApiKey::DescribeShareGroupOffsets,
+    ApiKey::AlterShareGroupOffsets,
+    ApiKey::DeleteShareGroupOffsets,
+];
+
+/// Like [`fixture`], but it coordinates groups and their share state.
+fn coordinator() -> TestBroker {
+    let broker = fixture();
+    broker.add_topic("__consumer_offsets", 7, &[(1, &[1])]);
+    broker.add_share_state_topic(9, &[(1, &[1])]);
+    for _ in 0..3 {
+        broker.core.on_tick();
+    }
+    broker
+}
+
 #[test]
 fn a_filtered_error_fails_only_the_matching_entries() {
-    let broker = fixture();
+    let (plain, coordinator) = (fixture(), coordinator());
     let topic = |name: &str| Filter { topic: Some(name.into()), ..any() };
     let group = |name: &str| Filter { group: Some(name.into()), ..any() };
     let partition = |index| Filter { partition: Some(index), ..topic("t0") };
     for (api, version) in without_sessions() {
         let scope = FilterScope::of(api);
+        let broker = if SHARE_OFFSET_APIS.contains(&api) { &coordinator } else { &plain };
         let cases: [(_, _, _, &[&str], &[&str]); 3] = [
             (scope.has_topics, topic("t0"), topic("t2"), &["t0"], &["t1"]),
             (scope.has_partitions, partition(1), partition(2), &["t0", "p1"], &["t1", "p0"]),
@@ -92,12 +111,14 @@ fn a_filtered_error_fails_only_the_matching_entries() {
         ];
         for (is_in_scope, filter, missing, wanted, others) in cases {
             let request = request(api, version, filter.group.is_some());
-            heal(&broker);
-            let (normal, _) = exchange(&broker, version, &request);
+            heal(broker);
+            // Only the first of equal requests changes the coordinator.
+            exchange(broker, version, &request);
+            let (normal, _) = exchange(broker, version, &request);
             for effect in [Effect::ErrorBefore(ERROR), Effect::ErrorAfter(ERROR)] {
                 let faults = [(missing.clone(), Effect::Disconnect), (filter.clone(), effect)];
-                let counter = inject(&broker, 9, &faults);
-                let (response, _) = exchange(&broker, version, &request);
+                let counter = inject(broker, 9, &faults);
+                let (response, _) = exchange(broker, version, &request);
                 assert_eq!(counter.total(), u64::from(is_in_scope), "{api} v{version} {wanted:?}");
                 if is_in_scope {
                     check_filtered(api, &normal, &response, wanted, others);

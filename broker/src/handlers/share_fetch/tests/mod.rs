@@ -3,6 +3,7 @@
 
 mod faults;
 mod long_poll;
+mod quotas;
 mod reads;
 mod sessions;
 
