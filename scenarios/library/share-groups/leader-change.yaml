@@ -28,8 +28,8 @@ steps:
        delivery_counts: [1, 1]}
     note: the new leader delivers b and c as if for the first time, but not the accepted record
   - share-acknowledge:
-      {topic: t, group: workers, consumer: A, offsets: [1, 2], error: NOT_LEADER_OR_FOLLOWER}
-    note: A has processed b and c too, but cannot acknowledge them
+      {topic: t, group: workers, consumer: A, offsets: [1, 2], error: UNKNOWN_TOPIC_OR_PARTITION}
+    note: A has processed b and c too, but the old leader no longer has the share partition
   - share-acknowledge: {topic: t, group: workers, consumer: B, offsets: [1, 2]}
   - move-coordinator: {group: workers, topic: t}
   - move-leader: {topic: t, to: 3}

@@ -290,7 +290,7 @@ pub enum CoordinatorType {
     Group = 0,
     /// The key is a transactional id.
     Transaction = 1,
-    /// The key is a share partition, as `GROUP:TOPIC_ID:PARTITION`.
+    /// The key is a share partition, as `GROUP:TOPIC_ID:PARTITION`. Needs version 6.
     Share = 2,
 }
 

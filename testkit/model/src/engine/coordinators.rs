@@ -118,7 +118,8 @@ impl Run<'_> {
         let (kind, topic, id) = key.parts();
         if self.driver.snapshot(true)?.partition(topic, 0).is_none() {
             let (request, what) = (find_coordinator_request(kind, id), key.coordinator());
-            self.admin(&format!("find {what}"), 4, request.into(), &|response| {
+            let version = if kind == CoordinatorType::Share { 6 } else { 4 };
+            self.admin(&format!("find {what}"), version, request.into(), &|response| {
                 let ResponseBody::FindCoordinator(response) = response else { return None };
                 let first = response.coordinators.first()?;
                 Some((first.error_code, first.error_message.clone()))
