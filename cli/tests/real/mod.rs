@@ -47,6 +47,8 @@ mod remote;
 mod scenario_files;
 mod scenario_programs;
 mod scenarios;
+mod share_groups;
+mod share_state_topic;
 pub mod simulator;
 mod slow_disk;
 mod tls;

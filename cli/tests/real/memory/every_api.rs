@@ -61,13 +61,16 @@ fn succeed(
     })
 }
 
-/// Starts a node with a large topic `t`, classic group `g`, consumer group `c`, committed offset in
-/// the group `offsets`, and transaction `x`.
+/// Starts a node with a large topic `t`, classic group `g`, consumer group `c`, share group `s`,
+/// committed offset in the group `offsets`, and transaction `x`.
 fn node_with_large_objects() -> Cluster {
     let mut cluster = capped_node()
         .set("group.initial.rebalance.delay.ms", 0)
         .set("group.consumer.session.timeout.ms", 600_000)
         .set("group.consumer.max.session.timeout.ms", 600_000)
+        .set("group.share.session.timeout.ms", 600_000)
+        .set("group.share.max.session.timeout.ms", 600_000)
+        .set("share.coordinator.state.topic.num.partitions", 1)
         .set("offset.metadata.max.bytes", LONG_BYTES)
         .set("transaction.state.log.replication.factor", 1)
         .set("transaction.state.log.min.isr", 1)
@@ -97,6 +100,13 @@ fn node_with_large_objects() -> Cluster {
         "subscribedTopicNames": ["t"], "topicPartitions": [],
     });
     succeed(client, ApiKey::ConsumerGroupHeartbeat, 1, heartbeat, error);
+
+    let heartbeat =
+        json!({"groupId": "s", "memberId": "m", "rackId": long, "subscribedTopicNames": ["t"]});
+    succeed(client, ApiKey::ShareGroupHeartbeat, 1, heartbeat, error);
+    let all = json!({"groups": [{"groupId": "s", "topics": null}]});
+    let last = "/groups/0/topics/0/partitions/199/errorCode";
+    succeed(client, ApiKey::DescribeShareGroupOffsets, 1, all, last);
 
     let topics = json!([{"name": "t", "partitions": [{"committedMetadata": long}]}]);
     let commit = json!({"groupId": "offsets", "topics": topics});
@@ -152,12 +162,14 @@ fn distinct(element: &Value, number: usize) -> Value {
 /// The ways to grow `array`: whether its elements are distinct, and which string is long.
 fn shapes(fields: &Value, array: &str) -> Vec<(bool, Option<String>)> {
     let mut shapes = vec![(false, None)];
-    // This array holds 8-bit codes, which cannot all be distinct.
-    shapes.extend((array != "/resourceTypes").then_some((true, None)));
+    // These arrays hold 8-bit codes, which cannot all be distinct.
+    let has_codes = array == "/resourceTypes" || array.ends_with("/acknowledgeTypes");
+    shapes.extend((!has_codes).then_some((true, None)));
     for string in pointers(fields, Value::is_string) {
         let parent = string.rsplit_once('/').expect("a field").0;
         if array.starts_with(parent) && !string.starts_with(array) && !string.ends_with("topicId") {
-            shapes.extend([(false, Some(string.clone())), (true, Some(string))]);
+            shapes.push((false, Some(string.clone())));
+            shapes.extend((!has_codes).then_some((true, Some(string))));
         }
     }
     shapes
@@ -178,6 +190,15 @@ fn grow(
         *fields.pointer_mut(string).expect("a string") = json!("n".repeat(LONG_BYTES));
     }
     fields
+}
+
+/// Opens the share session that a request continues, which would otherwise fail at once. A ShareFetch
+/// that opens the session itself cannot have acknowledgements.
+fn open_share_session(client: &mut Client, fields: &Value) {
+    if fields["shareSessionEpoch"] == 1 {
+        let open = json!({"groupId": fields["groupId"], "memberId": fields["memberId"]});
+        call(client, ApiKey::ShareFetch, 2, &open).expect("a response");
+    }
 }
 
 #[test]
@@ -209,6 +230,7 @@ fn no_api_amplifies_a_request() {
                     let name = format!("{api_key} v{version} {array} {shape:?}");
                     let grown = grow(&fields, &array, elements, &shape);
                     let request = RequestBody::from_json(api_key, &grown, version).expect(&name);
+                    open_share_session(&mut client, &grown);
                     let growth = peak_growth_megabytes(&cluster, || {
                         if client.send(version, request).and_then(|_| client.read_frame()).is_err()
                         {
