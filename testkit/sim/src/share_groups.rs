@@ -289,15 +289,17 @@ impl Simulation {
             if known.contains(&key) || image.leader == NodeId::NONE {
                 continue;
             }
+            let epoch = image.leader_epoch;
             events.extend(self.for_share_partitions(None, |group, id| {
-                let stored_in = match &*topic.name {
-                    GROUP_TOPIC => self.index_of(GROUP_TOPIC, group),
-                    SHARE_STATE_TOPIC => self.share_state_index(group, id),
-                    _ => None,
+                let (own, event) = match &*topic.name {
+                    GROUP_TOPIC => (self.index_of(GROUP_TOPIC, group)?, ShareEvent::GroupLost),
+                    SHARE_STATE_TOPIC => {
+                        (self.share_state_index(group, id)?, ShareEvent::StateLost(epoch))
+                    }
+                    _ if topic.id != id.topic_id => return None,
+                    _ => (id.topic_partition.partition, ShareEvent::UncleanElection(epoch)),
                 };
-                let is_own = (id.topic_id, id.topic_partition.partition) == (topic.id, index);
-                let lost = (stored_in == Some(index)).then_some(ShareEvent::StateLost);
-                lost.or(is_own.then_some(ShareEvent::UncleanElection(image.leader_epoch)))
+                (own == index).then_some(event)
             }));
         }
         self.share_observer.recovering = recovering;

@@ -261,11 +261,12 @@ impl PartitionTracker {
             replica::check_sources(*node, &replica.facts, found);
             replica::check_leader_watermark(*node, replica, found);
             replica::check_min_isr(*node, replica, found);
+            let lacks_batches = self.compaction.is_some() || replica.facts.log_start > Offset::ZERO;
             replica.leader_stable = replica.transactions.check_last_stable(
                 *node,
                 &replica.facts,
                 replica.leader_stable,
-                self.compaction.is_some().then_some(&self.committed[..]),
+                lacks_batches.then_some(&self.committed[..]),
                 found,
             );
         }

@@ -126,8 +126,10 @@ pub enum ShareEvent {
     },
     /// The topic partition got an unclean leader in this epoch.
     UncleanElection(LeaderEpoch),
-    /// The partition that stores this state, or the group's metadata, got an unclean leader.
-    StateLost,
+    /// The partition that stores this state got an unclean leader in this epoch.
+    StateLost(LeaderEpoch),
+    /// The partition that stores the group got an unclean leader, which may reset this state.
+    GroupLost,
 }
 
 /// What the share group invariants have seen.
@@ -201,6 +203,8 @@ pub(super) struct ShareTracker {
     /// The epoch of each unclean election, and where its leader's log ended, once that is known.
     truncations: Vec<(LeaderEpoch, Option<Offset>)>,
     is_state_lost: bool,
+    /// The last unclean epoch of the coordinator.
+    state_lost_in: Option<LeaderEpoch>,
     coverage: ShareCoverage,
 }
 
@@ -241,7 +245,10 @@ impl ShareTracker {
                 }
             }
             ShareEvent::UncleanElection(epoch) => self.truncations.push((epoch, None)),
-            ShareEvent::StateLost => self.is_state_lost = true,
+            ShareEvent::StateLost(epoch) => {
+                (self.is_state_lost, self.state_lost_in) = (true, Some(epoch));
+            }
+            ShareEvent::GroupLost => self.is_state_lost = true,
         }
     }
 

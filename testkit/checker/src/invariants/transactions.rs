@@ -308,20 +308,20 @@ impl LogTransactions {
     }
 
     /// Checks INV-X3 and INV-X4. On a leader, returns the epoch and last stable offset to pass as
-    /// `previous` next time. `uncompacted` is the committed log, if the replica's is compacted.
+    /// `previous` next time. `complete` is the committed log, if the replica's lacks some batches.
     pub(super) fn check_last_stable(
         &self,
         node: NodeId,
         facts: &ReplicaFacts,
         previous: Option<(LeaderEpoch, Offset)>,
-        uncompacted: Option<&[BatchEntry]>,
+        complete: Option<&[BatchEntry]>,
         found: &mut Vec<Violation>,
     ) -> Option<(LeaderEpoch, Offset)> {
         let stable = facts.last_stable;
         let (mut min, max) = self.last_stable(facts.high_watermark);
-        if let Some(log) = uncompacted.filter(|_| stable < min) {
-            // A high watermark that has decreased can be inside a transaction whose first batches
-            // were compacted away. The replica may remember where that began.
+        if let Some(log) = complete.filter(|_| stable < min) {
+            // The replica may remember a transaction whose first batches were deleted, or compacted
+            // away before its high watermark decreased.
             min = min.min(Self::of(log).last_stable(facts.high_watermark).0);
         }
         let allowed = min.max(facts.log_start)..=max.max(facts.log_start);

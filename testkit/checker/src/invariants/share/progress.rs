@@ -130,6 +130,10 @@ impl ShareTracker {
         controller: &PartitionFacts,
         log: &PartitionTracker,
     ) -> Option<String> {
+        // As in Kafka, a group does not notice that even its initial state is gone.
+        if self.coordinator_epoch < self.state_lost_in {
+            return None;
+        }
         let PartitionFacts { leader, leader_epoch, .. } = controller;
         let end = log.replicas().get(leader).map(|replica| replica.facts.high_watermark);
         match (self.start_offsets.get(leader_epoch), end) {

@@ -314,7 +314,10 @@ fn an_unclean_election_excuses_only_the_offsets_that_it_lost() {
 #[test]
 fn lost_state_excuses_a_redelivery_but_not_two_holders() {
     let mut group = accepted();
-    group.event(ShareEvent::StateLost);
+    group.event(ShareEvent::StateLost(LeaderEpoch(1)));
+    assert_eq!(group.checker.unfinished_share_partition(), None);
+    group.stores(1, 0);
+    assert!(group.checker.unfinished_share_partition().is_some());
     group.deliver(LEADER, "a", 0..1);
     group.assert_violations(&[]);
     group.deliver(LEADER, "b", 0..1);

@@ -127,6 +127,22 @@ fn x3_last_stable_offset_is_start_of_first_open_transaction() {
 }
 
 #[test]
+fn x3_a_reopened_log_may_remember_an_open_transaction_that_was_deleted() {
+    for (mut checker, is_open) in [(open(), true), (ended(true), false)] {
+        let mut log = vec![batch(1, 1, "b")];
+        log.extend((!is_open).then(|| marker(2, true)));
+        let facts = ReplicaFacts { log_start: Offset(1), ..stable(1, 1 + log.len() as i64) };
+        checker.on_replica(
+            LEADER,
+            &partition(),
+            facts,
+            LogChange { reopened: true, ..appended(&log) },
+        );
+        assert_eq!(checker.violations().iter().any(|it| it.invariant == "X3"), !is_open);
+    }
+}
+
+#[test]
 fn x4_leader_last_stable_offset_is_monotonic() {
     let mut checker = ended(true);
     checker.on_replica(LEADER, &partition(), stable(2, 3), LogChange::default());
