@@ -10,6 +10,8 @@
 //! | ListGroups | all partitions that this broker leads |
 
 #[cfg(test)]
+mod share_tests;
+#[cfg(test)]
 mod tests;
 #[cfg(test)]
 mod validation_tests;

@@ -70,7 +70,7 @@ fn commit_error(inbox: &Inbox) -> i16 {
 }
 
 /// Sends a follower fetch from broker 2 at `offset` of partition 0.
-fn follower_at(broker: &TestBroker, offset: i64) {
+pub(super) fn follower_at(broker: &TestBroker, offset: i64) {
     let topics = vec![FetchTopic {
         topic: "__consumer_offsets".into(),
         partitions: vec![FetchPartition {
@@ -85,7 +85,7 @@ fn follower_at(broker: &TestBroker, offset: i64) {
 }
 
 /// A broker with topic `t` and the given placement of `__consumer_offsets`.
-fn broker(placement: &[(i32, &[i32])]) -> (TestBroker, Uuid) {
+pub(super) fn broker(placement: &[(i32, &[i32])]) -> (TestBroker, Uuid) {
     let broker = TestBroker::new();
     broker.add_topic("t", 8, &[(1, &[1])]);
     let id = broker.add_topic("__consumer_offsets", 7, placement);
