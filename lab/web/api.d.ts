@@ -699,6 +699,8 @@ export interface PartitionRow {
 
 export interface GroupRow {
   id: string;
+  /** Whether it is a share group, which has no committed offsets and so no `partitions`. */
+  share: boolean;
   /** As ListGroups names it, such as "Stable". */
   state: string | null;
   tone: Tone;

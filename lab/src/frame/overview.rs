@@ -41,6 +41,7 @@ fn groups(recording: &Recording, at_us: u64) -> BTreeMap<String, Group> {
         let offsets = history.offsets_at(at_us);
         let offsets = offsets.map(|(topic, index, at)| (TopicPartition::new(topic, index), at));
         let group = Group {
+            is_share: membership.is_share,
             state: Some(membership.state.clone()),
             generation: Some(membership.generation),
             coordinator: membership.coordinator,

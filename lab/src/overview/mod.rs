@@ -53,6 +53,7 @@ pub(crate) struct FollowerLag {
 /// What a source knows about a group.
 #[derive(Debug, Default)]
 pub(crate) struct Group {
+    pub(crate) is_share: bool,
     pub(crate) state: Option<String>,
     pub(crate) generation: Option<i32>,
     pub(crate) coordinator: Option<i32>,
@@ -65,6 +66,7 @@ pub(crate) struct Group {
 #[derive(Debug, Serialize)]
 struct GroupRow {
     id: String,
+    share: bool,
     state: Option<String>,
     tone: Tone,
     generation: Option<i32>,
@@ -127,7 +129,8 @@ impl Group {
         let labels = labels(&self.members);
         let mut owners: BTreeMap<TopicPartition, Option<&String>> =
             self.offsets.keys().map(|name| (name.clone(), None)).collect();
-        for (member, label) in self.members.iter().zip(&labels) {
+        // The partitions of a share group have no single owner and no committed offset.
+        for (member, label) in self.members.iter().zip(&labels).filter(|_| !self.is_share) {
             for (topic, index) in member.assignment.iter().flatten() {
                 owners.insert(TopicPartition::new(topic.as_str(), *index), Some(label));
             }
@@ -157,6 +160,7 @@ impl Group {
         members.sort_by(|a, b| a.label.cmp(&b.label));
         GroupRow {
             id: id.to_owned(),
+            share: self.is_share,
             state: self.state.clone(),
             tone: match self.state.as_deref() {
                 _ if self.is_stale => Tone::Danger,

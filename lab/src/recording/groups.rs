@@ -42,6 +42,7 @@ pub(crate) struct GroupHistory {
 pub(crate) struct Membership {
     /// `None` while no broker reports the group. The other fields are then the last known.
     pub(crate) coordinator: Option<i32>,
+    pub(crate) is_share: bool,
     pub(crate) state: String,
     pub(crate) generation: i32,
     pub(crate) members: Arc<[MemberView]>,
@@ -155,6 +156,7 @@ impl GroupHistory {
             let same = known.take().map(|it| it.members).filter(|it| **it == *group.members);
             *known = Some(Membership {
                 coordinator: Some(node),
+                is_share: group.is_share,
                 state: group.state.clone(),
                 generation: group.generation,
                 members: same.unwrap_or_else(|| group.members.as_slice().into()),

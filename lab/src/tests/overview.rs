@@ -166,6 +166,17 @@ fn a_group_follows_its_newest_coordinator_and_outlasts_an_outage() {
 }
 
 #[test]
+fn a_share_group_lists_its_members_without_offsets() {
+    let mut shared = group("g", 0, &["m-1", "m-2"]);
+    (shared["is_share"], shared["offsets"]) = (json!(true), json!({}));
+    let mut recording = Recording::default();
+    recording.coordinators(10, &[(1, coordinator(0, json!([shared])))].into());
+    let overview = live(recording, Vec::new()).call("overview", json!({ "at_us": 10 }));
+    let row = &overview["groups"][0];
+    assert_eq!(fields(row, "share member_count partitions"), json!([true, 2, []]));
+}
+
+#[test]
 fn groups_with_members_come_first_and_are_the_last_to_be_cut_off() {
     let empty = (0..1000).map(|index| group(&format!("a{index}"), 0, &[]));
     let groups: Value = empty.chain([group("z", 0, &["m"])]).collect();

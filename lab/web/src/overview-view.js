@@ -250,7 +250,7 @@ function groupView(group, context) {
     h(
       "p.overview-head",
       {},
-      h("b.overview-name", {}, faint("Group "), id),
+      h("b.overview-name", {}, faint(group.share ? "Share group " : "Group "), id),
       state && stateView(state, group.tone),
       group.partition_count > 0 && h("b.overview-total", {}, faint("Lag "), total),
     ),
