@@ -16,6 +16,10 @@ use super::SharePartitionKey;
 /// How long a share partition stays cached without a fetch (W04).
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 
+/// How long fetches use the cached state before its state epoch is read again. A member can keep
+/// its session while it is out of the group and the offsets are altered (W04).
+const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
+
 /// The pause after a failed call to the share coordinator, unless a client is waiting.
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
@@ -111,6 +115,7 @@ pub(super) struct Entry {
     /// The deadline of the timer that is set.
     timer_at: Option<Instant>,
     last_used: Instant,
+    last_read: Instant,
     /// Whether the group has no session on this broker.
     pub(super) is_abandoned: bool,
     steps: Steps,
@@ -168,6 +173,10 @@ impl Entry {
         self.last_used = now;
         self.is_abandoned = false;
         self.unchecked.extend(new_member.map(str::to_owned));
+    }
+
+    pub(super) fn needs_check(&self) -> bool {
+        !self.unchecked.is_empty() || self.last_used >= self.last_read + RECHECK_INTERVAL
     }
 
     pub(super) fn set_limits(&mut self, limits: ShareLimits) {
@@ -244,11 +253,12 @@ impl Entry {
         }
         let needs_read = match self.phase {
             Phase::Loading => true,
-            Phase::Active { .. } => !self.unchecked.is_empty() && self.retry_at.is_none(),
+            Phase::Active { .. } => self.needs_check() && self.retry_at.is_none(),
             Phase::Dropped(_) => false,
         };
         if needs_read && self.checking.is_none() {
             self.checking = Some(std::mem::take(&mut self.unchecked));
+            self.last_read = now;
             self.steps.read = true;
         }
         if let Phase::Active { state_epoch, partition } = &mut self.phase {

@@ -87,10 +87,11 @@ impl ShareManager {
             let mut entry = cached.entry.lock();
             if !entry.is_dropped() {
                 entry.on_fetch(new_member, now);
+                let needs_check = entry.needs_check();
                 drop(entry);
                 let cached = cached.clone();
                 drop(partitions);
-                if new_member.is_some() {
+                if needs_check {
                     self.update(&cached, |_, _| ());
                 }
                 return Ok(cached);
@@ -139,7 +140,8 @@ impl ShareManager {
         reply: AcknowledgeReply,
     ) {
         let Some(handle) = self.partitions.lock().get(&key_of(group, id)).cloned() else {
-            return reply(Err(ErrorCode::UnknownTopicOrPartition.into()));
+            let message = "This broker has not loaded the share partition. Fetch from it first.";
+            return reply(Err(ShareError::new(ErrorCode::UnknownTopicOrPartition, message)));
         };
         let completed = self.update(&handle, |entry, now| {
             let result = match &mut entry.phase {

@@ -15,6 +15,8 @@ pub(crate) mod fetch;
 mod handle;
 mod manager;
 mod persistence;
+#[cfg(test)]
+mod tests;
 mod view;
 
 pub(crate) use coordinator::share_state::SharePartitionKey;

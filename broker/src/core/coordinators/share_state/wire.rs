@@ -216,6 +216,7 @@ pub(super) fn build_request(
             }
         )
         .into(),
+        #[allow(clippy::needless_update, reason = "the macro supplies the other APIs' defaults")]
         ApiKey::ReadShareGroupState => request!(
             read::ReadShareGroupStateRequest, ReadStateData,
             StateRequest::Read { leader_epoch, log_epochs } => {
