@@ -155,13 +155,12 @@ impl SharePartition {
         }
     }
 
-    /// Takes back the records of a member whose session has ended. Its application may not have
-    /// seen them, so the delivery does not count as an attempt.
+    /// Takes back the records of a member whose session has ended. The delivery counts as an
+    /// attempt, so a record that crashes its consumers is archived eventually.
     pub fn release_member(&mut self, member: &str) {
         for run in self.in_flight.iter_mut() {
             if run.lock().is_some_and(|lock| *lock.member == *member) {
-                run.delivery_count -= 1;
-                run.change(State::Available);
+                run.change(after_failed_delivery(run, &self.limits, &mut self.counts));
             }
         }
     }
@@ -242,7 +241,7 @@ impl SharePartition {
     }
 }
 
-/// The state of records that were released, or whose lock expired.
+/// The state of records that were released, or whose lock or session ended.
 fn after_failed_delivery(run: &Run, limits: &ShareLimits, counts: &mut ShareCounts) -> State {
     if run.delivery_count < limits.delivery_count_limit {
         return State::Available;

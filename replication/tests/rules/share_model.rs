@@ -307,8 +307,8 @@ impl Model {
             Step::Close(member) => {
                 self.leader.partition.release_member(MEMBERS[member]);
                 for record in self.records.iter_mut().filter(|it| it.holder() == Some(member)) {
-                    (record.count, record.lock) = (record.count - 1, None);
-                    record.change(Available);
+                    record.lock = None;
+                    record.fail();
                 }
             }
             Step::BeginWrite => self.begin_write(),
