@@ -126,10 +126,15 @@ fn by_key(key: &str, found: LookupResult, key_type: i8) -> Coordinator {
             node_id: -1,
             port: -1,
             error_code: error.code(),
-            error_message: match KEY_TYPES.contains(&key_type) {
-                true => Some(String::new()),
-                false => Some(format!("unknown coordinator type {key_type}")),
-            },
+            error_message: Some(match error {
+                _ if !KEY_TYPES.contains(&key_type) => {
+                    format!("unknown coordinator type {key_type}")
+                }
+                ErrorCode::ClusterAuthorizationFailed => {
+                    "finding a share coordinator requires ClusterAction on the cluster".to_owned()
+                }
+                _ => String::new(),
+            }),
             ..Coordinator::default()
         },
     }

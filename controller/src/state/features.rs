@@ -49,10 +49,14 @@ impl ControllerState {
                 }
             }
         });
-        let results = updates.iter().filter(|_| api_version <= 1).map(|update| {
-            UpdatableFeatureResult { feature: update.feature.clone(), ..Default::default() }
-        });
-        UpdateFeaturesResponse { results: results.collect(), ..Default::default() }
+        let results =
+            updates.iter().filter(|_| api_version <= 1).map(|update| UpdatableFeatureResult {
+                feature: update.feature.clone(),
+                error_message: Some(ErrorCode::None.kafka_name().to_owned()),
+                ..Default::default()
+            });
+        let results = results.collect();
+        UpdateFeaturesResponse { error_message: None, results, ..Default::default() }
     }
 
     fn check_feature(&self, api_version: i16, update: &FeatureUpdateKey) -> Result<(), ApiError> {
