@@ -9,14 +9,14 @@ use protocol::messages::DescribeLogDirsRequest;
 
 use super::language::Step;
 use super::runner::Runner;
-use super::suite::{Responses, SETTINGS, Suite};
+use super::suite::{Responses, Suite};
 use super::{recording, report};
 use crate::support::secured::{AUTHORIZER, Secured, Setup};
 use crate::support::{TIMEOUT, permit};
 
 /// Runs the suite on a new Highwater or Kafka node.
 pub fn run(suite: &Suite, is_kafka: bool) -> Result<Responses> {
-    let settings = &[&SETTINGS[..], &AUTHORIZER[..]].concat();
+    let settings = &[&suite.settings[..], &AUTHORIZER[..]].concat();
     let node = Secured::with(Setup { is_kafka, settings, ..Setup::default() });
     let log_dirs = node.client("admin").call(4, DescribeLogDirsRequest::default())?.results;
     let mut runner = Runner::new(&node.address(1), &log_dirs[0].log_dir, TIMEOUT);

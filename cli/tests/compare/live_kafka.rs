@@ -7,7 +7,7 @@ use protocol::messages::DescribeLogDirsRequest;
 use testkit::real::KafkaCluster;
 
 use super::runner::Runner;
-use super::suite::{Responses, SETTINGS, Suite};
+use super::suite::{Responses, Suite};
 use super::{acls, check_invariants, recording, report, run_on_highwater};
 use crate::support::{env_var, kafka, permit};
 
@@ -17,7 +17,16 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
 #[test]
 #[ignore = "needs Java and Kafka"]
 fn responses_match_those_of_a_live_broker() -> Result<()> {
-    let suite = Suite::from_env()?;
+    compare_with_live_broker(Suite::from_env()?)
+}
+
+#[test]
+#[ignore = "needs Java and Kafka"]
+fn share_group_responses_match_those_of_a_live_broker() -> Result<()> {
+    compare_with_live_broker(Suite::with_share_groups()?)
+}
+
+fn compare_with_live_broker(suite: Suite) -> Result<()> {
     let record = should_record()?;
     ensure!(!(record && suite.is_filtered()), "a recording covers every case; unset COMPARE");
     let _permit = permit::heavy();
@@ -53,7 +62,7 @@ fn should_record() -> Result<bool> {
 }
 
 fn run_on_kafka(suite: &Suite) -> Result<Responses> {
-    let cluster = KafkaCluster::start(&kafka::launcher(), 1, false, &SETTINGS)?;
+    let cluster = KafkaCluster::start(&kafka::launcher(), 1, false, &suite.settings)?;
     let address = cluster.address(1);
     let log_dirs = cluster.client(1)?.call(4, DescribeLogDirsRequest::default())?.results;
     let responses = suite.run(Runner::new(&address, &log_dirs[0].log_dir, RESPONSE_TIMEOUT));

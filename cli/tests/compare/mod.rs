@@ -2,6 +2,7 @@
 //!
 //! The requests are in `cases/`, Kafka's recorded responses in `testdata/kafka-responses`, and the
 //! deliberate differences in `known.txt`. After changing a case, run [`recording::RECORD_COMMAND`].
+//! Share groups have their own broker, `share_cases/` and `known_with_share_groups.txt`.
 //!
 //! `COMPARE=text` compares only the sequences whose name contains `text`. Earlier sequences still
 //! run, because they leave state behind that the responses reflect.
@@ -26,19 +27,27 @@ use testkit::online::Watcher;
 
 use crate::support::{TIMEOUT, cluster, permit};
 use runner::Runner;
-use suite::{Responses, SETTINGS, Suite};
+use suite::{Responses, Suite};
 
 #[test]
 fn responses_match_those_recorded_from_kafka() -> Result<()> {
-    let suite = Suite::from_env()?;
-    let kafka = recording::load(&recording::directory(), &suite)?;
+    compare_with_recording(&Suite::from_env()?)
+}
+
+#[test]
+fn share_group_responses_match_those_recorded_from_kafka() -> Result<()> {
+    compare_with_recording(&Suite::with_share_groups()?)
+}
+
+fn compare_with_recording(suite: &Suite) -> Result<()> {
+    let kafka = recording::load(&recording::directory(), suite)?;
     let _permit = permit::shared();
-    report::compare(&suite, &run_on_highwater(&suite)?, &kafka)
+    report::compare(suite, &run_on_highwater(suite)?, &kafka)
 }
 
 fn run_on_highwater(suite: &Suite) -> Result<Responses> {
     let mut builder = cluster().brokers(1);
-    for (key, value) in SETTINGS {
+    for (key, value) in &suite.settings {
         builder = builder.set(key, value);
     }
     let cluster = builder.start()?;

@@ -9,7 +9,8 @@ use serde_json::json;
 /// Fields dropped from every response.
 const IGNORED: [&str; 1] = ["throttleTimeMs"];
 /// Fields that hold human-readable text.
-const FREE_TEXT: [&str; 3] = ["errorMessage", "batchIndexErrorMessage", "documentation"];
+const FREE_TEXT: [&str; 4] =
+    ["errorMessage", "acknowledgeErrorMessage", "batchIndexErrorMessage", "documentation"];
 /// Fields that hold a random id. It becomes `<id>` unless a sequence has named it.
 const RANDOM_IDS: [&str; 5] =
     ["clusterId", "topicId", "directoryId", "replicaDirectoryId", "voterDirectoryId"];

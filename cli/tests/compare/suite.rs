@@ -12,7 +12,7 @@ use super::versions;
 use crate::support::{env_var, workspace_root};
 
 /// Applied to both brokers, to save time or because their launchers have different defaults.
-pub const SETTINGS: [(&str, &str); 13] = [
+const SETTINGS: [(&str, &str); 13] = [
     ("num.partitions", "3"),
     ("offsets.topic.num.partitions", "4"),
     ("transaction.state.log.num.partitions", "4"),
@@ -29,6 +29,19 @@ pub const SETTINGS: [(&str, &str); 13] = [
     ("controller.quota.window.num", "2"),
 ];
 
+/// Added for the suites that use share groups. No member expires, however slow the machine is.
+const SHARE_SETTINGS: [(&str, &str); 7] = [
+    ("share.coordinator.state.topic.num.partitions", "1"),
+    ("share.coordinator.append.linger.ms", "0"),
+    ("group.share.assignment.interval.ms", "0"),
+    ("group.share.min.record.lock.duration.ms", "1000"),
+    ("group.share.max.size", "3"),
+    ("group.share.session.timeout.ms", "600000"),
+    ("group.share.max.session.timeout.ms", "600000"),
+];
+
+type Settings = Vec<(&'static str, &'static str)>;
+
 /// One broker's outcomes, by sequence name.
 pub type Responses = BTreeMap<String, Vec<Outcome>>;
 
@@ -36,7 +49,7 @@ pub type Responses = BTreeMap<String, Vec<Outcome>>;
 pub struct Source {
     /// The file name without its extension.
     pub name: String,
-    /// A checksum of the cases, without comments, and of [`SETTINGS`].
+    /// A checksum of the cases, without comments, and of the broker settings.
     pub fingerprint: u32,
     pub cases: CaseFile,
 }
@@ -46,6 +59,8 @@ pub struct Suite {
     pub sources: Vec<Source>,
     /// The table of accepted differences.
     pub known: &'static str,
+    /// Applied to both brokers.
+    pub settings: Settings,
     filter: String,
 }
 
@@ -55,22 +70,37 @@ impl Suite {
     }
 
     pub fn load(filter: &str) -> Result<Suite> {
-        let mut sources = read_sources("cases")?;
+        let mut sources = read_sources("cases", &SETTINGS)?;
         sources.push(Source {
             name: "versions".into(),
-            fingerprint: fingerprint(&versions::inputs()),
+            fingerprint: fingerprint(&versions::inputs(), &SETTINGS),
             cases: CaseFile { lets: Vec::new(), sequences: versions::sequences() },
         });
-        Suite::of(sources, include_str!("known.txt"), filter)
+        Suite::of(sources, include_str!("known.txt"), SETTINGS.to_vec(), filter)
     }
 
     /// The cases for a broker with an authorizer. `COMPARE` does not apply to them.
     pub fn with_acls() -> Result<Suite> {
-        Suite::of(read_sources("acl_cases")?, include_str!("known_with_acls.txt"), "")
+        Suite::with_share_settings("acl_cases", include_str!("known_with_acls.txt"))
     }
 
-    fn of(sources: Vec<Source>, known: &'static str, filter: &str) -> Result<Suite> {
-        let suite = Suite { sources, known, filter: filter.to_owned() };
+    /// The cases for share groups, which get their own broker. `COMPARE` does not apply to them.
+    pub fn with_share_groups() -> Result<Suite> {
+        Suite::with_share_settings("share_cases", include_str!("known_with_share_groups.txt"))
+    }
+
+    fn with_share_settings(directory: &str, known: &'static str) -> Result<Suite> {
+        let settings = [&SETTINGS[..], &SHARE_SETTINGS].concat();
+        Suite::of(read_sources(directory, &settings)?, known, settings, "")
+    }
+
+    fn of(
+        sources: Vec<Source>,
+        known: &'static str,
+        settings: Settings,
+        filter: &str,
+    ) -> Result<Suite> {
+        let suite = Suite { sources, known, settings, filter: filter.to_owned() };
         let mut names = Vec::new();
         for (_, Sequence { name, steps, .. }) in suite.sequences() {
             ensure!(!steps.is_empty(), "sequence {name:?} is empty");
@@ -113,14 +143,14 @@ impl Suite {
     }
 }
 
-fn read_sources(directory: &str) -> Result<Vec<Source>> {
+fn read_sources(directory: &str, settings: &[(&str, &str)]) -> Result<Vec<Source>> {
     let mut sources = Vec::new();
     for entry in fs::read_dir(workspace_root().join("cli/tests/compare").join(directory))? {
         let path = entry?.path();
         let text = fs::read_to_string(&path)?;
         sources.push(Source {
             name: path.file_stem().unwrap_or_default().to_string_lossy().into_owned(),
-            fingerprint: fingerprint(&text),
+            fingerprint: fingerprint(&text, settings),
             cases: parse::case_file(&text).with_context(|| path.display().to_string())?,
         });
     }
@@ -128,9 +158,9 @@ fn read_sources(directory: &str) -> Result<Vec<Source>> {
     Ok(sources)
 }
 
-fn fingerprint(text: &str) -> u32 {
+fn fingerprint(text: &str, settings: &[(&str, &str)]) -> u32 {
     let lines = text.lines().map(str::trim).filter(|line| !line.starts_with('#'));
-    let settings = SETTINGS.into_iter().flat_map(|(key, value)| [key, value]);
+    let settings = settings.iter().flat_map(|&(key, value)| [key, value]);
     lines.chain(settings).fold(0, |crc, part| crc32c::crc32c_append(crc, part.as_bytes()))
 }
 
@@ -141,7 +171,8 @@ fn a_filter_that_matches_nothing_fails() {
 }
 
 #[test]
-fn the_fingerprint_covers_cases_but_not_comments() {
-    assert_eq!(fingerprint("pause 1"), fingerprint("# A comment.\n\npause 1\n"));
-    assert_ne!(fingerprint("pause 1"), fingerprint("pause 2"));
+fn the_fingerprint_covers_cases_and_settings_but_not_comments() {
+    assert_eq!(fingerprint("pause 1", &[]), fingerprint("# A comment.\n\npause 1\n", &[]));
+    assert_ne!(fingerprint("pause 1", &[]), fingerprint("pause 2", &[]));
+    assert_ne!(fingerprint("pause 1", &[]), fingerprint("pause 1", &SETTINGS));
 }
