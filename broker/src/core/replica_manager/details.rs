@@ -22,7 +22,8 @@ impl ReplicaManager {
         for session in &details.sessions {
             let key = FetchKey::Session(session.id.into());
             self.fetches.inspect(&key, 1, &mut |fetch, deadline| {
-                fetches.extend(fetch.as_fetch().map(|it| it.view(name, Some(session), now, deadline)));
+                let view = fetch.as_fetch().map(|it| it.view(name, Some(session), now, deadline));
+                fetches.extend(view);
             });
         }
         let room = MAX_ENTRIES.saturating_sub(fetches.len());

@@ -37,7 +37,7 @@ macro_rules! take_acknowledgements {
     }};
 }
 
-/// Empty unless the request has a batch. Otherwise every listed partition gets a result, as in Kafka.
+/// Empty unless the request has a batch, because a fetch also lists partitions only to read them.
 pub(super) fn of_fetch(request: &mut ShareFetchRequest) -> Acknowledgements {
     let taken = take_acknowledgements!(request);
     if taken.values().all(Vec::is_empty) { Acknowledgements::new() } else { taken }

@@ -9,12 +9,16 @@
 //! | 2 | the acquire mode (KIP-1206); lock renewal (KIP-1222) |
 //!
 //! Membership is not checked, as in Kafka: an acknowledgement is valid if its sender holds the lock.
+//!
+//! Kafka fails with `UNKNOWN_SERVER_ERROR` on an unknown acquire mode, a negative `max_bytes` and a
+//! partition that an initial fetch lists twice. No other behaviour is specified, so this does the same.
 
 mod acknowledgements;
 mod response;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,7 +27,7 @@ use protocol::messages::{ShareAcknowledgeRequest, ShareFetchRequest};
 use protocol::{ErrorCode, SessionEpoch, TopicIdPartition, TopicPartition};
 use replication::fetch_session::{ShareContext, SharePartitionId};
 use replication::partition::FetchIsolation;
-use replication::share_partition::{AcquireMode, ShareError};
+use replication::share_partition::{AcknowledgementBatch, AcquireMode, ShareError};
 
 use super::authorization::may_read_topic;
 use crate::core::gather::gather;
@@ -53,15 +57,17 @@ pub(super) fn fetch(
         }
         Err(error) => return Api::Fetch.reject(error, reply),
     };
-    let Some(params) = params(core, &request, session.group()) else {
-        return Api::Fetch.reject(ErrorCode::UnknownServerError, reply);
-    };
-    let respond = responder(core, context, Api::Fetch, &session, reply);
     let fetches = !request.is_renew_ack && session.epoch() != SessionEpoch::FINAL;
-    let mut parts = gather(acknowledgements.len() + usize::from(fetches), respond);
-    submit(core, context, &session, acknowledgements, request.is_renew_ack, &mut parts);
-    if let Some(done) = parts.next() {
-        acquire(core, context, session, params, done);
+    let params = params(core, &request, session.group());
+    if fetches && params.is_none() {
+        return Api::Fetch.reject(ErrorCode::UnknownServerError, reply);
+    }
+    let checked = check_acknowledgements(core, context, acknowledgements, request.is_renew_ack);
+    let respond = responder(core, context, Api::Fetch, &session, reply);
+    let mut parts = gather(checked.len() + usize::from(fetches), respond);
+    submit(core, &session, checked, &mut parts);
+    if let (Some(done), Some(params)) = (parts.next(), params) {
+        acquire(core, context, &request, session, params, done);
     }
 }
 
@@ -69,12 +75,13 @@ pub(super) fn fetch(
 fn acquire(
     core: &Broker,
     context: &CallContext,
+    request: &ShareFetchRequest,
     session: ShareContext,
     params: ShareFetchParams,
     done: OnPart,
 ) {
     let image = &core.metadata().image;
-    let is_fetching = params.max_records > 0 && params.max_bytes > 0;
+    let is_fetching = request.max_records != 0 && request.max_bytes > 0;
     let (mut partitions, mut failed) = (Vec::new(), Vec::new());
     for listed in session.partitions(&|id| image.topic_name(id).cloned(), is_fetching) {
         let checked = match context.observation().injected_read_error(listed.id.0, listed.id.1) {
@@ -82,6 +89,9 @@ fn acquire(
             None => check_partition(core, context, image, listed.id, listed.topic),
         };
         let target = checked.map_err(ShareError::from).and_then(|id| {
+            if request.max_bytes < 0 {
+                return Err(ErrorCode::UnknownServerError.into());
+            }
             let target = || core.share_fetches.target(&session, &id, listed.is_new);
             is_fetching.then(target).transpose()
         });
@@ -112,9 +122,10 @@ pub(super) fn acknowledge(
         Ok(session) => session,
         Err(error) => return Api::Acknowledge.reject(error, reply),
     };
+    let checked = check_acknowledgements(core, context, acknowledgements, request.is_renew_ack);
     let respond = responder(core, context, Api::Acknowledge, &session, reply);
-    let mut parts = gather(acknowledgements.len(), respond);
-    submit(core, context, &session, acknowledgements, request.is_renew_ack, &mut parts);
+    let mut parts = gather(checked.len(), respond);
+    submit(core, &session, checked, &mut parts);
 }
 
 /// Validates the group id and the member id.
@@ -152,6 +163,10 @@ fn fetch_session(
             forgotten.flat_map(|topic| topic.partitions.iter().map(|at| (topic.topic_id, *at)));
         session.update(listed, forgotten);
         return Ok(session);
+    }
+    let mut seen = BTreeSet::new();
+    if !listed.clone().all(|id| seen.insert(id)) {
+        return Err(ErrorCode::UnknownServerError);
     }
     let connection = context.gone.connection();
     let session = sessions.open(group, member, connection, core.share_settings.max_sessions)?;
@@ -209,30 +224,46 @@ fn check_partition(
     Ok(TopicIdPartition { topic_id, topic_partition: TopicPartition::new(topic, index) })
 }
 
+/// A partition's acknowledgements, or the error that rejects them.
+type Checked = (SharePartitionId, Result<(TopicIdPartition, Vec<AcknowledgementBatch>), ErrorCode>);
+
+/// As in Kafka, a partition without batches gets a result only if another has valid ones.
+fn check_acknowledgements(
+    core: &Broker,
+    context: &CallContext,
+    acknowledgements: Acknowledgements,
+    is_renewal: bool,
+) -> Vec<Checked> {
+    let image = &core.metadata().image;
+    let checked = acknowledgements.into_iter().map(|(id, batches)| {
+        let topic = image.topic_name(id.0).cloned();
+        if topic.is_some() && !is_well_formed(&batches, is_renewal) {
+            return (id, Err(ErrorCode::InvalidRequest));
+        }
+        (id, check_partition(core, context, image, id, topic).map(|found| (found, batches)))
+    });
+    let mut checked: Vec<Checked> = checked.collect();
+    if checked.iter().flat_map(|(_, one)| one).all(|(_, batches)| batches.is_empty()) {
+        checked.retain(|(_, one)| one.is_err());
+    }
+    checked
+}
+
 /// Submits the valid acknowledgements to their share partitions. Each partition takes one of `parts`.
 fn submit(
     core: &Broker,
-    context: &CallContext,
     session: &ShareContext,
-    acknowledgements: Acknowledgements,
-    is_renewal: bool,
+    acknowledgements: Vec<Checked>,
     parts: &mut impl Iterator<Item = OnPart>,
 ) {
-    let image = &core.metadata().image;
-    for ((id, batches), done) in acknowledgements.into_iter().zip(parts) {
+    for ((id, checked), done) in acknowledgements.into_iter().zip(parts) {
         let done: Box<dyn FnOnce(_) + Send> =
             Box::new(move |result| done(Part::Acknowledged(id, result)));
-        let topic = image.topic_name(id.0).cloned();
-        let checked = if topic.is_some() && !is_well_formed(&batches, is_renewal) {
-            Err(ErrorCode::InvalidRequest)
-        } else {
-            check_partition(core, context, image, id, topic)
-        };
         match checked {
             Err(error) => done(Err(error.into())),
-            Ok(_) if batches.is_empty() => done(Ok(())),
-            Ok(id) => {
-                core.shares.acknowledge(session.group(), session.member(), &id, &batches, done)
+            Ok((_, batches)) if batches.is_empty() => done(Ok(())),
+            Ok((id, batches)) => {
+                core.shares.acknowledge(session.group(), session.member(), &id, &batches, done);
             }
         }
     }

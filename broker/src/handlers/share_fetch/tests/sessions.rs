@@ -35,6 +35,62 @@ fn an_invalid_fetch_uses_up_no_epoch() {
 }
 
 #[test]
+fn requests_that_kafka_cannot_serve_acquire_nothing() {
+    let fixture = Fixture::new(1);
+    let mut member = fixture.member("a");
+    fixture.produce(0, &[1]);
+    assert_eq!(member.fetch(|request| request.share_acquire_mode = 7).error_code, -1);
+    let response = member.fetch(|request| request.max_bytes = -1);
+    assert_eq!(errors(&response), [(0, ErrorCode::UnknownServerError)]);
+    let twice = vec![listing(fixture.topic, &[0, 0])];
+    assert_eq!(fixture.connect("b").fetch(|request| request.topics = twice).error_code, -1);
+    assert_eq!(acquired(&member.fetch(|_| {})), "0:0-0x1");
+}
+
+#[test]
+fn a_partition_without_batches_has_a_result_only_if_it_fails() {
+    let fixture = Fixture::new(1);
+    let mut member = fixture.member("a");
+    let mut request = member.acknowledgement(&[]);
+    let mut unknown = request.topics[0].partitions[0].clone();
+    unknown.partition_index = 7;
+    request.topics[0].partitions.push(unknown);
+    assert_eq!(member.complete(request), ErrorCode::UnknownTopicOrPartition);
+}
+
+#[test]
+fn an_acknowledgement_that_a_leader_change_fails_reports_the_current_leader() {
+    let fixture = Fixture::new(1);
+    let mut member = fixture.member("a");
+    fixture.produce(0, &[2]);
+    member.fetch(|_| {});
+    // The second acknowledgement queues behind the write of the first.
+    let mut earlier = Member { epoch: member.epoch, ..fixture.connect("a") };
+    let request = earlier.acknowledgement(&[(0, 0, &[ACCEPT])]);
+    earlier.send(request);
+    member.epoch = earlier.epoch;
+    let request = member.acknowledgement(&[(1, 1, &[ACCEPT])]);
+    member.send(request);
+    fixture.broker.elect(fixture.topic, 0, -1);
+    let ResponseBody::ShareAcknowledge(response) = member.body() else { panic!("another API") };
+    let partition = &response.responses[0].partitions[0];
+    assert_eq!(partition.error_code, ErrorCode::NotLeaderOrFollower.code());
+    let leader = &partition.current_leader;
+    assert_eq!((leader.leader_id, leader.leader_epoch), (-1, 6));
+}
+
+#[test]
+fn s09_without_connection_ids_a_disconnect_during_a_wait_ends_the_session() {
+    let fixture = Fixture::new(1);
+    let topics = vec![listing(fixture.topic, &[0])];
+    let request = ShareFetchRequest { topics, ..fixture.connect("a").request() };
+    let inbox = fixture.broker.send(2, request);
+    assert_eq!(fixture.broker.core.share_fetches.stats().sessions, 1);
+    inbox.disconnect();
+    assert_eq!(fixture.broker.core.share_fetches.stats().sessions, 0);
+}
+
+#[test]
 fn s09_both_apis_count_in_one_epoch_sequence() {
     let fixture = Fixture::new(1);
     let mut stranger = fixture.connect("b");
@@ -57,7 +113,7 @@ fn s09_closing_applies_acknowledgements_and_releases_the_rest() {
     assert_eq!(acquired(&first.fetch(|_| {})), "0:0-3x1");
     first.epoch = -1;
     assert_eq!(first.acknowledge(&[(0, 1, &[ACCEPT])]), ErrorCode::None);
-    assert!(acquired(&second.fetch(|_| {})).starts_with("0:2-3x"));
+    assert_eq!(acquired(&second.fetch(|_| {})), "0:2-3x2");
 
     second.epoch = -1;
     fixture.produce(0, &[1]);
@@ -78,7 +134,7 @@ fn s09_a_replaced_session_keeps_its_records_and_a_closed_connection_releases_the
     assert!(other.is_waiting());
     new.disconnect();
     fixture.settle();
-    assert!(acquired(&other.response()).starts_with("0:0-2x"));
+    assert_eq!(acquired(&other.response()), "0:0-2x2");
     let stats = fixture.broker.core.share_fetches.stats();
     assert_eq!((stats.sessions, stats.partitions, stats.evictions), (1, 1, 1));
 }
