@@ -6,3 +6,4 @@ mod epoch_start;
 mod group_tools;
 mod scenario_files;
 mod scenarios;
+mod share_groups;

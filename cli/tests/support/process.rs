@@ -82,6 +82,12 @@ impl Process {
         assert!(output.contains(expected), "exited without printing {expected:?}:\n{output}");
     }
 
+    #[track_caller]
+    pub fn write_line(&mut self, line: &str) {
+        let written = writeln!(self.child.stdin.as_mut().expect("a pipe"), "{line}");
+        assert!(written.is_ok(), "{}", self.output());
+    }
+
     /// Writes `input` to stdin and closes it. The process must then exit successfully.
     #[track_caller]
     pub fn finish_with_input(&mut self, input: &str) {
