@@ -41,10 +41,16 @@ const FAST: &[(&str, &str)] = &[
     ("group.consumer.heartbeat.interval.ms", "200"),
     ("group.consumer.min.heartbeat.interval.ms", "10"),
     ("group.consumer.assignment.interval.ms", "0"),
+    ("group.share.session.timeout.ms", "3000"),
+    ("group.share.min.session.timeout.ms", "100"),
+    ("group.share.heartbeat.interval.ms", "200"),
+    ("group.share.min.heartbeat.interval.ms", "10"),
+    ("group.share.assignment.interval.ms", "0"),
     ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "500"),
     // The first group or transaction waits for these logs to be created.
     ("offsets.topic.num.partitions", "3"),
     ("transaction.state.log.num.partitions", "3"),
+    ("share.coordinator.state.topic.num.partitions", "3"),
 ];
 
 impl Preset {
