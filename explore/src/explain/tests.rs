@@ -28,8 +28,8 @@ fn transactional(id: &str) -> Value {
 
 impl Run {
     fn new() -> Self {
-        let batch =
-            json!({"topic": "orders", "applied": true, "offset": 0, "records": records("abcd")});
+        let batch = json!({"topic": "orders", "applied": true, "offset": 0, "end_offset": 4,
+            "records": records("abcd")});
         let input = json!({"client_id": testkit::client::CLIENT_ID, "partitions": [batch]});
         Self(Vec::new()).request("Produce", input).program(json!("started"))
     }
