@@ -13,21 +13,17 @@ use protocol::{ErrorCode, Uuid};
 
 use super::tests::{broker, follower_at};
 use crate::core::details::CoordinatorView;
-use crate::core::internal_topics::{GROUP_TOPIC, SHARE_STATE_CONFIGS, SHARE_STATE_TOPIC};
+use crate::core::internal_topics::GROUP_TOPIC;
 use crate::handlers::testing::{
     NOW_MS, TestBroker, batch, log_end, produce, response_of, topic_id,
 };
 
-const TOPIC_RESOURCE: i32 = 2;
 const GROUP_RESOURCE: i32 = 32;
 
 /// A broker with ten records in `t`, and the id of `__consumer_offsets`, which has these replicas.
 fn share_broker(replicas: &[i32]) -> (TestBroker, Uuid) {
     let (broker, id) = broker(&[(1, replicas)]);
-    broker.add_topic(SHARE_STATE_TOPIC, 9, &[(1, &[1])]);
-    for (key, value) in SHARE_STATE_CONFIGS {
-        broker.set_config(TOPIC_RESOURCE, SHARE_STATE_TOPIC, key, value);
-    }
+    broker.add_share_state_topic(9, &[(1, &[1])]);
     broker.set_config(GROUP_RESOURCE, "g", "share.assignment.interval.ms", "0");
     broker.call(9, produce(1, "t", &[(0, batch(&[NOW_MS; 10], ProducerStamp::NONE))]));
     settle(&broker);

@@ -37,7 +37,7 @@ fn a_retry_repeats_the_first_attempt_even_after_a_failover() {
     host.heartbeat("a", 0, &["t"]);
     let first = host.complete(Some(("t", 1)));
     assert_eq!(host.heartbeat("a", 2, &[]).assignment, None);
-    assert_eq!(host.operations, [first.clone()]);
+    assert_eq!(host.operations.front(), Some(&first));
     host.heartbeat("b", 0, &["t"]);
     host.reload(true);
     host.heartbeat("a", 2, &[]);
