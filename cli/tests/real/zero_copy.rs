@@ -1,16 +1,24 @@
-//! Verifies zero-copy fetches (F08) with strace. Over plaintext, records go from file to socket
+//! Verifies zero-copy fetches (F08, F09) with strace. Over plaintext, records go from file to socket
 //! without entering the process. With user-space TLS they must be read to be encrypted.
 
 use std::process::Command;
 
-use testkit::model::Action;
+use anyhow::{Result, ensure};
+use protocol::messages::alter_share_group_offsets_request::{
+    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
+use protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
+use protocol::messages::{AlterShareGroupOffsetsRequest, ShareFetchRequest};
+use protocol::records::BatchViews;
+use testkit::client::group::GroupClient;
+use testkit::model::{Action, Preset};
 use testkit::real::Cluster;
 
 use crate::support::certificates::Certificates;
 use crate::support::clients::kcat;
 use crate::support::process::{Process, stdout_of};
 use crate::support::topics::produce;
-use crate::support::{cluster, permit, wait_for};
+use crate::support::{cluster, permit, retry, wait_for};
 
 const TOPIC: &str = "heavy";
 const BATCHES: usize = 64;
@@ -109,4 +117,62 @@ fn f08_records_enter_the_process_only_to_be_encrypted() {
     assert_eq!(encrypted.by_sendfile, 0, "{encrypted:?}");
     assert!(encrypted.into_the_process >= all, "{encrypted:?}");
     println!("plain {plain:?}, under TLS {encrypted:?}, of {all} bytes of records");
+}
+
+/// Creates a share group that starts at offset 0 of the topic.
+fn create_share_group(cluster: &Cluster, group: &str) {
+    let topic = AlterShareGroupOffsetsRequestTopic {
+        topic_name: TOPIC.into(),
+        partitions: vec![AlterShareGroupOffsetsRequestPartition::default()],
+        ..Default::default()
+    };
+    let (group_id, topics) = (group.to_owned(), vec![topic]);
+    let request = AlterShareGroupOffsetsRequest { group_id, topics, ..Default::default() };
+    retry("the share group", || {
+        let response = GroupClient::new(&cluster.bootstrap(), group).call(0, request.clone())?;
+        ensure!(response.error_code == 0, "{response:?}");
+        ensure!(response.responses[0].partitions[0].error_code == 0, "{response:?}");
+        Ok(())
+    });
+}
+
+#[test]
+#[ignore = "needs strace and the privilege to trace"]
+fn f09_a_share_fetch_reads_only_headers_and_sends_only_what_it_acquires() -> Result<()> {
+    const MAX_RECORDS: usize = 4;
+    let _permit = permit::shared();
+    let nodes = cluster().brokers(1).preset(Preset::Fast);
+    let mut cluster = nodes.set("offsets.topic.replication.factor", 1).start()?;
+    cluster.perform(&Action::create_topic(TOPIC, &[&[1]], &[]))?;
+    write(&cluster);
+    create_share_group(&cluster, "g");
+    let mut client = cluster.client(1)?;
+    let (topic_id, partitions) = (client.topic_id(TOPIC)?, vec![FetchPartition::default()]);
+    let mut request = ShareFetchRequest {
+        group_id: Some("g".into()),
+        member_id: Some("m".into()),
+        max_wait_ms: 10_000,
+        min_bytes: 1,
+        max_records: MAX_RECORDS as i32,
+        topics: vec![FetchTopic { topic_id, partitions, ..Default::default() }],
+        ..Default::default()
+    };
+
+    let strace = Strace::attach(cluster.pid(1).expect("a process"));
+    let mut received = 0;
+    for _ in 0..BATCHES / MAX_RECORDS {
+        let response = client.call(2, request.clone())?;
+        let bytes = response.responses[0].partitions[0].records.read()?;
+        let batches: Vec<_> = BatchViews::new(&bytes).collect::<Result<_, _>>()?;
+        assert_eq!(batches.len(), MAX_RECORDS);
+        batches.iter().try_for_each(|batch| batch.check_crc())?;
+        received += bytes.len() as u64;
+        request.share_session_epoch += 1;
+    }
+    // strace may report a call after the client has its bytes, so make a later request first.
+    client.metadata()?;
+    let reads = strace.end();
+    assert!(reads.by_sendfile >= received, "{reads:?} for {received} bytes");
+    assert!(reads.into_the_process < received / 25, "{reads:?} for {received} bytes");
+    Ok(())
 }
