@@ -3,8 +3,11 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use protocol::NodeId;
 use testkit::invariants::{ShareCoverage, ShareGroupFacts};
-use testkit::sim::{Coverage, RandomRun, ShareConsumerConfig, ShareGroups, SimPlan, Simulation};
+use testkit::sim::{
+    Coverage, RandomRun, ShareConsumerConfig, ShareGroups, SimPlan, Simulation, log_dir,
+};
 
 use crate::support::*;
 
@@ -66,6 +69,26 @@ fn a_group_that_leaves_a_record_unfinished_violates_s3() -> Result<()> {
     write(&mut simulation, 1, -1, 1)?;
     let error = simulation.wait_for_share_groups(Duration::from_secs(1)).expect_err("still held");
     assert!(error.to_string().contains("INV-S3: q on t-0: offset 0 is neither"), "{error}");
+    Ok(())
+}
+
+#[test]
+fn a_corrupt_batch_header_archives_no_record() -> Result<()> {
+    // The positions of the lowest bytes of the last offset delta and the record count.
+    for byte in [26, 60] {
+        let mut simulation = cluster(3, &[1, 2, 3], &[], &[])?;
+        create_group(&mut simulation, ShareGroupFacts::default())?;
+        produce(&mut simulation, 1, -1, &["a", "b"])?;
+        write(&mut simulation, 1, -1, 1)?;
+        let disk = simulation.node(NodeId(1)).disk.clone();
+        let (path, _) = &disk.files(&log_dir(0).join("t-0"), ".log")[0];
+        let bit = u8::from(byte == 60);
+        disk.flip_bit(path, byte, bit)?;
+        join(&mut simulation, accepting())?;
+        disk.flip_bit(path, byte, bit)?;
+        simulation.wait_for_share_groups(Duration::from_secs(5))?;
+        assert_eq!(covered(&simulation).accepted, 3);
+    }
     Ok(())
 }
 

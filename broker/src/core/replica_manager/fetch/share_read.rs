@@ -1,11 +1,14 @@
-//! Reads one partition for a share fetch. Only batch headers enter the process, and they are read
-//! after the partition is unlocked. The records stay in their file until they are sent.
+//! Reads one partition for a share fetch. Batch headers are read after the partition is unlocked, and
+//! the records stay in their file until they are sent.
+//!
+//! No client checks the CRC of what is archived without delivery. A batch is therefore read and
+//! checked here if its header makes the share partition skip offsets.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use protocol::records::BatchHeader;
+use protocol::records::{BatchHeader, BatchView};
 use protocol::{ErrorCode, LeaderEpoch, Offset, ProducerId, Records, TopicIdPartition};
 use replication::LogOffsetMetadata;
 use replication::partition::FetchIsolation;
@@ -80,19 +83,33 @@ impl ShareRead {
 
     fn scan(&mut self, aborted: &Aborted, new_from: Offset, wanted: i64) -> Result<(), LogError> {
         let Some(slice) = &self.slice else { return Ok(()) };
-        let mut new_records = 0;
+        let (mut new_records, mut checked) = (0, Ok(()));
         slice.scan(|header, bytes| {
             let (first_offset, last_offset) = (header.base_offset(), header.last_offset());
             // The cleaner leaves an empty batch to preserve its producer's state.
             let is_deliverable = header.count() > 0 && !is_aborted(header, aborted);
+            let has_gaps = i64::from(header.count()) != last_offset.get() - first_offset.get() + 1;
+            if !is_deliverable || has_gaps {
+                checked = check_crc(&slice.records(bytes.clone()));
+                if checked.is_err() {
+                    return false;
+                }
+            }
             if is_deliverable {
                 new_records += (last_offset.get() - first_offset.max(new_from).get() + 1).max(0);
             }
             self.batches.push(LogBatch { first_offset, last_offset, is_deliverable });
             self.bytes.push(bytes);
             new_records < wanted && self.batches.len() < MAX_BATCHES
-        })
+        })?;
+        if self.batches.is_empty() { checked } else { Ok(()) }
     }
+}
+
+fn check_crc(batch: &Records) -> Result<(), LogError> {
+    let bytes = batch.read().map_err(|error| LogError::CorruptBatch(error.to_string()))?;
+    let checked = BatchView::parse(&bytes).and_then(|view| view.check_crc());
+    checked.map_err(|error| LogError::CorruptBatch(error.to_string()))
 }
 
 /// As in Kafka, the marker of an aborted transaction is delivered like any other. The client
