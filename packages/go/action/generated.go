@@ -28,6 +28,14 @@ type When string
 const WhenBefore When = "before"
 const WhenAfter When = "after"
 
+// AcknowledgeType: What a member does with a record that it has acquired.
+type AcknowledgeType string
+
+const AcknowledgeTypeAccept AcknowledgeType = "accept"
+const AcknowledgeTypeRelease AcknowledgeType = "release"
+const AcknowledgeTypeReject AcknowledgeType = "reject"
+const AcknowledgeTypeRenew AcknowledgeType = "renew"
+
 // Role: The role that a replica believes it has.
 type Role string
 
@@ -35,8 +43,8 @@ const RoleLeader Role = "leader"
 const RoleFollower Role = "follower"
 const RoleOffline Role = "offline"
 
-// Target is a node id, controller, leader:TOPIC[:PARTITION], coordinator:GROUP or
-// transaction-coordinator:ID.
+// Target is a node id, controller, leader:TOPIC[:PARTITION], coordinator:GROUP,
+// transaction-coordinator:ID or share-coordinator:TOPIC:PARTITION:GROUP.
 type Target = string
 
 // Endpoint is a node id, a role such as leader:TOPIC, or any.
@@ -366,10 +374,10 @@ func (Drop) ActionName() string { return "drop" }
 //     and Fetch responses (KIP-951) are never stale.
 //
 // A request must match every filter that is set: `api`, `topic`, `partition`, `group`,
-// `transaction`, `with_records`, `client_id` and `node`. Without filters, every client request
-// matches, including ApiVersions. Requests between nodes never match, nor do those of
-// `describe`, `check`, `health` and waits. A fault that contradicts itself or can never match
-// is rejected.
+// `transaction`, `with_records`, `with_acknowledgements`, `client_id` and `node`. Without
+// filters, every client request matches, including ApiVersions. Requests between nodes never
+// match, nor do those of `describe`, `check`, `health` and waits. A fault that contradicts
+// itself or can never match is rejected.
 //
 // Hits are counted per request for the whole cluster, before the client sees the effect, and
 // stay exact across leader changes and restarts. A fault that has reached its `count` stays
@@ -434,6 +442,10 @@ type ClientFault struct {
 	// Whether an `error`, `delay` or `pause` comes `before` (the default) or `after` the request
 	// is applied.
 	When When `json:"when,omitzero"`
+
+	// Match only ShareFetch and ShareAcknowledge requests that acknowledge records. An error then
+	// fails only the acknowledgements.
+	WithAcknowledgements *bool `json:"with_acknowledgements,omitzero"`
 
 	// Match only fetches that return records. The fault must come after the request.
 	WithRecords *bool `json:"with_records,omitzero"`
@@ -675,7 +687,23 @@ type CorruptRecords struct {
 // ActionName implements [Action].
 func (CorruptRecords) ActionName() string { return "corrupt-records" }
 
-// MoveCoordinator: Moves the coordinator of a group or a transactional id to another broker.
+// SetGroupConfig: Changes a group's configuration.
+//
+// The group need not exist yet. A share group starts at the end of a partition unless
+// `share.auto.offset.reset` is set before its first fetch.
+type SetGroupConfig struct {
+	// The group id.
+	Group string `json:"group"`
+
+	// Group configuration, such as `share.auto.offset.reset`.
+	Config map[string]string `json:"config"`
+}
+
+// ActionName implements [Action].
+func (SetGroupConfig) ActionName() string { return "set-group-config" }
+
+// MoveCoordinator: Moves the coordinator of a group, a transactional id or a share partition
+// to another broker.
 //
 // This is `move-leader` on its partition of the internal topic, so other ids in that partition
 // move too. Returns when the new coordinator has loaded its state. The id need not exist yet.
@@ -683,8 +711,14 @@ type MoveCoordinator struct {
 	// A group id.
 	Group string `json:"group,omitzero"`
 
+	// With `topic`, the partition index. The default is 0.
+	Partition *int `json:"partition,omitzero"`
+
 	// The new coordinator. The default is the next in-sync replica.
 	To *int `json:"to,omitzero"`
+
+	// With `group`, selects the share coordinator of a partition of this topic instead.
+	Topic string `json:"topic,omitzero"`
 
 	// A `transactional.id`.
 	Transaction string `json:"transaction,omitzero"`
@@ -971,6 +1005,79 @@ type CommitOffsets struct {
 
 // ActionName implements [Action].
 func (CommitOffsets) ActionName() string { return "commit-offsets" }
+
+// ShareFetch: Sends one ShareFetch request as a member of a share group, and checks the
+// response.
+//
+// The first one joins the group. The member keeps one connection and share session, so its
+// records stay acquired until it acknowledges them, their locks expire, or it fetches from
+// another broker. It sends no heartbeats between actions. The acquire mode is `record_limit`.
+// A closed connection is reported as `NETWORK_EXCEPTION`.
+type ShareFetch struct {
+	// Topic name.
+	Topic string `json:"topic"`
+
+	// The share group's id.
+	Group string `json:"group"`
+
+	// The member's name, which is also its `client.id`.
+	Consumer string `json:"consumer"`
+
+	// The expected delivery count of each acquired record.
+	DeliveryCounts []int `json:"delivery_counts,omitzero"`
+
+	// The Kafka error that is expected. By default, the request must succeed.
+	Error string `json:"error,omitzero"`
+
+	// The most records to acquire. The default is 500.
+	MaxRecords *int `json:"max_records,omitzero"`
+
+	// The consumer's `fetch.max.wait.ms`. The default is 500.
+	MaxWaitMs *int `json:"max_wait_ms,omitzero"`
+
+	// The broker to send to. The default is the leader.
+	Node Target `json:"node,omitzero"`
+
+	// Partition index. The default is 0.
+	Partition *int `json:"partition,omitzero"`
+
+	// The expected values of the acquired records.
+	Values []string `json:"values,omitzero"`
+}
+
+// ActionName implements [Action].
+func (ShareFetch) ActionName() string { return "share-fetch" }
+
+// ShareAcknowledge: Sends one ShareAcknowledge request for a `share-fetch` member, and checks
+// the response.
+type ShareAcknowledge struct {
+	// Topic name.
+	Topic string `json:"topic"`
+
+	// The share group's id.
+	Group string `json:"group"`
+
+	// The member's name, as in `share-fetch`.
+	Consumer string `json:"consumer"`
+
+	// The records' offsets, in ascending order.
+	Offsets []int `json:"offsets"`
+
+	// `accept` (the default), `release`, `reject` or `renew`.
+	AcknowledgeType AcknowledgeType `json:"acknowledge_type,omitzero"`
+
+	// The Kafka error that is expected. By default, the request must succeed.
+	Error string `json:"error,omitzero"`
+
+	// The broker to send to. The default is the one that the member last fetched from.
+	Node Target `json:"node,omitzero"`
+
+	// Partition index. The default is 0.
+	Partition *int `json:"partition,omitzero"`
+}
+
+// ActionName implements [Action].
+func (ShareAcknowledge) ActionName() string { return "share-acknowledge" }
 
 // EpochOffset: A leader epoch and the offset at which it ends. Both are -1 for an unknown
 // epoch.
@@ -1476,6 +1583,7 @@ func All() []Action {
 		MoveLeader{},
 		LoseRecords{},
 		CorruptRecords{},
+		SetGroupConfig{},
 		MoveCoordinator{},
 		ExpireMember{},
 		ExpireTransaction{},
@@ -1488,6 +1596,8 @@ func All() []Action {
 		AwaitPoll{},
 		JoinGroup{},
 		CommitOffsets{},
+		ShareFetch{},
+		ShareAcknowledge{},
 		Consume{},
 		AwaitConsume{},
 		ListOffsets{},

@@ -12,12 +12,15 @@ export type ClientFaultAction = "error" | "drop-response" | "delay" | "throttle"
 /** Whether a fault comes before or after the request takes effect. */
 export type When = "before" | "after";
 
+/** What a member does with a record that it has acquired. */
+export type AcknowledgeType = "accept" | "release" | "reject" | "renew";
+
 /** The role that a replica believes it has. */
 export type Role = "leader" | "follower" | "offline";
 
 /**
- * a node id, controller, leader:TOPIC[:PARTITION], coordinator:GROUP or
- * transaction-coordinator:ID
+ * a node id, controller, leader:TOPIC[:PARTITION], coordinator:GROUP,
+ * transaction-coordinator:ID or share-coordinator:TOPIC:PARTITION:GROUP
  */
 export type Target = number | string;
 
@@ -311,10 +314,10 @@ export interface Drop {
  *   Fetch responses (KIP-951) are never stale.
  *
  * A request must match every filter that is set: `api`, `topic`, `partition`, `group`,
- * `transaction`, `with_records`, `client_id` and `node`. Without filters, every client request
- * matches, including ApiVersions. Requests between nodes never match, nor do those of
- * `describe`, `check`, `health` and waits. A fault that contradicts itself or can never match
- * is rejected.
+ * `transaction`, `with_records`, `with_acknowledgements`, `client_id` and `node`. Without
+ * filters, every client request matches, including ApiVersions. Requests between nodes never
+ * match, nor do those of `describe`, `check`, `health` and waits. A fault that contradicts
+ * itself or can never match is rejected.
  *
  * Hits are counted per request for the whole cluster, before the client sees the effect, and
  * stay exact across leader changes and restarts. A fault that has reached its `count` stays
@@ -371,6 +374,11 @@ export interface ClientFault {
    * is applied.
    */
   when?: When;
+  /**
+   * Match only ShareFetch and ShareAcknowledge requests that acknowledge records. An error then
+   * fails only the acknowledgements.
+   */
+  with_acknowledgements?: boolean;
   /** Match only fetches that return records. The fault must come after the request. */
   with_records?: boolean;
 }
@@ -557,7 +565,20 @@ export interface CorruptRecords {
 }
 
 /**
- * Moves the coordinator of a group or a transactional id to another broker.
+ * Changes a group's configuration.
+ *
+ * The group need not exist yet. A share group starts at the end of a partition unless
+ * `share.auto.offset.reset` is set before its first fetch.
+ */
+export interface SetGroupConfig {
+  /** The group id. */
+  group: string;
+  /** Group configuration, such as `share.auto.offset.reset`. */
+  config: Readonly<Record<string, string | number | boolean>>;
+}
+
+/**
+ * Moves the coordinator of a group, a transactional id or a share partition to another broker.
  *
  * This is `move-leader` on its partition of the internal topic, so other ids in that partition
  * move too. Returns when the new coordinator has loaded its state. The id need not exist yet.
@@ -565,8 +586,12 @@ export interface CorruptRecords {
 export interface MoveCoordinator {
   /** A group id. */
   group?: string;
+  /** With `topic`, the partition index. The default is 0. */
+  partition?: number;
   /** The new coordinator. The default is the next in-sync replica. */
   to?: number;
+  /** With `group`, selects the share coordinator of a partition of this topic instead. */
+  topic?: string;
   /** A `transactional.id`. */
   transaction?: string;
 }
@@ -807,6 +832,57 @@ export interface CommitOffsets {
   consumer: string;
   /** The Kafka error that is expected. By default, the request must succeed. */
   error?: string;
+}
+
+/**
+ * Sends one ShareFetch request as a member of a share group, and checks the response.
+ *
+ * The first one joins the group. The member keeps one connection and share session, so its
+ * records stay acquired until it acknowledges them, their locks expire, or it fetches from
+ * another broker. It sends no heartbeats between actions. The acquire mode is `record_limit`. A
+ * closed connection is reported as `NETWORK_EXCEPTION`.
+ */
+export interface ShareFetch {
+  /** Topic name. */
+  topic: string;
+  /** The share group's id. */
+  group: string;
+  /** The member's name, which is also its `client.id`. */
+  consumer: string;
+  /** The expected delivery count of each acquired record. */
+  delivery_counts?: ReadonlyArray<number>;
+  /** The Kafka error that is expected. By default, the request must succeed. */
+  error?: string;
+  /** The most records to acquire. The default is 500. */
+  max_records?: number;
+  /** The consumer's `fetch.max.wait.ms`. The default is 500. */
+  max_wait_ms?: number;
+  /** The broker to send to. The default is the leader. */
+  node?: Target;
+  /** Partition index. The default is 0. */
+  partition?: number;
+  /** The expected values of the acquired records. */
+  values?: ReadonlyArray<string | number | boolean>;
+}
+
+/** Sends one ShareAcknowledge request for a `share-fetch` member, and checks the response. */
+export interface ShareAcknowledge {
+  /** Topic name. */
+  topic: string;
+  /** The share group's id. */
+  group: string;
+  /** The member's name, as in `share-fetch`. */
+  consumer: string;
+  /** The records' offsets, in ascending order. */
+  offsets: ReadonlyArray<number>;
+  /** `accept` (the default), `release`, `reject` or `renew`. */
+  acknowledge_type?: AcknowledgeType;
+  /** The Kafka error that is expected. By default, the request must succeed. */
+  error?: string;
+  /** The broker to send to. The default is the one that the member last fetched from. */
+  node?: Target;
+  /** Partition index. The default is 0. */
+  partition?: number;
 }
 
 /** A leader epoch and the offset at which it ends. Both are -1 for an unknown epoch. */
@@ -1279,7 +1355,12 @@ export interface Actions {
   "lose-records": LoseRecords;
   /** Corrupts the batch that holds an offset, on one replica's disk. */
   "corrupt-records": CorruptRecords;
-  /** Moves the coordinator of a group or a transactional id to another broker. */
+  /** Changes a group's configuration. */
+  "set-group-config": SetGroupConfig;
+  /**
+   * Moves the coordinator of a group, a transactional id or a share partition to another
+   * broker.
+   */
   "move-coordinator": MoveCoordinator;
   /** Removes members from a group, as if their sessions had timed out. */
   "expire-member": ExpireMember;
@@ -1306,6 +1387,10 @@ export interface Actions {
    * response.
    */
   "commit-offsets": CommitOffsets;
+  /** Sends one ShareFetch request as a member of a share group, and checks the response. */
+  "share-fetch": ShareFetch;
+  /** Sends one ShareAcknowledge request for a `share-fetch` member, and checks the response. */
+  "share-acknowledge": ShareAcknowledge;
   /** Fetches a partition up to its high watermark, and checks the response. */
   "consume": Consume;
   /** Waits for the response to the oldest pending `consume`, and checks it. */
@@ -1363,6 +1448,7 @@ export const actionNames = [
   "move-leader",
   "lose-records",
   "corrupt-records",
+  "set-group-config",
   "move-coordinator",
   "expire-member",
   "expire-transaction",
@@ -1375,6 +1461,8 @@ export const actionNames = [
   "await-poll",
   "join-group",
   "commit-offsets",
+  "share-fetch",
+  "share-acknowledge",
   "consume",
   "await-consume",
   "list-offsets",

@@ -33,6 +33,14 @@ When: TypeAlias = Literal[
 ]
 """Whether a fault comes before or after the request takes effect."""
 
+AcknowledgeType: TypeAlias = Literal[
+    "accept",
+    "release",
+    "reject",
+    "renew",
+]
+"""What a member does with a record that it has acquired."""
+
 Role: TypeAlias = Literal[
     "leader",
     "follower",
@@ -41,8 +49,8 @@ Role: TypeAlias = Literal[
 """The role that a replica believes it has."""
 
 Target: TypeAlias = int | str
-"""a node id, controller, leader:TOPIC[:PARTITION], coordinator:GROUP or
-transaction-coordinator:ID
+"""a node id, controller, leader:TOPIC[:PARTITION], coordinator:GROUP, transaction-coordinator:ID
+or share-coordinator:TOPIC:PARTITION:GROUP
 """
 
 Endpoint: TypeAlias = int | str
@@ -381,10 +389,10 @@ class ClientFault(Action):
       and Fetch responses (KIP-951) are never stale.
 
     A request must match every filter that is set: `api`, `topic`, `partition`, `group`,
-    `transaction`, `with_records`, `client_id` and `node`. Without filters, every client
-    request matches, including ApiVersions. Requests between nodes never match, nor do those
-    of `describe`, `check`, `health` and waits. A fault that contradicts itself or can never
-    match is rejected.
+    `transaction`, `with_records`, `with_acknowledgements`, `client_id` and `node`. Without
+    filters, every client request matches, including ApiVersions. Requests between nodes never
+    match, nor do those of `describe`, `check`, `health` and waits. A fault that contradicts
+    itself or can never match is rejected.
 
     Hits are counted per request for the whole cluster, before the client sees the effect, and
     stay exact across leader changes and restarts. A fault that has reached its `count` stays
@@ -439,6 +447,10 @@ class ClientFault(Action):
     when: When | None = None
     """Whether an `error`, `delay` or `pause` comes `before` (the default) or `after` the request
     is applied.
+    """
+    with_acknowledgements: bool | None = None
+    """Match only ShareFetch and ShareAcknowledge requests that acknowledge records. An error
+    then fails only the acknowledgements.
     """
     with_records: bool | None = None
     """Match only fetches that return records. The fault must come after the request."""
@@ -666,8 +678,24 @@ class CorruptRecords(Action):
 
 
 @dataclass(frozen=True)
+class SetGroupConfig(Action):
+    """Changes a group's configuration.
+
+    The group need not exist yet. A share group starts at the end of a partition unless
+    `share.auto.offset.reset` is set before its first fetch.
+    """
+
+    NAME: ClassVar[str] = "set-group-config"
+    group: str
+    """The group id."""
+    config: Mapping[str, str | int | bool]
+    """Group configuration, such as `share.auto.offset.reset`."""
+
+
+@dataclass(frozen=True)
 class MoveCoordinator(Action):
-    """Moves the coordinator of a group or a transactional id to another broker.
+    """Moves the coordinator of a group, a transactional id or a share partition to another
+    broker.
 
     This is `move-leader` on its partition of the internal topic, so other ids in that
     partition move too. Returns when the new coordinator has loaded its state. The id need not
@@ -678,8 +706,12 @@ class MoveCoordinator(Action):
     _: KW_ONLY
     group: str | None = None
     """A group id."""
+    partition: int | None = None
+    """With `topic`, the partition index. The default is 0."""
     to: int | None = None
     """The new coordinator. The default is the next in-sync replica."""
+    topic: str | None = None
+    """With `group`, selects the share coordinator of a partition of this topic instead."""
     transaction: str | None = None
     """A `transactional.id`."""
 
@@ -948,6 +980,64 @@ class CommitOffsets(Action):
     _: KW_ONLY
     error: str | None = None
     """The Kafka error that is expected. By default, the request must succeed."""
+
+
+@dataclass(frozen=True)
+class ShareFetch(Action):
+    """Sends one ShareFetch request as a member of a share group, and checks the response.
+
+    The first one joins the group. The member keeps one connection and share session, so its
+    records stay acquired until it acknowledges them, their locks expire, or it fetches from
+    another broker. It sends no heartbeats between actions. The acquire mode is
+    `record_limit`. A closed connection is reported as `NETWORK_EXCEPTION`.
+    """
+
+    NAME: ClassVar[str] = "share-fetch"
+    topic: str
+    """Topic name."""
+    group: str
+    """The share group's id."""
+    consumer: str
+    """The member's name, which is also its `client.id`."""
+    _: KW_ONLY
+    delivery_counts: Sequence[int] | None = None
+    """The expected delivery count of each acquired record."""
+    error: str | None = None
+    """The Kafka error that is expected. By default, the request must succeed."""
+    max_records: int | None = None
+    """The most records to acquire. The default is 500."""
+    max_wait_ms: int | None = None
+    """The consumer's `fetch.max.wait.ms`. The default is 500."""
+    node: Target | None = None
+    """The broker to send to. The default is the leader."""
+    partition: int | None = None
+    """Partition index. The default is 0."""
+    values: Sequence[str | int | bool] | None = None
+    """The expected values of the acquired records."""
+
+
+@dataclass(frozen=True)
+class ShareAcknowledge(Action):
+    """Sends one ShareAcknowledge request for a `share-fetch` member, and checks the response."""
+
+    NAME: ClassVar[str] = "share-acknowledge"
+    topic: str
+    """Topic name."""
+    group: str
+    """The share group's id."""
+    consumer: str
+    """The member's name, as in `share-fetch`."""
+    offsets: Sequence[int]
+    """The records' offsets, in ascending order."""
+    _: KW_ONLY
+    acknowledge_type: AcknowledgeType | None = None
+    """`accept` (the default), `release`, `reject` or `renew`."""
+    error: str | None = None
+    """The Kafka error that is expected. By default, the request must succeed."""
+    node: Target | None = None
+    """The broker to send to. The default is the one that the member last fetched from."""
+    partition: int | None = None
+    """Partition index. The default is 0."""
 
 
 @dataclass(frozen=True)

@@ -46,6 +46,7 @@ const FAST: &[(&str, &str)] = &[
     ("group.share.heartbeat.interval.ms", "200"),
     ("group.share.min.heartbeat.interval.ms", "10"),
     ("group.share.assignment.interval.ms", "0"),
+    ("group.share.min.record.lock.duration.ms", "1000"),
     ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "500"),
     // The first group or transaction waits for these logs to be created.
     ("offsets.topic.num.partitions", "3"),

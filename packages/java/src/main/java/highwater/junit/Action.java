@@ -88,6 +88,7 @@ public abstract class Action {
         "move-leader",
         "lose-records",
         "corrupt-records",
+        "set-group-config",
         "move-coordinator",
         "expire-member",
         "expire-transaction",
@@ -100,6 +101,8 @@ public abstract class Action {
         "await-poll",
         "join-group",
         "commit-offsets",
+        "share-fetch",
+        "share-acknowledge",
         "consume",
         "await-consume",
         "list-offsets",
@@ -144,6 +147,19 @@ public abstract class Action {
     public enum When {
         BEFORE,
         AFTER;
+
+        @Override
+        public String toString() {
+            return name().toLowerCase(java.util.Locale.ROOT).replace('_', '-');
+        }
+    }
+
+    /** What a member does with a record that it has acquired. */
+    public enum AcknowledgeType {
+        ACCEPT,
+        RELEASE,
+        REJECT,
+        RENEW;
 
         @Override
         public String toString() {
@@ -974,10 +990,11 @@ public abstract class Action {
      *
      * <p>A request must match every filter that is set: <code>api</code>, <code>topic</code>,
      * <code>partition</code>, <code>group</code>, <code>transaction</code>,
-     * <code>with_records</code>, <code>client_id</code> and <code>node</code>. Without filters,
-     * every client request matches, including ApiVersions. Requests between nodes never match,
-     * nor do those of <code>describe</code>, <code>check</code>, <code>health</code> and waits.
-     * A fault that contradicts itself or can never match is rejected.
+     * <code>with_records</code>, <code>with_acknowledgements</code>, <code>client_id</code> and
+     * <code>node</code>. Without filters, every client request matches, including ApiVersions.
+     * Requests between nodes never match, nor do those of <code>describe</code>,
+     * <code>check</code>, <code>health</code> and waits. A fault that contradicts itself or can
+     * never match is rejected.
      *
      * <p>Hits are counted per request for the whole cluster, before the client sees the effect,
      * and stay exact across leader changes and restarts. A fault that has reached its
@@ -1124,6 +1141,15 @@ public abstract class Action {
          */
         public ClientFault when(When when) {
             arguments.put("when", when);
+            return this;
+        }
+
+        /**
+         * Match only ShareFetch and ShareAcknowledge requests that acknowledge records. An
+         * error then fails only the acknowledgements.
+         */
+        public ClientFault withAcknowledgements(boolean withAcknowledgements) {
+            arguments.put("with_acknowledgements", withAcknowledgements);
             return this;
         }
 
@@ -1598,7 +1624,38 @@ public abstract class Action {
     }
 
     /**
-     * Moves the coordinator of a group or a transactional id to another broker.
+     * Changes a group's configuration.
+     *
+     * <p>The group need not exist yet. A share group starts at the end of a partition unless
+     * <code>share.auto.offset.reset</code> is set before its first fetch.
+     */
+    public static final class SetGroupConfig extends Action {
+        private SetGroupConfig() {
+            super("set-group-config");
+        }
+
+        public SetGroupConfig(String group, Map<String, String> config) {
+            this();
+            group(group);
+            config(config);
+        }
+
+        /** The group id. */
+        public SetGroupConfig group(String group) {
+            arguments.put("group", group);
+            return this;
+        }
+
+        /** Group configuration, such as <code>share.auto.offset.reset</code>. */
+        public SetGroupConfig config(Map<String, String> config) {
+            arguments.put("config", config);
+            return this;
+        }
+    }
+
+    /**
+     * Moves the coordinator of a group, a transactional id or a share partition to another
+     * broker.
      *
      * <p>This is <code>move-leader</code> on its partition of the internal topic, so other ids
      * in that partition move too. Returns when the new coordinator has loaded its state. The id
@@ -1615,9 +1672,24 @@ public abstract class Action {
             return this;
         }
 
+        /** With <code>topic</code>, the partition index. The default is 0. */
+        public MoveCoordinator partition(int partition) {
+            arguments.put("partition", partition);
+            return this;
+        }
+
         /** The new coordinator. The default is the next in-sync replica. */
         public MoveCoordinator to(int to) {
             arguments.put("to", to);
+            return this;
+        }
+
+        /**
+         * With <code>group</code>, selects the share coordinator of a partition of this topic
+         * instead.
+         */
+        public MoveCoordinator topic(String topic) {
+            arguments.put("topic", topic);
             return this;
         }
 
@@ -2237,6 +2309,169 @@ public abstract class Action {
         /** The Kafka error that is expected. By default, the request must succeed. */
         public CommitOffsets error(String error) {
             arguments.put("error", error);
+            return this;
+        }
+    }
+
+    /**
+     * Sends one ShareFetch request as a member of a share group, and checks the response.
+     *
+     * <p>The first one joins the group. The member keeps one connection and share session, so
+     * its records stay acquired until it acknowledges them, their locks expire, or it fetches
+     * from another broker. It sends no heartbeats between actions. The acquire mode is
+     * <code>record_limit</code>. A closed connection is reported as
+     * <code>NETWORK_EXCEPTION</code>.
+     */
+    public static final class ShareFetch extends Action {
+        private ShareFetch() {
+            super("share-fetch");
+        }
+
+        public ShareFetch(String topic, String group, String consumer) {
+            this();
+            topic(topic);
+            group(group);
+            consumer(consumer);
+        }
+
+        /** Topic name. */
+        public ShareFetch topic(String topic) {
+            arguments.put("topic", topic);
+            return this;
+        }
+
+        /** The share group's id. */
+        public ShareFetch group(String group) {
+            arguments.put("group", group);
+            return this;
+        }
+
+        /** The member's name, which is also its <code>client.id</code>. */
+        public ShareFetch consumer(String consumer) {
+            arguments.put("consumer", consumer);
+            return this;
+        }
+
+        /** The expected delivery count of each acquired record. */
+        public ShareFetch deliveryCounts(List<Integer> deliveryCounts) {
+            arguments.put("delivery_counts", deliveryCounts);
+            return this;
+        }
+
+        /** The Kafka error that is expected. By default, the request must succeed. */
+        public ShareFetch error(String error) {
+            arguments.put("error", error);
+            return this;
+        }
+
+        /** The most records to acquire. The default is 500. */
+        public ShareFetch maxRecords(long maxRecords) {
+            arguments.put("max_records", maxRecords);
+            return this;
+        }
+
+        /** The consumer's <code>fetch.max.wait.ms</code>. The default is 500. */
+        public ShareFetch maxWaitMs(long maxWaitMs) {
+            arguments.put("max_wait_ms", maxWaitMs);
+            return this;
+        }
+
+        /** The broker to send to. The default is the leader. */
+        public ShareFetch node(long node) {
+            arguments.put("node", node);
+            return this;
+        }
+
+        /** The broker to send to. The default is the leader. */
+        public ShareFetch node(String node) {
+            arguments.put("node", node);
+            return this;
+        }
+
+        /** Partition index. The default is 0. */
+        public ShareFetch partition(int partition) {
+            arguments.put("partition", partition);
+            return this;
+        }
+
+        /** The expected values of the acquired records. */
+        public ShareFetch values(List<String> values) {
+            arguments.put("values", values);
+            return this;
+        }
+    }
+
+    /**
+     * Sends one ShareAcknowledge request for a <code>share-fetch</code> member, and checks the
+     * response.
+     */
+    public static final class ShareAcknowledge extends Action {
+        private ShareAcknowledge() {
+            super("share-acknowledge");
+        }
+
+        public ShareAcknowledge(String topic, String group, String consumer, List<Long> offsets) {
+            this();
+            topic(topic);
+            group(group);
+            consumer(consumer);
+            offsets(offsets);
+        }
+
+        /** Topic name. */
+        public ShareAcknowledge topic(String topic) {
+            arguments.put("topic", topic);
+            return this;
+        }
+
+        /** The share group's id. */
+        public ShareAcknowledge group(String group) {
+            arguments.put("group", group);
+            return this;
+        }
+
+        /** The member's name, as in <code>share-fetch</code>. */
+        public ShareAcknowledge consumer(String consumer) {
+            arguments.put("consumer", consumer);
+            return this;
+        }
+
+        /** The records' offsets, in ascending order. */
+        public ShareAcknowledge offsets(List<Long> offsets) {
+            arguments.put("offsets", offsets);
+            return this;
+        }
+
+        /**
+         * <code>accept</code> (the default), <code>release</code>, <code>reject</code> or
+         * <code>renew</code>.
+         */
+        public ShareAcknowledge acknowledgeType(AcknowledgeType acknowledgeType) {
+            arguments.put("acknowledge_type", acknowledgeType);
+            return this;
+        }
+
+        /** The Kafka error that is expected. By default, the request must succeed. */
+        public ShareAcknowledge error(String error) {
+            arguments.put("error", error);
+            return this;
+        }
+
+        /** The broker to send to. The default is the one that the member last fetched from. */
+        public ShareAcknowledge node(long node) {
+            arguments.put("node", node);
+            return this;
+        }
+
+        /** The broker to send to. The default is the one that the member last fetched from. */
+        public ShareAcknowledge node(String node) {
+            arguments.put("node", node);
+            return this;
+        }
+
+        /** Partition index. The default is 0. */
+        public ShareAcknowledge partition(int partition) {
+            arguments.put("partition", partition);
             return this;
         }
     }
