@@ -128,7 +128,7 @@ fn metrics_follow_a_share_consumer() -> Result<()> {
     }
 
     // A share partition that is unloaded takes its series with it.
-    cluster.client(1)?.call(6, testkit::client::delete_topics_request(&["t"]))?;
+    perform(&mut cluster, "delete-topic", json!({"topic": "t"}))?;
     wait_for("the series to end", || {
         let page = cluster.metrics(1).expect("a page");
         page.get("highwater_share_partition_lag", partition).is_none()

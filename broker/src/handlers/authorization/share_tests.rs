@@ -6,8 +6,8 @@ use protocol::ErrorCode::{
 };
 use protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use protocol::messages::{
-    AlterShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest, ShareFetchRequest,
-    ShareGroupDescribeRequest, ShareGroupHeartbeatRequest,
+    DescribeShareGroupOffsetsRequest, ShareFetchRequest, ShareGroupDescribeRequest,
+    ShareGroupHeartbeatRequest,
 };
 use security::Principal;
 use security::acl::Operation::{All, Alter, ClusterAction, Delete, Describe, Read};
@@ -51,6 +51,16 @@ fn coordinator(acls: &[Acl]) -> TestBroker {
     broker
 }
 
+fn heartbeat(member_epoch: i32) -> ShareGroupHeartbeatRequest {
+    ShareGroupHeartbeatRequest {
+        group_id: "g0".into(),
+        member_id: "m".into(),
+        member_epoch,
+        subscribed_topic_names: Some(vec!["t0".into(), "t1".into()]),
+        ..Default::default()
+    }
+}
+
 fn error_codes(broker: &TestBroker, api: ApiKey) -> Vec<(Vec<String>, i16)> {
     let version = *api.served_versions().end();
     codes(&exchange(broker, version, &request(api, version, false)).0)
@@ -59,10 +69,11 @@ fn error_codes(broker: &TestBroker, api: ApiKey) -> Vec<(Vec<String>, i16)> {
 /// The distinct authorization errors in the response to a generated request.
 fn denials(acls: &[Acl], api: ApiKey) -> Vec<ErrorCode> {
     // The group must exist, because its own error would hide those of its topics.
-    let admin = [Acl::allow("User:admin", Read, Group, "g0")];
+    let admin = [Group, Topic].map(|kind| Acl::allow("User:admin", Read, kind, "*"));
     let broker = coordinator(&[acls, &admin].concat());
-    let create = AlterShareGroupOffsetsRequest { group_id: "g0".into(), ..Default::default() };
-    broker.send_as(Principal::user("admin"), 0, create.into());
+    for join_then_leave in [0, -1] {
+        broker.send_as(Principal::user("admin"), 1, heartbeat(join_then_leave).into());
+    }
     let codes = error_codes(&broker, api).into_iter().map(|(_, code)| code);
     let mut denials: Vec<_> = codes.filter(|code| is_denial(*code)).collect();
     denials.dedup();
@@ -113,13 +124,6 @@ fn descriptions_hide_the_topics_that_the_client_may_not_describe() {
     let second = Acl::allow(ANONYMOUS, Describe, Topic, "t1");
     let first = Acl::allow(ANONYMOUS, Describe, Topic, "t0");
     let broker = coordinator(&[Acl::allow(ANONYMOUS, Read, Group, "g0"), first, second.clone()]);
-    let heartbeat = |member_epoch| ShareGroupHeartbeatRequest {
-        group_id: "g0".into(),
-        member_id: "m".into(),
-        member_epoch,
-        subscribed_topic_names: Some(vec!["t0".into(), "t1".into()]),
-        ..Default::default()
-    };
     broker.call(1, heartbeat(broker.call(1, heartbeat(0)).member_epoch));
     let describe = || {
         let request = ShareGroupDescribeRequest {
