@@ -40,8 +40,10 @@ fn acquiring_past_a_released_record_takes_one_that_is_held() {
         let stall = JOIN_TIME + 3 * MOMENT;
         join(simulation, with!(accepting(), stall = stall, stall_one_in = 1, release_one_in = 1))?;
         write(simulation, 1, -1, 1)?;
-        join(simulation, forgetful())?;
+        let holder = join(simulation, forgetful())?;
         write(simulation, 1, -1, 1)?;
+        simulation.run_for(MOMENT)?;
+        simulation.hang(holder);
         simulation.run_for(4 * MOMENT)
     };
     let bug = HistoricalBug::ShareAcquiresHeldRecords;
