@@ -3,7 +3,7 @@
 
 # A commit gets one verdict: property tests use a fixed seed here and a random one elsewhere.
 export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1}
-export CARGO_INCREMENTAL=0
+export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 
 PYTHON_BIN=target/python-clients/bin
 
