@@ -178,6 +178,8 @@ fn creatable(core: &Broker, name: &str) -> CreatableTopic {
             let mut configs = vec![
                 ("compression.type", Some("producer".to_owned())),
                 ("min.insync.replicas", Some(settings.topic_min_isr.min(replicas).to_string())),
+                // Otherwise the broker's `log.retention.bytes` could delete current snapshots.
+                ("retention.bytes", Some("-1".to_owned())),
                 ("segment.bytes", Some(settings.topic_segment_bytes.to_string())),
             ];
             configs.extend(SHARE_STATE_CONFIGS.map(|(key, value)| (key, Some(value.to_owned()))));

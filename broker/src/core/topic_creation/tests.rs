@@ -121,7 +121,7 @@ fn internal_topics_use_their_own_settings() {
 }
 
 #[test]
-fn share_state_topic_has_kafkas_configs_and_fits_a_small_cluster() {
+fn share_state_topic_has_no_retention_and_fits_a_small_cluster() {
     let created = |configs: &[(&str, &str)]| {
         let topic = creatable(&TestBroker::with_configs(configs).core, "__share_group_state");
         let configs = topic.configs.into_iter().map(|it| (it.name, it.value.unwrap()));
@@ -131,6 +131,7 @@ fn share_state_topic_has_kafkas_configs_and_fits_a_small_cluster() {
         ("cleanup.policy", "delete"),
         ("compression.type", "producer"),
         ("min.insync.replicas", "2"),
+        ("retention.bytes", "-1"),
         ("retention.ms", "-1"),
         ("segment.bytes", "104857600"),
     ];

@@ -131,6 +131,22 @@ fn an_alteration_that_is_not_committed_fails_and_changes_nothing() {
 }
 
 #[test]
+fn a_long_queue_of_alterations_does_not_overflow_the_stack() {
+    let (broker, _) = broker(&[(1, &[1])]);
+    // They queue behind the first, which waits for the state topic.
+    let inboxes: Vec<_> = (0..1000).map(|offset| broker.send(0, alter(offset))).collect();
+    broker.add_share_state_topic(9, &[(1, &[1])]);
+    settle(&broker);
+    broker.clock.advance(500);
+    settle(&broker);
+    for inbox in &inboxes {
+        let response = response_of::<AlterShareGroupOffsetsRequest>(inbox, 0);
+        assert_eq!(response.responses[0].partitions[0].error_code, 0);
+    }
+    assert_eq!(start_offsets(&broker), [999]);
+}
+
+#[test]
 fn the_leader_does_not_serve_cached_state_after_an_alteration_or_a_deletion() {
     let (broker, _) = share_broker(&[1]);
     broker.call(0, alter(6));

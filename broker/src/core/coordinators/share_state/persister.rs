@@ -8,7 +8,8 @@
 //! Call with no lock held: a reply runs once, from any thread, and possibly before the call
 //! returns. A call that fails may still take effect, even later.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -39,6 +40,14 @@ const NETWORK_MARGIN: Duration = Duration::from_secs(1);
 /// The requests in flight to one peer. The real host pools as many connections.
 const MAX_IN_FLIGHT: usize = 8;
 const MAX_PARTITIONS_PER_REQUEST: usize = 1000;
+/// A local coordinator without followers replies before the call returns, and a reply can make the
+/// next call. Beyond this depth the tick makes it, so that a long chain cannot overflow the stack.
+const MAX_NESTED_CALLS: usize = 8;
+
+thread_local! {
+    /// The calls to the local coordinator that are on this thread's stack.
+    static NESTED_CALLS: Cell<usize> = const { Cell::new(0) };
+}
 
 struct Call {
     key: SharePartitionKey,
@@ -49,32 +58,59 @@ struct Call {
     backoff: Duration,
 }
 
+/// Calls may share a request if they have the same group and `Kind`.
+type BatchKey = (Arc<str>, Kind);
+
+/// The calls for one peer. No operation scans them all, because one request can add thousands.
 #[derive(Default)]
 struct PeerQueue {
     in_flight: usize,
-    waiting: VecDeque<Call>,
+    /// Has no empty queue.
+    waiting: BTreeMap<BatchKey, VecDeque<Call>>,
+    /// The keys of `waiting`, in round-robin order.
+    order: VecDeque<BatchKey>,
 }
 
 impl PeerQueue {
-    /// If another request may be sent, takes the oldest call and those that can accompany it.
-    fn next_batch(&mut self) -> Option<Entries<Call>> {
-        let first = self.waiting.front().filter(|_| self.in_flight < MAX_IN_FLIGHT)?;
-        let (kind, group) = (Kind::of(&first.request), first.key.group.clone());
-        let mut batch = Entries::new();
-        for call in std::mem::take(&mut self.waiting) {
-            let partition = (call.key.topic_id, call.key.partition);
-            if batch.len() < MAX_PARTITIONS_PER_REQUEST
-                && Kind::of(&call.request) == kind
-                && call.key.group == group
-                && !batch.contains_key(&partition)
-            {
-                batch.insert(partition, call);
-            } else {
-                self.waiting.push_back(call);
-            }
+    fn push(&mut self, call: Call) {
+        let key = (call.key.group.clone(), Kind::of(&call.request));
+        let calls = self.waiting.entry(key.clone()).or_default();
+        if calls.is_empty() {
+            self.order.push_back(key);
         }
+        calls.push_back(call);
+    }
+
+    /// Takes the first key's oldest calls while they match, if any do. Its other calls go last.
+    fn take_while(&mut self, mut matches: impl FnMut(&Call) -> bool) -> Option<Vec<Call>> {
+        let key = self.order.front()?.clone();
+        let calls = self.waiting.get_mut(&key)?;
+        let count = calls.iter().take_while(|call| matches(call)).count();
+        if count == 0 {
+            return None;
+        }
+        let taken = calls.drain(..count).collect();
+        self.order.pop_front();
+        if calls.is_empty() {
+            self.waiting.remove(&key);
+        } else {
+            self.order.push_back(key);
+        }
+        Some(taken)
+    }
+
+    /// If another request may be sent, takes its calls.
+    fn next_batch(&mut self) -> Option<Entries<Call>> {
+        if self.in_flight >= MAX_IN_FLIGHT {
+            return None;
+        }
+        let partition = |call: &Call| (call.key.topic_id, call.key.partition);
+        let mut seen = BTreeSet::new();
+        let calls = self.take_while(|call| {
+            seen.len() < MAX_PARTITIONS_PER_REQUEST && seen.insert(partition(call))
+        })?;
         self.in_flight += 1;
-        Some(batch)
+        Some(calls.into_iter().map(|call| (partition(&call), call)).collect())
     }
 }
 
@@ -191,13 +227,20 @@ impl Persister {
         }
         match broker.share_state.runtime.locate(&call.key.to_string()) {
             Some((_, leader)) if leader == broker.node => {
+                let depth = NESTED_CALLS.get();
+                if depth >= MAX_NESTED_CALLS {
+                    let persister = self.clone();
+                    return broker.scheduler.after(Duration::ZERO, move || persister.route(call));
+                }
                 let (persister, key, request) =
                     (self.clone(), call.key.clone(), call.request.clone());
                 let reply = Box::new(move |result| persister.complete(call, result));
+                NESTED_CALLS.set(depth + 1);
                 broker.share_state.request(&key, &request, reply);
+                NESTED_CALLS.set(depth);
             }
             Some((_, leader)) if leader != NodeId::NONE => {
-                self.queues.lock().entry(leader).or_default().waiting.push_back(call);
+                self.queues.lock().entry(leader).or_default().push(call);
                 self.send_next(&broker, leader);
             }
             located => {
@@ -232,13 +275,14 @@ impl Persister {
     ) {
         let Some(broker) = self.broker() else { return };
         let now = broker.host.clock.now().monotonic;
-        let mut failed = VecDeque::new();
+        let mut failed = Vec::new();
         if let Some(queue) = self.queues.lock().get_mut(&peer) {
             queue.in_flight -= 1;
             // The calls behind an unreachable peer are routed again, in case it has been replaced.
-            let waiting = std::mem::take(&mut queue.waiting).into_iter();
-            (failed, queue.waiting) =
-                waiting.partition(|call| response.is_err() || call.deadline <= now);
+            let has_failed = |call: &Call| response.is_err() || call.deadline <= now;
+            while let Some(calls) = queue.take_while(has_failed) {
+                failed.extend(calls);
+            }
         }
         self.send_next(&broker, peer);
         let (mut results, missing) = match response {

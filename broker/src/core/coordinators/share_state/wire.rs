@@ -51,7 +51,7 @@ fn decode_log_epochs(fields: &[UnknownTaggedField]) -> Vec<EpochEntry> {
 pub(crate) type Entries<T> = BTreeMap<(Uuid, i32), T>;
 
 /// Requests may share a message if they have the same group and the same `Kind`.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Kind {
     api: ApiKey,
     /// The state epoch of a deletion.

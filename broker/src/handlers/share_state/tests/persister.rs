@@ -64,6 +64,28 @@ fn calls_beyond_the_requests_in_flight_leave_together() {
 }
 
 #[test]
+fn queued_groups_are_served_round_robin_until_their_deadline() {
+    let (broker, peer) = client_and_coordinator();
+    let summary_of = |group: &str| {
+        let (pending, reply) = Pending::new();
+        let key = SharePartitionKey { group: group.into(), ..key(0) };
+        broker.core.persister.read_summary(key, reply);
+        pending
+    };
+    let backlog: Vec<_> = (0..40).map(|_| summary_of("busy")).collect();
+    let other = summary_of("other");
+    for _ in 0..2 {
+        broker.peer_calls().into_iter().for_each(|(_, call)| relay(call, &peer));
+    }
+    assert!(matches!(other.take(), Some(Ok(_))));
+    broker.clock.advance(15_000);
+    assert_eq!(relay_all(&broker, &peer), 8);
+    let results: Vec<_> = backlog.iter().map(|call| call.take().unwrap()).collect();
+    assert!(results[..23].iter().all(Result::is_ok));
+    assert_eq!(results[23..], [Err(ErrorCode::CoordinatorNotAvailable); 17]);
+}
+
+#[test]
 fn calls_follow_the_coordinator_when_it_moves() {
     let (broker, _) = client_and_coordinator();
     let calls: Vec<_> = (0..PARTITIONS).map(|index| initialize(&broker, index, 0)).collect();
