@@ -62,7 +62,9 @@ impl HeldRecords {
             self.0.range_mut(keys.clone()).for_each(|(_, held)| held.is_awaited = false);
             if is_confirmed {
                 let confirmed: Vec<_> = self.0.range(keys).map(|(key, _)| key.clone()).collect();
-                confirmed.iter().for_each(|key| drop(self.0.remove(key)));
+                for key in &confirmed {
+                    self.0.remove(key);
+                }
             }
         }
         let verbs = [
