@@ -110,7 +110,7 @@ fn describe(
                  which was accepted, before {output} was acknowledged.",
                 record.delivery_count
             ),
-            "Each release and each expired lock uses up a delivery. Retry for longer before you \
+            "Each release, crash and expired lock uses up a delivery. Retry for longer before you \
              release a record, write it to a dead-letter topic on its last delivery, or raise \
              share.delivery.count.limit.",
         ),

@@ -19,7 +19,7 @@ pub enum ShareState {
     Accepted,
     /// A member has rejected it.
     Rejected,
-    /// Its last allowed delivery has ended in a release or an expired lock.
+    /// Its last allowed delivery has ended without either.
     Archived,
     /// The offset has no record.
     Gap,
@@ -40,8 +40,6 @@ pub struct ShareRecord {
     /// Whether the broker is known to have stored that it is done with.
     is_final: bool,
     is_last_delivery: bool,
-    /// When its lock expires.
-    expires_us: u64,
     member: Option<String>,
     connection: Option<u64>,
 }
@@ -58,12 +56,6 @@ impl ShareRecord {
                 if self.is_last_delivery { ShareState::Archived } else { ShareState::Available };
         }
     }
-
-    /// A delivery that ends with its session does not count.
-    fn on_session_end(&mut self, at_us: u64) {
-        self.is_last_delivery &= at_us >= self.expires_us;
-        self.release();
-    }
 }
 
 /// A group, a topic and a partition index.
@@ -76,8 +68,6 @@ pub type SharePartition = (String, String, i32);
 pub struct ShareRecords {
     partitions: BTreeMap<SharePartition, BTreeMap<i64, ShareRecord>>,
     count: usize,
-    /// The lock duration of each group.
-    locks_us: BTreeMap<String, u64>,
 }
 
 impl ShareRecords {
@@ -100,16 +90,11 @@ impl ShareRecords {
         let (mut is_progress, mut is_closed) =
             (false, matches!(entry.event, Event::Disconnected { .. }));
         if let Some(request) = entry.request().filter(|it| it.session_epoch.is_some()) {
-            let group = request.group.clone().unwrap_or_default();
-            let lock_us = self.locks_us.entry(group.clone()).or_default();
-            if let Some(config) = request.share_config {
-                *lock_us = config.record_lock_duration_ms.saturating_mul(1000);
-            }
-            let expires_us = entry.at_us.saturating_add(*lock_us);
             for partition in &request.partitions {
-                let key = (group.clone(), partition.topic.clone(), partition.partition);
-                is_progress |= self.acknowledge(&key, (position, expires_us), request, partition);
-                is_progress |= self.acquire(key, (position, expires_us), entry, partition);
+                let group = request.group.clone().unwrap_or_default();
+                let key = (group, partition.topic.clone(), partition.partition);
+                is_progress |= self.acknowledge(&key, position, request, partition);
+                is_progress |= self.acquire(key, position, entry, partition);
             }
             is_closed = (request.session_epoch == Some(-1) && request.applied != Applied::No)
                 || matches!(request.delivery, Delivery::ClientGone | Delivery::Closed);
@@ -117,8 +102,7 @@ impl ShareRecords {
         // A broker releases the records of a session that is closed or loses its connection.
         if is_closed && entry.connection.is_some() {
             let all = self.partitions.values_mut().flat_map(BTreeMap::values_mut);
-            all.filter(|it| it.connection == entry.connection)
-                .for_each(|it| it.on_session_end(entry.at_us));
+            all.filter(|it| it.connection == entry.connection).for_each(ShareRecord::release);
         }
         is_progress
     }
@@ -126,7 +110,7 @@ impl ShareRecords {
     fn acknowledge(
         &mut self,
         key: &SharePartition,
-        (position, expires_us): (usize, u64),
+        position: usize,
         request: &Request,
         partition: &Partition,
     ) -> bool {
@@ -158,8 +142,6 @@ impl ShareRecords {
                 } else if is_holder && (is_release || has_lost_lock) {
                     record.release();
                     record.acknowledged_at = Some(position);
-                } else if partition.applied && range.kind == AcknowledgeType::Renew {
-                    record.expires_us = expires_us;
                 }
             }
         }
@@ -169,7 +151,7 @@ impl ShareRecords {
     fn acquire(
         &mut self,
         key: SharePartition,
-        (position, expires_us): (usize, u64),
+        position: usize,
         entry: &Entry,
         partition: &Partition,
     ) -> bool {
@@ -192,7 +174,6 @@ impl ShareRecords {
                     delivered_at: position,
                     acknowledged_at: None,
                     is_final: false,
-                    expires_us,
                     is_last_delivery: limit.is_some_and(|limit| range.delivery_count >= limit),
                     member: request.member.clone(),
                     connection: entry.connection,
@@ -214,7 +195,7 @@ mod tests {
     fn request(member: u64, partition: Value, fields: Value) -> Value {
         let mut entry = json!({"event": "request", "node": 1, "connection": member,
             "api": "ShareFetch", "applied": "yes", "group": "g", "member": member.to_string(),
-            "session_epoch": 1, "share_config": {"delivery_count_limit": 2, "record_lock_duration_ms": 1}, "partitions": [partition]});
+            "session_epoch": 1, "share_config": {"delivery_count_limit": 2}, "partitions": [partition]});
         entry.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
         entry
     }
@@ -240,15 +221,12 @@ mod tests {
 
     #[test]
     fn a_record_is_archived_when_its_last_delivery_ends_without_a_verdict() {
-        let closed = |at_us: u64| json!({"event": "disconnected", "at_us": at_us, "node": 1, "connection": 1, "reason": ""});
+        let closed = json!({"event": "disconnected", "node": 1, "connection": 1, "reason": ""});
         let release = acknowledge(1, "release", "yes");
         assert_eq!(states(&[fetch(1, 1), release.clone()]), [Acquired, Available]);
         assert_eq!(states(&[fetch(1, 2), release]), [Acquired, Archived]);
         let reject = acknowledge(1, "reject", "yes");
-        assert_eq!(states(&[fetch(1, 2), reject, closed(999)]), [Available, Rejected]);
-        let mut renew = acknowledge(1, "renew", "yes");
-        renew["at_us"] = json!(500);
-        assert_eq!(states(&[fetch(1, 2), renew, closed(1000)]), [Archived, Available]);
+        assert_eq!(states(&[fetch(1, 2), reject, closed]), [Archived, Rejected]);
     }
 
     #[test]
