@@ -92,7 +92,7 @@ pub fn run(arguments: &ActionArguments) -> Result<()> {
     if let Some(warning) = &outcome.warning {
         eprintln!("highwater: warning: {warning}");
     }
-    if matches!(action, Action::LoseRecords(_)) {
+    if matches!(action, Action::LoseRecords(_) | Action::ShareFetch(_)) {
         println!("{}", outcome.summary);
     }
     print!("{}", format_outcome(&outcome));

@@ -137,6 +137,9 @@ impl ActionSpec {
             let value = argument.name.to_uppercase();
             let value = match argument.shape {
                 Shape::Map => "KEY=VALUE...".to_owned(),
+                Shape::List(ref item) if argument.is_positional && **item == Shape::Integer => {
+                    "N,N,...".to_owned()
+                }
                 Shape::List(_) if argument.is_positional => value + "...",
                 _ => value,
             };
