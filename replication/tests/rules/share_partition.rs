@@ -243,7 +243,7 @@ fn w01_redelivery_is_throttled_and_ends_at_the_limit() {
 fn w01_a_closed_session_counts_as_a_delivery() {
     let mut leader = Leader::new(THREE_BATCHES).with(|limits| limits.delivery_count_limit = 2);
     assert_eq!(leader.fetch_as("a", RecordLimit, 4, 1), "0-3x1");
-    assert_eq!(leader.fetch("b"), "4-9x1");
+    assert_eq!(leader.fetch("b"), "4-5x1 6-9x1");
     leader.partition.release_member("a");
     assert_eq!(leader.commit().ranges, [stored(0, 3, Available, 1)]);
     assert_eq!(leader.fetch("c"), "0-3x2");
