@@ -86,6 +86,14 @@ impl ShareRead {
         let (mut new_records, mut checked) = (0, Ok(()));
         slice.scan(|header, bytes| {
             let (first_offset, last_offset) = (header.base_offset(), header.last_offset());
+            // The CRC does not cover the base offset, and a wrong one would look like a gap.
+            if first_offset.max(last_offset) >= self.readable_end {
+                checked = Err(LogError::CorruptBatch(format!(
+                    "a batch below offset {} has the offsets {first_offset} to {last_offset}",
+                    self.readable_end
+                )));
+                return false;
+            }
             // The cleaner leaves an empty batch to preserve its producer's state.
             let is_deliverable = header.count() > 0 && !is_aborted(header, aborted);
             let has_gaps = i64::from(header.count()) != last_offset.get() - first_offset.get() + 1;
@@ -217,14 +225,22 @@ fn locate(
 ) -> Result<Option<(ShareRead, Aborted)>, ReadError> {
     let (from, end) = readable_range(replica, position)?;
     let log = &replica.log;
-    let (mut slice, mut aborted) = (None, Aborted::new());
+    let (mut slice, mut aborted, mut readable_end) = (None, Aborted::new(), end.offset);
     if from < end.offset {
         let data = log.read(from, limits.max_bytes, end, limits.min_one_batch)?;
         if data.first_batch_incomplete {
             return Ok(None);
         }
         slice = log.batch_slice(&data);
-        if slice.is_some() && position.isolation == FetchIsolation::TransactionCommitted {
+        if slice.is_none() {
+            // A read omits a batch that `end` divides, but its offsets are not a gap.
+            if let Some(next) = log.batch_slice(&log.read(from, 0, log.log_end(), true)?) {
+                next.scan(|header, _| {
+                    readable_end = readable_end.min(header.base_offset());
+                    false
+                })?;
+            }
+        } else if position.isolation == FetchIsolation::TransactionCommitted {
             for one in log.aborted_transactions(from, data.upper_bound_offset)? {
                 aborted.insert((one.producer_id, one.first_offset), one.last_offset);
             }
@@ -233,7 +249,7 @@ fn locate(
     let read = ShareRead {
         fetch_offset: position.fetch_offset,
         log_start: log.log_start_offset(),
-        readable_end: end.offset,
+        readable_end,
         batches: Vec::new(),
         bytes: Vec::new(),
         slice,

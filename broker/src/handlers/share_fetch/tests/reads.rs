@@ -1,6 +1,7 @@
 //! Which records a share fetch acquires, and which bytes it sends (F09).
 
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use protocol::messages::fetch_request::{FetchPartition, FetchRequest, FetchTopic};
 use protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use protocol::messages::{DeleteRecordsRequest, WriteTxnMarkersRequest};
 use protocol::records::BatchBuilder;
@@ -140,6 +141,41 @@ fn f09_reads_continue_across_a_gap_and_a_segment_end() {
     assert_eq!(acquired(&member.response()), "0:0-1x1", "an older segment ends the wait");
     let response = member.fetch(|_| {});
     assert_eq!((acquired(&response), batches(&response)), ("0:10-11x1".into(), vec![10, 11]));
+}
+
+/// A checkpoint from before a truncation can leave the high watermark there.
+#[test]
+fn f09_a_high_watermark_inside_a_batch_is_not_a_gap() {
+    let mut fixture = Fixture::new(0);
+    fixture.topic = fixture.broker.add_topic("replicated", 2, &[(1, &[1, 2])]);
+    fixture.partitions = 1;
+    let mut member = fixture.member("a");
+    let records = batch(&[NOW_MS; 3], ProducerStamp::NONE);
+    fixture.broker.call(9, produce(1, "replicated", &[(0, records)]));
+    for (fetch_offset, expected) in [(2, ""), (3, "0:0-2x1")] {
+        let partitions = vec![FetchPartition { fetch_offset, ..Default::default() }];
+        let topic = FetchTopic { topic: "replicated".into(), partitions, ..Default::default() };
+        let topics = vec![topic];
+        fixture.broker.call(12, FetchRequest { replica_id: 2, topics, ..Default::default() });
+        assert_eq!(acquired(&member.fetch(|_| {})), expected);
+    }
+}
+
+#[test]
+fn f09_a_corrupt_base_offset_is_not_a_gap() {
+    let fixture = Fixture::new(1);
+    let mut member = fixture.member("a");
+    fixture.produce(0, &[1, 1, 1]);
+    let path = fixture.log().lock().log.dir().join("00000000000000000000.log");
+    let intact = std::fs::read(&path).unwrap();
+    let mut corrupt = intact.clone();
+    // The CRC does not cover the base offset, which is the first field of the second batch.
+    corrupt[intact.len() / 3 + 3] ^= 1;
+    std::fs::write(&path, corrupt).unwrap();
+    assert_eq!(acquired(&member.fetch(|_| {})), "0:0-0x1");
+    assert_eq!(errors(&member.fetch(|_| {})), [(0, ErrorCode::CorruptMessage)]);
+    std::fs::write(&path, intact).unwrap();
+    assert_eq!(acquired(&member.fetch(|_| {})), "0:1-2x1");
 }
 
 #[test]
