@@ -38,6 +38,36 @@ fn only_released_records_are_delivered_again() {
 }
 
 #[test]
+fn acknowledging_at_another_broker_keeps_the_session() {
+    let mut sim = with_records();
+    let leader = sim.ok(of("share-fetch", "A", json!({ "max_wait_ms": 10_000 }))).node.unwrap();
+    let other =
+        json!({ "offsets": [0], "node": leader % 3 + 1, "error": "SHARE_SESSION_NOT_FOUND" });
+    sim.ok(of("share-acknowledge", "A", other));
+    sim.ok(of("share-acknowledge", "A", json!({ "offsets": [0] })));
+}
+
+#[test]
+fn lag_counts_the_records_that_a_share_group_has_not_finished() {
+    let mut sim = with_records();
+    sim.ok(of("share-fetch", "A", json!({ "max_wait_ms": 10_000 })));
+    sim.ok(of("share-acknowledge", "A", json!({ "offsets": [0, 1, 3] })));
+    sim.ok(json!({ "wait": { "topic": "t", "group": "g", "lag": 1 } }));
+    sim.ok(json!({ "expect": { "topic": "t", "group": "unused", "lag": 4 } }));
+    sim.ok(of("share-acknowledge", "A", json!({ "offsets": [2] })));
+    sim.ok(json!({ "wait": { "group": "g", "lag": 0 } }));
+}
+
+#[test]
+fn reset_removes_group_configs() {
+    let mut sim = with_records();
+    sim.ok(json!("reset"));
+    sim.ok(json!({ "create-topic": { "topic": "t" } }));
+    sim.ok(json!({ "produce": { "topic": "t", "values": ["a"] } }));
+    sim.ok(of("share-fetch", "A", json!({ "max_wait_ms": 10_000, "values": [] })));
+}
+
+#[test]
 fn wrong_delivery_count_fails_the_action() {
     let wrong = json!({ "max_records": 1, "max_wait_ms": 10_000, "delivery_counts": [2] });
     let message = "delivery_counts: expected [2], actual [1]";

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use super::coordinators::Key;
+use super::coordinators::{Key, Offsets};
 use super::state::{describe, node_name, partition, role_name, serving, timed_out};
 use super::topics::log_start;
 use super::{Run, outcome};
@@ -288,9 +288,16 @@ impl Run<'_> {
         }
         let Some(expected) = condition.lag else { return Ok(()) };
         let snapshot = self.driver.snapshot(true)?;
-        let lag = match offsets {
-            Ok(offsets) => self.group_lag(condition, &offsets, &snapshot, expected)?,
-            Err(state) => Err(state),
+        // A share group commits no offsets.
+        let shared = if offsets.as_ref().is_ok_and(Offsets::is_empty) {
+            self.share_lag(group, condition.topic.as_deref(), &snapshot)?.transpose()
+        } else {
+            None
+        };
+        let lag = match (shared, offsets) {
+            (Some(lag), _) => lag,
+            (None, Ok(offsets)) => self.group_lag(condition, &offsets, &snapshot, expected)?,
+            (None, Err(state)) => Err(state),
         };
         match lag {
             Ok(actual) if actual == expected => {}

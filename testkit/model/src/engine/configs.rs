@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use protocol::messages::DescribeConfigsRequest;
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
+use protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
 use protocol::{RequestBody, ResponseBody};
 use testkit_client::set_config_request;
 
@@ -15,6 +15,8 @@ use crate::error::{Error, Result};
 use crate::text::{list, quote};
 
 type Config = BTreeMap<String, Text>;
+
+const DELETE_OPERATION: i8 = 1;
 
 /// A kind of config resource, with Kafka's code.
 #[derive(Clone, Copy)]
@@ -65,7 +67,30 @@ impl Run<'_> {
     pub(super) fn set_group_config(&mut self, set: &SetGroupConfig) -> Result<Outcome> {
         let SetGroupConfig { group, config } = set;
         Resource::Group.check_keys(config)?;
-        self.configure(Resource::Group, group, &format!("group {}", quote(group)), config)
+        let done =
+            self.configure(Resource::Group, group, &format!("group {}", quote(group)), config)?;
+        let keys = config.keys().map(|key| (group.clone(), key.clone()));
+        self.engine.injected().group_configs.extend(keys);
+        Ok(done)
+    }
+
+    /// Undoes every `set-group-config`. Unlike a topic's configuration, a group's outlives it.
+    pub(super) fn remove_group_configs(&mut self) -> Result<()> {
+        let configured = self.engine.injected().group_configs.clone();
+        for (group, key) in configured {
+            let mut request = set_config_request(Resource::Group as i8, &group, &key, "");
+            request.resources[0].configs[0].config_operation = DELETE_OPERATION;
+            self.alter_configs(&format!("group {}", quote(&group)), request)?;
+        }
+        Ok(())
+    }
+
+    fn alter_configs(&mut self, what: &str, request: IncrementalAlterConfigsRequest) -> Result<()> {
+        self.admin(&format!("configure {what}"), 1, request.into(), &|body| {
+            let ResponseBody::IncrementalAlterConfigs(response) = body else { return None };
+            response.responses.first().map(|it| (it.error_code, it.error_message.clone()))
+        })?;
+        Ok(())
     }
 
     /// Sets the keys, and waits for the brokers to report their values.
@@ -82,10 +107,7 @@ impl Run<'_> {
             let mut one = set_config_request(resource as i8, name, key, &value.0);
             request.resources[0].configs.append(&mut one.resources[0].configs);
         }
-        self.admin(&format!("configure {what}"), 1, request.into(), &|body| {
-            let ResponseBody::IncrementalAlterConfigs(response) = body else { return None };
-            response.responses.first().map(|it| (it.error_code, it.error_message.clone()))
-        })?;
+        self.alter_configs(what, request)?;
         let keys: Vec<String> = config.keys().cloned().collect();
         self.await_brokers(4, resource.describe_request(name, keys.clone()), &|body| {
             let ResponseBody::DescribeConfigs(response) = body else { return false };

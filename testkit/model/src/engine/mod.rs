@@ -123,6 +123,8 @@ struct Injected {
     consumers: poll::Consumers,
     /// The `share-fetch` members, by group and name.
     share_members: BTreeMap<(String, String), share::Member>,
+    /// Each group and key that `set-group-config` has set.
+    group_configs: BTreeSet<(String, String)>,
     /// The idempotent producers, by name.
     idempotent: BTreeMap<String, transactions::Producer>,
     /// The transactional producers, by transactional id.

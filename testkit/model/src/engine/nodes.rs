@@ -189,6 +189,7 @@ impl Run<'_> {
             self.restart_at_other_address(node, true)?;
         }
         let snapshot = self.wait_for("all brokers to be live", &all_live)?;
+        self.remove_group_configs()?;
         // Groups and transactions go with their internal topics, even if they still have members.
         let topics: Vec<&str> = snapshot.topics.iter().map(|topic| topic.name.as_str()).collect();
         if !topics.is_empty() {

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use anyhow::Context;
+use broker::core::internal_topics::SHARE_STATE_TOPIC;
+use protocol::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use protocol::messages::read_share_group_state_summary_request as summary;
 use protocol::messages::share_acknowledge_request::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
@@ -10,13 +12,13 @@ use protocol::messages::share_acknowledge_request::{
 use protocol::messages::share_fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use protocol::messages::share_fetch_response::PartitionData;
 use protocol::messages::{
-    ReadShareGroupStateSummaryRequest, ShareAcknowledgeRequest, ShareFetchRequest,
-    ShareGroupHeartbeatRequest, fetch_response,
+    DescribeShareGroupOffsetsRequest, ReadShareGroupStateSummaryRequest, ShareAcknowledgeRequest,
+    ShareFetchRequest, ShareGroupHeartbeatRequest, fetch_response,
 };
 use protocol::{ErrorCode, Uuid};
 
 use super::consume::{decode, expect_values};
-use super::coordinators::check_code;
+use super::coordinators::{Key, check_code};
 use super::requests::{REQUEST_TIMEOUT, expect, expect_error};
 use super::state::Observed;
 use super::{Run, outcome};
@@ -24,7 +26,7 @@ use crate::action::{AcknowledgeType, ShareAcknowledge, ShareFetch};
 use crate::driver::{Pending, Request};
 use crate::error::{Error, Result};
 use crate::text::{count, list, quote};
-use crate::{NodeId, Outcome, Record, Target};
+use crate::{NodeId, Outcome, Record, Snapshot, Target};
 
 /// The first version with `renew` and acquire modes.
 const VERSION: i16 = 2;
@@ -114,6 +116,51 @@ impl Run<'_> {
         check_code(node, first.context("the response has no partition")?.error_code)
     }
 
+    /// The lag that a share group reports for `topic` or all of its topics. `None` if `group` has no
+    /// share partition.
+    pub(super) fn share_lag(
+        &mut self,
+        group: &str,
+        topic: Option<&str>,
+        snapshot: &Snapshot,
+    ) -> Result<Observed<Option<u64>>> {
+        if snapshot.partition(SHARE_STATE_TOPIC, 0).is_none() {
+            return Ok(Ok(None));
+        }
+        let (group_id, topics) = (group.to_owned(), None);
+        let groups =
+            vec![DescribeShareGroupOffsetsRequestGroup { group_id, topics, ..Default::default() }];
+        let request = DescribeShareGroupOffsetsRequest { groups, ..Default::default() };
+        self.at_coordinator(Key::Group(group), |run, node| {
+            let found = observed!(run.try_call(node, 1, request.clone())).groups.pop();
+            let found = found.filter(|it| it.error_code != ErrorCode::GroupIdNotFound.code());
+            let mut found = found.unwrap_or_default();
+            observed!(check_code(node, found.error_code)?);
+            if found.topics.is_empty() {
+                return Ok(Ok(None));
+            }
+            found.topics.retain(|it| topic.is_none_or(|topic| it.topic_name == topic));
+            if found.topics.is_empty() {
+                return Ok(Err("the share group does not read the topic".to_owned()));
+            }
+            let mut lag = 0;
+            for topic in found.topics {
+                for reported in topic.partitions {
+                    observed!(check_code(node, reported.error_code)?);
+                    let (name, index) = (&topic.topic_name, reported.partition_index);
+                    let seen = snapshot.partition(name, index);
+                    let end = seen.and_then(|it| it.replica(it.leader)?.high_watermark);
+                    match u64::try_from(reported.lag) {
+                        Ok(records) => lag += records,
+                        Err(_) if end == Some(0) => {}
+                        Err(_) => return Ok(Err(format!("no member has fetched {name}-{index}"))),
+                    }
+                }
+            }
+            Ok(Ok(Some(lag)))
+        })
+    }
+
     pub(super) fn share_fetch(&mut self, fetch: &ShareFetch) -> Result<Outcome> {
         let shared = self.share_partition(&fetch.group, &fetch.topic, fetch.partition)?;
         let node = self.recipient(&fetch.node, &fetch.topic, fetch.partition)?;
@@ -180,7 +227,12 @@ impl Run<'_> {
         let target = acknowledge.node.clone().unwrap_or(Target::Node(last));
         let node = self.resolve(&target)?;
         let member = self.engine.injected().share_members.remove(&key).ok_or_else(unknown)?;
-        let member = if node == last { member } else { Member { node, session: None, ..member } };
+        // A request to another broker must leave the member's session, and so its records, alone.
+        let (member, kept) = if node == last {
+            (member, None)
+        } else {
+            (Member { id: member.id.clone(), node, session: None, ..member }, Some(member))
+        };
         let batches =
             offsets.chunk_by(|one, next| one + 1 == *next).map(|run| AcknowledgementBatch {
                 first_offset: run[0],
@@ -202,7 +254,10 @@ impl Run<'_> {
             topics: vec![AcknowledgeTopic { topic_id, partitions, ..Default::default() }],
             ..Default::default()
         };
-        let code = match self.in_session(key, member, Duration::ZERO, request, |it| it.error_code) {
+        let response =
+            self.in_session(key.clone(), member, Duration::ZERO, request, |it| it.error_code);
+        self.engine.injected().share_members.extend(kept.map(|member| (key, member)));
+        let code = match response {
             Ok(response) => {
                 let first = response.responses.iter().flat_map(|it| &it.partitions).next();
                 first.context("the response has no partition")?.error_code
