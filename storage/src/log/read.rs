@@ -95,8 +95,11 @@ impl<D: Disk> Log<D> {
         let start = LogOffsetMetadata::new(offset, segment.base_offset(), found.position);
         let limit = match bound.segment_base_offset.cmp(&segment.base_offset()) {
             std::cmp::Ordering::Less => u64::from(found.position),
-            std::cmp::Ordering::Equal => u64::from(bound.position).min(segment.size_bytes()),
-            std::cmp::Ordering::Greater => segment.size_bytes(),
+            // The cleaner can move the end of a segment after the bound's position was recorded.
+            std::cmp::Ordering::Equal if bound.offset < segment.next_offset() => {
+                u64::from(bound.position).min(segment.size_bytes())
+            }
+            _ => segment.size_bytes(),
         };
         let readable = limit.saturating_sub(u64::from(found.position));
         if readable == 0 {

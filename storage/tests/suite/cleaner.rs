@@ -112,6 +112,21 @@ fn skips_active_segment_and_unstable_records() {
     assert_eq!(offsets(&harness).first(), Some(&3));
 }
 
+/// A delete horizon makes a batch larger, which moves the end of its segment.
+#[test]
+fn high_watermark_from_before_a_cleaning_still_covers_its_segment() {
+    let mut harness = Harness::new(compacted());
+    harness.write(&tombstone(1));
+    harness.write(&plain(&[2]));
+    let high_watermark = harness.log.log_end();
+    roll_and_commit(&mut harness);
+    harness.clean(100).expect("cleans");
+    let committed = read_all(&harness.log, Offset(1));
+    harness.write(&plain(&[3]));
+    let read = harness.log.read(Offset(1), 1 << 20, high_watermark, true).expect("reads");
+    assert_eq!(read.records.read().expect("has bytes"), committed);
+}
+
 #[test]
 fn tombstone_deletes_key_and_expires_at_delete_horizon() {
     let mut harness = cleaned(&[plain(&[1, 2]), tombstone(1)]);

@@ -110,7 +110,12 @@ impl ShareRead {
             self.bytes.push(bytes);
             new_records < wanted && self.batches.len() < MAX_BATCHES
         })?;
-        if self.batches.is_empty() { checked } else { Ok(()) }
+        if !self.batches.is_empty() {
+            return Ok(());
+        }
+        // Bytes that are no whole batch do not show a gap.
+        self.readable_end = self.readable_end.min(self.fetch_offset.max(self.log_start));
+        checked
     }
 }
 
