@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use crate::access::{ByRef, LeaderData, PartitionFailure, ReplicaAccess};
+use crate::access::{ByRef, LeaderData, PartitionFailure, ReplicaAccess, ReplicaError};
 use crate::core::{FetcherCore, FetcherResponse, InFlight};
 use crate::partition::{FetchState, Phase};
 use protocol::messages::FetchResponse;
@@ -24,6 +24,24 @@ use replication::removal;
 use replication::time::Instant;
 use replication::trace::{Event, Why};
 use replication::truncation::{self, FetchOutcome, FetchPoint, FetchResponseStep, Truncation};
+
+/// Discards a log that ends at the leader's log start offset with uncommitted records of an earlier
+/// epoch (T11). The leader has deleted the epochs that would show whether they diverge, and a crash
+/// could undo the log start offset that hides them.
+fn discard_unverified(
+    access: &dyn ReplicaAccess,
+    state: &FetchState,
+    leader_start: Offset,
+) -> Result<(), ReplicaError> {
+    let FetchState { partition, leader_epoch, fetch_offset, last_fetched_epoch, .. } = state;
+    if *fetch_offset == leader_start
+        && last_fetched_epoch < leader_epoch
+        && access.log(partition)?.high_watermark < leader_start
+    {
+        access.truncate_fully_and_start_at(partition, *leader_epoch, leader_start)?;
+    }
+    Ok(())
+}
 
 impl FetcherCore {
     /// Handles the response to the request returned by [`FetcherCore::poll`].
@@ -193,16 +211,15 @@ impl FetcherCore {
         };
         let records = data.records.unwrap_or_default();
         let has_records = !records.is_empty();
-        let appended = access.append_from_leader(
-            &state.partition,
-            LeaderData {
-                leader_epoch: state.leader_epoch,
-                fetch_offset: state.fetch_offset,
-                records,
-                high_watermark: Offset(data.high_watermark),
-                log_start_offset: Offset(data.log_start_offset),
-            },
-        );
+        let from_leader = LeaderData {
+            leader_epoch: state.leader_epoch,
+            fetch_offset: state.fetch_offset,
+            records,
+            high_watermark: Offset(data.high_watermark),
+            log_start_offset: Offset(data.log_start_offset),
+        };
+        let appended = discard_unverified(access, state, from_leader.log_start_offset)
+            .and_then(|()| access.append_from_leader(&state.partition, from_leader));
         match appended {
             Ok(log) => {
                 state.early_tries = 0;
