@@ -123,6 +123,11 @@ impl PartitionSet {
         if let Some(slot) = self.find(&key)
             && let Some(known) = self.get_mut(slot)
         {
+            // The reader has discarded any response to its request in the old epoch (T10).
+            let old_epoch = known.fetch.current_leader_epoch;
+            if old_epoch.get() >= 0 && fetch.current_leader_epoch > old_epoch {
+                known.sent_high_watermark = Offset::NONE;
+            }
             known.fetch = fetch;
             return slot;
         }
