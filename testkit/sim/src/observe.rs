@@ -151,7 +151,11 @@ impl Simulation {
                 && seen.facts.leader_epoch == facts.leader_epoch
         }) && !facts.alter_in_flight;
         let attainable = was_confirmed.then(|| attainable(&replica, self.time.now())).flatten();
-        let reopened = seen.is_none_or(|seen| seen.life != life);
+        // A follower can adopt a log start offset above the records that it appends in the same step.
+        // They cannot be read any more, so the checker starts over with this log.
+        let is_unreadable = |seen: &Seen| !facts.is_leader && seen.log_end < facts.log_start;
+        let reopened = seen
+            .is_none_or(|seen| seen.life != life || (truncated.is_none() && is_unreadable(seen)));
         let swaps = replica.log.swaps();
         let cleaned = !reopened && seen.is_some_and(|seen| seen.swaps != swaps);
         let new_swaps = seen.filter(|_| cleaned).map_or(0, |seen| swaps - seen.swaps);
