@@ -20,7 +20,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use coordinator::Caller;
-use parking_lot::Mutex;
 use protocol::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DeleteGroupsRequest,
@@ -31,6 +30,7 @@ use protocol::messages::{
 use protocol::{ErrorCode, RequestBody, ResponseBody};
 
 use super::operations;
+use crate::core::gather::gather;
 use crate::core::reply::{Outcome, Responder};
 use crate::core::{Broker, CallContext};
 
@@ -92,13 +92,6 @@ fn caller(context: &CallContext) -> Caller {
     }
 }
 
-/// Collects the responses to a split request.
-struct Gather {
-    parts: Vec<Option<ResponseBody>>,
-    missing: usize,
-    finish: Option<Box<dyn FnOnce(Vec<ResponseBody>) + Send>>,
-}
-
 /// Sends each part to its shard and calls `finish` with the responses, in the same order. The parts
 /// are built one at a time, because each may be a copy of the whole request.
 fn fan_out<P: TryFrom<ResponseBody>>(
@@ -107,33 +100,11 @@ fn fan_out<P: TryFrom<ResponseBody>>(
     parts: impl ExactSizeIterator<Item = (Option<i32>, RequestBody)>,
     finish: impl FnOnce(Vec<P>) + Send + 'static,
 ) {
-    if parts.len() == 0 {
-        return finish(Vec::new());
-    }
-    let gather = Arc::new(Mutex::new(Gather {
-        parts: vec![None; parts.len()],
-        missing: parts.len(),
-        finish: Some(Box::new(|responses: Vec<ResponseBody>| {
-            finish(responses.into_iter().filter_map(|result| result.try_into().ok()).collect());
-        })),
-    }));
+    let replies = gather(parts.len(), |responses: Vec<ResponseBody>| {
+        finish(responses.into_iter().filter_map(|result| result.try_into().ok()).collect());
+    });
     let caller = caller(context);
-    for (at, (partition, request)) in parts.enumerate() {
-        let gather = gather.clone();
-        let reply = Box::new(move |response| {
-            let mut gathered = gather.lock();
-            gathered.parts[at] = Some(response);
-            gathered.missing -= 1;
-            if gathered.missing > 0 {
-                return;
-            }
-            let parts: Vec<_> = gathered.parts.drain(..).flatten().collect();
-            let finish = gathered.finish.take();
-            drop(gathered);
-            if let Some(finish) = finish {
-                finish(parts);
-            }
-        });
+    for ((partition, request), reply) in parts.zip(replies) {
         core.groups.request(partition, &caller, context.api_version, request, reply);
     }
 }
