@@ -126,6 +126,7 @@ fn on_member(group: &mut Group, entry: &Entry, request: &Request) {
         group.generation = request.generation;
     }
     group.generation = group.generation.max(request.generation);
+    group.is_share = request.api == "ShareGroupHeartbeat";
     let id = request.member.clone().unwrap_or_default();
     let position = group.members.iter().position(|known| known.id == id);
     let mut member = position.map_or_else(MemberView::default, |at| group.members.remove(at));

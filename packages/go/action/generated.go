@@ -1305,7 +1305,8 @@ type Wait struct {
 
 	// The high watermarks minus the offsets that `group` has committed, summed over all partitions
 	// of `topic`, or else of every topic that it has an offset for. A partition without one counts
-	// from its log start. Transaction markers count too, unless `read_committed` is set.
+	// from its log start. Transaction markers count too, unless `read_committed` is set. For a
+	// share group, this is the lag that it reports.
 	Lag *int `json:"lag,omitzero"`
 
 	// The last known leader, or `[]`. A broker must report it, and `elr` if that is set.
@@ -1443,7 +1444,8 @@ type Expect struct {
 
 	// The high watermarks minus the offsets that `group` has committed, summed over all partitions
 	// of `topic`, or else of every topic that it has an offset for. A partition without one counts
-	// from its log start. Transaction markers count too, unless `read_committed` is set.
+	// from its log start. Transaction markers count too, unless `read_committed` is set. For a
+	// share group, this is the lag that it reports.
 	Lag *int `json:"lag,omitzero"`
 
 	// The last known leader, or `[]`. A broker must report it, and `elr` if that is set.
@@ -1541,8 +1543,8 @@ func (Sleep) ActionName() string { return "sleep" }
 // Reset: Removes all faults, starts all nodes, and deletes all topics, groups and
 // transactions.
 //
-// Disks are repaired too. Dynamic broker configuration and quotas remain, unless at least half
-// of the controllers were wiped: then all nodes start empty.
+// Disks are repaired too. `set-group-config` is undone. Other dynamic configuration and quotas
+// remain, unless at least half of the controllers were wiped: then all nodes start empty.
 type Reset struct{}
 
 // ActionName implements [Action].

@@ -1072,7 +1072,7 @@ export interface Wait {
    * The high watermarks minus the offsets that `group` has committed, summed over all
    * partitions of `topic`, or else of every topic that it has an offset for. A partition
    * without one counts from its log start. Transaction markers count too, unless
-   * `read_committed` is set.
+   * `read_committed` is set. For a share group, this is the lag that it reports.
    */
   lag?: number;
   /** The last known leader, or `[]`. A broker must report it, and `elr` if that is set. */
@@ -1200,7 +1200,7 @@ export interface Expect {
    * The high watermarks minus the offsets that `group` has committed, summed over all
    * partitions of `topic`, or else of every topic that it has an offset for. A partition
    * without one counts from its log start. Transaction markers count too, unless
-   * `read_committed` is set.
+   * `read_committed` is set. For a share group, this is the lag that it reports.
    */
   lag?: number;
   /** The last known leader, or `[]`. A broker must report it, and `elr` if that is set. */
@@ -1284,8 +1284,8 @@ export interface Sleep {
 /**
  * Removes all faults, starts all nodes, and deletes all topics, groups and transactions.
  *
- * Disks are repaired too. Dynamic broker configuration and quotas remain, unless at least half
- * of the controllers were wiped: then all nodes start empty.
+ * Disks are repaired too. `set-group-config` is undone. Other dynamic configuration and quotas
+ * remain, unless at least half of the controllers were wiped: then all nodes start empty.
  */
 export type Reset = Record<string, never>;
 

@@ -1241,7 +1241,7 @@ class Wait(Action):
     """The high watermarks minus the offsets that `group` has committed, summed over all
     partitions of `topic`, or else of every topic that it has an offset for. A partition
     without one counts from its log start. Transaction markers count too, unless
-    `read_committed` is set.
+    `read_committed` is set. For a share group, this is the lag that it reports.
     """
     last_known: Sequence[int] | None = None
     """The last known leader, or `[]`. A broker must report it, and `elr` if that is set."""
@@ -1360,7 +1360,7 @@ class Expect(Action):
     """The high watermarks minus the offsets that `group` has committed, summed over all
     partitions of `topic`, or else of every topic that it has an offset for. A partition
     without one counts from its log start. Transaction markers count too, unless
-    `read_committed` is set.
+    `read_committed` is set. For a share group, this is the lag that it reports.
     """
     last_known: Sequence[int] | None = None
     """The last known leader, or `[]`. A broker must report it, and `elr` if that is set."""
@@ -1440,8 +1440,9 @@ class Sleep(Action):
 class Reset(Action):
     """Removes all faults, starts all nodes, and deletes all topics, groups and transactions.
 
-    Disks are repaired too. Dynamic broker configuration and quotas remain, unless at least
-    half of the controllers were wiped: then all nodes start empty.
+    Disks are repaired too. `set-group-config` is undone. Other dynamic configuration and
+    quotas remain, unless at least half of the controllers were wiped: then all nodes start
+    empty.
     """
 
     NAME: ClassVar[str] = "reset"

@@ -126,7 +126,7 @@ arguments! {
         /// The high watermarks minus the offsets that `group` has committed, summed over all
         /// partitions of `topic`, or else of every topic that it has an offset for. A partition
         /// without one counts from its log start. Transaction markers count too, unless
-        /// `read_committed` is set.
+        /// `read_committed` is set. For a share group, this is the lag that it reports.
         pub lag: Option<u64>,
         /// The active controller: a node id, `any` or `none`.
         pub controller: Option<Who>,

@@ -59,6 +59,16 @@ fn lag_counts_the_records_that_a_share_group_has_not_finished() {
 }
 
 #[test]
+fn expire_offsets_leaves_a_share_group_alone() {
+    let mut sim = with_records();
+    sim.ok(of("share-fetch", "A", json!({ "max_wait_ms": 10_000 })));
+    sim.ok(of("share-acknowledge", "A", json!({ "offsets": [0] })));
+    sim.ok(json!({ "expire-member": { "group": "g" } }));
+    sim.ok(json!({ "expire-offsets": { "group": "g" } }));
+    sim.ok(json!({ "expect": { "topic": "t", "group": "g", "lag": 3 } }));
+}
+
+#[test]
 fn reset_removes_group_configs() {
     let mut sim = with_records();
     sim.ok(json!("reset"));

@@ -376,8 +376,9 @@ actions! {
         Sleep(u64) = "sleep" where validate::sleep;
         /// Removes all faults, starts all nodes, and deletes all topics, groups and transactions.
         ///
-        /// Disks are repaired too. Quotas and dynamic broker and group configuration remain, unless at
-        /// least half of the controllers were wiped: then all nodes start empty.
+        /// Disks are repaired too. `set-group-config` is undone. Other dynamic configuration and
+        /// quotas remain, unless at least half of the controllers were wiped: then all nodes start
+        /// empty.
         Reset = "reset";
     }
 }

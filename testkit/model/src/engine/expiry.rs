@@ -122,7 +122,8 @@ impl Run<'_> {
         };
         let response = observed!(self.try_call(node, 0, offset_delete_request(group, stable)));
         observed!(check(response.error_code)?);
-        if unstable.is_empty() {
+        // A share group has no offsets, and reports that it is not found. It never expires.
+        if unstable.is_empty() && response.error_code != ErrorCode::GroupIdNotFound.code() {
             let groups_names = vec![group.to_owned()];
             let request = DeleteGroupsRequest { groups_names, ..Default::default() };
             for result in observed!(self.try_call(node, 2, request)).results {

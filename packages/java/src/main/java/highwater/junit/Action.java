@@ -2988,7 +2988,8 @@ public abstract class Action {
          * The high watermarks minus the offsets that <code>group</code> has committed, summed
          * over all partitions of <code>topic</code>, or else of every topic that it has an
          * offset for. A partition without one counts from its log start. Transaction markers
-         * count too, unless <code>read_committed</code> is set.
+         * count too, unless <code>read_committed</code> is set. For a share group, this is the
+         * lag that it reports.
          */
         public Wait lag(long lag) {
             arguments.put("lag", lag);
@@ -3306,7 +3307,8 @@ public abstract class Action {
          * The high watermarks minus the offsets that <code>group</code> has committed, summed
          * over all partitions of <code>topic</code>, or else of every topic that it has an
          * offset for. A partition without one counts from its log start. Transaction markers
-         * count too, unless <code>read_committed</code> is set.
+         * count too, unless <code>read_committed</code> is set. For a share group, this is the
+         * lag that it reports.
          */
         public Expect lag(long lag) {
             arguments.put("lag", lag);
@@ -3530,8 +3532,9 @@ public abstract class Action {
     /**
      * Removes all faults, starts all nodes, and deletes all topics, groups and transactions.
      *
-     * <p>Disks are repaired too. Dynamic broker configuration and quotas remain, unless at
-     * least half of the controllers were wiped: then all nodes start empty.
+     * <p>Disks are repaired too. <code>set-group-config</code> is undone. Other dynamic
+     * configuration and quotas remain, unless at least half of the controllers were wiped: then
+     * all nodes start empty.
      */
     public static final class Reset extends Action {
         public Reset() {
