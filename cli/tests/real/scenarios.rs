@@ -77,6 +77,8 @@ scenario_tests! {
     compaction_missed_abort_t13_abort
     compaction_missed_commit_t13_commit
     compaction_later_abort_t13_later_abort
+    share_groups_leader_change
+    share_groups_expired_lock
     quorum_leadership_transfer_q02
     quorum_lost_majority_q03
     quorum_pre_vote_q04

@@ -4,6 +4,7 @@ description: |
   A member holds a record for share.record.lock.duration.ms. After that the record is delivered
   again with a higher delivery count, and the first member's acknowledgement fails. A record whose
   last permitted delivery expires is archived, although nobody has accepted it. Origin: KIP-932.
+rules: [W01]
 cluster:
   brokers: 3
   config:

@@ -5,6 +5,7 @@ description: |
   memory. A new leader therefore delivers every record that was not acknowledged, although its
   holder is still working on it and its lock has not expired. The delivery count does not show the
   earlier delivery. Origin: KIP-932.
+rules: [W01, W02]
 cluster:
   brokers: 3
   config: {share.coordinator.state.topic.num.partitions: 1}
