@@ -219,3 +219,8 @@ fn records_and_coordinator_actions_run_from_a_file() -> Result<()> {
 fn group_members_share_partitions_and_resume_from_committed_offsets() -> Result<()> {
     run_seeds(&sample("group-members.yaml")?, 2)
 }
+
+#[test]
+fn share_group_members_pass_with_any_seed() -> Result<()> {
+    run_seeds(&sample("share-members.yaml")?, 2)
+}
