@@ -153,15 +153,20 @@ fn without(response: &str, labels: &[&str]) -> String {
 ///
 /// A request that only one backend makes can move offsets. From there on, only the numbers of lost
 /// and duplicated records must agree. `compact` writes until the cleaner has run, so the offsets after
-/// it depend on timing.
+/// it depend on timing. Internal topics are placed at random, so coordinators differ.
 fn compare(simulated: &str, real: &str) -> Result<()> {
     let ((simulated, simulated_count), (real, real_count)) = (outcome(simulated), outcome(real));
     let (mut shared, mut has_filler) = (0, false);
     for ((step, expected), (_, actual)) in
         simulated.iter().zip(&real).take_while(|(one, other)| one.0 == other.0)
     {
-        let labels: &[&str] =
-            if has_filler { &["after", "offset", "watermark"] } else { &["after"] };
+        let labels: &[&str] = if step.starts_with("move-coordinator") {
+            &["node"]
+        } else if has_filler {
+            &["after", "offset", "watermark"]
+        } else {
+            &["after"]
+        };
         ensure!(
             without(expected, labels) == without(actual, labels),
             "{step}: simulated {expected:?}, real {actual:?}"
