@@ -3,11 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use protocol::ApiKey;
-use protocol::messages::{RequestBody, ResponseBody};
+use protocol::messages::RequestBody;
 
 use super::line_log::LineLog;
 use super::request_log::PendingEntry;
@@ -97,12 +96,10 @@ impl Observer {
 
     fn count(&self, observed: &InFlightRequest, ended: &CompletedRequest<'_>) {
         let InFlightRequest { kind, version, request_bytes, .. } = *observed;
-        let throttle = ended.response.map_or(0, ResponseBody::throttle_time_ms);
-        let throttle = Duration::from_millis(u64::try_from(throttle).unwrap_or(0));
         let finished = Finished {
             kind,
             version,
-            times: RequestTimings { throttle, ..ended.times },
+            times: RequestTimings { throttle: ended.throttle(), ..ended.times },
             request_bytes,
             response_bytes: ended.response_bytes,
         };

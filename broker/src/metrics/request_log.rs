@@ -15,6 +15,7 @@ use crate::network::{CompletedRequest, RequestContext};
 /// The request half of a log entry, kept until the request completes.
 #[derive(Debug)]
 pub struct PendingEntry {
+    /// When the handler was called, which is later than the arrival by the queue time.
     time_ms: u64,
     header: Value,
     connection: String,
@@ -48,9 +49,8 @@ impl PendingEntry {
     pub fn line(&self, ended: &CompletedRequest<'_>) -> String {
         let times = &ended.times;
         let millis = |time: Duration| time.as_micros() as f64 / 1000.0;
-        let throttle = ended.response.map_or(0, protocol::ResponseBody::throttle_time_ms);
         let line = json!({
-            "timeMs": self.time_ms,
+            "timeMs": self.time_ms.saturating_sub(times.queue.as_millis() as u64),
             "requestHeader": self.header,
             "request": self.request,
             "response": ended.response.map_or(Value::Null, describe::response),
@@ -60,7 +60,7 @@ impl PendingEntry {
             "requestQueueTimeMs": millis(times.queue),
             "localTimeMs": millis(times.local),
             "remoteTimeMs": millis(times.remote),
-            "throttleTimeMs": throttle,
+            "throttleTimeMs": ended.throttle().as_millis() as u64,
             "responseQueueTimeMs": millis(times.response_queue),
             "sendTimeMs": millis(times.send),
             "requestBytes": self.request_bytes,

@@ -17,13 +17,14 @@ use bytes::Bytes;
 use controller::gate::Gate;
 use fetcher::host::{return_to_worker, run_blocking};
 use protocol::budget::BudgetError;
-use protocol::frame::{RequestStart, encode_response};
-use protocol::messages::{ApiVersionsResponse, ResponseBody, api_versions_response::ApiVersion};
-use protocol::{ApiKey, ErrorCode, Part, parts_len};
+use protocol::frame::RequestStart;
+use protocol::messages::ResponseBody;
+use protocol::parts_len;
 use tokio::io::Interest;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep};
 
+use super::arrival::ReadTimer;
 use super::authentication::Identity;
 use super::close_reason::CloseReason;
 use super::counters::NetworkCounters;
@@ -33,6 +34,7 @@ use super::log_limiter::LogLimiter;
 use super::memory::RequestMemory;
 use super::observer::{CompletedRequest, RequestObserver, ServerObserver};
 use super::request_slot::{Outcome, RequestSlot};
+use super::response::{Pending, unknown_api_versions};
 use super::service::{ConnectionInfo, RequestContext, RequestService};
 use super::stream::Stream;
 use super::streaming::{Streak, Streams};
@@ -84,6 +86,9 @@ pub(super) struct Connection {
     /// Set on an in-process node that can be frozen and killed.
     pub(super) gate: Option<Gate>,
     observer: Option<Box<dyn RequestObserver>>,
+    /// Times the next request until it is dispatched.
+    pub(super) timer: RequestTimer,
+    reads: ReadTimer,
     last_active: Instant,
     idle: Pin<Box<Sleep>>,
     /// When to release the receive buffer, if a large frame has made it grow.
@@ -96,26 +101,6 @@ pub(super) struct Connection {
     pub(super) deferred: Option<Bytes>,
     /// Counts against the connection limits until dropped.
     _permit: ConnectionPermit,
-}
-
-/// The request header fields needed to encode the response.
-pub(super) struct Pending {
-    api_key: ApiKey,
-    version: i16,
-    correlation_id: i32,
-}
-
-impl Pending {
-    /// Encodes the response frame.
-    pub(super) fn encode(&self, body: &ResponseBody) -> Result<Vec<Part>, CloseReason> {
-        let Pending { api_key, version, correlation_id } = *self;
-        // Clients read this error in version 0, whichever version they sent (P01).
-        let is_rejection = matches!(body, ResponseBody::ApiVersions(body)
-            if body.error_code == ErrorCode::UnsupportedVersion.code());
-        let version = if is_rejection { 0 } else { version };
-        encode_response(correlation_id, api_key, version, body)
-            .map_err(|error| CloseReason::Encode { api_key, version, error })
-    }
 }
 
 /// A request that has been dispatched to the service.
@@ -143,6 +128,8 @@ impl Connection {
             streak: Streak::new(&shared.streams),
             gate: Gate::current(),
             observer: shared.observer.clone().map(ServerObserver::observe_connection),
+            timer: RequestTimer::default(),
+            reads: ReadTimer::new(),
             shared,
             last_active,
             release_at: None,
@@ -155,6 +142,7 @@ impl Connection {
 
     /// Serves requests until the connection closes.
     pub(super) async fn run(mut self) {
+        self.restart_timer();
         let reason = loop {
             if let Err(reason) = self.serve_next().await {
                 break reason;
@@ -167,6 +155,15 @@ impl Connection {
             self.stream.close_notify().await;
         }
         self.finish(&reason);
+    }
+
+    fn is_observed(&self) -> bool {
+        self.observer.as_ref().is_some_and(|observer| observer.is_enabled())
+    }
+
+    /// Marks the connection as ready for its next request, which has no queue time before this.
+    fn restart_timer(&mut self) {
+        self.timer = RequestTimer::start(self.is_observed());
     }
 
     /// Returns the next frame, reading from the socket if necessary. An empty frame has no header
@@ -226,7 +223,7 @@ impl Connection {
         loop {
             tokio::select! {
                 biased;
-                read = self.inbound.read(&mut self.stream) => {
+                read = self.reads.read(&mut self.inbound, &mut self.stream, &mut self.timer) => {
                     let read = read.map_err(CloseReason::Read)?;
                     self.record_received(read);
                     return Ok(());
@@ -268,6 +265,7 @@ impl Connection {
         };
         if !self.admits(&frame) && !Box::pin(self.authenticate(&frame)).await? {
             self.reservation = None;
+            self.restart_timer();
             return Ok(());
         }
         if is_deferred {
@@ -313,8 +311,12 @@ impl Connection {
         let size_bytes = frame.len();
         let is_expensive = self.expensive.is_some();
         let is_large = is_expensive || size_bytes > LARGE_REQUEST_BYTES;
-        let is_observed = self.observer.as_ref().is_some_and(|observer| observer.is_enabled());
-        let mut timer = RequestTimer::start(is_observed);
+        let is_observed = self.is_observed();
+        if is_observed != self.timer.is_enabled() {
+            self.restart_timer();
+        }
+        let mut timer = std::mem::take(&mut self.timer);
+        timer.add_to(|times| &mut times.queue);
         let mut start = RequestStart::read(frame.clone())?;
         let pending = Pending {
             api_key: start.api_key,
@@ -338,7 +340,11 @@ impl Connection {
         let body = match run_request_work(is_large, || start.read_body_within(budget_bytes)) {
             Ok(body) => body,
             Err(BudgetError::Invalid(error)) => return Err(error.into()),
-            Err(_) if !is_expensive => return Ok(None),
+            Err(_) if !is_expensive => {
+                timer.times.local = timer.end_phase();
+                self.timer = timer;
+                return Ok(None);
+            }
             Err(_) => return Err(CloseReason::OverBudget { api_key, size_bytes, budget_bytes }),
         };
 
@@ -355,10 +361,9 @@ impl Connection {
         if is_observed && let Some(observer) = &mut self.observer {
             observer.begin(&context, &body);
         }
-        timer.times.queue = timer.end_phase();
         let (service, principal) = (&self.shared.service, &self.identity.principal);
         run_request_work(is_large, || service.call_as(principal, context, body, reply));
-        timer.times.local = timer.end_phase();
+        timer.add_to(|times| &mut times.local);
         Ok(Some((Call { pending, timer, is_observed }, self.handle.slot.try_take())))
     }
 
@@ -388,7 +393,10 @@ impl Connection {
             outcome => outcome,
         };
         drop(permit);
-        self.obey_gate().await?;
+        if self.gate.is_some() {
+            self.obey_gate().await?;
+            call.timer.add_to(|times| &mut times.response_queue);
+        }
         let (response, muted_until) = match &outcome {
             Outcome::Response(body) => (Some(body), None),
             Outcome::Throttled(throttled) => (throttled.0.as_ref(), Some(throttled.1)),
@@ -411,6 +419,9 @@ impl Connection {
             };
             call.timer.times.send = call.timer.end_phase();
         }
+        if let Some(until) = muted_until {
+            call.timer.times.throttle = until.saturating_duration_since(Instant::now());
+        }
         self.end(call, response, &sent);
         result?;
         match muted_until {
@@ -423,13 +434,14 @@ impl Connection {
     /// that a slow reader holds only its encoding.
     async fn respond_expensive(
         &mut self,
-        call: Call,
+        mut call: Call,
         body: ResponseBody,
         permit: Option<OwnedSemaphorePermit>,
     ) -> Result<(), CloseReason> {
         let parts = run_request_work(true, || {
             let parts = call.pending.encode(&body);
             let size_bytes = parts.as_ref().map_or(0, |parts| parts_len(parts));
+            call.timer.times.send = call.timer.end_phase();
             self.report(call, Some(&body), size_bytes as u64);
             drop(body);
             platform::current().release_free_memory();
@@ -440,6 +452,7 @@ impl Connection {
         let mut sent = Sent::default();
         let result = self.stream.send(parts, self.shared.max_idle, &mut sent).await;
         self.record_sent(&sent);
+        self.restart_timer();
         Ok(result?)
     }
 
@@ -449,6 +462,7 @@ impl Connection {
             self.record_sent(sent);
         }
         self.report(call, response, sent.bytes);
+        self.restart_timer();
     }
 
     pub(super) fn record_sent(&mut self, sent: &Sent) {
@@ -469,6 +483,7 @@ impl Connection {
     /// Stops reading from a throttled client until `until` (KIP-219). A disconnect is still
     /// detected if no unread input precedes it, and the idle timeout still applies.
     async fn stay_muted(&mut self, until: Instant) -> Result<(), CloseReason> {
+        self.timer.skip_to(until.into_std());
         let expires = self.last_active + self.shared.max_idle;
         loop {
             let now = Instant::now();
@@ -552,20 +567,4 @@ async fn wait_for_read_close(stream: &mut Stream) -> io::Result<()> {
         tokio::time::sleep(DISCONNECT_POLL_INTERVAL).await;
     }
     Ok(())
-}
-
-/// The response to an unsupported ApiVersions version. It lists the supported versions of
-/// ApiVersions itself so that the client can retry (P01, KIP-511).
-fn unknown_api_versions() -> ResponseBody {
-    let versions = ApiKey::ApiVersions.served_versions();
-    ResponseBody::ApiVersions(ApiVersionsResponse {
-        error_code: ErrorCode::UnsupportedVersion.code(),
-        api_keys: vec![ApiVersion {
-            api_key: ApiKey::ApiVersions.to_i16(),
-            min_version: *versions.start(),
-            max_version: *versions.end(),
-            ..Default::default()
-        }],
-        ..Default::default()
-    })
 }

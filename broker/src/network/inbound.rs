@@ -29,7 +29,12 @@ const READ_AHEAD_BYTES: usize = 64 * 1024;
 /// The receive buffer of one connection.
 #[derive(Debug)]
 pub(super) struct Inbound {
+    /// The input, followed by `zeroed_bytes` of initialized room for more.
     buffer: BytesMut,
+    zeroed_bytes: usize,
+    /// The total read so far. It limits the room that is zeroed, so that a connection with little
+    /// input touches few pages.
+    read_bytes: usize,
     /// The current frame, if it is very large. `buffer` is empty meanwhile.
     mapped: Option<MappedFrame>,
     max_frame_bytes: usize,
@@ -46,12 +51,29 @@ struct MappedFrame {
 impl Inbound {
     /// A buffer for frames of at most `max_frame_bytes`.
     pub(super) fn new(max_frame_bytes: usize) -> Inbound {
-        Inbound { buffer: BytesMut::new(), mapped: None, max_frame_bytes, ended: false }
+        Inbound {
+            buffer: BytesMut::new(),
+            zeroed_bytes: 0,
+            read_bytes: 0,
+            mapped: None,
+            max_frame_bytes,
+            ended: false,
+        }
     }
 
     /// Changes the size limit, starting with the frame being received.
     pub(super) fn set_max_frame_bytes(&mut self, max_frame_bytes: usize) {
         self.max_frame_bytes = max_frame_bytes;
+    }
+
+    fn input(&self) -> &[u8] {
+        &self.buffer[..self.buffer.len() - self.zeroed_bytes]
+    }
+
+    /// Leaves only the input in the buffer, so that it can be extended or copied.
+    fn drop_zeroed(&mut self) {
+        self.buffer.truncate(self.input().len());
+        self.zeroed_bytes = 0;
     }
 
     /// Removes the next complete frame, without its size prefix. Returns `None` if it is
@@ -63,7 +85,7 @@ impl Inbound {
         let Some(size) = self.frame_size()? else {
             return Ok(None);
         };
-        if self.buffer.len() < SIZE_PREFIX_BYTES + size {
+        if self.input().len() < SIZE_PREFIX_BYTES + size {
             return Ok(None);
         }
         let mut frame = self.buffer.split_to(SIZE_PREFIX_BYTES + size).freeze();
@@ -72,7 +94,7 @@ impl Inbound {
 
     /// The validated size prefix of the first buffered frame.
     fn frame_size(&self) -> Result<Option<usize>, FrameError> {
-        match self.buffer.first_chunk::<SIZE_PREFIX_BYTES>() {
+        match self.input().first_chunk::<SIZE_PREFIX_BYTES>() {
             Some(&prefix) => check_frame_size(prefix, self.max_frame_bytes).map(Some),
             None => Ok(None),
         }
@@ -88,6 +110,7 @@ impl Inbound {
 
     /// Gives up spare capacity. The memory is freed once the frames taken from it are dropped.
     pub(super) fn release(&mut self) {
+        self.drop_zeroed();
         self.buffer = BytesMut::from(&self.buffer[..]);
     }
 
@@ -98,18 +121,28 @@ impl Inbound {
 
     /// Whether no input is buffered.
     pub(super) fn is_empty(&self) -> bool {
-        self.buffer.is_empty() && self.mapped.is_none()
+        self.input().is_empty() && self.mapped.is_none()
     }
 
     /// Whether more may be read while a request is in flight.
     pub(super) fn may_read_ahead(&self) -> bool {
-        !self.ended && self.buffer.len() < READ_AHEAD_BYTES
+        !self.ended && self.input().len() < READ_AHEAD_BYTES
     }
 
     /// Reads once and returns the byte count, or 0 at EOF. Cancellation-safe.
     pub(super) async fn read(
         &mut self,
         stream: &mut (impl AsyncRead + Unpin),
+    ) -> io::Result<usize> {
+        self.read_with(stream, false).await
+    }
+
+    /// Like [`Inbound::read`]. `initialize` is for a stream that would otherwise zero all the room
+    /// for every read; here each byte is zeroed once.
+    pub(super) async fn read_with(
+        &mut self,
+        stream: &mut (impl AsyncRead + Unpin),
+        initialize: bool,
     ) -> io::Result<usize> {
         self.map_very_large_frame()?;
         let read = if let Some(frame) = &mut self.mapped {
@@ -118,18 +151,33 @@ impl Inbound {
             read
         } else {
             self.make_room();
-            stream.read_buf(&mut self.buffer).await?
+            let start = self.input().len();
+            if initialize {
+                let room = self.read_bytes.saturating_add(CHUNK_BYTES / 8);
+                let end = start.saturating_add(room).min(self.buffer.capacity());
+                self.buffer.resize(end, 0);
+                self.zeroed_bytes = end - start;
+            }
+            if self.zeroed_bytes == 0 {
+                stream.read_buf(&mut self.buffer).await?
+            } else {
+                let read = stream.read(&mut self.buffer[start..]).await?;
+                self.zeroed_bytes -= read;
+                read
+            }
         };
+        self.read_bytes = self.read_bytes.saturating_add(read);
         self.ended |= read == 0;
         Ok(read)
     }
 
     fn map_very_large_frame(&mut self) -> io::Result<()> {
-        let received = self.buffer.len().saturating_sub(SIZE_PREFIX_BYTES);
+        let received = self.input().len().saturating_sub(SIZE_PREFIX_BYTES);
         if received >= MAX_BUFFERED_FRAME_BYTES / 2
             && let Ok(Some(size)) = self.frame_size()
             && size > MAX_BUFFERED_FRAME_BYTES.max(received)
         {
+            self.drop_zeroed();
             let mut bytes = MmapMut::map_anon(size)?;
             bytes[..received].copy_from_slice(&self.buffer[SIZE_PREFIX_BYTES..]);
             self.mapped = Some(MappedFrame { bytes, received });
@@ -140,13 +188,14 @@ impl Inbound {
 
     /// Appends bytes of small frames read by the caller. An empty slice means EOF.
     pub(super) fn take(&mut self, bytes: &[u8]) {
+        self.drop_zeroed();
         self.buffer.extend_from_slice(bytes);
         self.ended |= bytes.is_empty();
     }
 
     /// Reserves space for the rest of the current frame, bounded by the amount already received.
     fn make_room(&mut self) {
-        let buffered = self.buffer.len();
+        let buffered = self.input().len();
         // Reserve nothing for an invalid size; `take_frame` reports the error.
         let whole = self.frame_size().ok().flatten().map_or(0, |size| SIZE_PREFIX_BYTES + size);
         let missing = whole.saturating_sub(buffered);
@@ -158,6 +207,7 @@ impl Inbound {
         };
         // Grow only when nearly full, so that capacity tracks the bytes actually received.
         if self.buffer.capacity() - buffered < step.min(CHUNK_BYTES) {
+            self.drop_zeroed();
             self.buffer.reserve(step.max(CHUNK_BYTES.saturating_sub(buffered)));
         }
     }
@@ -256,6 +306,28 @@ mod tests {
                 }
             }
             assert!(frames[0] == frame(size)[4..] && frames[1] == frame(5)[4..], "{size}");
+        }
+    }
+
+    #[tokio::test]
+    async fn zeroed_room_is_never_taken_for_input() {
+        let sizes = [3, 0, 5000, 70_000, 9, 3 * MAX_BUFFERED_FRAME_BYTES, 1000];
+        let bytes = sizes.map(frame).concat();
+        for piece_bytes in [997, 40_000] {
+            let (mut inbound, mut frames) = (Inbound::new(LIMIT), Vec::new());
+            for (index, mut piece) in bytes.chunks(piece_bytes).enumerate() {
+                if index == 2 {
+                    inbound.take(std::mem::take(&mut piece));
+                } else if index == 4 {
+                    inbound.release();
+                }
+                while !piece.is_empty() {
+                    inbound.read_with(&mut piece, index % 3 != 2).await.expect("read");
+                    frames.extend(std::iter::from_fn(|| inbound.take_frame().expect("fine")));
+                }
+            }
+            assert!(frames == sizes.map(|size| frame(size).split_off(4)), "{piece_bytes}");
+            assert!(inbound.is_empty());
         }
     }
 

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -32,7 +33,7 @@ use super::service::{ConnectionInfo, RequestService};
 use super::socket_buffers::SEND_BUFFER;
 use super::stream::{ListenerTls, Stream};
 use crate::config::{ListenerAddress, NetworkSettings};
-use crate::open_files;
+use crate::{open_files, platform};
 
 /// Backoff after `accept` fails, typically for lack of file descriptors or memory.
 pub(crate) const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
@@ -220,6 +221,11 @@ async fn bind_one(
 ) -> io::Result<(TcpListener, SocketAddr)> {
     let (backlog, buffer_bytes) = (settings.backlog, settings.receive_buffer_bytes);
     let socket = bind_with(&address.host, address.port, backlog, buffer_bytes).await?;
+    // Connections inherit the option. It is always set, because the request log can be enabled at
+    // any time.
+    if let Err(error) = platform::current().enable_receive_timestamps(socket.as_fd()) {
+        tracing::debug!(listener = %address.name, "cannot enable receive timestamps: {error}");
+    }
     let mut bound_to = socket.local_addr()?;
     if address.host == "0.0.0.0" {
         // Report the configured address, although the socket also accepts IPv6 clients.

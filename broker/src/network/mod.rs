@@ -12,12 +12,15 @@
 //! | `authentication.rs` | the client's principal: SASL and client certificates |
 //! | `inbound.rs`, `memory.rs` | framing and buffers; limits on request memory |
 //! | `service.rs`, `request_slot.rs` | the handler interface; completion and cancellation |
+//! | `response.rs` | encoding a response |
 //! | `writer.rs`, `streaming.rs` | vectored writes and `sendfile`; threads for bulk readers |
 //! | `stream.rs`, `encrypted_writer.rs` | plaintext and TLS transports; userspace TLS writes |
 //! | `kernel_tls.rs`, `record_reader.rs` | kernel TLS and the handover to it |
 //! | `observer.rs`, `timing.rs`, `counters.rs` | hooks, timings and counters for metrics |
+//! | `arrival.rs` | when input arrived, for the request queue time |
 //! | `log_limiter.rs` | rate limit for client-triggered log messages |
 
+mod arrival;
 mod authentication;
 mod bind;
 mod close_reason;
@@ -33,6 +36,7 @@ mod memory;
 mod observer;
 mod record_reader;
 mod request_slot;
+mod response;
 mod service;
 mod socket_buffers;
 mod stream;

@@ -1,6 +1,7 @@
 //! Hooks through which the network layer reports requests without depending on `metrics`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use protocol::messages::{RequestBody, ResponseBody};
 
@@ -43,4 +44,13 @@ pub struct CompletedRequest<'a> {
     pub response: Option<&'a ResponseBody>,
     /// Response bytes actually sent.
     pub response_bytes: u64,
+}
+
+impl CompletedRequest<'_> {
+    /// The throttle time in the response or, with `acks=0`, how long the connection is muted.
+    pub(crate) fn throttle(&self) -> Duration {
+        self.response.map_or(self.times.throttle, |response| {
+            Duration::from_millis(u64::try_from(response.throttle_time_ms()).unwrap_or(0))
+        })
+    }
 }

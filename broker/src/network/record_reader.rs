@@ -4,10 +4,13 @@
 use std::io::{self, ErrorKind};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
+use std::time::Instant;
 
 use rustls::ServerConnection;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+
+use super::arrival::poll_receive;
 
 /// Type, version and length of a record.
 const HEADER_BYTES: usize = 5;
@@ -18,6 +21,9 @@ pub(super) struct RecordReader {
     socket: TcpStream,
     /// `None` if reads are not limited to record boundaries.
     position: Option<RecordPosition>,
+    /// Whether to get a receive timestamp, which is then kept in `received_at`.
+    wants_timestamp: bool,
+    received_at: Option<Instant>,
 }
 
 /// The read position within the current record.
@@ -65,13 +71,13 @@ impl RecordPosition {
 impl RecordReader {
     /// Creates a reader that ignores record boundaries.
     pub(super) fn unbounded(socket: TcpStream) -> Self {
-        Self { socket, position: None }
+        Self { socket, position: None, wants_timestamp: false, received_at: None }
     }
 
     /// Creates a reader that stops at record boundaries. The socket must be at the start of a
     /// record.
     pub(super) fn by_records(socket: TcpStream) -> Self {
-        Self { socket, position: Some(RecordPosition::default()) }
+        Self { position: Some(RecordPosition::default()), ..Self::unbounded(socket) }
     }
 
     /// Stops limiting reads to record boundaries.
@@ -81,6 +87,17 @@ impl RecordReader {
 
     pub(super) fn socket(&self) -> &TcpStream {
         &self.socket
+    }
+
+    /// Keeps the receive timestamp of the next input. Only unbounded reads have one.
+    pub(super) fn request_timestamp(&mut self) {
+        self.wants_timestamp = true;
+    }
+
+    /// Ends [`RecordReader::request_timestamp`] and returns its result.
+    pub(super) fn take_timestamp(&mut self) -> Option<Instant> {
+        self.wants_timestamp = false;
+        self.received_at.take()
     }
 
     /// Feeds the rest of a partially read record to `connection` and returns the socket, positioned
@@ -112,6 +129,9 @@ impl AsyncRead for RecordReader {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let this = self.get_mut();
+        if this.wants_timestamp && this.received_at.is_none() && this.position.is_none() {
+            return poll_receive(&this.socket, context, buffer, &mut this.received_at);
+        }
         let socket = Pin::new(&mut this.socket);
         let Some(position) = &mut this.position else { return socket.poll_read(context, buffer) };
         let read_limit = position.read_limit().min(buffer.remaining());

@@ -4,7 +4,7 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use controller::handshake::Acceptor;
 use protocol::Part;
@@ -15,10 +15,12 @@ use tokio::io::{AsyncRead, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 
+use super::arrival::poll_receive;
 use super::encrypted_writer::send_encrypted;
 use super::kernel_tls::{KernelStream, KernelTls};
 use super::record_reader::RecordReader;
 use super::writer::{SendError, Sent, send_parts};
+use crate::platform;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -98,6 +100,38 @@ impl Stream {
                 result
             }
             Stream::Detached => Err(SendError::Client(not_connected())),
+        }
+    }
+
+    /// Whether [`Stream::poll_read_timestamped`] initializes the buffer that it is given.
+    pub(super) fn needs_initialized_buffer(&self) -> bool {
+        match self {
+            Stream::Plain(_) => platform::current().has_receive_timestamps(),
+            Stream::KernelTls(_) => true,
+            Stream::Tls(_) | Stream::Detached => false,
+        }
+    }
+
+    /// Like `poll_read`, and sets `received_at` if it read input with a kernel receive timestamp.
+    /// Kernel TLS reports none.
+    pub(super) fn poll_read_timestamped(
+        &mut self,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+        received_at: &mut Option<Instant>,
+    ) -> Poll<io::Result<()>> {
+        let has_timestamps = platform::current().has_receive_timestamps();
+        match self {
+            Stream::Plain(socket) if has_timestamps => {
+                poll_receive(socket, context, buffer, received_at)
+            }
+            Stream::Tls(stream) if has_timestamps => {
+                stream.get_mut().0.request_timestamp();
+                let poll = Pin::new(&mut **stream).poll_read(context, buffer);
+                *received_at = stream.get_mut().0.take_timestamp();
+                poll
+            }
+            _ => Pin::new(self).poll_read(context, buffer),
         }
     }
 

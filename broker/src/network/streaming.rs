@@ -13,15 +13,16 @@
 
 use std::io;
 use std::net::TcpStream;
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use protocol::messages::ResponseBody;
 use rustix::io::Errno;
-use rustix::net::{RecvFlags, recv};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
+use super::arrival::receive;
 use super::close_reason::CloseReason;
 use super::connection::{Call, Connection};
 use super::request_slot::Outcome;
@@ -153,8 +154,14 @@ impl Connection {
     /// Reads once and returns whether data arrived in time. EOF is left to the async task.
     fn read_blocking(&mut self, socket: &TcpStream) -> Result<bool, CloseReason> {
         let mut bytes = [0; 4096];
-        match recv(socket, &mut bytes, RecvFlags::empty()) {
-            Ok((_, read)) => {
+        let received = receive(socket.as_fd(), &mut bytes);
+        if self.timer.is_enabled() {
+            // Without a timestamp, all the time in the call was spent waiting for the client.
+            let received_at = received.ok().and_then(|(_, at)| at);
+            self.timer.skip_to(received_at.unwrap_or_else(Instant::now));
+        }
+        match received {
+            Ok((read, _)) => {
                 self.inbound.take(&bytes[..read]);
                 self.record_received(read);
                 Ok(read > 0)

@@ -5,9 +5,10 @@ use std::time::{Duration, Instant};
 /// The time a request spent in each consecutive phase.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RequestTimings {
-    /// From receiving the frame to calling the handler, which is the time to decode it.
+    /// Waiting for a worker or for request memory. Excludes time behind the connection's previous
+    /// request, and time in which the client was still sending.
     pub queue: Duration,
-    /// Inside the handler.
+    /// Decoding the request, and inside the handler.
     pub local: Duration,
     /// From the handler's return until the response is ready; zero if it completed inline.
     pub remote: Duration,
@@ -26,7 +27,8 @@ impl RequestTimings {
     }
 }
 
-/// A stopwatch for one request.
+/// A stopwatch for one request. It starts when the connection is ready for the request.
+#[derive(Default)]
 pub(super) struct RequestTimer {
     /// End of the previous phase, or `None` if timing is disabled.
     last: Option<Instant>,
@@ -38,6 +40,21 @@ impl RequestTimer {
     /// Starts the first phase, if timing is enabled.
     pub(super) fn start(on: bool) -> RequestTimer {
         RequestTimer { last: on.then(Instant::now), times: RequestTimings::default() }
+    }
+
+    pub(super) fn is_enabled(&self) -> bool {
+        self.last.is_some()
+    }
+
+    /// Leaves the time before `start` out of the current phase.
+    pub(super) fn skip_to(&mut self, start: Instant) {
+        self.last = self.last.map(|last| last.max(start));
+    }
+
+    /// Ends the current phase and adds it to the one that `phase` selects.
+    pub(super) fn add_to(&mut self, phase: impl FnOnce(&mut RequestTimings) -> &mut Duration) {
+        let duration = self.end_phase();
+        *phase(&mut self.times) += duration;
     }
 
     /// Ends the current phase, returns its duration and starts the next.

@@ -1,12 +1,14 @@
-//! The Linux implementation: `sendfile`, `MSG_MORE`, kernel TLS, `/proc` and `malloc_trim`.
+//! The Linux implementation: `sendfile`, `MSG_MORE`, receive timestamps, kernel TLS, `/proc` and
+//! `malloc_trim`.
 
 use std::fs::{self, File};
-use std::io;
-use std::os::fd::BorrowedFd;
+use std::io::{self, IoSliceMut};
+use std::os::fd::{AsRawFd, BorrowedFd};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use nix::libc;
-use nix::sys::socket::setsockopt;
-use nix::sys::socket::sockopt::{TcpTlsRx, TcpTlsTx, TcpUlp, TlsCryptoInfo};
+use nix::sys::socket::sockopt::{ReceiveTimestampns, TcpTlsRx, TcpTlsTx, TcpUlp, TlsCryptoInfo};
+use nix::sys::socket::{ControlMessageOwned, MsgFlags, recvmsg, setsockopt};
 use rustix::io::Errno;
 use rustix::net::SendFlags;
 use rustls::ProtocolVersion;
@@ -14,6 +16,10 @@ use rustls::ProtocolVersion;
 use super::{Cipher, Platform, ProcessStats, TlsKeys};
 
 pub(super) struct Linux;
+
+/// Room for one timestamp control message, with the alignment of its header.
+#[repr(align(8))]
+struct ControlBuffer([u8; 64]);
 
 impl Platform for Linux {
     fn has_sendfile(&self) -> bool {
@@ -32,6 +38,30 @@ impl Platform for Linux {
 
     fn send_flags(&self, more: bool) -> SendFlags {
         if more { SendFlags::NOSIGNAL | SendFlags::MORE } else { SendFlags::NOSIGNAL }
+    }
+
+    fn has_receive_timestamps(&self) -> bool {
+        true
+    }
+
+    fn enable_receive_timestamps(&self, socket: BorrowedFd<'_>) -> io::Result<()> {
+        Ok(setsockopt(&socket, ReceiveTimestampns, &true)?)
+    }
+
+    fn receive(
+        &self,
+        socket: BorrowedFd<'_>,
+        buffer: &mut [u8],
+    ) -> Result<(usize, Option<SystemTime>), Errno> {
+        let (mut buffers, mut control) = ([IoSliceMut::new(buffer)], ControlBuffer([0; 64]));
+        let control = Some(&mut control.0[..]);
+        let message = recvmsg::<()>(socket.as_raw_fd(), &mut buffers, control, MsgFlags::empty())
+            .map_err(|error| Errno::from_raw_os_error(error as i32))?;
+        let timestamp = message.cmsgs().into_iter().flatten().find_map(|control| match control {
+            ControlMessageOwned::ScmTimestampns(time) => UNIX_EPOCH.checked_add(time.into()),
+            _ => None,
+        });
+        Ok((message.bytes, timestamp))
     }
 
     fn attach_tls(&self, socket: BorrowedFd<'_>) -> io::Result<()> {

@@ -13,9 +13,10 @@ use std::fs::File;
 use std::io;
 use std::os::fd::BorrowedFd;
 use std::sync::LazyLock;
+use std::time::SystemTime;
 
 use rustix::io::Errno;
-use rustix::net::SendFlags;
+use rustix::net::{RecvFlags, SendFlags};
 
 pub(crate) use tls_keys::{Cipher, TlsKeys};
 
@@ -35,6 +36,19 @@ pub(crate) trait Platform: Sync {
 
     /// Flags for `sendmsg`. `more` means that the rest of the response follows immediately.
     fn send_flags(&self, more: bool) -> SendFlags;
+
+    /// Whether [`Platform::receive`] can return timestamps.
+    fn has_receive_timestamps(&self) -> bool;
+
+    /// Makes the kernel record when the input of a TCP socket arrives.
+    fn enable_receive_timestamps(&self, socket: BorrowedFd<'_>) -> io::Result<()>;
+
+    /// Reads once. Returns the byte count and, if it is known, when the newest segment arrived.
+    fn receive(
+        &self,
+        socket: BorrowedFd<'_>,
+        buffer: &mut [u8],
+    ) -> Result<(usize, Option<SystemTime>), Errno>;
 
     /// Attaches the kernel's TLS layer. The socket is unaffected until keys are set.
     fn attach_tls(&self, socket: BorrowedFd<'_>) -> io::Result<()>;
@@ -98,6 +112,23 @@ impl Platform for Portable {
     fn send_flags(&self, _more: bool) -> SendFlags {
         // Rust programs ignore SIGPIPE, so a closed peer yields EPIPE even without MSG_NOSIGNAL.
         SendFlags::empty()
+    }
+
+    fn has_receive_timestamps(&self) -> bool {
+        false
+    }
+
+    fn enable_receive_timestamps(&self, _: BorrowedFd<'_>) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn receive(
+        &self,
+        socket: BorrowedFd<'_>,
+        buffer: &mut [u8],
+    ) -> Result<(usize, Option<SystemTime>), Errno> {
+        let (read, _) = rustix::net::recv(socket, buffer, RecvFlags::empty())?;
+        Ok((read, None))
     }
 
     fn attach_tls(&self, _: BorrowedFd<'_>) -> io::Result<()> {

@@ -55,11 +55,34 @@ pub(in crate::metrics) fn add_request_log(page: &mut Page, log: &LineLog) {
     );
 }
 
-/// Cumulative worker busy time at one scrape.
-#[derive(Clone, Copy, Debug)]
+/// The workers' counters at one scrape.
+#[derive(Clone, Debug)]
 pub struct BusySince {
     at: Instant,
-    busy: Duration,
+    workers: Vec<WorkerTime>,
+}
+
+/// The counters of one worker. The runtime publishes busy time only between batches of tasks, so
+/// it stands still while a worker is stuck, for example on a slow disk.
+#[derive(Clone, Copy, Debug, Default)]
+struct WorkerTime {
+    published: Duration,
+    /// How often the worker has parked or unparked; even while it is active.
+    transitions: u64,
+    /// Busy time reported so far. It is ahead of `published` while the worker is stuck.
+    reported: Duration,
+}
+
+impl WorkerTime {
+    /// Takes the current counters, and returns the busy part of the `elapsed` time.
+    fn advance(&mut self, published: Duration, transitions: u64, elapsed: Duration) -> Duration {
+        let is_stuck = transitions.is_multiple_of(2)
+            && (published, transitions) == (self.published, self.transitions);
+        let reported = if is_stuck { self.reported + elapsed } else { published };
+        let busy = reported.saturating_sub(self.reported).min(elapsed);
+        *self = WorkerTime { published, transitions, reported };
+        busy
+    }
 }
 
 /// Exports the idle fraction of the workers since the previous scrape. One pool does the work of
@@ -71,18 +94,40 @@ pub(in crate::metrics) fn add_idle(
     last: &mut Option<BusySince>,
     now: Instant,
 ) {
-    let workers = runtime.num_workers();
-    let busy = (0..workers).map(|worker| runtime.worker_total_busy_duration(worker)).sum();
-    let since = last.replace(BusySince { at: now, busy });
-    let since = since.unwrap_or(BusySince { at: Instant::ZERO, busy: Duration::ZERO });
-    let available = now.since(since.at).as_secs_f64() * workers as f64;
+    let last = last.get_or_insert_with(|| BusySince {
+        at: Instant::ZERO,
+        workers: vec![WorkerTime::default(); runtime.num_workers()],
+    });
+    let elapsed = now.since(std::mem::replace(&mut last.at, now));
+    let mut busy = Duration::ZERO;
+    for (index, worker) in last.workers.iter_mut().enumerate() {
+        let published = runtime.worker_total_busy_duration(index);
+        busy += worker.advance(published, runtime.worker_park_unpark_count(index), elapsed);
+    }
+    let available = elapsed.as_secs_f64() * last.workers.len() as f64;
     if available > 0.0 {
-        let busy_part = busy.saturating_sub(since.busy).as_secs_f64() / available;
-        let idle = (1.0 - busy_part).clamp(0.0, 1.0);
+        let idle = (1.0 - busy.as_secs_f64() / available).clamp(0.0, 1.0);
         let help = "Idle fraction of the worker threads since the last scrape.";
         page.gauge("kafka_network_socketserver_networkprocessoravgidlepercent", help, idle);
         let handlers = "kafka_server_kafkarequesthandlerpool_requesthandleravgidlepercent";
         page.gauge(handlers, help, idle);
         page.gauge(&format!("{handlers}_oneminuterate"), help, idle);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stuck_worker_is_busy_while_it_is_stuck_and_not_afterwards() {
+        let seconds = Duration::from_secs;
+        let mut worker = WorkerTime::default();
+        // Working, parked throughout, woken, stuck for two intervals, and then mostly parked.
+        let scrapes = [(3, 5), (3, 5), (4, 8), (4, 8), (4, 8), (26, 9)];
+        let busy = scrapes.map(|(published, transitions)| {
+            worker.advance(seconds(published), transitions, seconds(10)).as_secs()
+        });
+        assert_eq!(busy, [3, 0, 1, 10, 10, 2]);
     }
 }

@@ -71,8 +71,8 @@ fn describe(measure: Measure) -> (&'static str, &'static str, f64) {
     };
     let help = match measure {
         Measure::Total => "Total request time, in milliseconds.",
-        Measure::Queue => "Time spent decoding the request, in milliseconds.",
-        Measure::Local => "Time spent in the handler, in milliseconds.",
+        Measure::Queue => "Time the request waited for a worker or for memory, in milliseconds.",
+        Measure::Local => "Time spent decoding and handling the request, in milliseconds.",
         Measure::Remote => {
             "Time spent waiting for other brokers, records or a deadline, in milliseconds."
         }

@@ -87,6 +87,16 @@ fn line(body: &RequestBody, response: &ResponseBody, client_id: &str) -> Value {
 }
 
 #[test]
+fn the_arrival_time_precedes_the_queue_time() {
+    let (request, response) = fetch(1);
+    let pending = PendingEntry::new(&context(ApiKey::Fetch, "c"), &request);
+    let mut ended = ended(&response);
+    ended.times.queue = Duration::from_secs(7);
+    let entry: Value = serde_json::from_str(&pending.line(&ended)).expect("JSON");
+    assert_eq!(entry["timeMs"], pending.time_ms - 7000);
+}
+
+#[test]
 fn fetch_entry_has_timings_sizes_session_and_offsets() {
     let (request, response) = fetch(1);
     let entry = line(&request, &response, "u08-b");
