@@ -71,10 +71,17 @@ fn lesson_transcripts_match() -> anyhow::Result<()> {
 
 #[test]
 fn scenarios_pass_with_other_seeds() {
-    let runs =
-        selected().into_iter().flat_map(|scenario| (100..110).map(|seed| (scenario.name, seed)));
-    let failures: Vec<String> =
-        runs.filter_map(|(name, seed)| transcript(name, seed).err()).collect();
+    let names: Vec<&str> = selected().iter().map(|scenario| scenario.name).collect();
+    let failures: Vec<String> = std::thread::scope(|scope| {
+        let names = &names;
+        let run = |seed| {
+            scope.spawn(move || {
+                Vec::from_iter(names.iter().flat_map(|it| transcript(it, seed).err()))
+            })
+        };
+        let threads: Vec<_> = (100..110).map(run).collect();
+        threads.into_iter().flat_map(|thread| thread.join().expect("a run panicked")).collect()
+    });
     assert!(failures.is_empty(), "{} runs failed:\n{}", failures.len(), failures.join("\n"));
 }
 
