@@ -15,7 +15,7 @@ use crate::network::{CompletedRequest, RequestContext};
 /// The request half of a log entry, kept until the request completes.
 #[derive(Debug)]
 pub struct PendingEntry {
-    /// When the handler was called, which is later than the arrival by the queue time.
+    /// When the request had been decoded. The entry subtracts the queue time.
     time_ms: u64,
     header: Value,
     connection: String,

@@ -54,7 +54,9 @@ impl ReadTimer {
             return inbound.read(stream).await;
         }
         let initialize = stream.needs_initialized_buffer();
-        inbound.read_with(&mut TimedStream { reads: self, stream, request }, initialize).await
+        let mut stream =
+            TimedStream { reads: self, stream, request, begun_at: Some(Instant::now()) };
+        inbound.read_with(&mut stream, initialize).await
     }
 }
 
@@ -96,6 +98,8 @@ struct TimedStream<'a> {
     reads: &'a mut ReadTimer,
     stream: &'a mut Stream,
     request: &'a mut RequestTimer,
+    /// Stands for the time of the first poll, because preparing the buffer is not a wait.
+    begun_at: Option<Instant>,
 }
 
 impl AsyncRead for TimedStream<'_> {
@@ -104,9 +108,9 @@ impl AsyncRead for TimedStream<'_> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let TimedStream { reads, stream, request } = self.get_mut();
+        let TimedStream { reads, stream, request, begun_at } = self.get_mut();
         let woken_at = reads.wakeup.register(context.waker());
-        let polled_at = Instant::now();
+        let polled_at = begun_at.take().unwrap_or_else(Instant::now);
         let mut received_at = None;
         let context = &mut Context::from_waker(&reads.waker);
         let poll = stream.poll_read_timestamped(context, buffer, &mut received_at);

@@ -19,9 +19,14 @@ pub struct Fixture {
 impl Fixture {
     /// Starts `nodes` combined nodes with additional `settings`.
     pub fn start(nodes: i32, settings: &[(&str, &str)]) -> Fixture {
+        Fixture::start_in(RunMode::SharedRuntime, nodes, settings)
+    }
+
+    /// Like [`Fixture::start`], in another mode.
+    pub fn start_in(mode: RunMode, nodes: i32, settings: &[(&str, &str)]) -> Fixture {
         let mut spec = ClusterSpec::default();
         spec.brokers = nodes;
-        spec.mode = RunMode::SharedRuntime;
+        spec.mode = mode;
         spec.metrics = true;
         spec.replication_factor = Some(nodes.min(3));
         let common =
@@ -96,6 +101,13 @@ impl Fixture {
                 page.get("kafka_server_fetcherlagmetrics_consumerlag", &labels) == Some(0.0)
             })
         });
+    }
+
+    /// Blocks the node's threads while `during` runs.
+    pub fn while_frozen(&mut self, id: i32, during: impl FnOnce()) {
+        self.cluster.perform(&Action::freeze(id)).expect("frozen");
+        during();
+        self.cluster.perform(&Action::thaw(id)).expect("thawed");
     }
 
     /// Shuts a node down cleanly.

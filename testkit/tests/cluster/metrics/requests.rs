@@ -10,6 +10,7 @@ use protocol::messages::{
 };
 use serde_json::Value;
 use testkit::client::{batch_of, fetch_request};
+use testkit::real::RunMode;
 
 use super::fixture::{Fixture, TIMEOUT};
 
@@ -83,6 +84,28 @@ fn a_delayed_fetch_shows_in_remote_time_and_quantiles() {
         let reported = page.get(TOTAL, &labels).expect("a quantile");
         assert!(reported >= 255.0, "{quantile}: {reported}");
     }
+}
+
+#[test]
+fn a_blocked_worker_shows_in_queue_time() {
+    let mut fixture = Fixture::start_in(RunMode::RuntimePerNode, 1, &[]);
+    fixture.create_topic("t", &[1], &[]);
+    let mut client = fixture.client(1);
+    client.metadata().expect("the connection is accepted");
+    let request = testkit::client::produce_request("t", 0, 1, batch_of(&[b"v"]).unwrap(), TIMEOUT);
+    fixture.while_frozen(1, || {
+        client.send(12, request.into()).expect("sent");
+        std::thread::sleep(Duration::from_millis(320));
+    });
+    let labels = [("request", "Produce")];
+    fixture.eventually("the request is counted", || {
+        fixture.page(1).sum(&format!("{TOTAL}_count"), &labels) == 1.0
+    });
+    let page = fixture.page(1);
+    let queue = page.sum("kafka_network_requestmetrics_requestqueuetimems_sum", &labels);
+    assert!(page.sum(&format!("{TOTAL}_sum"), &labels) >= queue);
+    // Portable I/O cannot measure a wait in the socket.
+    assert!(queue >= 300.0 || !super::uses_linux_io(), "{queue}");
 }
 
 fn set_log(fixture: &Fixture, broker: &str, on: &str) {
