@@ -4,11 +4,12 @@
 use controller::ClusterImage;
 use controller::node::NodeStatus;
 use controller::quorum::QuorumRole;
-use protocol::NodeId;
+use protocol::{NodeId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use super::Broker;
 use super::internal_topics::is_internal_in;
+use super::partition::Task;
 
 /// The state of the controller on a node.
 #[derive(Clone, Copy, Debug)]
@@ -184,6 +185,15 @@ impl NodeView {
             metadata: MetadataView::of(newest, &include),
             replicas: broker.map_or(Vec::new(), |broker| broker.replicas.replica_views(&include)),
         }
+    }
+}
+
+impl Broker {
+    /// The replicas that were added, removed or accessed mutably since the last call, sorted. The
+    /// first call starts the tracking and returns none.
+    #[doc(hidden)]
+    pub fn take_changed_replicas(&self) -> Vec<TopicPartition> {
+        self.replicas.logs().take_changed(Task::Inspection).map(|(name, _)| name).collect()
     }
 }
 

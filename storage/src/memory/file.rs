@@ -142,14 +142,7 @@ impl DiskFile for SimFile {
         self.check_change()?;
         self.before(IoOperation::Sync)?;
         self.handle.faults.lock().counters.syncs += 1;
-        let mut data = self.handle.data.lock();
-        let FileData { bytes, durable, .. } = &mut *data;
-        if bytes.len() >= durable.len() && bytes.starts_with(durable) {
-            let synced = durable.len();
-            durable.extend_from_slice(&bytes[synced..]);
-        } else {
-            durable.clone_from(bytes);
-        }
+        self.handle.data.lock().sync();
         Ok(())
     }
 
@@ -165,5 +158,14 @@ impl DiskFile for SimFile {
 
     fn as_std(&self) -> Option<&fs::File> {
         None
+    }
+}
+
+impl FileData {
+    pub(super) fn sync(&mut self) {
+        match self.bytes.strip_prefix(&self.durable[..]) {
+            Some(appended) => self.durable.extend_from_slice(appended),
+            None => self.durable.clone_from(&self.bytes),
+        }
     }
 }

@@ -426,7 +426,7 @@ impl Simulation {
     }
 
     pub(super) fn wake_client(&mut self, id: u32) {
-        let now = self.client_now();
+        let now = self.time.read();
         let Some(client) = self.clients.get_mut(&id) else {
             return;
         };
@@ -436,7 +436,7 @@ impl Simulation {
     }
 
     pub(super) fn deliver_to_client(&mut self, id: u32, rpc: Rpc, reply: RpcOutcome) {
-        let now = self.client_now();
+        let now = self.time.read();
         let Some(client) = self.clients.get_mut(&id) else {
             return;
         };
@@ -448,10 +448,6 @@ impl Simulation {
         let effects = client.on_response(rpc, body, now);
         self.record_client(id, kind, &effects);
         self.apply_client_effects(id, effects);
-    }
-
-    fn client_now(&self) -> Now {
-        super::clock::SimClock::new(self.time.clone()).read()
     }
 
     fn apply_client_effects(&mut self, id: u32, effects: Vec<Effect>) {

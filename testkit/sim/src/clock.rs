@@ -23,6 +23,13 @@ impl VirtualTime {
         Instant(Duration::from_nanos(self.nanos.load(Ordering::Relaxed)))
     }
 
+    /// Reads both clocks of a machine without offset or drift.
+    pub(super) fn read(&self) -> Now {
+        let monotonic = self.now();
+        let passed = i64::try_from(monotonic.0.as_millis()).unwrap_or(i64::MAX);
+        Now { monotonic, wall_clock_ms: WALL_START_MS + passed }
+    }
+
     /// Advances to `instant`, unless it is in the past.
     pub fn advance_to(&self, instant: Instant) {
         let nanos = u64::try_from(instant.0.as_nanos()).unwrap_or(u64::MAX);
@@ -69,11 +76,9 @@ impl SimClock {
 
     /// Reads both clocks.
     pub fn read(&self) -> Now {
-        let monotonic = self.time.now();
-        let passed = i64::try_from(monotonic.0.as_millis()).unwrap_or(i64::MAX);
+        let Now { monotonic, wall_clock_ms } = self.time.read();
         let wrong = self.wall_offset_ms.load(Ordering::Relaxed) + self.drifted_ms();
-        let wall_clock_ms = WALL_START_MS + passed + wrong;
-        Now { monotonic, wall_clock_ms }
+        Now { monotonic, wall_clock_ms: wall_clock_ms + wrong }
     }
 }
 

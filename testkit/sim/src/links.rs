@@ -17,7 +17,7 @@ use broker::core::replica_manager::ReplicaManager;
 use broker::core::reply::Outcome;
 use fetcher::{FetcherConfig, FetcherCore, FetcherKey, FetcherManager, Follow, Plan};
 use parking_lot::Mutex;
-use protocol::{NodeId, RequestBody, TopicIdPartition};
+use protocol::{NodeId, RequestBody, TopicIdPartition, TopicPartition};
 use replication::time::{Instant, Now};
 use replication::trace::{Event, RequestInfo, TraceSink};
 
@@ -250,6 +250,8 @@ pub(super) struct Slot {
 struct FetcherState {
     manager: FetcherManager,
     slots: BTreeMap<FetcherKey, Slot>,
+    /// See [`SimFetchers::take_reassigned`].
+    reassigned: Vec<TopicPartition>,
 }
 
 type Change = (Vec<TopicIdPartition>, Vec<FollowedPartition>);
@@ -279,6 +281,7 @@ impl SimFetchers {
                     u32::try_from(config.replication.fetchers).unwrap_or(1),
                 ),
                 slots: BTreeMap::new(),
+                reassigned: Vec::new(),
             }),
             deferred: Mutex::new(Vec::new()),
             access: OnceLock::new(),
@@ -324,11 +327,21 @@ impl SimFetchers {
             .collect()
     }
 
+    /// The partitions whose [`SimFetchers::sources`] may have changed since the last call.
+    pub(super) fn take_reassigned(&self) -> Vec<TopicPartition> {
+        std::mem::take(&mut self.state.lock().reassigned)
+    }
+
     fn apply(&self, state: &mut FetcherState, plan: Plan) {
         let Some(access) = self.access() else {
             return;
         };
         let now = self.clock.read().monotonic;
+        let added = plan.additions.values().flatten().map(|assignment| &assignment.partition);
+        let idle = plan.idle.iter().filter_map(|key| state.slots.get(key));
+        let dropped = idle.flat_map(|slot| slot.core.partitions()).map(|it| &it.partition);
+        let reassigned = plan.removals.values().flatten().chain(added).chain(dropped);
+        state.reassigned.extend(reassigned.map(|id| id.topic_partition.clone()));
         for (key, partitions) in &plan.removals {
             if let Some(slot) = state.slots.get_mut(key) {
                 slot.core.remove_partitions(partitions);

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use controller::ClusterImage;
 use controller::node::{CallOutcome, ControllerNode, EffectSink, ReplyToken};
 use controller::records::MetadataRecord;
-use protocol::{LeaderEpoch, NodeId, Offset, RequestBody, Uuid};
+use protocol::{BrokerEpoch, LeaderEpoch, NodeId, Offset, RequestBody, Uuid};
 use replication::time::{Instant, Now};
 use replication::trace::Event;
 use storage::{DynDisk, Identity};
@@ -121,6 +121,8 @@ pub struct RunningNode {
     pub(super) unserved: Vec<(Address, u64, i16, RequestBody)>,
     /// Set once a stalled disk has moved flushes and maintenance out of the tick.
     pub(super) disk_jobs: Option<DiskJobs>,
+    /// The broker epoch at the last observation of the replicas, if there was one.
+    pub(super) observed_epoch: Option<BrokerEpoch>,
     pub(super) stopping: bool,
     /// Set once the broker has closed: the deadline for the process to exit.
     pub(super) closed_by: Option<Instant>,
@@ -272,6 +274,7 @@ impl SimNode {
             parked_reads: Vec::new(),
             unserved: Vec::new(),
             disk_jobs: None,
+            observed_epoch: None,
             stopping: false,
             closed_by: None,
         });

@@ -1,23 +1,27 @@
 //! Feeds the invariant checker after every step with each replica's offsets and log changes.
 //! Appended batches are read back from the log itself.
+//!
+//! Only the replicas that may have changed are read: those that the broker has added, removed or
+//! accessed mutably, and those whose fetcher has changed. With [`crate::SimSetup::full_check`] the
+//! others are read too, and the step fails if one of them differs.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod metadata;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use broker::core::partition::{Partition, Replica};
 use bytes::Bytes;
-use controller::config::ConfigLayers;
-use controller::records::{MetadataRecord, encode_batch};
-use controller::{ClusterImage, ConfigResource, LeaderRecoveryState};
 use protocol::records::{Batches, EndTransactionMarker, ReadBuffer};
-use protocol::{LeaderEpoch, NodeId, Offset, TopicIdPartition, TopicPartition};
+use protocol::{NodeId, Offset, TopicPartition, Uuid};
 use replication::partition::FetchIsolation;
 use replication::time::Instant;
-use replication::trace::{Event, TraceSink};
+use replication::trace::Event;
 use testkit_checker::invariants::{
-    BatchEntry, BrokerFacts, ClusterFacts, LogChange, PartitionFacts, RecordEntry, ReplicaFacts,
-    TxnPart,
+    BatchEntry, Checker, LogChange, RecordEntry, ReplicaFacts, TxnPart,
 };
 use testkit_client::inverted_checksum::original_checksum;
 
@@ -29,7 +33,6 @@ const MAX_RECORDS_BYTES: usize = 1 << 20;
 /// A replica's state at its last observation.
 #[derive(Debug)]
 struct Seen {
-    life: u32,
     /// Kept for a final observation after the broker drops the partition.
     partition: Arc<Partition>,
     log_end: Offset,
@@ -41,7 +44,8 @@ struct Seen {
 /// State carried between observations.
 #[derive(Debug, Default)]
 pub(super) struct Observer {
-    seen: BTreeMap<(NodeId, TopicIdPartition), Seen>,
+    /// The online replicas of the running nodes.
+    seen: BTreeMap<(NodeId, TopicPartition), Seen>,
     /// The highest wall-clock time seen on each node.
     clocks: BTreeMap<NodeId, i64>,
     /// Index of the first unprocessed trace event.
@@ -56,51 +60,99 @@ pub(super) struct Observer {
     pub(super) unchecked_writes: u64,
 }
 
+impl Observer {
+    /// The names of a node's replicas at their last observation.
+    fn names(&self, id: NodeId) -> impl Iterator<Item = &TopicPartition> {
+        self.seen.keys().filter(move |(node, _)| *node == id).map(|(_, name)| name)
+    }
+}
+
 impl Simulation {
-    /// Observes all of a node's replicas.
+    /// Observes the changes to a node's replicas.
     pub(super) fn observe(&mut self, id: NodeId) -> Result<()> {
         let events = self.trace.since(self.observer.events);
         self.observer.events += events.len();
-        let Some(node) = self.nodes.get(&id) else {
+        let Some(node) = self.nodes.get_mut(&id) else {
             return Ok(());
         };
-        let Some(process) = &node.running else {
+        let Some(process) = &mut node.running else {
             return Ok(());
         };
         let latest = self.observer.clocks.entry(id).or_insert(i64::MIN);
         *latest = node.clock.read().wall_clock_ms.max(*latest);
+        let mut reported = process.broker.take_changed_replicas();
+        reported.extend(process.fetchers.take_reassigned());
+        // The broker epoch is among the facts of every replica.
+        let epoch = process.broker.lifecycle.epoch();
+        let is_new_epoch = process.observed_epoch.replace(epoch) != Some(epoch);
+        let mut others = Vec::new();
+        if is_new_epoch || self.setup.full_check {
+            let online = process.broker.replicas.online_partitions();
+            let names = if is_new_epoch { &mut reported } else { &mut others };
+            names.extend(online.iter().map(|partition| partition.id().topic_partition.clone()));
+            names.extend(self.observer.names(id).cloned());
+        }
+        for names in [&mut reported, &mut others] {
+            names.sort();
+            names.dedup();
+        }
+        others.retain(|name| reported.binary_search(name).is_err());
+        self.observe_replicas(id, reported, &events)?;
+        if let Some(name) = self.observe_replicas(id, others, &events)? {
+            bail!("node {id}: {name} changed, but only the full check noticed");
+        }
+        Ok(())
+    }
+
+    /// Observes the named replicas of a running node. Returns one that has changed, if any has.
+    fn observe_replicas(
+        &mut self,
+        id: NodeId,
+        names: Vec<TopicPartition>,
+        events: &[TraceEntry],
+    ) -> Result<Option<TopicPartition>> {
+        if names.is_empty() {
+            return Ok(None);
+        }
+        let node = &self.nodes[&id];
+        let process = node.running().context("only a running node has replicas")?;
         let _inspection = node.disk.inspect();
-        let life = process.life;
-        let broker_epoch = process.broker.lifecycle.epoch();
-        let fetchers = process.fetchers.clone();
-        let partitions = process.broker.replicas.online_partitions();
+        let (broker, fetchers) = (process.broker.clone(), process.fetchers.clone());
+        let broker_epoch = broker.lifecycle.epoch();
         let own = events.iter().filter(|entry| entry.node == id).map(|entry| &entry.event);
         let truncations: Vec<&Event> = own
             .filter(|event| matches!(event, Event::Truncated { .. } | Event::TruncatedFully { .. }))
             .collect();
-        for partition in &partitions {
-            let name = &partition.id().topic_partition;
-            let truncated = truncations.iter().filter_map(|event| truncation_of(event, name)).min();
-            let sources = fetchers.sources(partition.id());
-            self.observe_replica(id, life, partition, truncated, |facts| {
-                facts.sources = sources;
-                facts.broker_epoch = broker_epoch;
-            })?;
+        let (mut changed, mut gone) = (None, Vec::new());
+        for name in names {
+            let online = broker.replicas.partition(&name, Uuid::ZERO).ok();
+            let key = (id, name);
+            // A new topic can take the name within one step.
+            let is_gone = self.observer.seen.get(&key).is_some_and(|seen| {
+                online.as_ref().is_none_or(|online| online.id() != seen.partition.id())
+            });
+            if is_gone {
+                gone.extend(self.observer.seen.remove(&key));
+            }
+            let mut is_changed = is_gone;
+            if let Some(partition) = online {
+                let truncated =
+                    truncations.iter().filter_map(|event| truncation_of(event, &key.1)).min();
+                is_changed |= self.observe_replica(id, &partition, truncated, |facts| {
+                    facts.sources = fetchers.sources(partition.id());
+                    facts.broker_epoch = broker_epoch;
+                })?;
+            }
+            if is_changed {
+                changed = Some(key.1);
+            }
         }
-        let open: BTreeSet<&TopicIdPartition> = partitions.iter().map(|it| it.id()).collect();
-        let gone: Vec<TopicIdPartition> = self
-            .observer
-            .seen
-            .keys()
-            .filter(|(node, partition)| *node == id && !open.contains(partition))
-            .map(|(_, partition)| partition.clone())
-            .collect();
-        for partition in gone {
-            self.observe_last_watermark(id, &partition, &events);
-            self.checker.on_replica_down(id, &partition);
-            self.observer.seen.remove(&(id, partition));
+        gone.sort_by(|one, other| one.partition.id().cmp(other.partition.id()));
+        for seen in gone {
+            self.observe_last_watermark(id, &seen, events);
+            self.checker.on_replica_down(id, seen.partition.id());
         }
-        Ok(())
+        Ok(changed)
     }
 
     /// Reconstructs the final state of a replica that went offline in this step.
@@ -108,15 +160,8 @@ impl Simulation {
     /// Within one step, a leader can apply an ISR change, append, commit, acknowledge and lose its
     /// log directory. Its role is gone by then, but the trace has its last high watermark and the
     /// log has the records that future leaders must keep (INV-I2).
-    fn observe_last_watermark(
-        &mut self,
-        id: NodeId,
-        partition: &TopicIdPartition,
-        events: &[TraceEntry],
-    ) {
-        let Some(seen) = self.observer.seen.get(&(id, partition.clone())) else {
-            return;
-        };
+    fn observe_last_watermark(&mut self, id: NodeId, seen: &Seen, events: &[TraceEntry]) {
+        let partition = seen.partition.id();
         let own = events.iter().filter(|entry| entry.node == id).map(|entry| &entry.event);
         let Some(last) = with_last_watermark(&seen.facts, &partition.topic_partition, own) else {
             return;
@@ -132,30 +177,27 @@ impl Simulation {
         self.checker.on_replica(id, partition, facts, change);
     }
 
+    /// Reports a replica to the checker if it has changed, and returns whether it has.
     fn observe_replica(
         &mut self,
         id: NodeId,
-        life: u32,
         partition: &Arc<Partition>,
         truncated: Option<Truncation>,
         complete: impl FnOnce(&mut ReplicaFacts),
-    ) -> Result<()> {
+    ) -> Result<bool> {
         let replica = partition.lock();
         let mut facts = facts_of(&replica);
         complete(&mut facts);
-        let key = (id, partition.id().clone());
+        let key = (id, partition.id().topic_partition.clone());
         let seen = self.observer.seen.get(&key);
         let was_confirmed = seen.is_some_and(|seen| {
-            seen.life == life
-                && seen.facts.alter_in_flight
-                && seen.facts.leader_epoch == facts.leader_epoch
+            seen.facts.alter_in_flight && seen.facts.leader_epoch == facts.leader_epoch
         }) && !facts.alter_in_flight;
         let attainable = was_confirmed.then(|| attainable(&replica, self.time.now())).flatten();
         // A follower can adopt a log start offset above the records that it appends in the same step.
         // They cannot be read any more, so the checker starts over with this log.
         let is_unreadable = |seen: &Seen| !facts.is_leader && seen.log_end < facts.log_start;
-        let reopened = seen
-            .is_none_or(|seen| seen.life != life || (truncated.is_none() && is_unreadable(seen)));
+        let reopened = seen.is_none_or(|seen| truncated.is_none() && is_unreadable(seen));
         let swaps = replica.log.swaps();
         let cleaned = !reopened && seen.is_some_and(|seen| seen.swaps != swaps);
         let new_swaps = seen.filter(|_| cleaned).map_or(0, |seen| swaps - seen.swaps);
@@ -172,7 +214,7 @@ impl Simulation {
             && known_end == facts.log_end
             && seen.is_some_and(|seen| !reopened && seen.facts == facts)
         {
-            return Ok(());
+            return Ok(false);
         }
         ensure!(
             known_end <= facts.log_end,
@@ -193,7 +235,6 @@ impl Simulation {
             is_last_word: false,
         };
         let seen = Seen {
-            life,
             partition: partition.clone(),
             log_end: facts.log_end,
             swaps,
@@ -204,7 +245,7 @@ impl Simulation {
             self.checker.on_isr_confirmed(id, partition.id(), facts.high_watermark, attainable);
         }
         self.checker.on_replica(id, partition.id(), facts, change);
-        Ok(())
+        Ok(true)
     }
 
     /// Total number of segment swaps by the log cleaners of all nodes.
@@ -215,45 +256,29 @@ impl Simulation {
     /// Marks all of a node's replicas as down.
     pub(super) fn forget_replicas(&mut self, id: NodeId) {
         self.observe_share_node_down(id);
-        let gone: Vec<TopicIdPartition> = self
-            .observer
-            .seen
-            .keys()
-            .filter(|(node, _)| *node == id)
-            .map(|(_, partition)| partition.clone())
-            .collect();
-        for partition in gone {
-            self.checker.on_replica_down(id, &partition);
-            self.observer.seen.remove(&(id, partition));
-        }
+        self.observer.seen.retain(|(node, _), seen| {
+            if *node == id {
+                self.checker.on_replica_down(id, seen.partition.id());
+            }
+            *node != id
+        });
     }
 
-    /// Handles a metadata batch applied by a controller. Only the first controller to apply it
-    /// emits its trace events.
-    pub(super) fn on_committed(
-        &mut self,
-        id: NodeId,
-        offset: Offset,
-        epoch: LeaderEpoch,
-        records: &[MetadataRecord],
-        events: Vec<Event>,
-    ) -> Result<()> {
-        self.checker.on_committed_metadata(id, offset, hash(epoch, &encode_batch(records)));
-        if offset <= self.cluster.offset() {
-            return Ok(());
+    /// Compares the logs of the partitions that have changed since their last comparison.
+    pub(super) fn compare_logs(&mut self) -> Result<()> {
+        self.checker.check_changed_logs();
+        self.confirm_by_full_check(Checker::check_logs)
+    }
+
+    /// With [`crate::SimSetup::full_check`], runs `check` and fails if it finds anything new.
+    fn confirm_by_full_check(&mut self, check: impl FnOnce(&mut Checker)) -> Result<()> {
+        if self.setup.full_check {
+            let known = self.checker.violations().len();
+            check(&mut self.checker);
+            if let Some(violation) = self.checker.violations().get(known) {
+                bail!("only the full check noticed {violation}");
+            }
         }
-        let mut delta = controller::ImageDelta::default();
-        self.cluster.apply_batch(offset, epoch, records, &mut delta)?;
-        let now = self.nodes[&id].clock.read();
-        for event in events {
-            self.trace.emit(now, id, event);
-        }
-        if self.observer.awaits_unclean_election && has_unclean_leader(&self.cluster) {
-            self.observer.awaits_unclean_election = false;
-            self.checker.allow_unclean_elections();
-        }
-        self.observe_unclean_elections();
-        self.checker.on_cluster(cluster_facts(&self.cluster));
         Ok(())
     }
 
@@ -454,54 +479,4 @@ fn read_batches(replica: &Replica, from: Offset) -> Result<Vec<BatchEntry>> {
         }
     }
     Ok(found)
-}
-
-fn hash(epoch: LeaderEpoch, bytes: &[u8]) -> u64 {
-    let start = 0xcbf2_9ce4_8422_2325 ^ u64::from(epoch.get().unsigned_abs());
-    bytes
-        .iter()
-        .fold(start, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3))
-}
-
-/// Whether a leader was just elected from outside its ISR and ELR.
-fn has_unclean_leader(image: &ClusterImage) -> bool {
-    let mut states = image.partitions().map(|(.., partition)| partition.leader_recovery_state);
-    states.any(|state| state == LeaderRecoveryState::Recovering)
-}
-
-fn cluster_facts(image: &ClusterImage) -> ClusterFacts {
-    let brokers = image.brokers().map(|broker| {
-        let facts = BrokerFacts {
-            epoch: broker.epoch,
-            fenced: broker.fenced,
-            in_controlled_shutdown: broker.in_controlled_shutdown,
-        };
-        (broker.id, facts)
-    });
-    let partitions = image.partitions().map(|(topic, index, partition)| {
-        let id = TopicIdPartition {
-            topic_id: topic.id,
-            topic_partition: TopicPartition::new(topic.name.clone(), index),
-        };
-        let facts = PartitionFacts {
-            leader: partition.leader,
-            leader_epoch: partition.leader_epoch,
-            partition_epoch: partition.partition_epoch,
-            replicas: partition.replicas.iter().copied().collect(),
-            isr: partition.isr.iter().copied().collect(),
-            eligible: partition.eligible_leader_replicas.iter().copied().collect(),
-            min_isr: min_isr(image, &topic.name).min(partition.replicas.len()),
-        };
-        (id, facts)
-    });
-    ClusterFacts { brokers: brokers.collect(), partitions: partitions.collect() }
-}
-
-/// The topic's `min.insync.replicas` in the metadata, falling back to the cluster default.
-fn min_isr(image: &ClusterImage, topic: &str) -> usize {
-    let default = image.configs(&ConfigResource::default_broker());
-    let layers = ConfigLayers { dynamic_default: default, ..ConfigLayers::default() };
-    let value =
-        layers.topic_value("min.insync.replicas", image.configs(&ConfigResource::topic(topic)));
-    value.and_then(|value| value.as_i64()).and_then(|value| value.try_into().ok()).unwrap_or(1)
 }

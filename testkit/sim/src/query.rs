@@ -241,27 +241,55 @@ impl Simulation {
     /// Whether the cluster has fully recovered: all nodes are live, all replicas are in sync and
     /// committed up to the leader's log end, and no ISR change is in flight.
     pub fn is_healthy(&self) -> bool {
-        if !self.nodes.values().all(|node| node.is_responsive()) || !self.all_live() {
+        self.are_nodes_healthy() && self.unhealthy_partition().is_none()
+    }
+
+    /// Runs until [`Simulation::is_healthy`] holds.
+    pub(super) fn wait_until_healthy(&mut self, limit: Duration) -> Result<()> {
+        // While one partition stays unhealthy, the others need no visit.
+        let mut awaited: Option<TopicPartition> = None;
+        self.run_until("a healthy cluster", limit, |simulation| {
+            let is_unhealthy = |name: &TopicPartition| {
+                let image = simulation.partition_image(&name.topic, name.partition);
+                image.is_some_and(|it| !simulation.is_in_sync(&name.topic, name.partition, it))
+            };
+            if awaited.as_ref().is_some_and(is_unhealthy) || !simulation.are_nodes_healthy() {
+                return false;
+            }
+            awaited = simulation.unhealthy_partition();
+            awaited.is_none()
+        })
+    }
+
+    fn are_nodes_healthy(&self) -> bool {
+        self.nodes.values().all(|node| node.is_responsive()) && self.all_live()
+    }
+
+    fn unhealthy_partition(&self) -> Option<TopicPartition> {
+        let mut partitions = self.cluster.partitions();
+        let (topic, index, _) = partitions
+            .find(|(topic, index, image)| !self.is_in_sync(&topic.name, *index, image))?;
+        Some(TopicPartition::new(topic.name.clone(), index))
+    }
+
+    /// Whether a partition has its leader, a full and settled ISR, and only committed records.
+    fn is_in_sync(&self, topic: &str, index: i32, image: &PartitionImage) -> bool {
+        if image.isr.len() != image.replicas.len() || image.is_reassigning() {
             return false;
         }
-        self.cluster.partitions().all(|(topic, index, image)| {
-            let whole = image.isr.len() == image.replicas.len() && !image.is_reassigning();
-            let Some(leader) = self.leads(&topic.name, index) else {
-                return false;
-            };
-            let Some(led) = self.replica(leader, &topic.name, index) else {
-                return false;
-            };
-            whole
-                && !led.alter_in_flight
-                && image.replicas.iter().all(|node| {
-                    self.replica(*node, &topic.name, index).is_some_and(|facts| {
-                        facts.log_end == led.log_end
-                            && facts.high_watermark == led.log_end
-                            && facts.leader_epoch == led.leader_epoch
-                    })
+        let Some(led) = self.replica(image.leader, topic, index) else {
+            return false;
+        };
+        led.is_leader
+            && led.leader_epoch == image.leader_epoch
+            && !led.alter_in_flight
+            && image.replicas.iter().all(|node| {
+                self.replica(*node, topic, index).is_some_and(|facts| {
+                    facts.log_end == led.log_end
+                        && facts.high_watermark == led.log_end
+                        && facts.leader_epoch == led.leader_epoch
                 })
-        })
+            })
     }
 
     /// A one-line summary of the cluster for failure messages.

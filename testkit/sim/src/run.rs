@@ -160,6 +160,7 @@ impl<'a> RandomRun<'a> {
             setup = setup.set(key, value);
         }
         setup.late_ends = plan.late_ends;
+        setup.full_check = plan.full_check;
         setup.network.latency_max = script.latency_max;
         setup.snapshots = script.snapshots;
         setup.cluster.racks = plan.racks;
@@ -273,12 +274,12 @@ impl Run<'_> {
         self.simulation.run_until("all sends to complete", timeout, |simulation| {
             simulation.producers_are_done()
         })?;
-        self.simulation.run_until("a healthy cluster", timeout, Simulation::is_healthy)?;
+        self.simulation.wait_until_healthy(timeout)?;
         let has_share_transactions = self.share.as_ref().is_some_and(|it| it.has_transactions);
         if self.plan.transactions > 0 && !self.plan.unclean || has_share_transactions {
             let ended = Simulation::transactions_are_ended;
             self.simulation.run_until("all transactions to complete", timeout, ended)?;
-            self.simulation.run_until("a healthy cluster", timeout, Simulation::is_healthy)?;
+            self.simulation.wait_until_healthy(timeout)?;
         }
         self.share_groups_reach_the_end(timeout)?;
         self.simulation.check_everything()?;

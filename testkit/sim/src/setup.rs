@@ -57,6 +57,9 @@ pub struct SimSetup {
     /// Batches between metadata snapshots, and batches retained before a snapshot. Small values
     /// force lagging nodes to catch up from a snapshot.
     pub snapshots: Option<(u64, u64)>,
+    /// Also read the replicas, logs and metadata that the invariant checker skips as unchanged, and
+    /// fail if that finds anything. The run is the same, but slower.
+    pub full_check: bool,
 }
 
 impl SimSetup {
@@ -79,6 +82,7 @@ impl SimSetup {
             late_ends: false,
             bugs: Vec::new(),
             snapshots: None,
+            full_check: false,
         }
     }
 

@@ -296,7 +296,7 @@ impl Simulation {
             WorldEvent::RpcTimeout(rpc) => self.on_rpc_timeout(rpc)?,
         }
         if self.steps.is_multiple_of(LOGS_EVERY) {
-            self.checker.check_logs();
+            self.compare_logs()?;
         }
         self.probe_step()?;
         self.fail_on_violation()?;

@@ -22,6 +22,7 @@ mod coordinator_actions;
 mod dedicated_controllers;
 mod disk_actions;
 mod eligible;
+mod full_check;
 mod groups;
 mod histories;
 mod io_faults;

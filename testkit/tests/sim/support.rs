@@ -55,13 +55,14 @@ pub fn with_controllers(mut setup: SimSetup, controllers: i32) -> Result<Simulat
     setup.start()
 }
 
-/// Like [`cluster`], from an existing configuration.
+/// Like [`cluster`], from an existing configuration. The full check is on, because scripts reach
+/// changes that random runs do not, such as topic deletion and moves between log directories.
 pub fn cluster_of(
     config: SimSetup,
     replicas: &[i32],
     configs: &[(&str, &str)],
 ) -> Result<Simulation> {
-    let mut simulation = config.start()?;
+    let mut simulation = with!(config, full_check = true).start()?;
     simulation.wait_until_all_live()?;
     simulation.create_topic(TOPIC, &[replicas], configs)?;
     simulation.wait_for_isr(TOPIC, 0, replicas)?;

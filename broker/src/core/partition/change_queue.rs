@@ -1,4 +1,5 @@
-//! Queues changed partitions for the periodic tasks, so that a tick does not visit idle ones.
+//! Queues changed partitions for the periodic tasks and the simulator's checker, so that they do
+//! not visit idle ones.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -9,21 +10,27 @@ use protocol::TopicPartition;
 
 use super::Partition;
 
-/// A periodic task that has a queue.
+/// A task that has a queue.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Task {
     /// Flushes, repairs and file deletion.
     Files,
     /// The check for lagging followers (H09).
     IsrCheck,
+    /// The simulator's checker, which also learns of untracked access. Nothing is queued for it until
+    /// it first takes its queue.
+    Inspection,
 }
 
-const TASKS: [Task; 2] = [Task::Files, Task::IsrCheck];
+const QUEUES: usize = 3;
+const PERIODIC_TASKS: [Task; 2] = [Task::Files, Task::IsrCheck];
 
 /// The partitions of one broker that each task has yet to visit.
 #[derive(Debug, Default)]
 pub(crate) struct ChangeQueues {
-    names: [Mutex<BTreeSet<TopicPartition>>; TASKS.len()],
+    names: [Mutex<BTreeSet<TopicPartition>>; QUEUES],
+    /// Whether [`Task::Inspection`] runs.
+    is_inspected: AtomicBool,
     log_start_moves: AtomicU64,
     /// Whether the high watermark checkpoints may be out of date. They list every partition, so one
     /// flag replaces a queue.
@@ -33,6 +40,9 @@ pub(crate) struct ChangeQueues {
 impl ChangeQueues {
     /// Empties a queue. Call [`Partition::on_dequeued`] before examining each partition.
     pub(crate) fn take(&self, task: Task) -> BTreeSet<TopicPartition> {
+        if matches!(task, Task::Inspection) {
+            self.is_inspected.store(true, Ordering::Relaxed);
+        }
         std::mem::take(&mut *self.names[task as usize].lock())
     }
 
@@ -60,7 +70,7 @@ impl ChangeQueues {
 pub(super) struct QueueEntry {
     queues: OnceLock<Arc<ChangeQueues>>,
     /// Lets a busy partition skip the queues' locks.
-    is_queued: [AtomicBool; TASKS.len()],
+    is_queued: [AtomicBool; QUEUES],
 }
 
 impl Partition {
@@ -86,9 +96,17 @@ impl Partition {
     }
 
     pub(super) fn enqueue_for_all(&self) {
-        TASKS.into_iter().for_each(|task| self.enqueue(task));
+        PERIODIC_TASKS.into_iter().for_each(|task| self.enqueue(task));
+        self.enqueue_for_inspection();
         if let Some(queues) = self.queue_entry.queues.get() {
             queues.request_checkpoint();
+        }
+    }
+
+    pub(super) fn enqueue_for_inspection(&self) {
+        let queues = self.queue_entry.queues.get();
+        if queues.is_some_and(|queues| queues.is_inspected.load(Ordering::Relaxed)) {
+            self.enqueue(Task::Inspection);
         }
     }
 

@@ -58,6 +58,8 @@ pub struct ReplicaGuard<'a> {
     locked: MutexGuard<'a, Locked>,
     partition: &'a Partition,
     is_changed: bool,
+    /// Whether there was mutable access that does not count as a change.
+    has_untracked_access: bool,
     /// In debug builds, the state before the first untracked access.
     before_untracked: Option<Box<Visible>>,
 }
@@ -67,18 +69,26 @@ impl<'a> ReplicaGuard<'a> {
         let mut locked = partition.locked.lock();
         let Locked { replica, idle_followers, .. } = &mut *locked;
         idle_followers.record_fetches(&mut replica.state);
-        Self { locked, partition, is_changed: false, before_untracked: None }
+        Self {
+            locked,
+            partition,
+            is_changed: false,
+            has_untracked_access: false,
+            before_untracked: None,
+        }
     }
 
     /// Exchanges the replica with `other`, which does not count as a change. The exchange must be
     /// undone before unlocking.
     pub(crate) fn swap(&mut self, other: &mut Replica) {
+        self.has_untracked_access = true;
         std::mem::swap(&mut self.locked.replica, other);
     }
 
     /// Mutable access for changes that cannot affect a fetch response, such as caching a position,
     /// flushing, or recording follower progress. Debug builds assert this when unlocking.
     pub fn untracked(&mut self) -> &mut Replica {
+        self.has_untracked_access = true;
         let replica = &mut self.locked.replica;
         if cfg!(debug_assertions) {
             self.before_untracked.get_or_insert_with(|| Box::new(Visible::of(replica)));
@@ -145,6 +155,10 @@ impl Drop for ReplicaGuard<'_> {
             if let Some(before) = self.before_untracked.take().filter(|_| !std::thread::panicking())
             {
                 assert_eq!(*before, Visible::of(replica), "untracked change to {:?}", partition.id);
+            }
+            // A checker must not rely on the claim that nothing visible has changed.
+            if self.has_untracked_access {
+                partition.enqueue_for_inspection();
             }
             return;
         }

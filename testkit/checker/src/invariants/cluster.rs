@@ -58,6 +58,10 @@ impl ClusterTracker {
         self.facts.partitions.get(partition)
     }
 
+    pub(super) fn facts(&self) -> &ClusterFacts {
+        &self.facts
+    }
+
     pub(super) fn brokers(&self) -> &BTreeMap<NodeId, BrokerFacts> {
         &self.facts.brokers
     }
@@ -68,8 +72,35 @@ impl ClusterTracker {
         facts: ClusterFacts,
         found: &mut Vec<Violation>,
     ) -> Vec<TopicIdPartition> {
+        let mut changed = self.check_changes(&facts.partitions, found);
+        check_members(&facts.partitions, &facts.brokers, found);
+        if self.facts.brokers != facts.brokers {
+            changed = facts.partitions.keys().cloned().collect();
+        }
+        self.facts = facts;
+        changed
+    }
+
+    /// Checks and stores the next committed state of some partitions. Returns those that changed.
+    pub(super) fn on_partitions(
+        &mut self,
+        partitions: BTreeMap<TopicIdPartition, PartitionFacts>,
+        found: &mut Vec<Violation>,
+    ) -> Vec<TopicIdPartition> {
+        let changed = self.check_changes(&partitions, found);
+        check_members(&partitions, &self.facts.brokers, found);
+        self.facts.partitions.extend(partitions);
+        changed
+    }
+
+    /// Compares partitions with their stored state (INV-I10). Returns those that differ.
+    fn check_changes(
+        &mut self,
+        partitions: &BTreeMap<TopicIdPartition, PartitionFacts>,
+        found: &mut Vec<Violation>,
+    ) -> Vec<TopicIdPartition> {
         let mut changed = Vec::new();
-        for (id, now) in &facts.partitions {
+        for (id, now) in partitions {
             let before = self.facts.partitions.get(id);
             if before == Some(now) {
                 continue;
@@ -92,11 +123,6 @@ impl ClusterTracker {
                 }
             }
         }
-        check_members(&facts, found);
-        if self.facts.brokers != facts.brokers {
-            changed = facts.partitions.keys().cloned().collect();
-        }
-        self.facts = facts;
         changed
     }
 
@@ -150,8 +176,12 @@ fn check_epochs(
 ///
 /// Without ELR, a leaderless partition keeps its last ISR member even if fenced (C03). The ELR is
 /// disjoint from the ISR, and empty when the ISR meets `min.insync.replicas`.
-fn check_members(facts: &ClusterFacts, found: &mut Vec<Violation>) {
-    for (id, partition) in &facts.partitions {
+fn check_members(
+    partitions: &BTreeMap<TopicIdPartition, PartitionFacts>,
+    brokers: &BTreeMap<NodeId, BrokerFacts>,
+    found: &mut Vec<Violation>,
+) {
+    for (id, partition) in partitions {
         let (isr, eligible) = (&partition.isr, &partition.eligible);
         if !eligible.is_empty() && (isr.len() >= partition.min_isr || !isr.is_disjoint(eligible)) {
             let name = &id.topic_partition;
@@ -165,8 +195,7 @@ fn check_members(facts: &ClusterFacts, found: &mut Vec<Violation>) {
             continue;
         }
         for member in &partition.isr {
-            let is_live = facts
-                .brokers
+            let is_live = brokers
                 .get(member)
                 .is_some_and(|broker| !broker.fenced && !broker.in_controlled_shutdown);
             if !is_live {
@@ -176,7 +205,7 @@ fn check_members(facts: &ClusterFacts, found: &mut Vec<Violation>) {
                         "inactive broker {member} is in ISR {:?} of {}: {:?}",
                         partition.isr,
                         id.topic_partition,
-                        facts.brokers.get(member)
+                        brokers.get(member)
                     ),
                 ));
             }

@@ -251,6 +251,7 @@ impl Checker {
     /// Extends the fault model to unclean elections for the rest of the run.
     pub fn allow_unclean_elections(&mut self) {
         self.model.unclean_elections = true;
+        self.partitions.values_mut().for_each(|tracker| tracker.are_logs_checked = false);
     }
 
     /// The faults that the checks allow for so far.
@@ -261,7 +262,9 @@ impl Checker {
     /// Records that a fault removed the tail of one replica's batch at `base`. Other replicas have
     /// the longer batch, with the same offset and epoch, until they truncate it.
     pub fn on_shortened_batch(&mut self, partition: &TopicIdPartition, base: Offset) {
-        self.partitions.entry(partition.clone()).or_default().shortened.push(base);
+        let tracker = self.partitions.entry(partition.clone()).or_default();
+        tracker.shortened.push(base);
+        tracker.are_logs_checked = false;
     }
 
     /// Returns the violations found so far.
@@ -289,7 +292,7 @@ impl Checker {
                 self.transactions.on_decided(&decided, &mut found);
             }
         }
-        self.add(&partition.topic_partition.to_string(), found);
+        self.add(&partition.topic_partition, found);
     }
 
     /// Checks an event from a transactional producer (INV-X2).
@@ -336,6 +339,24 @@ impl Checker {
         let mut found = Vec::new();
         let changed = self.cluster.on_cluster(facts, &mut found);
         self.add("cluster", found);
+        self.recheck(changed);
+    }
+
+    /// Like [`Checker::on_cluster`], for metadata in which only these partitions are new or changed.
+    pub fn on_partitions(&mut self, partitions: BTreeMap<TopicIdPartition, PartitionFacts>) {
+        let mut found = Vec::new();
+        let changed = self.cluster.on_partitions(partitions, &mut found);
+        self.add("cluster", found);
+        self.recheck(changed);
+    }
+
+    /// The committed metadata as last reported.
+    pub fn cluster_facts(&self) -> &ClusterFacts {
+        self.cluster.facts()
+    }
+
+    /// Checks partitions against their new metadata.
+    fn recheck(&mut self, changed: Vec<TopicIdPartition>) {
         for partition in changed {
             let Some(tracker) = self.partitions.get_mut(&partition) else {
                 continue;
@@ -353,7 +374,7 @@ impl Checker {
             {
                 tracker.check_tables(controller, self.cluster.brokers(), &mut found);
             }
-            self.add(&partition.topic_partition.to_string(), found);
+            self.add(&partition.topic_partition, found);
         }
     }
 
@@ -369,14 +390,14 @@ impl Checker {
         let tracker = self.partitions.entry(partition.clone()).or_default();
         let mut found = Vec::new();
         tracker.on_acked(self.model, base, values, &mut found);
-        self.add(&partition.topic_partition.to_string(), found);
+        self.add(&partition.topic_partition, found);
     }
 
     /// Reports an acknowledged batch whose records cannot be read, which the leader should have
     /// rejected (INV-I2).
     pub fn on_unreadable_acked(&mut self, partition: &TopicIdPartition, base: Offset, cause: &str) {
         let what = format!("an unreadable batch was acknowledged with acks=all at {base}: {cause}");
-        self.add(&partition.topic_partition.to_string(), vec![violation("I2", what)]);
+        self.add(&partition.topic_partition, vec![violation("I2", what)]);
     }
 
     /// Checks a fetch response received by a consumer (INV-I6, INV-I7, INV-I15).
@@ -388,7 +409,7 @@ impl Checker {
             tracker.on_read(read, &mut found);
         }
         self.clients.on_read(partition, read, &mut found);
-        self.add(&partition.topic_partition.to_string(), found);
+        self.add(&partition.topic_partition, found);
     }
 
     /// Checks a latest offset returned by the leader of `epoch` (INV-I8, KIP-207).
@@ -403,7 +424,7 @@ impl Checker {
         if !self.model.unclean_elections {
             self.clients.on_latest_offset(client, partition, epoch, offset, &mut found);
         }
-        self.add(&partition.topic_partition.to_string(), found);
+        self.add(&partition.topic_partition, found);
     }
 
     /// Reports `OFFSET_OUT_OF_RANGE` for a position that a consumer reached by reading. In a log
@@ -412,7 +433,7 @@ impl Checker {
         if !self.model.unclean_elections {
             let what = format!("a consumer at offset {offset} received OFFSET_OUT_OF_RANGE");
             let found = vec![Violation { invariant: "I6", what }];
-            self.add(&partition.topic_partition.to_string(), found);
+            self.add(&partition.topic_partition, found);
         }
     }
 
@@ -430,7 +451,7 @@ impl Checker {
                  high watermark is {high_watermark}"
             );
             let found = vec![Violation { invariant: "I17", what }];
-            self.add(&partition.topic_partition.to_string(), found);
+            self.add(&partition.topic_partition, found);
         }
     }
 
@@ -444,8 +465,18 @@ impl Checker {
     /// Compares the full logs of running replicas pairwise (INV-I1), and checks that the latest
     /// record of each key survives (INV-K4, INV-K5).
     pub fn check_logs(&mut self) {
+        self.partitions.values_mut().for_each(|tracker| tracker.are_logs_checked = false);
+        self.check_changed_logs();
+    }
+
+    /// Like [`Checker::check_logs`], but skips the partitions whose replicas and metadata are the
+    /// same as at their last comparison.
+    pub fn check_changed_logs(&mut self) {
         let mut found = Vec::new();
-        for (partition, tracker) in &self.partitions {
+        for (partition, tracker) in &mut self.partitions {
+            if std::mem::replace(&mut tracker.are_logs_checked, true) {
+                continue;
+            }
             let mut here = Vec::new();
             logs::check_pairs(tracker, self.model, &mut here);
             if let Some(controller) = self.cluster.partition(partition)
@@ -454,7 +485,7 @@ impl Checker {
                 tracker.check_latest_per_key(controller, self.cluster.brokers(), &mut here);
                 tracker.check_tables(controller, self.cluster.brokers(), &mut here);
             }
-            found.push((partition.topic_partition.to_string(), here));
+            found.push((partition.topic_partition.clone(), here));
         }
         for (scope, found) in found {
             self.add(&scope, found);
@@ -472,7 +503,7 @@ impl Checker {
         let mut found = Vec::new();
         let replaced = |offset| self.is_removable(partition, offset);
         self.clients.check_final(self.model, partition, records, &replaced, &mut found);
-        self.add(&partition.topic_partition.to_string(), found);
+        self.add(&partition.topic_partition, found);
     }
 
     /// Returns whether compaction may have removed the committed record at `offset`.
@@ -490,7 +521,7 @@ impl Checker {
         self.partitions.get(partition).map_or(&[], |tracker| tracker.batches(node))
     }
 
-    fn add(&mut self, scope: &str, found: Vec<Violation>) {
+    fn add(&mut self, scope: &(impl fmt::Display + ?Sized), found: Vec<Violation>) {
         for violation in found {
             let what = format!("{scope}: {}", violation.what);
             let violation = Violation { what, ..violation };

@@ -54,6 +54,8 @@ pub(super) struct PartitionTracker {
     decided: Vec<Decided>,
     /// The base offsets of batches that a fault has shortened on one replica.
     pub(super) shortened: Vec<Offset>,
+    /// Whether nothing has changed since the full logs were last compared.
+    pub(super) are_logs_checked: bool,
 }
 
 impl PartitionTracker {
@@ -98,6 +100,7 @@ impl PartitionTracker {
     }
 
     pub(super) fn on_down(&mut self, node: NodeId) {
+        self.are_logs_checked = false;
         if let Some(gone) = self.replicas.remove(&node)
             && let Some(compaction) = &mut self.compaction
         {
@@ -219,10 +222,10 @@ impl PartitionTracker {
                 }
             }
             let from = self.committed.last().map_or(Offset::ZERO, |last| last.next);
-            let added: Vec<BatchEntry> = replica
-                .batches
+            let first = replica.batches.partition_point(|batch| batch.base < from);
+            let added: Vec<BatchEntry> = replica.batches[first..]
                 .iter()
-                .filter(|batch| batch.base >= from && batch.next <= facts.high_watermark)
+                .take_while(|batch| batch.next <= facts.high_watermark)
                 .cloned()
                 .collect();
             for batch in &added {
@@ -250,6 +253,7 @@ impl PartitionTracker {
         brokers: &BTreeMap<NodeId, BrokerFacts>,
         found: &mut Vec<Violation>,
     ) {
+        self.are_logs_checked = false;
         self.commit(model, found);
         if !model.unclean_elections {
             found.append(&mut self.sequence_violations);
@@ -401,13 +405,10 @@ impl PartitionTracker {
 
     /// No two replicas act as leader in the same epoch (INV-I10).
     fn check_one_leader_per_epoch(&self, found: &mut Vec<Violation>) {
-        let mut leaders: BTreeMap<LeaderEpoch, NodeId> = BTreeMap::new();
-        for (node, replica) in &self.replicas {
-            if !replica.facts.is_leader {
-                continue;
-            }
-            let epoch = replica.facts.leader_epoch;
-            if let Some(other) = leaders.insert(epoch, *node) {
+        let leaders = self.replicas.iter().filter(|(_, replica)| replica.facts.is_leader);
+        let leaders = leaders.map(|(node, replica)| (*node, replica.facts.leader_epoch));
+        for (node, epoch) in leaders.clone() {
+            if let Some((other, _)) = leaders.clone().rfind(|it| it.0 < node && it.1 == epoch) {
                 found.push(violation(
                     "I10",
                     format!("brokers {other} and {node} both lead in epoch {epoch}"),
@@ -497,6 +498,9 @@ fn ids<'a>(nodes: impl Iterator<Item = &'a NodeId>) -> Vec<i32> {
 impl ReplicaTracker {
     /// Advances `matched` as far as the logs agree.
     fn advance_matched(&mut self, committed: &[BatchEntry], compaction: Option<&Compaction>) {
+        if committed.last().is_none_or(|last| last.next <= self.matched) {
+            return;
+        }
         let mut at = committed.partition_point(|batch| batch.next <= self.matched);
         let mut own = self.batches.partition_point(|batch| batch.next <= self.matched);
         while let Some(expected) = committed.get(at) {

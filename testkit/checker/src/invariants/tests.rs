@@ -1,6 +1,7 @@
 //! Tests that each invariant detects a state constructed to violate it.
 
 mod compaction;
+mod incremental;
 mod share;
 mod transactions;
 

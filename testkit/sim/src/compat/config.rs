@@ -182,6 +182,7 @@ impl From<SimConfig> for SimSetup {
             network: config.network,
             model: config.model,
             late_ends: config.late_ends,
+            full_check: false,
             bugs: config.bugs.into_iter().map(Into::into).collect(),
             snapshots: settings.snapshots,
         }

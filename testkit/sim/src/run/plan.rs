@@ -131,10 +131,12 @@ pub struct SimPlan {
     pub late_ends: bool,
     /// Historical bugs to enable.
     pub bugs: Vec<replication::bugs::HistoricalBug>,
+    /// See [`crate::SimSetup::full_check`].
+    pub full_check: bool,
 }
 
 impl SimPlan {
-    /// The limit of [`SimPlan::partitions`]. The invariants inspect every replica after every step.
+    /// The limit of [`SimPlan::partitions`].
     pub const MAX_PARTITIONS: i32 = 1000;
 
     pub(super) fn all_partitions(&self) -> i32 {
@@ -167,6 +169,7 @@ impl Default for SimPlan {
             racks: false,
             late_ends: false,
             bugs: Vec::new(),
+            full_check: false,
         }
     }
 }

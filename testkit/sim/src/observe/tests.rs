@@ -1,0 +1,58 @@
+//! Tests which replicas the incremental and the full check read.
+
+use std::time::Duration;
+
+use super::*;
+use crate::SimSetup;
+
+const NODE: NodeId = NodeId(1);
+
+/// A cluster with one idle replica, whose log has just been made compacted through untracked access.
+fn with_untracked_change(full_check: bool) -> Result<Simulation> {
+    let mut simulation = SimSetup { full_check, ..SimSetup::new(1) }.start()?;
+    simulation.wait_until_all_live()?;
+    simulation.create_topic("t", &[&[1]], &[])?;
+    simulation.run_for(Duration::from_secs(1))?;
+    let process = simulation.process(NODE).context("the node runs")?;
+    let partition = process.broker.replicas.online_partitions().remove(0);
+    let mut locked = partition.lock();
+    let log = &mut locked.untracked().log;
+    log.set_config(storage::LogConfig { compact: true, ..log.config().clone() });
+    Ok(simulation)
+}
+
+fn drop_change_reports(simulation: &mut Simulation) {
+    let reported = simulation.process(NODE).unwrap().broker.take_changed_replicas();
+    assert_eq!(reported, [TopicPartition::new("t", 0)]);
+}
+
+fn is_seen_as_compacted(simulation: &Simulation) -> bool {
+    simulation.observer.seen[&(NODE, TopicPartition::new("t", 0))].facts.compacts
+}
+
+#[test]
+fn a_change_through_untracked_access_is_observed() -> Result<()> {
+    let mut simulation = with_untracked_change(false)?;
+    assert!(!is_seen_as_compacted(&simulation));
+    simulation.observe(NODE)?;
+    assert!(is_seen_as_compacted(&simulation));
+    Ok(())
+}
+
+#[test]
+fn a_replica_that_was_not_reported_is_not_read() -> Result<()> {
+    let mut simulation = with_untracked_change(false)?;
+    drop_change_reports(&mut simulation);
+    simulation.observe(NODE)?;
+    assert!(!is_seen_as_compacted(&simulation));
+    Ok(())
+}
+
+#[test]
+fn the_full_check_fails_on_a_change_that_was_not_reported() -> Result<()> {
+    let mut simulation = with_untracked_change(true)?;
+    drop_change_reports(&mut simulation);
+    let error = simulation.observe(NODE).unwrap_err();
+    assert_eq!(error.to_string(), "node 1: t-0 changed, but only the full check noticed");
+    Ok(())
+}
