@@ -13,10 +13,10 @@ use protocol::frame::{decode_response, encode_request, request_header};
 use protocol::{RequestBody, ResponseBody};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-use crate::system::System;
+use crate::machine;
 
 /// Position of the correlation id in a frame, after the size, API key and version.
-const CORRELATION_AT: usize = 4 + 2 + 2;
+pub const CORRELATION_AT: usize = 4 + 2 + 2;
 /// Initial size of the receive buffer.
 const READ_BYTES: usize = 256 * 1024;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -176,9 +176,9 @@ impl Connection {
     }
 }
 
-/// Applies load for `duration`, after an unmeasured warm-up.
+/// Applies load for `duration`, after an unmeasured warm-up. `pids` are the servers' processes.
 pub fn run(
-    system: &System,
+    pids: &[u32],
     mut connections: Vec<Connection>,
     warm_up: Duration,
     duration: Duration,
@@ -186,10 +186,11 @@ pub fn run(
     let mut discarded = Outcome::default();
     drive(&mut connections, warm_up, &mut discarded)?;
     let mut outcome = Outcome::default();
-    let (cpu, started) = (system.cpu_time()?, Instant::now());
+    let cpu_time = || pids.iter().copied().map(machine::cpu_time).sum::<Result<Duration>>();
+    let (cpu, started) = (cpu_time()?, Instant::now());
     drive(&mut connections, duration, &mut outcome)?;
     outcome.took = started.elapsed();
-    outcome.cpu = system.cpu_time()?.saturating_sub(cpu);
+    outcome.cpu = cpu_time()?.saturating_sub(cpu);
     Ok(outcome)
 }
 

@@ -38,9 +38,18 @@ fn line_of(file: &str, key: &str) -> Option<String> {
 
 /// Resident memory of a process in bytes.
 pub fn resident_bytes(pid: u32) -> Result<u64> {
-    let line = line_of(&format!("/proc/{pid}/status"), "VmRSS")
+    memory_bytes(pid, "status", "VmRSS")
+}
+
+/// Like [`resident_bytes`], with each shared page divided among the processes that map it.
+pub fn proportional_bytes(pid: u32) -> Result<u64> {
+    memory_bytes(pid, "smaps_rollup", "Pss:")
+}
+
+fn memory_bytes(pid: u32, file: &str, key: &str) -> Result<u64> {
+    let line = line_of(&format!("/proc/{pid}/{file}"), key)
         .with_context(|| format!("process {pid} is gone"))?;
-    let kilobytes: u64 = line.split_whitespace().next().context("no number in VmRSS")?.parse()?;
+    let kilobytes: u64 = line.split_whitespace().next().context("a size is missing")?.parse()?;
     Ok(kilobytes * 1024)
 }
 

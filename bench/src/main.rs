@@ -5,6 +5,7 @@
 
 #[cfg(target_os = "linux")]
 mod compare;
+mod create;
 mod disk;
 mod failover;
 #[cfg(target_os = "linux")]
@@ -29,6 +30,8 @@ enum Command {
     /// Highwater against a warm Kafka, in interleaved rounds; takes 15 to 25 minutes
     #[cfg(target_os = "linux")]
     Compare(compare::Options),
+    /// Creating and writing a large topic with `highwater up`, and then stopping
+    Create(create::Options),
     /// Delays of unrelated requests during slow syncs and mass log creation
     Disk(disk::Options),
     /// Failover and ISR shrink times with `--preset fast`, and its stability under CPU load
@@ -45,6 +48,9 @@ enum Command {
     #[cfg(target_os = "linux")]
     #[command(name = fetch::sendfile::SERVE, hide = true)]
     ServeFile { arguments: Vec<String> },
+    #[cfg(target_os = "linux")]
+    #[command(name = compare::floor::SERVE, hide = true)]
+    ServeFloor { directory: std::path::PathBuf, batch_bytes: usize },
 }
 
 fn main() -> Result<()> {
@@ -57,6 +63,7 @@ fn main() -> Result<()> {
         Command::Fetch(options) => fetch::run(&options)?,
         #[cfg(target_os = "linux")]
         Command::Compare(options) => compare::run(&options)?,
+        Command::Create(options) => create::run(&options)?,
         Command::Disk(options) => disk::run(&options)?,
         Command::Failover(options) => failover::run(&options)?,
         Command::Partitions(options) => partitions::run(&options)?,
@@ -64,6 +71,10 @@ fn main() -> Result<()> {
         Command::Purgatory => purgatory::run(),
         #[cfg(target_os = "linux")]
         Command::ServeFile { arguments } => fetch::sendfile::serve(&arguments)?,
+        #[cfg(target_os = "linux")]
+        Command::ServeFloor { directory, batch_bytes } => {
+            return compare::floor::serve(&directory, batch_bytes);
+        }
     }
     machine::print();
     Ok(())

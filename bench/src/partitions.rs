@@ -1,5 +1,5 @@
 //! Cost of thousands of idle partitions: creation, steady state and restart. Every broker
-//! replicates every partition, so the open file limit must exceed the partition count.
+//! replicates every partition, and syncs as with `--data`.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -30,6 +30,7 @@ pub fn run(options: &Options) -> Result<()> {
     let mut cluster = Cluster::builder()
         .binary(options.highwater.clone().map_or_else(testkit::real::find_binary, Ok)?)
         .brokers(options.brokers)
+        .set(broker::host::TEMPORARY_DIR_KEY, "")
         .timeout(Duration::from_secs(180))
         .start()?;
     let replicas: Vec<i32> = (1..=options.brokers).collect();

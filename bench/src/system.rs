@@ -196,10 +196,9 @@ impl System {
         self.pids()?.into_iter().map(machine::cpu_time).sum()
     }
 
-    /// The resident memory of all nodes.
-    pub fn resident_megabytes(&self) -> Result<f64> {
-        let bytes: u64 =
-            self.pids()?.into_iter().map(machine::resident_bytes).sum::<Result<_>>()?;
+    /// The memory of all nodes by one of the measures in [`machine`].
+    pub fn megabytes(&self, measure: fn(u32) -> Result<u64>) -> Result<f64> {
+        let bytes: u64 = self.pids()?.into_iter().map(measure).sum::<Result<_>>()?;
         Ok(bytes as f64 / 1e6)
     }
 

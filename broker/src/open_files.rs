@@ -1,5 +1,5 @@
-//! The file descriptor limit. Each log segment and each connection uses one descriptor. Kafka
-//! recommends a limit of 100,000, while many systems default to 1,024.
+//! The file descriptor limit. Each connection uses one descriptor, and the log files of all nodes
+//! in a process share a bounded cache. Many systems default to a limit of 1,024.
 //!
 //! Nodes and supervisors raise their soft limit at startup. The last descriptors are reserved for
 //! files, so that connections cannot starve the storage that their requests depend on.
@@ -9,10 +9,11 @@
 
 use std::os::fd::{AsRawFd, RawFd};
 use std::process::Command;
-use std::sync::LazyLock;
+use std::sync::{Arc, LazyLock};
 
 use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use storage::FileCache;
 
 #[doc(hidden)]
 #[allow(deprecated)]
@@ -21,8 +22,11 @@ pub use crate::compat::host::open_files::*;
 /// One eighth of the limit, up to this many descriptors, is reserved for files.
 const MAX_RESERVED: u64 = 256;
 const RESERVE_DIVISOR: u64 = 8;
-/// Allowance for connections, the controller and everything else that is not a log.
-const NON_LOG_DESCRIPTORS: u64 = 1_000;
+/// A quarter of the limit, up to this many log files, stays open.
+const MAX_CACHED: u64 = 4_096;
+const CACHE_DIVISOR: u64 = 4;
+/// A lower limit leaves too little for clients, the controller and concurrent syncs.
+const AMPLE_LIMIT: u64 = 1_024;
 /// The soft limit that every version of macOS accepts by default.
 const MACOS_OPEN_MAX: u64 = 10_240;
 
@@ -75,22 +79,20 @@ fn raise(
     }
 }
 
-/// Whether `limit` lets the number of log files double and leaves room for clients.
-fn is_ample(limit: u64, log_files: usize) -> bool {
-    limit >= 2 * log_files as u64 + NON_LOG_DESCRIPTORS
+/// The open log files of this process. The first call sizes it, so raise the limit before.
+pub(crate) fn cache() -> Arc<FileCache> {
+    static CACHE: LazyLock<Arc<FileCache>> =
+        LazyLock::new(|| FileCache::new((limit() / CACHE_DIVISOR).min(MAX_CACHED) as usize));
+    Arc::clone(&CACHE)
 }
 
-/// Logs the limit, as a warning if it is low for `log_files` open log files.
+/// Logs the limit and the number of `log_files`, as a warning if the limit is low.
 pub fn log_limit(log_files: usize) {
     let limit = limit();
-    if is_ample(limit, log_files) {
+    if limit >= AMPLE_LIMIT {
         tracing::info!(limit, log_files, "open file limit");
     } else {
-        tracing::warn!(
-            limit,
-            log_files,
-            "the open file limit is low for this node's logs; raise ulimit -n"
-        );
+        tracing::warn!(limit, log_files, "the open file limit is low; raise ulimit -n");
     }
 }
 
@@ -148,11 +150,5 @@ mod tests {
         assert!(!is_reserved(895, 1_024) && is_reserved(896, 1_024));
         assert!(!is_reserved(99_743, 100_000) && is_reserved(99_744, 100_000));
         assert!(!is_reserved(RawFd::MAX, u64::MAX));
-    }
-
-    #[test]
-    fn ample_limit_allows_twice_the_logs_plus_a_thousand_clients() {
-        assert!(is_ample(1_024, 10) && !is_ample(1_024, 13));
-        assert!(is_ample(100_000, 49_500) && !is_ample(20_000, 10_000));
     }
 }

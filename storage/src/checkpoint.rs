@@ -54,12 +54,33 @@ pub fn write_atomically<D: Disk>(disk: &D, dir: &Path, name: &str, content: &[u8
 /// Replaces the file without syncing `dir`. Until that is synced, a crash may restore the old
 /// content.
 fn replace_file<D: Disk>(disk: &D, dir: &Path, name: &str, content: &[u8]) -> Result<()> {
-    let path = dir.join(name);
-    let temporary = dir.join(format!("{name}.tmp"));
-    let file = disk.open(&temporary, OpenMode::Truncate).at("create", &temporary)?;
-    file.write_at(&[content], 0).at("write", &temporary)?;
-    file.sync_data().at("sync", &temporary)?;
-    disk.rename(&temporary, &path).at("rename", &temporary)
+    let (file, staged) = Staged::write(disk, dir, name, content)?;
+    file.sync_data().at("sync", &staged.temporary)?;
+    staged.rename(disk)
+}
+
+/// The new content of a file, under its temporary name. It must be durable before the rename.
+pub(crate) struct Staged {
+    temporary: PathBuf,
+    path: PathBuf,
+}
+
+impl Staged {
+    pub(crate) fn write<D: Disk>(
+        disk: &D,
+        dir: &Path,
+        name: &str,
+        content: &[u8],
+    ) -> Result<(D::File, Self)> {
+        let temporary = dir.join(format!("{name}.tmp"));
+        let file = disk.open(&temporary, OpenMode::Truncate).at("create", &temporary)?;
+        file.write_at(&[content], 0).at("write", &temporary)?;
+        Ok((file, Self { temporary, path: dir.join(name) }))
+    }
+
+    pub(crate) fn rename<D: Disk>(self, disk: &D) -> Result<()> {
+        disk.rename(&self.temporary, &self.path).at("rename", &self.temporary)
+    }
 }
 
 /// Reads a text file, or returns `None` if it does not exist.
@@ -184,11 +205,15 @@ pub(crate) fn write_epoch_offsets<D: Disk>(
     name: &str,
     epochs: &[(LeaderEpoch, Offset)],
 ) -> Result<()> {
+    write_atomically(disk, dir, name, epoch_offsets_text(epochs).as_bytes())
+}
+
+pub(crate) fn epoch_offsets_text(epochs: &[(LeaderEpoch, Offset)]) -> String {
     let mut text = format!("0\n{}\n", epochs.len());
     for (epoch, start) in epochs {
         text.push_str(&format!("{epoch} {start}\n"));
     }
-    write_atomically(disk, dir, name, text.as_bytes())
+    text
 }
 
 /// Reads the topic id from `partition.metadata`, or returns `None` if the file does not exist.
@@ -216,8 +241,11 @@ pub fn read_topic_id<D: Disk>(disk: &D, dir: &Path) -> Result<Option<TopicId>> {
 
 /// Writes `partition.metadata` without syncing the directory.
 pub(crate) fn write_topic_id<D: Disk>(disk: &D, dir: &Path, topic_id: TopicId) -> Result<()> {
-    let text = format!("version: 0\ntopic_id: {topic_id}");
-    replace_file(disk, dir, PARTITION_METADATA, text.as_bytes())
+    replace_file(disk, dir, PARTITION_METADATA, topic_id_text(topic_id).as_bytes())
+}
+
+pub(crate) fn topic_id_text(topic_id: TopicId) -> String {
+    format!("version: 0\ntopic_id: {topic_id}")
 }
 
 /// The identity of a log directory, as stored in version 1 of `meta.properties`.

@@ -9,6 +9,8 @@
 
 #[cfg(feature = "host")]
 mod real;
+#[cfg(feature = "host")]
+mod temporary;
 
 use std::fmt::Debug;
 use std::fs;
@@ -17,6 +19,8 @@ use std::path::Path;
 
 #[cfg(feature = "host")]
 pub use real::{RealDisk, RealFile, watch_syncs};
+#[cfg(feature = "host")]
+pub use temporary::TemporaryDisk;
 
 /// How [`Disk::open`] treats the file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -59,6 +63,16 @@ pub trait Disk: Clone + Debug + Send + Sync + 'static {
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
     /// Makes a directory's entries durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
+    /// Whether [`Disk::sync_tree`] is available for `dir`.
+    fn can_sync_tree(&self, _dir: &Path) -> bool {
+        false
+    }
+    /// Makes every file and directory under `dir` durable with one call. It may also wait for all
+    /// other writes to the volume. `witness` is a file in `dir` that was opened before those writes:
+    /// the operating system may not report their errors through a newer one.
+    fn sync_tree(&self, _dir: &Path, _witness: Option<&fs::File>) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
     /// Whether a file or directory exists at `path`.
     fn exists(&self, path: &Path) -> io::Result<bool>;
     /// The capacity of the volume that contains `path`, or `None` if it is unbounded.

@@ -10,10 +10,12 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use crate::disk::{DirEntry, Disk, DiskFile, DiskSpace, OpenMode};
+use crate::error::is_out_of_descriptors;
+use crate::file_cache::FileCache;
 
 /// Any [`Disk`], behind a shared pointer.
 #[derive(Clone, Debug)]
-pub struct DynDisk(Arc<dyn ErasedDisk>);
+pub struct DynDisk(Arc<dyn ErasedDisk>, Option<Arc<FileCache>>);
 
 /// An open file of a [`DynDisk`].
 #[derive(Clone, Debug)]
@@ -24,7 +26,28 @@ impl DynDisk {
     pub fn new(disk: impl Disk) -> Self {
         match (&disk as &dyn Any).downcast_ref::<Self>() {
             Some(erased) => erased.clone(),
-            None => Self(Arc::new(disk)),
+            None => Self(Arc::new(disk), None),
+        }
+    }
+
+    /// Makes the logs on this disk keep their files open only while `cache` has room.
+    #[must_use]
+    pub fn with_cache(self, cache: Arc<FileCache>) -> Self {
+        Self(self.0, Some(cache))
+    }
+
+    pub(crate) fn cache(&self) -> Option<&FileCache> {
+        self.1.as_deref()
+    }
+
+    /// Runs an operation that needs a descriptor. Idle files give theirs up if none is left.
+    fn with_descriptor<T>(&self, operation: impl Fn() -> io::Result<T>) -> io::Result<T> {
+        match (operation(), self.cache()) {
+            (Err(error), Some(cache)) if is_out_of_descriptors(&error) => {
+                cache.close_idle();
+                operation()
+            }
+            (result, _) => result,
         }
     }
 }
@@ -40,6 +63,22 @@ macro_rules! methods {
     ([forward] $(fn $name:ident($($arg:ident: $type:ty),*) -> $output:ty;)*) => {
         $(#[inline] fn $name(&self, $($arg: $type),*) -> $output { self.0.$name($($arg),*) })*
     };
+    ([retry] $(fn $name:ident($($arg:ident: $type:ty),*) -> $output:ty;)*) => {
+        $(fn $name(&self, $($arg: $type),*) -> $output {
+            self.with_descriptor(|| self.0.$name($($arg),*))
+        })*
+    };
+}
+
+/// The methods of [`Disk`] that open a directory.
+macro_rules! dir_methods {
+    ($($mode:tt)*) => {
+        methods! {
+            [$($mode)*]
+            fn list(dir: &Path) -> io::Result<Vec<DirEntry>>;
+            fn sync_dir(dir: &Path) -> io::Result<()>;
+        }
+    };
 }
 
 macro_rules! disk_methods {
@@ -49,9 +88,9 @@ macro_rules! disk_methods {
             fn rename(from: &Path, to: &Path) -> io::Result<()>;
             fn remove_file(path: &Path) -> io::Result<()>;
             fn remove_dir(path: &Path) -> io::Result<()>;
-            fn list(dir: &Path) -> io::Result<Vec<DirEntry>>;
             fn create_dir_all(dir: &Path) -> io::Result<()>;
-            fn sync_dir(dir: &Path) -> io::Result<()>;
+            fn can_sync_tree(dir: &Path) -> bool;
+            fn sync_tree(dir: &Path, witness: Option<&fs::File>) -> io::Result<()>;
             fn exists(path: &Path) -> io::Result<bool>;
             fn space(path: &Path) -> io::Result<Option<DiskSpace>>;
         }
@@ -78,6 +117,7 @@ macro_rules! file_methods {
 /// The dyn-compatible form of [`Disk`].
 trait ErasedDisk: Debug + Send + Sync {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<DynFile>;
+    dir_methods!(declare);
     disk_methods!(declare);
 }
 
@@ -86,6 +126,7 @@ impl<D: Disk> ErasedDisk for D {
         Ok(DynFile(Arc::new(Disk::open(self, path, mode)?)))
     }
 
+    dir_methods!(call Disk);
     disk_methods!(call Disk);
 }
 
@@ -93,9 +134,10 @@ impl Disk for DynDisk {
     type File = DynFile;
 
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<DynFile> {
-        self.0.open(path, mode)
+        self.with_descriptor(|| self.0.open(path, mode))
     }
 
+    dir_methods!(retry);
     disk_methods!(forward);
 }
 

@@ -1,7 +1,7 @@
 //! A file of sorted `N`-byte entries, shared by the offset and time indexes.
 //!
-//! **Indexes hold no file descriptor**, so an idle partition has none open however many segments it
-//! has. The active segment's index lives in memory. It is written every [`PERSIST_EVERY`] entries,
+//! **Indexes hold no file descriptor**, and take no room in the [`crate::FileCache`]. The active
+//! segment's index lives in memory. It is written every [`PERSIST_EVERY`] entries,
 //! on roll, when a sealed segment is flushed, and on close. Each write reopens the file, about once
 //! per 2 MB of batches at Kafka's default `index.interval.bytes`. A sealed index uses no memory: an
 //! [`IndexReader`] opens it for the lookups of one read.

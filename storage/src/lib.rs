@@ -6,6 +6,7 @@
 //! - [`cleaner`] implements log compaction.
 //! - [`Disk`] abstracts the file system. `RealDisk` (feature `host`) uses the operating system, and
 //!   [`memory::SimDisk`] simulates crashes and I/O faults.
+//! - [`FileCache`] bounds the number of open log files.
 //! - `faults` (feature `host`) injects power loss, slow syncs and a full disk into real files.
 
 mod batches;
@@ -21,6 +22,7 @@ mod dyn_disk;
 mod error;
 #[cfg(feature = "host")]
 pub mod faults;
+mod file_cache;
 mod files;
 mod index_file;
 mod log;
@@ -42,9 +44,10 @@ mod txn_index;
 pub use config::LogConfig;
 pub use disk::{DirEntry, Disk, DiskFile, DiskSpace, OpenMode};
 #[cfg(feature = "host")]
-pub use disk::{RealDisk, RealFile, watch_syncs};
+pub use disk::{RealDisk, RealFile, TemporaryDisk, watch_syncs};
 pub use dyn_disk::{DynDisk, DynFile};
 pub use error::{LogError, Result, is_out_of_descriptors};
+pub use file_cache::FileCache;
 pub use files::METADATA_DIR;
 pub use log::{
     AdoptedRemoval, AppendInfo, BatchSlice, BatchTimestamp, Cleanable, FetchDataInfo, FlushScope,

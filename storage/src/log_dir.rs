@@ -15,10 +15,10 @@ use crate::checkpoint::{self, CleanShutdown, MetaProperties, PartitionOffsets};
 use crate::config::LogConfig;
 use crate::dir_checkpoints::DirCheckpoints;
 use crate::disk::{Disk, DiskFile, OpenMode};
-use crate::dyn_disk::{DynDisk, DynFile};
+use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, LogError};
 use crate::files::{DirKind, METADATA_DIR, STRAY_SUFFIX, dir_kind, retired_dir_name, topic_id_hex};
-use crate::log::{Log, LogMove, OpenLog, remove_partition_dir};
+use crate::log::{FlushTicket, Log, LogMove, OpenLog, Volume, remove_partition_dir};
 use crate::parallel::map_in_parallel;
 
 const LOCK: &str = ".lock";
@@ -88,8 +88,7 @@ pub struct LogDir<D: Disk = DynDisk> {
     clean_shutdown: Option<CleanShutdown>,
     checkpoints: DirCheckpoints,
     is_case_insensitive: bool,
-    /// Releases the directory lock on drop.
-    _lock: DynFile,
+    pub(crate) volume: Volume,
     disk_type: PhantomData<fn() -> D>,
 }
 
@@ -125,7 +124,7 @@ impl<D: Disk> LogDir<D> {
             clean_shutdown: self.clean_shutdown,
             checkpoints: self.checkpoints,
             is_case_insensitive: self.is_case_insensitive,
-            _lock: self._lock,
+            volume: self.volume,
             disk_type: PhantomData,
         }
     }
@@ -169,7 +168,7 @@ impl<D: Disk> LogDir<D> {
             clean_shutdown,
             checkpoints,
             is_case_insensitive,
-            _lock: lock,
+            volume: Volume::new(lock),
             disk_type: PhantomData,
         })
     }
@@ -470,10 +469,17 @@ impl<D: Disk> LogDir<D> {
         broker_epoch: BrokerEpoch,
         threads: usize,
     ) -> Result<(), LogError> {
+        let closing = map_in_parallel(logs, threads, |log| log.begin_close().map(|it| (it, log)));
+        // The other logs are flushed even if one has failed.
+        let tickets: Vec<_> = closing.iter().flatten().flat_map(|(ticket, _)| ticket).collect();
+        FlushTicket::sync_all(&tickets, &[self], threads).into_iter().collect::<Result<(), _>>()?;
         let mut points = PartitionOffsets::new();
         let mut starts = PartitionOffsets::new();
-        for closed in map_in_parallel(logs, threads, |log| log.close().map(|()| log)) {
-            let log = closed?;
+        for closed in closing {
+            let (ticket, log) = closed?;
+            if let Some(ticket) = ticket {
+                log.complete_flush(&ticket);
+            }
             points.insert(log.topic_partition().clone(), log.recovery_point());
             starts
                 .extend(log.checkpointed_log_start().map(|at| (log.topic_partition().clone(), at)));

@@ -2,6 +2,7 @@
 //! [`BatchScan`] reads and validates whole batches, for recovery and cleaning.
 
 use std::io;
+use std::ops::Deref;
 use std::path::PathBuf;
 
 use protocol::records::{BATCH_HEADER_BYTES, BatchHeader, BatchView};
@@ -26,16 +27,16 @@ pub(crate) enum Step<T> {
 
 /// Iterates over batch headers up to `end`, the end of the valid bytes.
 #[derive(Debug)]
-pub(crate) struct HeaderScan<'a, F> {
-    file: &'a F,
+pub(crate) struct HeaderScan<F> {
+    file: F,
     position: u64,
     end: u64,
     chunk: Vec<u8>,
     chunk_start: u64,
 }
 
-impl<'a, F: DiskFile> HeaderScan<'a, F> {
-    pub(crate) fn new(file: &'a F, position: u64, end: u64) -> Self {
+impl<F: Deref<Target: DiskFile>> HeaderScan<F> {
+    pub(crate) fn new(file: F, position: u64, end: u64) -> Self {
         Self { file, position, end, chunk: Vec::new(), chunk_start: position }
     }
 

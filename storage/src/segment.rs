@@ -12,9 +12,10 @@ use bytes::Bytes;
 use protocol::Offset;
 use protocol::records::BatchHeader;
 
-use crate::disk::{Disk, DiskFile};
+use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::dyn_disk::{DynDisk, DynFile};
 use crate::error::{IoContext, LogError, Result, is_out_of_descriptors};
+use crate::file_cache::CachedFile;
 use crate::files;
 use crate::offset_index::{OffsetIndex, OffsetReader};
 use crate::recent::{BatchLocation, RecentBatches};
@@ -58,8 +59,8 @@ pub(crate) struct Segment {
     pub(crate) base_offset: Offset,
     /// `.cleaned` or `.swap` during cleaning; empty for a live segment.
     pub(crate) suffix: &'static str,
-    /// Shared with readers' slices, so the reference count shows whether any exist.
-    pub(crate) log: Arc<DynFile>,
+    /// Opened by [`Segment::log_file`].
+    pub(crate) log: CachedFile,
     pub(crate) size_bytes: u64,
     pub(crate) next_offset: Offset,
     pub(crate) offset_index: OffsetIndex,
@@ -120,7 +121,7 @@ impl Segment {
             }
         };
         Ok(Self {
-            log: Arc::new(log_file),
+            log: CachedFile::new(log_file, disk.cache()),
             size_bytes: 0,
             next_offset: base_offset,
             offset_index,
@@ -179,7 +180,7 @@ impl Segment {
         move |source| LogError::Storage { path: self.path(extension), action, source }
     }
 
-    /// Updates paths after the partition directory is renamed. The log file stays open.
+    /// Updates paths after the partition directory is renamed.
     pub(crate) fn set_dir(&mut self, dir: &Arc<Path>) {
         self.dir = Arc::clone(dir);
         self.update_index_paths();
@@ -205,7 +206,8 @@ impl Segment {
         batches: &[BatchSummary],
         limits: IndexLimits,
     ) -> Result<()> {
-        self.log.write_at(parts, self.size_bytes).map_err(self.failed("append to", files::LOG))?;
+        let written = self.log_file()?.write_at(parts, self.size_bytes);
+        written.map_err(self.failed("append to", files::LOG))?;
         self.synced = false;
         for batch in batches {
             self.track_batch(batch, limits)?;
@@ -314,7 +316,7 @@ impl Segment {
             return Ok(None);
         }
         let start = index.lookup(offset).map_err(self.failed("read", files::INDEX))?;
-        let mut scan = self.headers_from(u64::from(start.position));
+        let mut scan = self.headers_from(u64::from(start.position))?;
         while let Some((position, header)) = self.next_header(&mut scan)? {
             if header.last_offset() >= offset {
                 return Ok(Some(BatchLocation {
@@ -328,29 +330,28 @@ impl Segment {
         Ok(None)
     }
 
-    pub(crate) fn headers_from(&self, position: u64) -> HeaderScan<'_, DynFile> {
-        HeaderScan::new(&*self.log, position, self.size_bytes)
+    pub(crate) fn headers_from(&self, position: u64) -> Result<HeaderScan<Arc<DynFile>>> {
+        Ok(HeaderScan::new(self.log_file()?, position, self.size_bytes))
     }
 
     /// The next header in already validated data, where an invalid batch means corruption.
     pub(crate) fn next_header(
         &self,
-        scan: &mut HeaderScan<'_, DynFile>,
+        scan: &mut HeaderScan<Arc<DynFile>>,
     ) -> Result<Option<(u64, BatchHeader)>> {
         scan.next_valid(|| self.path(files::LOG))
     }
 
     /// A lazy view of the bytes `[position, position + len)`.
-    pub(crate) fn slice(&self, position: u64, len: usize) -> Arc<LogSlice<DynFile>> {
-        let shared_dir = Arc::clone(&self.dir);
-        Arc::new(LogSlice::new(Arc::clone(&self.log), position, len, shared_dir))
+    pub(crate) fn slice(&self, position: u64, len: usize) -> Result<LogSlice<DynFile>> {
+        Ok(LogSlice::new(self.log_file()?, position, len, Arc::clone(&self.dir)))
     }
 
     /// Reads one batch.
     pub(crate) fn read_batch(&self, position: u64, size_bytes: usize) -> Result<Bytes> {
         let path = self.path(files::LOG);
         let mut bytes = vec![0; size_bytes];
-        if self.log.read_at(&mut bytes, position).at("read", &path)? != size_bytes {
+        if self.log_file()?.read_at(&mut bytes, position).at("read", &path)? != size_bytes {
             let reason = "unexpected end of file".to_string();
             return Err(LogError::CorruptFile { path, position, reason });
         }
@@ -420,7 +421,7 @@ impl Segment {
         let offset_index = self.offset_index.file().handle();
         let time_index = self.time_index.file().handle();
         let mut all = vec![
-            self.log_file(),
+            DynFile::clone(&*self.log_file()?),
             offset_index.map_err(self.failed("open", files::INDEX))?,
             time_index.map_err(self.failed("open", files::TIME_INDEX))?,
         ];
@@ -434,9 +435,10 @@ impl Segment {
         indexes.map(|extension| self.path(extension))
     }
 
-    /// A handle to the log file.
-    pub(crate) fn log_file(&self) -> DynFile {
-        (*self.log).clone()
+    /// The log file, which stays open while the result is held.
+    pub(crate) fn log_file(&self) -> Result<Arc<DynFile>> {
+        let open = || self.disk.open(&self.path(files::LOG), OpenMode::ReadWrite);
+        self.log.get(self.disk.cache(), open).map_err(self.failed("open", files::LOG))
     }
 
     pub(crate) fn is_synced(&self) -> bool {

@@ -14,6 +14,7 @@ use protocol::records::BatchView;
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::dyn_disk::{DynDisk, DynFile};
 use crate::error::{IoContext, LogError, Result};
+use crate::file_cache::CachedFile;
 use crate::files;
 use crate::offset_index::OffsetIndex;
 use crate::recent::BatchLocation;
@@ -79,7 +80,7 @@ impl Segment {
             dir: shared_dir.clone(),
             base_offset: base,
             suffix: "",
-            log: Arc::new(log),
+            log: CachedFile::new(log, disk.cache()),
             size_bytes,
             next_offset: base,
             offset_index,
@@ -98,6 +99,7 @@ impl Segment {
     /// Prepares the segment for appends by scanning from the last index entry for its end offset
     /// and largest timestamp. Truncates a trailing partial batch and returns the bytes removed.
     pub(crate) fn load_tail(&mut self) -> Result<u64> {
+        let log = self.log_file()?;
         let index_path = self.path(files::INDEX);
         self.offset_index.file_mut().make_resident().at("read", &index_path)?;
         self.time_index.file_mut().make_resident().at("read", &index_path)?;
@@ -110,7 +112,6 @@ impl Segment {
             .last()
             .at("read", &index_path)?
             .unwrap_or(TimestampOffset { timestamp_ms: -1, offset: self.base_offset });
-        let log = Arc::clone(&self.log);
         let log_path = self.path(files::LOG);
         let mut scan = HeaderScan::new(&*log, start, self.size_bytes);
         let end = loop {
@@ -145,7 +146,7 @@ impl Segment {
             self.synced = false;
         }
         self.bytes_since_index = end - start.min(end);
-        self.first_timestamp_ms = match self.headers_from(0).next().at("read", &log_path)? {
+        self.first_timestamp_ms = match self.headers_from(0)?.next().at("read", &log_path)? {
             Step::Batch(_, header) => Some(header.max_timestamp()),
             _ => None,
         };
@@ -156,11 +157,11 @@ impl Segment {
     /// must increase from the base offset. Returns the bytes removed.
     pub(crate) fn recover(&mut self, limits: IndexLimits, on_batch: OnBatch<'_>) -> Result<u64> {
         let log_path = self.path(files::LOG);
-        let file_bytes = self.log.len().at("read", &log_path)?;
+        let log = self.log_file()?;
+        let file_bytes = log.len().at("read", &log_path)?;
         self.reset_indexes()?;
         self.size_bytes = 0;
         self.next_offset = self.base_offset;
-        let log = Arc::clone(&self.log);
         let mut scan = BatchScan::new(&*log, 0, file_bytes);
         loop {
             let (position, reason) = match scan.next().at("read", &log_path)? {
@@ -195,8 +196,9 @@ impl Segment {
     /// follow flushed batches that recovery no longer checks.
     fn set_end(&self, end: u64) -> Result<()> {
         let path = self.path(files::LOG);
-        self.log.set_len(end).at("truncate", &path)?;
-        self.log.sync_data().at("sync", &path)
+        let log = self.log_file()?;
+        log.set_len(end).at("truncate", &path)?;
+        log.sync_data().at("sync", &path)
     }
 
     fn offset_error(&self, view: &BatchView<'_>) -> Option<String> {
@@ -255,9 +257,9 @@ impl Segment {
         if let Some(mut copy) = copy.or_else(|| self.prefix_copy(position)) {
             let file = copy.finish()?;
             self.disk.rename(&copy.temporary, &path).at("rename", &copy.temporary)?;
-            self.log = Arc::new(file);
+            self.log = CachedFile::new(file, self.disk.cache());
         } else {
-            self.log.set_len(position).at("truncate", &path)?;
+            self.log_file()?.set_len(position).at("truncate", &path)?;
         }
         self.size_bytes = position;
         self.synced = false;
@@ -266,9 +268,9 @@ impl Segment {
 
     /// Plans a copy of the first `len_bytes`. Returns `None` if no reader holds a slice.
     pub(crate) fn prefix_copy(&self, len_bytes: u64) -> Option<PrefixCopy> {
-        (Arc::strong_count(&self.log) > 1).then(|| PrefixCopy {
+        self.log.if_in_use().map(|source| PrefixCopy {
             disk: self.disk.clone(),
-            source: self.log_file(),
+            source,
             len_bytes,
             // Recovery discards `.tmp` files. The `.cleaned` name may be in use by the log cleaner.
             temporary: self.path(&format!("{}.{}", files::LOG, files::TEMPORARY)),

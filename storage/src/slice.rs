@@ -8,9 +8,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use protocol::FileRegion;
+use protocol::{FileRegion, Records};
 
 use crate::disk::DiskFile;
+use crate::dyn_disk::DynDisk;
 
 /// Bytes `[position, position + len)` of a log file.
 #[derive(Clone, Debug)]
@@ -24,6 +25,18 @@ pub struct LogSlice<F> {
 impl<F: DiskFile> LogSlice<F> {
     pub(crate) fn new(file: Arc<F>, position: u64, len: usize, dir: Arc<Path>) -> Self {
         Self { file, position, len, dir }
+    }
+
+    /// The slice as a `records` field. One response can span more files than the process may open,
+    /// so the bytes are copied once the files in use fill the cache of `disk`. If that fails, the
+    /// slice's reader gets the error.
+    pub(crate) fn into_records(self, disk: &DynDisk) -> Records {
+        if disk.cache().is_some_and(|cache| !cache.has_room())
+            && let Ok(bytes) = self.read()
+        {
+            return Records::Bytes(bytes);
+        }
+        Records::File(Arc::new(self))
     }
 
     /// The file, and the slice's position in it.

@@ -39,7 +39,7 @@ pub enum Subject {
     /// Kafka, or the binary of `--against`.
     Reference,
     Highwater,
-    /// The bare `sendfile` loop, or a second Highwater cluster that has no idle partitions.
+    /// A floor of bare processes, or a second Highwater cluster that has no idle partitions.
     Baseline,
 }
 

@@ -233,5 +233,5 @@ pub fn measure(system: &mut System) -> Result<Vec<f64>> {
     let cpu = system.cpu_time()?.saturating_sub(before).div_duration_f64(WATCHED) * 100.0;
     let mut latencies: Vec<Duration> = all.into_iter().flat_map(|one| one.latencies).collect();
     let [p50, p99] = [0.5, 0.99].map(|fraction| milliseconds(quantile(&mut latencies, fraction)));
-    Ok(vec![formed.as_secs_f64(), cpu, p50, p99, system.resident_megabytes()?])
+    Ok(vec![formed.as_secs_f64(), cpu, p50, p99, system.megabytes(crate::machine::resident_bytes)?])
 }

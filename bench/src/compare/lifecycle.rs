@@ -7,6 +7,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::NODES;
 use super::requests::{batch, write, write_to_each};
+use crate::machine;
 use crate::system::{System, leaders_seen_by, retry};
 
 /// The topic that [`start`] creates.
@@ -15,7 +16,7 @@ const FAILOVER_TOPIC: &str = "failover";
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the milliseconds from the launch to the `ready` line and to the first acks=all record,
-/// and the MB of resident memory after `idle` more.
+/// and the resident and proportional set sizes in MB after `idle` more.
 pub fn start(system: &mut System, idle: Duration) -> Result<Vec<f64>> {
     let leaders = system.create_topic(FIRST_TOPIC, 1)?;
     write_to_each(system, FIRST_TOPIC, &leaders, &batch(1, 5)?)?;
@@ -23,7 +24,9 @@ pub fn start(system: &mut System, idle: Duration) -> Result<Vec<f64>> {
     system.wait_for_pids()?;
     let ready = system.time_to_ready()?;
     sleep(idle);
-    Ok(vec![milliseconds(ready), milliseconds(first_record), system.resident_megabytes()?])
+    let resident = system.megabytes(machine::resident_bytes)?;
+    let proportional = system.megabytes(machine::proportional_bytes)?;
+    Ok(vec![milliseconds(ready), milliseconds(first_record), resident, proportional])
 }
 
 /// Returns the percentage of a core that idle nodes use.

@@ -8,6 +8,7 @@ mod catch_up;
 mod clusters;
 pub mod compat;
 mod consumer;
+pub mod floor;
 mod groups;
 mod lifecycle;
 mod plot;
@@ -44,6 +45,8 @@ enum Part {
     ProduceLarge,
     /// Two consumers, and a bare sendfile loop
     Fetch,
+    /// The same with six partitions and responses of up to 50 MB, which the consumers copy
+    FetchWide,
     /// A follower that was paused catches up
     CatchUp,
     /// One busy partition alone
@@ -254,6 +257,7 @@ impl Run<'_> {
             (Part::ProduceSmall, Workload::ProduceSmall),
             (Part::ProduceLarge, Workload::ProduceLarge),
             (Part::Fetch, Workload::Fetch),
+            (Part::FetchWide, Workload::FetchWide),
             (Part::CatchUp, Workload::CatchUp),
             (Part::Tail, Workload::Tail),
             (Part::Busy, Workload::Busy { idle: 0, with_consumer: false }),
@@ -337,12 +341,12 @@ impl Run<'_> {
             let prepared = clusters.activate(subject).and_then(|system| {
                 let job = Job::prepare(system, workload, options.megabytes.into())?;
                 system.flush()?;
-                Ok((job.bare_loop(system).filter(|_| subject == Subject::Highwater), job))
+                Ok((job.floor(system).filter(|_| subject == Subject::Highwater), job))
             });
             match prepared {
-                Ok((bare_loop, job)) => {
+                Ok((floor, job)) => {
                     jobs.push((subject, job));
-                    jobs.extend(bare_loop.map(|job| (Subject::Baseline, job)));
+                    jobs.extend(floor.map(|job| (Subject::Baseline, job)));
                 }
                 Err(error) => results.record(&metrics, subject, Err(error)),
             }
@@ -350,8 +354,9 @@ impl Run<'_> {
         for round in 0..options.rounds {
             for (subject, job) in statistics::round_order(&jobs, round) {
                 if !results.has_failed(&metrics[0], subject) {
-                    let system = match job {
-                        Job::BareLoop(..) => clusters.paused(Subject::Highwater),
+                    let system = match (subject, &job) {
+                        (_, Job::Busy { .. }) => clusters.activate(subject),
+                        (Subject::Baseline, _) => clusters.paused(Subject::Highwater),
                         _ => clusters.activate(subject),
                     };
                     let values = system.and_then(|system| job.measure(system, options.duration));

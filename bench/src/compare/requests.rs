@@ -13,7 +13,7 @@ use crate::load::{Connection, OnResponse};
 use crate::system::{System, retry};
 
 /// A version that both systems serve.
-const PRODUCE_VERSION: i16 = 9;
+pub const PRODUCE_VERSION: i16 = 9;
 const PRODUCE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Writes one batch and returns its base offset.

@@ -32,6 +32,7 @@ impl Metric {
             Metric::cost("Start to `ready`, ms"),
             Metric::cost("Start to the first acks=all record, ms"),
             Metric::cost("Idle RSS of three nodes, MB"),
+            Metric::cost("Idle proportional set size of three nodes, MB"),
         ]
     }
 
@@ -70,6 +71,7 @@ impl Metric {
                 Metric::cost("Producer to waiting consumer, p99 in ms"),
             ],
             Workload::Fetch => vec![Metric::rate("Fetch, two consumers, MB/s")],
+            Workload::FetchWide => vec![Metric::rate("Fetch, 50 MB responses, MB/s")],
             Workload::CatchUp => vec![Metric::rate("Follower catch-up, MB/s")],
             Workload::Busy { idle, with_consumer } => vec![Metric::busy(idle, with_consumer)],
         }
@@ -197,9 +199,10 @@ impl Results {
             let metrics = metrics().filter(has_baseline);
             table::print(&self.columns(metrics, Subject::Baseline, "Share of baseline", percent));
             println!(
-                "\nThe baseline for fetch is a bare `sendfile` loop. For the busy partition it is \
-                 the same load on a second Highwater cluster without idle partitions, where the \
-                 consumer reads only the busy one."
+                "\nThe baseline for produce is three bare processes that replicate to files, and for \
+                 fetch a bare `sendfile` loop. For the busy partition it is the same load on a \
+                 second Highwater cluster without idle partitions, where the consumer reads only \
+                 the busy one."
             );
         }
         println!();

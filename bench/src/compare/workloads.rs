@@ -4,9 +4,12 @@
 //!   leader, with five requests in flight on each connection. A request holds one uncompressed
 //!   batch for one partition, and the leader's partitions take turns. A 1 KB batch is one record of
 //!   950 bytes, and a 64 KB batch is 63 records of 1,024 bytes. Producers are not idempotent.
+//!   The same load runs on the [`Floor`].
 //! - **Fetch:** two consumers each read one partition of 64 KB batches from the page cache in a
 //!   loop, with one 1 MB fetch in flight, and discard the responses in the kernel. The bare loop
 //!   serves the same segment file to the same two readers.
+//! - **Wide fetch:** the same with six partitions and up to 50 MB in a response, which the consumers
+//!   copy to user space. The bare loop serves the file of one partition.
 //! - **Busy partition:** one connection with one 1 KB request in flight.
 //! - **Catch-up:** see [`catch_up`].
 //! - **Tail:** see [`tail`].
@@ -20,13 +23,14 @@ use bytes::Bytes;
 
 use super::clusters::check_health;
 use super::consumer::Consumer;
+use super::floor::Floor;
 use super::lifecycle::milliseconds;
 use super::requests::{batch, producer, write_to_each};
 use super::{NODES, catch_up};
 use crate::fetch::sendfile::Framing;
 use crate::fetch::tail;
-use crate::fetch::throughput::{self, Log};
-use crate::load::{self, Outcome};
+use crate::fetch::throughput::{self, Log, Shape};
+use crate::load::{self, Connection, Outcome};
 use crate::system::System;
 
 const PRODUCE_TOPIC: &str = "produce";
@@ -35,7 +39,8 @@ const PARTITIONS: i32 = 6;
 const PRODUCERS: usize = 2;
 const IN_FLIGHT: usize = 5;
 const CONSUMERS: usize = 2;
-const FETCH_KB: usize = 1024;
+const NARROW: Shape = Shape { partitions: 1, fetch_kb: 1 << 10, copies: false };
+const WIDE: Shape = Shape { partitions: PARTITIONS, fetch_kb: 50 << 10, copies: true };
 const TAIL_RECORDS: usize = 1000;
 /// Upper bound on the unmeasured start of each load.
 const LEAD_IN: Duration = Duration::from_millis(500);
@@ -49,6 +54,7 @@ pub enum Workload {
     ProduceSmall,
     ProduceLarge,
     Fetch,
+    FetchWide,
     CatchUp,
     Tail,
     Busy { idle: i32, with_consumer: bool },
@@ -57,8 +63,8 @@ pub enum Workload {
 /// A workload that is ready to be measured on one cluster.
 #[derive(Clone)]
 pub enum Job {
-    ProduceSmall,
-    ProduceLarge,
+    ProduceSmall { on_floor: bool },
+    ProduceLarge { on_floor: bool },
     Fetch(Log),
     BareLoop(PathBuf, Log),
     CatchUp { megabytes: usize },
@@ -69,9 +75,10 @@ pub enum Job {
 impl Job {
     pub fn prepare(system: &System, workload: Workload, megabytes: usize) -> Result<Job> {
         Ok(match workload {
-            Workload::ProduceSmall => Job::ProduceSmall,
-            Workload::ProduceLarge => Job::ProduceLarge,
-            Workload::Fetch => Job::Fetch(throughput::fill(system, megabytes, FETCH_KB)?),
+            Workload::ProduceSmall => Job::ProduceSmall { on_floor: false },
+            Workload::ProduceLarge => Job::ProduceLarge { on_floor: false },
+            Workload::Fetch => Job::Fetch(throughput::fill(system, megabytes, NARROW)?),
+            Workload::FetchWide => Job::Fetch(throughput::fill(system, megabytes, WIDE)?),
             Workload::CatchUp => Job::CatchUp { megabytes },
             Workload::Tail => Job::Tail,
             Workload::Busy { with_consumer, .. } => {
@@ -80,10 +87,14 @@ impl Job {
         })
     }
 
-    /// The bare `sendfile` loop over the log of a fetch job.
-    pub fn bare_loop(&self, system: &System) -> Option<Job> {
-        let Job::Fetch(log) = self else { return None };
-        Some(Job::BareLoop(system.first_segment(throughput::TOPIC), *log))
+    /// The same load on bare processes, if the workload has them.
+    pub fn floor(&self, system: &System) -> Option<Job> {
+        Some(match self {
+            Job::ProduceSmall { .. } => Job::ProduceSmall { on_floor: true },
+            Job::ProduceLarge { .. } => Job::ProduceLarge { on_floor: true },
+            Job::Fetch(log) => Job::BareLoop(system.first_segment(throughput::TOPIC), log.clone()),
+            _ => return None,
+        })
     }
 
     /// The topic that [`Job::prepare`] created, to be deleted after the last round.
@@ -98,13 +109,13 @@ impl Job {
     /// Measures once, and returns a value for each of the workload's metrics, throughput first.
     pub fn measure(&self, system: &System, duration: Duration) -> Result<Vec<f64>> {
         let rate = match self {
-            Job::ProduceSmall => {
-                let mut outcome = produce(system, &small_batch()?, duration)?;
+            Job::ProduceSmall { on_floor } => {
+                let mut outcome = produce(system, *on_floor, &small_batch()?, duration)?;
                 let cpu_us = outcome.cpu.as_secs_f64() * 1e6 / outcome.responses as f64;
                 return Ok(vec![outcome.per_second(), cpu_us, p99_ms(&mut outcome)]);
             }
-            Job::ProduceLarge => {
-                let mut outcome = produce(system, &batch(63, 1024)?, duration)?;
+            Job::ProduceLarge { on_floor } => {
+                let mut outcome = produce(system, *on_floor, &batch(63, 1024)?, duration)?;
                 return Ok(vec![outcome.megabytes_per_second(), p99_ms(&mut outcome)]);
             }
             Job::Fetch(log) => {
@@ -138,14 +149,17 @@ fn small_batch() -> Result<Bytes> {
     batch(1, 950)
 }
 
-fn produce(system: &System, batch: &Bytes, duration: Duration) -> Result<Outcome> {
+fn produce(system: &System, on_floor: bool, batch: &Bytes, duration: Duration) -> Result<Outcome> {
     let slices = duration.div_duration_f64(TOPIC_LIFETIME).ceil() as u32;
     let mut total = Outcome::default();
     for _ in 0..slices {
-        let outcome = produce_to_new_topic(system, batch, duration / slices);
-        let deleted = system.delete_topic(PRODUCE_TOPIC);
-        let outcome = outcome?;
-        deleted?;
+        let outcome = if on_floor {
+            produce_to_floor(batch, duration / slices)?
+        } else {
+            let outcome = produce_to_new_topic(system, batch, duration / slices);
+            let deleted = system.delete_topic(PRODUCE_TOPIC);
+            outcome.and_then(|outcome| deleted.map(|()| outcome))?
+        };
         total.took += outcome.took;
         total.responses += outcome.responses;
         total.bytes += outcome.bytes;
@@ -159,18 +173,35 @@ fn produce(system: &System, batch: &Bytes, duration: Duration) -> Result<Outcome
 fn produce_to_new_topic(system: &System, batch: &Bytes, duration: Duration) -> Result<Outcome> {
     let leaders = system.create_topic(PRODUCE_TOPIC, PARTITIONS)?;
     write_to_each(system, PRODUCE_TOPIC, &leaders, batch)?;
+    let connections = producers(&leaders, |node| system.address(node), batch)?;
+    let outcome = load::run(&system.pids()?, connections, LEAD_IN.min(duration), duration)?;
+    // With a smaller ISR, acks=all would have been cheaper.
+    check_health(system)?;
+    Ok(outcome)
+}
+
+fn produce_to_floor(batch: &Bytes, duration: Duration) -> Result<Outcome> {
+    let floor = Floor::start(batch.len())?;
+    let leaders: Vec<usize> = (1..=NODES).cycle().take(PARTITIONS as usize).collect();
+    let connections = producers(&leaders, |node| floor.address(node), batch)?;
+    let outcome = load::run(&floor.pids(), connections, LEAD_IN.min(duration), duration)?;
+    floor.check_replicated(outcome.bytes)?;
+    Ok(outcome)
+}
+
+fn producers(
+    leaders: &[usize],
+    address: impl Fn(usize) -> String,
+    batch: &Bytes,
+) -> Result<Vec<Connection>> {
     let mut connections = Vec::new();
     for node in 1..=NODES {
         let led: Vec<i32> = (0..PARTITIONS).filter(|at| leaders[*at as usize] == node).collect();
         for _ in 0..PRODUCERS {
-            let address = system.address(node);
-            connections.push(producer(&address, PRODUCE_TOPIC, &led, batch, IN_FLIGHT)?);
+            connections.push(producer(&address(node), PRODUCE_TOPIC, &led, batch, IN_FLIGHT)?);
         }
     }
-    let outcome = load::run(system, connections, LEAD_IN.min(duration), duration)?;
-    // With a smaller ISR, acks=all would have been cheaper.
-    check_health(system)?;
-    Ok(outcome)
+    Ok(connections)
 }
 
 /// Returns the produce requests per second.
@@ -181,7 +212,7 @@ fn busy(system: &System, leader: usize, with_consumer: bool, duration: Duration)
     let consumer = with_consumer
         .then(|| Consumer::assign_all(system, BUSY_TOPIC, leader, &mut connections))
         .transpose()?;
-    let outcome = load::run(system, connections, LEAD_IN.min(duration), duration)?;
+    let outcome = load::run(&system.pids()?, connections, LEAD_IN.min(duration), duration)?;
     // Only the producer reports payload bytes.
     let requests = outcome.bytes / batch.len() as u64;
     ensure!(requests > 0, "no request completed in {duration:?}; raise --seconds");

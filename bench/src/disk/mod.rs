@@ -8,13 +8,13 @@ use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use protocol::ErrorCode;
-use protocol::messages::produce_request::PartitionProduceData;
+use broker::host::TEMPORARY_DIR_KEY;
 use rustix::process::{Pid, Signal, kill_process};
-use testkit::client::{batch_of, delete_topics_request, produce_request};
+use testkit::client::delete_topics_request;
 use testkit::model::Action;
 use testkit::real::Cluster;
 
+use crate::create::produce_to_all;
 use crate::machine;
 use crate::table::{self, Column};
 
@@ -40,7 +40,7 @@ pub struct Options {
     /// Minimum duration of the slow-syncs workload
     #[arg(long = "seconds", default_value = "30", value_parser = crate::parse_seconds)]
     duration: Duration,
-    /// Number of partitions in the new-partitions workload; the open file limit must exceed it
+    /// Number of partitions in the new-partitions workload
     #[arg(long, default_value_t = 10_000)]
     partitions: usize,
     /// The binary to measure [default: HIGHWATER_BIN, or the one from the same build]
@@ -70,7 +70,8 @@ fn measure(
     let mut column = Column::new(name);
     column.add("load average before", machine::load_average());
     let binary = options.highwater.clone().map_or_else(testkit::real::find_binary, Ok)?;
-    let mut cluster = Cluster::builder().binary(binary).brokers(NODES).timeout(TIMEOUT).start()?;
+    let durable = Cluster::builder().set(TEMPORARY_DIR_KEY, "");
+    let mut cluster = durable.binary(binary).brokers(NODES).timeout(TIMEOUT).start()?;
     let probes = probes::Probes::start(&mut cluster)?;
     let started = Instant::now();
     workload(options, &mut cluster)?;
@@ -92,40 +93,9 @@ fn create_topic(
     Ok(())
 }
 
-/// Writes `value` to every partition with acks=all, in one request per leader. Retries the
-/// partitions that fail, since leaders may move.
-fn produce_to_all(
-    cluster: &mut Cluster,
-    topic: &str,
-    partitions: usize,
-    value: &[u8],
-) -> Result<()> {
-    let mut left: Vec<i32> = (0..).take(partitions).collect();
-    let template = produce_request(topic, 0, -1, batch_of(&[value])?, TIMEOUT / 10);
-    cluster.wait_for("the records to be acknowledged", |cluster| {
-        for node in 1..=NODES {
-            let known = testkit::real::partitions_of(&cluster.client(node)?.metadata()?, topic);
-            let led = known.iter().filter(|partition| partition.leader_id == node);
-            let led = led.map(|partition| partition.partition_index);
-            let mut request = template.clone();
-            let data = &mut request.topic_data[0].partition_data;
-            let first = data.remove(0);
-            let wanted = led.filter(|index| left.binary_search(index).is_ok());
-            data.extend(wanted.map(|index| PartitionProduceData { index, ..first.clone() }));
-            let response = cluster.client(node)?.call(12, request)?;
-            let results = response.responses.iter().flat_map(|topic| &topic.partition_responses);
-            let written = results.filter(|result| result.error_code == ErrorCode::None.code());
-            let written: std::collections::BTreeSet<i32> =
-                written.map(|result| result.index).collect();
-            left.retain(|index| !written.contains(index));
-        }
-        Ok(if left.is_empty() { Ok(()) } else { Err(format!("{} partitions left", left.len())) })
-    })
-}
-
 fn new_partitions(options: &Options, cluster: &mut Cluster) -> Result<()> {
     create_topic(cluster, "many", options.partitions, &[])?;
-    produce_to_all(cluster, "many", options.partitions, b"first")?;
+    produce_to_all(&cluster.address(1), "many", options.partitions.try_into()?, b"first")?;
     // Include the next high watermark checkpoint.
     std::thread::sleep(Duration::from_secs(6));
     Ok(())
@@ -140,10 +110,10 @@ fn slow_syncs(options: &Options, cluster: &mut Cluster) -> Result<()> {
     let started = Instant::now();
     create_topic(cluster, "flushed", 3, &[("flush.messages", "1")])?;
     create_topic(cluster, "rolled", 3, &[("segment.bytes", "1048576")])?;
-    produce_to_all(cluster, "flushed", 3, b"durable")?;
+    produce_to_all(&cluster.address(1), "flushed", 3, b"durable")?;
     cluster.client(1)?.call(5, delete_topics_request(&["flushed"]))?;
     loop {
-        produce_to_all(cluster, "rolled", 3, &vec![0; 300_000])?;
+        produce_to_all(&cluster.address(1), "rolled", 3, &vec![0; 300_000])?;
         std::thread::sleep(Duration::from_millis(500));
         if started.elapsed() >= options.duration {
             return Ok(());
@@ -157,8 +127,8 @@ struct SyncDelay(Child);
 impl SyncDelay {
     fn attach(pid: u32, delay: Duration) -> Result<SyncDelay> {
         let mut strace = Command::new("strace");
-        strace.args(["-f", "-qq", "-o", "/dev/null", "-e", "trace=fsync,fdatasync", "-e"]);
-        strace.arg(format!("inject=fsync,fdatasync:delay_enter={}", delay.as_micros()));
+        strace.args(["-f", "-qq", "-o", "/dev/null", "-e", "trace=fsync,fdatasync,syncfs", "-e"]);
+        strace.arg(format!("inject=fsync,fdatasync,syncfs:delay_enter={}", delay.as_micros()));
         strace.args(["-p", &pid.to_string()]);
         let mut attached = SyncDelay(strace.spawn().context("cannot run strace")?);
         let deadline = Instant::now() + TIMEOUT;

@@ -57,7 +57,7 @@ impl Probes {
         for topic in [BUSY_TOPIC, IDLE_TOPIC] {
             create_topic(cluster, topic, NODES as usize, &[])?;
         }
-        produce_to_all(cluster, BUSY_TOPIC, NODES as usize, b"warm-up")?;
+        produce_to_all(&cluster.address(1), BUSY_TOPIC, NODES, b"warm-up")?;
         let controller_epoch = controller_epoch(cluster)?;
         let is_stopped = Arc::new(AtomicBool::new(false));
         let spawn = |probe: Probe, node: i32| -> Result<_> {

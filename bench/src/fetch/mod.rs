@@ -86,7 +86,8 @@ fn measure(
     node.create_topic("ready", 1)?;
     node.wait_for_pids()?;
     if options.only.contains(&Workload::Throughput) {
-        let log = throughput::fill(node, options.megabytes, options.fetch_kb)?;
+        let shape = throughput::Shape { partitions: 1, fetch_kb: options.fetch_kb, copies: false };
+        let log = throughput::fill(node, options.megabytes, shape)?;
         if baselines.is_empty() {
             let file = node.first_segment(throughput::TOPIC);
             let framed = throughput::fetch_framing(node, &log)?;

@@ -1,4 +1,4 @@
-//! A minimal consumer: requests are encoded in advance and responses are discarded in the kernel.
+//! A minimal consumer: requests are encoded in advance and responses are discarded.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -17,6 +17,7 @@ const DISCARDED_AT_ONCE: usize = 1 << 20;
 pub struct Reader {
     stream: TcpStream,
     buffer: Vec<u8>,
+    flags: RecvFlags,
 }
 
 impl Reader {
@@ -24,7 +25,13 @@ impl Reader {
         let stream = TcpStream::connect(address).context("cannot connect")?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(Duration::from_secs(60)))?;
-        Ok(Reader { stream, buffer: vec![0; DISCARDED_AT_ONCE] })
+        Ok(Reader { stream, buffer: vec![0; DISCARDED_AT_ONCE], flags: RecvFlags::TRUNC })
+    }
+
+    /// Sets whether discarded bytes are first copied to user space. By default they are not.
+    pub fn copying(mut self, copies: bool) -> Reader {
+        self.flags.set(RecvFlags::TRUNC, !copies);
+        self
     }
 
     /// Sends an encoded request.
@@ -49,11 +56,11 @@ impl Reader {
         Ok(4 + size)
     }
 
-    /// Discards bytes without copying them to user space.
+    /// Discards the next `bytes` bytes.
     pub fn discard(&mut self, mut bytes: usize) -> Result<()> {
         while bytes > 0 {
             let most = bytes.min(self.buffer.len());
-            let (_, taken) = recv(&self.stream, &mut self.buffer[..most], RecvFlags::TRUNC)?;
+            let (_, taken) = recv(&self.stream, &mut self.buffer[..most], self.flags)?;
             ensure!(taken > 0, "the server closed the connection with {bytes} bytes outstanding");
             bytes = bytes.saturating_sub(taken);
         }

@@ -24,8 +24,14 @@ pub fn measure(options: &Options) -> Result<()> {
             let framing = Framing { request: 100, before: 70, after: 3, copies };
             let server = Server::start(file.path(), FILE_BYTES as u64, framing)?;
             let slice = kilobytes << 10;
-            let rate =
-                throughput::of_server(&server, framing, slice, CONNECTIONS, options.duration)?;
+            let rate = throughput::of_server(
+                &server,
+                framing,
+                slice,
+                false,
+                CONNECTIONS,
+                options.duration,
+            )?;
             let cpu_us = rate.cpu_for(slice).as_secs_f64() * 1e6;
             column.add(format!("{kilobytes} KB, CPU per response"), format!("{cpu_us:.1} us"));
         }

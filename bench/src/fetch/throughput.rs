@@ -1,6 +1,7 @@
 //! Fetch throughput and server CPU time per gigabyte. Every connection reads the whole log in a
 //! loop.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Barrier;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -8,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
+use protocol::messages::fetch_request::FetchPartition;
 use testkit::client::{batch_of, fetch_request};
 
 use super::reader::{Reader, framed};
@@ -21,13 +23,38 @@ const VALUE_BYTES: usize = 64 * 1024;
 const VERSION: i16 = 12;
 const PRODUCE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A log of equal batches.
+/// How a topic is read.
 #[derive(Clone, Copy)]
+pub struct Shape {
+    /// A request names every partition that its node leads.
+    pub partitions: i32,
+    /// The most records in a response, in KB.
+    pub fetch_kb: usize,
+    /// Whether readers copy responses to user space, as a real consumer must.
+    pub copies: bool,
+}
+
+/// A topic whose partitions hold the same number of equal batches.
+#[derive(Clone)]
 pub struct Log {
-    leader: usize,
+    /// The partitions of each leader.
+    led: BTreeMap<usize, Vec<i32>>,
+    /// The most partitions in one request.
+    width: usize,
+    copies: bool,
+    /// For each partition.
     batches_per_fetch: usize,
     batches: usize,
     batch_bytes: usize,
+}
+
+/// An encoded request.
+struct Fetch {
+    /// The position of its node in [`Log::led`].
+    leader: usize,
+    frame: Bytes,
+    /// The size of the records in its response.
+    records: usize,
 }
 
 /// The result of one measurement.
@@ -58,22 +85,25 @@ impl Rate {
     }
 }
 
-/// Fills a topic with one segment, to be read in fetches of at most `fetch_kb`.
-pub fn fill(node: &System, megabytes: usize, fetch_kb: usize) -> Result<Log> {
-    let leader = node.create_topic(TOPIC, 1)?[0];
-    let mut client = node.client(leader)?;
-    let batch = batch_of(&[&vec![7; VALUE_BYTES]])?;
-    let log = Log {
-        leader,
-        batches_per_fetch: ((fetch_kb << 10) / batch.len()).max(1),
-        batches: (megabytes * 1_000_000 / batch.len()).max(1),
-        batch_bytes: batch.len(),
-    };
-    for _ in 0..log.batches {
-        let response = client.produce(TOPIC, 0, -1, batch.clone(), PRODUCE_TIMEOUT)?;
-        ensure!(response.error_code == 0, "produce failed with {}", response.error_code);
+/// Fills a topic with one segment in each partition.
+pub fn fill(node: &System, megabytes: usize, shape: Shape) -> Result<Log> {
+    let mut led: BTreeMap<usize, Vec<i32>> = BTreeMap::new();
+    for (partition, leader) in (0..).zip(node.create_topic(TOPIC, shape.partitions)?) {
+        led.entry(leader).or_default().push(partition);
     }
-    Ok(log)
+    let batch = batch_of(&[&vec![7; VALUE_BYTES]])?;
+    let width = led.values().map(Vec::len).max().context("a topic without partitions")?;
+    let batches = (megabytes * 1_000_000 / batch.len() / shape.partitions as usize).max(1);
+    for (leader, partitions) in &led {
+        let mut client = node.client(*leader)?;
+        for partition in partitions.iter().cycle().take(batches * partitions.len()) {
+            let response = client.produce(TOPIC, *partition, -1, batch.clone(), PRODUCE_TIMEOUT)?;
+            ensure!(response.error_code == 0, "produce failed with {}", response.error_code);
+        }
+    }
+    let batches_per_fetch = ((shape.fetch_kb << 10) / width / batch.len()).clamp(1, batches);
+    let (copies, batch_bytes) = (shape.copies, batch.len());
+    Ok(Log { led, width, copies, batches_per_fetch, batches, batch_bytes })
 }
 
 /// Measures the `sendfile` baseline with the same request size as the fetches.
@@ -87,8 +117,9 @@ pub fn bare(
     let bytes = (log.batches * log.batch_bytes) as u64;
     let size = std::fs::metadata(file).context("the segment")?.len();
     ensure!(size >= bytes, "{} has {size} bytes, not {bytes}", file.display());
-    let requested = log.batches_per_fetch * log.batch_bytes;
-    of_server(&Server::start(file, bytes, framing)?, framing, requested, connections, duration)
+    let requested = log.width * log.batches_per_fetch * log.batch_bytes;
+    let server = Server::start(file, bytes, framing)?;
+    of_server(&server, framing, requested, log.copies, connections, duration)
 }
 
 /// Measures a baseline server with `requested` bytes per request.
@@ -96,12 +127,13 @@ pub fn of_server(
     server: &Server,
     framing: Framing,
     requested: usize,
+    readers_copy: bool,
     connections: usize,
     duration: Duration,
 ) -> Result<Rate> {
     let request = framing.request_for(requested)?;
     run(connections, server.pid(), duration, |stop, read| {
-        let mut reader = Reader::connect(&server.address)?;
+        let mut reader = Reader::connect(&server.address)?.copying(readers_copy);
         while !stop.load(Ordering::Relaxed) {
             reader.send(&request)?;
             if framing.before > 0 {
@@ -117,8 +149,8 @@ pub fn of_server(
 
 /// Measures the framing that a real Fetch request and response add to the records.
 pub fn fetch_framing(node: &System, log: &Log) -> Result<Framing> {
-    let (frame, records) = &log.requests()?[0];
-    let mut reader = Reader::connect(&node.address(log.leader))?;
+    let Fetch { frame, records, .. } = &log.requests()?[0];
+    let mut reader = Reader::connect(&node.address(log.first_leader()))?;
     reader.send(frame)?;
     let overhead = reader.discard_response()? - records;
     // The empty tagged field sections of the partition, topic and response.
@@ -126,15 +158,17 @@ pub fn fetch_framing(node: &System, log: &Log) -> Result<Framing> {
     Ok(Framing { request: frame.len(), before: overhead - after, after, copies: false })
 }
 
-/// Measures fetches from a node, validating responses by their size.
-pub fn node(node: &System, log: &Log, connections: usize, duration: Duration) -> Result<Rate> {
+/// Measures fetches, validating responses by their size. A consumer asks the leaders in turn. The
+/// CPU time is that of the first leader.
+pub fn node(node: &System, log: &Log, consumers: usize, duration: Duration) -> Result<Rate> {
     let requests = log.requests()?;
-    let address = node.address(log.leader);
-    run(connections, node.pids()?[log.leader - 1], duration, |stop, read| {
-        let mut reader = Reader::connect(&address)?;
-        for (frame, records) in requests.iter().cycle() {
-            reader.send(frame)?;
-            let size = reader.discard_response()?;
+    let addresses: Vec<String> = log.led.keys().map(|leader| node.address(*leader)).collect();
+    run(consumers, node.pids()?[log.first_leader() - 1], duration, |stop, read| {
+        let connect = |address: &String| Ok(Reader::connect(address)?.copying(log.copies));
+        let mut readers = addresses.iter().map(connect).collect::<Result<Vec<_>>>()?;
+        for Fetch { leader, frame, records } in requests.iter().cycle() {
+            readers[*leader].send(frame)?;
+            let size = readers[*leader].discard_response()?;
             ensure!(
                 size > *records,
                 "a response of {size} bytes cannot hold {records} bytes of records"
@@ -149,19 +183,31 @@ pub fn node(node: &System, log: &Log, connections: usize, duration: Duration) ->
 }
 
 impl Log {
-    /// The requests that cover the log, each with the expected size of its records.
-    fn requests(&self) -> Result<Vec<(Bytes, usize)>> {
-        let batches_per_fetch = self.batches_per_fetch;
-        (0..self.batches)
-            .step_by(batches_per_fetch)
-            .map(|first| {
+    fn first_leader(&self) -> usize {
+        *self.led.keys().next().expect("a topic has a partition")
+    }
+
+    /// The requests that cover the log.
+    fn requests(&self) -> Result<Vec<Fetch>> {
+        let mut requests = Vec::new();
+        for first in (0..self.batches).step_by(self.batches_per_fetch) {
+            let bytes = self.batches_per_fetch.min(self.batches - first) * self.batch_bytes;
+            let partition_max_bytes = i32::try_from(bytes)?;
+            for (leader, partitions) in self.led.values().enumerate() {
+                let records = bytes * partitions.len();
                 let mut request = fetch_request(TOPIC, 0, first as i64);
-                let batches = batches_per_fetch.min(self.batches - first);
-                request.max_bytes = i32::try_from(batches * self.batch_bytes)?;
-                request.topics[0].partitions[0].partition_max_bytes = request.max_bytes;
-                Ok((framed(VERSION, request)?, batches * self.batch_bytes))
-            })
-            .collect()
+                request.max_bytes = i32::try_from(records)?;
+                let named = &mut request.topics[0].partitions;
+                let template = FetchPartition { partition_max_bytes, ..named.remove(0) };
+                named.extend(
+                    partitions
+                        .iter()
+                        .map(|it| FetchPartition { partition: *it, ..template.clone() }),
+                );
+                requests.push(Fetch { leader, frame: framed(VERSION, request)?, records });
+            }
+        }
+        Ok(requests)
     }
 }
 

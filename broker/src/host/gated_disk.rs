@@ -59,6 +59,14 @@ impl Disk for Gated<DynDisk> {
         self.sync(|disk| disk.sync_dir(dir))
     }
 
+    fn can_sync_tree(&self, dir: &Path) -> bool {
+        self.inner.can_sync_tree(dir)
+    }
+
+    fn sync_tree(&self, dir: &Path, witness: Option<&fs::File>) -> io::Result<()> {
+        self.sync(|disk| disk.sync_tree(dir, witness))
+    }
+
     fn exists(&self, path: &Path) -> io::Result<bool> {
         self.run(|disk| disk.exists(path))
     }

@@ -12,7 +12,7 @@
 //! | `health.rs` | what the node is waiting for, for its log and health checks |
 //! | `service.rs`, `drive.rs` | inputs to the core: requests, timers, metadata |
 //! | `disk.rs` | flushes, log maintenance and compaction, on blocking threads |
-//! | `disk_faults.rs` | the choice between the plain disk and one with injected faults |
+//! | `disk_faults.rs` | the choice of the disk: durable or temporary, with or without injected faults |
 //! | `links.rs`, `peers.rs`, `fetchers.rs` | outputs: controller and broker calls, fetchers |
 //! | `connection_limits.rs` | applies dynamic connection limits |
 //! | `security.rs`, `users.rs` | TLS, SASL and certificate reloading; the first SCRAM users |
@@ -48,7 +48,7 @@ mod users;
 
 pub use cluster_id::{cluster_id_of, derive_cluster_id, find_cluster_id, stored_cluster_id};
 #[doc(hidden)]
-pub use disk_faults::FAULT_DIR_KEY;
+pub use disk_faults::{FAULT_DIR_KEY, TEMPORARY_DIR_KEY};
 pub use errors::{DirsFailure, FatalError, StartError};
 pub use health::HEALTH_TAG;
 pub use initial_voters::INITIAL_VOTERS_FILE;

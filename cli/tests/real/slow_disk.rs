@@ -1,9 +1,10 @@
-//! Real nodes whose syncs are delayed with strace.
+//! Real nodes whose syncs are delayed or counted with strace.
 
 use anyhow::{Result, ensure};
+use broker::host::TEMPORARY_DIR_KEY;
 use testkit::client::{describe_quorum_request, fetch_request};
 use testkit::model::Action;
-use testkit::real::Cluster;
+use testkit::real::{Cluster, ClusterBuilder};
 
 use crate::support::model::partition_of;
 use crate::support::topics::produce;
@@ -36,7 +37,7 @@ fn controller_epoch(cluster: &Cluster) -> i32 {
 #[ignore = "needs strace and the privilege to trace"]
 fn cluster_with_one_second_syncs_forms_and_keeps_its_leaders() -> Result<()> {
     let _permit = permit::shared();
-    let mut cluster = cluster().under(&SLOW_SYNCS).start()?;
+    let mut cluster = cluster().set(TEMPORARY_DIR_KEY, "").under(&SLOW_SYNCS).start()?;
     let epoch = controller_epoch(&cluster);
     let replicas: [&[i32]; 3] = [&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]];
     cluster.perform(&Action::create_topic("synced", &replicas, &[("flush.messages", "1")]))?;
@@ -51,5 +52,40 @@ fn cluster_with_one_second_syncs_forms_and_keeps_its_leaders() -> Result<()> {
         assert_eq!((state.leader_epoch, state.isr.len()), (0, 3), "no broker was fenced");
     }
     assert_eq!(controller_epoch(&cluster), epoch, "no controller election");
+    Ok(())
+}
+
+/// The sync calls of one node, from its start to its clean stop, with a topic of `partitions`.
+fn syncs_of(builder: ClusterBuilder, partitions: usize) -> Result<Vec<String>> {
+    let output = tempfile::NamedTempFile::new()?;
+    let path = output.path().display().to_string();
+    let calls = "trace=fsync,fdatasync,syncfs";
+    let strace = ["strace", "-D", "-f", "--seccomp-bpf", "-o", &path, "-e", calls];
+    let mut cluster = builder.brokers(1).under(&strace).start()?;
+    let (pid, replicas) = (cluster.pid(1).expect("a process"), vec![&[1][..]; partitions]);
+    cluster.perform(&Action::create_topic("synced", &replicas, &[("flush.messages", "1")]))?;
+    assert_eq!(produce(&mut cluster.client(1)?, "synced", 0, &[b"flushed"]), 0);
+    cluster.perform(&Action::stop(1))?;
+    let trace = retry("the end of the trace", || {
+        let trace = std::fs::read_to_string(&path)?;
+        let is_exit = |line: &str| line.starts_with(&format!("{pid} ")) && line.contains("exited");
+        ensure!(trace.lines().any(is_exit), "the node's exit is missing from:\n{trace}");
+        Ok(trace)
+    });
+    let is_call = |line: &&str| line.contains("sync(") || line.contains("syncfs(");
+    Ok(trace.lines().filter(is_call).map(str::to_owned).collect())
+}
+
+#[test]
+#[ignore = "needs strace and the privilege to trace"]
+fn only_a_node_whose_data_is_all_temporary_skips_its_syncs() -> Result<()> {
+    let _permit = permit::shared();
+    assert_eq!(syncs_of(cluster(), 1)?, [""; 0]);
+    assert_eq!(syncs_of(cluster().with_faults(true), 1)?, [""; 0]);
+    for key in ["log.dirs", "metadata.log.dir"] {
+        let kept = tempfile::tempdir()?;
+        let syncs = syncs_of(cluster().set(key, kept.path().display()), 1)?;
+        assert!(syncs.len() > 10, "with {key} elsewhere: {syncs:?}");
+    }
     Ok(())
 }

@@ -268,13 +268,34 @@ impl FileQuorumStorage {
         bytes.extend_from_slice(&snapshot.data);
         let old = self.snapshot;
         let path = self.snapshot_path(snapshot.index, snapshot.term);
-        replace_file(&self.dir, &path, &bytes)?;
+        self.replace_file(&path, &bytes)?;
         self.snapshot = (snapshot.index, snapshot.term);
         if old.0 > 0 && old != self.snapshot {
             let path = self.snapshot_path(old.0, old.1);
             fs::remove_file(&path).map_err(io_error(&path))?;
         }
         Ok(())
+    }
+
+    /// Replaces the file at `path` atomically and durably.
+    fn replace_file(&self, path: &Path, bytes: &[u8]) -> Result<(), QuorumError> {
+        let mut temporary = path.as_os_str().to_owned();
+        temporary.push(".tmp");
+        let temporary = PathBuf::from(temporary);
+        let write = || {
+            let file = retry_on_fd_exhaustion(|| File::create(&temporary))?;
+            file.write_all_at(bytes, 0)?;
+            self.write_hook.sync(&file, File::sync_all)?;
+            fs::rename(&temporary, path)
+        };
+        write().map_err(io_error(path))?;
+        self.sync_dir()
+    }
+
+    fn sync_dir(&self) -> Result<(), QuorumError> {
+        retry_on_fd_exhaustion(|| File::open(&self.dir))
+            .and_then(|handle| self.write_hook.sync(&handle, File::sync_all))
+            .map_err(io_error(&self.dir))
     }
 
     /// Deletes all segments. The snapshot must already cover them.
@@ -297,7 +318,7 @@ impl FileQuorumStorage {
             let path = first.remove().path;
             fs::remove_file(&path).map_err(io_error(&path))?;
         }
-        sync_dir(&self.dir)
+        self.sync_dir()
     }
 
     fn add_segment(&mut self, sequence: u64) -> Result<(), QuorumError> {
@@ -306,8 +327,8 @@ impl FileQuorumStorage {
         options.read(true).write(true).create(true).truncate(true);
         let file = retry_on_fd_exhaustion(|| options.open(&path)).map_err(io_error(&path))?;
         file.write_all_at(&segment::header(sequence), 0).map_err(io_error(&path))?;
-        file.sync_all().map_err(io_error(&path))?;
-        sync_dir(&self.dir)?;
+        self.write_hook.sync(&file, File::sync_all).map_err(io_error(&path))?;
+        self.sync_dir()?;
         let segment = Segment { path, file, bytes: segment::HEADER_BYTES as u64 };
         self.segments.insert(sequence, segment);
         Ok(())
@@ -453,7 +474,7 @@ impl QuorumStorage for FileQuorumStorage {
     fn set_hard_state(&mut self, state: HardState) -> Result<(), QuorumError> {
         self.before_write()?;
         let path = self.dir.join("hard-state");
-        replace_file(&self.dir, &path, &encode_hard_state(state))?;
+        self.replace_file(&path, &encode_hard_state(state))?;
         self.hard_state = state;
         Ok(())
     }
@@ -490,7 +511,7 @@ impl QuorumStorage for FileQuorumStorage {
         if self.needs_sync
             && let Some((_, active)) = self.segments.last_key_value()
         {
-            active.file.sync_data().map_err(io_error(&active.path))?;
+            self.write_hook.sync(&active.file, File::sync_data).map_err(io_error(&active.path))?;
         }
         self.needs_sync = false;
         Ok(())
@@ -557,27 +578,6 @@ fn decode_snapshot(bytes: &Bytes, position: (u64, u64)) -> Option<Bytes> {
         && read_u64(bytes, 24)? == data_length as u64;
     let data = bytes.slice(SNAPSHOT_HEADER_BYTES..);
     (matches && read_u32(bytes, 32)? == crc32c::crc32c(&data)).then_some(data)
-}
-
-/// Replaces the file at `path` atomically and durably.
-fn replace_file(dir: &Path, path: &Path, bytes: &[u8]) -> Result<(), QuorumError> {
-    let mut temporary = path.as_os_str().to_owned();
-    temporary.push(".tmp");
-    let temporary = PathBuf::from(temporary);
-    let write = || {
-        let file = retry_on_fd_exhaustion(|| File::create(&temporary))?;
-        file.write_all_at(bytes, 0)?;
-        file.sync_all()?;
-        fs::rename(&temporary, path)
-    };
-    write().map_err(io_error(path))?;
-    sync_dir(dir)
-}
-
-fn sync_dir(dir: &Path) -> Result<(), QuorumError> {
-    retry_on_fd_exhaustion(|| File::open(dir))
-        .and_then(|handle| handle.sync_all())
-        .map_err(io_error(dir))
 }
 
 fn io_error(path: &Path) -> impl FnOnce(io::Error) -> QuorumError + use<'_> {

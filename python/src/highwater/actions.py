@@ -194,9 +194,10 @@ class FailDisk(Action):
     """Fails a log directory.
 
     On a real node, the directory is renamed and a file takes its path, so open files keep
-    working but nothing new can be opened. The node notices at its next segment roll, or when
-    it checkpoints (`replica.high.watermark.checkpoint.interval.ms`) an offset that has
-    changed, so an idle directory is not noticed. It exits if it has no other log directory.
+    working but nothing new can be opened. The node notices when it opens a log file, as at a
+    segment roll, or checkpoints (`replica.high.watermark.checkpoint.interval.ms`) an offset
+    that has changed, so an idle directory is not noticed. It exits if it has no other log
+    directory.
     """
 
     NAME: ClassVar[str] = "fail-disk"

@@ -15,7 +15,14 @@ pub struct RealDisk;
 
 /// An open file of a [`RealDisk`].
 #[derive(Clone, Debug)]
-pub struct RealFile(Arc<fs::File>);
+pub struct RealFile(Arc<fs::File>, Syncs);
+
+/// Whether a sync reaches the operating system.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Syncs {
+    Real,
+    Skipped,
+}
 
 /// The callback installed by [`watch_syncs`].
 static SYNC_WATCHER: OnceLock<fn(Duration)> = OnceLock::new();
@@ -44,7 +51,7 @@ impl Disk for RealDisk {
                 options.write(true).create(true).truncate(true);
             }
         }
-        Ok(RealFile(Arc::new(options.open(path)?)))
+        Ok(RealFile(Arc::new(options.open(path)?), Syncs::Real))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -79,6 +86,24 @@ impl Disk for RealDisk {
         fs::File::open(dir)?.sync_all()
     }
 
+    /// `syncfs` reports all write errors from Linux 5.17 on, but not through overlayfs. On network and
+    /// FUSE file systems it need not reach the storage.
+    #[cfg(target_os = "linux")]
+    fn can_sync_tree(&self, dir: &Path) -> bool {
+        // The magic numbers of ext4, XFS, Btrfs and tmpfs.
+        const LOCAL: [u32; 4] = [0xef53, 0x5846_5342, 0x9123_683e, 0x0102_1994];
+        let system = rustix::system::uname();
+        let release = system.release().to_string_lossy();
+        let version = release.split('.').map_while(|number| number.parse::<u32>().ok());
+        version.ge([5, 17])
+            && rustix::fs::statfs(dir).is_ok_and(|volume| LOCAL.contains(&(volume.f_type as u32)))
+    }
+
+    #[cfg(target_os = "linux")]
+    fn sync_tree(&self, _dir: &Path, witness: Option<&fs::File>) -> io::Result<()> {
+        Ok(rustix::fs::syncfs(witness.ok_or(io::ErrorKind::Unsupported)?)?)
+    }
+
     fn exists(&self, path: &Path) -> io::Result<bool> {
         path.try_exists()
     }
@@ -99,10 +124,17 @@ impl RealFile {
         &self.0
     }
 
+    pub(crate) fn without_syncs(self) -> Self {
+        Self(self.0, Syncs::Skipped)
+    }
+
     /// Syncs after an injected `delay`, which counts towards the reported duration.
     pub(crate) fn sync_after(&self, delay: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         let began = Instant::now();
-        let result = delay().and_then(|()| self.0.sync_data());
+        let result = delay().and_then(|()| match self.1 {
+            Syncs::Real => self.0.sync_data(),
+            Syncs::Skipped => Ok(()),
+        });
         if let Some(watcher) = SYNC_WATCHER.get() {
             watcher(began.elapsed());
         }

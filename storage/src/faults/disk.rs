@@ -1,5 +1,7 @@
 //! The node's side of fault injection: a [`RealDisk`] that applies the active faults and journals
 //! its unsynced writes. Reads and `sendfile` are passed through.
+//!
+//! It has no [`Disk::sync_tree`], which would save unrelated records from a power loss.
 
 use std::fs::{self, File};
 use std::io;
@@ -9,7 +11,9 @@ use std::time::{Duration, Instant};
 
 use super::unsynced::{FileId, Journal};
 use super::{Control, FaultDir};
-use crate::disk::{DirEntry, Disk, DiskFile, DiskSpace, OpenMode, RealDisk, RealFile};
+use crate::disk::{
+    DirEntry, Disk, DiskFile, DiskSpace, OpenMode, RealDisk, RealFile, TemporaryDisk,
+};
 
 /// How often a delayed sync checks whether the fault has ended.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -24,6 +28,7 @@ struct Shared {
     /// The control file's generation when this disk was opened.
     generation: u64,
     journal: Journal,
+    is_temporary: bool,
 }
 
 /// An open file of a [`FaultyDisk`].
@@ -40,10 +45,23 @@ impl FaultyDisk {
     /// # Errors
     /// The fault directory is not accessible.
     pub fn new(dir: &FaultDir) -> io::Result<Self> {
+        Self::attach(dir, false)
+    }
+
+    /// Like [`FaultyDisk::new`], on a [`TemporaryDisk`]. The faults are the same, because they
+    /// depend on the journal and not on the operating system's syncs.
+    ///
+    /// # Errors
+    /// The fault directory is not accessible.
+    pub fn temporary(dir: &FaultDir) -> io::Result<Self> {
+        Self::attach(dir, true)
+    }
+
+    fn attach(dir: &FaultDir, is_temporary: bool) -> io::Result<Self> {
         let control = dir.open_control()?;
         let generation = Control::read(&control)?.generation;
         let journal = Journal::load(dir.journal_dir())?;
-        Ok(Self(Arc::new(Shared { control, generation, journal })))
+        Ok(Self(Arc::new(Shared { control, generation, journal, is_temporary })))
     }
 
     /// Applies the active faults to a synced write that bypasses this disk, such as an append to
@@ -88,6 +106,7 @@ impl Disk for FaultyDisk {
         let is_new = (truncates || mode == OpenMode::Create) && !path.try_exists()?;
         // Truncating is a separate step, so that it is journaled.
         let file = RealDisk.open(path, if truncates { OpenMode::Create } else { mode })?;
+        let file = if self.0.is_temporary { file.without_syncs() } else { file };
         let id = FileId::of(&file.std().metadata()?);
         let file = FaultyFile { file, id, disk: self.clone() };
         if is_new {
@@ -120,7 +139,7 @@ impl Disk for FaultyDisk {
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         self.delay_sync()?;
-        RealDisk.sync_dir(dir)
+        if self.0.is_temporary { TemporaryDisk.sync_dir(dir) } else { RealDisk.sync_dir(dir) }
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {

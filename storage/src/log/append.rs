@@ -269,6 +269,8 @@ impl<D: Disk> Log<D> {
         if flushes && !self.is_flush_ready() {
             self.flush()?;
         }
+        // Once the epochs change, nothing may fail for lack of a descriptor.
+        let _open = self.active().log_file()?;
         let aborted_file = match batches.iter().any(Incoming::may_abort) {
             true => Some(self.active_mut().open_txn_index()?),
             false => None,

@@ -3,14 +3,13 @@
 
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use protocol::records::BatchHeader;
 use protocol::{FileRegion, Records};
 
 use super::{FetchDataInfo, Log};
 use crate::disk::Disk;
-use crate::dyn_disk::DynFile;
+use crate::dyn_disk::{DynDisk, DynFile};
 use crate::error::Result;
 use crate::files;
 use crate::scan::HeaderScan;
@@ -20,7 +19,8 @@ use crate::slice::LogSlice;
 /// no lock on the log.
 #[derive(Debug)]
 pub struct BatchSlice {
-    slice: Arc<LogSlice<DynFile>>,
+    slice: LogSlice<DynFile>,
+    disk: DynDisk,
     /// The segment's size, which distinguishes a batch that the read left partial from a corrupt one.
     segment_bytes: u64,
     path: PathBuf,
@@ -29,16 +29,20 @@ pub struct BatchSlice {
 impl<D: Disk> Log<D> {
     /// The batches of `read`, which must be this log's result with no change since. `None` if it has
     /// no whole batch.
-    pub fn batch_slice(&self, read: &FetchDataInfo) -> Option<BatchSlice> {
+    ///
+    /// # Errors
+    /// Returns an error on storage failure.
+    pub fn batch_slice(&self, read: &FetchDataInfo) -> Result<Option<BatchSlice>> {
         if read.records.is_empty() || read.first_batch_incomplete {
-            return None;
+            return Ok(None);
         }
         let segment = &self.segments[self.segment_at(read.start.segment_base_offset)];
-        Some(BatchSlice {
-            slice: segment.slice(u64::from(read.start.position), read.records.len()),
+        Ok(Some(BatchSlice {
+            slice: segment.slice(u64::from(read.start.position), read.records.len())?,
+            disk: self.disk.clone(),
             segment_bytes: segment.size_bytes(),
             path: segment.path(files::LOG),
-        })
+        }))
     }
 }
 
@@ -65,6 +69,6 @@ impl BatchSlice {
 
     /// The file region of `bytes`, which are positions that [`Self::scan`] reported.
     pub fn records(&self, bytes: Range<usize>) -> Records {
-        Records::File(Arc::new(self.slice.narrow(bytes)))
+        self.slice.narrow(bytes).into_records(&self.disk)
     }
 }

@@ -7,7 +7,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use protocol::{LeaderEpoch, Offset};
 use replication::LeaderEpochCache;
 
@@ -93,11 +93,22 @@ impl EpochWrite {
     /// Replaces the file and syncs `dir`. Returns false, having done neither, if this write has
     /// been superseded or cancelled.
     pub(super) fn run(&self, disk: &DynDisk, dir: &Path) -> Result<bool> {
+        let Some(_writing) = self.begin() else { return Ok(false) };
+        checkpoint::write_leader_epochs(disk, dir, &self.entries).map(|()| true)
+    }
+
+    /// Claims the file until the guard is dropped, unless this write has been superseded or
+    /// cancelled.
+    pub(super) fn begin(&self) -> Option<MutexGuard<'_, u64>> {
         let mut written = self.written.lock();
         if *written > self.version {
-            return Ok(false);
+            return None;
         }
         *written = self.version;
-        checkpoint::write_leader_epochs(disk, dir, &self.entries).map(|()| true)
+        Some(written)
+    }
+
+    pub(super) fn text(&self) -> String {
+        checkpoint::epoch_offsets_text(&self.entries)
     }
 }

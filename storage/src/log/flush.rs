@@ -8,18 +8,13 @@
 //! Creation and truncation leave a *pending sync*, which must finish before the next append. A
 //! caller that shares the log runs it as a [`FlushScope::Pending`] flush. Otherwise the append does.
 
-use std::io;
 use std::marker::PhantomData;
-use std::path::PathBuf;
 
 use protocol::{Offset, TopicId};
 use replication::time::{Instant, Now};
 
-use super::epoch_checkpoint::EpochWrite;
-use super::{Log, snapshot_path};
-use crate::checkpoint;
-use crate::disk::{Disk, DiskFile, OpenMode};
-use crate::dyn_disk::{DynDisk, DynFile};
+use super::{FlushTicket, Log, snapshot_path};
+use crate::disk::Disk;
 use crate::error::{IoContext, Result};
 use crate::segment::Segment;
 
@@ -45,56 +40,6 @@ pub(super) struct PendingSync {
     pub(super) is_truncated: bool,
     /// `partition.metadata` has not been written yet.
     pub(super) topic_id: Option<TopicId>,
-}
-
-/// A flush in progress.
-#[derive(Debug)]
-pub struct FlushTicket<D: Disk = DynDisk> {
-    disk: DynDisk,
-    dir: PathBuf,
-    files: Vec<DynFile>,
-    /// Indexes and producer snapshots, opened one at a time to save descriptors.
-    paths: Vec<PathBuf>,
-    pending: Option<PendingSync>,
-    epochs: Option<EpochWrite>,
-    /// The directory version that this flush covers, if the directory needs syncing.
-    dir_version: Option<u64>,
-    /// The log end offset when the flush began.
-    log_end: Offset,
-    up_to: Offset,
-    sealed: Vec<Offset>,
-    truncations: u64,
-    disk_type: PhantomData<fn() -> D>,
-}
-
-impl<D: Disk> FlushTicket<D> {
-    /// Blocks until the data is durable.
-    ///
-    /// # Errors
-    /// Returns an error on storage failure.
-    pub fn sync(&self) -> Result<()> {
-        for file in &self.files {
-            file.sync_data().at("sync", &self.dir)?;
-        }
-        for path in &self.paths {
-            match self.disk.open(path, OpenMode::ReadWrite) {
-                // The segment was deleted after the flush began.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                opened => opened.and_then(|file| file.sync_data()).at("sync", path)?,
-            }
-        }
-        if let Some(topic_id) = self.pending.and_then(|pending| pending.topic_id) {
-            checkpoint::write_topic_id(&self.disk, &self.dir, topic_id)?;
-        }
-        let needs_dir_sync = match &self.epochs {
-            Some(epochs) => !epochs.run(&self.disk, &self.dir)?,
-            None => self.dir_version.is_some(),
-        };
-        if needs_dir_sync {
-            self.disk.sync_dir(&self.dir).at("sync", &self.dir)?;
-        }
-        Ok(())
-    }
 }
 
 impl<D: Disk> Log<D> {
@@ -150,7 +95,7 @@ impl<D: Disk> Log<D> {
         // the recovery point, so only the latter need syncing.
         let is_truncated = self.pending_sync.is_some_and(|pending| pending.is_truncated);
         if is_truncated || (scope == FlushScope::All && !self.active().is_synced()) {
-            ticket.files.push(self.active().log_file());
+            ticket.add_log_file(self.active());
         }
         Ok(Some(ticket))
     }
@@ -160,7 +105,7 @@ impl<D: Disk> Log<D> {
         let next = self.segments[at + 1].base_offset();
         let segment = &mut self.segments[at];
         segment.persist_indexes()?;
-        ticket.files.push(segment.log_file());
+        ticket.add_log_file(segment);
         ticket.paths.extend(segment.index_paths());
         ticket.sealed.push(segment.base_offset());
         if self.snapshots.contains(&next) {
@@ -257,7 +202,7 @@ impl<D: Disk> Log<D> {
         self.synced_dir_version == self.dir_version
     }
 
-    /// Whether a flush needs no segment file but the active log file, which is already open.
+    /// Whether a flush needs no segment file but the active log file.
     pub(super) fn is_flush_ready(&self) -> bool {
         self.is_dir_synced() && !self.has_unflushed_segments()
     }
@@ -285,29 +230,35 @@ impl<D: Disk> Log<D> {
     /// # Errors
     /// Returns an error on storage failure.
     pub fn close(&mut self) -> Result<()> {
-        self.check_not_interrupted()?;
-        let end = self.log_end_offset();
-        if self.topic_id.is_some() || !self.is_unused() {
-            self.flush_now(FlushScope::Pending)?;
+        if let Some(ticket) = self.begin_close()? {
+            ticket.sync()?;
+            self.complete_flush(&ticket);
         }
-        if self.is_unused() {
-            return Ok(());
-        }
-        self.active_mut().finish_indexes()?;
-        self.producers.set_map_end_offset(end);
-        self.write_snapshot_if_due()?;
-        for segment in &mut self.segments {
-            if !segment.is_synced() {
-                segment.sync()?;
-            }
-        }
-        if !self.write_epochs_below(end)? {
-            self.disk.sync_dir(&self.dir).at("sync", &self.dir)?;
-        }
-        self.synced_dir_version = self.dir_version;
-        self.recovery_point = end;
-        self.unflushed_since = None;
         Ok(())
+    }
+
+    /// The first step of [`Log::close`], which continues like a flush. Returns `None` if the log has
+    /// not changed since a clean shutdown.
+    pub(crate) fn begin_close(&mut self) -> Result<Option<FlushTicket<D>>> {
+        self.check_not_interrupted()?;
+        if self.is_unused() {
+            return self.topic_id.map_or(Ok(None), |_| self.begin_flush_of(FlushScope::Pending));
+        }
+        // A snapshot must not outlive a truncation that a crash undoes.
+        self.flush_now(FlushScope::Pending)?;
+        self.active_mut().finish_indexes()?;
+        self.producers.set_map_end_offset(self.log_end_offset());
+        self.write_snapshot_if_due()?;
+        let is_written = !self.active().is_synced();
+        if is_written || self.has_unflushed_epochs() {
+            // Appends create the transaction index without noting it.
+            self.dir_version += 1;
+        }
+        let mut ticket = self.begin_flush()?;
+        if let Some(ticket) = ticket.as_mut().filter(|_| is_written) {
+            ticket.paths.extend(self.active().index_paths());
+        }
+        Ok(ticket)
     }
 
     /// Checkpoints the epochs that start below `end`, which also syncs the directory. Returns false

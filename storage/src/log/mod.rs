@@ -10,7 +10,8 @@
 //! | `timestamps.rs` | lookup by timestamp (F07) |
 //! | `truncate.rs` | truncation (T02, T11, F08), advancing the log start offset (I02) |
 //! | `retention.rs` | retention, two-step deletion, log removal |
-//! | `flush.rs` | fsync, recovery point, closing |
+//! | `flush.rs` | what to flush, recovery point, closing |
+//! | `flush_ticket.rs` | the syncs of one flush, or of many |
 //! | `epoch_checkpoint.rs` | when `leader-epoch-checkpoint` is written (T12) |
 //! | `producers.rs` | producer state snapshots and rebuilding (X02) |
 //! | `clean.rs` | the cleanable range and the segment swap |
@@ -25,6 +26,7 @@ mod batch_slice;
 mod clean;
 mod epoch_checkpoint;
 mod flush;
+mod flush_ticket;
 mod invariants;
 mod open;
 mod producers;
@@ -57,7 +59,9 @@ use crate::segment::{IndexLimits, Segment};
 pub use append::{AppendInfo, BatchTimestamp, LeaderAppend, LeaderAppendOptions};
 pub use batch_slice::BatchSlice;
 pub use clean::{Cleanable, Swap};
-pub use flush::{FlushScope, FlushTicket};
+pub use flush::FlushScope;
+pub use flush_ticket::FlushTicket;
+pub(crate) use flush_ticket::Volume;
 pub use open::OpenLog;
 pub use read::FetchDataInfo;
 pub(crate) use relocate::sync_parent;

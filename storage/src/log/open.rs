@@ -113,6 +113,9 @@ impl<D: Disk> Log<D> {
             // `partition.metadata` (I01) and the first segment must be durable before any records.
             // If only later segments survived a crash, the loss would look like retention.
             log.pending_sync = Some(PendingSync::default());
+        } else if log.dir_version == 1 && log.segments.iter().all(Segment::is_synced) {
+            // The clean shutdown synced the directory, and loading has created nothing in it.
+            log.synced_dir_version = log.dir_version;
         }
         Ok(log)
     }

@@ -111,7 +111,7 @@ impl<D: Disk> Log<D> {
         let records = if len == 0 {
             Records::empty()
         } else {
-            Records::File(segment.slice(u64::from(found.position), len))
+            segment.slice(u64::from(found.position), len)?.into_records(&self.disk)
         };
         Ok(FetchDataInfo {
             start,

@@ -17,7 +17,6 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use protocol::{LeaderEpoch, Offset, TopicPartition};
 
@@ -26,6 +25,7 @@ use super::{Log, remove_partition_dir};
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, LogError, Result};
+use crate::file_cache::CachedFile;
 use crate::log_dir::LogDir;
 use crate::moves::{FUTURE, MOVED, MovedLog, dir_name};
 use crate::segment::remove_if_exists;
@@ -296,22 +296,17 @@ impl<D: Disk> Log<D> {
         let is_durable = |synced: &Position| is_caught_up && synced.end >= self.recovery_point;
         let Some(synced) = copy.synced.clone().filter(is_durable) else { return Ok(false) };
         copy.copy(u64::MAX)?;
-        let mut handles = Vec::with_capacity(self.segments.len());
-        for segment in &self.segments {
-            let path = path_in(&copy.future, (segment.base_offset(), files::LOG));
-            handles.push(self.disk.open(&path, OpenMode::ReadWrite).at("open", &path)?);
-        }
         if self.move_progress(copy).copied_bytes != self.size_bytes() {
             let reason = "a segment file is shorter than its batches".into();
             return Err(LogError::CorruptFile { path: self.dir.clone(), position: 0, reason });
         }
         self.disk.rename(&self.dir, &copy.moved.path).at("rename", &self.dir)?;
-        for (segment, handle) in self.segments.iter_mut().zip(handles) {
+        for segment in &mut self.segments {
             let is_synced =
                 |extension: &'static str| copy.files[&(segment.base_offset(), extension)].is_synced;
             let is_synced = segment.extensions().all(is_synced);
             segment.synced &= is_synced;
-            segment.log = Arc::new(handle);
+            segment.log = CachedFile::default();
         }
         self.epoch_checkpoint.cancel_writes();
         self.epoch_checkpoint = EpochCheckpoint::new(synced.epochs);

@@ -70,7 +70,7 @@ impl Segment {
         let older = older.map_err(self.failed("read", files::TIME_INDEX))?;
         let start = self.offset_index.reader().lookup(older.offset.max(from));
         let start = start.map_err(self.failed("read", files::INDEX))?;
-        let mut scan = self.headers_from(u64::from(start.position));
+        let mut scan = self.headers_from(u64::from(start.position))?;
         while let Some((position, header)) = self.next_header(&mut scan)? {
             if header.max_timestamp() < timestamp_ms || header.last_offset() < from {
                 continue;

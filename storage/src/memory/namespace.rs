@@ -148,6 +148,24 @@ impl Disk for SimDisk {
         Ok(())
     }
 
+    fn can_sync_tree(&self, _dir: &Path) -> bool {
+        true
+    }
+
+    fn sync_tree(&self, dir: &Path, _witness: Option<&std::fs::File>) -> io::Result<()> {
+        self.sync_dir(dir)?;
+        let DiskState { journal, durable, current, .. } = &mut *self.state.lock();
+        for change in journal.extract_if(.., |change| change.path().starts_with(dir)) {
+            change.apply(durable);
+        }
+        for (_, entry) in subtree(current, dir) {
+            if let Entry::File(file) = entry {
+                file.lock().sync();
+            }
+        }
+        Ok(())
+    }
+
     fn exists(&self, path: &Path) -> io::Result<bool> {
         let state = self.state.lock();
         state.check(path)?;

@@ -105,7 +105,8 @@ pub struct Harness {
 impl Harness {
     pub fn new(config: LogConfig) -> Self {
         let disk = SimDisk::unordered();
-        let log = LogBuilder::new(&disk, Path::new(DIR), config.clone()).open();
+        let cache = storage::FileCache::new(1);
+        let log = LogBuilder::new(&disk, Path::new(DIR), config.clone()).cached(&cache).open();
         let clock_ms = 10_000;
         Self {
             disk,

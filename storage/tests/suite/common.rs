@@ -1,6 +1,7 @@
 //! Batches, clocks and logs for the tests.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -10,7 +11,8 @@ use protocol::records::{
 use protocol::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicPartition};
 use replication::time::{Instant, Now};
 use storage::{
-    AppendInfo, Disk, LeaderAppend, LeaderAppendOptions, Log, LogConfig, OpenLog, RealDisk,
+    AppendInfo, Disk, DynDisk, FileCache, LeaderAppend, LeaderAppendOptions, Log, LogConfig,
+    OpenLog, RealDisk,
 };
 
 pub const DIR: &str = "/data/t-0";
@@ -37,6 +39,7 @@ pub struct LogBuilder<'a, D> {
     pub high_watermark: Offset,
     pub cleaner_offset: Option<Offset>,
     pub clean: bool,
+    pub cache: Option<Arc<FileCache>>,
 }
 
 impl<'a, D: Disk> LogBuilder<'a, D> {
@@ -50,6 +53,7 @@ impl<'a, D: Disk> LogBuilder<'a, D> {
             high_watermark: Offset::ZERO,
             cleaner_offset: None,
             clean: false,
+            cache: None,
         }
     }
 
@@ -58,9 +62,16 @@ impl<'a, D: Disk> LogBuilder<'a, D> {
         self
     }
 
+    pub fn cached(mut self, cache: &Arc<FileCache>) -> Self {
+        self.cache = Some(cache.clone());
+        self
+    }
+
     pub fn try_open(self) -> storage::Result<Log<D>> {
+        let disk =
+            self.cache.into_iter().fold(DynDisk::new(self.disk.clone()), DynDisk::with_cache);
         let open = OpenLog {
-            disk: self.disk,
+            disk: &disk,
             dir: self.dir.to_path_buf(),
             topic_partition: partition(),
             config: self.config,
@@ -70,7 +81,7 @@ impl<'a, D: Disk> LogBuilder<'a, D> {
             cleaner_offset: self.cleaner_offset,
             clean_shutdown: self.clean,
         };
-        Log::open(open, now(1_000))
+        Log::open(open, now(1_000)).map(Log::cast)
     }
 
     pub fn open(self) -> Log<D> {

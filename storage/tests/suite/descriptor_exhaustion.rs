@@ -8,7 +8,8 @@ use protocol::{LeaderEpoch, Offset};
 use storage::cleaner::{CleaningStep, OffsetMap};
 use storage::memory::{Crash, SimDisk};
 use storage::{
-    AbortedTransaction, LeaderAppend, LeaderAppendOptions, Log, LogConfig, LogError, Result,
+    AbortedTransaction, FileCache, LeaderAppend, LeaderAppendOptions, Log, LogConfig, LogError,
+    Result,
 };
 
 use crate::common::{
@@ -138,9 +139,10 @@ fn snapshot(log: &MemLog) -> Snapshot {
 }
 
 /// Runs `steps` with retries and returns the number of failures.
-fn run(log: &mut MemLog, steps: &[Step]) -> usize {
+fn run(log: &mut MemLog, steps: &[Step], cache: &FileCache) -> usize {
     let mut rejected = 0;
     for step in steps {
+        cache.close_idle();
         while let Err(error) = apply(log, step) {
             assert!(error.is_out_of_descriptors(), "{error}");
             assert!(!error.is_storage_failure(), "must not count as a storage failure: {error}");
@@ -175,20 +177,30 @@ fn check_rejects_operations(log: &mut MemLog) {
 }
 
 fn check_every_point(config: &LogConfig, steps: &[Step]) {
-    let dir = Path::new(DIR);
+    check_every_point_with(config, steps, false, [1, 4]);
+    // Every step has to open the log files again, and a disk with a cache tries twice.
+    check_every_point_with(config, steps, true, [2, 5]);
+}
+
+fn check_every_point_with(config: &LogConfig, steps: &[Step], is_cached: bool, failures: [u64; 2]) {
+    let (dir, cache) = (Path::new(DIR), FileCache::new(1));
+    let open = |disk| {
+        let cache = is_cached.then(|| cache.clone());
+        LogBuilder { cache, ..LogBuilder::new(&disk, dir, config.clone()) }.open()
+    };
     let disk = SimDisk::unordered();
-    let mut log = LogBuilder::new(&disk, dir, config.clone()).open();
+    let mut log = open(disk.clone());
     let before = disk.descriptors();
-    assert_eq!(run(&mut log, steps), 0);
-    let expected = snapshot(&log);
+    assert_eq!(run(&mut log, steps, &cache), 0);
     let needed = disk.descriptors() - before;
+    let expected = snapshot(&log);
     let mut rejected = 0;
     for at in 0..needed {
-        for times in [1, 4] {
+        for times in failures {
             let disk = SimDisk::unordered();
-            let mut log = LogBuilder::new(&disk, dir, config.clone()).open();
+            let mut log = open(disk.clone());
             disk.run_out_of_descriptors(at, times);
-            rejected += run(&mut log, steps);
+            rejected += run(&mut log, steps, &cache);
             disk.run_out_of_descriptors(0, 0);
             assert_eq!(snapshot(&log), expected, "EMFILE at open {at}, {times} times");
             let mut killed = LogBuilder::new(&disk, dir, config.clone());

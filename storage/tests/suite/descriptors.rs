@@ -13,7 +13,7 @@ use crate::common::{
 
 /// Counts this process's open file descriptors for paths under `dir`.
 #[cfg(target_os = "linux")]
-fn descriptors_in(dir: &Path) -> usize {
+pub fn descriptors_in(dir: &Path) -> usize {
     let entries = std::fs::read_dir("/proc/self/fd").expect("list /proc/self/fd");
     entries
         .filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok())
@@ -28,7 +28,7 @@ fn dense() -> LogConfig {
 
 #[test]
 #[cfg(target_os = "linux")]
-fn an_idle_partition_holds_one_descriptor() {
+fn without_a_cache_a_segment_holds_one_descriptor() {
     use protocol::LeaderEpoch;
     use storage::LeaderAppendOptions;
 

@@ -102,7 +102,7 @@ fn open(disk: &SimDisk, model: &Model, recovery_point: i64, clean: bool) -> Log<
     builder.start = model.start;
     builder.recovery_point = recovery_point;
     builder.clean = clean;
-    builder.open()
+    builder.cached(&storage::FileCache::new(1)).open()
 }
 
 fn check(log: &Log<SimDisk>, model: &Model) {

@@ -74,7 +74,7 @@ impl Supervisor {
     /// Fails a log directory by renaming it and putting a regular file at its path.
     ///
     /// As with an unmounted volume, open files keep working but nothing can be opened, created or
-    /// renamed. A running node notices at its next checkpoint or segment roll.
+    /// renamed. A running node notices at its next checkpoint, or when it opens a log file.
     ///
     /// # Errors
     /// The directory does not belong to the node or has already failed.

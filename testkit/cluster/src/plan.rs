@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use broker::config::{BrokerConfig, merge};
-use broker::host::cluster_id_of;
+use broker::host::{TEMPORARY_DIR_KEY, cluster_id_of};
 use protocol::Uuid;
 use tempfile::TempDir;
 pub(crate) use testkit_model::FIRST_CONTROLLER_ID;
@@ -215,6 +215,9 @@ impl Plan {
         let mut dirs = vec![path("data")];
         dirs.extend((2..=*log_dirs).map(|number| path(&format!("data{number}"))));
         set("log.dirs", &dirs.join(","));
+        if self.spec.data_dir.is_none() {
+            set(TEMPORARY_DIR_KEY, &self.directory.display().to_string());
+        }
         if *log_dirs > 1 {
             set("metadata.log.dir", &path("metadata"));
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use protocol::TopicIdPartition;
 use replication::time::Instant;
-use storage::{FlushScope, LogError};
+use storage::{FlushScope, FlushTicket, LogError};
 
 use super::{LogEvent, LogManager, RETRY_BACKOFF};
 use crate::core::partition::{FilesGuard, Partition, Task};
@@ -55,6 +55,38 @@ impl LogManager {
             }
         }
         retry_at
+    }
+
+    /// Runs the pending syncs of `partitions` together, which thousands of new logs need. Removed
+    /// partitions are skipped and left out of the result.
+    pub(super) fn flush_pending(
+        &self,
+        mut partitions: Vec<Arc<Partition>>,
+    ) -> Vec<(Arc<Partition>, Result<(), LogError>)> {
+        // Shutdown also takes many files locks, in the order of their names.
+        partitions.sort_by(|a, b| a.id().topic_partition.cmp(&b.id().topic_partition));
+        partitions.dedup_by(|a, b| Arc::ptr_eq(a, b));
+        let _files: Vec<_> = partitions.iter().map(|partition| partition.lock_files()).collect();
+        let (mut results, mut begun) = (Vec::new(), Vec::new());
+        for partition in partitions.iter().filter(|partition| !partition.is_removed()) {
+            let ticket = partition.lock().untracked().log.begin_flush_of(FlushScope::Pending);
+            match ticket {
+                Ok(Some(ticket)) => begun.push((partition, ticket)),
+                ended => results.push((partition.clone(), ended.map(drop))),
+            }
+        }
+        let tickets: Vec<_> = begun.iter().map(|(_, ticket)| ticket).collect();
+        let dirs = self.open_dirs();
+        let dirs: Vec<_> = dirs.values().map(Arc::as_ref).collect();
+        let synced = FlushTicket::sync_all(&tickets, &dirs, self.threads());
+        for ((partition, ticket), synced) in begun.into_iter().zip(synced) {
+            if synced.is_ok() {
+                partition.lock().untracked().log.complete_flush(&ticket);
+                partition.enqueue(Task::Files);
+            }
+            results.push((partition.clone(), synced));
+        }
+        results
     }
 
     /// Runs `work` on the files of each partition, concurrently if the host has threads. Removed

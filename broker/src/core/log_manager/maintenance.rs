@@ -244,7 +244,8 @@ impl LogManager {
     }
 
     fn delete_old_segments(&self, now: Now, events: &mut Vec<LogEvent>) {
-        for partition in self.online_partitions() {
+        // The files of a new partition stay locked until its whole batch is synced.
+        for partition in self.online_partitions().into_iter().filter(|it| it.lock().has_role()) {
             let files = partition.lock_files();
             let mut locked = partition.lock();
             if !locked.has_role() || partition.is_removed() {

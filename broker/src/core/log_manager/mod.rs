@@ -6,7 +6,7 @@
 //!
 //! Lock order: cleaner or mover, a partition's files, checkpoints, directories, then a partition or the
 //! partition table. Only the first three are held across a sync, and requests and timers never take
-//! them (`workers.rs`).
+//! them (`workers.rs`). The files of several partitions are locked in name order.
 
 mod checkpoints;
 mod cleaner;
@@ -213,7 +213,7 @@ impl LogManager {
         partitions.range(names).filter_map(|(_, slot)| slot.online().cloned()).collect()
     }
 
-    /// The number of open log files: one per segment.
+    /// The number of log files: one per segment. A disk with a file cache keeps fewer open.
     pub fn open_log_files(&self) -> usize {
         let partitions = self.online_partitions();
         partitions.iter().map(|partition| partition.lock().untracked().log.segment_count()).sum()

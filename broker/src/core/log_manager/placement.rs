@@ -10,7 +10,7 @@ use storage::{FlushScope, Log, LogDirError, LogError};
 
 use super::dirs::DirState;
 use super::{LogEvent, LogManager};
-use crate::core::partition::{FilesGuard, Partition, Replica, VerificationGuards};
+use crate::core::partition::{Partition, Replica, VerificationGuards};
 use crate::core::settings::TopicSettings;
 
 /// Why a log could not be created.
@@ -173,7 +173,7 @@ impl LogManager {
     }
 
     /// Prepares partitions for a role, so that their appends need no sync. Runs their logs' pending
-    /// syncs concurrently, then syncs the log directories of those whose directory entries may not
+    /// syncs together, then syncs the log directories of those whose directory entries may not
     /// be durable: new ones, and those found at startup, which a killed process may have created.
     /// If file descriptors are exhausted, they stay marked as not durable.
     pub(crate) fn sync_dirs<'a>(
@@ -183,8 +183,7 @@ impl LogManager {
     ) {
         let (pending, mut ready): (Vec<_>, Vec<_>) =
             partitions.cloned().partition(|partition| partition.lock().log.has_pending_sync());
-        let sync = |files: &FilesGuard<'_>| files.flush(FlushScope::Pending);
-        for (partition, synced) in self.on_files_of(pending, &sync) {
+        for (partition, synced) in self.flush_pending(pending) {
             match synced {
                 Ok(()) => ready.push(partition),
                 Err(error) => self.on_storage_failure(&partition, &error, events),

@@ -236,10 +236,10 @@ fn locate(
         if data.first_batch_incomplete {
             return Ok(None);
         }
-        slice = log.batch_slice(&data);
+        slice = log.batch_slice(&data)?;
         if slice.is_none() {
             // A read omits a batch that `end` divides, but its offsets are not a gap.
-            if let Some(next) = log.batch_slice(&log.read(from, 0, log.log_end(), true)?) {
+            if let Some(next) = log.batch_slice(&log.read(from, 0, log.log_end(), true)?)? {
                 next.scan(|header, _| {
                     readable_end = readable_end.min(header.base_offset());
                     false

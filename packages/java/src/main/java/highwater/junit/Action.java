@@ -497,10 +497,10 @@ public abstract class Action {
      * Fails a log directory.
      *
      * <p>On a real node, the directory is renamed and a file takes its path, so open files keep
-     * working but nothing new can be opened. The node notices at its next segment roll, or when
-     * it checkpoints (<code>replica.high.watermark.checkpoint.interval.ms</code>) an offset
-     * that has changed, so an idle directory is not noticed. It exits if it has no other log
-     * directory.
+     * working but nothing new can be opened. The node notices when it opens a log file, as at a
+     * segment roll, or checkpoints (<code>replica.high.watermark.checkpoint.interval.ms</code>)
+     * an offset that has changed, so an idle directory is not noticed. It exits if it has no
+     * other log directory.
      */
     public static final class FailDisk extends Action {
         private FailDisk() {

@@ -1,0 +1,159 @@
+//! The part of a flush that waits for the disk, for one log or for many at once.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::marker::PhantomData;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use protocol::Offset;
+
+use super::epoch_checkpoint::EpochWrite;
+use super::flush::PendingSync;
+use crate::checkpoint::{self, Staged};
+use crate::disk::{Disk, DiskFile, OpenMode};
+use crate::dyn_disk::{DynDisk, DynFile};
+use crate::error::{IoContext, LogError, Result};
+use crate::log_dir::LogDir;
+use crate::parallel::map_in_parallel;
+use crate::segment::Segment;
+
+/// From this many logs on, a log directory is synced as a whole. That also waits for unrelated
+/// writes, which fewer logs do not repay.
+const MIN_LOGS_FOR_TREE_SYNC: usize = 256;
+
+/// What a log directory needs to be synced as a whole.
+#[derive(Debug)]
+pub(crate) struct Volume {
+    /// Releases the directory lock on drop. It is older than every write to the logs, which
+    /// [`Disk::sync_tree`] requires.
+    lock: DynFile,
+    /// A write error is reported once, and may belong to a log that is flushed later.
+    has_failed: AtomicBool,
+}
+
+impl Volume {
+    pub(crate) fn new(lock: DynFile) -> Self {
+        Self { lock, has_failed: AtomicBool::new(false) }
+    }
+}
+
+/// A flush in progress.
+#[derive(Debug)]
+pub struct FlushTicket<D: Disk = DynDisk> {
+    pub(super) disk: DynDisk,
+    pub(super) dir: PathBuf,
+    pub(super) files: Vec<DynFile>,
+    /// The files that are not open. They are opened one at a time to save descriptors.
+    pub(super) paths: Vec<PathBuf>,
+    pub(super) pending: Option<PendingSync>,
+    pub(super) epochs: Option<EpochWrite>,
+    /// The directory version that this flush covers, if the directory needs syncing.
+    pub(super) dir_version: Option<u64>,
+    /// The log end offset when the flush began.
+    pub(super) log_end: Offset,
+    pub(super) up_to: Offset,
+    pub(super) sealed: Vec<Offset>,
+    pub(super) truncations: u64,
+    pub(super) disk_type: PhantomData<fn() -> D>,
+}
+
+impl<D: Disk> FlushTicket<D> {
+    /// Blocks until the data is durable.
+    ///
+    /// # Errors
+    /// Returns an error on storage failure.
+    pub fn sync(&self) -> Result<()> {
+        for file in &self.files {
+            file.sync_data().at("sync", &self.dir)?;
+        }
+        for path in &self.paths {
+            match self.disk.open(path, OpenMode::ReadWrite) {
+                // The segment was deleted after the flush began.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                opened => opened.and_then(|file| file.sync_data()).at("sync", path)?,
+            }
+        }
+        if let Some(topic_id) = self.pending.and_then(|pending| pending.topic_id) {
+            checkpoint::write_topic_id(&self.disk, &self.dir, topic_id)?;
+        }
+        let needs_dir_sync = match &self.epochs {
+            Some(epochs) => !epochs.run(&self.disk, &self.dir)?,
+            None => self.dir_version.is_some(),
+        };
+        if needs_dir_sync {
+            self.disk.sync_dir(&self.dir).at("sync", &self.dir)?;
+        }
+        Ok(())
+    }
+
+    /// Like [`FlushTicket::sync`] for the tickets of different logs, on up to `threads` threads.
+    /// Hundreds of logs in one of `dirs` share two syncs. Returns the results in order.
+    pub fn sync_all(tickets: &[&Self], dirs: &[&LogDir<D>], threads: usize) -> Vec<Result<()>> {
+        let mut by_dir: BTreeMap<&Path, Vec<&Self>> = BTreeMap::new();
+        for ticket in tickets {
+            by_dir.entry(ticket.log_dir()).or_default().push(ticket);
+        }
+        by_dir.retain(|path, tickets| {
+            let Some(dir) = dirs.iter().find(|dir| dir.path() == *path) else { return false };
+            let Volume { lock, has_failed } = &dir.volume;
+            // A failure does not show which log it affects, so each is synced alone from then on.
+            let on_failure = |error: &LogError| {
+                has_failed.store(true, Ordering::Relaxed);
+                tracing::warn!(%error, "syncing each log separately");
+            };
+            tickets.len() >= MIN_LOGS_FOR_TREE_SYNC
+                && !has_failed.load(Ordering::Relaxed)
+                && tickets[0].disk.can_sync_tree(path)
+                && Self::sync_tree(path, lock, tickets, threads).inspect_err(on_failure).is_ok()
+        });
+        let is_synced = |ticket: &Self| by_dir.contains_key(ticket.log_dir());
+        map_in_parallel(tickets.to_vec(), threads, |ticket| {
+            if is_synced(ticket) { Ok(()) } else { ticket.sync() }
+        })
+    }
+
+    /// The steps of [`FlushTicket::sync`], with one sync for all files and one for all renames.
+    fn sync_tree(dir: &Path, lock: &DynFile, tickets: &[&Self], threads: usize) -> Result<()> {
+        let disk = &tickets[0].disk;
+        let claims: Vec<_> = tickets.iter().map(|it| it.epochs.as_ref()?.begin()).collect();
+        let work = tickets.iter().zip(claims.iter().map(Option::is_some)).collect();
+        let staged =
+            map_in_parallel(work, threads, |(ticket, is_claimed)| ticket.stage(is_claimed));
+        let staged: Vec<Vec<Staged>> = staged.into_iter().collect::<Result<_>>()?;
+        disk.sync_tree(dir, lock.as_std()).at("sync", dir)?;
+        let staged = staged.into_iter().flatten().collect();
+        let renamed = map_in_parallel(staged, threads, |file: Staged| file.rename(disk));
+        renamed.into_iter().collect::<Result<()>>()?;
+        disk.sync_tree(dir, lock.as_std()).at("sync", dir)
+    }
+
+    /// Writes the files that this flush replaces.
+    fn stage(&self, writes_epochs: bool) -> Result<Vec<Staged>> {
+        let topic_id = self.pending.and_then(|pending| pending.topic_id);
+        let epochs = self.epochs.as_ref().filter(|_| writes_epochs);
+        let contents = [
+            (checkpoint::PARTITION_METADATA, topic_id.map(checkpoint::topic_id_text)),
+            (checkpoint::LEADER_EPOCHS, epochs.map(EpochWrite::text)),
+        ];
+        let mut staged = Vec::new();
+        for (name, text) in contents {
+            if let Some(text) = text {
+                staged.push(Staged::write(&self.disk, &self.dir, name, text.as_bytes())?.1);
+            }
+        }
+        Ok(staged)
+    }
+
+    fn log_dir(&self) -> &Path {
+        self.dir.parent().unwrap_or(Path::new("."))
+    }
+
+    /// Adds a segment's log file without opening it.
+    pub(super) fn add_log_file(&mut self, segment: &Segment) {
+        match segment.log.if_open() {
+            Some(file) => self.files.push(DynFile::clone(&file)),
+            None => self.paths.push(segment.path(crate::files::LOG)),
+        }
+    }
+}
