@@ -71,6 +71,16 @@ fn lesson_transcripts_match() -> anyhow::Result<()> {
 
 #[test]
 fn scenarios_pass_with_other_seeds() {
+    assert_scenarios_pass(100..104);
+}
+
+#[test]
+#[ignore = "long sweep"]
+fn long_sweep_of_scenarios() {
+    assert_scenarios_pass(104..120);
+}
+
+fn assert_scenarios_pass(seeds: std::ops::Range<u64>) {
     let names: Vec<&str> = selected().iter().map(|scenario| scenario.name).collect();
     let failures: Vec<String> = std::thread::scope(|scope| {
         let names = &names;
@@ -79,7 +89,7 @@ fn scenarios_pass_with_other_seeds() {
                 Vec::from_iter(names.iter().flat_map(|it| transcript(it, seed).err()))
             })
         };
-        let threads: Vec<_> = (100..110).map(run).collect();
+        let threads: Vec<_> = seeds.map(run).collect();
         threads.into_iter().flat_map(|thread| thread.join().expect("a run panicked")).collect()
     });
     assert!(failures.is_empty(), "{} runs failed:\n{}", failures.len(), failures.join("\n"));

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use crate::dyn_disk::DynFile;
 
 /// Bounds the work of one call when most files are in use.
-const MAX_SKIPPED: usize = 128;
+const MAX_PASSED_OVER: usize = 128;
 
 type Slot = Mutex<Option<Arc<DynFile>>>;
 type Slots = VecDeque<Weak<Slot>>;
@@ -65,7 +65,7 @@ impl FileCache {
     }
 
     fn trim(&self, open: &mut Slots, idle: &mut Vec<Arc<DynFile>>) {
-        let mut skips_left = MAX_SKIPPED.min(open.len());
+        let mut skips_left = MAX_PASSED_OVER.min(open.len());
         while open.len() > self.capacity
             && skips_left > 0
             && let Some(oldest) = open.pop_front()
