@@ -32,6 +32,8 @@ mod compat;
 #[path = "compat/core/tests.rs"]
 mod compat_tests;
 pub mod config;
+// Without the host, nothing reads the statistics behind the metrics.
+#[cfg_attr(not(feature = "host"), allow(dead_code))]
 pub mod core;
 pub mod counting;
 pub mod handlers;

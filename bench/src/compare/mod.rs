@@ -354,10 +354,11 @@ impl Run<'_> {
         for round in 0..options.rounds {
             for (subject, job) in statistics::round_order(&jobs, round) {
                 if !results.has_failed(&metrics[0], subject) {
-                    let system = match (subject, &job) {
-                        (_, Job::Busy { .. }) => clusters.activate(subject),
-                        (Subject::Baseline, _) => clusters.paused(Subject::Highwater),
-                        _ => clusters.activate(subject),
+                    let is_floor = subject == Subject::Baseline && !matches!(job, Job::Busy { .. });
+                    let system = if is_floor {
+                        clusters.paused(Subject::Highwater)
+                    } else {
+                        clusters.activate(subject)
                     };
                     let values = system.and_then(|system| job.measure(system, options.duration));
                     results.record(&metrics, subject, values);

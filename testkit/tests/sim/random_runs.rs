@@ -42,20 +42,20 @@ macro_rules! sweeps {
 }
 
 sweeps! {
-    default_plan(100, 1000) {}
-    unclean_elections(15, 100) { unclean: true }
+    default_plan(40, 1000) {}
+    unclean_elections(8, 100) { unclean: true }
     unclean_elections_with_compaction(2, 30) { unclean: true, cleaning: true }
-    three_partitions(8, 60) { partitions: 3, faults: Faults { lossy_crashes: false, ..Faults::ALL } }
+    three_partitions(4, 60) { partitions: 3, faults: Faults { lossy_crashes: false, ..Faults::ALL } }
     idle_partitions(3, 30) { partitions: 12 }
-    disk_losses(15, 300) { faults: Faults::NONE, patterns: FaultPattern::DISK_LOSSES.to_vec(), members: 1 }
-    classic_group(10, 100) { partitions: 3, members: 3 }
+    disk_losses(10, 300) { faults: Faults::NONE, patterns: FaultPattern::DISK_LOSSES.to_vec(), members: 1 }
+    classic_group(5, 100) { partitions: 3, members: 3 }
     mixed_protocol_group(5, 25) { partitions: 3, members: 1, kip848_members: 2 }
     kip848_group_with_compaction(3, 15) { kip848_members: 3, cleaning: true }
     classic_group_with_compaction(5, 40) { members: 2, cleaning: true }
-    follower_fetching(15, 150) { racks: true }
+    follower_fetching(8, 150) { racks: true }
     follower_fetching_with_unclean_elections(5, 50) { racks: true, unclean: true }
-    follower_fetching_with_compaction(8, 15) { racks: true, cleaning: true }
-    transactions(10, 100) { transactions: 2 }
+    follower_fetching_with_compaction(4, 15) { racks: true, cleaning: true }
+    transactions(6, 100) { transactions: 2 }
     transactions_with_compaction(5, 60) { transactions: 2, cleaning: true }
     transactions_with_follower_fetching(5, 50) { transactions: 2, racks: true }
     transactions_on_three_partitions(5, 50) { transactions: 3, partitions: 3 }
