@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use protocol::{BrokerEpoch, NodeId};
+use protocol::{BrokerEpoch, NodeId, Offset};
 
 use super::leader::is_isr_eligible;
 use super::{BrokerMetadata, Effects, LeaderState, LogFacts, PartitionState, Role};
@@ -18,8 +18,8 @@ use crate::trace::{Event, Nodes, Why};
 
 impl PartitionState {
     /// Proposes adding `replica` to the ISR if no change is in flight, the replica is eligible
-    /// (H10, H11), and its log has reached both the high watermark and the epoch start offset
-    /// (H05). The proposal carries the same replica states that were checked (H11d).
+    /// (H10, H11), and its log has reached both the high watermark and the epoch start offset and
+    /// is known to match (H05). The proposal carries the same replica states that were checked (H11d).
     pub fn maybe_expand_isr(
         &mut self,
         replica: NodeId,
@@ -36,7 +36,12 @@ impl PartitionState {
             return Effects::default();
         };
         let log_end = state.log_end.offset;
+        // The leader cannot detect divergence in records that it has deleted. Its response makes the
+        // follower drop them (T11). Old Fetch versions carry no log start offset.
+        let has_only_deleted_records =
+            log_end <= log.log_start && (Offset::ZERO..log_end).contains(&state.log_start_offset);
         let may_join = !isr.contains(&replica)
+            && !has_only_deleted_records
             && is_isr_eligible(replica, state, brokers)
             && log_end >= self.high_watermark.offset
             // A new leader's high watermark may be below the committed offset (KIP-320).

@@ -191,6 +191,34 @@ fn h05_a_replica_joins_only_at_the_start_of_the_leaders_epoch() {
     assert_eq!(cluster.node(2).outbox.len(), 1);
 }
 
+/// The leader has deleted the epochs that would show that the follower's records diverge.
+#[test]
+fn h05_a_replica_whose_records_are_all_below_the_leaders_log_start_does_not_join() {
+    // With three records the follower's log ends there already. With five, it is truncated to there.
+    for uncommitted in [&[1, 2, 3][..], &[1, 2, 3, 4, 5]] {
+        let mut cluster = Cluster::new(2, 1);
+        cluster.produce(1, uncommitted);
+        cluster.controller.leave_isr(1);
+        cluster.publish_all();
+        cluster.produce(2, &[7, 8, 9]);
+        cluster.node_mut(2).log.raise_start(3);
+        if uncommitted.len() > 3 {
+            assert!(matches!(cluster.fetch(1), FetchResponseStep::Truncate(_)));
+        }
+
+        let request = cluster.request(1);
+        assert_eq!((request.log_start, request.point.fetch_offset), (Offset(0), Offset(3)));
+        let reply = cluster.serve(&request);
+        assert_eq!((reply.error, reply.diverging), (ErrorCode::None, None));
+        assert!(cluster.node(2).outbox.is_empty(), "as the leader, node 1 would serve its records");
+
+        cluster.apply(&request, &reply);
+        assert_eq!(cluster.node(1).log.start, 3);
+        cluster.fetch(1);
+        assert_eq!(cluster.node(2).outbox.len(), 1);
+    }
+}
+
 #[test]
 fn t05_a_fetch_without_an_epoch_is_checked_by_range_alone() {
     let cluster = two_logs(&[(1, 10)], &[(1, 5)], 2);
