@@ -176,6 +176,8 @@ impl Simulation {
         }
         process.core_wake = NEVER;
         let core = process.broker.clone();
+        // Retention can delete records that were appended in this step.
+        self.observe(id)?;
         let next = self.run_disk_jobs(id).min(core.on_tick());
         // The compaction invariants need the log's state from just before the cleaner runs.
         self.observe(id)?;

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use protocol::records::BatchBuilder;
+use testkit_client::produce_request;
+
 use super::*;
 use crate::SimSetup;
 
@@ -54,5 +57,26 @@ fn the_full_check_fails_on_a_change_that_was_not_reported() -> Result<()> {
     drop_change_reports(&mut simulation);
     let error = simulation.observe(NODE).unwrap_err();
     assert_eq!(error.to_string(), "node 1: t-0 changed, but only the full check noticed");
+    Ok(())
+}
+
+#[test]
+fn records_that_expire_in_the_step_of_their_append_are_observed() -> Result<()> {
+    let setup = SimSetup::new(1).set("log.initial.task.delay.ms", 500);
+    let mut simulation = setup.set("log.retention.check.interval.ms", 500).start()?;
+    simulation.wait_until_all_live()?;
+    simulation.create_topic("t", &[&[1]], &[("retention.ms", "1")])?;
+    simulation.run_for(Duration::from_secs(1))?;
+    let mut batch = BatchBuilder::new(Offset::ZERO);
+    batch.append(1, None, Some(b"a".as_slice()), [])?;
+
+    // When the node resumes, the request and the retention check are both due.
+    simulation.freeze(NODE);
+    simulation.send(NODE, 12, produce_request("t", 0, 1, batch.build()?, Duration::from_secs(5)));
+    simulation.run_for(Duration::from_secs(1))?;
+    simulation.thaw(NODE)?;
+
+    let facts = &simulation.observer.seen[&(NODE, TopicPartition::new("t", 0))].facts;
+    assert_eq!((facts.log_start, facts.log_end), (Offset(1), Offset(1)));
     Ok(())
 }
