@@ -10,7 +10,7 @@ use rustix::process::Signal;
 use testkit::client::new_topic_request;
 
 use super::{Setup, expect_failure};
-use crate::support::permit;
+use crate::support::{permit, retry};
 
 /// What ZooKeeper 3.8 responds to `srvr`: when serving, without a quorum, and to a disabled command.
 const RESPONSES: [&str; 3] = [
@@ -31,7 +31,9 @@ struct Mock {
 impl Mock {
     fn start(setup: &Setup, response: &'static str) -> Mock {
         let (address, is_stopped) = (setup.server(0).to_string(), Arc::new(AtomicBool::new(false)));
-        let (listener, stop) = (TcpListener::bind(&address).unwrap(), is_stopped.clone());
+        // A child that another test is spawning can still hold the previous mock's socket.
+        let listener = retry("the port", || Ok(TcpListener::bind(&address)?));
+        let stop = is_stopped.clone();
         let thread = std::thread::spawn(move || {
             for mut stream in listener.incoming().flatten() {
                 if stop.load(Ordering::SeqCst) {
