@@ -52,6 +52,7 @@ mod stored_topology;
 mod supervisor;
 mod supervisor_listener;
 mod task;
+mod temporary_dir;
 mod thread;
 mod waits;
 

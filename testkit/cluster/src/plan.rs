@@ -8,7 +8,6 @@ use anyhow::{Context, Result, ensure};
 use broker::config::{BrokerConfig, merge};
 use broker::host::{TEMPORARY_DIR_KEY, cluster_id_of};
 use protocol::Uuid;
-use tempfile::TempDir;
 pub(crate) use testkit_model::FIRST_CONTROLLER_ID;
 use testkit_model::Topology;
 
@@ -20,6 +19,7 @@ use crate::sessions::METRICS_LISTENER;
 use crate::spec::Settings;
 use crate::stored_topology::StoredTopology;
 use crate::supervisor_listener::SupervisorListener;
+use crate::temporary_dir::TemporaryDir;
 use crate::{
     Cluster, ClusterSpec, Hosting, Mesh, NetworkNamespaces, NodeId, NodeLaunch, Quorum, RunMode,
     Supervisor, find_binary,
@@ -78,7 +78,7 @@ pub(crate) struct Plan {
     pub(crate) supervisor_listener: Option<SupervisorListener>,
     topology: Topology,
     stored_cluster_id: Option<String>,
-    _temporary: Option<TempDir>,
+    _temporary: Option<TemporaryDir>,
     _ports: Option<PortLease>,
     pub(crate) moves: AddressChanges,
 }
@@ -89,7 +89,7 @@ impl Plan {
         let (directory, temporary) = match &spec.data_dir {
             Some(directory) => (directory.clone(), None),
             None => {
-                let temporary = tempfile::Builder::new().prefix("highwater-").tempdir()?;
+                let temporary = TemporaryDir::new()?;
                 (temporary.path().to_owned(), Some(temporary))
             }
         };
