@@ -19,7 +19,7 @@ use crate::trace::{Event, Nodes, Why};
 impl PartitionState {
     /// Proposes adding `replica` to the ISR if no change is in flight, the replica is eligible
     /// (H10, H11), and its log has reached both the high watermark and the epoch start offset and
-    /// is known to match (H05). The proposal carries the same replica states that were checked (H11d).
+    /// is known to match (H05). The proposal carries the replica states that were checked (H11d).
     pub fn maybe_expand_isr(
         &mut self,
         replica: NodeId,
@@ -36,8 +36,9 @@ impl PartitionState {
             return Effects::default();
         };
         let log_end = state.log_end.offset;
-        // The leader cannot detect divergence in records that it has deleted. Its response makes the
-        // follower drop them (T11). Old Fetch versions carry no log start offset.
+        // The leader cannot detect divergence in records that it has deleted, so it waits for the
+        // follower to adopt its log start offset (I02, T11). Old Fetch versions report -1, and are
+        // exempt.
         let has_only_deleted_records =
             log_end <= log.log_start && (Offset::ZERO..log_end).contains(&state.log_start_offset);
         let may_join = !isr.contains(&replica)

@@ -194,7 +194,7 @@ fn h05_a_replica_joins_only_at_the_start_of_the_leaders_epoch() {
 /// The leader has deleted the epochs that would show that the follower's records diverge.
 #[test]
 fn h05_a_replica_whose_records_are_all_below_the_leaders_log_start_does_not_join() {
-    // With three records the follower's log ends there already. With five, it is truncated to there.
+    // Three records end at the leader's log start offset, and five are truncated to it.
     for uncommitted in [&[1, 2, 3][..], &[1, 2, 3, 4, 5]] {
         let mut cluster = Cluster::new(2, 1);
         cluster.produce(1, uncommitted);
