@@ -105,9 +105,12 @@ fn join_or_update(
     }
     start_session(context, &id, member_id);
 
-    // Clients send their subscription again after an error, when they may have missed a change.
+    // Clients send their subscription again after an error, when they may have missed a change. One
+    // with the previous epoch has missed a response, to a heartbeat that may have timed out long ago.
     let sends_assignment = request.subscribed_topic_names.is_some()
-        || before.is_none_or(|before| before.assigned != member.assigned);
+        || before.is_none_or(|before| {
+            before.assigned != member.assigned || before.epoch != request.member_epoch
+        });
     let response = ShareGroupHeartbeatResponse {
         member_id: Some(member_id.to_owned()),
         member_epoch: member.epoch,

@@ -84,6 +84,19 @@ fn only_the_current_and_the_previous_epoch_are_accepted() {
     }
 }
 
+/// A heartbeat that timed out can arrive after its successors and take a change that nobody reads.
+#[test]
+fn a_member_with_the_previous_epoch_is_sent_the_assignment_that_it_missed() {
+    let mut host = Host::new();
+    let epoch = host.join("a", &["t"]).member_epoch;
+    host.join("b", &["t"]);
+    let lost = host.heartbeat("a", epoch, &[]);
+    assert!(lost.assignment.is_some());
+    let next = host.heartbeat("a", epoch, &[]);
+    assert_eq!(next, lost);
+    assert_eq!(host.heartbeat("a", next.member_epoch, &[]).assignment, None);
+}
+
 #[test]
 fn invalid_heartbeats_create_no_group() {
     let mut host = Host::new();
