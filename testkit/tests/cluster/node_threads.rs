@@ -217,6 +217,7 @@ fn a_frozen_controller_does_not_act_on_its_timers() -> Result<()> {
     std::thread::sleep(3 * PAUSE);
     assert!(!frozen.is_empty() && sizes(&dir) == frozen, "the frozen controller wrote metadata");
     cluster.perform(&Action::thaw(controller))?;
-    cluster.perform(&Action::create_topic(TOPIC, &[&[1]], &[]))?;
+    // The controller may fence the broker before it reads the next heartbeat.
+    wait_until(|| cluster.perform(&Action::create_topic(TOPIC, &[&[1]], &[])).is_ok());
     Ok(())
 }
