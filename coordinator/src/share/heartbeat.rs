@@ -105,8 +105,8 @@ fn join_or_update(
     }
     start_session(context, &id, member_id);
 
-    // Clients send their subscription again after an error, when they may have missed a change. One
-    // with the previous epoch has missed a response, to a heartbeat that may have timed out long ago.
+    // Clients send their subscription again after an error, when they may have missed a change.
+    // A member with the previous epoch has missed a response, possibly to a timed-out heartbeat.
     let sends_assignment = request.subscribed_topic_names.is_some()
         || before.is_none_or(|before| {
             before.assigned != member.assigned || before.epoch != request.member_epoch
