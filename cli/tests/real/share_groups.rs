@@ -91,6 +91,8 @@ fn released_data_serves_share_groups_only_at_share_version_1() -> Result<()> {
 fn metrics_follow_a_share_consumer() -> Result<()> {
     let _permit = permit::shared();
     let builder = cluster().brokers(1).preset(Preset::Fast).with_metrics(true);
+    // Fencing the broker on a busy machine would change the counters.
+    let builder = builder.set("broker.session.timeout.ms", 9000);
     // The state topic follows this factor.
     let mut cluster = builder.set("offsets.topic.replication.factor", 1).start()?;
     cluster.perform(&Action::create_topic("t", &[&[1]], &[]))?;

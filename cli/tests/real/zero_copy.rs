@@ -141,7 +141,7 @@ fn create_share_group(cluster: &Cluster, group: &str) {
 fn f09_a_share_fetch_reads_only_headers_and_sends_only_what_it_acquires() -> Result<()> {
     const MAX_RECORDS: usize = 4;
     let _permit = permit::shared();
-    let nodes = cluster().brokers(1).preset(Preset::Fast);
+    let nodes = cluster().brokers(1).preset(Preset::Fast).set("broker.session.timeout.ms", 9000);
     let mut cluster = nodes.set("offsets.topic.replication.factor", 1).start()?;
     cluster.perform(&Action::create_topic(TOPIC, &[&[1]], &[]))?;
     write(&cluster);

@@ -39,6 +39,8 @@ fn on_both_backends(test: Test) -> Result<()> {
     setup.preset = Some(Preset::Fast);
     // A follower that a test holds back must stay in the ISR.
     setup = setup.set("replica.lag.time.max.ms", 60_000);
+    // A busy machine must not move the leader.
+    setup = setup.set("broker.session.timeout.ms", 3000);
     let mut simulated = SimSetup::new(7);
     simulated.cluster = setup.clone();
     run(&mut Harness::simulated(simulated)?)?;

@@ -218,6 +218,10 @@ fn a_frozen_controller_does_not_act_on_its_timers() -> Result<()> {
     assert!(!frozen.is_empty() && sizes(&dir) == frozen, "the frozen controller wrote metadata");
     cluster.perform(&Action::thaw(controller))?;
     // The controller may fence the broker before it reads the next heartbeat.
-    wait_until(|| cluster.perform(&Action::create_topic(TOPIC, &[&[1]], &[])).is_ok());
+    let create = Action::create_topic(TOPIC, &[&[1]], &[]);
+    wait_until(|| match cluster.perform(&create) {
+        Err(error) if error.to_string().contains("INVALID_REPLICA_ASSIGNMENT") => false,
+        created => created.map(|_| true).expect("the thawed controller creates a topic"),
+    });
     Ok(())
 }
