@@ -300,10 +300,10 @@ impl System {
         Ok(rustix::fs::syncfs(std::fs::File::open(self.data.path())?)?)
     }
 
-    /// The first segment of partition 0 on node 1.
+    /// The first segment of a replica.
     #[cfg(target_os = "linux")]
-    pub fn first_segment(&self, topic: &str) -> PathBuf {
-        self.data.path().join(format!("node1/data/{topic}-0/{:020}.log", 0))
+    pub fn first_segment(&self, node: usize, topic: &str, partition: i32) -> PathBuf {
+        self.data.path().join(format!("node{node}/data/{topic}-{partition}/{:020}.log", 0))
     }
 
     /// The node that leads the metadata quorum.

@@ -9,7 +9,7 @@
 //!   loop, with one 1 MB fetch in flight, and discard the responses in the kernel. The bare loop
 //!   serves the same segment file to the same two readers.
 //! - **Wide fetch:** the same with six partitions and up to 50 MB in a response, which the consumers
-//!   copy to user space. The bare loop serves the file of one partition.
+//!   copy to user space. The bare loop serves the six files in turn.
 //! - **Busy partition:** one connection with one 1 KB request in flight.
 //! - **Catch-up:** see [`catch_up`].
 //! - **Tail:** see [`tail`].
@@ -66,7 +66,7 @@ pub enum Job {
     ProduceSmall { on_floor: bool },
     ProduceLarge { on_floor: bool },
     Fetch(Log),
-    BareLoop(PathBuf, Log),
+    BareLoop(Vec<PathBuf>, Log),
     CatchUp { megabytes: usize },
     Tail,
     Busy { leader: usize, with_consumer: bool },
@@ -92,7 +92,7 @@ impl Job {
         Some(match self {
             Job::ProduceSmall { .. } => Job::ProduceSmall { on_floor: true },
             Job::ProduceLarge { .. } => Job::ProduceLarge { on_floor: true },
-            Job::Fetch(log) => Job::BareLoop(system.first_segment(throughput::TOPIC), log.clone()),
+            Job::Fetch(log) => Job::BareLoop(log.segments(system), log.clone()),
             _ => return None,
         })
     }
@@ -121,8 +121,8 @@ impl Job {
             Job::Fetch(log) => {
                 throughput::node(system, log, CONSUMERS, duration)?.megabytes_per_second()
             }
-            Job::BareLoop(file, log) => {
-                throughput::bare(file, log, CONSUMERS, Framing::BARE, duration)?
+            Job::BareLoop(files, log) => {
+                throughput::bare(files, log, CONSUMERS, Framing::BARE, duration)?
                     .megabytes_per_second()
             }
             Job::CatchUp { megabytes } => {

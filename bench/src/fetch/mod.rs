@@ -89,13 +89,13 @@ fn measure(
         let shape = throughput::Shape { partitions: 1, fetch_kb: options.fetch_kb, copies: false };
         let log = throughput::fill(node, options.megabytes, shape)?;
         if baselines.is_empty() {
-            let file = node.first_segment(throughput::TOPIC);
+            let files = log.segments(node);
             let framed = throughput::fetch_framing(node, &log)?;
             for (name, framing) in [("bare loop", Framing::BARE), ("framed loop", framed)] {
                 let mut baseline = Column::new(name);
                 for &connections in &options.connections {
                     let rate =
-                        throughput::bare(&file, &log, connections, framing, options.duration)?;
+                        throughput::bare(&files, &log, connections, framing, options.duration)?;
                     rate.report(&mut baseline, connections);
                 }
                 baselines.push(baseline);

@@ -1,5 +1,5 @@
-//! The baseline for fetch throughput: a process that only calls `sendfile`, wrapping around at the
-//! end of the file. Its sockets use the broker's send buffer size so that the two are comparable.
+//! The baseline for fetch throughput: a process that only calls `sendfile`, on each of its files in
+//! turn. Its sockets use the broker's send buffer size so that the two are comparable.
 //!
 //! The bare form sends only file contents. The framed form adds as many bytes around them as a
 //! Fetch request and response have, which accounts for the client's cost of handling frames.
@@ -8,7 +8,7 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
@@ -50,10 +50,11 @@ pub struct Server {
 }
 
 impl Server {
-    pub fn start(file: &Path, bytes: u64, framing: Framing) -> Result<Server> {
+    /// Serves the first `bytes` of each file.
+    pub fn start(files: &[PathBuf], bytes: u64, framing: Framing) -> Result<Server> {
         let mut process = Command::new(std::env::current_exe()?)
             .arg(SERVE)
-            .arg(file)
+            .args(files)
             .args([
                 bytes.to_string(),
                 NetworkSettings::default().send_buffer_bytes.unwrap_or(0).to_string(),
@@ -85,25 +86,26 @@ impl Drop for Server {
 
 /// Serves until killed. The arguments are those passed by [`Server::start`].
 pub fn serve(arguments: &[String]) -> Result<()> {
-    let [path, numbers @ ..] = arguments else { anyhow::bail!("{SERVE} FILE NUMBERS") };
-    let numbers: Vec<usize> =
-        numbers.iter().map(|text| Ok(text.parse()?)).collect::<Result<_>>()?;
-    let [bytes, buffer, request, before, after, copies] = numbers[..] else {
-        anyhow::bail!("{SERVE} FILE BYTES BUFFER REQUEST BEFORE BEHIND COPIES")
-    };
+    let usage = || format!("{SERVE} FILE... BYTES BUFFER REQUEST BEFORE BEHIND COPIES");
+    let (paths, numbers) = arguments.split_last_chunk::<6>().with_context(usage)?;
+    ensure!(!paths.is_empty(), usage());
+    let [bytes, buffer, request, before, after, copies] = numbers.each_ref().map(|it| it.parse());
+    let [bytes, buffer, request, before, after, copies]: [usize; 6] =
+        [bytes?, buffer?, request?, before?, after?, copies?];
     let framing = Framing { request, before, after, copies: copies > 0 };
     let respond = if framing.copies { respond_with_copies } else { respond_with_sendfile };
     let listener = TcpListener::bind("127.0.0.1:0")?;
     println!("{}", listener.local_addr()?);
     for stream in listener.incoming() {
-        let (stream, file) = (stream?, File::open(path)?);
+        let (stream, files) =
+            (stream?, paths.iter().map(File::open).collect::<Result<Vec<_>, _>>()?);
         stream.set_nodelay(true)?;
         if buffer > 0 {
             rustix::net::sockopt::set_socket_send_buffer_size(&stream, buffer)?;
         }
         std::thread::spawn(move || {
             // Readers disconnect at any point, so errors are expected.
-            let _ = respond(&stream, &file, bytes as u64, framing);
+            let _ = respond(&stream, &files, bytes as u64, framing);
         });
     }
     Ok(())
@@ -111,13 +113,13 @@ pub fn serve(arguments: &[String]) -> Result<()> {
 
 fn respond_with_sendfile(
     mut stream: &TcpStream,
-    file: &File,
+    files: &[File],
     bytes: u64,
     framing: Framing,
 ) -> Result<()> {
     let mut request = vec![0; framing.request];
     let mut overhead = vec![0; framing.before.max(framing.after)];
-    let mut position = 0;
+    let (mut turn, mut position) = (0, 0);
     while stream.read_exact(&mut request).is_ok() {
         let requested = *request.last_chunk().context("a request without a number")?;
         let mut left = u64::from(u32::from_be_bytes(requested));
@@ -130,11 +132,15 @@ fn respond_with_sendfile(
         }
         while left > 0 {
             if position == bytes {
-                position = 0;
+                (turn, position) = ((turn + 1) % files.len(), 0);
             }
             let most = left.min(bytes - position);
-            let sent =
-                rustix::fs::sendfile(stream, file, Some(&mut position), usize::try_from(most)?)?;
+            let sent = rustix::fs::sendfile(
+                stream,
+                &files[turn],
+                Some(&mut position),
+                usize::try_from(most)?,
+            )?;
             ensure!(sent > 0, "the file is shorter than it was");
             left -= sent as u64;
         }
@@ -147,7 +153,7 @@ fn respond_with_sendfile(
 
 fn respond_with_copies(
     mut stream: &TcpStream,
-    file: &File,
+    files: &[File],
     bytes: u64,
     framing: Framing,
 ) -> Result<()> {
@@ -159,7 +165,7 @@ fn respond_with_copies(
         let mut frame = vec![0; framing.before + requested as usize + framing.after];
         let size = u32::try_from(frame.len() - 4)?;
         frame[..4].copy_from_slice(&size.to_be_bytes());
-        file.read_exact_at(&mut frame[framing.before..][..requested as usize], position)?;
+        files[0].read_exact_at(&mut frame[framing.before..][..requested as usize], position)?;
         position = (position + u64::from(requested)) % bytes;
         stream.write_all(&frame)?;
     }

@@ -22,7 +22,7 @@ pub fn measure(options: &Options) -> Result<()> {
         for (column, copies) in columns.iter_mut().zip([true, false]) {
             // Approximate framing of a single-partition fetch.
             let framing = Framing { request: 100, before: 70, after: 3, copies };
-            let server = Server::start(file.path(), FILE_BYTES as u64, framing)?;
+            let server = Server::start(&[file.path().into()], FILE_BYTES as u64, framing)?;
             let slice = kilobytes << 10;
             let rate = throughput::of_server(
                 &server,

@@ -2,7 +2,7 @@
 //! loop.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::PathBuf;
 use std::sync::Barrier;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -108,17 +108,19 @@ pub fn fill(node: &System, megabytes: usize, shape: Shape) -> Result<Log> {
 
 /// Measures the `sendfile` baseline with the same request size as the fetches.
 pub fn bare(
-    file: &Path,
+    files: &[PathBuf],
     log: &Log,
     connections: usize,
     framing: Framing,
     duration: Duration,
 ) -> Result<Rate> {
     let bytes = (log.batches * log.batch_bytes) as u64;
-    let size = std::fs::metadata(file).context("the segment")?.len();
-    ensure!(size >= bytes, "{} has {size} bytes, not {bytes}", file.display());
+    for file in files {
+        let size = std::fs::metadata(file).context("the segment")?.len();
+        ensure!(size >= bytes, "{} has {size} bytes, not {bytes}", file.display());
+    }
     let requested = log.width * log.batches_per_fetch * log.batch_bytes;
-    let server = Server::start(file, bytes, framing)?;
+    let server = Server::start(files, bytes, framing)?;
     of_server(&server, framing, requested, log.copies, connections, duration)
 }
 
@@ -183,6 +185,12 @@ pub fn node(node: &System, log: &Log, consumers: usize, duration: Duration) -> R
 }
 
 impl Log {
+    /// The file of each partition, on its leader.
+    pub fn segments(&self, system: &System) -> Vec<PathBuf> {
+        let led = self.led.iter().flat_map(|(leader, led)| led.iter().map(move |it| (leader, it)));
+        led.map(|(leader, partition)| system.first_segment(*leader, TOPIC, *partition)).collect()
+    }
+
     fn first_leader(&self) -> usize {
         *self.led.keys().next().expect("a topic has a partition")
     }
