@@ -16,10 +16,10 @@ mod file;
 mod io_faults;
 mod namespace;
 mod random;
+mod tree;
 
-use std::collections::BTreeMap;
 use std::io;
-use std::ops::{Bound, Range};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,6 +34,7 @@ pub use io_faults::{IoFaultKind, IoOperation, OneShotFault, crc_protected_positi
 #[allow(deprecated)]
 pub use crate::compat::io_fault::IoFault;
 pub use random::SimRandom;
+use tree::Tree;
 
 /// "Too many open files" on Linux and macOS.
 const EMFILE: i32 = 24;
@@ -79,15 +80,6 @@ struct Counters {
     opens: u64,
     descriptors: u64,
     syncs: u64,
-}
-
-type Tree = BTreeMap<PathBuf, Entry>;
-
-/// `root` and everything under it, in order. Paths are compared by component, so these entries are
-/// adjacent in the tree.
-fn subtree<'a>(tree: &'a Tree, root: &'a Path) -> impl Iterator<Item = (&'a PathBuf, &'a Entry)> {
-    let from_root = tree.range::<Path, _>((Bound::Included(root), Bound::Unbounded));
-    from_root.take_while(move |(path, _)| path.starts_with(root))
 }
 
 #[derive(Clone, Debug)]
@@ -136,7 +128,7 @@ impl NameChange {
             }
             NameChange::Rename(from, to, Entry::Dir) => {
                 let moved: Vec<PathBuf> =
-                    subtree(tree, from).map(|(path, _)| path.clone()).collect();
+                    tree.subtree(from).map(|(path, _)| path.clone()).collect();
                 for path in moved {
                     let Ok(below) = path.strip_prefix(from) else {
                         continue;
@@ -322,7 +314,7 @@ impl SimDisk {
     pub fn files(&self, dir: &Path, suffix: &str) -> Vec<(PathBuf, Vec<u8>)> {
         let state = self.state.lock();
         let mut found = Vec::new();
-        for (path, entry) in subtree(&state.current, dir) {
+        for (path, entry) in state.current.subtree(dir) {
             if let Entry::File(file) = entry
                 && path.to_string_lossy().ends_with(suffix)
             {

@@ -6,9 +6,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::{
-    DiskState, EMFILE, Entry, FileData, IoOperation, NameChange, SimDisk, SimFile, subtree,
-};
+use super::{DiskState, EMFILE, Entry, FileData, IoOperation, NameChange, SimDisk, SimFile};
 use crate::disk::{DirEntry, Disk, OpenMode};
 
 impl Disk for SimDisk {
@@ -18,15 +16,16 @@ impl Disk for SimDisk {
         let mut state = self.state.lock();
         state.faults.lock().counters.opens += 1;
         state.faults.lock().take_descriptor()?;
-        if mode == OpenMode::Truncate || !state.current.contains_key(path) {
+        let existing = state.current.get(path).cloned();
+        if mode == OpenMode::Truncate || existing.is_none() {
             state.check_change(path)?;
         } else {
             state.check(path)?;
         }
         state.before(IoOperation::Open, path)?;
-        let existing = match state.current.get(path) {
+        let existing = match existing {
             Some(Entry::Dir) => return Err(io::ErrorKind::IsADirectory.into()),
-            Some(Entry::File(file)) => Some(file.clone()),
+            Some(Entry::File(file)) => Some(file),
             None => None,
         };
         let data = match (existing, mode) {
@@ -59,7 +58,7 @@ impl Disk for SimDisk {
         state.check(to)?;
         state.before(IoOperation::Rename, from)?;
         let entry = state.current.get(from).cloned().ok_or(io::ErrorKind::NotFound)?;
-        if subtree(&state.current, to).any(|(path, _)| path.parent() == Some(to)) {
+        if state.current.subtree(to).any(|(path, _)| path.parent() == Some(to)) {
             return Err(io::ErrorKind::DirectoryNotEmpty.into());
         }
         state.change(NameChange::Rename(from.to_path_buf(), to.to_path_buf(), entry));
@@ -85,7 +84,7 @@ impl Disk for SimDisk {
         if !matches!(state.current.get(path), Some(Entry::Dir)) {
             return Err(io::ErrorKind::NotFound.into());
         }
-        if subtree(&state.current, path).any(|(other, _)| other != path) {
+        if state.current.subtree(path).any(|(other, _)| other != path) {
             return Err(io::ErrorKind::DirectoryNotEmpty.into());
         }
         state.change(NameChange::Remove(path.to_path_buf()));
@@ -100,7 +99,7 @@ impl Disk for SimDisk {
             return Err(io::ErrorKind::NotFound.into());
         }
         let mut entries = Vec::new();
-        for (path, entry) in subtree(&state.current, dir) {
+        for (path, entry) in state.current.subtree(dir) {
             if path.parent() != Some(dir) {
                 continue;
             }
@@ -158,7 +157,7 @@ impl Disk for SimDisk {
         for change in journal.extract_if(.., |change| change.path().starts_with(dir)) {
             change.apply(durable);
         }
-        for (_, entry) in subtree(current, dir) {
+        for (_, entry) in current.subtree(dir) {
             if let Entry::File(file) = entry {
                 file.lock().sync();
             }
@@ -169,6 +168,6 @@ impl Disk for SimDisk {
     fn exists(&self, path: &Path) -> io::Result<bool> {
         let state = self.state.lock();
         state.check(path)?;
-        Ok(state.current.contains_key(path))
+        Ok(state.current.get(path).is_some())
     }
 }

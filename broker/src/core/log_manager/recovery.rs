@@ -1,8 +1,8 @@
 //! Loads and recovers logs at startup. The replicas have no role until metadata is applied. Logs
 //! are never truncated to the high watermark here; only leader epochs decide truncation (T01).
 
-use std::collections::BTreeSet;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
@@ -20,7 +20,10 @@ use super::{LogManager, LogManagerConfig, Slot};
 use crate::core::counts::ReplicaCounts;
 use crate::core::host::Host;
 use crate::core::partition::Partition;
-use crate::core::settings::SettingsReader;
+use crate::core::settings::{SettingsReader, TopicSettings};
+
+/// Returns the settings of a topic.
+type SettingsOf<'a> = &'a (dyn Fn(&TopicPartition) -> Arc<TopicSettings> + Sync);
 
 /// A failure to load the logs at startup.
 #[derive(Debug, thiserror::Error)]
@@ -91,11 +94,16 @@ impl LogManager {
             counts,
         };
         let moves = manager.recover_moves(&mut open.dirs)?;
+        let resolved = Mutex::new(BTreeMap::new());
+        let settings_of = &|name: &TopicPartition| {
+            let resolve = || Arc::new(reader.topic(&name.topic));
+            resolved.lock().entry(name.topic.clone()).or_insert_with(resolve).clone()
+        };
         let mut failures = Vec::new();
         for (at, DirToLoad { path, opened }) in open.dirs.into_iter().enumerate() {
             let id = opened.as_ref().map_or(Uuid::ZERO, LogDir::directory_id);
             let loaded = match &opened {
-                Ok(dir) => Self::load_logs(dir, reader, open.recovery_threads, now)?,
+                Ok(dir) => Self::load_logs(dir, settings_of, open.recovery_threads, now)?,
                 Err(error) => Err(error.to_string()),
             };
             let offline = loaded.is_err();
@@ -109,7 +117,7 @@ impl LogManager {
                 new_strays: 0,
             });
             match loaded {
-                Ok(loaded) => manager.register_logs(at, loaded, reader, now)?,
+                Ok(loaded) => manager.register_logs(at, loaded, settings_of, now)?,
                 Err(error) => {
                     tracing::error!(dir = %path.display(), "log directory is offline: {error}");
                     failures.push(error);
@@ -153,11 +161,11 @@ impl LogManager {
     /// offline.
     fn load_logs(
         dir: &LogDir,
-        reader: &SettingsReader<'_>,
+        settings_of: SettingsOf<'_>,
         threads: usize,
         now: Now,
     ) -> Result<Result<LoadedLogs, String>, StartupError> {
-        let config_of = |partition: &TopicPartition| reader.topic(&partition.topic).log;
+        let config_of = |partition: &TopicPartition| settings_of(partition).log.clone();
         match dir.load(LoadOptions { config_of: &config_of, threads }, now) {
             Ok(loaded) => Ok(Ok(loaded)),
             Err(LogDirError::Log(error)) if error.is_out_of_descriptors() => {
@@ -172,7 +180,7 @@ impl LogManager {
         &self,
         at: usize,
         loaded: LoadedLogs,
-        reader: &SettingsReader<'_>,
+        settings_of: SettingsOf<'_>,
         now: Now,
     ) -> Result<(), StartupError> {
         let LoadedLogs { logs, high_watermarks, .. } = loaded;
@@ -182,7 +190,7 @@ impl LogManager {
                 topic_id: log.topic_id().unwrap_or(Uuid::ZERO),
                 topic_partition: name.clone(),
             };
-            let settings = Arc::new(reader.topic(&name.topic));
+            let settings = settings_of(&name);
             let checkpoint = high_watermarks.get(&name).copied();
             let replica = self.new_replica(log, &id, &settings, checkpoint);
             let event = Event::LogRecovered {
