@@ -63,6 +63,11 @@ pub trait Disk: Clone + Debug + Send + Sync + 'static {
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
     /// Makes a directory's entries durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
+    /// Gives the file at `from` the new name `to` as well. Only a disk whose data need not survive a
+    /// crash of the machine supports this, because no sync covers the number of names.
+    fn link(&self, _from: &Path, _to: &Path) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
     /// Whether [`Disk::sync_tree`] is available for `dir`.
     fn can_sync_tree(&self, _dir: &Path) -> bool {
         false

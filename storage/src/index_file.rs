@@ -6,6 +6,9 @@
 //! per 2 MB of batches at Kafka's default `index.interval.bytes`. A sealed index uses no memory: an
 //! [`IndexReader`] opens it for the lookups of one read.
 //!
+//! The indexes of a new log have no file until that first write, which halves the files of a new
+//! partition.
+//!
 //! Delaying writes is safe because recovery rebuilds indexes from the batches after an unclean
 //! shutdown. Failure to open an index is handled like any other disk error (C08).
 
@@ -26,27 +29,37 @@ pub(crate) struct IndexFile<const N: usize> {
     count: usize,
     persisted: usize,
     resident: Option<Vec<[u8; N]>>,
+    has_file: bool,
 }
 
 impl<const N: usize> IndexFile<N> {
-    /// Opens an existing index. Returns `None` if it is missing or its length is not a multiple of
-    /// `N`.
-    pub(crate) fn open(path: SegmentPath) -> io::Result<Option<Self>> {
+    /// Opens the index of a log file of `log_bytes`. Returns `None` if its length is not a multiple
+    /// of `N`, or if it is missing although there are batches.
+    pub(crate) fn open(path: SegmentPath, log_bytes: u64) -> io::Result<Option<Self>> {
         let Some(file) = path.open_if_exists()? else {
-            return Ok(None);
+            return Ok((log_bytes == 0).then(|| Self::absent(path)));
         };
         let length = usize::try_from(file.len()?).map_err(io::Error::other)?;
         if !length.is_multiple_of(N) {
             return Ok(None);
         }
         let count = length / N;
-        Ok(Some(Self { path, count, persisted: count, resident: None }))
+        Ok(Some(Self { path, count, persisted: count, resident: None, has_file: true }))
     }
 
     /// Creates an empty index, truncating any existing file.
     pub(crate) fn create(path: SegmentPath) -> io::Result<Self> {
         path.create()?;
-        Ok(Self { path, count: 0, persisted: 0, resident: Some(Vec::new()) })
+        Ok(Self { has_file: true, ..Self::absent(path) })
+    }
+
+    /// An empty index whose file does not exist. [`IndexFile::persist`] creates it.
+    pub(crate) fn absent(path: SegmentPath) -> Self {
+        Self { path, count: 0, persisted: 0, resident: Some(Vec::new()), has_file: false }
+    }
+
+    pub(crate) fn has_file(&self) -> bool {
+        self.has_file
     }
 
     /// The file's path, to be updated after a rename.
@@ -95,11 +108,16 @@ impl<const N: usize> IndexFile<N> {
     }
 
     pub(crate) fn persist(&mut self) -> io::Result<()> {
+        let created = (!self.has_file).then(|| self.path.create()).transpose()?;
+        self.has_file = true;
         if let Some(entries) = &self.resident
             && self.persisted < self.count
         {
-            let bytes = entries[self.persisted..].as_flattened();
-            self.path.open()?.write_at(&[bytes], (self.persisted * N) as u64)?;
+            let file = created.map_or_else(|| self.path.open(), Ok)?;
+            file.write_at(
+                &[entries[self.persisted..].as_flattened()],
+                (self.persisted * N) as u64,
+            )?;
             self.persisted = self.count;
         }
         Ok(())

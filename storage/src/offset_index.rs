@@ -32,7 +32,7 @@ impl OffsetIndex {
     /// if it is missing or invalid and must be rebuilt.
     pub(crate) fn open(path: SegmentPath, log_bytes: u64) -> io::Result<Option<Self>> {
         let base_offset = path.base_offset;
-        let Some(entries) = IndexFile::open(path)? else {
+        let Some(entries) = IndexFile::open(path, log_bytes)? else {
             return Ok(None);
         };
         let index = Self { base_offset, entries };
@@ -61,6 +61,10 @@ impl OffsetIndex {
 
     pub(crate) fn create(path: SegmentPath) -> io::Result<Self> {
         Ok(Self { base_offset: path.base_offset, entries: IndexFile::create(path)? })
+    }
+
+    pub(crate) fn absent(path: SegmentPath) -> Self {
+        Self { base_offset: path.base_offset, entries: IndexFile::absent(path) }
     }
 
     pub(crate) fn append(&mut self, offset: Offset, position: u32) -> io::Result<()> {

@@ -96,37 +96,48 @@ impl Segment {
         now_ms: i64,
         suffix: &'static str,
     ) -> Result<Self> {
+        let mut segment = Self::without_files(disk, dir, base_offset, now_ms, suffix);
+        remove_if_exists(disk, &segment.path(files::TXN_INDEX))?;
+        if let Err(error) = segment.persist_indexes().and_then(|()| segment.create_log_file()) {
+            // A leftover empty segment would define the log end after a clean shutdown.
+            for extension in [files::LOG, files::INDEX, files::TIME_INDEX] {
+                remove_if_exists(disk, &segment.path(extension))?;
+            }
+            return Err(error);
+        }
+        Ok(segment)
+    }
+
+    /// Creates the first segment in an empty directory. Its indexes get their files on first use.
+    pub(crate) fn create_first(
+        disk: &DynDisk,
+        dir: &Path,
+        base_offset: Offset,
+        now_ms: i64,
+    ) -> Result<Self> {
+        let mut segment = Self::without_files(disk, dir, base_offset, now_ms, "");
+        segment.create_log_file().map(|()| segment)
+    }
+
+    fn without_files(
+        disk: &DynDisk,
+        dir: &Path,
+        base_offset: Offset,
+        now_ms: i64,
+        suffix: &'static str,
+    ) -> Self {
         let shared_dir: Arc<Path> = dir.into();
         let file_path = |extension| {
             let (disk, dir) = (disk.clone(), Arc::clone(&shared_dir));
             SegmentPath { disk, dir, base_offset, extension, suffix }
         };
-        let (log, txn_index) = (file_path(files::LOG), file_path(files::TXN_INDEX));
-        remove_if_exists(disk, &txn_index.path())?;
-        let (index, times) = (file_path(files::INDEX), file_path(files::TIME_INDEX));
-        let created = OffsetIndex::create(index.clone())
-            .at("create", &index.path())
-            .and_then(|created| {
-                Ok((created, TimeIndex::create(times.clone()).at("create", &times.path())?))
-            })
-            .and_then(|(index, times)| Ok((index, times, log.create().at("create", &log.path())?)));
-        let (offset_index, time_index, log_file) = match created {
-            Ok(created) => created,
-            Err(error) => {
-                // A leftover empty segment would define the log end after a clean shutdown.
-                for file in [&log, &index, &times] {
-                    remove_if_exists(disk, &file.path())?;
-                }
-                return Err(error);
-            }
-        };
-        Ok(Self {
-            log: CachedFile::new(log_file, disk.cache()),
+        Self {
+            log: CachedFile::default(),
             size_bytes: 0,
             next_offset: base_offset,
-            offset_index,
-            time_index,
-            txn_index: TxnIndex::absent(txn_index),
+            offset_index: OffsetIndex::absent(file_path(files::INDEX)),
+            time_index: TimeIndex::absent(file_path(files::TIME_INDEX)),
+            txn_index: TxnIndex::absent(file_path(files::TXN_INDEX)),
             bytes_since_index: 0,
             largest: TimestampOffset { timestamp_ms: -1, offset: base_offset },
             first_timestamp_ms: None,
@@ -137,7 +148,14 @@ impl Segment {
             dir: shared_dir,
             base_offset,
             suffix,
-        })
+        }
+    }
+
+    fn create_log_file(&mut self) -> Result<()> {
+        let created = self.disk.open(&self.path(files::LOG), OpenMode::Truncate);
+        let file = created.map_err(self.failed("create", files::LOG))?;
+        self.log = CachedFile::new(file, self.disk.cache());
+        Ok(())
     }
 
     pub(crate) fn base_offset(&self) -> Offset {
@@ -400,11 +418,10 @@ impl Segment {
         self.persist_indexes()
     }
 
-    /// Writes the index entries that are only in memory.
+    /// Writes the index entries that are only in memory, and creates the files if necessary.
     pub(crate) fn persist_indexes(&mut self) -> Result<()> {
-        let path = self.path(files::INDEX);
-        self.offset_index.file_mut().persist().at("write", &path)?;
-        self.time_index.file_mut().persist().at("write", &path)
+        self.offset_index.file_mut().persist().map_err(self.failed("write", files::INDEX))?;
+        self.time_index.file_mut().persist().map_err(self.failed("write", files::TIME_INDEX))
     }
 
     /// Syncs the segment's files, but not the directory.
@@ -471,8 +488,13 @@ impl Segment {
 
     /// The extensions of the segment's existing files.
     pub(crate) fn extensions(&self) -> impl Iterator<Item = &'static str> {
-        let txn = (!self.txn_index.is_absent()).then_some(files::TXN_INDEX);
-        [files::LOG, files::INDEX, files::TIME_INDEX].into_iter().chain(txn)
+        let files = [
+            (files::LOG, true),
+            (files::INDEX, self.offset_index.file().has_file()),
+            (files::TIME_INDEX, self.time_index.file().has_file()),
+            (files::TXN_INDEX, !self.txn_index.is_absent()),
+        ];
+        files.into_iter().filter_map(|(extension, exists)| exists.then_some(extension))
     }
 
     /// Renames the files to `.deleted` and returns the new paths. Slices stay readable (F08).

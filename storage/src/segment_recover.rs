@@ -55,7 +55,8 @@ impl Segment {
         let offset_index =
             OffsetIndex::open(file_path(files::INDEX), size_bytes).at("read", &index_path)?;
         let time_path = file_path(files::TIME_INDEX).path();
-        let time_index = TimeIndex::open(file_path(files::TIME_INDEX)).at("read", &time_path)?;
+        let time_index =
+            TimeIndex::open(file_path(files::TIME_INDEX), size_bytes).at("read", &time_path)?;
         let txn_path = file_path(files::TXN_INDEX).path();
         let txn_index = TxnIndex::open(file_path(files::TXN_INDEX)).at("read", &txn_path)?;
         let last = match &time_index {

@@ -29,10 +29,11 @@ pub(crate) struct TimestampOffset {
 }
 
 impl TimeIndex {
-    /// Opens an index. Returns `None` if it is missing or has an invalid tail and must be rebuilt.
-    pub(crate) fn open(path: SegmentPath) -> io::Result<Option<Self>> {
+    /// Opens the index of a log file of `log_bytes`. Returns `None` if it is missing or has an invalid
+    /// tail and must be rebuilt.
+    pub(crate) fn open(path: SegmentPath, log_bytes: u64) -> io::Result<Option<Self>> {
         let base_offset = path.base_offset;
-        let Some(entries) = IndexFile::open(path)? else {
+        let Some(entries) = IndexFile::open(path, log_bytes)? else {
             return Ok(None);
         };
         let index = Self { base_offset, entries };
@@ -52,6 +53,10 @@ impl TimeIndex {
 
     pub(crate) fn create(path: SegmentPath) -> io::Result<Self> {
         Ok(Self { base_offset: path.base_offset, entries: IndexFile::create(path)? })
+    }
+
+    pub(crate) fn absent(path: SegmentPath) -> Self {
+        Self { base_offset: path.base_offset, entries: IndexFile::absent(path) }
     }
 
     /// Adds an entry if its timestamp exceeds the last entry's.

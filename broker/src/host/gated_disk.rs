@@ -59,6 +59,10 @@ impl Disk for Gated<DynDisk> {
         self.sync(|disk| disk.sync_dir(dir))
     }
 
+    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.run(|disk| disk.link(from, to))
+    }
+
     fn can_sync_tree(&self, dir: &Path) -> bool {
         self.inner.can_sync_tree(dir)
     }

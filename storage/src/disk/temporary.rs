@@ -43,6 +43,10 @@ impl Disk for TemporaryDisk {
         std::fs::File::open(dir).map(drop)
     }
 
+    fn link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        std::fs::hard_link(from, to)
+    }
+
     fn exists(&self, path: &Path) -> io::Result<bool> {
         RealDisk.exists(path)
     }

@@ -6,7 +6,8 @@ use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use protocol::Offset;
+use parking_lot::Mutex;
+use protocol::{Offset, TopicId};
 
 use super::epoch_checkpoint::EpochWrite;
 use super::flush::PendingSync;
@@ -21,6 +22,9 @@ use crate::segment::Segment;
 /// From this many logs on, a log directory is synced as a whole. That also waits for unrelated
 /// writes, which fewer logs do not repay.
 const MIN_LOGS_FOR_TREE_SYNC: usize = 256;
+
+/// For each topic, a `partition.metadata` that has just been written.
+type TopicIdFiles = Mutex<BTreeMap<TopicId, PathBuf>>;
 
 /// What a log directory needs to be synced as a whole.
 #[derive(Debug)]
@@ -64,6 +68,10 @@ impl<D: Disk> FlushTicket<D> {
     /// # Errors
     /// Returns an error on storage failure.
     pub fn sync(&self) -> Result<()> {
+        self.sync_sharing(None)
+    }
+
+    fn sync_sharing(&self, shared: Option<&TopicIdFiles>) -> Result<()> {
         for file in &self.files {
             file.sync_data().at("sync", &self.dir)?;
         }
@@ -75,7 +83,7 @@ impl<D: Disk> FlushTicket<D> {
             }
         }
         if let Some(topic_id) = self.pending.and_then(|pending| pending.topic_id) {
-            checkpoint::write_topic_id(&self.disk, &self.dir, topic_id)?;
+            self.store_topic_id(topic_id, shared)?;
         }
         let needs_dir_sync = match &self.epochs {
             Some(epochs) => !epochs.run(&self.disk, &self.dir)?,
@@ -87,8 +95,22 @@ impl<D: Disk> FlushTicket<D> {
         Ok(())
     }
 
+    /// A link to the same content saves an inode and a block, where the disk supports it.
+    fn store_topic_id(&self, topic_id: TopicId, shared: Option<&TopicIdFiles>) -> Result<()> {
+        let path = self.dir.join(checkpoint::PARTITION_METADATA);
+        let existing = shared.and_then(|files| files.lock().get(&topic_id).cloned());
+        if existing.is_none_or(|existing| self.disk.link(&existing, &path).is_err()) {
+            checkpoint::write_topic_id(&self.disk, &self.dir, topic_id)?;
+            if let Some(files) = shared {
+                files.lock().insert(topic_id, path);
+            }
+        }
+        Ok(())
+    }
+
     /// Like [`FlushTicket::sync`] for the tickets of different logs, on up to `threads` threads.
-    /// Hundreds of logs in one of `dirs` share two syncs. Returns the results in order.
+    /// Hundreds of logs in one of `dirs` share two syncs, or on a temporary disk their
+    /// `partition.metadata`. No log may be renamed meanwhile. Returns the results in order.
     pub fn sync_all(tickets: &[&Self], dirs: &[&LogDir<D>], threads: usize) -> Vec<Result<()>> {
         let mut by_dir: BTreeMap<&Path, Vec<&Self>> = BTreeMap::new();
         for ticket in tickets {
@@ -108,8 +130,9 @@ impl<D: Disk> FlushTicket<D> {
                 && Self::sync_tree(path, lock, tickets, threads).inspect_err(on_failure).is_ok()
         });
         let is_synced = |ticket: &Self| by_dir.contains_key(ticket.log_dir());
+        let shared = (tickets.len() >= MIN_LOGS_FOR_TREE_SYNC).then(TopicIdFiles::default);
         map_in_parallel(tickets.to_vec(), threads, |ticket| {
-            if is_synced(ticket) { Ok(()) } else { ticket.sync() }
+            if is_synced(ticket) { Ok(()) } else { ticket.sync_sharing(shared.as_ref()) }
         })
     }
 

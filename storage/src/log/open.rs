@@ -64,10 +64,11 @@ impl<D: Disk> Log<D> {
         let was_empty = found.snapshots.is_empty();
         let mut producers = ProducerStateManager::new(config.producer_id_expiration);
         producers.clear(Offset::ZERO);
-        let checkpointed_epochs = checkpoint::read_leader_epochs(disk, &dir)?;
+        let checkpointed_epochs =
+            if is_new { Vec::new() } else { checkpoint::read_leader_epochs(disk, &dir)? };
         let mut log = Log {
             removal: if is_new { None } else { super::Removal::read(disk, &dir)? },
-            topic_id: checkpoint::read_topic_id(disk, &dir)?,
+            topic_id: if is_new { None } else { checkpoint::read_topic_id(disk, &dir)? },
             epochs: LeaderEpochCache::from_entries(epoch_entries(checkpointed_epochs.clone())),
             disk: disk.clone(),
             dir,
@@ -94,7 +95,12 @@ impl<D: Disk> Log<D> {
             interrupted: false,
             disk_type: PhantomData,
         };
-        log.load_segments(found.segments, open.clean_shutdown, now)?;
+        if is_new {
+            let start = log.log_start_offset;
+            log.segments.push(Segment::create_first(disk, &log.dir, start, now.wall_clock_ms)?);
+        } else {
+            log.load_segments(found.segments, open.clean_shutdown, now)?;
+        }
         log.reconcile_offsets(open.clean_shutdown, now)?;
         let end = log.log_end_offset();
         log.epochs.trim_to(log.log_start_offset, end);

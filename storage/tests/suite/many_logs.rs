@@ -1,12 +1,15 @@
 //! Hundreds of logs are created and closed with a few syncs, and survive a crash at any point.
 
+use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use protocol::{BrokerEpoch, NodeId, Offset, TopicPartition, Uuid};
-use storage::checkpoint::PartitionOffsets;
+use storage::checkpoint::{PARTITION_METADATA, PartitionOffsets, read_topic_id};
 use storage::memory::{Crash, SimDisk};
 use storage::{
-    DynDisk, FileCache, FlushScope, FlushTicket, Identity, LoadOptions, Log, LogDir, Result,
+    DynDisk, FileCache, FlushScope, FlushTicket, Identity, LoadOptions, Log, LogDir, RealDisk,
+    Result, TemporaryDisk,
 };
 
 use crate::common::{append_records, epochs, now, read_all, records, small};
@@ -155,4 +158,34 @@ fn a_shutdown_is_clean_only_once_every_log_is_durable() {
         }
         is_stopped
     });
+}
+
+#[test]
+fn only_on_a_temporary_disk_do_the_logs_of_a_topic_share_their_topic_id_file() {
+    for (disk, files) in
+        [(DynDisk::new(TemporaryDisk::default()), 2), (DynDisk::new(RealDisk), LOGS)]
+    {
+        let root = tempfile::tempdir().expect("a directory");
+        let identity = Identity { cluster_id: "a-cluster".into(), node_id: NodeId(3) };
+        let dir = LogDir::open(&disk, root.path(), &identity, ID).expect("opens");
+        let topics = [("a", ID), ("b", Uuid([8; 16]))].into_iter().cycle();
+        let names: Vec<_> = (0..)
+            .zip(topics)
+            .take(LOGS)
+            .map(|(at, (t, id))| (TopicPartition::new(t, at), id))
+            .collect();
+        let begin = |(name, id): &(TopicPartition, Uuid)| {
+            let mut log = dir.create_log_unsynced(name, *id, small(), now(1)).expect("created");
+            let ticket = log.begin_flush_of(FlushScope::Pending).expect("begun").expect("pending");
+            (log, ticket)
+        };
+        sync(&dir, &names.iter().map(begin).collect::<Vec<_>>()).expect("synced");
+        let mut inodes = BTreeSet::new();
+        for (name, id) in names {
+            let path = root.path().join(name.to_string());
+            assert_eq!(read_topic_id(&disk, &path).expect("readable"), Some(id), "{name}");
+            inodes.insert(path.join(PARTITION_METADATA).metadata().expect("exists").ino());
+        }
+        assert_eq!(inodes.len(), files);
+    }
 }

@@ -241,6 +241,31 @@ fn lost_segment_tail_discards_later_segments() {
 }
 
 #[test]
+fn a_new_log_creates_its_index_files_on_first_use() {
+    let index_files = |disk: &SimDisk| disk.files(Path::new(DIR), "index").len();
+    let disk = SimDisk::unordered();
+    let mut log = fresh(&disk);
+    log.flush().expect("flushed");
+    log.close().expect("closes");
+    let mut log = LogBuilder::new(&disk, Path::new(DIR), small()).clean().open();
+    append_records(&mut log, 2, 10, 1);
+    log.flush().expect("flushed");
+    assert_eq!(index_files(&disk), 0);
+
+    let expected = read_all(&log, Offset(0));
+    let crashed = fresh(&disk.after_crash(Crash::LoseUnsynced));
+    log.close().expect("closes");
+    let disk = disk.after_crash(Crash::LoseUnsynced);
+    assert_eq!(index_files(&disk), 2);
+    let reopened = LogBuilder::new(&disk, Path::new(DIR), small()).clean().open();
+    for recovered in [crashed, reopened] {
+        assert_eq!(read_all(&recovered, Offset(0)), expected);
+        let found = recovered.find_by_timestamp(11).expect("searched");
+        assert_eq!(found.map(|found| found.offset), Some(Offset(1)));
+    }
+}
+
+#[test]
 fn missing_or_corrupt_indexes_are_rebuilt_after_clean_shutdown() {
     let disk = SimDisk::unordered();
     let mut log = fresh(&disk);
