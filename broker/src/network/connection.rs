@@ -411,10 +411,7 @@ impl Connection {
         let mut result = Ok(());
         if let Some(body) = response {
             result = match call.pending.encode(body) {
-                Ok(parts) => {
-                    let timeout = self.shared.max_idle;
-                    self.stream.send(parts, timeout, &mut sent).await.map_err(CloseReason::Send)
-                }
+                Ok(parts) => self.send(parts, &mut sent).await,
                 Err(error) => Err(error),
             };
             call.timer.times.send = call.timer.end_phase();
@@ -424,6 +421,7 @@ impl Connection {
         }
         self.end(call, response, &sent);
         result?;
+        self.obey_gate().await?;
         match muted_until {
             Some(until) => self.stay_muted(until).await,
             None => Ok(()),

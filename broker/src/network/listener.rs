@@ -274,6 +274,7 @@ impl NetworkServer {
                 let _ = acceptor.await;
             }
         }
+        self.server.shared.streams.await_threads().await;
     }
 }
 

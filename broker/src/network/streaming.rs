@@ -1,4 +1,5 @@
-//! Dedicated threads for connections that fetch large responses back to back.
+//! Dedicated threads for connections that fetch large responses back to back, and for single
+//! responses of several megabytes.
 //!
 //! An async task repeatedly fills the socket, waits for readiness and is polled again. With several
 //! bulk readers that cycle takes a third of the CPU time, which a thread blocking in `sendfile`
@@ -18,7 +19,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use fetcher::host::run_blocking;
 use protocol::messages::ResponseBody;
+use protocol::{Part, parts_len};
 use rustix::io::Errno;
 use tokio::runtime::{Handle, RuntimeFlavor};
 
@@ -31,6 +34,8 @@ use super::writer::{Sent, send_parts_blocking};
 
 /// A response is large if `sendfile` sent at least this much of it.
 const LARGE_RESPONSE_BYTES: u64 = 256 * 1024;
+/// A response of this size repays the move to a thread by itself.
+const BULK_RESPONSE_BYTES: usize = 4 * 1024 * 1024;
 /// Consecutive large responses after which a connection counts as streaming.
 const STREAK: u32 = 4;
 /// How long a thread waits for the next request.
@@ -44,6 +49,17 @@ const MAX_THREADS: usize = 32;
 pub(super) struct Streams {
     streaming: AtomicUsize,
     threads: AtomicUsize,
+}
+
+impl Streams {
+    /// Waits for the threads of connections that are stopping, which an abort cannot interrupt. They
+    /// notice within two [`SEND_TIMEOUT`]s, unless a fault has frozen them.
+    pub(super) async fn await_threads(&self) {
+        let deadline = Instant::now() + 3 * SEND_TIMEOUT;
+        while self.threads.load(Ordering::Relaxed) > 0 && Instant::now() < deadline {
+            tokio::time::sleep(NEXT_REQUEST_TIMEOUT).await;
+        }
+    }
 }
 
 /// Counts the consecutive large responses of one connection.
@@ -83,9 +99,12 @@ impl Streak {
 
     /// Acquires a thread permit if the connection qualifies and one is available.
     pub(super) fn thread(&self) -> Option<ThreadPermit> {
+        self.is_worth_a_thread().then(|| self.acquire_thread())?
+    }
+
+    fn acquire_thread(&self) -> Option<ThreadPermit> {
         // `block_in_place` requires a multi-threaded runtime.
-        let is_multi_threaded = || Handle::current().runtime_flavor() == RuntimeFlavor::MultiThread;
-        if !self.is_worth_a_thread() || !is_multi_threaded() {
+        if Handle::current().runtime_flavor() != RuntimeFlavor::MultiThread {
             return None;
         }
         let thread = ThreadPermit(Arc::clone(&self.streams));
@@ -113,14 +132,39 @@ impl Connection {
     pub(super) fn serve_with_blocking_socket(
         &mut self,
     ) -> Result<Option<(Call, Option<Outcome>)>, CloseReason> {
+        self.with_blocking_socket(Self::serve_blocking)
+    }
+
+    /// Sends an encoded response, on a thread if it is worth one.
+    pub(super) async fn send(
+        &mut self,
+        parts: Vec<Part>,
+        sent: &mut Sent,
+    ) -> Result<(), CloseReason> {
+        if let Stream::Plain(_) = &self.stream
+            && parts_len(&parts) >= BULK_RESPONSE_BYTES
+            && let Some(_thread) = self.streak.acquire_thread()
+        {
+            self.shared.counters.threads_lent.add(1);
+            let send =
+                |this: &mut Self, socket: &TcpStream| this.send_blocking(socket, parts, sent);
+            return run_blocking(|| self.with_blocking_socket(send));
+        }
+        Ok(self.stream.send(parts, self.shared.max_idle, sent).await?)
+    }
+
+    fn with_blocking_socket<T>(
+        &mut self,
+        work: impl FnOnce(&mut Self, &TcpStream) -> Result<T, CloseReason>,
+    ) -> Result<T, CloseReason> {
         // A registered socket would wake the runtime's I/O thread several times per response.
         let socket = self.stream.detach().map_err(CloseReason::Read)?;
         make_blocking(&socket).map_err(CloseReason::Read)?;
-        let left = self.serve_blocking(&socket);
+        let result = work(self, &socket);
         socket.set_nonblocking(true).map_err(CloseReason::Read)?;
         let socket = tokio::net::TcpStream::from_std(socket).map_err(CloseReason::Read)?;
         self.stream = Stream::Plain(socket);
-        left
+        result
     }
 
     fn serve_blocking(
@@ -178,21 +222,24 @@ impl Connection {
         body: &ResponseBody,
     ) -> Result<(), CloseReason> {
         let mut sent = Sent::default();
-        let result = call.pending.encode(body).and_then(|parts| {
-            let limits = (self.shared.max_idle, SEND_TIMEOUT);
-            let is_running = || !self.handle.slot.is_stopping();
-            Ok(send_parts_blocking(
-                socket,
-                parts,
-                limits,
-                self.gate.as_ref(),
-                &mut sent,
-                is_running,
-            )?)
-        });
+        let result = call
+            .pending
+            .encode(body)
+            .and_then(|parts| self.send_blocking(socket, parts, &mut sent));
         call.timer.times.send = call.timer.end_phase();
         self.end(call, Some(body), &sent);
         result
+    }
+
+    fn send_blocking(
+        &self,
+        socket: &TcpStream,
+        parts: Vec<Part>,
+        sent: &mut Sent,
+    ) -> Result<(), CloseReason> {
+        let limits = (self.shared.max_idle, SEND_TIMEOUT);
+        let is_running = || !self.handle.slot.is_stopping();
+        Ok(send_parts_blocking(socket, parts, limits, self.gate.as_ref(), sent, is_running)?)
     }
 }
 

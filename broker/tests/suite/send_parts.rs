@@ -358,6 +358,35 @@ async fn streaming_readers_get_threads_and_exact_bytes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_bulk_response_gets_a_thread_that_does_not_block_shutdown() {
+    const LENGTH: usize = 5_000_000;
+    let disk = Disk::with_bytes(LENGTH);
+    let file = Arc::clone(&disk.file);
+    let region = Arc::new(Region { file, start: 0, length: LENGTH, has_file: true });
+    let service = Arc::new(Fetching { region, disk_errors: Mutex::default() });
+    let server = start(service, NetworkSettings::default()).await;
+    let counters = Arc::clone(server.counters());
+    let mut client = Client::connect(&server).await;
+    for responses in 1..=2 {
+        client.send(&fetch_request()).await;
+        let frame = client.receive().await.expect("a response");
+        assert!(frame[frame.len() - LENGTH - 3..][..LENGTH] == *disk.content, "the bytes differ");
+        assert_eq!(counters.threads_lent.get(), responses);
+    }
+    client.send(&fetch_request().repeat(20)).await;
+    let stalls_and_closes = async {
+        while counters.threads_lent.get() == 2 {
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+        server.shutdown(Duration::from_millis(10)).await;
+        while counters.connections_open.get() > 0 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(TIMEOUT, stalls_and_closes).await.expect("the connection ends");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn p02_a_streaming_reader_gets_its_responses_before_a_bad_frame_closes_the_connection() {
     const FETCHES: usize = 20;
     let disk = Disk::with_bytes(1_100_000);
