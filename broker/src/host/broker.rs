@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,7 +29,7 @@ use super::quorum::client_config;
 use super::readiness::{is_unfenced, poll_until};
 use super::security::NodeSecurity;
 use super::service::CoreService;
-use super::{disk, drive};
+use super::{batching, disk, drive};
 use crate::config::BrokerConfig;
 use crate::core::Broker;
 use crate::core::host::Host;
@@ -68,6 +69,7 @@ pub(super) struct RunningBroker {
     group: TaskGroup,
     /// `controlled.shutdown.enable`.
     controlled_shutdown: bool,
+    discard_marker: Option<PathBuf>,
 }
 
 impl RunningBroker {
@@ -136,6 +138,7 @@ impl RunningBroker {
             group.spawn("the heartbeat task", heartbeats),
         ]);
         let tasks = vec![
+            group.spawn("follower fetch batching", batching::start(&core)),
             group.spawn("the wait log", health.log_waits(core.clone())),
             group.spawn(
                 "the fetcher manager",
@@ -166,11 +169,13 @@ impl RunningBroker {
             tasks,
             group,
             controlled_shutdown: config.liveness.controlled_shutdown,
+            discard_marker: super::disk_faults::discard_marker(config),
         })
     }
 
     /// Shuts down. After a task failure the core's state cannot be trusted, so the broker stops as
-    /// in a crash, and its logs are recovered at the next start.
+    /// in a crash, and its logs are recovered at the next start. Logs that are about to be deleted are
+    /// not closed either.
     pub(super) async fn stop(self) {
         let has_failed = || self.group.failure().is_some();
         if self.controlled_shutdown && !has_failed() {
@@ -184,9 +189,11 @@ impl RunningBroker {
             }
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
+        let is_discarded = self.discard_marker.is_some_and(|marker| marker.exists());
         self.server.abort();
         if let Ok(Some(server)) = self.server.await {
-            server.shutdown(SHUTDOWN_GRACE).await;
+            // Brokers that stop together would spend the grace period on each other's delayed fetches.
+            server.shutdown(if is_discarded { Duration::ZERO } else { SHUTDOWN_GRACE }).await;
         }
         let _ = self.stop_ticks.send(true);
         for task in self.ticks {
@@ -198,7 +205,7 @@ impl RunningBroker {
         for task in self.tasks {
             let _ = task.await;
         }
-        if has_failed() {
+        if has_failed() || is_discarded {
             self.core.drop_pending_requests();
         } else {
             run_blocking(|| self.core.shut_down());

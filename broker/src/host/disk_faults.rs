@@ -1,6 +1,6 @@
 //! Selects the node's disk: durable or temporary, with or without its supervisor's faults.
 
-use std::path::{self, Component, Path};
+use std::path::{self, Component, Path, PathBuf};
 
 use controller::gate::Gate;
 use controller::quorum::WriteHook;
@@ -18,10 +18,27 @@ pub const FAULT_DIR_KEY: &str = "highwater.storage.faults.dir";
 /// data in there skips its syncs.
 pub const TEMPORARY_DIR_KEY: &str = "highwater.storage.temporary.dir";
 
+/// The file that appears in that directory when the cluster stops for good. Its brokers then stop
+/// without closing their logs.
+pub const DISCARD_MARKER: &str = "discard";
+
+fn path_of<'a>(config: &'a BrokerConfig, key: &str) -> Option<&'a Path> {
+    config.properties.get(key).filter(|it| !it.is_empty()).map(Path::new)
+}
+
+/// The temporary directory, if it has all the node's data.
+fn temporary_dir(config: &BrokerConfig) -> Option<&Path> {
+    path_of(config, TEMPORARY_DIR_KEY).filter(|dir| holds_all(dir, &config.log))
+}
+
+/// Where [`DISCARD_MARKER`] would be, if the node's data is temporary.
+pub(super) fn discard_marker(config: &BrokerConfig) -> Option<PathBuf> {
+    temporary_dir(config).map(|dir| dir.join(DISCARD_MARKER))
+}
+
 /// Returns the disk of the log directories, and the hook that makes the metadata log behave alike.
 pub(super) fn open_disk(config: &BrokerConfig) -> Result<(DynDisk, WriteHook), LogError> {
-    let path_of = |key: &str| config.properties.get(key).filter(|it| !it.is_empty()).map(Path::new);
-    let is_temporary = path_of(TEMPORARY_DIR_KEY).is_some_and(|dir| holds_all(dir, &config.log));
+    let is_temporary = temporary_dir(config).is_some();
     let open = |path: &Path| {
         let attach = if is_temporary { FaultyDisk::temporary } else { FaultyDisk::new };
         attach(&FaultDir::new(path)).map_err(|source| LogError::Storage {
@@ -30,7 +47,7 @@ pub(super) fn open_disk(config: &BrokerConfig) -> Result<(DynDisk, WriteHook), L
             source,
         })
     };
-    let faulty = path_of(FAULT_DIR_KEY).map(open).transpose()?;
+    let faulty = path_of(config, FAULT_DIR_KEY).map(open).transpose()?;
     let disk = match faulty.clone() {
         Some(faulty) => DynDisk::new(faulty),
         None if is_temporary => DynDisk::new(TemporaryDisk::default()),

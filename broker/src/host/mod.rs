@@ -11,6 +11,7 @@
 //! | `cluster_id.rs` | the stored, discovered or derived cluster ID |
 //! | `health.rs` | what the node is waiting for, for its log and health checks |
 //! | `service.rs`, `drive.rs` | inputs to the core: requests, timers, metadata |
+//! | `batching.rs` | when a follower's satisfied fetch reads its records |
 //! | `disk.rs` | flushes, log maintenance and compaction, on blocking threads |
 //! | `disk_faults.rs` | the choice of the disk: durable or temporary, with or without injected faults |
 //! | `links.rs`, `peers.rs`, `fetchers.rs` | outputs: controller and broker calls, fetchers |
@@ -21,6 +22,7 @@
 
 #[doc(hidden)]
 pub mod agent;
+mod batching;
 mod broker;
 mod client_faults;
 mod cluster_id;
@@ -48,7 +50,7 @@ mod users;
 
 pub use cluster_id::{cluster_id_of, derive_cluster_id, find_cluster_id, stored_cluster_id};
 #[doc(hidden)]
-pub use disk_faults::{FAULT_DIR_KEY, TEMPORARY_DIR_KEY};
+pub use disk_faults::{DISCARD_MARKER, FAULT_DIR_KEY, TEMPORARY_DIR_KEY};
 pub use errors::{DirsFailure, FatalError, StartError};
 pub use health::HEALTH_TAG;
 pub use initial_voters::INITIAL_VOTERS_FILE;

@@ -1,7 +1,8 @@
-//! Real nodes whose syncs are delayed or counted with strace.
+//! The syncs of real nodes: delayed or counted with strace, and skipped for temporary data.
 
 use anyhow::{Result, ensure};
-use broker::host::TEMPORARY_DIR_KEY;
+use broker::host::{DISCARD_MARKER, TEMPORARY_DIR_KEY};
+use storage::{Disk, RealDisk};
 use testkit::client::{describe_quorum_request, fetch_request};
 use testkit::model::Action;
 use testkit::real::{Cluster, ClusterBuilder};
@@ -86,6 +87,38 @@ fn only_a_node_whose_data_is_all_temporary_skips_its_syncs() -> Result<()> {
         let kept = tempfile::tempdir()?;
         let syncs = syncs_of(cluster().set(key, kept.path().display()), 1)?;
         assert!(syncs.len() > 10, "with {key} elsewhere: {syncs:?}");
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs strace and the privilege to trace"]
+fn hundreds_of_durable_partitions_share_their_syncs_where_the_volume_allows_it() -> Result<()> {
+    const PARTITIONS: usize = 300;
+    let _permit = permit::shared();
+    let syncs = syncs_of(cluster().set(TEMPORARY_DIR_KEY, ""), PARTITIONS)?;
+    let shared = syncs.iter().filter(|call| call.contains("syncfs(")).count();
+    if RealDisk.can_sync_tree(&std::env::temp_dir()) {
+        assert!(shared >= 2 && syncs.len() < PARTITIONS, "{syncs:?}");
+    } else {
+        assert!(shared == 0 && syncs.len() > PARTITIONS, "{syncs:?}");
+    }
+    Ok(())
+}
+
+#[test]
+fn only_temporary_logs_that_are_being_discarded_are_left_unclosed() -> Result<()> {
+    let _permit = permit::shared();
+    for (is_temporary, is_discarded) in [(true, true), (true, false), (false, true)] {
+        let builder = if is_temporary { cluster() } else { cluster().set(TEMPORARY_DIR_KEY, "") };
+        let mut cluster = builder.brokers(1).start()?;
+        let data = cluster.data_dir(1);
+        if is_discarded {
+            std::fs::write(data.join("../..").join(DISCARD_MARKER), "")?;
+        }
+        cluster.perform(&Action::stop(1))?;
+        let is_closed = data.join(storage::checkpoint::CLEAN_SHUTDOWN).exists();
+        assert_eq!(is_closed, !(is_temporary && is_discarded), "{is_temporary}, {is_discarded}");
     }
     Ok(())
 }

@@ -380,6 +380,9 @@ fn shut_down(cluster: &mut Cluster) -> Result<()> {
         return Ok(());
     }
     cluster.remove_all_faults()?;
+    if let Some(temporary) = &cluster.plan.temporary {
+        temporary.discard();
+    }
     // Nodes on a shared runtime cannot be killed, so they get as long as flushing their logs takes.
     let is_shared = cluster.supervisor.shares_runtime();
     let stopped = cluster.supervisor.stop_all(if is_shared { Duration::MAX } else { STOP_TIMEOUT });

@@ -78,7 +78,7 @@ pub(crate) struct Plan {
     pub(crate) supervisor_listener: Option<SupervisorListener>,
     topology: Topology,
     stored_cluster_id: Option<String>,
-    _temporary: Option<TemporaryDir>,
+    pub(crate) temporary: Option<TemporaryDir>,
     _ports: Option<PortLease>,
     pub(crate) moves: AddressChanges,
 }
@@ -130,7 +130,7 @@ impl Plan {
             supervisor_listener: None,
             topology,
             stored_cluster_id: stored.cluster_id,
-            _temporary: temporary,
+            temporary,
             _ports: lease,
             moves: AddressChanges::default(),
         })

@@ -67,6 +67,7 @@ impl ReplicaManager {
             produces: Purgatory::new(),
             fetches: Purgatory::new(),
             delayed_fetches: AtomicU64::new(0),
+            ready_fetches: Default::default(),
             deletions: Purgatory::new(),
             sessions,
             progress: RwLock::default(),
@@ -119,6 +120,7 @@ impl ReplicaManager {
     pub(in crate::core) fn drop_pending_requests(&self) {
         drop(self.produces.drain());
         drop(self.fetches.drain());
+        drop(self.ready_fetches.drain());
         drop(self.deletions.drain());
     }
 
@@ -136,6 +138,7 @@ impl ReplicaManager {
         for fetch in self.fetches.drain() {
             self.complete_fetch(fetch, Some(FetchCompletion::Shutdown));
         }
+        self.complete_ready_fetches();
         for deletion in self.deletions.drain() {
             self.complete_delete_records(deletion);
         }

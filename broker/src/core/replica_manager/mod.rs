@@ -132,6 +132,7 @@ pub struct ReplicaManager {
     fetches: Purgatory<WaitingFetch>,
     /// The next sequence number of a delayed fetch or a share fetch.
     delayed_fetches: AtomicU64,
+    ready_fetches: fetch::ReadyFetches,
     deletions: Purgatory<DelayedDeleteRecords>,
     sessions: FetchSessionCache,
     /// Progress watchers, by topic.

@@ -17,6 +17,7 @@ use replication::time::Instant;
 use replication::trace::FetchCompletion;
 use security::acl::Access;
 
+use super::batching::InitialOffsets;
 use super::partition_read::readable_end;
 use super::read_pass::{FetchWait, WatchedPartition};
 use super::types::{FetchParams, OnFetched};
@@ -59,6 +60,8 @@ pub(crate) struct DelayedFetch {
     pub(super) reply: OnFetched,
     /// The reason found by the last evaluation of the condition.
     pub(super) completion: Cell<Option<FetchCompletion>>,
+    /// Empty unless only batching delays the fetch.
+    pub(super) initial: InitialOffsets,
     pub(super) trace: Option<Box<RequestTrace>>,
 }
 

@@ -19,6 +19,7 @@
 //! | file | responsibility |
 //! |---|---|
 //! | `mod.rs` | reads, then responds or waits; completes a delayed fetch |
+//! | `batching.rs` | postpones a response to a follower until the ready requests have appended |
 //! | `waiting.rs` | the two kinds of operation in the purgatory: fetches and share fetches |
 //! | `delayed.rs` | a waiting fetch, checked by [`replication::delayed_fetch::try_complete`] |
 //! | `trace.rs` | the trace events of a response |
@@ -27,6 +28,7 @@
 //! | `share_read.rs` | one partition for a share fetch: its batch headers |
 //! | `types.rs` | parameters and results |
 
+mod batching;
 mod delayed;
 mod partition_read;
 mod read_pass;
@@ -47,6 +49,8 @@ use security::acl::Access;
 
 use super::{DelayedRequest, ReplicaManager, RequestTrace};
 use crate::core::partition::Partition;
+use batching::InitialOffsets;
+pub(super) use batching::ReadyFetches;
 use delayed::DelayedFetch;
 pub(crate) use delayed::FetchKey;
 use read_pass::{BytesRead, ReadPass};
@@ -87,9 +91,13 @@ impl ReplicaManager {
         let mut pass = ReadPass::new(self, &params, access.as_ref(), now, trace.is_some());
         let wait = pass.read(&mut context);
         let is_complete = pass.is_complete(&wait);
+        // The producers that this fetch acknowledges may append again before it is answered.
+        let is_batched = is_complete
+            && pass.commits_and_returns_records()
+            && self.ready_fetches.accepts(params.reader);
         let removal_offsets = std::mem::take(&mut pass.removal_offsets);
         let (results, sent, served) = pass.finish();
-        if is_complete {
+        if is_complete && !is_batched {
             if let Some(trace) = trace {
                 self.trace_fetch(*trace, None, (&params, &context), (&results, &served));
             }
@@ -97,9 +105,8 @@ impl ReplicaManager {
             return None;
         }
         let deadline = now.monotonic + params.max_wait;
-        let keys = FetchKey::all_of(&wait);
         if let Some(trace) = &mut trace {
-            trace.is_delayed = true;
+            trace.is_delayed = !is_batched;
         }
         let fetch = DelayedFetch {
             manager: Arc::downgrade(self),
@@ -110,8 +117,14 @@ impl ReplicaManager {
             context,
             reply,
             completion: Cell::new(None),
+            initial: if is_batched { InitialOffsets::of(&results) } else { Default::default() },
             trace,
         };
+        if is_batched {
+            self.complete_satisfied(WaitingFetch::Fetch(fetch));
+            return None;
+        }
+        let keys = FetchKey::all_of(&fetch.wait);
         match self.park(&self.fetches, WaitingFetch::Fetch(fetch), &keys, deadline) {
             Ok(handle) => {
                 let manager = Arc::downgrade(self);
@@ -171,7 +184,7 @@ impl ReplicaManager {
     fn complete_oldest_first(&self, mut satisfied: Vec<WaitingFetch>) {
         satisfied.sort_by_key(WaitingFetch::sequence);
         for fetch in satisfied {
-            self.complete_fetch(fetch, None);
+            self.complete_satisfied(fetch);
         }
     }
 
@@ -182,12 +195,22 @@ impl ReplicaManager {
             WaitingFetch::Fetch(fetch) => fetch,
             WaitingFetch::Share { fetch, .. } => return fetch.complete(forced),
         };
-        let DelayedFetch { params, access, wait, mut context, reply, completion, trace, .. } =
-            fetch;
+        let DelayedFetch {
+            params,
+            access,
+            wait,
+            mut context,
+            reply,
+            completion,
+            initial,
+            trace,
+            ..
+        } = fetch;
         let mut pass = ReadPass::new(self, &params, access.as_ref(), self.now(), trace.is_some());
         pass.read_again(&mut context, &wait);
         let removal_offsets = std::mem::take(&mut pass.removal_offsets);
-        let (results, sent, served) = pass.finish();
+        let (mut results, sent, served) = pass.finish();
+        initial.restore(&mut results);
         if let Some(trace) = trace {
             let completion = forced.or(completion.get());
             self.trace_fetch(*trace, completion, (&params, &context), (&results, &served));

@@ -20,6 +20,9 @@ use crate::core::metadata_cache::MetadataCache;
 use crate::core::partition::{DeferredEffects, Partition};
 use crate::core::replica_manager::{LookupError, ReplicaManager};
 
+/// With more partitions, a second pass costs more than the round trip that it may save.
+const MAX_REREAD: usize = 32;
+
 /// The partitions that returned records, with their sizes.
 pub(super) type BytesRead = Vec<(Arc<Partition>, usize)>;
 
@@ -156,6 +159,13 @@ impl<'a> ReadPass<'a> {
             || self.params.max_wait.is_zero()
             || (self.results.is_empty() && !has_skipped)
             || self.total_bytes >= usize::try_from(self.params.min_bytes).unwrap_or(0)
+    }
+
+    /// Whether the fetch has advanced a high watermark, has only records to report, and is cheap to
+    /// read again.
+    pub(super) fn commits_and_returns_records(&self) -> bool {
+        let commits = self.deferred.iter().any(|(_, deferred)| deferred.wake.produce);
+        commits && self.total_bytes > 0 && !self.respond_now && self.results.len() <= MAX_REREAD
     }
 
     /// Applies the effects of the reads, and returns the results in response order. As in Kafka,

@@ -1,5 +1,6 @@
 //! Tests of the replica manager together with its log manager.
 
+mod batching;
 mod checkpoints;
 mod cleaner;
 mod creation;
