@@ -8,11 +8,8 @@
 use std::sync::OnceLock;
 
 use parking_lot::Mutex;
-use protocol::{ErrorCode, Offset};
-use replication::fetch_session::PartitionSlot;
 use replication::partition::FetchReader;
 
-use super::types::FetchResult;
 use super::waiting::WaitingFetch;
 use crate::core::replica_manager::ReplicaManager;
 
@@ -37,27 +34,6 @@ impl ReadyFetches {
 
     pub(in crate::core::replica_manager) fn drain(&self) -> Vec<WaitingFetch> {
         std::mem::take(&mut *self.fetches.lock())
-    }
-}
-
-/// The high watermarks and last stable offsets from before a fetch advanced them. A fetch that has
-/// records on arrival reports these, as in Kafka (H01), even if batching reads it again.
-#[derive(Default)]
-pub(super) struct InitialOffsets(Vec<(PartitionSlot, Offset, Offset)>);
-
-impl InitialOffsets {
-    pub(super) fn of(results: &[FetchResult]) -> Self {
-        Self(results.iter().map(|it| (it.slot, it.high_watermark, it.last_stable_offset)).collect())
-    }
-
-    pub(super) fn restore(self, results: &mut [FetchResult]) {
-        for (slot, high_watermark, last_stable_offset) in self.0 {
-            let is_same = |it: &&mut FetchResult| it.slot == slot && it.error == ErrorCode::None;
-            if let Some(result) = results.iter_mut().find(is_same) {
-                result.high_watermark = high_watermark;
-                result.last_stable_offset = last_stable_offset;
-            }
-        }
     }
 }
 

@@ -17,10 +17,9 @@ use replication::time::Instant;
 use replication::trace::FetchCompletion;
 use security::acl::Access;
 
-use super::batching::InitialOffsets;
 use super::partition_read::readable_end;
 use super::read_pass::{FetchWait, WatchedPartition};
-use super::types::{FetchParams, OnFetched};
+use super::types::{FetchParams, InitialOffsets, OnFetched};
 use crate::core::details::{DelayedFetchView, SessionView};
 use crate::core::partition::Partition;
 use crate::core::replica_manager::{ReplicaManager, RequestTrace};

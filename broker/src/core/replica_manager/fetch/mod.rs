@@ -49,12 +49,12 @@ use security::acl::Access;
 
 use super::{DelayedRequest, ReplicaManager, RequestTrace};
 use crate::core::partition::Partition;
-use batching::InitialOffsets;
 pub(super) use batching::ReadyFetches;
 use delayed::DelayedFetch;
 pub(crate) use delayed::FetchKey;
 use read_pass::{BytesRead, ReadPass};
 pub(crate) use share_read::{SharePosition, ShareReadLimits};
+use types::InitialOffsets;
 use types::OnFetched;
 pub use types::{FetchParams, FetchReply, FetchResult};
 pub(crate) use types::{RemovalOffsets, error_result};
