@@ -88,6 +88,9 @@ pub struct LogReport {
     /// The latest epochs that contain records, oldest first.
     #[prost(message, repeated, tag = "5")]
     epochs: Vec<EpochStart>,
+    /// The epoch of the last record, if all records have been deleted.
+    #[prost(int32, optional, tag = "6")]
+    last_deleted_epoch: Option<i32>,
 }
 
 impl LogReport {
@@ -109,7 +112,20 @@ impl LogReport {
             log_end: log_end.get(),
             high_watermark: high_watermark.get(),
             epochs: latest.collect(),
+            last_deleted_epoch: None,
         }
+    }
+
+    /// Adds the epoch of the last record, for a log whose records have all been deleted.
+    #[must_use]
+    pub fn with_last_deleted_epoch(self, epoch: Option<LeaderEpoch>) -> Self {
+        LogReport { last_deleted_epoch: epoch.map(LeaderEpoch::get), ..self }
+    }
+
+    /// Whether this log lacks the last record that `other` has deleted. That record was committed,
+    /// so nothing that this log has from its offset on is.
+    pub(crate) fn lacks_deleted_record_of(&self, other: &LogReport) -> bool {
+        self.last_epoch().zip(other.last_deleted_epoch).is_some_and(|(ours, theirs)| ours < theirs)
     }
 
     pub(crate) fn partition(&self) -> (TopicId, i32) {

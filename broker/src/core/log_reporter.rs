@@ -115,7 +115,8 @@ impl LogReporter {
                 replica.log.epochs().entries(),
                 replica.state.high_watermark().offset,
                 replica.log.log_end_offset(),
-            );
+            )
+            .with_last_deleted_epoch(replica.log.last_deleted_epoch());
             updates.push(((topic_id, index), Some(report)));
             is_urgent |= image.isr.is_empty() && image.eligible_leader_replicas.is_empty();
             false

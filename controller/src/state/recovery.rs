@@ -321,8 +321,9 @@ impl Logs<'_> {
         let rank = |id: NodeId| (is_available(id), is_intact(id), listed.contains(&id));
         // `max_by` returns the last of equal elements.
         let candidates = self.partition.replicas.iter().rev().filter(|id| is_candidate(**id));
-        candidates
-            .filter_map(|id| Some((*id, log_of(*id)?)))
+        let logs = candidates.filter_map(|id| Some((*id, log_of(*id)?)));
+        logs.clone()
+            .filter(|(_, log)| !logs.clone().any(|(_, other)| log.lacks_deleted_record_of(other)))
             .filter(|(_, log)| !last_leader.is_some_and(|last| log.is_abandoned_branch_of(last)))
             .max_by(|a, b| a.1.compare(b.1).then(rank(a.0).cmp(&rank(b.0))))
             .map(|(id, _)| id)

@@ -2,7 +2,8 @@
 //!
 //! The file is written by flushes, not by appends. It must be correct below the recovery point;
 //! above it, recovery rebuilds the epochs from the batches (T12). Epochs without a batch are left
-//! out, because startup would discard them.
+//! out, because startup would discard them. A log whose records are all deleted instead has one entry
+//! for the last of them, just below its start offset (C09).
 
 use std::path::Path;
 use std::sync::Arc;
@@ -25,6 +26,8 @@ pub(super) struct EpochCheckpoint {
     version: u64,
     /// The version in the file. Held while writing.
     written: Arc<Mutex<u64>>,
+    /// The epoch and offset of the last record that was deleted from the start of the log.
+    last_deleted: Option<(LeaderEpoch, Offset)>,
 }
 
 /// A prepared write of the file.
@@ -37,14 +40,52 @@ pub(super) struct EpochWrite {
 
 impl EpochCheckpoint {
     pub(super) fn new(on_disk: Entries) -> Self {
-        Self { durable: Some(on_disk), version: 0, written: Arc::default() }
+        Self { durable: Some(on_disk), version: 0, written: Arc::default(), last_deleted: None }
+    }
+
+    /// The state for a copy of the log, whose file holds `on_disk`.
+    pub(super) fn of_copy(&self, on_disk: Entries) -> Self {
+        Self { last_deleted: self.last_deleted, ..Self::new(on_disk) }
+    }
+
+    /// Takes the last deleted record from the file. Other entries below `log_start` say nothing about
+    /// it, because they can predate a truncation.
+    pub(super) fn on_loaded(&mut self, log_start: Offset) {
+        if let Some(&[entry]) = self.durable.as_deref()
+            && entry.1 + 1 == log_start
+        {
+            self.last_deleted = Some(entry);
+        }
+    }
+
+    /// Call this before `epochs` forgets the records below `log_start`.
+    pub(super) fn on_log_start(&mut self, epochs: &LeaderEpochCache, log_start: Offset) {
+        let offset = Offset(log_start.get() - 1);
+        self.last_deleted = epochs.epoch_at(offset).map(|epoch| (epoch, offset));
+    }
+
+    /// The entry for the record before `end`, if that is the last deleted one.
+    pub(super) fn deleted_before(&self, end: Offset) -> Option<(LeaderEpoch, Offset)> {
+        self.last_deleted.filter(|(_, offset)| *offset + 1 == end)
+    }
+
+    /// What the file should hold for a log that ends at `end`.
+    pub(super) fn entries_below(
+        &self,
+        epochs: &LeaderEpochCache,
+        end: Offset,
+    ) -> impl Iterator<Item = (LeaderEpoch, Offset)> {
+        let is_unused = epochs.earliest().is_none_or(|entry| entry.start_offset >= end);
+        let used = epochs.entries().iter().filter(move |entry| entry.start_offset < end);
+        let deleted = self.deleted_before(end).filter(|_| is_unused);
+        used.map(|entry| (entry.epoch, entry.start_offset)).chain(deleted)
     }
 
     /// Whether the file holds exactly the epochs that start below `end`.
     pub(super) fn is_current(&self, epochs: &LeaderEpochCache, end: Offset) -> bool {
         self.durable
             .as_ref()
-            .is_some_and(|known| known.iter().copied().eq(entries_below(epochs, end)))
+            .is_some_and(|known| known.iter().copied().eq(self.entries_below(epochs, end)))
     }
 
     /// Prepares a write of the epochs that start below `end`, unless the file has them already.
@@ -52,7 +93,7 @@ impl EpochCheckpoint {
         if self.is_current(epochs, end) {
             return None;
         }
-        let entries = entries_below(epochs, end).collect();
+        let entries = self.entries_below(epochs, end).collect();
         self.durable = None;
         self.version += 1;
         Some(EpochWrite { entries, version: self.version, written: self.written.clone() })
@@ -79,14 +120,6 @@ impl EpochCheckpoint {
                 && entries.all(|(_, start_offset)| start_offset >= recovery_point)
         })
     }
-}
-
-fn entries_below(
-    epochs: &LeaderEpochCache,
-    end: Offset,
-) -> impl Iterator<Item = (LeaderEpoch, Offset)> {
-    let used = epochs.entries().iter().filter(move |entry| entry.start_offset < end);
-    used.map(|entry| (entry.epoch, entry.start_offset))
 }
 
 impl EpochWrite {

@@ -284,6 +284,13 @@ impl<D: Disk> Log<D> {
         self.epochs.latest_epoch()
     }
 
+    /// The epoch of the last record, if all records have been deleted and it is known.
+    pub fn last_deleted_epoch(&self) -> Option<LeaderEpoch> {
+        let end = self.log_end_offset();
+        let deleted = self.epoch_checkpoint.deleted_before(end);
+        deleted.filter(|_| self.log_start_offset == end).map(|(epoch, _)| epoch)
+    }
+
     /// Starts `epoch` at the log end offset. A new leader must call this before serving requests
     /// (INV-I9). The checkpoint is written by the flush that covers the epoch's first batch.
     ///

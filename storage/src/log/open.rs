@@ -103,6 +103,7 @@ impl<D: Disk> Log<D> {
         }
         log.reconcile_offsets(open.clean_shutdown, now)?;
         let end = log.log_end_offset();
+        log.epoch_checkpoint.on_loaded(log.log_start_offset);
         log.epochs.trim_to(log.log_start_offset, end);
         if !log.epoch_checkpoint.is_recoverable(&log.epochs, log.recovery_point) {
             log.write_epochs_below(end)?;

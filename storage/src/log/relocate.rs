@@ -20,7 +20,6 @@ use std::path::{Path, PathBuf};
 
 use protocol::{LeaderEpoch, Offset, TopicPartition};
 
-use super::epoch_checkpoint::EpochCheckpoint;
 use super::{Log, remove_partition_dir};
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::dyn_disk::DynDisk;
@@ -254,8 +253,7 @@ impl<D: Disk> Log<D> {
         }
         copy.obsolete.extend(before.into_keys());
         let end = self.log_end_offset();
-        let epochs = self.epochs.entries().iter().filter(|entry| entry.start_offset < end);
-        let epochs = epochs.map(|entry| (entry.epoch, entry.start_offset)).collect();
+        let epochs = self.epoch_checkpoint.entries_below(&self.epochs, end).collect();
         let checkpoints = [
             (checkpoint::HIGH_WATERMARKS, Some(self.high_watermark.min(end))),
             (checkpoint::RECOVERY_POINTS, Some(self.recovery_point)),
@@ -309,7 +307,7 @@ impl<D: Disk> Log<D> {
             segment.log = CachedFile::default();
         }
         self.epoch_checkpoint.cancel_writes();
-        self.epoch_checkpoint = EpochCheckpoint::new(synced.epochs);
+        self.epoch_checkpoint = self.epoch_checkpoint.of_copy(synced.epochs);
         // These files are removed with the old directory.
         self.deleted.clear();
         self.dir_version += 1;

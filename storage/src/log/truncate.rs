@@ -186,6 +186,7 @@ impl<D: Disk> Log<D> {
             return Ok(false);
         }
         self.log_start_offset = new_start;
+        self.epoch_checkpoint.on_log_start(&self.epochs, new_start);
         self.epochs.truncate_from_start(new_start);
         self.producers.on_log_start(new_start);
         Ok(true)

@@ -6,7 +6,7 @@ use protocol::records::BATCH_HEADER_BYTES;
 use protocol::{LeaderEpoch, Offset};
 use replication::{FetchPosition, validate_fetch_position};
 use storage::memory::{Crash, SimDisk, SimFile};
-use storage::{Disk, DiskFile, FlushScope, Log, OpenMode, checkpoint};
+use storage::{Disk, DiskFile, FlushScope, Log, LogConfig, OpenMode, checkpoint};
 
 use crate::common::{
     DIR, LogBuilder, append, append_records, batch, epochs, marker, now, producer_batch, read_all,
@@ -238,6 +238,28 @@ fn lost_segment_tail_discards_later_segments() {
     let log = fresh(&disk);
     assert_eq!(log.log_end_offset(), second - 2);
     assert_eq!(log.segment_count(), 1);
+}
+
+#[test]
+fn c09_a_log_whose_records_are_all_deleted_keeps_the_epoch_of_the_last_one() {
+    let mut disk = SimDisk::unordered();
+    let config = LogConfig { retention_ms: 1, ..small() };
+    let mut log = LogBuilder::new(&disk, Path::new(DIR), config).open();
+    append_records(&mut log, 2, 10, 1);
+    append_records(&mut log, 2, 20, 3);
+    log.assign_leader_epoch(LeaderEpoch(5)).expect("leads without writing");
+    assert_eq!(log.last_deleted_epoch(), None);
+    assert_eq!(log.delete_old_segments(Offset(4), now(30)).expect("deleted"), 1);
+    log.flush().expect("flushed");
+    for _ in 0..2 {
+        disk = disk.after_crash(Crash::LoseUnsynced);
+        let mut log = fresh(&disk);
+        assert_eq!(log.last_deleted_epoch(), Some(LeaderEpoch(3)));
+        log.flush().expect("flushed");
+    }
+    append_records(&mut fresh(&disk), 1, 40, 6);
+    let log = fresh(&disk);
+    assert_eq!((log.last_deleted_epoch(), epochs(&log)), (None, vec![(6, 4)]));
 }
 
 #[test]

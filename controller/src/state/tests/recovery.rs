@@ -50,9 +50,11 @@ impl Cluster {
         });
         let epochs: Vec<EpochEntry> = epochs.collect();
         let epoch = self.partition(0).leader_epoch;
+        let deleted = epochs.first().filter(|first| first.start_offset == Offset(log.2));
+        let report = LogReport::new(key, epoch, &epochs, Offset(log.1), Offset(log.2));
         let reports = LogReports {
             missing: is_missing.then_some(key).into_iter().collect(),
-            logs: vec![LogReport::new(key, epoch, &epochs, Offset(log.1), Offset(log.2))],
+            logs: vec![report.with_last_deleted_epoch(deleted.map(|first| first.epoch))],
         };
         reports.attach_to(&mut request);
         assert_eq!(self.send(1, request).error_code, 0);
@@ -119,6 +121,23 @@ fn higher_epoch_beats_longer_log_c09() {
     cluster.start_with(1, LONG);
     cluster.start_with(2, Log(&[(0, 0), (1, 4)], 0, 5));
     assert_eq!(cluster.leader(), 2);
+}
+
+/// Retention has deleted all of the other broker's records. The last was offset 5, in epoch 1.
+#[test]
+fn a_longer_log_wins_only_if_it_can_have_the_last_deleted_record_c09() {
+    let diverged = Log(&[(0, 0)], 4, 9);
+    let ahead = Log(&[(0, 0), (1, 4)], 4, 9);
+    let behind = Log(&[(0, 0), (2, 4)], 4, 5);
+    for (log, wins) in [(diverged, false), (ahead, true), (behind, false)] {
+        for other in [2, 3] {
+            let mut cluster = after_outage(&[1, 2, 3], 1);
+            cluster.start_wiped(5 - other);
+            cluster.start_with(1, log);
+            cluster.start_with(other, Log(&[(1, 6)], 6, 6));
+            assert_eq!(cluster.leader(), if wins { 1 } else { other }, "{:?}", log.0);
+        }
+    }
 }
 
 #[test]
