@@ -41,7 +41,8 @@ impl Strace {
     fn attach(pid: u32) -> Strace {
         let output = tempfile::NamedTempFile::new().expect("a file");
         let mut command = Command::new("strace");
-        command.args(["-f", "-y", "-qq", "-p", &pid.to_string(), "-o"]).arg(output.path());
+        // `-z` prints a call when it returns, so another thread's call cannot split its line.
+        command.args(["-f", "-y", "-z", "-qq", "-p", &pid.to_string(), "-o"]).arg(output.path());
         command.args(["-e", "trace=sendfile,read,pread64,readv,preadv,preadv2,mmap"]);
         let mut strace = Process::spawn(&mut command);
         wait_for("strace to attach", || {
