@@ -123,9 +123,11 @@ impl LogReport {
     }
 
     /// Whether this log lacks the last record that `other` has deleted. That record was committed,
-    /// so nothing that this log has from its offset on is.
+    /// so nothing that this log has from its offset on is. A high watermark past that offset shows
+    /// that an unclean election has replaced the record.
     pub(crate) fn lacks_deleted_record_of(&self, other: &LogReport) -> bool {
-        self.last_epoch().zip(other.last_deleted_epoch).is_some_and(|(ours, theirs)| ours < theirs)
+        let epochs = self.last_epoch().zip(other.last_deleted_epoch);
+        epochs.is_some_and(|(ours, theirs)| ours < theirs) && self.high_watermark < other.log_end
     }
 
     pub(crate) fn partition(&self) -> (TopicId, i32) {
@@ -159,8 +161,8 @@ impl LogReport {
     /// A leader commits records of earlier epochs without writing one of its own, so a deposed
     /// leader's abandoned records can have a higher epoch than the committed ones.
     pub(crate) fn is_abandoned_branch_of(&self, leader: &LogReport) -> bool {
-        let Some(epoch) = leader.last_epoch().filter(|epoch| Some(*epoch) < self.last_epoch())
-        else {
+        let last_epoch = leader.last_epoch().or(leader.last_deleted_epoch);
+        let Some(epoch) = last_epoch.filter(|epoch| Some(*epoch) < self.last_epoch()) else {
             return false;
         };
         let cache = LeaderEpochCache::from_entries(self.epochs.iter().map(|entry| EpochEntry {

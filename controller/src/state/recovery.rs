@@ -322,8 +322,11 @@ impl Logs<'_> {
         // `max_by` returns the last of equal elements.
         let candidates = self.partition.replicas.iter().rev().filter(|id| is_candidate(**id));
         let logs = candidates.filter_map(|id| Some((*id, log_of(*id)?)));
+        let is_ruled_out =
+            |log: &LogReport| logs.clone().any(|(_, other)| log.lacks_deleted_record_of(other));
+        let last_leader = last_leader.filter(|log| !is_ruled_out(log));
         logs.clone()
-            .filter(|(_, log)| !logs.clone().any(|(_, other)| log.lacks_deleted_record_of(other)))
+            .filter(|(_, log)| !is_ruled_out(log))
             .filter(|(_, log)| !last_leader.is_some_and(|last| log.is_abandoned_branch_of(last)))
             .max_by(|a, b| a.1.compare(b.1).then(rank(a.0).cmp(&rank(b.0))))
             .map(|(id, _)| id)

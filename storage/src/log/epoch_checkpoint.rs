@@ -52,7 +52,8 @@ impl EpochCheckpoint {
     /// it, because they can predate a truncation.
     pub(super) fn on_loaded(&mut self, log_start: Offset) {
         if let Some(&[entry]) = self.durable.as_deref()
-            && entry.1 + 1 == log_start
+            && log_start > Offset::ZERO
+            && entry.1.get() == log_start.get() - 1
         {
             self.last_deleted = Some(entry);
         }

@@ -263,6 +263,17 @@ fn c09_a_log_whose_records_are_all_deleted_keeps_the_epoch_of_the_last_one() {
 }
 
 #[test]
+fn c09_an_impossible_offset_in_the_epoch_checkpoint_is_no_deleted_record() {
+    for offset in [-1, i64::MAX] {
+        let disk = SimDisk::unordered();
+        fresh(&disk).flush().expect("flushed");
+        let entries = [(LeaderEpoch(99), Offset(offset))];
+        checkpoint::write_leader_epochs(&disk, Path::new(DIR), &entries).expect("written");
+        assert_eq!(fresh(&disk).last_deleted_epoch(), None, "{offset}");
+    }
+}
+
+#[test]
 fn a_new_log_creates_its_index_files_on_first_use() {
     let index_files = |disk: &SimDisk| disk.files(Path::new(DIR), "index").len();
     let disk = SimDisk::unordered();

@@ -140,6 +140,35 @@ fn a_longer_log_wins_only_if_it_can_have_the_last_deleted_record_c09() {
     }
 }
 
+/// The leader after brokers 1, 2 and 3 have returned with these logs.
+fn leader_with(logs: [Log; 3]) -> i32 {
+    let mut cluster = after_outage(&[1, 2, 3], 1);
+    for (id, log) in (1..).zip(logs) {
+        cluster.start_with(id, log);
+    }
+    cluster.leader()
+}
+
+/// A log whose last record, offset 5 in epoch 1, has been deleted.
+const ALL_DELETED: Log = Log(&[(1, 6)], 6, 6);
+
+#[test]
+fn a_record_deleted_before_an_unclean_election_rules_out_no_committed_log_c09() {
+    assert_eq!(leader_with([ALL_DELETED, SHORT, Log(&[(0, 0)], 9, 9)]), 3);
+}
+
+#[test]
+fn a_last_leader_without_records_wins_against_an_abandoned_branch_c09() {
+    assert_eq!(leader_with([Log(&[(0, 0), (2, 4)], 4, 9), SHORT, ALL_DELETED]), 3);
+    assert_eq!(leader_with([Log(&[(0, 0), (1, 4), (2, 6)], 4, 9), SHORT, ALL_DELETED]), 1);
+    assert_eq!(leader_with([Log(&[(2, 7)], 7, 9), SHORT, ALL_DELETED]), 1);
+}
+
+#[test]
+fn a_last_leader_that_is_ruled_out_wins_against_no_log_c09() {
+    assert_eq!(leader_with([ALL_DELETED, Log(&[(0, 0), (1, 4)], 4, 8), LONG]), 2);
+}
+
 #[test]
 fn empty_replicas_wait_indefinitely_and_across_failover_c09() {
     let mut cluster = after_outage(&[1, 2, 3], 1);
