@@ -65,6 +65,8 @@ pub enum HistoricalBug {
     ShareAcquiresHeldRecords,
     /// Does not store the start offset from `share.auto.offset.reset`, as Kafka 4.4.0 does (W03).
     ShareStartOffsetNotStored,
+    /// Sends a KIP-848 member a changed assignment in one response only, as Kafka 4.4.0 does.
+    AssignmentSentOnce,
 }
 
 /// The name, origin and effect of a bug.
@@ -108,6 +110,7 @@ impl HistoricalBug {
         HistoricalBug::ShareAckBeforeCommit,
         HistoricalBug::ShareAcquiresHeldRecords,
         HistoricalBug::ShareStartOffsetNotStored,
+        HistoricalBug::AssignmentSentOnce,
     ];
 
     /// Finds a bug by its current or released name.
@@ -243,6 +246,11 @@ impl HistoricalBug {
                 "share-start-offset-not-stored",
                 "Kafka 4.4.0, W03",
                 "a new leader applies share.auto.offset.reset again if nothing was acknowledged",
+            ),
+            HistoricalBug::AssignmentSentOnce => description(
+                "assignment-sent-once",
+                "Kafka 4.4.0, KIP-848",
+                "a member that misses one heartbeat response never learns its new assignment",
             ),
         }
     }
