@@ -15,15 +15,34 @@ def parameters(function: Any) -> list[list[str | None]]:  # noqa: ANN401
     ]
 
 
+def alternatives(alias: object) -> list[object]:
+    """The members of a union or literal, including those of nested ones."""
+    return [leaf for each in get_args(alias) for leaf in alternatives(each) or [each]]
+
+
+def public_names() -> dict[str, Any]:
+    """The package's exports, and the classes and aliases of `highwater.actions`."""
+    names = {name: getattr(highwater, name) for name in highwater.__all__}
+    for name, value in vars(highwater.actions).items():
+        if (
+            alternatives(value)
+            or inspect.isclass(value)
+            and value.__module__.startswith("highwater")
+        ):
+            names[f"actions.{name}"] = value
+    return names
+
+
 def describe() -> dict[str, dict[str, list[Any]]]:
     """Maps each public name to the parameters of a function, or to the facts about anything else."""
     items: dict[str, dict[str, list[Any]]] = {}
-    for name in highwater.__all__:
-        value = getattr(highwater, name)
+    for name, value in public_names().items():
         if not inspect.isclass(value):
-            items[name] = {"facts": [f"includes {each!r}" for each in get_args(value)]}
+            items[name] = {"facts": [f"includes {each!r}" for each in alternatives(value)]}
             continue
         items[name] = {"facts": [f"extends {base.__name__}" for base in value.__mro__[1:]]}
+        if hasattr(value, "NAME"):
+            items[name]["facts"].append(f"is named {value.NAME}")
         for member, attribute in inspect.getmembers(value):
             if member.startswith("_") and member not in ("__init__", "__enter__", "__exit__"):
                 continue

@@ -8,9 +8,10 @@ import pytest
 from highwater import Cluster, Control, ControlError, Record
 from released_api import describe
 
-RELEASED = json.loads(
-    (Path(__file__).parents[2] / "testdata/released/c7d1598/python-api.json").read_text()
-)
+RELEASED = {
+    pin: json.loads((Path(__file__).parents[2] / "testdata/released" / pin).read_text())
+    for pin in ("c7d1598/python-api.json", "98c5ad4c/packages/python.json")
+}
 CURRENT = describe()
 
 
@@ -32,9 +33,9 @@ def test_only_compatible_signatures_are_accepted() -> None:
         assert not accepts_every_call([a, b], changed)
 
 
-@pytest.mark.parametrize("name", RELEASED)
-def test_a_released_name_keeps_its_signature(name: str) -> None:
-    released, current = RELEASED[name], CURRENT[name]
+@pytest.mark.parametrize(("pin", "name"), [(pin, it) for pin in RELEASED for it in RELEASED[pin]])
+def test_a_released_name_keeps_its_signature(pin: str, name: str) -> None:
+    released, current = RELEASED[pin][name], CURRENT[name]
     assert released.keys() == current.keys()
     assert set(released.get("facts", [])) <= set(current.get("facts", []))
     assert accepts_every_call(released.get("parameters", []), current.get("parameters", []))
