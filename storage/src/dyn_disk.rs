@@ -15,7 +15,13 @@ use crate::file_cache::FileCache;
 
 /// Any [`Disk`], behind a shared pointer.
 #[derive(Clone, Debug)]
-pub struct DynDisk(Arc<dyn ErasedDisk>, Option<Arc<FileCache>>);
+pub struct DynDisk(Arc<dyn ErasedDisk>, Option<Arc<FileCache>>, Durability);
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Durability {
+    Durable,
+    Temporary,
+}
 
 /// An open file of a [`DynDisk`].
 #[derive(Clone, Debug)]
@@ -26,14 +32,24 @@ impl DynDisk {
     pub fn new(disk: impl Disk) -> Self {
         match (&disk as &dyn Any).downcast_ref::<Self>() {
             Some(erased) => erased.clone(),
-            None => Self(Arc::new(disk), None),
+            None => Self(Arc::new(disk), None, Durability::Durable),
         }
     }
 
     /// Makes the logs on this disk keep their files open only while `cache` has room.
     #[must_use]
     pub fn with_cache(self, cache: Arc<FileCache>) -> Self {
-        Self(self.0, Some(cache))
+        Self(self.0, Some(cache), self.2)
+    }
+
+    pub(crate) fn into_temporary(self) -> Self {
+        Self(self.0, self.1, Durability::Temporary)
+    }
+
+    /// Whether a sync is followed by a check of what was closed unsynced; see `file_sync.rs`. Every
+    /// real node has a cache.
+    pub(crate) fn reads_back(&self) -> bool {
+        self.1.is_some() && self.2 == Durability::Durable
     }
 
     pub(crate) fn cache(&self) -> Option<&FileCache> {

@@ -13,9 +13,9 @@ pub type Result<T, E = LogError> = std::result::Result<T, E>;
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
     /// An I/O error (`KAFKA_STORAGE_ERROR`). The log is unusable and its log directory must go
-    /// offline (C08). The exception is file descriptor exhaustion
-    /// ([`LogError::is_out_of_descriptors`]), where the disk is healthy and the operation can be
-    /// retried.
+    /// offline (C08). The exceptions are file descriptor exhaustion
+    /// ([`LogError::is_out_of_descriptors`]) and a read of a segment file that was deleted from
+    /// outside. The disk is then healthy, and the operation can be retried.
     #[error("{action} {path}: {source}")]
     Storage {
         /// The file or directory being accessed.
@@ -93,14 +93,13 @@ pub enum LogError {
 impl LogError {
     /// Whether the directory must be taken offline (C08).
     pub fn is_storage_failure(&self) -> bool {
-        matches!(self, LogError::Storage { .. } | LogError::CorruptFile { .. })
-            && !self.is_out_of_descriptors()
+        self.is_file_error() && !self.is_out_of_descriptors() && self.missing_file().is_none()
     }
 
-    /// Whether the cause is a storage failure or file descriptor exhaustion, rather than the
-    /// request.
+    /// Whether the cause is a storage failure, file descriptor exhaustion or a missing segment file,
+    /// rather than the request.
     pub fn is_file_error(&self) -> bool {
-        self.is_storage_failure() || self.is_out_of_descriptors()
+        matches!(self, LogError::Storage { .. } | LogError::CorruptFile { .. })
     }
 
     /// Whether the process (EMFILE) or system (ENFILE) ran out of file descriptors. The log remains
@@ -108,6 +107,36 @@ impl LogError {
     /// repair.
     pub fn is_out_of_descriptors(&self) -> bool {
         matches!(self, LogError::Storage { source, .. } if is_out_of_descriptors(source))
+    }
+
+    pub(crate) fn missing_file(&self) -> Option<&Path> {
+        match self {
+            LogError::Storage { path, source, .. } if MissingFile::is_cause_of(source) => {
+                Some(path)
+            }
+            _ => None,
+        }
+    }
+
+    /// Makes a missing file a storage failure, because it has stopped a change partway.
+    pub(crate) fn escalate(mut self) -> Self {
+        if let LogError::Storage { source, .. } = &mut self
+            && MissingFile::is_cause_of(source)
+        {
+            *source = source.kind().into();
+        }
+        self
+    }
+}
+
+/// A segment file is gone while its partition directory exists, so the disk has not failed.
+#[derive(Debug, thiserror::Error)]
+#[error("the file has been deleted")]
+pub(crate) struct MissingFile;
+
+impl MissingFile {
+    pub(crate) fn is_cause_of(error: &io::Error) -> bool {
+        error.get_ref().is_some_and(|cause| cause.is::<Self>())
     }
 }
 

@@ -3,6 +3,7 @@
 //! A segment opens its log file on demand. The cache closes the files that were opened longest ago,
 //! which costs a busy file one `open` for every `capacity` others. A file is *in use*, and stays
 //! open, while anything but its segment holds it: a slice must survive deletion (F08).
+//! A file is closed even if it is not synced; `file_sync.rs` detects the writes that this can lose.
 
 use std::collections::VecDeque;
 use std::io;
@@ -92,8 +93,9 @@ fn take_if_idle(slot: &Weak<Slot>, idle: &mut Vec<Arc<DynFile>>) -> bool {
     file.is_none()
 }
 
-/// A segment's log file, which is closed at first. Without a cache, it stays open once opened.
-#[derive(Debug, Default)]
+/// A segment's log file, which is closed at first. Without a cache, it stays open once opened. A
+/// clone refers to the same file without keeping it open.
+#[derive(Clone, Debug, Default)]
 pub(crate) struct CachedFile(Arc<Slot>);
 
 impl CachedFile {
@@ -127,7 +129,7 @@ impl CachedFile {
         file
     }
 
-    /// The file, if a slice or a cleaning holds it.
+    /// The file, if a slice holds it.
     pub(crate) fn if_in_use(&self) -> Option<DynFile> {
         let file = self.0.lock();
         file.as_ref().filter(|file| Arc::strong_count(file) > 1).map(|file| DynFile::clone(file))

@@ -10,12 +10,16 @@
 //! partition.
 //!
 //! Delaying writes is safe because recovery rebuilds indexes from the batches after an unclean
-//! shutdown. Failure to open an index is handled like any other disk error (C08).
+//! shutdown. A sealed index that was deleted from outside reads as empty, so lookups scan its segment
+//! until a restart rebuilds it. Any other failure to open an index is a disk error (C08).
 
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::disk::DiskFile;
 use crate::dyn_disk::DynFile;
+use crate::error::MissingFile;
+use crate::file_sync::Checksum;
 use crate::segment_path::SegmentPath;
 
 /// Number of entries buffered between writes.
@@ -30,6 +34,9 @@ pub(crate) struct IndexFile<const N: usize> {
     persisted: usize,
     resident: Option<Vec<[u8; N]>>,
     has_file: bool,
+    /// Covers the entries that were in memory when the index was sealed.
+    sealed: Checksum,
+    is_reported_missing: AtomicBool,
 }
 
 impl<const N: usize> IndexFile<N> {
@@ -44,7 +51,13 @@ impl<const N: usize> IndexFile<N> {
             return Ok(None);
         }
         let count = length / N;
-        Ok(Some(Self { path, count, persisted: count, resident: None, has_file: true }))
+        Ok(Some(Self {
+            count,
+            persisted: count,
+            resident: None,
+            has_file: true,
+            ..Self::absent(path)
+        }))
     }
 
     /// Creates an empty index, truncating any existing file.
@@ -55,7 +68,15 @@ impl<const N: usize> IndexFile<N> {
 
     /// An empty index whose file does not exist. [`IndexFile::persist`] creates it.
     pub(crate) fn absent(path: SegmentPath) -> Self {
-        Self { path, count: 0, persisted: 0, resident: Some(Vec::new()), has_file: false }
+        Self {
+            path,
+            count: 0,
+            persisted: 0,
+            resident: Some(Vec::new()),
+            has_file: false,
+            sealed: Checksum::default(),
+            is_reported_missing: AtomicBool::new(false),
+        }
     }
 
     pub(crate) fn has_file(&self) -> bool {
@@ -67,9 +88,12 @@ impl<const N: usize> IndexFile<N> {
         &mut self.path
     }
 
-    /// Opens the file for syncing.
-    pub(crate) fn handle(&self) -> io::Result<DynFile> {
-        self.path.open()
+    /// The checksum of the entries that have been written.
+    pub(crate) fn checksum(&self) -> Checksum {
+        match &self.resident {
+            Some(entries) => Checksum::of(entries[..self.persisted].as_flattened()),
+            None => self.sealed.clone(),
+        }
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -91,6 +115,7 @@ impl<const N: usize> IndexFile<N> {
     /// Writes buffered entries and frees the in-memory copy.
     pub(crate) fn seal(&mut self) -> io::Result<()> {
         self.persist()?;
+        self.sealed = self.checksum();
         self.resident = None;
         Ok(())
     }
@@ -113,7 +138,12 @@ impl<const N: usize> IndexFile<N> {
         if let Some(entries) = &self.resident
             && self.persisted < self.count
         {
-            let file = created.map_or_else(|| self.path.open(), Ok)?;
+            let opened = created.map_or_else(|| self.path.open_if_exists(), |file| Ok(Some(file)));
+            let file = match opened? {
+                Some(file) => file,
+                // The file was deleted from outside, and every entry is still in memory.
+                None => self.path.create().inspect(|_| self.persisted = 0)?,
+            };
             file.write_at(
                 &[entries[self.persisted..].as_flattened()],
                 (self.persisted * N) as u64,
@@ -143,7 +173,18 @@ impl<const N: usize> IndexFile<N> {
         let entries = match &self.resident {
             Some(entries) => Entries::Memory(entries),
             None if self.count == 0 => Entries::Memory(&[]),
-            None => Entries::File { file: self.path.open()?, block: (0, Vec::new()) },
+            None => match self.path.reopen() {
+                Err(error) if MissingFile::is_cause_of(&error) => {
+                    if !self.is_reported_missing.swap(true, Ordering::Relaxed) {
+                        tracing::warn!(
+                            path = %self.path.path().display(),
+                            "an index file is missing; scanning its segment until a restart rebuilds it"
+                        );
+                    }
+                    return Ok(IndexReader { count: 0, entries: Entries::Memory(&[]) });
+                }
+                file => Entries::File { file: file?, block: (0, Vec::new()) },
+            },
         };
         Ok(IndexReader { count: self.count, entries })
     }

@@ -23,8 +23,11 @@ mod error;
 #[cfg(feature = "host")]
 pub mod faults;
 mod file_cache;
+mod file_sync;
 mod files;
 mod index_file;
+#[doc(hidden)]
+pub mod internal;
 mod log;
 pub mod log_dir;
 pub mod memory;

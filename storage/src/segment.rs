@@ -6,7 +6,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use protocol::Offset;
@@ -16,6 +16,7 @@ use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::dyn_disk::{DynDisk, DynFile};
 use crate::error::{IoContext, LogError, Result, is_out_of_descriptors};
 use crate::file_cache::CachedFile;
+use crate::file_sync::{Checksum, FileSync, Unsynced, Written};
 use crate::files;
 use crate::offset_index::{OffsetIndex, OffsetReader};
 use crate::recent::{BatchLocation, RecentBatches};
@@ -75,6 +76,10 @@ pub(crate) struct Segment {
     pub(crate) created_ms: i64,
     /// The log file and indexes are durable and final.
     pub(crate) synced: bool,
+    pub(crate) unsynced: Unsynced,
+    /// Dropped before the segment is truncated, and with the segment. Work that runs without the
+    /// log's lock holds a weak reference, to learn that the files have changed.
+    pub(crate) version: Arc<()>,
 }
 
 impl Segment {
@@ -144,6 +149,8 @@ impl Segment {
             recent: RecentBatches::default(),
             created_ms: now_ms,
             synced: false,
+            unsynced: Unsynced::default(),
+            version: Arc::default(),
             disk: disk.clone(),
             dir: shared_dir,
             base_offset,
@@ -151,7 +158,7 @@ impl Segment {
         }
     }
 
-    fn create_log_file(&mut self) -> Result<()> {
+    pub(crate) fn create_log_file(&mut self) -> Result<()> {
         let created = self.disk.open(&self.path(files::LOG), OpenMode::Truncate);
         let file = created.map_err(self.failed("create", files::LOG))?;
         self.log = CachedFile::new(file, self.disk.cache());
@@ -224,7 +231,11 @@ impl Segment {
         batches: &[BatchSummary],
         limits: IndexLimits,
     ) -> Result<()> {
-        let written = self.log_file()?.write_at(parts, self.size_bytes);
+        let file = self.log_file()?;
+        if self.unsynced.position == self.size_bytes {
+            self.unsynced = self.unsynced_from_end(Some(&file));
+        }
+        let written = file.write_at(parts, self.size_bytes);
         written.map_err(self.failed("append to", files::LOG))?;
         self.synced = false;
         for batch in batches {
@@ -427,35 +438,82 @@ impl Segment {
     /// Syncs the segment's files, but not the directory.
     pub(crate) fn sync(&mut self) -> Result<()> {
         self.persist_indexes()?;
-        for file in self.files()? {
-            file.sync_data().at("sync", &self.path(files::LOG))?;
-        }
+        self.log_sync().run(&self.disk)?;
+        self.index_syncs().try_for_each(|index| index.run(&self.disk))?;
+        self.unsynced = self.unsynced_from_end(None);
         Ok(())
     }
 
-    /// Handles of the segment's files.
-    fn files(&self) -> Result<Vec<DynFile>> {
-        let offset_index = self.offset_index.file().handle();
-        let time_index = self.time_index.file().handle();
-        let mut all = vec![
-            DynFile::clone(&*self.log_file()?),
-            offset_index.map_err(self.failed("open", files::INDEX))?,
-            time_index.map_err(self.failed("open", files::TIME_INDEX))?,
-        ];
-        all.extend(self.txn_index.handle().map_err(self.failed("open", files::TXN_INDEX))?);
-        Ok(all)
+    /// Plans the sync of the log file. Pass it to [`Segment::on_synced`] once it has run.
+    pub(crate) fn log_sync(&self) -> FileSync {
+        let next = self.unsynced_from_end(self.log.if_open().as_ref());
+        let first = self.unsynced.clone();
+        self.file_sync(files::LOG, Written::Batches { file: self.log.clone(), first, next })
     }
 
-    /// The paths of the segment's indexes.
-    pub(crate) fn index_paths(&self) -> impl Iterator<Item = PathBuf> {
-        let indexes = self.extensions().filter(|extension| *extension != files::LOG);
-        indexes.map(|extension| self.path(extension))
+    /// Plans the syncs of the index files.
+    pub(crate) fn index_syncs(&self) -> impl Iterator<Item = FileSync> {
+        self.extensions().filter_map(|extension| {
+            let checksum = match extension {
+                files::INDEX => self.offset_index.file().checksum(),
+                files::TIME_INDEX => self.time_index.file().checksum(),
+                files::TXN_INDEX => self.txn_index.checksum(),
+                _ => return None,
+            };
+            Some(self.file_sync(extension, Written::Bytes(checksum)))
+        })
+    }
+
+    /// Plans the sync of the producer snapshot at the base offset. Loading detects a lost write.
+    pub(crate) fn snapshot_sync(&self) -> FileSync {
+        self.file_sync(files::SNAPSHOT, Written::Bytes(Checksum::default()))
+    }
+
+    fn file_sync(&self, extension: &str, written: Written) -> FileSync {
+        let (path, version) = (self.path(extension), Arc::downgrade(&self.version));
+        FileSync { base_offset: self.base_offset, version, path, written }
+    }
+
+    pub(crate) fn on_synced(&mut self, sync: &FileSync) {
+        if let Written::Batches { next, .. } = &sync.written
+            && self.has_version(&sync.version)
+            && next.position > self.unsynced.position
+        {
+            self.unsynced = next.clone();
+        }
+    }
+
+    pub(crate) fn has_version(&self, version: &Weak<()>) -> bool {
+        std::ptr::eq(version.as_ptr(), Arc::as_ptr(&self.version))
+    }
+
+    /// The batches that will follow the current end, given the log `file` if it is open.
+    pub(crate) fn unsynced_from_end(&self, file: Option<&Arc<DynFile>>) -> Unsynced {
+        let witness = file.map(Arc::downgrade).unwrap_or_default();
+        Unsynced { position: self.size_bytes, offset: self.next_offset, witness }
+    }
+
+    /// Whether a sync would read back more than `bytes`.
+    pub(crate) fn reads_back_over(&self, bytes: u64) -> bool {
+        self.disk.reads_back()
+            && self.size_bytes - self.unsynced.position > bytes
+            && !self.log.if_open().is_some_and(|file| self.unsynced.is_witnessed_by(&file))
     }
 
     /// The log file, which stays open while the result is held.
     pub(crate) fn log_file(&self) -> Result<Arc<DynFile>> {
-        let open = || self.disk.open(&self.path(files::LOG), OpenMode::ReadWrite);
+        let open = || self.log_path().reopen();
         self.log.get(self.disk.cache(), open).map_err(self.failed("open", files::LOG))
+    }
+
+    pub(crate) fn log_path(&self) -> SegmentPath {
+        SegmentPath {
+            disk: self.disk.clone(),
+            dir: Arc::clone(&self.dir),
+            base_offset: self.base_offset,
+            extension: files::LOG,
+            suffix: self.suffix,
+        }
     }
 
     pub(crate) fn is_synced(&self) -> bool {

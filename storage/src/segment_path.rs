@@ -2,7 +2,7 @@
 //!
 //! Indexes hold no descriptor and reopen their file on demand, so the path must track partition
 //! directory renames and the cleaner's suffix changes. Both happen under the log's lock, as does
-//! every use of the path. A segment renamed to `.deleted` is never accessed again.
+//! every use of an index's path. A segment renamed to `.deleted` is never accessed again.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,6 +12,7 @@ use protocol::Offset;
 
 use crate::disk::{Disk, OpenMode};
 use crate::dyn_disk::{DynDisk, DynFile};
+use crate::error::MissingFile;
 use crate::files;
 
 /// A segment file's disk and path components.
@@ -36,6 +37,18 @@ impl SegmentPath {
     /// A missing file is an error, since it means the log is damaged.
     pub(crate) fn open(&self) -> io::Result<DynFile> {
         self.disk.open(&self.path(), OpenMode::ReadWrite)
+    }
+
+    /// Like [`SegmentPath::open`], for an operation that has changed nothing yet. A file that was
+    /// deleted from outside is then a [`MissingFile`] rather than a failed disk.
+    pub(crate) fn reopen(&self) -> io::Result<DynFile> {
+        match self.open() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                let has_dir = self.disk.exists(&self.dir)?;
+                Err(if has_dir { io::Error::new(error.kind(), MissingFile) } else { error })
+            }
+            opened => opened,
+        }
     }
 
     /// Opens the file, or returns `None` if it does not exist.

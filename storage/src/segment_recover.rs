@@ -15,6 +15,7 @@ use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::dyn_disk::{DynDisk, DynFile};
 use crate::error::{IoContext, LogError, Result};
 use crate::file_cache::CachedFile;
+use crate::file_sync::Unsynced;
 use crate::files;
 use crate::offset_index::OffsetIndex;
 use crate::recent::BatchLocation;
@@ -93,6 +94,8 @@ impl Segment {
             recent: Default::default(),
             created_ms: now_ms,
             synced: !needs_recovery,
+            unsynced: Unsynced { position: size_bytes, ..Unsynced::default() },
+            version: Arc::default(),
         };
         Ok(Opened { segment, needs_recovery })
     }
@@ -143,8 +146,7 @@ impl Segment {
         let truncated_bytes = self.size_bytes - end;
         if truncated_bytes > 0 {
             self.set_end(end)?;
-            self.size_bytes = end;
-            self.synced = false;
+            self.shrink_to(end);
         }
         self.bytes_since_index = end - start.min(end);
         self.first_timestamp_ms = match self.headers_from(0)?.next().at("read", &log_path)? {
@@ -163,6 +165,7 @@ impl Segment {
         self.reset_indexes()?;
         self.size_bytes = 0;
         self.next_offset = self.base_offset;
+        self.unsynced = self.unsynced_from_end(Some(&log));
         let mut scan = BatchScan::new(&*log, 0, file_bytes);
         loop {
             let (position, reason) = match scan.next().at("read", &log_path)? {
@@ -235,6 +238,7 @@ impl Segment {
         offset: Offset,
         copy: Option<PrefixCopy>,
     ) -> Result<Offset> {
+        self.version = Arc::default();
         let Some(first_dropped) = self.locate(offset)? else {
             self.load_tail()?;
             self.next_offset = offset;
@@ -262,9 +266,14 @@ impl Segment {
         } else {
             self.log_file()?.set_len(position).at("truncate", &path)?;
         }
-        self.size_bytes = position;
-        self.synced = false;
+        self.shrink_to(position);
         Ok(())
+    }
+
+    fn shrink_to(&mut self, size_bytes: u64) {
+        self.size_bytes = size_bytes;
+        self.unsynced.position = self.unsynced.position.min(size_bytes);
+        self.synced = false;
     }
 
     /// Plans a copy of the first `len_bytes`. Returns `None` if no reader holds a slice.

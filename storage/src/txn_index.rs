@@ -11,6 +11,7 @@ use protocol::{Offset, ProducerId};
 
 use crate::disk::DiskFile;
 use crate::dyn_disk::DynFile;
+use crate::file_sync::Checksum;
 use crate::segment_path::SegmentPath;
 
 const ENTRY_BYTES: usize = 34;
@@ -69,12 +70,13 @@ pub(crate) struct TxnIndex {
     path: SegmentPath,
     exists: bool,
     count: usize,
+    checksum: Checksum,
 }
 
 impl TxnIndex {
     /// An empty index with no file.
     pub(crate) fn absent(path: SegmentPath) -> Self {
-        Self { path, exists: false, count: 0 }
+        Self { path, exists: false, count: 0, checksum: Checksum::default() }
     }
 
     /// Opens an index, treating a missing file as empty. Returns `None` if it is invalid and must
@@ -96,7 +98,12 @@ impl TxnIndex {
                 _ => return Ok(None),
             }
         }
-        Ok(Some(Self { path, exists: true, count: bytes.len() / ENTRY_BYTES }))
+        Ok(Some(Self {
+            path,
+            exists: true,
+            count: bytes.len() / ENTRY_BYTES,
+            checksum: Checksum::of(&bytes),
+        }))
     }
 
     pub(crate) fn is_absent(&self) -> bool {
@@ -116,7 +123,9 @@ impl TxnIndex {
 
     pub(crate) fn append(&mut self, file: &DynFile, txn: &AbortedTransaction) -> io::Result<()> {
         let position = (self.count * ENTRY_BYTES) as u64;
-        file.write_at(&[&txn.encode()], position)?;
+        let entry = txn.encode();
+        file.write_at(&[&entry], position)?;
+        self.checksum.append(&entry);
         self.count += 1;
         Ok(())
     }
@@ -126,7 +135,7 @@ impl TxnIndex {
             return Ok(Vec::new());
         }
         let mut bytes = vec![0; self.count * ENTRY_BYTES];
-        if self.path.open()?.read_at(&mut bytes, 0)? != bytes.len() {
+        if self.path.reopen()?.read_at(&mut bytes, 0)? != bytes.len() {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         bytes
@@ -157,10 +166,13 @@ impl TxnIndex {
 
     /// Drops the transactions whose marker lies at or above `offset`.
     pub(crate) fn truncate_to(&mut self, offset: Offset) -> io::Result<()> {
-        let keep = self.all()?.iter().take_while(|txn| txn.last_offset < offset).count();
+        let all = self.all()?;
+        let keep = all.iter().take_while(|txn| txn.last_offset < offset).count();
         if keep < self.count {
             self.path.open()?.set_len((keep * ENTRY_BYTES) as u64)?;
             self.count = keep;
+            self.checksum = Checksum::default();
+            all[..keep].iter().for_each(|txn| self.checksum.append(&txn.encode()));
         }
         Ok(())
     }
@@ -170,8 +182,8 @@ impl TxnIndex {
         &mut self.path
     }
 
-    /// Opens the file for syncing, if it exists.
-    pub(crate) fn handle(&self) -> io::Result<Option<DynFile>> {
-        self.exists.then(|| self.path.open()).transpose()
+    /// The checksum of all entries.
+    pub(crate) fn checksum(&self) -> Checksum {
+        self.checksum.clone()
     }
 }

@@ -62,6 +62,7 @@ pub(super) fn open_disk(config: &BrokerConfig) -> Result<(DynDisk, WriteHook), L
         None => (disk, WriteHook::new(delay)),
     };
     let hook = if is_temporary { hook.without_syncs() } else { hook };
+    let disk = if is_temporary { storage::internal::mark_temporary(disk) } else { disk };
     Ok((disk.with_cache(open_files::cache()), hook))
 }
 

@@ -1,10 +1,10 @@
-//! A resumable compaction pass. It reads sealed segments through its own file handles and writes
-//! their replacements to the same directory.
+//! A resumable compaction pass. It reads sealed segments and writes their replacements to the same
+//! directory. A step opens one source at a time, and none stays open between steps.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::Weak;
 
 use protocol::records::{BatchView, ReadBuffer};
 use protocol::{LeaderEpoch, Offset, ProducerId};
@@ -15,11 +15,13 @@ use super::transactions::Transactions;
 use crate::batches::MAX_RECORDS_BYTES;
 use crate::disk::Disk;
 use crate::dyn_disk::{DynDisk, DynFile};
-use crate::error::{LogError, Result};
+use crate::error::{IoContext, LogError, Result};
+use crate::file_cache::CachedFile;
 use crate::files;
 use crate::log::{FlushTicket, Removal};
 use crate::scan::{BatchScan, Step};
 use crate::segment::{BatchSummary, IndexLimits, Segment};
+use crate::segment_path::SegmentPath;
 use crate::txn_index::AbortedTransaction;
 
 /// Write buffer size for cleaned batches.
@@ -33,11 +35,23 @@ pub(crate) struct Source {
     pub(crate) base_offset: Offset,
     /// The next segment's base offset.
     pub(crate) end_offset: Offset,
-    pub(crate) file: Arc<DynFile>,
+    pub(crate) file: CachedFile,
+    pub(crate) path: SegmentPath,
+    /// See [`Segment::version`].
+    pub(crate) version: Weak<()>,
     pub(crate) size_bytes: u64,
     /// Sizes of its offset index and its time index.
     pub(crate) index_bytes: [usize; 2],
     pub(crate) created_ms: i64,
+}
+
+impl Source {
+    /// The file bypasses the cache if it is closed, because without the log's lock its path may
+    /// name another file. The result of such a cleaning is never installed.
+    fn open(&self) -> Result<DynFile> {
+        let open = self.file.if_open().map(|file| DynFile::clone(&file));
+        open.map_or_else(|| self.path.reopen(), Ok).at("open", &self.path.path())
+    }
 }
 
 /// A snapshot of the log state that a cleaning needs.
@@ -177,8 +191,27 @@ impl<D: Disk> Cleaning<D> {
     ///
     /// # Errors
     /// [`LogError::CorruptFile`] if a segment is corrupt, which makes the log uncleanable, or a
-    /// storage failure. Call [`Cleaning::abandon`] after either.
+    /// file error. Call [`Cleaning::abandon`] after either.
     pub fn step(&mut self, map: &mut OffsetMap, max_bytes: u64) -> Result<CleaningStep> {
+        let reading = match &self.phase {
+            Phase::Map { at, .. } => *at..*at + 1,
+            Phase::Copy(group) => group.sources.clone(),
+            _ => 0..0,
+        };
+        let is_changed = |source: &Source| source.version.strong_count() == 0;
+        match self.advance(map, max_bytes) {
+            // Retention or a truncation has changed a source. There is no segment to install, so
+            // the log rejects the swap, which ends the cleaning.
+            Err(_)
+                if self.plan.sources.get(reading).is_some_and(|it| it.iter().any(is_changed)) =>
+            {
+                Ok(CleaningStep::Install)
+            }
+            stepped => stepped,
+        }
+    }
+
+    fn advance(&mut self, map: &mut OffsetMap, max_bytes: u64) -> Result<CleaningStep> {
         match std::mem::replace(&mut self.phase, Phase::Done) {
             Phase::Flush => {
                 if let Some(ticket) = &self.plan.flush {
@@ -251,7 +284,8 @@ impl<D: Disk> Cleaning<D> {
             self.finish_map(map);
             return Ok(CleaningStep::Worked(0));
         };
-        let mut scan = BatchScan::new(&*source.file, position, source.size_bytes);
+        let file = source.open()?;
+        let mut scan = BatchScan::new(&file, position, source.size_bytes);
         let mut read = 0;
         let worked = loop {
             if read >= max_bytes {
@@ -402,7 +436,8 @@ impl<D: Disk> Cleaning<D> {
     fn copy_some(&mut self, map: &OffsetMap, group: &mut Group, max_bytes: u64) -> Result<u64> {
         let at = group.at;
         let source = self.plan.sources[at].clone();
-        let mut scan = BatchScan::new(&*source.file, group.position, source.size_bytes);
+        let file = source.open()?;
+        let mut scan = BatchScan::new(&file, group.position, source.size_bytes);
         let mut read = 0;
         while read < max_bytes {
             let step = scan.next().map_err(|error| LogError::Storage {

@@ -262,7 +262,8 @@ impl<D: Disk> Log<D> {
         let size_bytes = batches.iter().map(|batch| batch.summary.size_bytes).sum();
         self.flush_now(FlushScope::Pending)?;
         self.assert_may_append(first.base_offset);
-        let rolled = self.maybe_roll(&merged(batches, size_bytes), now)?;
+        let is_replaced = self.replace_missing_active(now)?;
+        let rolled = self.maybe_roll(&merged(batches, size_bytes), now)? || is_replaced;
         let end = last.last_offset.next();
         let is_flush_due = end.distance_from(self.recovery_point) >= self.config.flush_messages;
         let flushes = is_flush_due && !self.defers_flushes;
@@ -359,6 +360,23 @@ impl<D: Disk> Log<D> {
         }
         self.roll_at(self.log_end_offset(), now)?;
         Ok(true)
+    }
+
+    /// Continues in a new segment if the active one was deleted from outside. Returns true if it
+    /// rolled.
+    fn replace_missing_active(&mut self, now: Now) -> Result<bool> {
+        match self.active().log_file() {
+            Err(error) if error.missing_file().is_some() => {
+                let is_rolled = self.roll(now)?;
+                if !is_rolled {
+                    self.active_mut().create_log_file()?;
+                    self.dir_version += 1;
+                }
+                tracing::error!(%error, "the active segment is missing; continuing in a new one");
+                Ok(is_rolled)
+            }
+            opened => opened.map(|_| false),
+        }
     }
 
     fn roll_at(&mut self, base_offset: Offset, now: Now) -> Result<()> {

@@ -163,17 +163,17 @@ impl<D: Disk> Log<D> {
             .iter()
             .zip(&self.segments[1..])
             .take_while(|(segment, _)| segment.base_offset() < end)
-            .map(|(segment, next)| {
-                Ok(Source {
-                    base_offset: segment.base_offset(),
-                    end_offset: next.base_offset(),
-                    file: segment.log_file()?,
-                    size_bytes: segment.size_bytes(),
-                    index_bytes: segment.index_bytes(),
-                    created_ms: segment.created_ms,
-                })
+            .map(|(segment, next)| Source {
+                base_offset: segment.base_offset(),
+                end_offset: next.base_offset(),
+                file: segment.log.clone(),
+                path: segment.log_path(),
+                version: Arc::downgrade(&segment.version),
+                size_bytes: segment.size_bytes(),
+                index_bytes: segment.index_bytes(),
+                created_ms: segment.created_ms,
             })
-            .collect::<Result<_>>()?;
+            .collect();
         let first = self.segments[0].base_offset();
         let mut aborted = self.aborted_transactions(first, end)?;
         aborted.dedup();
@@ -317,7 +317,7 @@ impl<D: Disk> Log<D> {
         let same = current.iter().zip(sources).all(|(segment, source)| {
             segment.base_offset() == source.base_offset
                 && segment.size_bytes() == source.size_bytes
-                && segment.log.if_open().is_some_and(|file| Arc::ptr_eq(&file, &source.file))
+                && segment.has_version(&source.version)
         });
         (same && self.segments[range.end].base_offset() == sources.last()?.end_offset)
             .then_some(range)

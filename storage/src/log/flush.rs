@@ -13,13 +13,16 @@ use std::marker::PhantomData;
 use protocol::{Offset, TopicId};
 use replication::time::{Instant, Now};
 
-use super::{FlushTicket, Log, snapshot_path};
+use super::{FlushTicket, Log};
 use crate::disk::Disk;
 use crate::error::{IoContext, Result};
 use crate::segment::Segment;
 
 /// Bounds a [`FlushScope::Rolled`] flush, so that a backlog advances the recovery point in steps.
 const MAX_ROLLED_SEGMENTS: usize = 8;
+/// A log is flushed early once that would read back this much, so that the bytes are still in the
+/// page cache and a shutdown has few of them left.
+const MAX_READ_BACK_BYTES: u64 = 1 << 20;
 
 /// What a flush makes durable. Each scope includes the previous one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -76,7 +79,6 @@ impl<D: Disk> Log<D> {
             disk: self.disk.clone(),
             dir: self.dir.clone(),
             files: Vec::new(),
-            paths: Vec::new(),
             pending: self.pending_sync,
             epochs: self.epoch_checkpoint.prepare(&self.epochs, end),
             dir_version: (!self.is_dir_synced()).then_some(self.dir_version),
@@ -95,7 +97,7 @@ impl<D: Disk> Log<D> {
         // the recovery point, so only the latter need syncing.
         let is_truncated = self.pending_sync.is_some_and(|pending| pending.is_truncated);
         if is_truncated || (scope == FlushScope::All && !self.active().is_synced()) {
-            ticket.add_log_file(self.active());
+            ticket.files.push(self.active().log_sync());
         }
         Ok(Some(ticket))
     }
@@ -105,11 +107,11 @@ impl<D: Disk> Log<D> {
         let next = self.segments[at + 1].base_offset();
         let segment = &mut self.segments[at];
         segment.persist_indexes()?;
-        ticket.add_log_file(segment);
-        ticket.paths.extend(segment.index_paths());
+        ticket.files.push(segment.log_sync());
+        ticket.files.extend(segment.index_syncs());
         ticket.sealed.push(segment.base_offset());
         if self.snapshots.contains(&next) {
-            ticket.paths.push(snapshot_path(&self.dir, next));
+            ticket.files.push(self.segments[at + 1].snapshot_sync());
         }
         ticket.up_to = ticket.up_to.max(next);
         Ok(())
@@ -126,6 +128,10 @@ impl<D: Disk> Log<D> {
             if ticket.sealed.binary_search(&segment.base_offset()).is_ok() {
                 segment.mark_synced();
             }
+        }
+        for file in &ticket.files {
+            let at = self.segment_at(file.base_offset);
+            self.segments[at].on_synced(file);
         }
         if let Some(epochs) = &ticket.epochs {
             self.epoch_checkpoint.complete(epochs);
@@ -207,13 +213,17 @@ impl<D: Disk> Log<D> {
         self.is_dir_synced() && !self.has_unflushed_segments()
     }
 
-    /// When the next flush is due according to `flush.ms`.
+    /// When the next flush is due according to `flush.ms`. It is overdue if the file cache has closed
+    /// the active segment with many unsynced bytes.
     pub fn next_flush(&self) -> Option<Instant> {
+        if self.active().reads_back_over(MAX_READ_BACK_BYTES) {
+            return self.unflushed_since;
+        }
         let wait = u64::try_from(self.config.flush_ms).ok()?;
         self.unflushed_since.map(|since| since + std::time::Duration::from_millis(wait))
     }
 
-    /// Flushes if `flush.ms` has elapsed. Returns true if it flushed.
+    /// Flushes if [`Log::next_flush`] is due. Returns true if it flushed.
     ///
     /// # Errors
     /// Returns an error on storage failure.
@@ -256,7 +266,7 @@ impl<D: Disk> Log<D> {
         }
         let mut ticket = self.begin_flush()?;
         if let Some(ticket) = ticket.as_mut().filter(|_| is_written) {
-            ticket.paths.extend(self.active().index_paths());
+            ticket.files.extend(self.active().index_syncs());
         }
         Ok(ticket)
     }

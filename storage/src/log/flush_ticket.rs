@@ -1,7 +1,6 @@
 //! The part of a flush that waits for the disk, for one log or for many at once.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,12 +11,12 @@ use protocol::{Offset, TopicId};
 use super::epoch_checkpoint::EpochWrite;
 use super::flush::PendingSync;
 use crate::checkpoint::{self, Staged};
-use crate::disk::{Disk, DiskFile, OpenMode};
+use crate::disk::{Disk, DiskFile};
 use crate::dyn_disk::{DynDisk, DynFile};
 use crate::error::{IoContext, LogError, Result};
+use crate::file_sync::FileSync;
 use crate::log_dir::LogDir;
 use crate::parallel::map_in_parallel;
-use crate::segment::Segment;
 
 /// From this many logs on, a log directory is synced as a whole. That also waits for unrelated
 /// writes, which fewer logs do not repay.
@@ -47,9 +46,7 @@ impl Volume {
 pub struct FlushTicket<D: Disk = DynDisk> {
     pub(super) disk: DynDisk,
     pub(super) dir: PathBuf,
-    pub(super) files: Vec<DynFile>,
-    /// The files that are not open. They are opened one at a time to save descriptors.
-    pub(super) paths: Vec<PathBuf>,
+    pub(super) files: Vec<FileSync>,
     pub(super) pending: Option<PendingSync>,
     pub(super) epochs: Option<EpochWrite>,
     /// The directory version that this flush covers, if the directory needs syncing.
@@ -72,16 +69,7 @@ impl<D: Disk> FlushTicket<D> {
     }
 
     fn sync_sharing(&self, shared: Option<&TopicIdFiles>) -> Result<()> {
-        for file in &self.files {
-            file.sync_data().at("sync", &self.dir)?;
-        }
-        for path in &self.paths {
-            match self.disk.open(path, OpenMode::ReadWrite) {
-                // The segment was deleted after the flush began.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                opened => opened.and_then(|file| file.sync_data()).at("sync", path)?,
-            }
-        }
+        self.files.iter().try_for_each(|file| file.run(&self.disk))?;
         if let Some(topic_id) = self.pending.and_then(|pending| pending.topic_id) {
             self.store_topic_id(topic_id, shared)?;
         }
@@ -137,6 +125,7 @@ impl<D: Disk> FlushTicket<D> {
     }
 
     /// The steps of [`FlushTicket::sync`], with one sync for all files and one for all renames.
+    /// Nothing is read back, because the volume remembers the write errors of closed files.
     fn sync_tree(dir: &Path, lock: &DynFile, tickets: &[&Self], threads: usize) -> Result<()> {
         let disk = &tickets[0].disk;
         let claims: Vec<_> = tickets.iter().map(|it| it.epochs.as_ref()?.begin()).collect();
@@ -170,13 +159,5 @@ impl<D: Disk> FlushTicket<D> {
 
     fn log_dir(&self) -> &Path {
         self.dir.parent().unwrap_or(Path::new("."))
-    }
-
-    /// Adds a segment's log file without opening it.
-    pub(super) fn add_log_file(&mut self, segment: &Segment) {
-        match segment.log.if_open() {
-            Some(file) => self.files.push(DynFile::clone(&file)),
-            None => self.paths.push(segment.path(crate::files::LOG)),
-        }
     }
 }

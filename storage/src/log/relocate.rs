@@ -25,6 +25,7 @@ use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, LogError, Result};
 use crate::file_cache::CachedFile;
+use crate::file_sync::Checksum;
 use crate::log_dir::LogDir;
 use crate::moves::{FUTURE, MOVED, MovedLog, dir_name};
 use crate::segment::remove_if_exists;
@@ -45,6 +46,8 @@ struct CopiedFile {
     is_sealed: bool,
     is_complete: bool,
     is_synced: bool,
+    /// The copy is closed between steps, so its sync may not report a write error.
+    unsynced: Checksum,
 }
 
 /// The state of a log at one moment, apart from its files.
@@ -127,7 +130,12 @@ impl LogMove {
             if file.bytes.is_some() && !file.is_synced {
                 let path = path_in(&self.future, *key);
                 let opened = self.disk.open(&path, OpenMode::ReadWrite);
-                opened.and_then(|file| file.sync_data()).at("sync", &path)?;
+                let opened = opened.at("sync", &path)?;
+                opened.sync_data().at("sync", &path)?;
+                if self.disk.reads_back() {
+                    file.unsynced.verify(&opened).at("sync", &path)?;
+                }
+                file.unsynced = Checksum::starting_at(file.bytes.unwrap_or(0));
                 file.is_synced = true;
             }
         }
@@ -198,6 +206,7 @@ impl CopiedFile {
                     break;
                 }
                 target.write_at(&[&buffer[..read]], *position).at("write", to)?;
+                self.unsynced.append(&buffer[..read]);
                 *position += read as u64;
                 *left -= read as u64;
             }

@@ -21,7 +21,7 @@ use super::{Log, OpenLog};
 use crate::config::LogConfig;
 use crate::disk::Disk;
 use crate::dyn_disk::DynDisk;
-use crate::error::{IoContext, Result};
+use crate::error::{IoContext, LogError, Result};
 
 /// The reopening of an interrupted log, which can run without the partition lock.
 #[derive(Debug)]
@@ -127,7 +127,7 @@ impl<D: Disk> Log<D> {
         change: impl FnOnce(&mut Self) -> Result<T>,
     ) -> Result<T> {
         self.check_not_interrupted()?;
-        let changed = change(self);
+        let changed = change(self).map_err(LogError::escalate);
         self.interrupted = matches!(&changed, Err(error) if error.is_out_of_descriptors());
         changed
     }

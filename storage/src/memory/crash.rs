@@ -95,7 +95,7 @@ impl SimDisk {
         for entry in state.current.values_mut().chain(state.durable.values_mut()).chain(pending) {
             let Entry::File(file) = entry else { continue };
             let copy = copies.entry(Arc::as_ptr(file)).or_insert_with(|| {
-                let mut data = FileData { locked_by: None, ..file.lock().clone() };
+                let mut data = FileData { locked_by: None, handles: 0, ..file.lock().clone() };
                 if crash != Crash::KeepAll {
                     data.revert_or_tear(random.as_mut());
                 }

@@ -29,6 +29,7 @@ impl Handle {
     fn new(data: Arc<Mutex<FileData>>, path: PathBuf, faults: Arc<Mutex<Faults>>) -> Self {
         /// Ids are only compared for equality, so this global does not affect determinism.
         static NEXT_ID: AtomicU64 = AtomicU64::new(1);
+        data.lock().handles += 1;
         Self { id: NEXT_ID.fetch_add(1, Ordering::Relaxed), data, path, faults }
     }
 }
@@ -38,6 +39,10 @@ impl Drop for Handle {
         let mut data = self.data.lock();
         if data.locked_by == Some(self.id) {
             data.locked_by = None;
+        }
+        data.handles -= 1;
+        if data.handles == 0 {
+            data.drop_unwritten();
         }
     }
 }
@@ -141,6 +146,9 @@ impl DiskFile for SimFile {
     fn sync_data(&self) -> io::Result<()> {
         self.check_change()?;
         self.before(IoOperation::Sync)?;
+        if self.handle.data.lock().drop_unwritten() {
+            return Err(io_faults::failed(IoOperation::Write, &self.handle.path));
+        }
         self.handle.faults.lock().counters.syncs += 1;
         self.handle.data.lock().sync();
         Ok(())
@@ -162,6 +170,13 @@ impl DiskFile for SimFile {
 }
 
 impl FileData {
+    /// Forgets a failed writeback, whose bytes then read as zeros. Returns false if there is none.
+    pub(super) fn drop_unwritten(&mut self) -> bool {
+        let Some(lost) = self.unwritten.take() else { return false };
+        self.bytes.iter_mut().take(lost.end).skip(lost.start).for_each(|byte| *byte = 0);
+        true
+    }
+
     pub(super) fn sync(&mut self) {
         match self.bytes.strip_prefix(&self.durable[..]) {
             Some(appended) => self.durable.extend_from_slice(appended),

@@ -9,7 +9,7 @@
 //!   its own directory, and each unsynced entry change is kept or lost independently.
 //!
 //! Other faults are a full disk, a failed directory, failure after n mutations, latency, bit rot,
-//! file descriptor exhaustion and one-shot I/O faults ([`OneShotFault`]).
+//! failed writeback, file descriptor exhaustion and one-shot I/O faults ([`OneShotFault`]).
 
 mod crash;
 mod file;
@@ -72,6 +72,8 @@ struct Faults {
     /// The descriptor allocations that fail, as values of `counters.descriptors`.
     refused_descriptors: Range<u64>,
     refuses_dir_syncs: bool,
+    /// A writeback has failed since the last sync of a whole tree.
+    has_writeback_error: bool,
     counters: Counters,
 }
 
@@ -96,6 +98,9 @@ struct FileData {
     /// Position and mask of each injected bit flip.
     bit_flips: Vec<(usize, u8)>,
     locked_by: Option<u64>,
+    handles: usize,
+    /// The positions whose writeback has failed, until that is reported or forgotten.
+    unwritten: Option<Range<usize>>,
 }
 
 #[derive(Clone, Debug)]
@@ -329,6 +334,21 @@ impl SimDisk {
         let state = self.state.lock();
         let mut faults = state.faults.lock();
         *faults = Faults { counters: faults.counters, ..Faults::default() };
+    }
+
+    /// See [`crate::internal::fail_writeback`].
+    pub(crate) fn fail_writeback(&self, path: &Path) -> io::Result<()> {
+        let state = self.state.lock();
+        let Some(Entry::File(file)) = state.current.get(path) else {
+            return Err(io::ErrorKind::NotFound.into());
+        };
+        state.faults.lock().has_writeback_error = true;
+        let mut file = file.lock();
+        file.unwritten = Some(file.durable.len()..file.bytes.len());
+        if file.handles == 0 {
+            file.drop_unwritten();
+        }
+        Ok(())
     }
 
     /// Flips one bit in both the cached and the durable contents of a file, simulating bit rot.

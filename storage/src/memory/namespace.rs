@@ -153,6 +153,9 @@ impl Disk for SimDisk {
 
     fn sync_tree(&self, dir: &Path, _witness: Option<&std::fs::File>) -> io::Result<()> {
         self.sync_dir(dir)?;
+        if std::mem::take(&mut self.state.lock().faults.lock().has_writeback_error) {
+            return Err(super::io_faults::failed(IoOperation::Write, dir));
+        }
         let DiskState { journal, durable, current, .. } = &mut *self.state.lock();
         for change in journal.extract_if(.., |change| change.path().starts_with(dir)) {
             change.apply(durable);

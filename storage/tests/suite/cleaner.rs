@@ -344,6 +344,8 @@ fn corrupt_segment_is_reported_and_log_is_unchanged() {
         harness.write(&plain(&[1, 2]));
     }
     roll_and_commit(&mut harness);
+    // Damage before the flush would be a lost write.
+    harness.log.flush().expect("flushed");
     let path = Path::new(DIR).join("00000000000000000000.log");
     let file = harness.disk.open(&path, OpenMode::ReadWrite).expect("exists");
     file.write_at(&[b"x"], 80).expect("damaged");

@@ -10,6 +10,7 @@ use protocol::records::{
 };
 use protocol::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicPartition};
 use replication::time::{Instant, Now};
+use storage::cleaner::{Cleaning, CleaningStep, OffsetMap};
 use storage::{
     AppendInfo, Disk, DynDisk, FileCache, LeaderAppend, LeaderAppendOptions, Log, LogConfig,
     OpenLog, RealDisk,
@@ -167,6 +168,30 @@ pub fn read_all<D: Disk>(log: &Log<D>, offset: Offset) -> Vec<u8> {
         bytes.extend_from_slice(&part);
     }
     bytes
+}
+
+pub fn begin_cleaning<D: Disk>(log: &mut Log<D>) -> storage::Result<Cleaning<D>> {
+    let cleanable = log.cleanable(log.log_end_offset(), now(2_000))?.expect("a compacted log");
+    log.begin_cleaning(&cleanable, now(2_000))
+}
+
+/// Runs a cleaning, with a call to `before_step` each time. Returns false if it was aborted.
+pub fn finish_cleaning<D: Disk>(
+    log: &mut Log<D>,
+    cleaning: &mut Cleaning<D>,
+    mut before_step: impl FnMut(),
+) -> storage::Result<bool> {
+    let mut map = OffsetMap::new(2_400, 0.9, [3, 4]);
+    loop {
+        before_step();
+        match cleaning.step(&mut map, 500)? {
+            CleaningStep::Install if !log.install_cleaned(cleaning, now(2_000))? => {
+                return Ok(false);
+            }
+            CleaningStep::Done => return log.complete_cleaning(cleaning),
+            _ => {}
+        }
+    }
 }
 
 /// Offsets and timestamps of all records in `bytes`.

@@ -1,5 +1,5 @@
-//! Tests that indexes hold no file descriptors, are opened rarely, remain readable after renames
-//! (F08) and report a storage failure when missing (C08).
+//! Tests that indexes hold no file descriptors, are opened rarely, and remain readable after
+//! renames (F08).
 
 use std::path::Path;
 
@@ -149,19 +149,4 @@ fn lookups_survive_directory_rename() {
     append_records(&mut log, 1, 2_000, 0);
     log.flush().expect("flushed");
     assert_eq!(lookups(&log, 49), before[..49]);
-}
-
-#[test]
-fn missing_index_is_a_storage_failure() {
-    let (_root, dir, mut log) = temporary(small());
-    for at in 0..100 {
-        append(&mut log, &batch(&[at * 10]), 0);
-    }
-    std::fs::remove_file(dir.join("00000000000000000000.index")).expect("removed");
-    let error = log.read(Offset(1), 100, log.log_end(), true).expect_err("no index");
-    assert!(error.is_storage_failure(), "{error}");
-    assert!(error.to_string().contains("00000000000000000000.index"), "{error}");
-    std::fs::remove_file(dir.join("00000000000000000000.timeindex")).expect("removed");
-    let error = log.find_by_timestamp(10).expect_err("no index");
-    assert!(error.is_storage_failure(), "{error}");
 }

@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use protocol::{Offset, Records};
 use storage::memory::SimDisk;
-use storage::{Disk, FileCache, Log, RealDisk};
+use storage::{Disk, FileCache, Log, LogConfig, RealDisk};
 
-use crate::common::{LogBuilder, append_records, now, read_all, records, small};
+use crate::common::{
+    LogBuilder, append_records, begin_cleaning, finish_cleaning, now, read_all, records, small,
+};
 
 /// `count` logs with 30 batches each, in several segments.
 fn logs<D: Disk>(disk: &D, root: &Path, count: usize, cache: &Arc<FileCache>) -> Vec<Log<D>> {
@@ -93,4 +95,52 @@ fn idle_files_are_closed_when_descriptors_run_out() {
     let opens = disk.opens();
     logs[1].read(Offset(29), 1, logs[1].log_end(), true).expect("read");
     assert_eq!(disk.opens(), opens + 1, "the other log's file was closed");
+}
+
+/// A compacted log with two batches in each sealed segment, all of one key.
+fn compacted<D: Disk>(disk: &D, dir: &Path, segments: i64, cache: &Arc<FileCache>) -> Log<D> {
+    let config = LogConfig { compact: true, retention_ms: -1, ..small() };
+    let mut log = LogBuilder::new(disk, dir, config).cached(cache).open();
+    for at in 0..segments {
+        append_records(&mut log, 1, at, 0);
+        append_records(&mut log, 1, at, 0);
+        log.roll(now(2_000)).expect("rolled");
+    }
+    log
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_cleaning_and_its_flush_stay_within_the_capacity() {
+    use crate::descriptors::descriptors_in;
+
+    let (root, cache) = (tempfile::tempdir().expect("temporary directory"), FileCache::new(4));
+    let mut log = compacted(&storage::TemporaryDisk::default(), root.path(), 30, &cache);
+    let mut cleaning = begin_cleaning(&mut log).expect("begun");
+    read_all(&log, Offset(0));
+    let check = || assert!(descriptors_in(root.path()) <= 4, "{}", descriptors_in(root.path()));
+    assert!(finish_cleaning(&mut log, &mut cleaning, check).expect("cleaned"));
+    assert_eq!(records(&read_all(&log, Offset(0))), [(59, 29)]);
+}
+
+#[test]
+fn a_cleaning_or_flush_whose_closed_files_change_ends_without_an_error() {
+    let changes: [fn(&mut Log<SimDisk>); 3] = [
+        |log| assert!(log.truncate_to(Offset(3), now(2_000)).expect("truncated")),
+        |log| log.truncate_fully_and_start_at(Offset(0), None, now(2_000)).expect("emptied"),
+        |log| {
+            log.increment_log_start(Offset(4)).expect("advanced");
+            assert_eq!(log.delete_old_segments(Offset(8), now(2_000)).expect("deleted"), 2);
+        },
+    ];
+    for change in changes {
+        let cache = FileCache::new(1);
+        let mut log = compacted(&SimDisk::unordered(), Path::new("/data/t-0"), 4, &cache);
+        let mut cleaning = begin_cleaning(&mut log).expect("begun");
+        change(&mut log);
+        let expected = read_all(&log, log.log_start_offset());
+        assert!(!finish_cleaning(&mut log, &mut cleaning, || cache.close_idle()).expect("aborted"));
+        cleaning.abandon().expect("abandoned");
+        assert_eq!(read_all(&log, log.log_start_offset()), expected);
+    }
 }

@@ -9,10 +9,12 @@
 //! A leader keeps expired tombstones and markers for as long as a follower on a live broker needs
 //! them (T13).
 //!
-//! A corrupt log is reported once and skipped until restart, but keeps serving requests. Only an
-//! I/O failure takes its directory offline (C08).
+//! A log with a corrupt or missing file is reported once and skipped until restart, but keeps
+//! serving requests. Only an I/O failure takes its directory offline (C08). After any other failure,
+//! the log goes last, so that it cannot keep the others from being cleaned.
 
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +23,7 @@ use controller::config::{ConfigLayers, ConfigValue};
 use protocol::{NodeId, Offset, TopicIdPartition};
 use replication::time::{Instant, Now};
 use storage::cleaner::{Cleaning, CleaningStep, OffsetMap};
+use storage::internal::missing_file;
 use storage::{Cleanable, LogError};
 
 use super::{LogEvent, LogManager, Slot};
@@ -104,6 +107,8 @@ pub(super) struct Cleaner {
     next_scan: Instant,
     /// The followers that each log was waiting for in the last scan.
     awaited: BTreeSet<(TopicIdPartition, NodeId)>,
+    /// The logs whose latest cleaning failed, with the time of that failure.
+    failed: BTreeMap<TopicIdPartition, Instant>,
     stopped: bool,
 }
 
@@ -114,6 +119,7 @@ impl Default for Cleaner {
             next: Instant::ZERO,
             next_scan: Instant::ZERO,
             awaited: BTreeSet::new(),
+            failed: BTreeMap::new(),
             stopped: false,
         }
     }
@@ -162,10 +168,12 @@ impl LogManager {
                     cleaner.jobs.push(job);
                 }
                 Outcome::Finished => {
+                    cleaner.failed.remove(job.partition.id());
                     abandon(job);
                     cleaner.next_scan = now.monotonic;
                 }
                 Outcome::Retry => {
+                    cleaner.failed.insert(job.partition.id().clone(), now.monotonic);
                     abandon(job);
                     cleaner.next_scan = now.monotonic + settings.backoff;
                 }
@@ -180,7 +188,7 @@ impl LogManager {
         rest
     }
 
-    /// The corrupt logs that the cleaner skips, each with its log directory index.
+    /// The damaged logs that the cleaner skips, each with its log directory index.
     pub fn uncleanable(&self) -> Vec<(usize, TopicIdPartition)> {
         let uncleanable: Vec<TopicIdPartition> = self.uncleanable.lock().iter().cloned().collect();
         let here = uncleanable.into_iter().filter_map(|id| {
@@ -226,6 +234,7 @@ impl LogManager {
                 Some(Job { partition, cleaning, map, began: now.monotonic })
             }
             Err(error) => {
+                cleaner.failed.insert(partition.id().clone(), now.monotonic);
                 self.on_cleaning_failed(&partition, &error, events);
                 None
             }
@@ -242,6 +251,10 @@ impl LogManager {
         let mut best: Option<(Arc<Partition>, Cleanable)> = None;
         let (mut dirtiest, mut most_overdue_ms) = (0.0_f64, 0);
         let mut awaited = BTreeSet::new();
+        cleaner.failed.retain(|id, _| self.has_log(&id.topic_partition, id.topic_id));
+        let priority = |partition: &Partition, cleanable: &Cleanable| {
+            (Reverse(cleaner.failed.get(partition.id()).copied()), cleanable.dirty_ratio())
+        };
         for partition in self.online_partitions() {
             let id = partition.id();
             let busy = cleaner.jobs.iter().any(|job| job.partition.id() == id)
@@ -268,9 +281,9 @@ impl LogManager {
                 Ok(Some(cleanable)) => {
                     dirtiest = dirtiest.max(cleanable.dirty_ratio());
                     most_overdue_ms = most_overdue_ms.max(cleanable.overdue_ms);
-                    let more = best
-                        .as_ref()
-                        .is_none_or(|(_, other)| cleanable.dirty_ratio() > other.dirty_ratio());
+                    let more = best.as_ref().is_none_or(|(other, its)| {
+                        priority(&partition, &cleanable) > priority(other, its)
+                    });
                     if more && cleanable.is_due(settings.log.min_cleanable_dirty_ratio) {
                         best = Some((partition, cleanable));
                     }
@@ -310,13 +323,18 @@ impl LogManager {
         {
             return Outcome::Finished;
         }
-        let done = match job.cleaning.step(&mut job.map, settings.step_bytes) {
-            Ok(CleaningStep::Worked(bytes)) => return Outcome::Worked(bytes),
-            Ok(CleaningStep::Install) => match install(&files, &mut job.cleaning, now) {
+        // Checking first means that no error is put down to a change of the log. A failed sync is
+        // reported only once, so it must not be dropped.
+        let is_valid = partition.lock().log.is_being_cleaned_by(&job.cleaning);
+        let step = is_valid.then(|| job.cleaning.step(&mut job.map, settings.step_bytes));
+        let done = match step.transpose() {
+            Ok(None) => Ok(false),
+            Ok(Some(CleaningStep::Worked(bytes))) => return Outcome::Worked(bytes),
+            Ok(Some(CleaningStep::Install)) => match install(&files, &mut job.cleaning, now) {
                 Ok(true) => return Outcome::Worked(0),
                 not_installed => not_installed,
             },
-            Ok(CleaningStep::Done) => partition.lock().log.complete_cleaning(&job.cleaning),
+            Ok(Some(CleaningStep::Done)) => partition.lock().log.complete_cleaning(&job.cleaning),
             Err(error) => Err(error),
         };
         drop(files);
@@ -342,11 +360,6 @@ impl LogManager {
                 self.on_storage_failure(partition, &error, events);
                 return Outcome::Retry;
             }
-            Err(_) if !partition.lock().log.is_being_cleaned_by(&job.cleaning) => {
-                // The change to the log may have deleted the job's input files.
-                let name = &partition.id().topic_partition;
-                tracing::info!(partition = %name, "cleaning aborted because the log changed");
-            }
             Err(error) => self.on_cleaning_failed(partition, &error, events),
         }
         Outcome::Finished
@@ -362,7 +375,7 @@ impl LogManager {
             // The partition directory may have been renamed or deleted during cleaning.
             return;
         }
-        if let LogError::CorruptFile { .. } = error {
+        if matches!(error, LogError::CorruptFile { .. }) || missing_file(error).is_some() {
             let name = &partition.id().topic_partition;
             tracing::error!(partition = %name, %error, "log is corrupt; marking it uncleanable");
             self.uncleanable.lock().insert(partition.id().clone());

@@ -3,19 +3,42 @@
 //! A failure takes only that directory's replicas offline. They return `KAFKA_STORAGE_ERROR`, stop
 //! fetching, and are never recreated in another directory (KAFKA-16234). An immediate heartbeat
 //! informs the controller, which elects new leaders. The directory stays offline until restart. An
-//! I/O error or corrupt file at startup has the same effect.
+//! I/O error or corrupt file at startup has the same effect. A segment file that was deleted from
+//! outside fails only the requests that read it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use protocol::{BrokerEpoch, Uuid};
+use replication::time::Instant;
+use storage::internal::missing_file;
 use storage::{Disk, DynDisk, Identity, LogDir, LogDirError, LogError};
 
 use super::{LogEvent, LogManager, Slot};
 use crate::core::partition::Partition;
+
+/// How often a missing file is logged, since clients retry their fetches.
+const MISSING_FILE_LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The missing segment files that have been logged in the current interval.
+#[derive(Debug, Default)]
+pub(super) struct MissingFiles {
+    logged: BTreeSet<PathBuf>,
+    until: Option<Instant>,
+}
+
+impl MissingFiles {
+    fn should_log(&mut self, path: &Path, now: Instant) -> bool {
+        if self.until.is_none_or(|until| now >= until) {
+            *self = Self { logged: BTreeSet::new(), until: Some(now + MISSING_FILE_LOG_INTERVAL) };
+        }
+        self.logged.insert(path.to_path_buf())
+    }
+}
 
 /// The result of opening and locking one entry of `log.dirs`.
 #[derive(Debug)]
@@ -128,8 +151,8 @@ impl LogManager {
         self.on_dir_error(partition.dir(), error, name, events);
     }
 
-    /// Takes directory `dir` offline, unless the error is file descriptor exhaustion. `what` is
-    /// context for the log message.
+    /// Takes directory `dir` offline, unless the error is file descriptor exhaustion or a missing
+    /// segment file. `what` is context for the log message.
     pub(super) fn on_dir_error(
         &self,
         dir: usize,
@@ -139,6 +162,14 @@ impl LogManager {
     ) {
         if error.is_out_of_descriptors() {
             self.on_descriptors_exhausted(error);
+        } else if let Some(path) = missing_file(error) {
+            if self.missing_files.lock().should_log(path, self.now().monotonic) {
+                tracing::error!(
+                    partition = %what, path = %path.display(),
+                    "a segment file is missing, so reads that need it fail with KAFKA_STORAGE_ERROR; \
+                     restore the file, or delete the records up to the next segment"
+                );
+            }
         } else {
             self.on_dir_failure(dir, &format!("{what}: {error}"), events);
         }

@@ -218,8 +218,8 @@ impl LogManager {
         deadlines.into_iter().min()
     }
 
-    /// Repairs an interrupted log. Otherwise flushes rolled segments and epochs, or everything if `flush.ms`
-    /// has elapsed, and removes the `.deleted` files that are due.
+    /// Repairs an interrupted log. Otherwise flushes rolled segments and epochs, or everything if a flush
+    /// is due, and removes the `.deleted` files that are due.
     fn maintain(&self, files: &FilesGuard<'_>, now: Now) -> Result<Maintained, LogError> {
         let mut replica = files.partition().lock();
         let log = &mut replica.untracked().log;
@@ -252,6 +252,10 @@ impl LogManager {
                 continue;
             }
             let replica = locked.untracked();
+            // The file cache can make a flush due without any change to the partition.
+            if replica.log.next_flush().is_some_and(|at| at <= now.monotonic) {
+                partition.enqueue(Task::Files);
+            }
             let high_watermark = replica.state.high_watermark().offset;
             let before = replica.log.log_start_offset();
             let deleted = replica.log.delete_old_segments(high_watermark, now);

@@ -111,8 +111,9 @@ pub struct LogManager {
     checkpoints: Mutex<()>,
     /// When file descriptor exhaustion was last logged.
     exhaustion_logged_at: Mutex<Option<Instant>>,
+    missing_files: Mutex<dirs::MissingFiles>,
     cleaner: Mutex<cleaner::Cleaner>,
-    /// Corrupt logs, which the cleaner skips.
+    /// Logs with a corrupt or missing file, which the cleaner skips.
     uncleanable: Mutex<BTreeSet<TopicIdPartition>>,
     flush_queue: Mutex<flusher::FlushQueue>,
     moves: moves::Moves,

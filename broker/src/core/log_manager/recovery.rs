@@ -86,6 +86,7 @@ impl LogManager {
             changes: Arc::default(),
             file_deadlines: Mutex::default(),
             exhaustion_logged_at: Mutex::default(),
+            missing_files: Mutex::default(),
             cleaner: Mutex::default(),
             uncleanable: Mutex::default(),
             flush_queue: Mutex::default(),

@@ -34,10 +34,11 @@ impl CoordinatorEffects {
         self.deferred = std::mem::take(&mut self.deferred).then(deferred);
     }
 
-    /// The backoff before retrying, if the operation ran out of file descriptors.
+    /// The backoff before retrying, if the operation ran out of file descriptors or needs a segment
+    /// file that is missing.
     pub fn pause(&self) -> Option<Duration> {
         let failure = self.failure.as_ref();
-        failure.is_some_and(LogError::is_out_of_descriptors).then_some(RETRY_BACKOFF)
+        failure.is_some_and(|error| !error.is_storage_failure()).then_some(RETRY_BACKOFF)
     }
 
     /// Maps a log error to its code, recording it if it is a storage failure.

@@ -276,7 +276,7 @@ impl<'a, S: Shard> Context<'a, S> {
         }
         let replayed = match read {
             Ok(bytes) => replay(&bytes, next, S::REPLAYS_MARKERS, &mut |entry| shard.replay(entry)),
-            // Out of file descriptors: resume from the same offset after a backoff.
+            // A file cannot be opened for now: resume from the same offset after a backoff.
             Err(_) if effects.pause().is_some() => return,
             Err(error) => Err(error.kafka_name().to_owned()),
         };

@@ -1,6 +1,7 @@
 //! Tests of the log cleaner on logs recovered at startup.
 
 use std::fs;
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +17,10 @@ use replication::isr::LeaderRecoveryState;
 use replication::partition::PartitionRegistration;
 use replication::time::{Instant, Now};
 use replication::trace::NoTrace;
-use storage::{DynDisk, Identity, LeaderAppendOptions, LogConfig, LogDir, RealDisk};
+use storage::{
+    DirEntry, Disk, DynDisk, Identity, LeaderAppendOptions, LogConfig, LogDir, OpenMode, RealDisk,
+    RealFile,
+};
 
 use crate::core::host::{
     Clock, ControllerLink, ControllerReply, FetcherLink, FollowedPartition, Host, NoCertificates,
@@ -54,6 +58,40 @@ impl ControllerLink for NullLink {
 
 impl FetcherLink for NullLink {
     fn change(&self, _: Vec<TopicIdPartition>, _: Vec<FollowedPartition>) {}
+}
+
+/// Has no descriptor for a cleaned segment in a directory that contains [`EXHAUSTED`].
+#[derive(Clone, Debug)]
+struct ExhaustibleDisk;
+
+const EXHAUSTED: &str = "exhausted";
+
+macro_rules! forward {
+    ($(fn $name:ident($($path:ident),*) -> $output:ty;)*) => {
+        $(fn $name(&self, $($path: &Path),*) -> io::Result<$output> { RealDisk.$name($($path),*) })*
+    };
+}
+
+impl Disk for ExhaustibleDisk {
+    type File = RealFile;
+
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<RealFile> {
+        let is_cleaned = path.extension().is_some_and(|extension| extension == "cleaned");
+        if is_cleaned && path.with_file_name(EXHAUSTED).exists() {
+            return Err(rustix::io::Errno::MFILE.into());
+        }
+        RealDisk.open(path, mode)
+    }
+
+    forward! {
+        fn rename(from, to) -> ();
+        fn remove_file(path) -> ();
+        fn remove_dir(path) -> ();
+        fn list(dir) -> Vec<DirEntry>;
+        fn create_dir_all(dir) -> ();
+        fn sync_dir(dir) -> ();
+        fn exists(path) -> bool;
+    }
 }
 
 fn identity() -> Identity {
@@ -140,7 +178,7 @@ fn fixture_without_metadata(
         seed: 1,
     };
     let paths = [root.path().to_path_buf()];
-    let disk = DynDisk::new(RealDisk);
+    let disk = DynDisk::new(ExhaustibleDisk);
     let dirs = open_dirs(&disk, &paths, &identity(), || Uuid([9; 16])).expect("ours");
     let open = OpenReplicas { disk: &disk, dirs, recovery_threads: 1 };
     let replicas = ReplicaManager::open(open, config, host).expect("opens");
@@ -342,4 +380,21 @@ fn shutdown_during_cleaning_leaves_intact_logs_and_no_temporary_files() {
         }
         assert_eq!(fixture.offsets(0).last(), Some(&119));
     }
+}
+
+#[test]
+fn a_log_whose_cleaning_keeps_failing_goes_last_and_is_retried() {
+    let fixture = fixture(3, &[], |_| {});
+    let marker = fixture.root.path().join("t-0").join(EXHAUSTED);
+    fs::write(&marker, "").expect("written");
+    let clean_and_back_off = || {
+        fixture.tick_until_idle();
+        *fixture.clock.0.lock() += Duration::from_secs(15);
+    };
+    clean_and_back_off();
+    clean_and_back_off();
+    assert_eq!(fixture.checkpoint(), "0\n2\nt 1 60\nt 2 60\n");
+    fs::remove_file(&marker).expect("removed");
+    clean_and_back_off();
+    assert_eq!(fixture.offsets(0), cleaned());
 }

@@ -1,0 +1,25 @@
+//! Items for the other Highwater crates, with no compatibility promise.
+
+/// Marks a disk whose data is deleted when its cluster stops, so that flushes do not read it back.
+#[must_use]
+pub fn mark_temporary(disk: crate::DynDisk) -> crate::DynDisk {
+    disk.into_temporary()
+}
+
+/// The segment file that was deleted from outside, if that is the cause of `error`. The operation
+/// had no effect, and the rest of the log is usable.
+pub fn missing_file(error: &crate::LogError) -> Option<&std::path::Path> {
+    error.missing_file()
+}
+
+/// Fails the writeback of the unsynced bytes at `path`. As on Linux, the next sync reports that,
+/// unless the file is closed first.
+///
+/// # Errors
+/// There is no such file.
+pub fn fail_writeback(
+    disk: &crate::memory::SimDisk,
+    path: &std::path::Path,
+) -> std::io::Result<()> {
+    disk.fail_writeback(path)
+}
