@@ -42,6 +42,8 @@ pub mod host;
 #[cfg(feature = "host")]
 #[doc(hidden)]
 pub mod http_server;
+#[doc(hidden)]
+pub mod internal;
 pub mod log_levels;
 #[cfg(feature = "host")]
 pub mod metrics;

@@ -21,6 +21,7 @@ mod history_file;
 mod initial_topics;
 mod lab;
 mod lesson;
+mod log_dirs;
 mod logging;
 mod progress;
 mod run_files;

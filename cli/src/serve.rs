@@ -7,12 +7,14 @@ use std::pin::pin;
 
 use anyhow::{Context, Result, bail, ensure};
 use broker::config::{Assembled, BrokerConfig, Sources, properties};
-use broker::host::{Node, NodeOptions, find_cluster_id, stored_cluster_id};
+use broker::host::{NodeOptions, find_cluster_id, stored_cluster_id};
 use clap::Args;
 
-use crate::settings::{Settings, check_writable, configure, parse_sets};
-use crate::zookeeper::{self, ServerConfig, explain_failure, is_zookeeper_mode, stand_in};
-use crate::{logging, signals};
+use crate::settings::{Settings, configure, parse_sets};
+use crate::zookeeper::{
+    self, Membership, ServerConfig, explain_failure, is_zookeeper_mode, stand_in,
+};
+use crate::{log_dirs, logging, signals};
 
 /// Options of `serve`.
 #[derive(Debug, Args)]
@@ -90,10 +92,10 @@ pub fn run(arguments: &ServeArguments) -> Result<()> {
             let run = async {
                 stand_in::run(ServerConfig::load(None, true)?, &Settings::new(), stop).await
             };
-            if let Err(error) = run.await {
-                tracing::warn!("this container cannot stand in for ZooKeeper: {error:#}");
-            }
-            Ok(())
+            run.await.context(
+                "the ZooKeeper stand-in of this container without settings has failed (set \
+                 KAFKA_NODE_ID=1 to run only the broker)",
+            )
         };
         tokio::try_join!(serve(arguments, assembled, stop()?), stand_in).map(drop)
     })
@@ -133,8 +135,10 @@ fn prepare(
     let config = configure(&assembled.settings)?;
     let mut cluster_id = assembled.cluster_id;
     if arguments.container {
+        let writable = log_dirs::make_writable(&config);
+        // Kafka's own data is the more useful cause of the two.
         cluster_id = prefer_stored_id(&config, cluster_id)?;
-        check_writable(&config)?;
+        writable?.iter().for_each(|warning| tracing::warn!("{warning}"));
     }
     Ok((config, cluster_id))
 }
@@ -148,7 +152,7 @@ async fn serve(
     let mut membership = None;
     if is_zookeeper_mode(&assembled.settings) {
         tokio::select! {
-            joined = zookeeper::join(&mut assembled) => membership = Some(joined?),
+            joined = zookeeper::join(&mut assembled, arguments.container) => membership = Some(joined?),
             () = &mut stop => return Ok(()),
         }
     }
@@ -164,10 +168,11 @@ async fn serve(
     let (id, is_broker) = (config.node_id, config.roles.broker);
     let own = config.listeners.broker.iter().chain(&config.listeners.controller);
     let listeners = own.map(ToString::to_string).collect::<Vec<_>>().join(",");
+    let fields = membership.as_ref().map(Membership::registration_fields).unwrap_or_default();
     // Starting can wait for the controllers, but only before it opens any log.
     let mut node = tokio::select! {
         biased;
-        node = Node::start(config, NodeOptions::new(cluster_id)) => node?,
+        node = broker::internal::start_node(config, NodeOptions::new(cluster_id), fields) => node?,
         () = &mut stop => return Ok(()),
     };
     tracing::info!(%id, %listeners, version = env!("CARGO_PKG_VERSION"), "node started");

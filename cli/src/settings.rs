@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, bail};
 use broker::config::{BrokerConfig, Support, is_sensitive};
-use rustix::fs::{Access, access};
 
 /// Config keys and values.
 pub type Settings = BTreeMap<String, String>;
@@ -64,24 +63,6 @@ pub fn configure(settings: &Settings) -> Result<BrokerConfig> {
         tracing::warn!("{warning}");
     }
     Ok(config)
-}
-
-/// Explains the commonest failure in a container: a volume that belongs to another user.
-pub fn check_writable(config: &BrokerConfig) -> Result<()> {
-    let is_writable = |dir: &PathBuf| {
-        let existing = dir.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
-        access(existing, Access::WRITE_OK).is_ok()
-    };
-    let user = rustix::process::getuid().as_raw();
-    let dirs = &config.log.dirs;
-    ensure!(
-        dirs.iter().any(is_writable),
-        "user {user} cannot write to the log directory {}; in a compose file, add `user: root` to \
-         the service or use a named volume on the image's data path, or run `chown -R {user}` on \
-         the directory",
-        dirs.iter().map(|dir| dir.display().to_string()).collect::<Vec<_>>().join(", ")
-    );
-    Ok(())
 }
 
 #[cfg(test)]

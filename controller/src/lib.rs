@@ -38,6 +38,8 @@ pub mod gate;
 #[cfg(feature = "host")]
 pub mod handshake;
 pub mod image;
+#[doc(hidden)]
+pub mod internal;
 pub mod log_reports;
 pub mod node;
 pub mod placement;

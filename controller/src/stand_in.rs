@@ -2,8 +2,9 @@
 //! stand in for it, before it starts.
 //!
 //! With ZooKeeper, one of the brokers was the controller, so their files hold the controller's
-//! settings, and a broker could leave its id to the cluster. A join settles both. It travels in a
-//! tagged field of BrokerRegistration and registers nothing.
+//! settings, and a broker could leave its id to the cluster. A join travels in a tagged field of
+//! BrokerRegistration, twice. As a dry run it registers nothing, and at most reserves an id. The
+//! broker's real registration then carries it again, and its settings apply only if that succeeds.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +18,10 @@ pub const FIRST_NODE_ID: i32 = 2_000_000_000;
 /// The BrokerRegistration version that carries a join.
 pub const JOIN_VERSION: i16 = 0;
 
+/// The tag of a join that registers nothing, and of its response.
 const JOIN_TAG: u32 = 0x5a4b;
+/// The tag of a join in a real registration.
+const REGISTRATION_TAG: u32 = 0x5a4c;
 
 /// The controller's own keys that it takes from the brokers.
 const CONTROLLER_KEYS: [&str; 11] = [
@@ -78,6 +82,10 @@ pub struct JoinRequest {
     /// SCRAM credentials to create once, from `UserCredential::to_line`.
     #[prost(bytes = "vec", repeated, tag = "8")]
     pub(crate) credentials: Vec<Vec<u8>>,
+    /// Whether the broker's registration will repeat this request. Older brokers' do not, so their
+    /// settings apply at once.
+    #[prost(bool, tag = "9")]
+    pub(crate) is_dry_run: bool,
 }
 
 /// The outcome of a join.
@@ -96,6 +104,9 @@ pub struct JoinResponse {
     /// Warnings for the broker to log.
     #[prost(string, repeated, tag = "4")]
     pub warnings: Vec<String>,
+    /// Whether another process has a session with this id, so that a dry run must be repeated.
+    #[prost(bool, tag = "5")]
+    pub(crate) is_id_in_use: bool,
 }
 
 impl JoinRequest {
@@ -110,30 +121,42 @@ impl JoinRequest {
 
     /// The request to send.
     pub fn to_registration(&self) -> BrokerRegistrationRequest {
-        let unknown_tagged_fields = to_fields(self);
+        let unknown_tagged_fields = to_fields(JOIN_TAG, self);
         BrokerRegistrationRequest { broker_id: -1, unknown_tagged_fields, ..Default::default() }
     }
 
     pub(crate) fn of(request: &BrokerRegistrationRequest) -> Option<Self> {
-        from_fields(&request.unknown_tagged_fields)
+        from_fields(JOIN_TAG, &request.unknown_tagged_fields)
+    }
+
+    /// The tagged fields for the broker's real registration.
+    pub(crate) fn to_registration_fields(&self) -> Vec<UnknownTaggedField> {
+        to_fields(REGISTRATION_TAG, self)
+    }
+
+    pub(crate) fn of_real_registration(request: &BrokerRegistrationRequest) -> Option<Self> {
+        from_fields(REGISTRATION_TAG, &request.unknown_tagged_fields)
     }
 }
 
 impl JoinResponse {
     /// The outcome in `response`, or `None` if the controller is not a stand-in.
     pub fn of(response: &BrokerRegistrationResponse) -> Option<Self> {
-        from_fields(&response.unknown_tagged_fields)
+        from_fields(JOIN_TAG, &response.unknown_tagged_fields)
     }
 
     pub(crate) fn to_registration(&self) -> BrokerRegistrationResponse {
-        BrokerRegistrationResponse { unknown_tagged_fields: to_fields(self), ..Default::default() }
+        BrokerRegistrationResponse {
+            unknown_tagged_fields: to_fields(JOIN_TAG, self),
+            ..Default::default()
+        }
     }
 }
 
-fn to_fields(message: &impl Message) -> Vec<UnknownTaggedField> {
-    vec![UnknownTaggedField { tag: JOIN_TAG, data: message.encode_to_vec().into() }]
+fn to_fields(tag: u32, message: &impl Message) -> Vec<UnknownTaggedField> {
+    vec![UnknownTaggedField { tag, data: message.encode_to_vec().into() }]
 }
 
-fn from_fields<M: Message + Default>(fields: &[UnknownTaggedField]) -> Option<M> {
-    M::decode(&fields.iter().find(|field| field.tag == JOIN_TAG)?.data[..]).ok()
+fn from_fields<M: Message + Default>(tag: u32, fields: &[UnknownTaggedField]) -> Option<M> {
+    M::decode(&fields.iter().find(|field| field.tag == tag)?.data[..]).ok()
 }

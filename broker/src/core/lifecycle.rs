@@ -22,7 +22,10 @@ use protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest,
     BrokerRegistrationResponse,
 };
-use protocol::{BrokerEpoch, ErrorCode, NodeId, Offset, RequestBody, ResponseBody, TopicId, Uuid};
+use protocol::{
+    BrokerEpoch, ErrorCode, NodeId, Offset, RequestBody, ResponseBody, TopicId, UnknownTaggedField,
+    Uuid,
+};
 use replication::time::{Instant, Now};
 
 use crate::core::host::{CallError, Host};
@@ -124,6 +127,8 @@ struct Inner {
     has_urgent_report: bool,
     /// Whether a log directory is on a volume that ignores case in file names.
     has_case_insensitive_dir: bool,
+    /// Tagged fields for each registration. They carry the join of a ZooKeeper stand-in.
+    registration_fields: Vec<UnknownTaggedField>,
 }
 
 /// The lifecycle of one broker.
@@ -152,6 +157,7 @@ impl BrokerLifecycle {
             log_reports: BTreeMap::new(),
             next_report: 0,
             has_case_insensitive_dir: false,
+            registration_fields: Vec::new(),
             has_urgent_report: false,
         };
         Arc::new(Self { config, host, inner: Mutex::new(inner) })
@@ -320,6 +326,11 @@ impl BrokerLifecycle {
         self.inner.lock().has_case_insensitive_dir = true;
     }
 
+    /// Adds tagged fields to each registration. Call this before the first tick.
+    pub(crate) fn set_registration_fields(&self, fields: Vec<UnknownTaggedField>) {
+        self.inner.lock().registration_fields = fields;
+    }
+
     fn registration(&self, inner: &Inner) -> BrokerRegistrationRequest {
         let listeners = self.config.listeners.iter().map(|listener| Listener {
             name: listener.name.clone(),
@@ -348,6 +359,7 @@ impl BrokerLifecycle {
             log_dirs: log_dirs.copied().collect(),
             // When re-registering, the logs are intact as of the epoch that this process last held.
             previous_broker_epoch: inner.epoch.max(self.config.previous_broker_epoch).get(),
+            unknown_tagged_fields: inner.registration_fields.clone(),
             ..BrokerRegistrationRequest::default()
         }
     }

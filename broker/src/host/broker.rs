@@ -10,7 +10,7 @@ use controller::client::ControllerClient;
 use controller::rpc::{ControllerHost, MonotonicClock};
 use controller::tasks::TaskGroup;
 use fetcher::host::{ConnectionConfig, run_blocking};
-use protocol::Offset;
+use protocol::{Offset, UnknownTaggedField};
 use rand::RngCore;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
@@ -30,12 +30,12 @@ use super::readiness::{is_unfenced, poll_until};
 use super::security::NodeSecurity;
 use super::service::CoreService;
 use super::{batching, disk, drive};
-use crate::config::BrokerConfig;
+use crate::config::{BrokerConfig, ListenerAddress};
 use crate::core::Broker;
 use crate::core::host::Host;
 use crate::core::log_manager::OpenReplicas;
 use crate::metrics::Observer;
-use crate::network::{BoundListeners, NetworkServer};
+use crate::network::{BoundListeners, ListenError, NetworkServer};
 use crate::{assembly, open_files};
 
 /// How long to wait for the controller to approve a controlled shutdown.
@@ -53,6 +53,8 @@ pub(super) struct NodeServices<'a> {
     pub(super) observability: &'a Arc<Observability>,
     pub(super) controller: Option<&'a ControllerHost>,
     pub(super) agent: Option<&'a Agent>,
+    /// Tagged fields for each BrokerRegistration request.
+    pub(super) registration_fields: &'a [UnknownTaggedField],
 }
 
 pub(super) struct RunningBroker {
@@ -81,8 +83,7 @@ impl RunningBroker {
         dirs: LogDirs,
     ) -> Result<Self, StartError> {
         let NodeServices { security, observability, controller, .. } = services;
-        let mut listeners =
-            BoundListeners::bind(&config.listener_addresses(), config.network.clone()).await?;
+        let mut listeners = bind_listeners(config).await?;
         security.secure(&mut listeners);
         listeners.limit_queued_bytes(config.queued_max_request_bytes());
         let connections = ConnectionLimitUpdater::new(config.node_id, listeners.quota());
@@ -103,6 +104,7 @@ impl RunningBroker {
             wake_by: Arc::new(move |at| wake.by(at)),
         };
         let core = run_blocking(|| open_core(config, &options.cluster_id, host, &listeners, dirs))?;
+        core.lifecycle.set_registration_fields(services.registration_fields.to_vec());
         let (weak, listener) = (Arc::downgrade(&core), config.listeners.inter_broker_name.clone());
         peers.set_endpoints(Box::new(move |node| {
             let (host, port) = weak.upgrade()?.metadata().endpoint(node, &listener)?;
@@ -211,6 +213,20 @@ impl RunningBroker {
             run_blocking(|| self.core.shut_down());
         }
     }
+}
+
+/// Binds the listeners, and the first one also on `highwater.extra.listener.port` if that is free.
+async fn bind_listeners(config: &BrokerConfig) -> Result<BoundListeners, ListenError> {
+    let addresses = config.listener_addresses();
+    let port = config.properties.get("highwater.extra.listener.port");
+    if let (Some(first), Some(Ok(port))) = (addresses.first(), port.map(|it| it.trim().parse())) {
+        let all = [&addresses[..], &[ListenerAddress { port, ..first.clone() }]].concat();
+        match BoundListeners::bind(&all, config.network.clone()).await {
+            Err(error) if error.port == port => tracing::warn!("skipping the extra port: {error}"),
+            bound => return bound,
+        }
+    }
+    BoundListeners::bind(&addresses, config.network.clone()).await
 }
 
 /// Starts serving once the broker has applied the metadata up to its own registration. Older

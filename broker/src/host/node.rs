@@ -10,7 +10,7 @@ use controller::node::NodeStatus;
 use controller::rpc::{ControllerHandle, ControllerHost, MonotonicClock};
 use controller::tasks::TaskGroup;
 use fetcher::host::run_blocking;
-use protocol::Offset;
+use protocol::{Offset, UnknownTaggedField};
 use storage::LogDir;
 use tokio::sync::watch;
 
@@ -54,7 +54,7 @@ impl Node {
     /// # Errors
     /// See [`StartError`]. Nothing is left running after an error.
     pub async fn start(config: BrokerConfig, options: NodeOptions) -> Result<Node, StartError> {
-        Self::start_boxed(config, options).await
+        Self::start_boxed(config, options, Vec::new()).await
     }
 
     /// The broker's core, if the node is a broker.
@@ -110,9 +110,10 @@ impl Node {
 // code it reaches: here, the whole broker. Boxing behind plain functions compiles it once.
 impl Node {
     #[inline(never)]
-    fn start_boxed(
+    pub(crate) fn start_boxed(
         mut config: BrokerConfig,
         mut options: NodeOptions,
+        registration_fields: Vec<UnknownTaggedField>,
     ) -> BoxFuture<'static, Result<Node, StartError>> {
         Box::pin(TaskGroup::current().scope(async move {
             replication::bugs::disable();
@@ -148,6 +149,7 @@ impl Node {
                     observability: &observability,
                     controller: controller.as_ref(),
                     agent: agent.as_ref(),
+                    registration_fields: &registration_fields,
                 };
                 Some(RunningBroker::start(&config, &options, services, clock, logs).await?)
             } else {

@@ -16,7 +16,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 
-use super::ServerConfig;
+use super::zoo_cfg::Topology;
 
 pub(super) const MARKER: &str = "Highwater stand-in";
 pub(super) const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests";
@@ -28,7 +28,7 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 pub(super) struct ClientPort {
-    controller_port: u16,
+    controller_address: HostAndPort,
     is_standalone: bool,
     /// The `conf` response, apart from the cluster id.
     configuration: String,
@@ -38,13 +38,14 @@ pub(super) struct ClientPort {
 }
 
 impl ClientPort {
-    pub(super) fn new(server: &ServerConfig, controller_port: u16) -> ClientPort {
-        let mut configuration = format!("clientPort={}\nserverId={}\n", server.ports[0], server.id);
+    pub(super) fn new(server: &Topology, controller_address: HostAndPort) -> ClientPort {
+        let mut configuration =
+            format!("clientPort={}\nserverId={}\n", server.clients[0].port, server.id);
         for (id, address) in &server.ensemble {
             configuration += &format!("server.{id}={address}\n");
         }
         ClientPort {
-            controller_port,
+            controller_address,
             is_standalone: server.ensemble.is_empty(),
             configuration,
             controller: OnceLock::new(),
@@ -71,7 +72,8 @@ impl ClientPort {
         let mut word = [0; 4];
         timeout(CLIENT_TIMEOUT, stream.read_exact(&mut word)).await??;
         if word == PREFACE {
-            let mut controller = TcpStream::connect(("127.0.0.1", self.controller_port)).await?;
+            let HostAndPort { host, port } = &self.controller_address;
+            let mut controller = TcpStream::connect((host.as_str(), *port)).await?;
             controller.set_nodelay(true)?;
             stream.set_nodelay(true)?;
             controller.write_all(&word).await?;

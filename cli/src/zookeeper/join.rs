@@ -10,14 +10,16 @@ use broker::core::Broker;
 use broker::core::lifecycle::LifecycleState;
 use broker::host::{FatalError, stored_cluster_id};
 use controller::client::{CallError, ControllerClient, ControllerClientConfig};
+use controller::internal::{is_id_in_use, join_dry_run, join_registration_fields};
 use controller::stand_in::{FIRST_NODE_ID, JOIN_VERSION, JoinRequest, JoinResponse, is_adopted};
 use kafka_tools::random_uuid;
-use protocol::{ErrorCode, NodeId};
+use protocol::{ErrorCode, NodeId, UnknownTaggedField};
 use storage::{METADATA_DIR, RealDisk, checkpoint};
 
 use super::broker_settings::{BrokerSettings, Quorum};
 use super::free_loopback_port;
 use super::probe::{Service, StandIn, identify};
+use crate::log_dirs;
 
 const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -28,6 +30,14 @@ const LOST_DATA: &str = "the stand-in has lost its data, or zookeeper.connect na
 /// What a broker keeps from its join.
 pub struct Membership {
     session_timeout: Duration,
+    /// `None` for a broker that serves alone.
+    join: Option<Join>,
+}
+
+/// A broker's request to join, and the stand-in that it is for.
+struct Join {
+    client: ControllerClient,
+    request: JoinRequest,
 }
 
 /// The broker before it knows its cluster.
@@ -45,8 +55,8 @@ struct Candidate {
 ///
 /// The first line of output has to name the remedy if the broker exits beside a real ZooKeeper, so
 /// nothing may be logged before this returns.
-pub async fn join(assembled: &mut Assembled) -> Result<Membership> {
-    let candidate = Candidate::new(BrokerSettings::parse(&assembled.settings)?)?;
+pub async fn join(assembled: &mut Assembled, is_container: bool) -> Result<Membership> {
+    let candidate = Candidate::new(BrokerSettings::parse(&assembled.settings)?, is_container)?;
     let hint = match candidate.config.topics.offsets_replication_factor {
         1 => "",
         _ => "; if it is a real ZooKeeper, change the ZooKeeper image too",
@@ -65,11 +75,13 @@ pub async fn join(assembled: &mut Assembled) -> Result<Membership> {
 }
 
 impl Candidate {
-    fn new(settings: BrokerSettings) -> Result<Candidate> {
+    fn new(mut settings: BrokerSettings, is_container: bool) -> Result<Candidate> {
         let voters = vec![format!("{FIRST_NODE_ID}@{}", settings.connect.servers[0])];
         let placeholder = settings.for_node(0, &Quorum::StandIn { voters, others: Vec::new() });
         let (config, _) = BrokerConfig::from_settings(&placeholder)?;
+        let writable = is_container.then(|| log_dirs::make_writable(&config));
         let stored_cluster_id = stored_cluster_id(&config)?;
+        settings.warnings.extend(writable.transpose()?.into_iter().flatten());
         let stored = config.log.dirs.iter().find_map(|dir| {
             Some(checkpoint::read_meta_properties(&RealDisk, dir).ok()??.node_id.get())
         });
@@ -109,7 +121,7 @@ impl Candidate {
         assembled.settings = self.settings.for_node(id, &Quorum::Own(free_loopback_port()?));
         let stored = self.stored_cluster_id.clone();
         assembled.cluster_id = stored.or_else(|| Some(random_uuid().to_base64()));
-        Ok(Membership { session_timeout: self.config.liveness.session_timeout })
+        Ok(Membership { session_timeout: self.config.liveness.session_timeout, join: None })
     }
 
     /// Returns `None` if the stand-in has stopped responding.
@@ -122,17 +134,9 @@ impl Candidate {
         self.check_cluster(&cluster_id)?;
         let controllers = voters.iter().map(|(id, address)| (NodeId(*id), address.to_string()));
         let config = ControllerClientConfig::new(&cluster_id, NodeId::NONE, controllers.collect());
-        let (client, request) = (ControllerClient::new(config)?, self.request().to_registration());
-        let response = match client.call(JOIN_VERSION, request, JOIN_TIMEOUT).await {
-            Err(error @ CallError::TimedOut { .. }) => {
-                tracing::warn!("waiting to join the ZooKeeper stand-in ({error})");
-                return Ok(None);
-            }
-            response => JoinResponse::of(&response?).context("the controller is no stand-in")?,
-        };
-        if let Some(error) = response.error {
-            bail!("cannot join the ZooKeeper stand-in: {error}");
-        }
+        let mut join = Join { client: ControllerClient::new(config)?, request: self.request() };
+        let Some(response) = join.wait_for_id().await? else { return Ok(None) };
+        join.request.broker_id = Some(response.broker_id);
         assembled.warnings.extend(response.warnings);
         let mut others: Vec<String> = absent.iter().map(HostAndPort::to_string).collect();
         if voters.len() == 1 && !others.is_empty() {
@@ -147,7 +151,8 @@ impl Candidate {
         tracing::info!(id, cluster_id, "joined the cluster of the ZooKeeper stand-in");
         assembled.settings = self.settings.for_node(id, &Quorum::StandIn { voters, others });
         assembled.cluster_id = Some(cluster_id);
-        Ok(Some(Membership { session_timeout: Duration::from_millis(response.session_timeout_ms) }))
+        let session_timeout = Duration::from_millis(response.session_timeout_ms);
+        Ok(Some(Membership { session_timeout, join: Some(join) }))
     }
 
     fn check_cluster(&self, cluster_id: &str) -> Result<()> {
@@ -184,6 +189,59 @@ impl Candidate {
     }
 }
 
+impl Join {
+    /// Fails if the stand-in would refuse the broker. Returns `None` if it does not respond.
+    async fn dry_run(&self) -> Result<Option<JoinResponse>> {
+        let request = join_dry_run(&self.request);
+        let response = match self.client.call(JOIN_VERSION, request, JOIN_TIMEOUT).await {
+            Err(error @ CallError::TimedOut { .. }) => {
+                tracing::warn!("waiting to join the ZooKeeper stand-in ({error})");
+                return Ok(None);
+            }
+            response => JoinResponse::of(&response?).context("the controller is no stand-in")?,
+        };
+        if let Some(error) = response.error {
+            bail!("cannot join the ZooKeeper stand-in: {error}");
+        }
+        Ok(Some(response))
+    }
+
+    /// Repeats the dry run until the id is free, so that a duplicate formats no directory with it.
+    async fn wait_for_id(&self) -> Result<Option<JoinResponse>> {
+        let mut duplicate = DuplicateId::default();
+        loop {
+            let response = self.dry_run().await?;
+            let Some(busy) = response.as_ref().filter(|it| is_id_in_use(it)) else {
+                return Ok(response);
+            };
+            duplicate.check(busy.broker_id, Duration::from_millis(busy.session_timeout_ms))?;
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+/// How long another process has had this broker's id.
+#[derive(Default)]
+struct DuplicateId {
+    since: Option<Instant>,
+}
+
+impl DuplicateId {
+    /// Fails once the other process must be running. A predecessor that crashed keeps the id until
+    /// its session expires, and a controller failover renews that session once.
+    fn check(&mut self, id: i32, session_timeout: Duration) -> Result<()> {
+        let since = self.since.get_or_insert_with(|| {
+            tracing::info!("waiting for the session of another broker {id} to expire");
+            Instant::now()
+        });
+        ensure!(
+            since.elapsed() <= 2 * session_timeout,
+            "another running broker has broker.id {id}; give each broker its own id, or leave it unset"
+        );
+        Ok(())
+    }
+}
+
 /// Names the likely cause if a running broker fails because its controllers are of another cluster.
 pub fn explain_failure(error: FatalError) -> anyhow::Error {
     match error.to_string().contains("belong to another cluster") {
@@ -193,31 +251,34 @@ pub fn explain_failure(error: FatalError) -> anyhow::Error {
 }
 
 impl Membership {
+    /// The tagged fields with which the broker's registration completes the join.
+    pub fn registration_fields(&self) -> Vec<UnknownTaggedField> {
+        self.join.iter().flat_map(|join| join_registration_fields(&join.request)).collect()
+    }
+
     /// Waits for the broker's registration, and returns the cause if it cannot succeed. As with
     /// ZooKeeper, the broker then exits, where a KRaft broker keeps trying.
     pub async fn rejection(self, core: Arc<Broker>) -> Option<anyhow::Error> {
-        let mut duplicate_since = None;
+        self.wait_for_registration(&core).await.err()
+    }
+
+    /// Another broker may have registered since the dry run, with the same id or another chroot.
+    async fn wait_for_registration(&self, core: &Broker) -> Result<()> {
+        let mut duplicate = DuplicateId::default();
         while core.lifecycle.state() == LifecycleState::Registering {
-            // A predecessor that crashed keeps the id until its session expires, and a controller
-            // failover renews that session once.
-            if core.lifecycle.last_rejection() == Some(ErrorCode::DuplicateBrokerRegistration)
-                && duplicate_since.get_or_insert_with(Instant::now).elapsed()
-                    > 2 * self.session_timeout
-            {
-                return Some(anyhow!(
-                    "another running broker has broker.id {}; give each broker its own id, or \
-                     leave it unset",
-                    core.node
-                ));
-            }
-            if core.lifecycle.last_rejection() == Some(ErrorCode::InconsistentClusterId) {
-                return Some(anyhow!(
+            match (core.lifecycle.last_rejection(), &self.join) {
+                (Some(ErrorCode::DuplicateBrokerRegistration), _) => {
+                    duplicate.check(core.node.get(), self.session_timeout)?;
+                }
+                (Some(ErrorCode::InconsistentClusterId), _) => bail!(
                     "the ZooKeeper stand-in's data is older than this broker's; restore its data \
                      directory, or {START_EMPTY}"
-                ));
+                ),
+                (Some(ErrorCode::InvalidRegistration), Some(join)) => drop(join.dry_run().await?),
+                _ => {}
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        None
+        Ok(())
     }
 }

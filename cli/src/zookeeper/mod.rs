@@ -3,7 +3,9 @@
 //!
 //! | side | file | responsibility |
 //! |---|---|---|
-//! | stand-in | `server_config.rs` | the images' variables and `zoo.cfg` |
+//! | stand-in | `server_config.rs` | finds the images' variables and files |
+//! | | `zoo_cfg.rs` | interprets the keys of `zoo.cfg` |
+//! | | `data_dir.rs` | volumes, `myid` and the controller's directory |
 //! | | `stand_in.rs` | runs the controller |
 //! | | `client_port.rs` | serves four-letter commands, and passes brokers on to the controller |
 //! | | `scripts.rs` | `zookeeper-server-start` and `zkServer.sh` |
@@ -13,17 +15,26 @@
 
 mod broker_settings;
 mod client_port;
+mod data_dir;
 mod join;
 mod probe;
 pub mod scripts;
 mod server_config;
 pub mod stand_in;
+mod zoo_cfg;
 
+use broker::config::HostAndPort;
 pub use broker_settings::is_zookeeper_mode;
-pub use join::{explain_failure, join};
+pub use join::{Membership, explain_failure, join};
 pub use server_config::ServerConfig;
 
 /// A loopback port for a controller that only this process connects to.
 fn free_loopback_port() -> std::io::Result<u16> {
     Ok(std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())
+}
+
+/// The address at which this host reaches a port that is bound to `bound`.
+fn local_address(bound: &HostAndPort) -> HostAndPort {
+    let host = if bound.host.is_empty() { "127.0.0.1" } else { &bound.host };
+    HostAndPort { host: host.to_owned(), port: bound.port }
 }

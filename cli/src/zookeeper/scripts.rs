@@ -7,9 +7,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail};
-use broker::config::HostAndPort;
 
-use super::{ServerConfig, stand_in};
+use super::{ServerConfig, local_address, stand_in};
 use crate::settings::Settings;
 use crate::{serve, signals};
 
@@ -51,7 +50,8 @@ fn start(file: Option<&str>) -> Result<()> {
 }
 
 fn start_in_background(file: Option<&str>) -> Result<()> {
-    let path = std::env::temp_dir().join(format!("zookeeper-{}.out", load(file)?.ports[0]));
+    let path = std::env::temp_dir()
+        .join(format!("zookeeper-{}.out", load(file)?.topology.clients[0].port));
     let log = File::create(&path).with_context(|| format!("cannot create {}", path.display()))?;
     let mut command = Command::new(std::env::current_exe()?);
     command.arg0(ZOOKEEPER_SCRIPT).arg("start-foreground").args(file).process_group(0);
@@ -61,9 +61,7 @@ fn start_in_background(file: Option<&str>) -> Result<()> {
 }
 
 fn print_status(file: Option<&str>) -> Result<()> {
-    let server = load(file)?;
-    let host = if server.host.is_empty() { "127.0.0.1".to_owned() } else { server.host };
-    let mode = kafka_tools::zookeeper::mode(&HostAndPort { host, port: server.ports[0] })?;
+    let mode = kafka_tools::zookeeper::mode(&local_address(&load(file)?.topology.clients[0]))?;
     println!("Mode: {mode}");
     Ok(())
 }

@@ -1,23 +1,25 @@
 //! The configuration of a ZooKeeper server. The variables of Confluent's, Bitnami's and the official
 //! image are first turned into the keys of `zoo.cfg`.
 
-use std::collections::BTreeMap;
 use std::net::{TcpListener, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use broker::config::{HostAndPort, environment, properties};
-use controller::stand_in::FIRST_NODE_ID;
-use kafka_tools::zookeeper::{ConnectString, DEFAULT_PORT};
+use controller::config::is_printable_key;
+use kafka_tools::zookeeper::ConnectString;
 
+use super::data_dir::{Mounts, default_dir, read_myid};
+use super::zoo_cfg::{Topology, ignored_keys, value};
 use crate::settings::Settings;
 
 /// Each key with the variables that set it. `myid` is a file in ZooKeeper.
-const VARIABLES: [(&str, &[&str]); 5] = [
+const VARIABLES: [(&str, &[&str]); 6] = [
     ("clientPort", &["ZOOKEEPER_CLIENT_PORT", "ZOO_PORT_NUMBER", "ZOO_PORT"]),
     ("clientPortAddress", &["ZOOKEEPER_CLIENT_PORT_ADDRESS"]),
     ("dataDir", &["ZOOKEEPER_DATA_DIR", "ZOO_DATA_DIR"]),
     ("myid", &["ZOOKEEPER_SERVER_ID", "ZOO_SERVER_ID", "ZOO_MY_ID"]),
+    ("quorumListenOnAllIPs", &["ZOOKEEPER_QUORUM_LISTEN_ON_ALL_IPS", "ZOO_LISTEN_ALLIPS_ENABLED"]),
     ("secureClientPort", &["ZOOKEEPER_SECURE_CLIENT_PORT", "ZOO_TLS_PORT_NUMBER"]),
 ];
 const SERVER_LISTS: [&str; 2] = ["ZOOKEEPER_SERVERS", "ZOO_SERVERS"];
@@ -27,18 +29,12 @@ const KAFKA_FILES: [&str; 3] = [
     "/bitnami/kafka/config/server.properties",
     "/opt/bitnami/kafka/config/server.properties",
 ];
-const MOUNTED_FILES: [&str; 2] = ["/conf/zoo.cfg", "/opt/bitnami/zookeeper/conf/zoo.cfg"];
-/// Where the images keep their data. The first is the default in a container.
-const DATA_DIRS: [&str; 7] = [
-    "/var/lib/zookeeper/data",
-    "/bitnami/zookeeper/data",
-    "/data",
-    "/opt/zookeeper-3.4.13/data",
-    "/var/lib/zookeeper/log",
-    "/datalog",
-    HOST_DATA_DIR,
+const MOUNTED_FILES: [&str; 4] = [
+    "/conf/zoo.cfg",
+    "/opt/bitnami/zookeeper/conf/zoo.cfg",
+    "/opt/zookeeper-3.4.13/conf/zoo.cfg",
+    "/opt/zookeeper/conf/zoo.cfg",
 ];
-const HOST_DATA_DIR: &str = "/tmp/zookeeper";
 /// The keys that mark a service as a Kafka node, whatever else it has.
 const KAFKA_KEYS: [&str; 7] = [
     "zookeeper.connect",
@@ -52,21 +48,16 @@ const KAFKA_KEYS: [&str; 7] = [
 /// Variables of Bitnami's Kafka image that are not keys.
 const KAFKA_VARIABLES: [&str; 3] =
     ["ALLOW_PLAINTEXT_LISTENER", "KAFKA_ENABLE_KRAFT", "KAFKA_MOUNTED_CONF_DIR"];
-const MAX_SERVER_ID: i32 = i32::MAX - FIRST_NODE_ID;
 
 /// One ZooKeeper server.
 #[derive(Debug)]
 pub struct ServerConfig {
     /// The keys of `zoo.cfg` that the other fields come from.
     pub properties: Settings,
-    pub(super) id: i32,
-    /// The interface of the client ports. Empty for all.
-    pub(super) host: String,
-    /// The client port, then the secure one if it is set.
-    pub(super) ports: Vec<u16>,
-    /// The quorum address of each server. Empty unless there are several.
-    pub(super) ensemble: BTreeMap<i32, HostAndPort>,
-    pub(super) data_dir: PathBuf,
+    pub(super) topology: Topology,
+    /// The controller's directory.
+    pub(super) dir: PathBuf,
+    pub(super) warnings: Vec<String>,
     /// Whether ZooKeeper would have used TLS or SASL.
     pub(super) is_secured: bool,
 }
@@ -85,7 +76,8 @@ impl ServerConfig {
         if let Some(file) = file {
             // A pipe can be read only once. The node reports a file that is unreadable.
             let keys = file.is_file().then(|| properties::read_file(file).ok()).flatten();
-            let keys = keys.filter(|keys| keys.contains_key("dataDir") && !is_kafka(keys));
+            let is_own = |key: &String| ["datadir", "clientport"].contains(&&*key.to_lowercase());
+            let keys = keys.filter(|keys| keys.keys().any(is_own) && !is_kafka(keys));
             return keys.map(|_| Self::load(Some(file), is_container)).transpose();
         }
         // Any key outweighs a variable that clients have too. The minimal image sets `log.dirs`.
@@ -113,63 +105,99 @@ impl ServerConfig {
     }
 
     fn read(file: Option<&Path>, is_container: bool, dir: Option<&str>) -> Result<ServerConfig> {
-        let variables = variables();
+        let (variables, mut warnings) = (variables(), Vec::new());
         let mut keys = keys_of(&variables);
         if let Some(file) = file.or_else(|| mounted_file().filter(|_| is_container)) {
-            keys.retain(|key, _| key == "myid");
-            keys.extend(properties::read_file(file)?);
+            replace_with_file(&mut keys, file, &mut warnings)?;
         }
-        let default = if is_container { DATA_DIRS[0] } else { HOST_DATA_DIR };
-        let dir = is_container.then(mounted_data_dir).flatten().or(dir).unwrap_or(default);
-        let dir = Path::new(keys.entry("dataDir".to_owned()).or_insert(dir.to_owned()).trim());
-        if let Ok(id) = std::fs::read_to_string(dir.join("myid")) {
-            keys.entry("myid".to_owned()).or_insert(id);
+        // Docker creates a directory if the source of a mount is missing.
+        let missing = MOUNTED_FILES.iter().filter(|path| is_container && Path::new(path).is_dir());
+        warnings.extend(missing.map(|path| format!("{path} is a directory; check its mount")));
+        add_dynamic_file(&mut keys)?;
+        let mounts = Mounts::read(is_container);
+        let dir = mounts.data_dir().or(dir).unwrap_or(default_dir(is_container));
+        keys.entry("dataDir".to_owned()).or_insert(dir.to_owned());
+        let data_dir = value(&keys, "dataDir").context("dataDir must not be empty")?;
+        if !data_dir.starts_with('/') || data_dir.contains('#') {
+            warnings.push(format!(
+                "dataDir is taken literally as {data_dir:?}; use an absolute path without quotes, \
+                 backslashes or a comment"
+            ));
         }
-        let mut config = Self::parse(keys)?;
-        config.is_secured |= variables.iter().any(|(name, value)| enables_sasl(name, value));
-        Ok(config)
+        let data_dir = PathBuf::from(data_dir);
+        let myid = mounts.myid_file().unwrap_or_else(|| data_dir.join("myid"));
+        add_myid(&mut keys, &myid, &mut warnings)?;
+        let topology = Topology::parse(&keys, &mut warnings)?;
+        let mut ignored = ignored_keys(&keys);
+        ignored.extend(variables.keys().filter(|name| is_ignored_variable(name)).cloned());
+        if !ignored.is_empty() {
+            warnings
+                .push(format!("these ZooKeeper settings have no effect: {}", ignored.join(", ")));
+        }
+        let is_secured = topology.clients.len() > 1
+            || value(&keys, "secureClientPort").is_some()
+            || keys.keys().any(|key| key.starts_with("authProvider"))
+            || variables.iter().any(|(name, value)| enables_sasl(name, value));
+        let dir = mounts.controller_dir(&data_dir);
+        Ok(ServerConfig { properties: keys, topology, dir, warnings, is_secured })
     }
+}
 
-    fn parse(properties: Settings) -> Result<ServerConfig> {
-        let value = |key: &str| properties.get(key).map(|it| it.trim()).filter(|it| !it.is_empty());
-        let id = value("myid").map_or(Ok(1), server_id)?;
-        let (mut ensemble, mut own_port) = (BTreeMap::new(), None);
-        for (key, entry) in &properties {
-            let Some(number) = key.strip_prefix("server.") else { continue };
-            let (address, client) = entry.split_once(';').unwrap_or((entry, ""));
-            let address = quorum_address(address.trim())
-                .with_context(|| format!("{key} is {entry:?}; it must be HOST:PORT:PORT"))?;
-            if server_id(number)? == id {
-                own_port = client.trim().rsplit(':').next().filter(|port| !port.is_empty());
-            }
-            ensemble.insert(server_id(number)?, address);
-        }
-        if ensemble.len() == 1 {
-            ensemble.clear();
-        }
-        ensure!(
-            ensemble.is_empty() || ensemble.contains_key(&id),
-            "the ZooKeeper server id is {id}, but the ensemble has only the servers {:?}",
-            ensemble.keys()
-        );
-        let port = |text: &str| {
-            let port = text.parse().ok().filter(|port: &u16| *port != 0);
-            port.with_context(|| format!("the ZooKeeper client port {text:?} must be 1 to 65535"))
-        };
-        let mut ports = vec![value("clientPort").or(own_port).map_or(Ok(DEFAULT_PORT), port)?];
-        ports.extend(value("secureClientPort").map(port).transpose()?);
-        ports.dedup();
-        Ok(ServerConfig {
-            id,
-            host: value("clientPortAddress").unwrap_or_default().to_owned(),
-            ports,
-            ensemble,
-            data_dir: value("dataDir").context("dataDir must not be empty")?.into(),
-            is_secured: value("secureClientPort").is_some()
-                || properties.keys().any(|key| key.starts_with("authProvider")),
-            properties,
-        })
+fn read_keys(file: &Path) -> Result<Settings> {
+    properties::read_file(file).map_err(|error| match error {
+        properties::PropertiesError::Unreadable { .. } => anyhow!("{error}"),
+        _ => anyhow!("{}: {error}", file.display()),
+    })
+}
+
+/// As in the images, a file replaces all variables but the server id.
+fn replace_with_file(keys: &mut Settings, file: &Path, warnings: &mut Vec<String>) -> Result<()> {
+    let mut own = read_keys(file)?;
+    if let Some(id) = keys.remove("myid") {
+        own.entry("myid".to_owned()).or_insert(id);
     }
+    keys.retain(|key, text| value(&own, key) != Some(text.as_str()) && is_printable_key(key, text));
+    if !keys.is_empty() {
+        let names = keys.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
+        warnings.push(format!("{} is used instead of the variables for {names}", file.display()));
+    }
+    *keys = own;
+    Ok(())
+}
+
+/// Adds the servers in `dynamicConfigFile`. The ensemble is read once, and cannot be reconfigured.
+fn add_dynamic_file(keys: &mut Settings) -> Result<()> {
+    let Some(file) = value(keys, "dynamicConfigFile") else { return Ok(()) };
+    for (key, text) in read_keys(Path::new(file)).context("dynamicConfigFile")? {
+        ensure!(
+            keys.get(&key).is_none_or(|own| own.trim() == text.trim()),
+            "{key:?} has another value in dynamicConfigFile; set it in only one file"
+        );
+        keys.insert(key, text);
+    }
+    Ok(())
+}
+
+/// Adds the id in the file `myid`, unless a variable has set one. Only an ensemble needs an id.
+fn add_myid(keys: &mut Settings, path: &Path, warnings: &mut Vec<String>) -> Result<()> {
+    let is_ensemble = keys.keys().filter(|key| key.starts_with("server.")).count() > 1;
+    match (value(keys, "myid"), read_myid(path)) {
+        (None, Ok(Some(id))) => drop(keys.insert("myid".to_owned(), id)),
+        (None, Err(error)) if is_ensemble => return Err(error),
+        // The official image and Bitnami's have this default.
+        (None, Ok(None)) if is_ensemble => warnings.push(format!(
+            "{} is missing or empty and no variable sets the server id, so this is server 1; each \
+             other server needs its own myid or ZOO_MY_ID",
+            path.display()
+        )),
+        (Some(id), Ok(Some(other))) if id != other => warnings.push(format!(
+            "the server id is set to {id:?}, which overrides {other} in {}",
+            path.display()
+        )),
+        (_, Err(error)) => warnings.push(format!("myid is ignored: {error}")),
+        _ => {}
+    }
+    Ok(())
 }
 
 fn variables() -> Settings {
@@ -187,10 +215,17 @@ fn is_service_link(name: &str, value: &str) -> bool {
 }
 
 /// Whether the variable gives a server its identity, ports or directory.
+fn is_effective(name: &str) -> bool {
+    SERVER_LISTS.contains(&name) || VARIABLES.iter().any(|(_, names)| names.contains(&name))
+}
+
 fn is_server_variable(name: &str) -> bool {
-    SERVER_LISTS.contains(&name)
-        || name == "ZOOKEEPER_TICK_TIME"
-        || VARIABLES.iter().any(|(_, names)| names.contains(&name))
+    is_effective(name) || name == "ZOOKEEPER_TICK_TIME"
+}
+
+fn is_ignored_variable(name: &str) -> bool {
+    let is_zookeepers = name.starts_with("ZOO_") || name.starts_with("ZOOKEEPER_");
+    is_zookeepers && !is_effective(name) && name != "ZOO_CFG_EXTRA"
 }
 
 /// Whether `zookeeper.connect` leads here. If all services share their variables, only that
@@ -212,13 +247,6 @@ fn enables_sasl(name: &str, value: &str) -> bool {
 
 fn mounted_file<'a>() -> Option<&'a Path> {
     MOUNTED_FILES.into_iter().map(Path::new).find(|path| path.is_file())
-}
-
-fn mounted_data_dir<'a>() -> Option<&'a str> {
-    let table = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-    let mounts = table.lines().filter_map(|line| line.split(' ').nth(4));
-    let volumes: Vec<&str> = mounts.filter(|mount| !["/", "/tmp"].contains(mount)).collect();
-    DATA_DIRS.into_iter().find(|dir| volumes.iter().any(|it| Path::new(dir).starts_with(it)))
 }
 
 fn keys_of(variables: &Settings) -> Settings {
@@ -256,24 +284,17 @@ fn server_keys(list: &str) -> Settings {
     entries.into_iter().collect()
 }
 
-fn server_id(text: &str) -> Result<i32> {
-    let id = text.trim().parse().ok().filter(|id| (0..=MAX_SERVER_ID).contains(id));
-    id.with_context(|| format!("the ZooKeeper server id {text:?} must be 0 to {MAX_SERVER_ID}"))
-}
-
-/// The host and first port of `HOST:PORT:PORT[:ROLE]`.
-fn quorum_address(text: &str) -> Option<HostAndPort> {
-    let text = text.trim_end_matches(":participant").trim_end_matches(":observer");
-    HostAndPort::parse(text.rsplit_once(':')?.0).filter(|address| !address.host.is_empty())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn parse(variables: &[(&str, &str)]) -> Result<ServerConfig> {
-        let all = variables.iter().chain(&[("ZOO_DATA_DIR", "/d")]);
-        ServerConfig::parse(keys_of(&all.map(|(a, b)| (a.to_string(), b.to_string())).collect()))
+    fn parse(variables: &[(&str, &str)]) -> Result<Topology> {
+        let variables = variables.iter().map(|(a, b)| (a.to_string(), b.to_string()));
+        Topology::parse(&keys_of(&variables.collect()), &mut Vec::new())
+    }
+
+    fn ports(topology: &Topology) -> Vec<u16> {
+        topology.clients.iter().map(|address| address.port).collect()
     }
 
     #[test]
@@ -295,20 +316,20 @@ mod tests {
             let config = parse(variables).unwrap();
             let servers = config.ensemble.iter().map(|(id, address)| format!("{id}@{address}"));
             assert_eq!(servers.collect::<Vec<_>>(), ["1@a:1", "2@[::1]:2"], "{variables:?}");
-            assert_eq!((config.id, config.ports), (2, vec![8]));
+            assert_eq!((config.id, ports(&config)), (2, vec![8]));
         }
     }
 
     #[test]
     fn ensemble_of_one_is_standalone() {
         let config = parse(&[("ZOO_SERVERS", "server.1=zoo1:2888:3888")]).unwrap();
-        assert!(config.ensemble.is_empty() && config.ports == [2181]);
+        assert!(config.ensemble.is_empty() && ports(&config) == [2181]);
     }
 
     #[test]
     fn extra_keys_of_the_official_image_apply() {
         let config = parse(&[("ZOO_CFG_EXTRA", "clientPort=7 secureClientPort=8")]).unwrap();
-        assert!(config.is_secured && config.ports == [7, 8]);
+        assert_eq!(ports(&config), [7, 8]);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! A server knows only the quorum ports of the others in its ensemble, so the controller listens on
 //! that port, or on loopback if it is standalone. The client port relays to it.
 
+use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -10,14 +11,14 @@ use anyhow::{Context, Result, bail};
 use broker::config::{BrokerConfig, HostAndPort};
 use broker::host::{Node, NodeOptions, cluster_id_of, find_cluster_id, stored_cluster_id};
 use controller::stand_in::{FIRST_NODE_ID, is_adopted};
+use storage::{RealDisk, checkpoint};
 use tokio::task::JoinSet;
 
 use super::client_port::ClientPort;
-use super::{ServerConfig, free_loopback_port};
-use crate::settings::{Settings, check_writable, configure};
-
-/// The controller's directory within `dataDir`, where ZooKeeper may have left its own files.
-const DATA_SUBDIR: &str = "highwater";
+use super::zoo_cfg::Topology;
+use super::{ServerConfig, free_loopback_port, local_address};
+use crate::log_dirs;
+use crate::settings::{Settings, configure};
 
 /// Runs the stand-in until it fails or `stop` resolves. `overrides` are controller settings.
 pub async fn run(
@@ -29,25 +30,32 @@ pub async fn run(
         bail!("a ZooKeeper stand-in takes {key} from the brokers; set it there");
     }
     let mut stop = pin!(stop);
-    let port = match server.ensemble.get(&server.id) {
+    let ServerConfig { mut topology, dir, warnings, is_secured, .. } = server;
+    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    let port = match topology.ensemble.get(&topology.id) {
         Some(own) => own.port,
-        None => free_loopback_port()?,
+        None => {
+            keep_stored_id(&mut topology, &dir);
+            free_loopback_port()?
+        }
     };
-    let mut settings = controller_settings(&server, port);
+    let address = HostAndPort { host: topology.quorum_host.clone(), port };
+    let mut settings = controller_settings(&topology, &address, &dir);
     settings.extend(overrides.clone());
     let config = configure(&settings)?;
-    check_writable(&config)?;
-    let client_port = Arc::new(ClientPort::new(&server, port));
+    log_dirs::make_writable(&config)?.iter().for_each(|warning| tracing::warn!("{warning}"));
+    let client_port = Arc::new(ClientPort::new(&topology, local_address(&address)));
     let mut listeners = JoinSet::new();
-    for port in &server.ports {
-        let listener = broker::network::bind(&server.host, *port).await;
-        let listener = listener.with_context(|| format!("cannot listen on client port {port}"))?;
+    for client in &topology.clients {
+        let listener = broker::network::bind(&client.host, client.port).await;
+        let listener =
+            listener.with_context(|| format!("cannot listen on client port {client}"))?;
         listeners.spawn(client_port.clone().serve(listener));
     }
     // Wait strategies look for the words that ZooKeeper logs.
-    let (port, dir) = (server.ports[0], config.log.metadata_dir.display());
+    let (port, dir) = (topology.clients[0].port, config.log.metadata_dir.display());
     tracing::info!(%dir, "a controller stands in for ZooKeeper, binding to port {port}");
-    if server.is_secured {
+    if is_secured {
         tracing::warn!(
             "ZooKeeper's TLS and SASL settings have no effect: the stand-in accepts any broker, in \
              plaintext, so keep its ports on a private network"
@@ -80,18 +88,27 @@ async fn start(config: BrokerConfig, client_port: &ClientPort) -> Result<Node> {
     Ok(node)
 }
 
-fn controller_settings(server: &ServerConfig, port: u16) -> Settings {
+/// A standalone ZooKeeper keeps its data when its id changes, and a controller would not.
+fn keep_stored_id(server: &mut Topology, dir: &Path) {
+    let Ok(Some(meta)) = checkpoint::read_meta_properties(&RealDisk, dir) else { return };
+    let stored = meta.node_id.get().saturating_sub(FIRST_NODE_ID);
+    if stored >= 0 && stored != server.id {
+        tracing::warn!("keeping the stored server id {stored}, although myid is {}", server.id);
+        server.id = stored;
+    }
+}
+
+fn controller_settings(server: &Topology, own: &HostAndPort, dir: &Path) -> Settings {
     let mut voters = server.ensemble.clone();
-    let host = if voters.is_empty() { "127.0.0.1" } else { "" };
-    voters.entry(server.id).or_insert(HostAndPort { host: host.to_owned(), port });
+    voters.entry(server.id).or_insert(own.clone());
     let voters = voters.iter().map(|(id, address)| format!("{}@{address}", FIRST_NODE_ID + id));
     let settings = [
         ("process.roles", "controller".to_owned()),
         ("node.id", (FIRST_NODE_ID + server.id).to_string()),
-        ("listeners", format!("CONTROLLER://{host}:{port}")),
+        ("listeners", format!("CONTROLLER://{own}")),
         ("controller.listener.names", "CONTROLLER".to_owned()),
         ("controller.quorum.voters", voters.collect::<Vec<_>>().join(",")),
-        ("log.dirs", server.data_dir.join(DATA_SUBDIR).display().to_string()),
+        ("log.dirs", dir.display().to_string()),
     ];
     settings.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
 }

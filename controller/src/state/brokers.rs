@@ -65,12 +65,12 @@ impl ControllerState {
         self.check_directories(request)?;
         let existing = self.image.broker(id).cloned();
         let same = existing.as_ref().filter(|old| old.incarnation_id == request.incarnation_id);
-        if let Some(old) = &existing
-            && same.is_none()
-            && !old.in_controlled_shutdown
-            && self.sessions.has_valid_session(id, old.epoch, now)
-        {
-            return Err(ErrorCode::DuplicateBrokerRegistration);
+        if same.is_none() {
+            if self.is_id_in_use(id, now) {
+                return Err(ErrorCode::DuplicateBrokerRegistration);
+            }
+            // This is the last check, because it changes the stand-in's settings if it passes.
+            self.complete_join(request, now)?;
         }
         let mut record = registration_record(request);
         if let Some(old) = same {
@@ -104,6 +104,13 @@ impl ControllerState {
         }
         self.sessions.touch(id, broker_epoch.into(), now);
         Ok(broker_epoch)
+    }
+
+    /// Whether a process that is not shutting down has a session as broker `id`.
+    pub(super) fn is_id_in_use(&self, id: NodeId, now: Instant) -> bool {
+        self.image.broker(id).is_some_and(|broker| {
+            !broker.in_controlled_shutdown && self.sessions.has_valid_session(id, broker.epoch, now)
+        })
     }
 
     /// Each feature range that a broker lists must include the finalized level.
@@ -260,6 +267,7 @@ impl ControllerState {
         // Without a registration, the broker could not later prove that it shut down cleanly.
         self.handle_unclean_shutdown(id);
         self.sessions.remove(id);
+        self.forget_settings_of(id);
         self.emit(UnregisterBroker { broker_id: id.get(), broker_epoch: broker.epoch.get() });
         UnregisterBrokerResponse::default()
     }

@@ -1,5 +1,5 @@
 //! What a controller that stands in for ZooKeeper does for a [join](crate::stand_in): it checks the
-//! chroot, generates a broker id and adopts the broker's settings.
+//! chroot, generates a broker id and, once the broker registers, adopts its settings.
 //!
 //! The results are replicated as the configs of a broker resource whose name is not a number, which
 //! no client can describe or alter:
@@ -13,8 +13,12 @@
 //! | `dynamic.min.insync.replicas` | the cluster-wide value, if a client has set it |
 //! | `user.<mechanism>.<name>` | empty; marks an initial SCRAM user, which is created only once |
 
-use std::collections::BTreeSet;
+mod access;
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use protocol::ErrorCode;
+use protocol::messages::BrokerRegistrationRequest;
 use protocol::types::NodeId;
 use replication::time::Instant;
 use security::acl::Authorizer;
@@ -26,6 +30,7 @@ use crate::config::{ConfigError, ConfigResource, ConfigResourceType};
 use crate::image::ConfigMap;
 use crate::records::{Config, UserScramCredential};
 use crate::stand_in::{FIRST_NODE_ID, JoinRequest, JoinResponse, is_adopted};
+use access::AccessSettings;
 
 const CHROOT: &str = "chroot";
 const GENERATED: &str = "generated.";
@@ -36,6 +41,19 @@ const USER: &str = "user.";
 
 fn resource() -> ConfigResource {
     ConfigResource { kind: ConfigResourceType::Broker, name: "zookeeper".into() }
+}
+
+/// What a broker's join would change. It has been validated.
+struct Adoption {
+    broker: i32,
+    chroot: String,
+    /// The broker's own settings.
+    own: ConfigMap,
+    /// The settings that would apply.
+    applied: ConfigMap,
+    /// The initial SCRAM users that no broker has named before.
+    users: Vec<UserCredential>,
+    warnings: Vec<String>,
 }
 
 /// The stored form of a generated id.
@@ -70,25 +88,35 @@ impl ControllerState {
     }
 
     fn join(&mut self, request: &JoinRequest, now: Instant) -> Result<JoinResponse, String> {
-        if let Some(chroot) = self.stored("").get(CHROOT).filter(|it| **it != request.chroot) {
-            return Err(format!(
-                "it holds the cluster at the chroot {chroot}, and cannot hold another at {}; use \
-                 the same path in every zookeeper.connect, or one stand-in for each cluster",
-                request.chroot
-            ));
-        }
-        let mut settings = request.settings.clone();
-        settings.retain(|key, _| is_adopted(key));
-        self.config_with(&settings).map_err(|error| error.to_string())?;
         let mut warnings = Vec::new();
-        let id = match request.broker_id {
-            Some(id) => id,
+        let (id, claim) = match request.broker_id {
+            Some(id) => (id, None),
             None => self.generate_id(request, now, &mut warnings)?,
         };
-        self.store(CHROOT.to_owned(), Some(&request.chroot));
-        self.adopt(id, &settings, &mut warnings);
-        self.apply_adopted_settings(now);
-        self.create_initial_users(&request.credentials);
+        let adoption = self.plan_adoption(id, request)?;
+        let session_timeout_ms = self.config.session_timeout.as_millis() as u64;
+        let response = JoinResponse { broker_id: id, session_timeout_ms, ..Default::default() };
+        let is_id_in_use = self.is_id_in_use(NodeId(id), now);
+        if is_id_in_use && request.is_dry_run {
+            return Ok(JoinResponse { is_id_in_use, ..response });
+        }
+        // An older broker does not repeat its join, and this may be its restart after a crash.
+        if is_id_in_use
+            && (adoption.own != self.stored(&format!("{BROKER}{id}."))
+                || !adoption.users.is_empty())
+        {
+            return Err(format!(
+                "another running broker has broker.id {id}; give each broker its own id, or if \
+                 that one has crashed, start this one again in {session_timeout_ms} ms"
+            ));
+        }
+        if claim.is_some() {
+            self.store(format!("{GENERATED}{id}"), claim.as_ref());
+        }
+        warnings.extend_from_slice(&adoption.warnings);
+        if !request.is_dry_run && !is_id_in_use {
+            self.adopt(&adoption, now);
+        }
         let replicas =
             self.image.partitions().filter(|(_, _, it)| it.replicas.contains(&NodeId(id)));
         if let (true, count @ 1..) = (request.is_empty, replicas.count()) {
@@ -97,22 +125,44 @@ impl ControllerState {
                  that no other broker has are lost. Keep log.dirs on a volume"
             ));
         }
-        let session_timeout_ms = self.config.session_timeout.as_millis() as u64;
-        Ok(JoinResponse { error: None, broker_id: id, session_timeout_ms, warnings })
+        Ok(JoinResponse { warnings, ..response })
     }
 
-    /// The next id in sequence. A broker that replaces a stopped one at the same address gets that
-    /// one's id instead, because its partitions would otherwise stay offline.
-    fn generate_id(
+    /// Adopts the settings in a registration that has passed all other checks. They commit in the
+    /// same batch, so a broker never serves without them.
+    pub(super) fn complete_join(
         &mut self,
+        request: &BrokerRegistrationRequest,
+        now: Instant,
+    ) -> Result<(), ErrorCode> {
+        if let Some(join) =
+            JoinRequest::of_real_registration(request).filter(|_| self.accepts_joins())
+        {
+            // The broker learns the cause from another dry run.
+            let adoption = self.plan_adoption(request.broker_id, &join);
+            self.adopt(&adoption.map_err(|_| ErrorCode::InvalidRegistration)?, now);
+        }
+        Ok(())
+    }
+
+    /// Leaves an unregistered broker out of later joins.
+    pub(super) fn forget_settings_of(&mut self, broker: NodeId) {
+        self.replace(&format!("{BROKER}{broker}."), &ConfigMap::new());
+    }
+
+    /// The next id in sequence, and its claim if that is not stored yet. A broker that replaces a
+    /// stopped one at the same address gets that one's id instead, because its partitions would
+    /// otherwise stay offline.
+    fn generate_id(
+        &self,
         request: &JoinRequest,
         now: Instant,
         warnings: &mut Vec<String>,
-    ) -> Result<i32, String> {
+    ) -> Result<(i32, Option<String>), String> {
         let stored = self.stored(GENERATED);
         let claims: Vec<Claim<'_>> = stored.iter().filter_map(Claim::parse).collect();
         if let Some(claim) = claims.iter().find(|claim| claim.incarnation == request.incarnation) {
-            return Ok(claim.id);
+            return Ok((claim.id, None));
         }
         let epoch = |id| self.image.broker(NodeId(id)).map_or(-1, |broker| broker.epoch.get());
         // An unchanged epoch means that the last claimant has yet to register.
@@ -139,28 +189,59 @@ impl ControllerState {
                     .ok_or("no broker id is left above reserved.broker.max.id; lower it")?
             }
         };
-        let claim = format!("{} {} {}", epoch(id), request.incarnation, request.listeners);
-        self.store(format!("{GENERATED}{id}"), Some(&claim));
-        Ok(id)
+        Ok((id, Some(format!("{} {} {}", epoch(id), request.incarnation, request.listeners))))
     }
 
-    /// Applies the joining broker's settings. A key that it does not set keeps another broker's
-    /// value, so that one broker cannot switch off the others' authorizer by omission.
-    fn adopt(&mut self, id: i32, own: &ConfigMap, warnings: &mut Vec<String>) {
-        self.replace(&format!("{BROKER}{id}."), own);
-        let before = self.stored(ADOPTED);
-        let (mut after, mut reported) = (own.clone(), BTreeSet::new());
-        for (name, value) in &self.stored(BROKER) {
-            let Some((other, key)) = name.split_once('.') else { continue };
-            let applied = after.entry(key.to_owned()).or_insert_with(|| value.clone());
-            if own.get(key) != Some(value) && reported.insert(key) {
-                let own = own.get(key).map_or("not set", String::as_str);
-                warnings.push(format!(
-                    "{key} is {own} here but {value} on broker {other}; the controller uses {applied}"
-                ));
+    /// Combines the joining broker's settings with the others'. Its own values win, apart from those
+    /// of the authorizer, and a key that it does not set keeps another broker's value.
+    fn plan_adoption(&self, broker: i32, request: &JoinRequest) -> Result<Adoption, String> {
+        let chroot = request.chroot.clone();
+        if let Some(stored) = self.stored("").get(CHROOT).filter(|stored| **stored != chroot) {
+            return Err(format!(
+                "it holds the cluster at the chroot {stored}, and cannot hold another at {chroot}; \
+                 use the same path in every zookeeper.connect, or one stand-in for each cluster"
+            ));
+        }
+        let mut own = request.settings.clone();
+        own.retain(|key, _| is_adopted(key));
+        let mut others: BTreeMap<i32, ConfigMap> = BTreeMap::new();
+        for (name, value) in self.stored(BROKER) {
+            let Some((id, key)) = name.split_once('.') else { continue };
+            if let Some(id) = id.parse().ok().filter(|id| *id != broker) {
+                others.entry(id).or_default().insert(key.to_owned(), value);
             }
         }
-        self.replace(ADOPTED, &after);
+        let all = || others.values().rev().chain([&own]);
+        let mut applied: ConfigMap = all().flat_map(ConfigMap::clone).collect();
+        applied.retain(|key, _| !access::KEYS.contains(&key.as_str()));
+        applied.extend(access::strictest(all()));
+        for settings in [&own, &applied] {
+            self.config_with(settings).map_err(|error| error.to_string())?;
+        }
+        let before = self.stored(ADOPTED);
+        let mut warnings = differences(&own, &others, &applied);
+        warnings.extend(access::weakenings(broker, &before, &applied));
+        let users = self.unknown_users(&request.credentials);
+        if let Some(access) = AccessSettings::of(&before) {
+            let created = users.iter().filter(|it| self.lacks_credential(it));
+            let names = created.map(|it| format!("User:{}", it.user));
+            let names = names.filter(|name| access.super_users.contains(name.as_str()));
+            warnings.extend(names.map(|name| {
+                format!("broker {broker} creates a SCRAM credential for the super user {name}")
+            }));
+        }
+        Ok(Adoption { broker, chroot, own, applied, users, warnings })
+    }
+
+    fn adopt(&mut self, adoption: &Adoption, now: Instant) {
+        let Adoption { broker, chroot, own, applied: after, users, warnings } = adoption;
+        for warning in warnings {
+            tracing::warn!("broker {broker} joins: {}", warning.escape_debug());
+        }
+        let before = self.stored(ADOPTED);
+        self.store(CHROOT.to_owned(), Some(chroot));
+        self.replace(&format!("{BROKER}{broker}."), own);
+        self.replace(ADOPTED, after);
         // With ELR, the cluster-wide value hides every broker's own, so it follows them unless a
         // client has set it.
         if before.get(MIN_INSYNC_REPLICAS) != after.get(MIN_INSYNC_REPLICAS)
@@ -168,6 +249,17 @@ impl ControllerState {
         {
             let value = after.get(MIN_INSYNC_REPLICAS).map_or("1", |text| text.trim());
             self.set_default_min_isr(value);
+        }
+        self.apply_adopted_settings(now);
+        for user in users {
+            if self.lacks_credential(user) {
+                self.emit(UserScramCredential::new(
+                    &user.user,
+                    user.mechanism,
+                    Some(&user.credential),
+                ));
+            }
+            self.store(format!("{USER}{}", user_key(user)), Some(&String::new()));
         }
     }
 
@@ -199,18 +291,15 @@ impl ControllerState {
         ControllerConfig::from_properties(cluster_id, *node_id, *seed, &properties)
     }
 
-    /// Creates each user once, so that a deleted one does not return with a broker's restart.
-    fn create_initial_users(&mut self, lines: &[Vec<u8>]) {
+    /// Each user is created once, so that a deleted one does not return with a broker's restart.
+    fn unknown_users(&self, lines: &[Vec<u8>]) -> Vec<UserCredential> {
         let known = self.stored(USER);
         let parse = |line: &Vec<u8>| UserCredential::from_line(str::from_utf8(line).ok()?);
-        for UserCredential { user, mechanism, credential, .. } in lines.iter().filter_map(parse) {
-            let key = format!("{}.{user}", mechanism.name());
-            if !known.contains_key(&key) && self.image.scram_credential(&user, mechanism).is_none()
-            {
-                self.emit(UserScramCredential::new(&user, mechanism, Some(&credential)));
-            }
-            self.store(format!("{USER}{key}"), Some(&String::new()));
-        }
+        lines.iter().filter_map(parse).filter(|user| !known.contains_key(&user_key(user))).collect()
+    }
+
+    fn lacks_credential(&self, user: &UserCredential) -> bool {
+        self.image.scram_credential(&user.user, user.mechanism).is_none()
     }
 
     /// The stored entries whose keys start with `prefix`, without it.
@@ -239,4 +328,40 @@ impl ControllerState {
             });
         }
     }
+}
+
+fn user_key(user: &UserCredential) -> String {
+    format!("{}.{}", user.mechanism.name(), user.user)
+}
+
+/// A warning for each key in which another broker's setting matters and differs from `own`.
+fn differences(
+    own: &ConfigMap,
+    others: &BTreeMap<i32, ConfigMap>,
+    applied: &ConfigMap,
+) -> Vec<String> {
+    let text = |settings: &ConfigMap, key: &str| match settings.get(key) {
+        None => "not set".to_owned(),
+        Some(value) if value.is_empty() => "empty".to_owned(),
+        Some(value) => value.clone(),
+    };
+    let (mut warnings, mut reported) = (Vec::new(), BTreeSet::new());
+    for (id, other) in others {
+        // An authorizer's unset keys restrict access too.
+        let unset = access::KEYS.into_iter().filter(|_| AccessSettings::of(other).is_some());
+        for key in other.keys().map(String::as_str).chain(unset) {
+            if own.get(key) != other.get(key) && reported.insert(key) {
+                warnings.push(format!(
+                    "{key} is {} here but {} on broker {id}; the controller uses {}",
+                    text(own, key),
+                    text(other, key),
+                    applied
+                        .get(key)
+                        .filter(|value| !value.is_empty())
+                        .map_or("no value", String::as_str)
+                ));
+            }
+        }
+    }
+    warnings
 }

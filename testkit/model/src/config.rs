@@ -34,7 +34,7 @@ const NODE: [(&str, &str); 5] = [
 ];
 
 /// The keys that only real nodes use. A final `*` matches any text.
-const REAL_ONLY: [&str; 29] = [
+const REAL_ONLY: [&str; 30] = [
     // The simulator chooses each node's identity, addresses and directories.
     "advertised.listeners",
     "broker.id",
@@ -50,6 +50,7 @@ const REAL_ONLY: [&str; 29] = [
     "process.roles",
     // It has no sockets, and so no encryption or authentication.
     "connection*",
+    "highwater.extra.listener.port",
     "highwater.initial.scram.users",
     "highwater.kernel.tls.enable",
     "java.security.*",

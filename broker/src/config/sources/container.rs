@@ -25,6 +25,8 @@ const SAMPLE: [(&str, &str); 9] = [
 const CONFLUENT_DATA: &str = "/var/lib/kafka/data";
 const BITNAMI_DATA: &str = "/bitnami/kafka/data";
 const WURSTMEISTER_DATA: &str = "/kafka/kafka-logs";
+/// On the volume that the compatible image declares.
+const ZOOKEEPER_MODE_DATA: &str = "/var/lib/highwater-zookeeper/kafka-logs";
 /// Where the images keep their data by default.
 const DATA_DIRS: [&str; 5] = [
     CONFLUENT_DATA,
@@ -106,7 +108,11 @@ pub(super) fn place_data(
     let known = DATA_DIRS.into_iter().chain(may_be_wurstmeister.then_some(WURSTMEISTER_DATA));
     let best = known.rev().max_by_key(rank).unwrap_or(own);
     let Some(dirs) = settings.get("log.dirs").or(settings.get("log.dir")) else {
-        settings.insert("log.dirs".to_owned(), best.to_owned());
+        // A stand-in's topics outlive its container, so their logs must too.
+        let (_, is_mounted, is_formatted, _) = rank(&best);
+        let is_kept = is_zookeeper_mode(settings) && has_volume(ZOOKEEPER_MODE_DATA);
+        let dir = if is_kept && !is_mounted && !is_formatted { ZOOKEEPER_MODE_DATA } else { best };
+        settings.insert("log.dirs".to_owned(), dir.to_owned());
         return None;
     };
     let is_beside = |dir: &String| dir.starts_with('/') && mount_of(dir).is_none();

@@ -66,8 +66,14 @@ impl Sources {
         let is_default =
             self.is_container && path.is_none() && keys.is_empty() && edited.is_empty();
         let mut settings = merge([&edited, &file, &bitnami::initial_quorum(&self, &given)?, &keys]);
-        wurstmeister::convert_addresses(&mut settings)?;
+        let advertised_port = wurstmeister::sole_advertised_port(&settings);
+        wurstmeister::convert_addresses(&mut settings, family)?;
         apache::default_listeners(&self, &mut settings);
+        if let Some(port) =
+            advertised_port.filter(|_| self.is_container && is_zookeeper_mode(&settings))
+        {
+            wurstmeister::bind_both_ports(&self, &mut settings, port);
+        }
         let mut warnings = Vec::new();
         if self.is_container || family == Family::Bitnami || is_zookeeper_mode(&settings) {
             warnings = defaults::apply(&mut settings, family);

@@ -12,6 +12,7 @@ const DEFAULT_NODE: &str =
     include_str!("../../../../docker/compatible/root/etc/kafka/docker/server.properties");
 
 const BITNAMI: &str = "KAFKA_CFG_NODE_ID=0 KAFKA_CFG_PROCESS_ROLES=controller,broker";
+const ZOOKEEPER: &str = "KAFKA_ZOOKEEPER_CONNECT=z:2181";
 const APACHE: &str = "KAFKA_NODE_ID=1 KAFKA_PROCESS_ROLES=broker KAFKA_CONTROLLER_LISTENER_NAMES=C \
                       KAFKA_CONTROLLER_QUORUM_VOTERS=2@c:9093";
 
@@ -206,6 +207,9 @@ fn data_goes_to_the_mounted_volume() {
         ("/tmp /tmp/kafka-logs", "", "/tmp/kafka-logs"),
         ("/tmp", "", "/tmp/kraft-combined-logs"),
         ("/kafka", "KAFKA_ZOOKEEPER_CONNECT=z:2181", "/kafka/kafka-logs"),
+        ("/var/lib/highwater-zookeeper", "", "/var/lib/kafka/data"),
+        ("/var/lib/highwater-zookeeper", ZOOKEEPER, "/var/lib/highwater-zookeeper/kafka-logs"),
+        ("/var/lib/highwater-zookeeper /var/lib/kafka", ZOOKEEPER, "/var/lib/kafka/data"),
         ("/kafka", "", "/var/lib/kafka/data"),
         ("/var/lib/kafka/data /bitnami/kafka", BITNAMI, "/bitnami/kafka/data"),
     ] {

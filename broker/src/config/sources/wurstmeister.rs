@@ -2,6 +2,7 @@
 
 use controller::config::ConfigError;
 
+use super::defaults::Family;
 use super::inputs::{Settings, Sources, endpoints, is_set, is_zookeeper_mode};
 use crate::config::endpoint::HostAndPort;
 
@@ -13,6 +14,9 @@ const KRAFT_KEYS: [&str; 4] = [
     "controller.quorum.bootstrap.servers",
 ];
 
+const EXTRA_PORT: &str = "highwater.extra.listener.port";
+const DEFAULT_PORT: u16 = 9092;
+
 pub(super) fn is_in_use(sources: &Sources, given: &Settings) -> bool {
     let markers = ["KAFKA_ADVERTISED_HOST_NAME", "KAFKA_CREATE_TOPICS"];
     sources.is_container
@@ -21,7 +25,10 @@ pub(super) fn is_in_use(sources: &Sources, given: &Settings) -> bool {
 }
 
 /// Replaces the host and port keys with `listeners` and `advertised.listeners`, which override them.
-pub(super) fn convert_addresses(settings: &mut Settings) -> Result<(), ConfigError> {
+pub(super) fn convert_addresses(
+    settings: &mut Settings,
+    family: Family,
+) -> Result<(), ConfigError> {
     let is_advertised = KEYS[2..].iter().any(|key| is_set(settings, key));
     // Files for KRaft keep these variables from older ones, and Kafka ignores them there.
     let is_kraft = KRAFT_KEYS.iter().any(|key| is_set(settings, key));
@@ -29,12 +36,19 @@ pub(super) fn convert_addresses(settings: &mut Settings) -> Result<(), ConfigErr
         return Ok(());
     }
     let [host, port, advertised_host, advertised_port] = KEYS.map(|key| settings.remove(key));
-    if is_set(settings, "advertised.listeners") {
+    let has_advertised_listeners = is_set(settings, "advertised.listeners");
+    if has_advertised_listeners && sole_advertised_port(settings).is_none() {
         return Ok(());
     }
     // Kubernetes sets KAFKA_PORT to a URL if there is a service named kafka.
     let port = port.filter(|port| !port.starts_with("tcp://"));
     let bound = address(KEYS[0], host.as_deref(), KEYS[1], port.as_deref().unwrap_or("9092"))?;
+    if has_advertised_listeners {
+        if port.is_some() || family == Family::Wurstmeister {
+            settings.insert("listeners".to_owned(), format!("PLAINTEXT://{bound}"));
+        }
+        return Ok(());
+    }
     if host.is_some() || port.is_some() || is_advertised {
         settings.entry("listeners".to_owned()).or_insert_with(|| format!("PLAINTEXT://{bound}"));
     }
@@ -47,6 +61,28 @@ pub(super) fn convert_addresses(settings: &mut Settings) -> Result<(), ConfigErr
         settings.insert("advertised.listeners".to_owned(), format!("PLAINTEXT://{advertised}"));
     }
     Ok(())
+}
+
+/// The advertised port, if there are no `listeners` and only `PLAINTEXT` is advertised.
+pub(super) fn sole_advertised_port(settings: &Settings) -> Option<u16> {
+    match &endpoints(settings, "advertised.listeners")[..] {
+        [(name, at)] if name == "PLAINTEXT" && !is_set(settings, "listeners") => Some(at.port),
+        _ => None,
+    }
+}
+
+/// For the same variables, wurstmeister's image binds `KAFKA_PORT` and Confluent's the `advertised`
+/// port. A container cannot see which one is published, so its derived listener binds both.
+pub(super) fn bind_both_ports(sources: &Sources, settings: &mut Settings, advertised: u16) {
+    let Some((_, bound)) = endpoints(settings, "listeners").pop() else { return };
+    // On the host's network no port is mapped, and the default one may be another broker's.
+    let is_mapped = !sources.path("/sys/class/net/docker0").exists();
+    let has_port = sources.variable("KAFKA_PORT").is_some_and(|port| port.parse::<u16>().is_ok());
+    let extra =
+        if bound.port == advertised && is_mapped && !has_port { DEFAULT_PORT } else { advertised };
+    if extra != bound.port && extra != 0 {
+        settings.entry(EXTRA_PORT.to_owned()).or_insert_with(|| extra.to_string());
+    }
 }
 
 fn address(

@@ -1,13 +1,15 @@
 //! Brokers that join a stand-in: their ids, their settings and their restarts.
 
+use std::net::TcpListener;
+
 use kafka_tools::zookeeper::send_command;
 use protocol::ErrorCode;
-use testkit::client::{delete_topics_request, new_topic_request};
+use testkit::client::{Client, delete_topics_request, new_topic_request};
 
 use super::{Setup, expect_failure};
 use crate::support::process::{Process, stdout_of};
 use crate::support::topics::{connect_to_leader, produce};
-use crate::support::{permit, retry};
+use crate::support::{TIMEOUT, permit, retry};
 
 #[test]
 fn ids_are_generated_once_and_a_duplicate_or_second_chroot_fails() {
@@ -77,6 +79,56 @@ fn old_authorizer_and_scram_users_apply_at_the_controller() {
         }
         broker.interrupt();
     }
+}
+
+#[test]
+fn only_the_last_broker_with_an_authorizer_can_turn_it_off_and_both_sides_log_that() {
+    let _permit = permit::shared();
+    let setup = Setup::new();
+    let mut stand_in = setup.stand_in(0, "");
+    let authorizer = "KAFKA_AUTHORIZER_CLASS_NAME=kafka.security.authorizer.AclAuthorizer";
+    let first = setup.running_broker(0, &format!("KAFKA_BROKER_ID=1 {authorizer}"));
+    let create =
+        || setup.client(0).call(5, new_topic_request("t", 1, 1)).unwrap().topics[0].error_code;
+    let denied = ErrorCode::TopicAuthorizationFailed.code();
+
+    expect_failure(setup.broker(1, "KAFKA_BROKER_ID=1"), "another running broker has broker.id 1");
+    assert_eq!(create(), denied);
+    assert!(!setup.dir.path().join("data1").exists());
+
+    let weaker = format!("KAFKA_BROKER_ID=2 {authorizer} KAFKA_SUPER_USERS=User:ANONYMOUS");
+    let second = setup.running_broker(1, &weaker);
+    assert_eq!(create(), denied);
+    stand_in.wait_for_output("super.users is User:ANONYMOUS here but not set on broker 1");
+    second.interrupt();
+    setup.running_broker(1, "KAFKA_BROKER_ID=2").interrupt();
+
+    first.interrupt();
+    let mut first = setup.running_broker(0, "KAFKA_BROKER_ID=1");
+    for process in [&mut stand_in, &mut first] {
+        process.wait_for_output("broker 1 turns the authorizer off");
+    }
+    assert_eq!(create(), 0);
+}
+
+#[test]
+fn broker_without_listeners_serves_on_its_port_and_if_free_on_the_advertised_one() {
+    let _permit = permit::shared();
+    let setup = Setup::new();
+    let _stand_in = setup.stand_in(0, "");
+    let (own, advertised) = (setup.broker_address(0), setup.broker_address(1));
+    let variables = format!(
+        "KAFKA_LISTENERS= KAFKA_PORT={} KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://{advertised}",
+        own.rsplit_once(':').unwrap().1
+    );
+    let broker = setup.running_broker(0, &variables);
+    for address in [&own, &advertised] {
+        let brokers = Client::connect(address, TIMEOUT).unwrap().metadata().unwrap().brokers;
+        assert_eq!(format!("{}:{}", brokers[0].host, brokers[0].port), advertised);
+    }
+    broker.interrupt();
+    let _taken = TcpListener::bind(&advertised).unwrap();
+    setup.running_broker(0, &variables).wait_for_output("skipping the extra port");
 }
 
 #[test]

@@ -3,6 +3,7 @@
 mod brokers;
 mod real_server;
 mod stand_in;
+mod zoo_cfg;
 
 use std::fs;
 use std::process::Command;
