@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Settings and installation steps shared by .ci/run and .ci/full. Every step is idempotent.
+# Settings and installation steps shared by the scripts in .ci. Every step is idempotent.
 
 # A commit gets one verdict: property tests use a fixed seed here and a random one elsewhere.
 export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1}
@@ -60,8 +60,22 @@ npm_install() {
         npm ci --no-audit --no-fund --prefix "$1"
 }
 
-# The linters and the browser test runner of the lab's page.
-install_web_tools() { npm_install lab/web; }
+# Debian's Go is older than our modules need, so it only downloads a newer one, as a module.
+install_go() {
+    require go:golang-go
+    local minor=26 toolchain=$PWD/target/go module
+    [ ! -x "$toolchain/bin/go" ] || PATH=$toolchain/bin:$PATH
+    [[ $(go env GOVERSION) =~ go1\.([0-9]+) ]] && [ "${BASH_REMATCH[1]}" -ge $minor ] && return
+    module=golang.org/toolchain@v0.0.1-go1.$minor.8.$(go env GOOS)-$(go env GOARCH)
+    (cd / && go mod download "$module")
+    mkdir -p target
+    rm -rf "$toolchain"
+    cp -R --no-preserve=mode "$(go env GOMODCACHE)/$module" "$toolchain"
+    # A module can hold neither an executable file nor another module's `go.mod`.
+    chmod -R +x "$toolchain"/{bin,pkg/tool}
+    find "$toolchain" -name _go.mod -execdir cp _go.mod go.mod ';'
+    PATH=$toolchain/bin:$PATH
+}
 
 # Prints the path of the debug binary. Building it with the tests' features reuses their build.
 highwater_binary() {
