@@ -28,11 +28,13 @@ COPY --from=binary /out/highwater /usr/bin/highwater
 COPY LICENSE /LICENSE
 USER 1000
 ENV KAFKA_HOME=/opt/kafka
+# A ZooKeeper stand-in and its brokers keep their data here unless the user mounts a volume. On one of
+# the replaced images' paths, this would hide a volume that is mounted on a parent directory.
+VOLUME /var/lib/highwater-zookeeper
 EXPOSE 9092
 STOPSIGNAL SIGTERM
-# No ENTRYPOINT, because `command:` names a program in the images that this one replaces. No VOLUME,
-# because the node keeps its data on whichever volume the user mounts. The command is outside the
-# directories that users mount over.
+# No ENTRYPOINT, because `command:` names a program in the images that this one replaces. The command
+# is outside the directories that users mount over.
 CMD ["/usr/bin/highwater-start"]
 
 # The last stage is the default target.

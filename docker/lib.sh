@@ -81,6 +81,11 @@ compose() {
     fi
 }
 
+# Usage: remove_mounted_dir IMAGE DIR. The files that containers leave in it belong to other users.
+remove_mounted_dir() {
+    [ ! -d "$2" ] || "$docker" run --rm --user root --volume "$2:/mounted" "$1" find /mounted -mindepth 1 -delete
+}
+
 # Images are built by BuildKit, which clients since 23 have only with the plugin buildx.
 find_client() {
     local candidate version
