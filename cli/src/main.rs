@@ -1,9 +1,5 @@
 //! The `highwater` binary: argument parsing and output, with one module per command.
 
-// Unlike the standard macro, this does not panic if the reader has closed the pipe.
-#[macro_use(eprintln)]
-extern crate anstream;
-
 #[macro_use]
 mod output;
 

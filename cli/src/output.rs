@@ -1,12 +1,13 @@
-//! Standard output whose reader may exit early, as `head` does.
+//! Output whose reader may leave early, as `head` or a terminal does.
 //!
-//! A closed pipe is not an error, so a cluster keeps running and a verdict keeps its exit status.
-//! The macros replace the standard ones, which would panic.
+//! A closed pipe or terminal is not an error, so a cluster keeps running or cleans up, and a verdict
+//! keeps its exit status. The macros replace the standard ones, which would panic.
 
 use std::fmt::Arguments;
 use std::io::{self, ErrorKind, Write};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::Errno;
 
 /// The shell's status for a command that SIGPIPE ended.
 const CLOSED_PIPE_STATUS: i32 = 141;
@@ -17,6 +18,10 @@ macro_rules! print {
 
 macro_rules! println {
     ($($arguments:tt)*) => { print!("{}\n", format_args!($($arguments)*)) };
+}
+
+macro_rules! eprintln {
+    ($($arguments:tt)*) => { $crate::output::print_error_line(format_args!($($arguments)*)) };
 }
 
 /// Standard output. It discards what is written after the reader has exited.
@@ -35,6 +40,10 @@ impl Write for Stdout {
 fn unless_closed<T>(result: io::Result<T>, discarded: T) -> io::Result<T> {
     match result {
         Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(discarded),
+        // A closed terminal fails with EIO, but so does a file on a broken disk.
+        Err(error) if Errno::from_io_error(&error) == Some(Errno::IO) && is_reader_gone() => {
+            Ok(discarded)
+        }
         result => result,
     }
 }
@@ -45,6 +54,11 @@ pub fn print_or_exit(text: Arguments<'_>) {
         eprintln!("highwater: cannot write to standard output: {error}");
         std::process::exit(1);
     }
+}
+
+/// Implements `eprintln!`. A failure has nowhere to be reported.
+pub fn print_error_line(text: Arguments<'_>) {
+    let _ = writeln!(anstream::stderr(), "{text}");
 }
 
 /// Detects a closed pipe without writing, so that an endless command ends after `| grep -m1`.

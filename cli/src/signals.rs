@@ -1,6 +1,7 @@
-//! Shutdown on SIGINT, SIGTERM and the end of standard input.
+//! Shutdown on SIGINT, SIGTERM, SIGHUP and the end of standard input.
 
 use std::io;
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 use std::time::Duration;
@@ -20,12 +21,23 @@ pub static INTERRUPTED: AtomicBool = AtomicBool::new(false);
 pub fn shutdown() -> io::Result<impl Future<Output = ()>> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut hangup = (!ignores_hangup()).then(|| signal(SignalKind::hangup())).transpose()?;
     Ok(async move {
         tokio::select! {
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
+            Some(()) = async { hangup.as_mut()?.recv().await } => {}
         }
     })
+}
+
+/// Whether SIGHUP has no effect on this process, as under `nohup` or as a container's first process.
+/// A handler would end that, for child processes too.
+///
+/// Reading a signal's disposition needs `unsafe`, so a shell that inherits it signals itself.
+fn ignores_hangup() -> bool {
+    let survives = || Command::new("/bin/sh").args(["-c", "kill -s HUP $$"]).status();
+    std::process::id() == 1 || survives().is_ok_and(|status| status.success())
 }
 
 /// Resolves when standard input closes, if enabled. The read cannot be cancelled, so it gets a
@@ -74,7 +86,7 @@ pub fn shutdown_channel(while_stdin: bool) -> io::Result<mpsc::Receiver<()>> {
     Ok(receiver)
 }
 
-/// Makes SIGINT and SIGTERM set [`INTERRUPTED`], so that runs can end and their destructors run.
+/// Makes the signals of [`shutdown`] set [`INTERRUPTED`], so that runs can end and their destructors run.
 pub fn catch_interruptions() -> io::Result<()> {
     let signalled = shutdown_channel(false)?;
     std::thread::spawn(move || {

@@ -105,7 +105,7 @@ pub struct UpArguments {
     while_stdin: bool,
 }
 
-/// Runs the cluster until SIGINT, SIGTERM or, if requested, the end of standard input.
+/// Runs the cluster until SIGINT, SIGTERM, SIGHUP or, if requested, the end of standard input.
 pub fn run(arguments: &UpArguments) -> Result<()> {
     logging::start(&format!("error,{}=warn,broker::core::dynamic_config=warn", WaitLog::TARGET));
     let mut spec = arguments.spec()?;
@@ -114,7 +114,8 @@ pub fn run(arguments: &UpArguments) -> Result<()> {
         let Some(advertised) = advertise_file::wait(file, &stop, &report)? else { return Ok(()) };
         spec.advertised = advertised;
     }
-    let mut console = Console { arguments, pids: Map::new(), violations: None };
+    let mut console =
+        Console { arguments, pids: Map::new(), warnings: Vec::new(), violations: None };
     foreground::run(&spec, arguments.control(), &stop, &mut console)
 }
 
@@ -196,6 +197,8 @@ struct Console<'a> {
     arguments: &'a UpArguments,
     /// The process id of each node, for the JSON line.
     pids: Map<String, Value>,
+    /// The warnings so far, for the JSON line.
+    warnings: Vec<String>,
     /// Where `--check` reports to the lab.
     violations: Option<mpsc::Sender<Violation>>,
 }
@@ -203,6 +206,7 @@ struct Console<'a> {
 impl Observer for Console<'_> {
     fn warning(&mut self, warning: &str) {
         report(warning);
+        self.warnings.push(warning.to_owned());
     }
 
     fn waiting(&mut self, wait: &str) {
@@ -248,6 +252,7 @@ impl Observer for Console<'_> {
                 "metrics": ready.metrics_urls,
                 "data_dir": ready.data_dir.to_string_lossy(),
                 "pids": self.pids,
+                "warnings": self.warnings,
             });
             return Ok(writeln!(Stdout, "{line}")?);
         }

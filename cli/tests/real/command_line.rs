@@ -1,5 +1,7 @@
 //! `highwater up`, `serve` and `health`: output, argument validation, shutdown and persistence.
 
+mod hangup;
+
 use std::process::{Command, Output};
 
 use rustix::process::Signal;

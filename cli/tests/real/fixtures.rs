@@ -73,6 +73,20 @@ fn the_preset_adds_a_controller_and_yields_to_other_options() {
 }
 
 #[test]
+fn the_line_has_the_warnings_and_a_url_that_reaches_the_control_api() {
+    let _permit = permit::shared();
+    let mut process =
+        Process::spawn(&mut up(&["--brokers", "1", "--lab", "--set", "num.partition=3"]));
+    let line = ready_line(&mut process);
+    assert_eq!(
+        line["warnings"],
+        json!(["configuration num.partition is not known and is ignored"])
+    );
+    ControlClient::new(field(&line, "lab")).get("/cluster").unwrap();
+    process.interrupt();
+}
+
+#[test]
 fn a_token_protects_every_route_and_is_never_printed() {
     let _permit = permit::shared();
     let mut process =

@@ -206,7 +206,7 @@ fn command_does_not_outlive_an_interrupted_or_killed_run() {
         let project = Project::new(&[("a.yaml", &with_steps("- wait: {topic: t, log_end: 5}"))]);
         let script = "trap '' TERM; sleep 600 & echo $! > pid; echo running; wait";
         let mut command = project.command("scenario run a.yaml --real", Some(script));
-        // A killed run cannot remove its temporary directories.
+        // A killed run cannot remove the program's temporary directory.
         let mut run = Process::spawn(command.env("TMPDIR", project.0.path()));
         run.wait_for_output("running\n");
         let status = run.stop(signal);

@@ -9,23 +9,32 @@ use std::process::{Command, Stdio};
 use broker::host::DISCARD_MARKER;
 use tempfile::TempDir;
 
+use crate::ExitGuard;
+
 /// Partition directories are at `node1/data/topic-0`.
 const PARTITION_DEPTH: usize = 3;
 /// Removing this many takes about a tenth of a second, because each can wait for the device.
 const MAX_AWAITED_DIRS: usize = 512;
+/// Nodes in child processes outlive their parent for a moment, and may still create files.
+const REMOVE_AFTER_EXIT: &str = r#"rm -rf -- "$1"; sleep 2; rm -rf -- "$1""#;
 
 /// A temporary directory, whose path is gone once it is dropped. If it has many partitions, it is
-/// renamed and a background process removes it.
+/// renamed and a background process removes it. So does one if this process is killed.
 #[derive(Debug)]
-pub(crate) struct TemporaryDir(TempDir);
+pub(crate) struct TemporaryDir {
+    dir: TempDir,
+    _guard: ExitGuard,
+}
 
 impl TemporaryDir {
     pub(crate) fn new() -> io::Result<Self> {
-        tempfile::Builder::new().prefix("highwater-").tempdir().map(Self)
+        let dir = tempfile::Builder::new().prefix("highwater-").tempdir()?;
+        let guard = ExitGuard::new(REMOVE_AFTER_EXIT, &[dir.path().as_os_str()]);
+        Ok(Self { dir, _guard: guard })
     }
 
     pub(crate) fn path(&self) -> &Path {
-        self.0.path()
+        self.dir.path()
     }
 
     /// Announces that no node will start again. If that fails, they close their logs as usual.

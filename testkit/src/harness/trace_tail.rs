@@ -7,6 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use tempfile::NamedTempFile;
 
 use crate::model::driver::TraceEvent;
+use crate::real::ExitGuard;
 use crate::trace::TraceLine;
 
 /// A temporary trace file and its read position.
@@ -17,12 +18,16 @@ pub(super) struct TraceTail {
     started: Duration,
     /// An incomplete last line.
     rest: Vec<u8>,
+    /// Removes the file if this process is killed.
+    _guard: ExitGuard,
 }
 
 impl TraceTail {
     pub(super) fn new() -> io::Result<Self> {
         let started = UNIX_EPOCH.elapsed().unwrap_or_default();
-        Ok(Self { file: NamedTempFile::new()?, started, rest: Vec::new() })
+        let file = NamedTempFile::new()?;
+        let guard = ExitGuard::new(r#"rm -f -- "$1""#, &[file.path().as_os_str()]);
+        Ok(Self { file, started, rest: Vec::new(), _guard: guard })
     }
 
     pub(super) fn path(&self) -> &Path {

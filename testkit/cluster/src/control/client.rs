@@ -30,9 +30,10 @@ pub struct ControlClient {
 }
 
 impl ControlClient {
-    /// Creates a client for `HOST:PORT`, or for a bare port on loopback. It sends the token of
-    /// [`ControlToken::from_env`], if there is one.
+    /// Creates a client for `HOST:PORT`, a bare port on loopback, or the lab's URL. It sends the
+    /// token of [`ControlToken::from_env`], if there is one.
     pub fn new(address: &str) -> Self {
+        let address = address.trim_start_matches("http://").trim_end_matches('/');
         let (agent, token) = (crate::http::agent(TIMEOUT), ControlToken::from_env());
         Self { address: super::expand_address(address), agent, token }
     }
