@@ -4,14 +4,17 @@
 
 use anyhow::{Result, ensure};
 use broker::host::TEMPORARY_DIR_KEY;
-use protocol::Records;
 use protocol::messages::fetch_request::FetchPartition;
-use testkit::client::{batch_of, fetch_request};
+use protocol::records::BatchBuilder;
+use protocol::{ErrorCode, Offset, Records};
+use testkit::client::{
+    Client, batch_of, delete_records_request, fetch_request, set_config_request,
+};
 use testkit::model::Action;
 use testkit::real::Cluster;
 
 use crate::support::process::Process;
-use crate::support::{BINARY, TIMEOUT, cluster, permit, retry};
+use crate::support::{BINARY, TIMEOUT, cluster, permit, retry, wait_for};
 
 const LIMIT: &str = "ulimit -n 256; exec \"$0\" \"$@\"";
 
@@ -55,9 +58,7 @@ fn descriptor_exhaustion_loses_no_log_directory_and_no_record() {
 
     use protocol::messages::describe_log_dirs_request::DescribeLogDirsRequest;
     use rustix::process::{Pid, Resource, Rlimit, prlimit};
-    use testkit::client::{Client, new_topic_request};
-
-    use crate::support::wait_for;
+    use testkit::client::new_topic_request;
 
     const PARTITIONS: i32 = 100;
     let produce = |client: &mut Client, value: &[u8]| {
@@ -97,7 +98,7 @@ fn descriptor_exhaustion_loses_no_log_directory_and_no_record() {
         let value = number.to_string().into_bytes();
         match produce(&mut client, &value) {
             0 => acknowledged.push(value),
-            error if error == protocol::ErrorCode::KafkaStorageError.code() => rejected += 1,
+            error if error == ErrorCode::KafkaStorageError.code() => rejected += 1,
             other => panic!("error {other}"),
         }
     }
@@ -121,6 +122,71 @@ fn descriptor_exhaustion_loses_no_log_directory_and_no_record() {
     assert_eq!(written, acknowledged, "all that was acknowledged, and no more");
     let printed = cluster.output(1);
     assert!(printed.contains("open file limit"), "{printed}");
+}
+
+/// Creates a topic with one record in each segment. All have the same key, and ten times their
+/// offset as their timestamp.
+fn write_segments(cluster: &mut Cluster, topic: &str, count: i64) -> Result<Client> {
+    let configs = [("segment.ms", "1"), ("retention.ms", "-1")];
+    cluster.perform(&Action::create_topic(topic, &[&[1]], &configs))?;
+    let mut client = cluster.client(1)?;
+    for offset in 0..count {
+        let mut batch = BatchBuilder::new(Offset::ZERO);
+        batch.append(offset * 10, Some(b"key"), Some(b"value"), [])?;
+        assert_eq!(client.produce(topic, 0, -1, batch.build()?, TIMEOUT)?.error_code, 0);
+    }
+    Ok(client)
+}
+
+#[test]
+fn a_log_with_more_segments_than_descriptors_is_compacted() -> Result<()> {
+    let _permit = permit::shared();
+    let builder = cluster().brokers(1).set("log.cleaner.backoff.ms", 100);
+    let mut cluster = builder.under(&["sh", "-c", LIMIT]).start()?;
+    for (topic, segments) in [("long", 300), ("short", 3)] {
+        let mut client = write_segments(&mut cluster, topic, segments)?;
+        let compact = set_config_request(2, topic, "cleanup.policy", "compact");
+        assert_eq!(client.call(1, compact)?.responses[0].error_code, 0);
+        let is_exhausted = || cluster.output(1).contains("out of file descriptors");
+        wait_for("the cleaning", || {
+            assert!(!is_exhausted(), "{}", cluster.output(1));
+            client.read_all(topic, 0, 0).is_ok_and(|records| records.len() == 2)
+        });
+    }
+    cluster.client(1)?.metadata().map(drop)
+}
+
+#[test]
+fn a_deleted_segment_fails_only_the_requests_that_read_it() -> Result<()> {
+    const FILE: &str = "t-0/00000000000000000001.log";
+    let _permit = permit::shared();
+    let mut cluster = cluster().brokers(1).under(&["sh", "-c", LIMIT]).start()?;
+    // The cache holds 64 files.
+    let mut client = write_segments(&mut cluster, "t", 100)?;
+    let path = cluster.data_dir(1).join(FILE);
+    let backup = std::fs::read(&path)?;
+    std::fs::remove_file(&path)?;
+    let storage_error = ErrorCode::KafkaStorageError.code();
+    for _ in 0..3 {
+        assert_eq!(client.fetch("t", 0, 1)?.error_code, storage_error);
+        assert_eq!(client.list_offset("t", 0, 10)?.0, storage_error);
+    }
+    assert_eq!(client.fetch("t", 0, 0)?.error_code, 0, "{}", cluster.output(1));
+    assert_eq!(client.produce("t", 0, -1, batch_of(&[b"later"])?, TIMEOUT)?.error_code, 0);
+    assert_eq!(client.read_all("t", 0, 2)?.len(), 99);
+    wait_for("the name of the file", || cluster.output(1).contains(FILE));
+    assert_eq!(cluster.output(1).matches(FILE).count(), 1, "{}", cluster.output(1));
+
+    std::fs::write(&path, backup)?;
+    assert_eq!(client.read_all("t", 0, 0)?.len(), 101);
+    std::fs::remove_file(&path)?;
+    assert_eq!(client.fetch("t", 0, 1)?.error_code, storage_error);
+    let deleted = client.call(2, delete_records_request("t", 0, 2))?;
+    assert_eq!(deleted.topics[0].partitions[0].error_code, 0);
+    assert_eq!(client.fetch("t", 0, 1)?.error_code, ErrorCode::OffsetOutOfRange.code());
+    cluster.perform(&Action::stop(1))?;
+    assert!(cluster.data_dir(1).join(".kafka_cleanshutdown").exists(), "{}", cluster.output(1));
+    Ok(())
 }
 
 #[test]
