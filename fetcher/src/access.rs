@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use protocol::{LeaderEpoch, Offset, Records, TopicIdPartition};
 use replication::EpochEndOffset;
+use replication::internal::CopySource;
 use replication::trace::{Event, Why};
 use replication::truncation::Truncation;
 
@@ -100,8 +101,7 @@ pub trait ReplicaAccess {
         offset: Offset,
     ) -> Result<(), ReplicaError>;
 
-    /// Like [`Self::truncate_to`], with the rule that chose `offset`, for the trace. The fetcher
-    /// always calls this form.
+    /// Like [`Self::truncate_to`], with the rule that chose `offset`, for the trace.
     fn truncate_with_reason(
         &self,
         partition: &TopicIdPartition,
@@ -130,6 +130,32 @@ pub trait ReplicaAccess {
         _removal_offset: Offset,
     ) -> Result<(), ReplicaError> {
         self.truncate_fully_and_start_at(partition, leader_epoch, log_start_offset)
+    }
+
+    /// Like [`Self::restart_copy`], which it replaces in the fetcher. An implementation may keep its
+    /// log until the copy is complete, and then reports the copy's offsets in [`Self::log`]. The
+    /// signature carries no compatibility promise.
+    #[doc(hidden)]
+    fn copy_from(
+        &self,
+        partition: &TopicIdPartition,
+        source: &CopySource,
+    ) -> Result<(), ReplicaError> {
+        let (start, removal) = (source.log_start_offset, source.compaction.removal_offset);
+        self.restart_copy(partition, source.leader_epoch, start, removal)
+    }
+
+    /// Like [`Self::truncate_with_reason`], or like [`Self::copy_from`] if the truncation would
+    /// leave a compacted log incomplete (T13). The signature carries no compatibility promise.
+    #[doc(hidden)]
+    fn truncate_or_copy(
+        &self,
+        partition: &TopicIdPartition,
+        offset: Offset,
+        why: Why,
+        source: &CopySource,
+    ) -> Result<(), ReplicaError> {
+        self.truncate_with_reason(partition, source.leader_epoch, offset, why)
     }
 
     /// Appends the records, then adopts the leader's log start offset and high watermark, capped at
@@ -216,14 +242,22 @@ impl<A: ReplicaAccess + ?Sized> ReplicaAccess for ByRef<'_, A> {
         self.0.append_from_leader(partition, data)
     }
 
-    fn restart_copy(
+    fn copy_from(
         &self,
         partition: &TopicIdPartition,
-        leader_epoch: LeaderEpoch,
-        log_start_offset: Offset,
-        removal_offset: Offset,
+        source: &CopySource,
     ) -> Result<(), ReplicaError> {
-        self.0.restart_copy(partition, leader_epoch, log_start_offset, removal_offset)
+        self.0.copy_from(partition, source)
+    }
+
+    fn truncate_or_copy(
+        &self,
+        partition: &TopicIdPartition,
+        offset: Offset,
+        why: Why,
+        source: &CopySource,
+    ) -> Result<(), ReplicaError> {
+        self.0.truncate_or_copy(partition, offset, why, source)
     }
 
     fn hold(&self, partition: &TopicIdPartition) -> Duration {

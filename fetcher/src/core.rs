@@ -98,7 +98,8 @@ pub struct FetcherCore {
     /// Partitions whose log is being flushed, and since when.
     pub(crate) flushing: BTreeMap<PartitionKey, Instant>,
     pub(crate) flush_check_at: Option<Instant>,
-    /// The leader's removal offset when each partition last restarted its log in this epoch (T13).
+    /// The leader's removal offset for which each partition's copy is known to be safe (T13). It is
+    /// forgotten whenever the replica may have abandoned that copy.
     pub(crate) copied_at: BTreeMap<PartitionKey, Offset>,
     /// Partitions that need a ListOffsets request.
     needs_offsets: BTreeSet<PartitionKey>,
@@ -475,6 +476,7 @@ impl FetcherCore {
             }
             ReplicaError::UnexpectedOffset { .. } | ReplicaError::NotNow(_) => {
                 // The log end may have changed. Read it again after a backoff, to avoid spinning.
+                self.copied_at.remove(key);
                 if let Some(state) = self.partitions.get_mut(key) {
                     state.phase = Phase::Starting;
                 }
@@ -490,6 +492,7 @@ impl FetcherCore {
         if let Some(state) = self.partitions.get_mut(key) {
             state.phase = phase;
             self.needs_offsets.insert(key.clone());
+            self.copied_at.remove(key);
             self.session.remove(key);
         }
     }

@@ -20,6 +20,7 @@ use protocol::{ErrorCode, LeaderEpoch, Offset, SessionId};
 use replication::EpochEndOffset;
 use replication::bugs::{self, HistoricalBug};
 use replication::fetch_session::{PartitionKey, ResponseVerdict};
+use replication::internal::CopySource;
 use replication::removal;
 use replication::time::Instant;
 use replication::trace::{Event, Why};
@@ -153,11 +154,13 @@ impl FetcherCore {
                 {
                     return; // Bug (KAFKA-14704): that high watermark describes a different log.
                 }
-                self.on_diverging(access, key, diverging, truncation, now);
+                let source = CopySource::of(requested.leader_epoch, &data);
+                self.on_diverging(access, key, (diverging, truncation), &source, now);
             }
             Ok(FetchResponseStep::Append) => match removal::reported(&data) {
                 Some(removal) if self.copied_at.get(key) != Some(&removal) => {
-                    self.restart_copy(access, key, Offset(data.log_start_offset), removal, now);
+                    let source = CopySource::of(requested.leader_epoch, &data);
+                    self.copy_from(access, key, &source, now);
                 }
                 _ => self.on_data(access, key, data, now),
             },
@@ -242,24 +245,21 @@ impl FetcherCore {
         }
     }
 
-    /// Starts again from the leader's log start offset, because the leader may have removed a
-    /// tombstone or marker that belongs to the records copied so far (T13).
-    fn restart_copy(
+    /// Turns to a new copy of the log, because the leader may have removed a tombstone or marker that
+    /// belongs to the records fetched so far (T13).
+    fn copy_from(
         &mut self,
         access: &dyn ReplicaAccess,
         key: &PartitionKey,
-        log_start_offset: Offset,
-        removal_offset: Offset,
+        source: &CopySource,
         now: Instant,
     ) {
-        let Some(FetchState { partition, leader_epoch, .. }) = self.partitions.get(key) else {
+        let Some(FetchState { partition, .. }) = self.partitions.get(key) else {
             return;
         };
-        let emptied =
-            access.restart_copy(partition, *leader_epoch, log_start_offset, removal_offset);
-        match emptied.and_then(|()| access.log(partition)) {
+        match access.copy_from(partition, source).and_then(|()| access.log(partition)) {
             Ok(log) => {
-                self.copied_at.insert(key.clone(), removal_offset);
+                self.copied_at.insert(key.clone(), source.compaction.removal_offset);
                 self.resume_at(key, &log);
             }
             Err(error) => self.on_replica_error(access, key, error, now),
@@ -302,10 +302,11 @@ impl FetcherCore {
         &mut self,
         access: &dyn ReplicaAccess,
         key: &PartitionKey,
-        diverging: EpochEndOffset,
-        truncation: Truncation,
+        (diverging, truncation): (EpochEndOffset, Truncation),
+        source: &CopySource,
         now: Instant,
     ) {
+        self.copied_at.remove(key);
         let Some(state) = self.partitions.get(key) else {
             return;
         };
@@ -324,8 +325,7 @@ impl FetcherCore {
         } else {
             Why::FloorOfUnknownEpoch
         };
-        let truncated =
-            access.truncate_with_reason(partition, state.leader_epoch, truncation.to, why);
+        let truncated = access.truncate_or_copy(partition, truncation.to, why, source);
         match truncated.and_then(|()| access.log(partition)) {
             Ok(log) => self.resume_at(key, &log),
             Err(error) => self.on_replica_error(access, key, error, now),

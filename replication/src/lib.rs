@@ -143,7 +143,10 @@ pub mod epoch_cache;
 pub mod error;
 pub mod fetch_session;
 pub mod high_watermark;
+#[doc(hidden)]
+pub mod internal;
 pub mod isr;
+mod log_copy;
 pub mod log_offset;
 pub mod partition;
 pub mod preferred_replica;

@@ -1,11 +1,10 @@
 //! Replication of a log from which compaction has removed tombstones or transaction markers (T13).
 //!
 //! A follower below the leader's *removal offset* may hold a value whose tombstone it will never
-//! receive, or a transaction whose marker it will never receive. It can reach that offset safely
-//! only by copying the whole log from one leader that removes nothing meanwhile. So:
+//! receive, or a transaction whose marker it will never receive. So:
 //!
 //! - The leader reports its removal offset to a follower that is below it.
-//! - The follower restarts its log whenever that value or the leader epoch is new to it.
+//! - The follower makes a new copy of the log, under the rules in `log_copy.rs`.
 //! - The leader removes nothing that would restart a follower whose broker is alive.
 //!
 //! Kafka's protocol has no such field. Highwater's leaders use a tagged one, for followers only.
@@ -17,7 +16,7 @@ use crate::PartitionState;
 use crate::bugs::{self, HistoricalBug};
 
 /// Far above the tags that Kafka assigns.
-const TAG: u32 = 0x4857;
+pub(crate) const TAG: u32 = 0x4857;
 
 /// The removal offset to report to a follower, if it is below it.
 pub fn to_report(removal_offset: Offset, fetch_offset: Offset) -> Option<Offset> {

@@ -489,6 +489,10 @@ impl fmt::Display for Event {
         if let Some(partition) = self.partition() {
             write!(f, "{partition}: ")?;
         }
+        if self.is_compaction_discard() {
+            // The format has no reason for this, so the event carries that of T11.
+            return write!(f, "replaced the log with a new copy after compaction (T13)");
+        }
         self.fmt_what(f)?;
         write!(f, "; {}", self.why())
     }

@@ -139,8 +139,8 @@ steps:
       deleted key. That violates an invariant, and Kafka does not notice.
   - variants: [highwater]
     reveal: >
-      Broker 3 fetched from below the removal offset, so it may have missed a deletion. It discarded its
-      log and copied the leader's. That costs time and traffic, but only after such a long absence.
+      Broker 3 fetched from below the removal offset, so it may have missed a deletion. It replaced its
+      log with a copy of the leader's. That costs time and traffic, but only after such a long absence.
 
   - move-leader: {topic: users, to: 3}
     note: broker 3 becomes the leader

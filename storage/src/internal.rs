@@ -23,3 +23,4 @@ pub fn fail_writeback(
 ) -> std::io::Result<()> {
     disk.fail_writeback(path)
 }
+pub use crate::log::replace::{create_copy, is_copy_intact, replace_with_copy};

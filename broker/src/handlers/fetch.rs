@@ -27,15 +27,16 @@ use protocol::messages::fetch_response::{
     PartitionData,
 };
 use protocol::messages::{FetchRequest, FetchResponse};
-use protocol::{ApiKey, BrokerEpoch, ErrorCode, Message, NodeId, Offset, Records};
+use protocol::{ApiKey, BrokerEpoch, ErrorCode, Message, NodeId, Records};
 use replication::fetch_session::{FetchContext, SessionRequest, TopicKey, is_paced};
+use replication::internal::CompactionReport;
 use replication::partition::{FetchIsolation, FetchReader};
 use replication::trace::RequestInfo;
 use security::acl::{Access, Operation};
 
 use crate::core::metadata_cache::MetadataCache;
 use crate::core::quotas::Meter;
-use crate::core::replica_manager::{FetchParams, FetchResult, RemovalOffsets, RequestTrace};
+use crate::core::replica_manager::{CompactionReports, FetchParams, FetchResult, RequestTrace};
 use crate::core::reply::{Outcome, Responder, throttled};
 use crate::core::{Broker, CallContext};
 
@@ -89,7 +90,7 @@ pub(super) fn handle(
     let on_done = Box::new(
         move |context: FetchContext,
               results: Vec<FetchResult>,
-              removal_offsets,
+              compaction_reports,
               count_sent: &dyn Fn()| {
             let core = &core_for_reply;
             if let Some(meter) = &meter
@@ -103,7 +104,7 @@ pub(super) fn handle(
                 core,
                 context,
                 results,
-                &removal_offsets,
+                &compaction_reports,
                 version,
                 hints_for.as_deref(),
             );
@@ -229,7 +230,7 @@ pub(super) fn build_response(
     core: &Broker,
     mut context: FetchContext,
     mut results: Vec<FetchResult>,
-    removal_offsets: &RemovalOffsets,
+    compaction_reports: &CompactionReports,
     version: i16,
     hints_for: Option<&str>,
 ) -> FetchResponse {
@@ -241,7 +242,7 @@ pub(super) fn build_response(
             leaders.push(leader);
         }
     }
-    let responses = by_topic(results, removal_offsets, version);
+    let responses = by_topic(results, compaction_reports, version);
     let metadata = core.metadata();
     FetchResponse {
         error_code: session.error_code,
@@ -256,13 +257,13 @@ pub(super) fn build_response(
 
 fn by_topic(
     results: impl IntoIterator<Item = FetchResult>,
-    removal_offsets: &RemovalOffsets,
+    compaction_reports: &CompactionReports,
     version: i16,
 ) -> Vec<FetchableTopicResponse> {
     let mut responses: Vec<FetchableTopicResponse> = Vec::new();
     for result in results {
-        let removal_offset = removal_offsets.get(&result.slot).copied();
-        push(&mut responses, result, removal_offset, version);
+        let compaction = compaction_reports.get(&result.slot);
+        push(&mut responses, result, compaction, version);
     }
     responses
 }
@@ -278,7 +279,7 @@ fn throttle_if_over_quota(
 ) -> Option<Outcome> {
     let returned = results.iter().filter(|result| context.includes(*result)).cloned();
     let response = FetchResponse {
-        responses: by_topic(returned, &RemovalOffsets::new(), version),
+        responses: by_topic(returned, &CompactionReports::new(), version),
         ..Default::default()
     };
     let bytes = SIZE_PREFIX_BYTES + response.encoded_size(version).unwrap_or(0);
@@ -307,7 +308,7 @@ fn has_entries_after_zero_id(response: &FetchResponse) -> bool {
 fn push(
     responses: &mut Vec<FetchableTopicResponse>,
     result: FetchResult,
-    removal_offset: Option<Offset>,
+    compaction: Option<&CompactionReport>,
     version: i16,
 ) {
     let belongs = |topic: &FetchableTopicResponse| match &result.key.topic {
@@ -324,8 +325,8 @@ fn push(
     }
     if let Some(topic) = responses.last_mut() {
         let mut data = partition_data(result, version);
-        if let Some(offset) = removal_offset.filter(|_| version >= FIRST_FLEXIBLE_VERSION) {
-            replication::removal::report(&mut data, offset);
+        if let Some(report) = compaction.filter(|_| version >= FIRST_FLEXIBLE_VERSION) {
+            report.write(&mut data);
         }
         topic.partitions.push(data);
     }

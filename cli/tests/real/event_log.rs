@@ -95,3 +95,34 @@ fn an_ordinary_leader_change_logs_no_warning_for_each_partition() -> anyhow::Res
     assert!(!output.lines().any(is_partition_warning), "{output}");
     Ok(())
 }
+
+#[test]
+fn one_partition_that_is_copied_again_is_logged_with_its_rule() -> anyhow::Result<()> {
+    let _permit = permit::shared();
+    let mut cluster = cluster().set("log.cleaner.backoff.ms", 100).start()?;
+    let config = [
+        ("cleanup.policy", "compact"),
+        ("delete.retention.ms", "0"),
+        ("segment.ms", "100"),
+        ("min.cleanable.dirty.ratio", "0"),
+    ];
+    let action = |name, arguments| Action::from_parts(name, arguments);
+    for step in [
+        Action::create_topic("t", &[&[1, 2, 3]], &config),
+        action("produce", serde_json::json!({"topic": "t", "key": "k", "values": ["v"]}))?,
+        Action::stop(3),
+        action("produce", serde_json::json!({"topic": "t", "key": "k", "tombstone": true}))?,
+        action("compact", serde_json::json!({"topic": "t", "offset": 1}))?,
+        Action::start(3),
+    ] {
+        cluster.perform(&step)?;
+    }
+    let output = retry("the replacement", || {
+        let output = cluster.output(3);
+        anyhow::ensure!(output.contains("t-0: replaced the log with a new copy"), "{output}");
+        Ok(output)
+    });
+    assert!(output.contains("t-0: copying the log again"), "{output}");
+    assert!(!output.contains("T11"), "{output}");
+    Ok(())
+}

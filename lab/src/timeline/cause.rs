@@ -48,6 +48,9 @@ pub(super) fn explain(what: &What) -> (String, Option<String>) {
             Event::ProduceRefused { error_code, .. } | Event::ProduceAnswered { error_code, .. },
             _,
         ) if *error_code != 0 => (produce_error_meaning(*error_code).to_owned(), Some("H07")),
+        _ if event.is_compaction_discard() => {
+            ("compaction has removed records that the old log depends on".to_owned(), Some("T13"))
+        }
         (Event::FollowerProgressed { .. }, _) => (
             "a follower fetches from its log end, which shows the leader what it has".to_owned(),
             Some("H01"),

@@ -16,6 +16,7 @@
 //! | `producers.rs` | producer state snapshots and rebuilding (X02) |
 //! | `clean.rs` | the cleanable range and the segment swap |
 //! | `removal.rs` | the bound on removed tombstones and markers (T13) |
+//! | `replace.rs` | replacing the log with a new copy (T13) |
 //! | `recover_dir.rs` | leftover files and interrupted swaps |
 //! | `relocate.rs` | moving to another log directory |
 //! | `repair.rs` | file descriptor exhaustion |
@@ -35,6 +36,7 @@ mod recover_dir;
 mod relocate;
 mod removal;
 mod repair;
+pub(crate) mod replace;
 mod retention;
 mod timestamps;
 mod truncate;

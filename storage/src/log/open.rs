@@ -76,7 +76,7 @@ impl<D: Disk> Log<D> {
             config,
             segments: Vec::with_capacity(found.segments.len().max(1)),
             log_start_offset: open.log_start_offset,
-            recovery_point: open.recovery_point,
+            recovery_point: if found.is_replaced { Offset(i64::MAX) } else { open.recovery_point },
             producers,
             high_watermark: open.high_watermark,
             snapshots: found.snapshots.into_iter().collect(),

@@ -18,7 +18,7 @@ use std::path::Path;
 
 use protocol::Offset;
 
-use crate::disk::{Disk, DiskFile, OpenMode};
+use crate::disk::{DirEntry, Disk, DiskFile, OpenMode};
 use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, Result};
 use crate::files;
@@ -32,6 +32,8 @@ pub(super) struct DirContents {
     pub(super) segments: Vec<Offset>,
     /// Producer snapshot offsets.
     pub(super) snapshots: Vec<Offset>,
+    /// Whether a new copy, which is durable, has just replaced the log.
+    pub(super) is_replaced: bool,
 }
 
 /// Segment file extensions, log file first.
@@ -39,8 +41,13 @@ const SEGMENT_FILES: [&str; 4] = [files::LOG, files::INDEX, files::TIME_INDEX, f
 
 /// Cleans up the directory and lists its segments and snapshots.
 pub(super) fn recover_dir(disk: &DynDisk, dir: &Path) -> Result<DirContents> {
-    complete_swaps(disk, dir)?;
-    let mut contents = DirContents::default();
+    let mut entries = disk.list(dir).at("list", dir)?;
+    let is_replaced = super::replace::resolve_copy(disk, dir, &entries)?;
+    if is_replaced {
+        entries = disk.list(dir).at("list", dir)?;
+    }
+    complete_swaps(disk, dir, entries)?;
+    let mut contents = DirContents { is_replaced, ..DirContents::default() };
     let mut indexes = Vec::new();
     for entry in disk.list(dir).at("list", dir)? {
         let (name, path) = (&entry.name, dir.join(&entry.name));
@@ -65,10 +72,10 @@ pub(super) fn recover_dir(disk: &DynDisk, dir: &Path) -> Result<DirContents> {
 }
 
 /// Removes temporary files and completes interrupted swaps.
-fn complete_swaps(disk: &DynDisk, dir: &Path) -> Result<()> {
+fn complete_swaps(disk: &DynDisk, dir: &Path, entries: Vec<DirEntry>) -> Result<()> {
     let mut swaps: BTreeMap<Offset, Vec<&'static str>> = BTreeMap::new();
     let mut lowest_cleaned: Option<Offset> = None;
-    for entry in disk.list(dir).at("list", dir)? {
+    for entry in entries {
         let path = dir.join(&entry.name);
         let Some((stem, suffix)) = entry.name.rsplit_once('.') else {
             continue;

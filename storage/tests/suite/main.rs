@@ -20,5 +20,6 @@ mod model;
 mod moves;
 mod recovery;
 mod removal;
+mod replacement;
 mod retention;
 mod truncation;

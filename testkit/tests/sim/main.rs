@@ -27,6 +27,7 @@ mod groups;
 mod histories;
 mod io_faults;
 mod kip848_groups;
+mod log_copy;
 mod log_dirs;
 mod lost_logs;
 mod member_actions;

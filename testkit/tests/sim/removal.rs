@@ -9,7 +9,7 @@ use protocol::messages::offset_commit_request::{
 };
 use protocol::messages::{DeleteGroupsRequest, OffsetCommitRequest};
 use protocol::records::BatchBuilder;
-use protocol::{ApiKey, NodeId, Offset, ResponseBody};
+use protocol::{NodeId, Offset, ResponseBody};
 use replication::trace::Event;
 use testkit::HistoricalBug;
 use testkit::client::{
@@ -18,17 +18,17 @@ use testkit::client::{
 use testkit::invariants::Violation;
 use testkit::model::action::Plane;
 use testkit::sim::disk::CrashKind;
-use testkit::sim::{MessageKind, SimSetup, Simulation};
+use testkit::sim::{SimSetup, Simulation};
 
 use crate::support::{TOPIC, cluster_of, events, healthy, reassign, until};
 
 const OFFSETS: &str = "__consumer_offsets";
 const THIRD: NodeId = NodeId(3);
 
-const COMPACTED: &[(&str, &str)] =
+pub const COMPACTED: &[(&str, &str)] =
     &[("cleanup.policy", "compact"), ("message.timestamp.type", "LogAppendTime")];
 
-fn eager_cleaning(nodes: i32) -> SimSetup {
+pub fn eager_cleaning(nodes: i32) -> SimSetup {
     SimSetup::of(testkit::model::ClusterSetup::with_brokers(nodes), 5)
         .set("log.roll.ms", 200)
         .set("log.cleaner.backoff.ms", 300)
@@ -56,7 +56,7 @@ fn verify(nodes: i32, script: fn(&mut Simulation) -> Result<()>) -> Result<()> {
 }
 
 /// Writes one record in a segment of its own.
-fn write(simulation: &mut Simulation, key: &str, value: Option<&str>) -> Result<Offset> {
+pub fn write(simulation: &mut Simulation, key: &str, value: Option<&str>) -> Result<Offset> {
     simulation.run_for(Duration::from_millis(250))?;
     let mut batch = BatchBuilder::new(Offset::ZERO);
     batch.append(0, Some(key.as_bytes()), value.map(str::as_bytes), [])?;
@@ -67,17 +67,17 @@ fn write(simulation: &mut Simulation, key: &str, value: Option<&str>) -> Result<
     Ok(Offset(result.base_offset))
 }
 
-fn has(simulation: &Simulation, node: i32, topic: &str, offset: Offset) -> bool {
+pub fn has(simulation: &Simulation, node: i32, topic: &str, offset: Offset) -> bool {
     simulation.values(NodeId(node), topic, 0).iter().any(|(at, _)| *at == offset)
 }
 
 /// Deletes `k`, and writes until `node` has removed the tombstone.
-fn delete_and_expire(simulation: &mut Simulation, node: i32) -> Result<Offset> {
+pub fn delete_and_expire(simulation: &mut Simulation, node: i32) -> Result<Offset> {
     let tombstone = write(simulation, "k", None)?;
     expire(simulation, node, tombstone).map(|()| tombstone)
 }
 
-fn expire(simulation: &mut Simulation, node: i32, tombstone: Offset) -> Result<()> {
+pub fn expire(simulation: &mut Simulation, node: i32, tombstone: Offset) -> Result<()> {
     for _ in 0..40 {
         write(simulation, "filler", Some("x"))?;
         if !has(simulation, node, TOPIC, tombstone) {
@@ -87,7 +87,7 @@ fn expire(simulation: &mut Simulation, node: i32, tombstone: Offset) -> Result<(
     anyhow::bail!("broker {node} keeps the tombstone")
 }
 
-fn pause_cleaner(simulation: &mut Simulation, node: i32) -> Result<()> {
+pub fn pause_cleaner(simulation: &mut Simulation, node: i32) -> Result<()> {
     let request = set_config_request(4, &node.to_string(), "log.cleaner.backoff.ms", "3600000");
     let response = simulation.call(NodeId(node), 1, request)?;
     let ResponseBody::IncrementalAlterConfigs(response) = response else { unreachable!() };
@@ -247,14 +247,20 @@ fn stall_a_copy(simulation: &mut Simulation) -> Result<Offset> {
     ensure!(logs_awaiting_followers(simulation) == Some(0));
     let tombstone = write(simulation, "other", None)?;
     simulation.start(THIRD)?;
-    until(simulation, "the copy to begin", |simulation| restarts(simulation, 3) == 1)?;
+    let from = simulation.event_count();
+    until(simulation, "the copy to begin", move |simulation| {
+        !events(simulation, from, 1, |event| match event {
+            Event::FetchServed { reader: THIRD, fetch_offset: Offset::ZERO, .. } => Some(()),
+            _ => None,
+        })
+        .is_empty()
+    })?;
     // Its pause outlasts `replica.lag.time.max.ms`, as a low replication throttle's does.
     simulation.isolate(THIRD, Plane::Data);
     for _ in 0..60 {
         write(simulation, "filler", Some("x"))?;
     }
     ensure!(has(simulation, 1, TOPIC, tombstone), "the leader removed the tombstone");
-    ensure!(!has(simulation, 2, TOPIC, tombstone), "the tombstone has not expired");
     ensure!(logs_awaiting_followers(simulation) == Some(1));
     Ok(tombstone)
 }
@@ -278,35 +284,6 @@ fn t13_stopping_the_broker_of_a_stalled_follower_lets_tombstones_expire() -> Res
     simulation.stop_and_wait(THIRD)?;
     expire(&mut simulation, 1, tombstone)?;
     assert_eq!(logs_awaiting_followers(&simulation), Some(0));
-    Ok(())
-}
-
-/// A log that had lost only its first segments would pass for one that retention had shortened.
-#[test]
-fn t13_an_interrupted_discard_leaves_a_prefix_of_the_log() -> Result<()> {
-    for changes in 0..40 {
-        let mut simulation = cluster(3, &[])?;
-        pause_cleaner(&mut simulation, 3)?;
-        for key in ["a", "b", "k"] {
-            write(&mut simulation, key, Some("v"))?;
-        }
-        simulation.stop_and_wait(THIRD)?;
-        delete_and_expire(&mut simulation, 1)?;
-        let fetches = simulation.hold(MessageKind::Response(ApiKey::Fetch), None, Some(THIRD));
-        simulation.start(THIRD)?;
-        simulation.run_for(Duration::from_millis(200))?;
-        simulation.node(THIRD).disk.fail_after(changes);
-        simulation.release(fetches);
-        simulation.run_for(Duration::from_millis(200))?;
-        if simulation.node(THIRD).running().is_some() {
-            simulation.crash(THIRD, CrashKind::KeepPageCache)?;
-        }
-        simulation.node(THIRD).disk.heal();
-        simulation.start(THIRD)?;
-        let recovered = simulation.replica(THIRD, TOPIC, 0).context("no replica")?;
-        ensure!(recovered.log_start == Offset::ZERO, "after {changes} changes: {recovered:?}");
-        healthy(&mut simulation)?;
-    }
     Ok(())
 }
 

@@ -16,6 +16,7 @@ use protocol::{
 };
 use replication::EpochEndOffset;
 use replication::fetch_session::{FetchContext, FetchSessionCache};
+use replication::internal::CopySource;
 use replication::time::{Instant, Now};
 use replication::trace::{Event, Why};
 use replication::truncation::Truncation;
@@ -366,6 +367,24 @@ impl<D: Disk> ReplicaAccess for ReplicaManager<D> {
         removal_offset: Offset,
     ) -> Result<(), ReplicaError> {
         self.inner.restart_copy(partition, leader_epoch, log_start_offset, removal_offset)
+    }
+
+    fn copy_from(
+        &self,
+        partition: &TopicIdPartition,
+        source: &CopySource,
+    ) -> Result<(), ReplicaError> {
+        self.inner.copy_from(partition, source)
+    }
+
+    fn truncate_or_copy(
+        &self,
+        partition: &TopicIdPartition,
+        offset: Offset,
+        why: Why,
+        source: &CopySource,
+    ) -> Result<(), ReplicaError> {
+        self.inner.truncate_or_copy(partition, offset, why, source)
     }
 
     fn hold(&self, partition: &TopicIdPartition) -> Duration {

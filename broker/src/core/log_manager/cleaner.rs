@@ -6,8 +6,8 @@
 //! hold the partition lock while copying or syncing. The next tick is due when
 //! `log.cleaner.io.max.bytes.per.second` allows, or after `log.cleaner.backoff.ms` when idle.
 //!
-//! A leader keeps expired tombstones and markers for as long as a follower on a live broker needs
-//! them (T13).
+//! A replica keeps expired tombstones and markers for as long as a follower on a live broker may
+//! need them (T13).
 //!
 //! A log with a corrupt or missing file is reported once and skipped until restart, but keeps
 //! serving requests. Only an I/O failure takes its directory offline (C08). After any other failure,
@@ -159,7 +159,9 @@ impl LogManager {
         let mut worked = 0;
         for mut job in std::mem::take(&mut cleaner.jobs) {
             // A follower can return, or this replica become the leader, during a long cleaning.
-            if let Some((_, log_end)) = slowest_follower(&job.partition.lock(), metadata) {
+            if let Some((_, log_end)) =
+                slowest_follower(job.partition.id(), &job.partition.lock(), metadata)
+            {
                 job.cleaning.retain_for_follower(log_end);
             }
             match self.step_job(&mut job, &settings, now, events) {
@@ -265,12 +267,12 @@ impl LogManager {
             }
             let cleanable = {
                 let replica = partition.lock();
-                if !replica.has_role() {
+                if !replica.has_role() || replica.log.is_interrupted() {
                     continue;
                 }
                 let cleanable = replica.log.cleanable(last_stable_offset(&replica), now);
                 if let Ok(Some(cleanable)) = &cleanable
-                    && let Some((follower, log_end)) = slowest_follower(&replica, metadata)
+                    && let Some((follower, log_end)) = slowest_follower(id, &replica, metadata)
                     && log_end < cleanable.first_uncleanable
                 {
                     awaited.insert((id.clone(), follower));
@@ -397,9 +399,19 @@ fn install(files: &FilesGuard<'_>, cleaning: &mut Cleaning, now: Now) -> Result<
     Ok(is_accepted)
 }
 
-fn slowest_follower(replica: &Replica, metadata: &MetadataCache) -> Option<(NodeId, Offset)> {
-    let live_epoch = |id| metadata.alive(id).map(|broker| broker.epoch);
-    replication::removal::slowest_follower(&replica.state, live_epoch)
+/// The follower that limits removals, and the lowest offset at which it may be.
+fn slowest_follower(
+    id: &TopicIdPartition,
+    replica: &Replica,
+    metadata: &MetadataCache,
+) -> Option<(NodeId, Offset)> {
+    let image = metadata.image.partition(id.topic_id, id.topic_partition.partition)?;
+    let live_epoch = |node| metadata.alive(node).map(|broker| broker.epoch);
+    let is_live =
+        |node| live_epoch(node).is_some() && metadata.image.has_online_replica(node, image);
+    let unseen = replication::internal::unseen_replica(&replica.state, &image.isr, is_live);
+    let slowest = || replication::removal::slowest_follower(&replica.state, live_epoch);
+    unseen.map(|node| (node, Offset::ZERO)).or_else(slowest)
 }
 
 fn last_stable_offset(replica: &Replica) -> Offset {

@@ -20,7 +20,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(5);
 
 impl FilesGuard<'_> {
     /// Repairs a log after an interrupted operation, and updates the replication state to match.
-    pub(super) fn repair(&self, now: Now) -> Result<DeferredEffects, LogError> {
+    pub(crate) fn repair(&self, now: Now) -> Result<DeferredEffects, LogError> {
         let repair = self.partition().lock().untracked().log.begin_repair();
         let repaired = repair.run(now)?;
         let mut replica = self.partition().lock();

@@ -247,6 +247,7 @@ impl LogManager {
         // The files of a new partition stay locked until its whole batch is synced.
         for partition in self.online_partitions().into_iter().filter(|it| it.lock().has_role()) {
             let files = partition.lock_files();
+            remove_unused_copy(&files);
             let mut locked = partition.lock();
             if !locked.has_role() || partition.is_removed() {
                 continue;
@@ -276,5 +277,23 @@ impl LogManager {
                 Err(error) => self.on_storage_failure(&partition, &error, events),
             }
         }
+    }
+}
+
+/// Removes a partial copy of the log (T13) if the replica has become the leader, or has caught up
+/// without it.
+fn remove_unused_copy(files: &FilesGuard<'_>) {
+    let partition = files.partition();
+    let replica = partition.lock();
+    let unused = partition.copy().take_if(|copy| {
+        let is_needless =
+            replica.state.is_leader() || copy.progress.is_reached_by(replica.log.log_end_offset());
+        is_needless
+            && !partition.is_removed()
+            && !replica.follows(copy.progress.source().leader_epoch)
+    });
+    drop(replica);
+    if let Some(Err(error)) = unused.map(|copy| copy.log.remove()) {
+        tracing::warn!(%error, "failed to remove an unused copy of a log");
     }
 }

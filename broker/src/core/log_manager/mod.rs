@@ -214,6 +214,11 @@ impl LogManager {
         partitions.range(names).filter_map(|(_, slot)| slot.online().cloned()).collect()
     }
 
+    /// The disk that holds the logs.
+    pub(crate) fn disk(&self) -> &DynDisk {
+        &self.disk
+    }
+
     /// The number of log files: one per segment. A disk with a file cache keeps fewer open.
     pub fn open_log_files(&self) -> usize {
         let partitions = self.online_partitions();

@@ -21,6 +21,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, AtomicUsize, Ordering}
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use protocol::{LeaderEpoch, SessionId, TopicIdPartition};
 use replication::LogOffsetMetadata;
+use replication::internal::CopyProgress;
 use replication::isr::IsrProposal;
 use replication::partition::{Effects, FetchIsolation, LogFacts, PartitionState, Wake};
 use replication::trace::Event;
@@ -48,6 +49,13 @@ pub struct Replica<D: Disk = DynDisk> {
     pub guards: VerificationGuards,
 }
 
+/// A follower's new copy of its compacted log, until it replaces that log (T13).
+#[derive(Debug)]
+pub(crate) struct LogCopy {
+    pub(crate) log: Log,
+    pub(crate) progress: CopyProgress,
+}
+
 /// A partition that this broker has a log for.
 #[derive(Debug)]
 pub struct Partition {
@@ -59,6 +67,8 @@ pub struct Partition {
     queue_entry: QueueEntry,
     /// See [`FilesGuard`].
     files: Mutex<()>,
+    /// Changed only under a [`FilesGuard`], whose holder takes the copy out to do I/O.
+    copy: Mutex<Option<Box<LogCopy>>>,
     settings: RwLock<Arc<TopicSettings>>,
     /// Set once the log is deleted, set aside or offline. Holders must stop using the partition.
     removed: AtomicBool,
@@ -126,6 +136,12 @@ impl<D: Disk> Replica<D> {
     /// unknown.
     pub fn has_role(&self) -> bool {
         self.state.leader_epoch() != LeaderEpoch::NONE
+    }
+
+    /// Whether the replica follows the leader of `leader_epoch` (T10).
+    pub(crate) fn follows(&self, leader_epoch: LeaderEpoch) -> bool {
+        let state = &self.state;
+        !state.is_leader() && !state.is_offline() && state.leader_epoch() == leader_epoch
     }
 
     /// Applies the effects that need the lock, in field order, and returns the rest.
@@ -196,6 +212,7 @@ impl Partition {
             subscribers: Mutex::default(),
             queue_entry: QueueEntry::default(),
             files: Mutex::new(()),
+            copy: Mutex::default(),
             settings: RwLock::new(settings),
             removed: AtomicBool::new(false),
             durable: AtomicBool::new(false),
@@ -260,6 +277,11 @@ impl Partition {
     /// only on a thread that may block.
     pub(crate) fn lock_files(&self) -> FilesGuard<'_> {
         FilesGuard { partition: self, _files: self.files.lock() }
+    }
+
+    /// The new copy of the log, if one is being made. Take no other lock while holding this.
+    pub(crate) fn copy(&self) -> MutexGuard<'_, Option<Box<LogCopy>>> {
+        self.copy.lock()
     }
 
     /// The number of changes so far that could affect a fetch response.

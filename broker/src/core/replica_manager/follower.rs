@@ -12,12 +12,14 @@ use std::time::Duration;
 use fetcher::{LeaderData, PartitionFailure, ReplicaAccess, ReplicaError, ReplicaLog};
 use protocol::{LeaderEpoch, Offset, TopicIdPartition};
 use replication::EpochEndOffset;
-use replication::partition::{PartitionState, Wake};
+use replication::internal::CopySource;
+use replication::partition::Wake;
 use replication::trace::{Event, Why};
 use replication::truncation::{FollowerLog, Truncation, decide_truncation};
 use storage::{FlushScope, LogError};
 
 use super::ReplicaManager;
+use super::log_copy::active_copy;
 use crate::core::partition::{DeferredEffects, Partition, Replica};
 
 /// What a truncation removes.
@@ -25,9 +27,6 @@ use crate::core::partition::{DeferredEffects, Partition, Replica};
 enum Removal {
     /// The records from the offset on, because of this rule.
     Tail(Why),
-    /// Like `Tail`, from the start of the first segment, in order to copy the log again (T13).
-    /// Unlike `All`, a crash leaves a prefix of the log, never a suffix that passes for retention.
-    Discard,
     /// All records. The log restarts at the offset.
     All,
 }
@@ -39,7 +38,7 @@ impl ReplicaManager {
     }
 
     /// Converts a log error for the fetcher, taking the directory offline on a storage failure.
-    fn replica_error(&self, partition: &Partition, error: LogError) -> ReplicaError {
+    pub(super) fn replica_error(&self, partition: &Partition, error: LogError) -> ReplicaError {
         if error.is_out_of_descriptors() {
             self.on_storage_failure(partition, &error);
             return ReplicaError::NotNow(error.to_string());
@@ -68,6 +67,10 @@ impl ReplicaManager {
         removal: Removal,
     ) -> Result<(), ReplicaError> {
         let found = self.followed(partition)?;
+        // The offset then refers to the copy, not to the log.
+        if self.abandon_copy(&found, leader_epoch)? {
+            return Ok(());
+        }
         let mut deferred = DeferredEffects::default();
         let truncate = || self.truncate_files(&found, leader_epoch, offset, removal, &mut deferred);
         let truncated = self.logs.blocking(truncate);
@@ -95,8 +98,8 @@ impl ReplicaManager {
             copy.run()?;
             replica = partition.lock();
         }
-        if let Err(error) = check_follows(&replica.state, leader_epoch) {
-            return Ok(Err(error));
+        if !replica.follows(leader_epoch) {
+            return Ok(Err(ReplicaError::NotFollower));
         }
         let (name, from) = (partition.id().topic_partition.clone(), replica.log.log_end_offset());
         let (why, event) = match removal {
@@ -105,12 +108,8 @@ impl ReplicaManager {
                 let (to, complete) = (replica.log.log_end_offset(), why == Why::CommonEpochEnd);
                 (why, Event::Truncated { partition: name, from, to, complete, why })
             }
-            Removal::Discard | Removal::All => {
-                if removal == Removal::All {
-                    replica.log.truncate_fully_unsynced(offset, None, self.now())?;
-                } else {
-                    replica.log.truncate_unsynced(offset, copy, self.now())?;
-                }
+            Removal::All => {
+                replica.log.truncate_fully_unsynced(offset, None, self.now())?;
                 let why = Why::BelowLeaderLogStart;
                 (why, Event::TruncatedFully { partition: name, from, to: offset, why })
             }
@@ -121,26 +120,6 @@ impl ReplicaManager {
         deferred.events.insert(0, event);
         drop(replica);
         files.flush(FlushScope::Pending).map(Ok)
-    }
-
-    /// Makes the leader's removal offset durable before any record is copied.
-    fn adopt_removal_offset(
-        &self,
-        partition: &Partition,
-        leader_epoch: LeaderEpoch,
-        offset: Offset,
-    ) -> Result<(), ReplicaError> {
-        let files = partition.lock_files();
-        let replica = partition.lock();
-        check_follows(&replica.state, leader_epoch)?;
-        let adopted = replica.log.begin_adoption(leader_epoch, offset);
-        drop(replica);
-        if let Err(error) = adopted.write() {
-            drop(files);
-            return Err(self.replica_error(partition, error));
-        }
-        partition.lock().log.complete_adoption(&adopted);
-        Ok(())
     }
 
     fn append_locked(
@@ -158,13 +137,6 @@ impl ReplicaManager {
     }
 }
 
-fn check_follows(state: &PartitionState, leader_epoch: LeaderEpoch) -> Result<(), ReplicaError> {
-    if state.is_leader() || state.is_offline() || state.leader_epoch() != leader_epoch {
-        return Err(ReplicaError::NotFollower);
-    }
-    Ok(())
-}
-
 fn log_of(replica: &Replica) -> ReplicaLog {
     ReplicaLog {
         log_start_offset: replica.log.log_start_offset(),
@@ -178,7 +150,7 @@ impl ReplicaAccess for ReplicaManager {
     fn log(&self, partition: &TopicIdPartition) -> Result<ReplicaLog, ReplicaError> {
         let found = self.followed(partition)?;
         let replica = found.lock();
-        Ok(log_of(&replica))
+        Ok(active_copy(&found, replica.state.leader_epoch()).unwrap_or_else(|| log_of(&replica)))
     }
 
     fn decide_truncation(
@@ -221,6 +193,18 @@ impl ReplicaAccess for ReplicaManager {
         offset: Offset,
         why: Why,
     ) -> Result<(), ReplicaError> {
+        let first = self.followed(partition)?.lock().log.segment_base_offsets().next();
+        let source = CopySource::unbounded(leader_epoch, first.unwrap_or(offset), Offset::ZERO);
+        self.truncate_or_copy(partition, offset, why, &source)
+    }
+
+    fn truncate_or_copy(
+        &self,
+        partition: &TopicIdPartition,
+        offset: Offset,
+        why: Why,
+        source: &CopySource,
+    ) -> Result<(), ReplicaError> {
         let found = self.followed(partition)?;
         let replica = found.lock();
         // After an unclean election, the lost records may be the ones for which compaction has
@@ -228,16 +212,12 @@ impl ReplicaAccess for ReplicaManager {
         let loses_committed = offset < replica.state.high_watermark().offset;
         let is_incomplete = replica.log.cleaner_offset().is_some_and(|clean| offset < clean)
             || (loses_committed && replica.log.config().compact);
-        let first = replica
-            .log
-            .segment_base_offsets()
-            .next()
-            .filter(|first| is_incomplete && *first < offset);
+        let keeps_records = replica.log.segment_base_offsets().next() < Some(offset);
         drop(replica);
-        match first {
-            Some(first) => self.truncate(partition, leader_epoch, first, Removal::Discard),
-            None => self.truncate(partition, leader_epoch, offset, Removal::Tail(why)),
+        if is_incomplete && keeps_records && active_copy(&found, source.leader_epoch).is_none() {
+            return self.begin_copy(&found, source);
         }
+        self.truncate(partition, source.leader_epoch, offset, Removal::Tail(why))
     }
 
     fn truncate_fully_and_start_at(
@@ -257,19 +237,17 @@ impl ReplicaAccess for ReplicaManager {
         removal_offset: Offset,
     ) -> Result<(), ReplicaError> {
         let found = self.followed(partition)?;
-        self.logs.blocking(|| self.adopt_removal_offset(&found, leader_epoch, removal_offset))?;
-        let replica = found.lock();
-        let end = replica.log.log_end_offset();
-        let first = replica.log.segment_base_offsets().next().unwrap_or(end);
-        drop(replica);
-        if first < end {
-            self.truncate(partition, leader_epoch, first, Removal::Discard)?;
-        }
-        // A transaction can outlive the segments that retention deleted.
-        if first != log_start_offset || found.lock().log.first_unstable_offset().is_some() {
-            self.truncate(partition, leader_epoch, log_start_offset, Removal::All)?;
-        }
-        Ok(())
+        self.abandon_copy(&found, leader_epoch)?;
+        let source = CopySource::unbounded(leader_epoch, log_start_offset, removal_offset);
+        self.begin_copy(&found, &source)
+    }
+
+    fn copy_from(
+        &self,
+        partition: &TopicIdPartition,
+        source: &CopySource,
+    ) -> Result<(), ReplicaError> {
+        self.begin_copy(&self.followed(partition)?, source)
     }
 
     fn append_from_leader(
@@ -280,8 +258,14 @@ impl ReplicaAccess for ReplicaManager {
         let found = self.followed(partition)?;
         let bytes =
             data.records.read().map_err(|error| ReplicaError::Corrupt(error.to_string()))?;
+        if active_copy(&found, data.leader_epoch).is_some() {
+            self.append_to_copy(&found, &data, &bytes)?;
+            return self.log(partition);
+        }
         let mut replica = found.lock();
-        check_follows(&replica.state, data.leader_epoch)?;
+        if !replica.follows(data.leader_epoch) {
+            return Err(ReplicaError::NotFollower);
+        }
         let log_end_offset = replica.log.log_end_offset();
         if data.fetch_offset != log_end_offset {
             return Err(ReplicaError::UnexpectedOffset { log_end_offset });

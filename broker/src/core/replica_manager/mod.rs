@@ -21,6 +21,7 @@ mod follower;
 mod isr;
 mod letter_case;
 mod lifecycle;
+mod log_copy;
 mod log_events;
 mod markers;
 mod metadata;
@@ -61,7 +62,7 @@ pub use coordinator_io::{CoordinatorEffects, ProgressWatcher};
 pub use delayed::DelayedRequest;
 pub use delete_records::{DeleteRecordsOutcome, DeleteRecordsReply};
 pub(crate) use fetch::{
-    DelayedShareFetch, FetchKey, RemovalOffsets, SharePosition, ShareReadLimits, error_result,
+    CompactionReports, DelayedShareFetch, FetchKey, SharePosition, ShareReadLimits, error_result,
 };
 pub use fetch::{FetchParams, FetchReply, FetchResult};
 pub use markers::{MarkerEntry, MarkersWritten};

@@ -56,8 +56,8 @@ use read_pass::{BytesRead, ReadPass};
 pub(crate) use share_read::{SharePosition, ShareReadLimits};
 use types::InitialOffsets;
 use types::OnFetched;
+pub(crate) use types::{CompactionReports, error_result};
 pub use types::{FetchParams, FetchReply, FetchResult};
-pub(crate) use types::{RemovalOffsets, error_result};
 pub(crate) use waiting::DelayedShareFetch;
 pub(super) use waiting::WaitingFetch;
 
@@ -95,13 +95,13 @@ impl ReplicaManager {
         let is_batched = is_complete
             && pass.commits_and_returns_records()
             && self.ready_fetches.accepts(params.reader);
-        let removal_offsets = std::mem::take(&mut pass.removal_offsets);
+        let compaction_reports = std::mem::take(&mut pass.compaction_reports);
         let (results, sent, served) = pass.finish();
         if is_complete && !is_batched {
             if let Some(trace) = trace {
                 self.trace_fetch(*trace, None, (&params, &context), (&results, &served));
             }
-            reply(context, results, removal_offsets, &|| self.count_bytes_out(&params, &sent));
+            reply(context, results, compaction_reports, &|| self.count_bytes_out(&params, &sent));
             return None;
         }
         let deadline = now.monotonic + params.max_wait;
@@ -208,14 +208,14 @@ impl ReplicaManager {
         } = fetch;
         let mut pass = ReadPass::new(self, &params, access.as_ref(), self.now(), trace.is_some());
         pass.read_again(&mut context, &wait);
-        let removal_offsets = std::mem::take(&mut pass.removal_offsets);
+        let compaction_reports = std::mem::take(&mut pass.compaction_reports);
         let (mut results, sent, served) = pass.finish();
         initial.restore(&mut results);
         if let Some(trace) = trace {
             let completion = forced.or(completion.get());
             self.trace_fetch(*trace, completion, (&params, &context), (&results, &served));
         }
-        reply(context, results, removal_offsets, &|| self.count_bytes_out(&params, &sent));
+        reply(context, results, compaction_reports, &|| self.count_bytes_out(&params, &sent));
     }
 
     /// Records a response's bytes in the metrics and the replication throttle.

@@ -8,6 +8,7 @@ use replication::delayed_fetch::{ParkedPartition, PartitionStatus, ReadableEnd, 
 use replication::fetch_session::{
     PartitionResult, PartitionSlot, SessionPartition, Subscriber, TopicKey, WatchedRead,
 };
+use replication::internal::CompactionReport;
 use replication::partition::{FetchIsolation, FetchReader, LogFacts};
 use replication::time::Now;
 use replication::trace::{Event, Why};
@@ -42,8 +43,9 @@ pub(super) struct PartitionRead {
     at_end: bool,
     /// No returned record is at or above this offset. `None` if there are no records.
     pub(super) end_offset: Option<Offset>,
-    /// The log's removal offset, if a follower receives records from below it (T13).
-    pub(super) removal_offset: Option<Offset>,
+    /// Set if a follower receives records from below the removal offset, or has diverged from a
+    /// compacted log (T13).
+    pub(super) compaction: Option<Box<CompactionReport>>,
     pub(super) deferred: DeferredEffects,
     pub(super) failure: Option<LogError>,
 }
@@ -56,7 +58,7 @@ impl PartitionRead {
             watched: None,
             at_end: false,
             end_offset: None,
-            removal_offset: None,
+            compaction: None,
             deferred,
             failure: None,
         }
@@ -184,7 +186,9 @@ impl ReplicaManager {
             last_epoch,
             fetch.fetch_offset,
         )?;
+        let is_follower = matches!(params.reader, FetchReader::Replica(_));
         if let Some(end) = diverging {
+            let log = &replica.log;
             let mut result = self.offsets_result(replica, request);
             result.diverging_epoch = Some(end);
             result.aborted_transactions = None;
@@ -198,7 +202,9 @@ impl ReplicaManager {
                 why: Why::LogsDiverge,
             };
             let deferred = DeferredEffects { events: vec![event], ..DeferredEffects::default() };
-            return Ok(PartitionRead { deferred, ..PartitionRead::of(result) });
+            let is_compacted = log.config().compact || log.removal_offset() > Offset::ZERO;
+            let compaction = (is_follower && is_compacted).then(|| compaction_report(log));
+            return Ok(PartitionRead { deferred, compaction, ..PartitionRead::of(result) });
         }
         let bound = replica.readable_end(params.isolation)?;
         let mut data =
@@ -227,10 +233,10 @@ impl ReplicaManager {
         }
         let end_offset =
             (!data.records.is_empty()).then(|| data.upper_bound_offset.min(bound.offset));
-        let is_copying = end_offset.is_some() && matches!(params.reader, FetchReader::Replica(_));
-        let removal_offset = is_copying
-            .then(|| removal::to_report(replica.log.removal_offset(), fetch.fetch_offset))
-            .flatten();
+        let is_below_removal = end_offset.is_some()
+            && is_follower
+            && removal::to_report(replica.log.removal_offset(), fetch.fetch_offset).is_some();
+        let compaction = is_below_removal.then(|| compaction_report(&replica.log));
         result.records = data.records;
         let parked = ParkedPartition {
             start: Some(data.start),
@@ -252,7 +258,7 @@ impl ReplicaManager {
             watched,
             at_end,
             end_offset,
-            removal_offset,
+            compaction,
             deferred,
             ..PartitionRead::of(result)
         })
@@ -333,6 +339,10 @@ impl ReplicaManager {
             request.now.monotonic,
         )
     }
+}
+
+fn compaction_report(log: &storage::Log) -> Box<CompactionReport> {
+    Box::new(CompactionReport::new(log.removal_offset(), log.cleaner_offset(), log.epochs()))
 }
 
 /// The limits of `read`, given that the replica is readable up to `end`.

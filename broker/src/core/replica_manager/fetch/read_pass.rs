@@ -15,7 +15,7 @@ use security::acl::{Access, Operation, ResourceType};
 use storage::LogError;
 
 use super::partition_read::ReadRequest;
-use super::types::{FetchParams, FetchResult, RemovalOffsets, error_result};
+use super::types::{CompactionReports, FetchParams, FetchResult, error_result};
 use crate::core::metadata_cache::MetadataCache;
 use crate::core::partition::{DeferredEffects, Partition};
 use crate::core::replica_manager::{LookupError, ReplicaManager};
@@ -67,8 +67,8 @@ pub(super) struct ReadPass<'a> {
     unknown: Vec<FetchResult>,
     watched: Vec<WatchedPartition>,
     bytes_read: BytesRead,
-    /// See [`RemovalOffsets`].
-    pub(super) removal_offsets: RemovalOffsets,
+    /// See [`CompactionReports`].
+    pub(super) compaction_reports: CompactionReports,
     /// One entry for each of `results`, if the request is traced.
     served: Option<Vec<ServedRange>>,
     total_bytes: usize,
@@ -95,7 +95,7 @@ impl<'a> ReadPass<'a> {
             unknown: Vec::new(),
             watched: Vec::new(),
             bytes_read: Vec::new(),
-            removal_offsets: RemovalOffsets::new(),
+            compaction_reports: CompactionReports::new(),
             served: is_traced.then(Vec::new),
             total_bytes: 0,
             respond_now: false,
@@ -242,7 +242,7 @@ impl<'a> ReadPass<'a> {
             || result.diverging_epoch.is_some()
             || result.preferred_read_replica.is_some();
         self.push(result, requested, read.end_offset);
-        self.removal_offsets.extend(read.removal_offset.map(|offset| (slot, offset)));
+        self.compaction_reports.extend(read.compaction.map(|report| (slot, *report)));
         if let Some(read) = read.watched.filter(|_| is_first) {
             self.watched.push(WatchedPartition { slot, partition: partition.clone(), read });
         }

@@ -9,6 +9,7 @@ use replication::EpochEndOffset;
 use replication::fetch_session::{
     FetchContext, PartitionKey, PartitionResult, PartitionSlot, ResultFacts, SessionPartition,
 };
+use replication::internal::CompactionReport;
 use replication::partition::{FetchIsolation, FetchReader};
 use storage::AbortedTransaction;
 
@@ -95,12 +96,12 @@ impl PartitionResult for FetchResult {
 /// as sent. Call that before responding, and only if the response includes the records.
 pub type FetchReply = Box<dyn FnOnce(FetchContext, Vec<FetchResult>, &dyn Fn()) + Send>;
 
-/// The removal offsets that a follower must receive with the records (T13).
-pub(crate) type RemovalOffsets = BTreeMap<PartitionSlot, Offset>;
+/// What a follower must learn about the compacted logs that it may have to copy again (T13).
+pub(crate) type CompactionReports = BTreeMap<PartitionSlot, CompactionReport>;
 
-/// A [`FetchReply`] that also receives the removal offsets.
+/// A [`FetchReply`] that also receives the compaction reports.
 pub(crate) type OnFetched =
-    Box<dyn FnOnce(FetchContext, Vec<FetchResult>, RemovalOffsets, &dyn Fn()) + Send>;
+    Box<dyn FnOnce(FetchContext, Vec<FetchResult>, CompactionReports, &dyn Fn()) + Send>;
 
 /// An error result: all offsets are -1, and records are empty, not null (F06).
 pub(crate) fn error_result(

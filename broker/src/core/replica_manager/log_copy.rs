@@ -1,0 +1,305 @@
+//! Copies a compacted log again, beside the old one, and then replaces it (T13).
+//!
+//! Until then the old log is the replica: it is reported to the controller, leads if it is elected,
+//! and survives a restart. Only the fetcher sees the copy, and only in the leader epoch that the copy
+//! continues from. A new leader therefore gets its first fetch from the end of the old log, and its
+//! response decides whether the copy is still needed.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use fetcher::{LeaderData, ReplicaError, ReplicaLog};
+use protocol::LeaderEpoch;
+use replication::internal::{CopyProgress, CopySource, Reusable};
+use replication::time::Now;
+use replication::trace::{Event, Why};
+use replication::{LogFacts, LogOffsetMetadata};
+use storage::internal::{create_copy, is_copy_intact, replace_with_copy};
+use storage::{FlushScope, Log, LogError};
+
+use super::ReplicaManager;
+use crate::core::journal::EVENT_LOGGER;
+use crate::core::partition::{DeferredEffects, FilesGuard, LogCopy, Partition};
+
+/// How often a copy is truncated in search of an offset at which no transaction is open.
+const MAX_TRANSACTION_TRUNCATIONS: usize = 16;
+
+#[derive(Debug, thiserror::Error)]
+enum CopyError {
+    #[error(transparent)]
+    Log(#[from] LogError),
+    #[error(transparent)]
+    Replica(#[from] ReplicaError),
+}
+
+/// The offsets of the copy that continues from the leader of `leader_epoch`, if there is one.
+pub(super) fn active_copy(partition: &Partition, leader_epoch: LeaderEpoch) -> Option<ReplicaLog> {
+    let copy = partition.copy();
+    let log = &copy.as_ref().filter(|it| it.progress.source().leader_epoch == leader_epoch)?.log;
+    Some(ReplicaLog {
+        log_start_offset: log.log_start_offset(),
+        log_end_offset: log.log_end_offset(),
+        high_watermark: log.log_end_offset(),
+        latest_epoch: log.latest_epoch(),
+    })
+}
+
+impl ReplicaManager {
+    /// Continues the partition's copy from `source` as far as that is safe, or begins one.
+    pub(super) fn begin_copy(
+        &self,
+        partition: &Arc<Partition>,
+        source: &CopySource,
+    ) -> Result<(), ReplicaError> {
+        self.change_copy(partition, source.leader_epoch, |slot| {
+            let mut reused = None;
+            if let Some(mut copy) = slot.take()
+                && keep_reusable(&mut copy, source, self.now())?
+            {
+                copy.progress.continue_from(source.clone(), copy.log.log_end_offset());
+                reused = Some(copy);
+            }
+            let mut copy = reused.map_or_else(|| self.create_copy(partition, source), Ok)?;
+            let removal_offset = source.compaction.removal_offset.max(copy.log.removal_offset());
+            let adopted = copy.log.begin_adoption(source.leader_epoch, removal_offset);
+            adopted.write()?;
+            copy.log.complete_adoption(&adopted);
+            *slot = Some(copy);
+            Ok(())
+        })
+    }
+
+    fn create_copy(
+        &self,
+        partition: &Partition,
+        source: &CopySource,
+    ) -> Result<Box<LogCopy>, LogError> {
+        let (name, start) = (&partition.id().topic_partition, source.log_start_offset);
+        let replica = partition.lock();
+        let (dir, config) = (replica.log.dir().to_path_buf(), replica.log.config().clone());
+        let has_records = !is_empty(&replica.log);
+        drop(replica);
+        let log = create_copy(self.logs.disk(), &dir, (name.clone(), config), start, self.now())?;
+        if has_records {
+            tracing::info!(
+                target: EVENT_LOGGER, node = %self.config.node,
+                "{name}: copying the log again after compaction, from offset {start} (T13)"
+            );
+        }
+        Ok(Box::new(LogCopy { log, progress: CopyProgress::new(source.clone()) }))
+    }
+
+    /// Appends the leader's records to the active copy.
+    pub(super) fn append_to_copy(
+        &self,
+        partition: &Arc<Partition>,
+        data: &LeaderData,
+        bytes: &Bytes,
+    ) -> Result<(), ReplicaError> {
+        self.change_copy(partition, data.leader_epoch, |slot| {
+            let LogCopy { log, progress } = slot.as_deref_mut().ok_or_else(|| {
+                ReplicaError::NotNow("the new copy of the log has been removed".to_owned())
+            })?;
+            if data.fetch_offset != log.log_end_offset() {
+                let log_end_offset = log.log_end_offset();
+                return Err(ReplicaError::UnexpectedOffset { log_end_offset }.into());
+            }
+            progress.on_high_watermark(data.high_watermark);
+            if !bytes.is_empty() {
+                log.append_as_follower(bytes, data.leader_epoch, self.now())?;
+                self.counts.replication_bytes_in.add(bytes.len() as u64);
+                self.record_fetched_from_leader(partition, bytes.len());
+            }
+            log.increment_log_start(data.log_start_offset.min(log.log_end_offset()))?;
+            // Maintenance does not flush the copy's rolled segments.
+            if log.has_unflushed_segments() {
+                log.flush()?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Removes the active copy, so that fetching returns to the log. Returns false if there is none.
+    pub(super) fn abandon_copy(
+        &self,
+        partition: &Arc<Partition>,
+        leader_epoch: LeaderEpoch,
+    ) -> Result<bool, ReplicaError> {
+        if active_copy(partition, leader_epoch).is_none() {
+            return Ok(false);
+        }
+        let remove = |slot: &mut Option<Box<LogCopy>>| {
+            Ok(slot.take().map_or(Ok(()), |copy| copy.log.remove())?)
+        };
+        self.change_copy(partition, leader_epoch, remove).map(|()| true)
+    }
+
+    /// Runs `change` without the partition lock, and replaces the log if that completes the copy.
+    fn change_copy(
+        &self,
+        partition: &Arc<Partition>,
+        leader_epoch: LeaderEpoch,
+        change: impl FnOnce(&mut Option<Box<LogCopy>>) -> Result<(), CopyError>,
+    ) -> Result<(), ReplicaError> {
+        let mut deferred = DeferredEffects::default();
+        let changed = self.logs.blocking(|| {
+            let files = partition.lock_files();
+            if partition.is_removed() || !partition.lock().follows(leader_epoch) {
+                return Err(ReplicaError::NotFollower.into());
+            }
+            let taken = partition.copy().take();
+            let mut slot = taken.filter(|copy| is_copy_intact(&copy.log));
+            let changed = change(&mut slot);
+            let is_log_empty = is_empty(&partition.lock().log);
+            // A complete copy is never left active, because its next fetch could join the ISR.
+            let complete = slot
+                .take_if(|copy| copy.progress.is_complete(copy.log.log_end_offset(), is_log_empty));
+            *partition.copy() = slot;
+            changed?;
+            complete.map_or(Ok(()), |copy| self.replace_log(&files, copy, &mut deferred))
+        });
+        self.apply_deferred(partition, deferred);
+        changed.map_err(|error| match error {
+            CopyError::Log(error) => self.replica_error(partition, error),
+            CopyError::Replica(error) => error,
+        })
+    }
+
+    /// Makes a complete copy the log. `deferred` is set even if a later step fails.
+    fn replace_log(
+        &self,
+        files: &FilesGuard<'_>,
+        mut copy: Box<LogCopy>,
+        deferred: &mut DeferredEffects,
+    ) -> Result<(), CopyError> {
+        let partition = files.partition();
+        let &CopySource { leader_epoch, high_watermark, .. } = copy.progress.source();
+        let (start, end) = (copy.log.log_start_offset(), copy.log.log_end_offset());
+        copy.log.flush()?;
+        files.flush(FlushScope::Pending)?;
+        let _checkpoints = self.logs.lower_checkpoints(partition, start)?;
+        let mut replica = partition.lock();
+        if !replica.follows(leader_epoch) {
+            drop(replica);
+            *partition.copy() = Some(copy);
+            return Err(ReplicaError::NotFollower.into());
+        }
+        let (name, from) = (&partition.id().topic_partition, replica.log.log_end_offset());
+        // A transaction can outlive the segments that retention deleted.
+        let is_unused = from == start
+            && replica.log.size_bytes() == 0
+            && replica.log.first_unstable_offset().is_none();
+        replace_with_copy(&mut replica.log, copy.log)?;
+        // To the replication rules, the log has been emptied and has then received the copy.
+        let (why, log_end) = (Why::BelowLeaderLogStart, LogOffsetMetadata::message_only(start));
+        let emptied = LogFacts { log_start: start, log_end, first_unstable: None };
+        let mut effects = replica.state.on_truncated(&emptied, why);
+        if !is_unused {
+            let event = Event::TruncatedFully { partition: name.clone(), from, to: start, why };
+            effects.events.insert(0, event);
+        }
+        effects.events.extend((start < end).then(|| Event::AppendedAsFollower {
+            partition: name.clone(),
+            base_offset: start,
+            log_end: end,
+            leader_epoch,
+            why: Why::FetchedFromLeader,
+        }));
+        let facts = replica.facts();
+        let fetched = replica.state.on_fetch_response(leader_epoch, high_watermark, start, &facts);
+        *deferred = replica.apply_effects(effects.then(fetched.unwrap_or_default()))?;
+        let high_watermark = replica.state.high_watermark().offset;
+        replica.log.on_high_watermark(high_watermark);
+        drop(replica);
+        let repaired = files.repair(self.now())?;
+        *deferred = std::mem::take(deferred).then(repaired);
+        Ok(())
+    }
+}
+
+fn is_empty(log: &Log) -> bool {
+    log.log_start_offset() == log.log_end_offset()
+}
+
+/// Truncates `copy` to the part that can continue from `source`. Returns false if there is none.
+fn keep_reusable(copy: &mut LogCopy, source: &CopySource, now: Now) -> Result<bool, LogError> {
+    let LogCopy { log, progress } = copy;
+    let (mut end, must_be_closed) = match progress.reusable(source, log.log_end_offset()) {
+        Reusable::Nothing => return Ok(false),
+        Reusable::Below(end) => (end, false),
+        Reusable::ClosedBelow(end) => (end, true),
+    };
+    for _ in 0..MAX_TRANSACTION_TRUNCATIONS {
+        if end < source.log_start_offset.max(log.log_start_offset()) {
+            break;
+        }
+        log.truncate_to(end, now)?;
+        log.on_high_watermark(log.log_end_offset());
+        match log.first_unstable_offset().filter(|_| must_be_closed) {
+            // Another transaction can be open where this one begins.
+            Some(first) => end = first,
+            None => return Ok(log.log_end_offset() >= source.log_start_offset),
+        }
+    }
+    Ok(false)
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::messages::fetch_response::PartitionData;
+    use protocol::records::{BatchBuilder, EndTransactionMarker, ProducerStamp};
+    use protocol::{Offset, ProducerEpoch, ProducerId, TopicPartition};
+    use replication::LeaderEpochCache;
+    use replication::internal::CompactionReport;
+    use replication::time::Instant;
+    use storage::memory::SimDisk;
+    use storage::{DynDisk, LogConfig};
+
+    use super::*;
+
+    const NOW: Now = Now { monotonic: Instant::ZERO, wall_clock_ms: 0 };
+
+    fn source(epoch: i32) -> CopySource {
+        let mut epochs = LeaderEpochCache::new();
+        epochs.assign(LeaderEpoch(0), Offset::ZERO);
+        epochs.assign(LeaderEpoch(epoch), Offset(100));
+        let mut data =
+            PartitionData { high_watermark: 100, log_start_offset: 0, ..Default::default() };
+        CompactionReport::new(Offset(50), Some(Offset(90)), &epochs).write(&mut data);
+        CopySource::of(LeaderEpoch(epoch), &data)
+    }
+
+    /// A copy with one batch per character: a producer's data in lower case, its marker in upper case.
+    fn copy_of(batches: &str) -> LogCopy {
+        let (disk, name) = (DynDisk::new(SimDisk::new()), TopicPartition::new("t", 0));
+        let of = (name, LogConfig::default());
+        let mut log = create_copy(&disk, "/t-0".as_ref(), of, Offset::ZERO, NOW).unwrap();
+        for (offset, batch) in (0..).map(Offset).zip(batches.bytes()) {
+            let (id, epoch) = (ProducerId(batch.to_ascii_lowercase().into()), ProducerEpoch(0));
+            let bytes = if batch.is_ascii_uppercase() {
+                let marker = EndTransactionMarker { commit: true, coordinator_epoch: 0 };
+                marker.build(offset, LeaderEpoch(0), 0, (id, epoch))
+            } else {
+                let mut builder = BatchBuilder::new(offset)
+                    .leader_epoch(LeaderEpoch(0))
+                    .producer(ProducerStamp { id, epoch, base_sequence: 0 })
+                    .transactional();
+                builder.append(0, Some(b"key"), Some(b"value"), []).unwrap();
+                builder.build()
+            };
+            log.append_as_follower(&bytes.unwrap(), LeaderEpoch(1), NOW).unwrap();
+        }
+        LogCopy { log, progress: CopyProgress::new(source(1)) }
+    }
+
+    #[test]
+    fn t13_a_new_leader_continues_a_copy_only_from_where_no_transaction_is_open() {
+        for (batches, epoch, end) in
+            [("aAbB", 2, 4), ("aAb", 2, 2), ("aAbcBdC", 2, 2), ("aAbcBdC", 1, 7)]
+        {
+            let mut copy = copy_of(batches);
+            assert!(keep_reusable(&mut copy, &source(epoch), NOW).unwrap());
+            assert_eq!(copy.log.log_end_offset(), Offset(end), "{batches}");
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! Replaces a log with a new copy, which a follower builds in a subdirectory (T13).
+//!
+//! The subdirectory's name shows how far the replacement has come. Each step is durable before the
+//! next, and opening the log runs those that remain.
+//!
+//! | subdirectory | the log is | next step |
+//! |---|---|---|
+//! | `copy` | the old one | remove the copy, which may be incomplete |
+//! | `copy-complete` | the copy | remove the old files, and rename it |
+//! | `copy-installing` | the copy | move its files up |
+
+use std::path::Path;
+
+use protocol::{Offset, TopicPartition};
+use replication::time::Now;
+
+use super::{Log, OpenLog, remove_partition_dir};
+use crate::checkpoint::{LEADER_EPOCHS, REMOVAL_OFFSET};
+use crate::config::LogConfig;
+use crate::disk::{DirEntry, Disk};
+use crate::dyn_disk::DynDisk;
+use crate::error::{IoContext, Result};
+use crate::segment::remove_if_exists;
+
+const PARTIAL: &str = "copy";
+const COMPLETE: &str = "copy-complete";
+const INSTALLING: &str = "copy-installing";
+
+/// Creates an empty copy for the log in `log_dir`, in place of any earlier one.
+///
+/// # Errors
+/// Returns an error on storage failure.
+pub fn create_copy(
+    disk: &DynDisk,
+    log_dir: &Path,
+    (topic_partition, config): (TopicPartition, LogConfig),
+    start: Offset,
+    now: Now,
+) -> Result<Log> {
+    let dir = log_dir.join(PARTIAL);
+    remove_partition_dir(disk, &dir)?;
+    let open = OpenLog {
+        disk,
+        dir,
+        topic_partition,
+        config,
+        log_start_offset: start,
+        recovery_point: start,
+        high_watermark: start,
+        cleaner_offset: None,
+        clean_shutdown: false,
+    };
+    let mut copy = Log::open(open, now)?;
+    copy.defer_flushes();
+    disk.sync_dir(log_dir).at("sync", log_dir)?;
+    Ok(copy)
+}
+
+/// Whether `copy` can still be used. It does not survive a move or repair of its log.
+pub fn is_copy_intact(copy: &Log) -> bool {
+    !copy.interrupted && copy.disk.exists(&copy.dir).unwrap_or(false)
+}
+
+/// Makes `copy` the log, which then needs [`Log::repair`] to put the files in place. First flush
+/// the copy, run the log's pending sync, and lower its checkpoints to the copy's start.
+///
+/// # Errors
+/// A storage failure, after which the log is unchanged.
+pub fn replace_with_copy(log: &mut Log, mut copy: Log) -> Result<()> {
+    log.check_not_interrupted()?;
+    assert_eq!(copy.recovery_point, copy.log_end_offset(), "the copy has not been flushed");
+    log.disk.rename(&copy.dir, &log.dir.join(COMPLETE)).at("rename", &copy.dir)?;
+    log.epoch_checkpoint.cancel_writes();
+    copy.deleted.clear();
+    copy.continue_in(&log.dir);
+    copy.set_config(log.config.clone());
+    *log = Log {
+        topic_id: log.topic_id,
+        // A crash can undo the rename until the repair has synced it.
+        recovery_point: Offset::ZERO,
+        truncations: log.truncations + 1,
+        swaps: log.swaps,
+        defers_flushes: log.defers_flushes,
+        interrupted: true,
+        ..copy
+    };
+    Ok(())
+}
+
+/// Finishes or discards the replacement in `dir`, whose contents are `entries`. Returns whether a
+/// copy has become the log.
+pub(super) fn resolve_copy(disk: &DynDisk, dir: &Path, entries: &[DirEntry]) -> Result<bool> {
+    let has = |name: &str| entries.iter().any(|entry| entry.is_dir && entry.name == name);
+    let sync = |path: &Path| disk.sync_dir(path).at("sync", path);
+    let installing = dir.join(INSTALLING);
+    if has(PARTIAL) {
+        remove_partition_dir(disk, &dir.join(PARTIAL))?;
+    }
+    if has(COMPLETE) {
+        sync(dir)?;
+        for entry in entries.iter().filter(|entry| !entry.is_dir && is_log_file(&entry.name)) {
+            remove_if_exists(disk, &dir.join(&entry.name))?;
+        }
+        sync(dir)?;
+        disk.rename(&dir.join(COMPLETE), &installing).at("rename", &dir.join(COMPLETE))?;
+    } else if !has(INSTALLING) {
+        return Ok(false);
+    }
+    sync(dir)?;
+    for entry in disk.list(&installing).at("list", &installing)? {
+        let path = installing.join(&entry.name);
+        disk.rename(&path, &dir.join(&entry.name)).at("rename", &path)?;
+    }
+    sync(dir)?;
+    sync(&installing)?;
+    remove_partition_dir(disk, &installing).map(|()| true)
+}
+
+/// Whether a file describes the log's records. The names of segments and snapshots are offsets.
+fn is_log_file(name: &str) -> bool {
+    let offset = name.split('.').next().unwrap_or_default();
+    (offset.len() == 20 && offset.bytes().all(|byte| byte.is_ascii_digit()))
+        || [LEADER_EPOCHS, REMOVAL_OFFSET].contains(&name)
+}

@@ -1,0 +1,243 @@
+//! A follower that copies a compacted log again keeps its old log meanwhile, and continues from a
+//! new leader where that is safe (T13).
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use protocol::{ApiKey, NodeId, Offset};
+use replication::trace::Event;
+use testkit::sim::disk::CrashKind;
+use testkit::sim::{MessageKind, SimSetup, Simulation};
+
+use crate::removal::{
+    COMPACTED, delete_and_expire, eager_cleaning, expire, has, pause_cleaner, write,
+};
+use crate::support::{TOPIC, cluster_of, elect, healthy, isr, reassign, until};
+
+const KEYS: i64 = 20;
+
+/// Followers fetch one batch at a time, and brokers 4 and 5 can be down without the quorum.
+fn slow_copying(nodes: i32) -> SimSetup {
+    eager_cleaning(nodes).set("replica.fetch.max.bytes", 1)
+}
+
+fn write_keys(simulation: &mut Simulation) -> Result<()> {
+    (0..KEYS).try_for_each(|key| write(simulation, &format!("key-{key}"), Some("v")).map(drop))
+}
+
+fn keys_on(simulation: &Simulation, node: i32) -> usize {
+    let batches = simulation.batches(NodeId(node), TOPIC, 0);
+    let keys = batches.iter().flat_map(|batch| &batch.records).filter_map(|it| it.key.clone());
+    keys.filter(|key| key.starts_with(b"key-")).collect::<std::collections::BTreeSet<_>>().len()
+}
+
+/// Runs until `follower` has been sent records `count` times, or is in the ISR. Returns the offsets
+/// that it requested.
+fn serve(simulation: &mut Simulation, follower: i32, count: usize) -> Result<Vec<i64>> {
+    let from = simulation.event_count();
+    let requested = move |simulation: &Simulation| -> Vec<i64> {
+        let served = simulation.events_since(from).into_iter().map(|entry| match entry.event {
+            Event::FetchServed { reader, fetch_offset, end_offset, .. }
+                if reader == NodeId(follower) && end_offset > fetch_offset =>
+            {
+                Some(fetch_offset.get())
+            }
+            _ => None,
+        });
+        served.flatten().collect()
+    };
+    until(simulation, "the follower's fetches", move |simulation| {
+        requested(simulation).len() >= count || isr(simulation).contains(&follower)
+    })?;
+    Ok(requested(simulation))
+}
+
+/// Makes `leader` the leader and runs `meanwhile`, while `follower` receives no Fetch response.
+fn move_leader(
+    simulation: &mut Simulation,
+    (leader, follower): (i32, i32),
+    meanwhile: impl FnOnce(&mut Simulation) -> Result<()>,
+) -> Result<()> {
+    let held = simulation.hold(MessageKind::Response(ApiKey::Fetch), None, Some(NodeId(follower)));
+    meanwhile(simulation)?;
+    ensure!(reassign(simulation, &[leader, 3 - leader, follower])? == 0);
+    ensure!(elect(simulation, 0)? == 0);
+    until(simulation, "the new leader", move |simulation| {
+        let leads = |id| simulation.replica(NodeId(id), TOPIC, 0).map(|facts| facts.leader);
+        [leader, follower].map(leads) == [Some(NodeId(leader)); 2]
+    })?;
+    simulation.release(held);
+    Ok(())
+}
+
+fn two_replicas() -> Result<Simulation> {
+    let mut config = slow_copying(5).set("unclean.leader.election.enable", true);
+    config.model.unclean_elections = true;
+    let mut simulation = cluster_of(config, &[4, 5], COMPACTED)?;
+    write_keys(&mut simulation)?;
+    Ok(simulation)
+}
+
+/// Loses the leader once `follower` has begun its copy, and returns the keys that it then leads with.
+fn keys_after_losing(
+    simulation: &mut Simulation,
+    (leader, follower): (i32, i32),
+    restart: Option<CrashKind>,
+) -> Result<usize> {
+    simulation.start(NodeId(follower))?;
+    let requested = serve(simulation, follower, 5)?;
+    ensure!(requested.contains(&1) && !isr(simulation).contains(&follower), "{requested:?}");
+    simulation.crash(NodeId(leader), CrashKind::KeepPageCache)?;
+    if let Some(kind) = restart {
+        simulation.crash(NodeId(follower), kind)?;
+        simulation.start(NodeId(follower))?;
+    }
+    ensure!(simulation.wait_for_leader(TOPIC, 0, Some(NodeId(leader)))? == NodeId(follower));
+    let keys = keys_on(simulation, follower);
+    simulation.start(NodeId(leader))?;
+    healthy(simulation).map(|()| keys)
+}
+
+#[test]
+fn t13_a_follower_that_is_elected_during_its_copy_leads_with_its_old_log() -> Result<()> {
+    for restart in [None, Some(CrashKind::KeepPageCache), Some(CrashKind::LoseUnsynced)] {
+        let mut simulation = two_replicas()?;
+        simulation.stop_and_wait(NodeId(5))?;
+        delete_and_expire(&mut simulation, 4)?;
+        assert_eq!(keys_after_losing(&mut simulation, (4, 5), restart)?, KEYS as usize);
+    }
+    Ok(())
+}
+
+/// Broker 4 has committed records that the leader lacks, so it must copy the log too.
+#[test]
+fn t13_a_follower_that_diverged_keeps_its_old_log_too() -> Result<()> {
+    let mut simulation = two_replicas()?;
+    simulation.stop_and_wait(NodeId(5))?;
+    write_keys(&mut simulation)?;
+    simulation.stop_and_wait(NodeId(4))?;
+    simulation.start(NodeId(5))?;
+    ensure!(simulation.wait_for_leader(TOPIC, 0, Some(NodeId(4)))? == NodeId(5));
+    assert_eq!(keys_after_losing(&mut simulation, (5, 4), None)?, KEYS as usize);
+    Ok(())
+}
+
+#[test]
+fn t13_a_leader_removes_the_copy_that_it_had_begun() -> Result<()> {
+    let mut config = slow_copying(5).set("unclean.leader.election.enable", true);
+    config.model.unclean_elections = true;
+    config = config.set("log.retention.check.interval.ms", 1000);
+    let mut simulation = cluster_of(config, &[4, 5], COMPACTED)?;
+    write_keys(&mut simulation)?;
+    simulation.stop_and_wait(NodeId(5))?;
+    delete_and_expire(&mut simulation, 4)?;
+    simulation.start(NodeId(5))?;
+    serve(&mut simulation, 5, 5)?;
+    let has_copy = |simulation: &Simulation| {
+        let files = simulation.node(NodeId(5)).disk.files("/".as_ref(), ".log");
+        files.iter().any(|(path, _)| path.parent().is_some_and(|dir| dir.ends_with("copy")))
+    };
+    assert!(has_copy(&simulation));
+    simulation.crash(NodeId(4), CrashKind::KeepPageCache)?;
+    until(&mut simulation, "the copy's removal", |simulation| !has_copy(simulation))
+}
+
+/// Broker 3 returns after both other replicas have removed a tombstone that it missed.
+fn returning_follower() -> Result<Simulation> {
+    let mut simulation = cluster_of(slow_copying(3), &[1, 2, 3], COMPACTED)?;
+    write_keys(&mut simulation)?;
+    simulation.stop_and_wait(NodeId(3))?;
+    let tombstone = delete_and_expire(&mut simulation, 1)?;
+    expire(&mut simulation, 2, tombstone)?;
+    Ok(simulation)
+}
+
+/// Each leader sends a fifth of the log. Returns the number of leader changes.
+fn copy_from_alternating_leaders(
+    simulation: &mut Simulation,
+    meanwhile: fn(&mut Simulation) -> Result<()>,
+) -> Result<usize> {
+    simulation.start(NodeId(3))?;
+    for (changes, leader) in [2, 1].into_iter().cycle().take(20).enumerate() {
+        serve(simulation, 3, 8)?;
+        if isr(simulation).contains(&3) {
+            return healthy(simulation).map(|()| changes);
+        }
+        move_leader(simulation, (leader, 3), meanwhile)?;
+    }
+    anyhow::bail!("the copy starts over for ever")
+}
+
+#[test]
+fn t13_a_copy_continues_across_leader_changes() -> Result<()> {
+    let changes = copy_from_alternating_leaders(&mut returning_follower()?, |_| Ok(()))?;
+    assert!(changes >= 2, "the copy needed only {changes} leader changes");
+    Ok(())
+}
+
+/// The follower that leads next must keep them too.
+#[test]
+fn t13_a_copy_continues_although_tombstones_keep_expiring() -> Result<()> {
+    let changes = copy_from_alternating_leaders(&mut returning_follower()?, |simulation| {
+        write(simulation, "k", None)?;
+        write(simulation, "filler", Some("x"))?;
+        simulation.run_for(Duration::from_millis(1500))
+    })?;
+    assert!(changes >= 2, "the copy needed only {changes} leader changes");
+    Ok(())
+}
+
+/// Broker 1 still has `key-0` and its tombstone. Broker 2 has removed both.
+#[test]
+fn t13_a_copy_starts_again_if_the_new_leader_has_removed_one_of_its_tombstones() -> Result<()> {
+    let mut simulation = returning_follower()?;
+    pause_cleaner(&mut simulation, 1)?;
+    simulation.run_for(Duration::from_secs(1))?;
+    let tombstone = write(&mut simulation, "key-0", None)?;
+    expire(&mut simulation, 2, tombstone)?;
+    ensure!(has(&simulation, 1, TOPIC, Offset::ZERO), "broker 1 has compacted its log");
+    simulation.start(NodeId(3))?;
+    ensure!(serve(&mut simulation, 3, 5)?.contains(&1), "the copy has not begun");
+    move_leader(&mut simulation, (2, 3), |_| Ok(()))?;
+    healthy(&mut simulation)?;
+    assert!(!has(&simulation, 3, TOPIC, Offset::ZERO), "the deleted key is back");
+    Ok(())
+}
+
+#[test]
+fn t13_a_crash_during_the_replacement_leaves_the_old_log_or_the_new_one() -> Result<()> {
+    let (mut old, mut new) = (0, 0);
+    for changes in (0..).step_by(3) {
+        let mut simulation = cluster_of(eager_cleaning(3), &[1, 2, 3], COMPACTED)?;
+        pause_cleaner(&mut simulation, 3)?;
+        for key in ["key-a", "key-b", "k"] {
+            write(&mut simulation, key, Some("v"))?;
+        }
+        simulation.stop_and_wait(NodeId(3))?;
+        let tombstone = delete_and_expire(&mut simulation, 1)?;
+        let fetches = simulation.hold(MessageKind::Response(ApiKey::Fetch), None, Some(NodeId(3)));
+        simulation.start(NodeId(3))?;
+        simulation.run_for(Duration::from_millis(200))?;
+        simulation.node(NodeId(3)).disk.fail_after(changes);
+        simulation.release(fetches);
+        until(&mut simulation, "a failure or the ISR", |simulation| {
+            simulation.replica(NodeId(3), TOPIC, 0).is_none() || isr(simulation).contains(&3)
+        })?;
+        if isr(&simulation).contains(&3) {
+            break;
+        }
+        if simulation.node(NodeId(3)).running().is_some() {
+            simulation.crash(NodeId(3), CrashKind::LoseUnsynced)?;
+        }
+        simulation.node(NodeId(3)).disk.heal();
+        simulation.start(NodeId(3))?;
+        let end = simulation.replica(NodeId(3), TOPIC, 0).context("no replica")?.log_end;
+        let is_old = has(&simulation, 3, TOPIC, Offset(2));
+        let is_whole = if is_old { end == tombstone } else { end > tombstone };
+        ensure!(is_whole && keys_on(&simulation, 3) == 2, "after {changes} changes: ends at {end}");
+        *(if is_old { &mut old } else { &mut new }) += 1;
+        healthy(&mut simulation)?;
+    }
+    assert!(old > 0 && new > 0, "{old} crashes left the old log, and {new} the new one");
+    Ok(())
+}
