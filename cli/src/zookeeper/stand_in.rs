@@ -3,6 +3,7 @@
 //! A server knows only the quorum ports of the others in its ensemble, so the controller listens on
 //! that port, or on loopback if it is standalone. The client port relays to it.
 
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
@@ -10,8 +11,9 @@ use std::sync::Arc;
 use anyhow::{Context, Result, bail};
 use broker::config::{BrokerConfig, HostAndPort};
 use broker::host::{Node, NodeOptions, cluster_id_of, find_cluster_id, stored_cluster_id};
+use controller::quorum::stored_voters;
 use controller::stand_in::{FIRST_NODE_ID, is_adopted};
-use storage::{RealDisk, checkpoint};
+use storage::{METADATA_DIR, RealDisk, checkpoint};
 use tokio::task::JoinSet;
 
 use super::client_port::ClientPort;
@@ -30,8 +32,11 @@ pub async fn run(
         bail!("a ZooKeeper stand-in takes {key} from the brokers; set it there");
     }
     let mut stop = pin!(stop);
-    let ServerConfig { mut topology, dir, warnings, is_secured, .. } = server;
+    let ServerConfig { mut topology, dir, warnings, is_secured, properties } = server;
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    if properties.contains_key("dynamicConfigFile") {
+        stay_standalone(&mut topology, &dir);
+    }
     let port = match topology.ensemble.get(&topology.id) {
         Some(own) => own.port,
         None => {
@@ -86,6 +91,19 @@ async fn start(config: BrokerConfig, client_port: &ClientPort) -> Result<Node> {
     let node = Node::start(config, NodeOptions::new(&cluster_id)).await?;
     client_port.attach(cluster_id, node.controller().context("the node is no controller")?);
     Ok(node)
+}
+
+/// Data from a release that ignored `dynamicConfigFile` belongs to a quorum of one.
+fn stay_standalone(server: &mut Topology, dir: &Path) {
+    let voters = stored_voters(&dir.join(METADATA_DIR)).ok().flatten();
+    if !server.ensemble.is_empty() && voters.is_some_and(|voters| voters.len() == 1) {
+        tracing::warn!(
+            "the ensemble in dynamicConfigFile is ignored, because {dir:?} holds a standalone \
+             server's data; to form the ensemble, start all servers and brokers empty"
+        );
+        server.ensemble.clear();
+        server.quorum_host = Ipv4Addr::LOCALHOST.to_string();
+    }
 }
 
 /// A standalone ZooKeeper keeps its data when its id changes, and a controller would not.

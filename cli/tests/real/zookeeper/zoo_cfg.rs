@@ -90,6 +90,20 @@ fn keys_without_effect_are_named_and_a_standalone_server_keeps_its_data_under_a_
 }
 
 #[test]
+fn standalone_data_opens_although_the_dynamic_file_lists_an_ensemble() {
+    let _permit = permit::shared();
+    let setup = Setup::new();
+    let (server, line) = (setup.server(0), format!("clientPort={}", setup.server(0).port));
+    let stand_in = start(&setup, &line);
+    retry("a mode", || mode(&server));
+    stand_in.interrupt();
+    write(&setup, "dynamic", ensemble(&setup));
+    let mut stand_in = start(&setup, &format!("{line}\ndynamicConfigFile=dynamic"));
+    stand_in.wait_for_output("dynamicConfigFile is ignored");
+    assert_eq!(retry("a mode", || mode(&server)), "standalone");
+}
+
+#[test]
 fn stand_in_whose_port_is_taken_exits() {
     let setup = Setup::new();
     let _taken = TcpListener::bind(setup.server(0).to_string()).unwrap();
