@@ -14,21 +14,55 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"highwater.invalid/highwater/action"
 )
 
 type step struct {
-	Perform             map[string]map[string]any
-	Request, Call       []any
-	LogContains         string `json:"log_contains"`
-	BootstrapServers    int    `json:"bootstrap_servers"`
-	EveryActionHasAType bool   `json:"every_action_has_a_type"`
-	Result              json.RawMessage
-	Error               *struct {
+	Perform, Method      map[string]map[string]any
+	Request, Call, Fault []any
+	Connect              *string
+	LogContains          string `json:"log_contains"`
+	BootstrapServers     int    `json:"bootstrap_servers"`
+	EveryActionHasAType  bool   `json:"every_action_has_a_type"`
+	Result               json.RawMessage
+	Error                *struct {
 		Status  int
 		Message string
 	}
+}
+
+// start is Options whose configuration may have lists, which a Go program writes with commas.
+type start struct {
+	Options
+	Config map[string]any
+}
+
+func (s start) options() Options {
+	s.Options.Config = map[string]string{}
+	for key, value := range s.Config {
+		var items []string
+		if convert(value, &items) != nil {
+			items = []string{value.(string)}
+		}
+		s.Options.Config[key] = strings.Join(items, ",")
+	}
+	return s.Options
+}
+
+// lastFault is the subject of a Fault step.
+var lastFault *InjectedFault
+
+func newWithStderr(t *testing.T, options Options) (*Cluster, string) {
+	file, err := os.CreateTemp(t.TempDir(), "stderr")
+	must(t, err)
+	defer func(original *os.File) { os.Stderr = original }(os.Stderr)
+	os.Stderr = file
+	cluster := New(t, options)
+	text, err := os.ReadFile(file.Name())
+	must(t, errors.Join(err, file.Close()))
+	return cluster, string(text)
 }
 
 func TestSharedCases(t *testing.T) {
@@ -37,7 +71,8 @@ func TestSharedCases(t *testing.T) {
 	var file struct {
 		Cases []struct {
 			Name       string
-			Start      Options
+			Start      start
+			Warning    string
 			StartError string `json:"start_error"`
 			Steps      []step
 		}
@@ -46,11 +81,14 @@ func TestSharedCases(t *testing.T) {
 	for _, each := range file.Cases {
 		t.Run(each.Name, func(t *testing.T) {
 			if each.StartError != "" {
-				_, err := Launch(each.Start)
+				_, err := Launch(each.Start.options())
 				wantError(t, err, each.StartError)
 				return
 			}
-			cluster := New(t, each.Start)
+			cluster, stderr := newWithStderr(t, each.Start.options())
+			if !strings.Contains(stderr, each.Warning) || (stderr == "") != (each.Warning == "") {
+				t.Errorf("got %q on standard error, want %q", stderr, each.Warning)
+			}
 			for i, step := range each.Steps {
 				t.Run(fmt.Sprint("step ", i), func(t *testing.T) { step.check(t, cluster) })
 			}
@@ -85,6 +123,21 @@ func (s step) run(t *testing.T, cluster *Cluster) (result any, err error) {
 	switch {
 	case s.Perform != nil:
 		return cluster.Perform(build(t, s.Perform))
+	case s.Method != nil:
+		return callWith(t, cluster, build(t, s.Method))
+	case s.Fault != nil:
+		return callFault(s.Fault)
+	case s.Connect != nil:
+		host, port, _ := strings.Cut(cluster.Control, ":")
+		other, err := Connect(strings.NewReplacer("HOST", host, "PORT", port).Replace(*s.Connect), "s3cret")
+		if err != nil {
+			return nil, err
+		}
+		other.Close()
+		if other.Control != cluster.Control || other.Log() != "" {
+			t.Errorf("got the address %q and the log %q", other.Control, other.Log())
+		}
+		return nil, other.Heal()
 	case s.Request != nil:
 		err = cluster.Request(s.Request[0].(string), s.Request[1].(string), append(s.Request, nil)[2], &result)
 	case s.Call != nil:
@@ -141,9 +194,62 @@ func build(t *testing.T, body map[string]map[string]any) action.Action {
 	return nil
 }
 
+// callWith performs an action through the method that takes it.
+func callWith(t *testing.T, cluster *Cluster, a action.Action) (result any, err error) {
+	switch a := a.(type) {
+	case action.CreateTopic:
+		err = cluster.CreateTopicWith(a)
+	case action.Produce:
+		if a.Key != nil && a.Partition == nil {
+			return cluster.ProduceWithKey(a.Topic, *a.Key, a.Values...)
+		}
+		return cluster.ProduceWith(a)
+	case action.ReadReplica:
+		return cluster.ReadReplica(a)
+	case action.Wait:
+		err = cluster.Wait(a)
+	case action.ClientFault:
+		lastFault, err = cluster.ClientFault(a)
+	case action.MoveLeader:
+		return cluster.MoveLeader(a)
+	case action.LoseRecords:
+		return cluster.LoseRecords(a)
+	default:
+		t.Fatalf("no method for %v", a)
+	}
+	return nil, err
+}
+
+func callFault(words []any) (any, error) {
+	switch {
+	case words[0] == "hits":
+		return lastFault.Hits()
+	case words[0] == "remove":
+		return nil, lastFault.Remove()
+	case words[0] == "discard":
+		return nil, lastFault.Discard()
+	case len(words) == 2:
+		return nil, lastFault.Wait(int(words[1].(float64)))
+	}
+	return nil, lastFault.WaitTimeout(int(words[1].(float64)), time.Duration(words[2].(float64))*time.Millisecond)
+}
+
 func call(t *testing.T, cluster *Cluster, words []any) (any, error) {
 	first := fmt.Sprint(append(words, "")[1])
+	onNode := map[any]func(action.Target) (int, error){
+		"kill": cluster.Kill, "power_loss": cluster.PowerLoss, "wipe": cluster.Wipe, "stop": cluster.Stop,
+		"start": cluster.Start, "freeze": cluster.Freeze, "thaw": cluster.Thaw, "isolate": cluster.Isolate,
+	}
+	if method, ok := onNode[words[0]]; ok {
+		return method(first)
+	}
 	switch words[0] {
+	case "all_values":
+		return cluster.AllValues(first)
+	case "snapshot":
+		return cluster.Snapshot(false)
+	case "rolling_restart":
+		return nil, cluster.RollingRestart()
 	case "create_topic":
 		return nil, cluster.CreateTopic(first)
 	case "produce":
@@ -151,17 +257,19 @@ func call(t *testing.T, cluster *Cluster, words []any) (any, error) {
 		must(t, convert(words[2], &values))
 		return cluster.Produce(first, values...)
 	case "values":
+		if len(words) > 2 {
+			return cluster.PartitionValues(first, int(words[2].(float64)))
+		}
 		return cluster.Values(first)
 	case "leader":
+		if len(words) > 2 {
+			return cluster.PartitionLeader(first, int(words[2].(float64)))
+		}
 		leader, err := cluster.Leader(first)
 		if leader == NoLeader {
 			return nil, err
 		}
 		return leader, err
-	case "kill":
-		return cluster.Kill(first)
-	case "start":
-		return cluster.Start(first)
 	case "heal":
 		return nil, cluster.Heal()
 	case "reset":
@@ -200,7 +308,7 @@ func convert(from, to any) error {
 
 func wantStopped(t *testing.T, cluster *Cluster) {
 	t.Helper()
-	if cluster.process.ProcessState == nil {
+	if cluster.process.ProcessState == nil || cluster.process.ProcessState.Pid() != cluster.PID() {
 		t.Error("the process has not exited")
 	}
 	for _, address := range append(cluster.Brokers(), cluster.Control) {

@@ -23,6 +23,7 @@ import (
 	"os/exec"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -45,7 +46,8 @@ type Options struct {
 	// NoPreset turns the "fast" preset off. The brokers then have Kafka's timeouts, and are
 	// controllers too.
 	NoPreset bool
-	// Config is broker configuration, which overrides the preset.
+	// Config is broker configuration, which overrides the preset. Commas separate the items of a
+	// list. A key that is unknown or has no effect causes a warning on standard error.
 	Config map[string]string
 	// Args has more options for `highwater up`, such as "--processes".
 	Args []string
@@ -56,8 +58,11 @@ type Options struct {
 	Token string
 }
 
-// Cluster is a cluster in a child process, which exits by itself if this process dies. Its methods
-// are safe for concurrent use.
+// Cluster is a running cluster. One from [New] or [Launch] is a child process, which exits by itself
+// if this process dies. Its methods are safe for concurrent use.
+//
+// A node is an id such as action.ID(1), or a role such as "leader:orders". Methods that take one
+// return its id.
 type Cluster struct {
 	// Bootstrap is the value for a client's bootstrap.servers.
 	Bootstrap string
@@ -123,9 +128,15 @@ func Launch(options Options) (*Cluster, error) {
 	}()
 	select {
 	case line := <-firstLine:
-		var ready struct{ Bootstrap, Control string }
+		var ready struct {
+			Bootstrap, Control string
+			Warnings           []string
+		}
 		if json.Unmarshal(line, &ready) == nil {
 			c.Bootstrap, c.Control = ready.Bootstrap, ready.Control
+			for _, warning := range ready.Warnings {
+				fmt.Fprintln(os.Stderr, "highwater: warning:", warning)
+			}
 			return c, nil
 		}
 		c.Close()
@@ -134,6 +145,27 @@ func Launch(options Options) (*Cluster, error) {
 		c.Close()
 		return nil, fmt.Errorf("the cluster is not ready after %v:\n%s", startTimeout, c.Log())
 	}
+}
+
+// Connect returns a client of a cluster that was started with `highwater up --control`. The address
+// is HOST:PORT, a port on loopback, or the URL that `up --lab` prints. An empty token means that of
+// the environment, as in [Options]. The result has no Bootstrap or log, and Close does nothing.
+func Connect(address, token string) (*Cluster, error) {
+	address = strings.TrimPrefix(strings.TrimSpace(address), "http://")
+	if address == "" || strings.Contains(address, "://") {
+		return nil, errors.New("the control API's address must be HOST:PORT, a port or an http:// URL")
+	}
+	if end := strings.IndexAny(address, "/?#"); end >= 0 {
+		address = address[:end]
+	}
+	if _, err := strconv.Atoi(address); err == nil {
+		address = "127.0.0.1:" + address
+	}
+	token, err := resolveToken(token)
+	if err != nil {
+		return nil, err
+	}
+	return &Cluster{Control: address, token: token}, nil
 }
 
 // command returns the `highwater up` command and the token that it will require.
@@ -157,6 +189,7 @@ func command(options Options) (*exec.Cmd, string, error) {
 		args = append(args, "--set="+key+"="+options.Config[key])
 	}
 	process := exec.Command(binary, args...)
+	process.SysProcAttr = detached()
 	process.Env = slices.DeleteFunc(os.Environ(), func(entry string) bool {
 		return strings.HasPrefix(entry, tokenFileVariable+"=")
 	})
@@ -193,7 +226,17 @@ func resolveToken(token string) (string, error) {
 }
 
 // Brokers returns the addresses in Bootstrap, for clients that take a list.
-func (c *Cluster) Brokers() []string { return strings.Split(c.Bootstrap, ",") }
+func (c *Cluster) Brokers() []string {
+	return strings.FieldsFunc(c.Bootstrap, func(r rune) bool { return r == ',' })
+}
+
+// PID returns the id of the cluster's process, or 0 after [Connect].
+func (c *Cluster) PID() int {
+	if c.process == nil {
+		return 0
+	}
+	return c.process.Process.Pid
+}
 
 // Log returns the cluster's log so far: warnings, elections, ISR changes and truncations. With
 // --processes, the nodes log to files in the data directory instead.
@@ -201,6 +244,9 @@ func (c *Cluster) Log() string { return c.log.read() }
 
 // Close stops the cluster and deletes its data. Later calls do nothing.
 func (c *Cluster) Close() {
+	if c.process == nil {
+		return
+	}
 	c.closing.Do(func() {
 		// These fail only if the process has already exited, and Launch reports its status.
 		_ = c.stdin.Close()

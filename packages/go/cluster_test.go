@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -77,6 +78,7 @@ func TestAClusterDoesNotOutliveAKilledTest(t *testing.T) {
 	}
 	child := exec.Command(os.Args[0], "-test.run="+t.Name())
 	child.Env = append(os.Environ(), childVariable+"=1", "TMPDIR="+directory)
+	child.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	stdout, err := child.StdoutPipe()
 	must(t, err)
 	must(t, child.Start())
@@ -84,7 +86,7 @@ func TestAClusterDoesNotOutliveAKilledTest(t *testing.T) {
 	if err != nil || isEmpty() {
 		t.Errorf("the cluster did not start: %q, %v", line, err)
 	}
-	must(t, child.Process.Kill())
+	must(t, syscall.Kill(-child.Process.Pid, syscall.SIGKILL))
 	wantError(t, child.Wait(), "killed")
 	waitFor(t, "the removal of the data directory", isEmpty)
 }

@@ -3,11 +3,12 @@
 import json
 import os
 import socket
+from dataclasses import asdict, is_dataclass
 from pathlib import Path
 from typing import Any
 
 import pytest
-from highwater import Cluster, HighwaterError, actions
+from highwater import ClientFault, Cluster, Control, HighwaterError, actions
 
 CASES = Path(os.environ.get("HIGHWATER_CASES") or Path(__file__).parents[2] / "packages/cases.json")
 TYPES = {action.NAME: action for action in actions.Action.__subclasses__()}
@@ -30,8 +31,24 @@ def build(type_: type | None, value: object) -> object:
     return type_(**{"from_" if key == "from" else key: item for key, item in fields.items()})
 
 
-def run(cluster: Cluster, step: dict[str, Any]) -> object:
+def run(cluster: Cluster, step: dict[str, Any], faults: list[ClientFault]) -> object:
     match step:
+        case {"method": {"client-fault": arguments}}:
+            faults.append(cluster.client_fault(**arguments))
+        case {"method": action}:
+            ((name, arguments),) = action.items()
+            return getattr(cluster, name.replace("-", "_"))(**arguments)
+        case {"fault": ["hits"]}:
+            return faults[-1].hits
+        case {"fault": ["wait", hits, *timeout]}:
+            faults[-1].wait(hits, timeout_ms=timeout[0] if timeout else None)
+        case {"fault": ["remove" | "discard" as end]}:
+            faults[-1].remove(discard=end == "discard")
+        case {"connect": address}:
+            host, port = cluster.control.split(":")
+            control = Control(address.replace("HOST", host).replace("PORT", port), token="s3cret")
+            assert control.control == cluster.control
+            control.heal()
         case {"perform": action}:
             ((name, arguments),) = action.items()
             return cluster.perform(build(TYPES[name], arguments))
@@ -42,7 +59,7 @@ def run(cluster: Cluster, step: dict[str, Any]) -> object:
         case {"log_contains": text}:
             assert text in cluster.log
         case {"bootstrap_servers": count}:
-            assert len(cluster.bootstrap.split(",")) == count
+            assert len(cluster.brokers) == count and ",".join(cluster.brokers) == cluster.bootstrap
         case {"every_action_has_a_type": True}:
             paths = cluster.request("GET", "/openapi.json")["paths"]
             routes = {path for path in paths if path.startswith("/actions/")}
@@ -53,6 +70,8 @@ def run(cluster: Cluster, step: dict[str, Any]) -> object:
 
 
 def matches(actual: object, expected: object) -> bool:
+    if is_dataclass(actual):
+        actual = asdict(actual)
     if isinstance(expected, dict) and isinstance(actual, dict):
         return all(matches(actual.get(key), item) for key, item in expected.items())
     if isinstance(expected, list) and isinstance(actual, list):
@@ -60,31 +79,34 @@ def matches(actual: object, expected: object) -> bool:
     return actual == expected
 
 
-def check(cluster: Cluster, step: dict[str, Any]) -> None:
+def check(cluster: Cluster, step: dict[str, Any], faults: list[ClientFault]) -> None:
     if "error" in step:
         with pytest.raises(HighwaterError) as failure:
-            run(cluster, step)
+            run(cluster, step, faults)
         assert step["error"]["message"] in str(failure.value), step
         if "status" in step["error"]:
             assert failure.value.status == step["error"]["status"], step
     else:
-        result = run(cluster, step)
+        result = run(cluster, step, faults)
         assert "result" not in step or matches(result, step["result"]), (step, result)
 
 
 @pytest.mark.parametrize("case", json.loads(CASES.read_bytes())["cases"], ids=lambda it: it["name"])
-def test_case(case: dict[str, Any]) -> None:
+def test_case(case: dict[str, Any], recwarn: pytest.WarningsRecorder) -> None:
     if "start_error" in case:
         with pytest.raises(HighwaterError) as failure:
             Cluster(**case["start"])
         assert case["start_error"] in str(failure.value)
         return
     with Cluster(**case["start"]) as cluster:
+        warned = [str(it.message) for it in recwarn if issubclass(it.category, UserWarning)]
+        assert [case.get("warning", "") in it for it in warned] == [True] * ("warning" in case)
+        faults: list[ClientFault] = []
         for step in case["steps"]:
-            check(cluster, step)
+            check(cluster, step, faults)
     cluster.close()
     with pytest.raises(ProcessLookupError):
-        os.kill(cluster._process.pid, 0)
+        os.kill(cluster.pid, 0)
     for address in [cluster.control, *cluster.bootstrap.split(",")]:
         host, port = address.rsplit(":", 1)
         with pytest.raises(ConnectionRefusedError):

@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import signal
 import socket
 import subprocess
 import sys
@@ -65,6 +66,35 @@ def test_a_failed_start_reports_the_cause() -> None:
         Cluster(config={"num.partitions": "many"})
 
 
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ({"args": "--processes"}, "args must be a list"),
+        ({"config": ["num.partitions=3"]}, "config must be a dict, not list"),
+        ({"config": {"client.rack": None}}, "config client.rack must be .* not NoneType"),
+        ({"config": {"log.cleanup.policy": [["a"]]}}, "config log.cleanup.policy .* not list"),
+        ({"token": 1}, "token must be a string, not int"),
+    ],
+)
+def test_a_wrong_type_is_named(options: dict, message: str) -> None:
+    with pytest.raises(HighwaterError, match=message):
+        Cluster(**options)
+
+
+def test_a_misspelt_key_is_shown_without_failing_the_test(pytester: pytest.Pytester) -> None:
+    pytester.makepyfile("""
+        import pytest
+
+        @pytest.mark.highwater(brokers=1, config={"num.partition": 3})
+        def test_passes(highwater):
+            pass
+    """)
+    for options in ([], ["-W", "error"]):
+        result = pytester.runpytest(*options)
+        result.assert_outcomes(passed=1, warnings=1)
+        result.stdout.fnmatch_lines(["*HighwaterWarning*num.partition is not known*"])
+
+
 @pytest.mark.parametrize("args", [[], ["--processes"]])
 def test_a_cluster_does_not_outlive_a_killed_test(args: list[str], tmp_path: Path) -> None:
     script = f"import highwater; c = highwater.Cluster(1, args={args}); print(c.bootstrap); input()"
@@ -74,10 +104,11 @@ def test_a_cluster_does_not_outlive_a_killed_test(args: list[str], tmp_path: Pat
         stdout=subprocess.PIPE,
         env={**os.environ, "TMPDIR": str(tmp_path)},
         text=True,
+        start_new_session=True,
     ) as test:
         bootstrap = test.stdout.readline().strip()
         assert is_listening(bootstrap) and list(tmp_path.iterdir())
-        test.kill()
+        os.killpg(test.pid, signal.SIGKILL)
     deadline = time.monotonic() + 60
     while list(tmp_path.iterdir()):
         assert time.monotonic() < deadline, "the data directory is still there"
@@ -117,6 +148,9 @@ def test_a_failed_test_shows_the_clusters_log(pytester: pytest.Pytester) -> None
 @pytest.mark.highwater(config=LONG_SESSION)
 def test_topics_and_waits(highwater: Cluster) -> None:
     highwater.create_topic("t", replicas=[[1, 2], [2, 3]], config={"retention.ms": -1})
+    highwater.create_topic("both", config={"cleanup.policy": ["compact", "delete"]})
+    with pytest.raises(ControlError, match="did you mean leader"):
+        highwater.wait("t", leadr=None, high_watermark=0)
     assert [highwater.produce("t", [value], partition=1) for value in "ab"] == [0, 1]
     assert [(r.offset, r.value) for r in highwater.read_replica("t", 1, node=3)] == [
         (0, "a"),

@@ -1,8 +1,10 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 // A cluster that belongs to a test.
 
+import { type Config, checkOptions, configText, wrongType } from "./arguments";
 import { bundledBinary } from "./binary";
 import { Control } from "./control";
+import { HighwaterError } from "./errors";
 import { type Addresses, ClusterProcess } from "./process";
 import { resolveToken } from "./token";
 
@@ -11,8 +13,8 @@ export interface ClusterOptions {
   brokers?: number;
   /** The default, "fast", has short timeouts and a dedicated controller; `null` keeps Kafka's. */
   preset?: "fast" | null;
-  /** Broker configuration, which overrides the preset. */
-  config?: Record<string, string | number | boolean>;
+  /** Broker configuration, which overrides the preset. An unknown key causes a process warning. */
+  config?: Config;
   /** More options for `highwater up`, such as `["--processes"]`. */
   args?: readonly string[];
   /** The `highwater` binary. The default is HIGHWATER_BIN, or else the bundled one. */
@@ -20,6 +22,15 @@ export interface ClusterOptions {
   /** A token for the control API to require. */
   token?: string;
 }
+
+const OPTIONS: (keyof ClusterOptions)[] = [
+  "brokers",
+  "preset",
+  "config",
+  "args",
+  "binary",
+  "token",
+];
 
 /** A cluster in a child process. It runs until `close`, or until this process ends. */
 export class Cluster extends Control {
@@ -33,17 +44,27 @@ export class Cluster extends Control {
 
   /** Starts a cluster on free ports, and resolves when it is ready. */
   static async start(options: ClusterOptions = {}): Promise<Cluster> {
-    const { brokers = 3, preset = "fast", config = {}, args = [] } = options;
+    checkOptions("Cluster.start", options, OPTIONS);
+    const { brokers = 3, preset = "fast", args = [] } = options;
+    if (typeof args !== "object" || !args?.[Symbol.iterator])
+      throw wrongType("args", "an array", args);
+    const config = configText(options.config);
     const command = ["up", "--port=0", "--control=0", "--json", "--while-stdin"];
     command.push(`--brokers=${brokers}`, ...args, ...(preset ? [`--preset=${preset}`] : []));
     command.push(...Object.entries(config).map(([key, value]) => `--set=${key}=${value}`));
     const binary = options.binary || process.env.HIGHWATER_BIN || bundledBinary();
+    if (typeof binary !== "string") throw wrongType("binary", "a string", binary);
     const token = resolveToken(options.token);
     const child = new ClusterProcess(binary, command, token);
-    return new Cluster(child, await child.ready(), token);
+    const ready = await child.ready();
+    for (const warning of ready.warnings ?? []) process.emitWarning(warning, "HighwaterWarning");
+    return new Cluster(child, ready, token);
   }
 
   private constructor(child: ClusterProcess, addresses: Addresses, token: string | undefined) {
+    if (!(child instanceof ClusterProcess)) {
+      throw new HighwaterError("create a cluster with `await Cluster.start(options)`, not `new`");
+    }
     super(addresses.control, { token });
     this.#process = child;
     this.pid = child.pid;

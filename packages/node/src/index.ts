@@ -1,8 +1,10 @@
 // Start a Kafka-compatible Highwater cluster and inject failures into it.
 
 export * from "./actions";
+export type { Config } from "./arguments";
 export { Cluster, type ClusterOptions } from "./cluster";
-export { Control } from "./control";
+export { type Condition, Control } from "./control";
 export { ControlError, HighwaterError } from "./errors";
-export type { Outcome, StoredRecord } from "./outcome";
+export { InjectedFault } from "./fault";
+export type { Outcome, Snapshot, StoredRecord } from "./outcome";
 export { vitestFixture } from "./vitest";

@@ -1,4 +1,4 @@
-// The response to an action.
+// The responses of the control API.
 
 /** A record in a replica's log. Keys and values are decoded as UTF-8. */
 export interface StoredRecord {
@@ -36,4 +36,11 @@ export interface Outcome {
   expired?: string[];
   /** The Fetch request of a `poll`. */
   fetch?: { requested_partitions: number; returned_partitions: number; waited_ms: number };
+}
+
+/** The nodes, faults, topics and replicas, as in `highwater describe --json`. */
+export interface Snapshot {
+  nodes: { id: number; state: string; [key: string]: unknown }[];
+  topics: { name: string; partitions: { leader: number; [key: string]: unknown }[] }[];
+  [key: string]: unknown;
 }

@@ -1,6 +1,7 @@
 // The token of the control API.
 
 import { readFileSync } from "node:fs";
+import { wrongType } from "./arguments";
 import { HighwaterError } from "./errors";
 
 /** Returns `token`, or else the token that the `highwater` command would use. */
@@ -15,6 +16,7 @@ export function resolveToken(token: string | undefined): string | undefined {
       throw new HighwaterError(`HIGHWATER_CONTROL_TOKEN_FILE: cannot read the file: ${code}`);
     }
   }
+  if (token !== undefined && typeof token !== "string") throw wrongType("token", "a string", token);
   token = token?.trim();
   if (token !== undefined && !/^[!-~]{1,1024}$/.test(token)) {
     throw new HighwaterError("invalid token; use 1 to 1024 ASCII letters, digits or punctuation");

@@ -5,10 +5,15 @@ import { readFileSync } from "node:fs";
 import { connect } from "node:net";
 import { once } from "node:events";
 import * as highwater from "highwater-testkit";
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 
 interface Step {
   perform?: highwater.Action;
+  /** An action, through the method of the same name. */
+  method?: Record<string, Record<string, unknown>>;
+  /** A method of the last client fault. */
+  fault?: [string, number?, number?];
+  connect?: string;
   request?: [string, string, unknown?];
   call?: [string, ...unknown[]];
   log_contains?: string;
@@ -22,19 +27,56 @@ interface Case {
   name: string;
   start: highwater.ClusterOptions;
   start_error?: string;
+  warning?: string;
   steps?: Step[];
 }
 
 const cases: Case[] = JSON.parse(readFileSync(process.env.HIGHWATER_CASES!, "utf8")).cases;
 
+/** The arguments that come before a method's options. The default is the topic alone. */
+const POSITIONAL: Record<string, string[]> = {
+  produce: ["topic", "values"],
+  "read-replica": ["topic", "partition"],
+  "move-leader": ["topic", "partition"],
+  "lose-records": ["topic", "count"],
+  "client-fault": ["action"],
+};
+
+let fault: highwater.InjectedFault;
+
+function call(cluster: highwater.Cluster, name: string, args: unknown[]): Promise<unknown> {
+  const method = name.replace(/[-_](.)/g, (_, letter) => letter.toUpperCase());
+  return Reflect.get(cluster, method).apply(cluster, args);
+}
+
 async function run(cluster: highwater.Cluster, step: Step): Promise<unknown> {
+  if (step.method) {
+    const [[name, args]] = Object.entries(step.method);
+    const positional = POSITIONAL[name] ?? ("topic" in args ? ["topic"] : []);
+    const options = Object.entries(args).filter(([key]) => !positional.includes(key));
+    const result = await call(cluster, name, [
+      ...positional.map((key) => args[key]),
+      Object.fromEntries(options),
+    ]);
+    if (name === "client-fault") fault = result as highwater.InjectedFault;
+    return result;
+  }
+  if (step.fault) {
+    const [name, hits, timeout_ms] = step.fault;
+    if (name === "hits") return fault.hits();
+    if (name === "wait") return fault.wait(hits, { timeout_ms });
+    return fault.remove({ discard: name === "discard" });
+  }
+  if (step.connect !== undefined) {
+    const [host, port] = cluster.control.split(":");
+    const address = step.connect.replace("HOST", host).replace("PORT", port);
+    const control = new highwater.Control(address, { token: "s3cret" });
+    expect(control.control).toBe(cluster.control);
+    return control.heal();
+  }
   if (step.perform) return cluster.perform(step.perform);
   if (step.request) return cluster.request(...step.request);
-  if (step.call) {
-    const [name, ...args] = step.call;
-    const method = name.replace(/_(.)/g, (_, letter) => letter.toUpperCase());
-    return Reflect.get(cluster, method).apply(cluster, args);
-  }
+  if (step.call) return call(cluster, step.call[0], step.call.slice(1));
   if (step.log_contains) return expect(cluster.log).toContain(step.log_contains);
   if (step.bootstrap_servers) {
     return expect(cluster.bootstrap.split(",")).toHaveLength(step.bootstrap_servers);
@@ -67,11 +109,15 @@ async function check(cluster: highwater.Cluster, step: Step): Promise<void> {
   }
 }
 
-test.for(cases)("$name", async ({ start, start_error, steps = [] }) => {
+test.for(cases)("$name", async ({ start, start_error, warning, steps = [] }) => {
   if (start_error) {
     return expect(highwater.Cluster.start(start)).rejects.toThrow(start_error);
   }
+  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+  onTestFinished(() => warn.mockRestore());
   await using cluster = await highwater.Cluster.start(start);
+  const warnings = warn.mock.calls.map(([text]) => text);
+  expect(warnings).toEqual(warning ? [expect.stringContaining(warning)] : []);
   for (const step of steps) await check(cluster, step);
 
   await cluster.close();

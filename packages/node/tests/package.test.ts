@@ -2,7 +2,7 @@
 
 import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
-import { cpSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Cluster, Control } from "highwater-testkit";
@@ -23,6 +23,58 @@ test.for([
   expect(status, stderr).toBe(0);
   const control = new Control(stdout.trim());
   await vi.waitFor(() => expect(control.heal()).rejects.toThrow("ECONNREFUSED"), 60_000);
+});
+
+test("a killed process group leaves no data", async () => {
+  const directory = mkdtempSync(join(tmpdir(), "highwater-"));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const script = `require("highwater-testkit").Cluster.start({ brokers: 1 })
+    .then(() => { console.log("ready"); process.stdin.resume(); })`;
+  const env = { ...process.env, TMPDIR: directory };
+  const child = spawn(process.execPath, ["--eval", script], { env, detached: true });
+  await once(child.stdout, "data");
+  expect(readdirSync(directory)).not.toEqual([]);
+  process.kill(-child.pid!, "SIGKILL");
+  await vi.waitFor(() => expect(readdirSync(directory)).toEqual([]), 50_000);
+});
+
+test.for<[unknown, string]>([
+  [{ broker: 5 }, "unknown option broker of Cluster.start; did you mean brokers?"],
+  [{ nodes: 5 }, "the options are brokers, preset, config"],
+  [5, "the options of Cluster.start must be an object, not number"],
+  [{ args: "--processes" }, "args must be an array, not string"],
+  [{ config: new Map([["num.partitions", 3]]) }, "config must be an object, not map"],
+  [{ config: { num: { partitions: 3 } } }, "config num must be a string"],
+  [{ config: { "broker.rack": undefined } }, "config broker.rack must be a string"],
+  [{ token: 1 }, "token must be a string, not number"],
+])("plain JavaScript cannot start a cluster with %j", async ([options, message]) => {
+  await expect(Cluster.start(options as never)).rejects.toThrow(message);
+});
+
+test("plain JavaScript's wrong arguments are errors, and its loose ones work", async () => {
+  // A number may come from an environment variable.
+  const config = { "broker.session.timeout.ms": 30_000 };
+  await using cluster = await Cluster.start({ brokers: "1" as never, token: undefined, config });
+  await cluster.createTopic("t", { config: { "cleanup.policy": ["compact", "delete"] } });
+  for (const [method, args, message] of [
+    ["createTopic", ["u", 3], "the options of createTopic must be an object, not number"],
+    ["createTopic", ["u", { partition: 3 }], "did you mean partitions?"],
+    ["produce", ["t", "a", "b"], "the values of produce must be an array, not string"],
+    ["produce", ["t", ["a"], "key"], "the options of produce must be an object, not string"],
+    ["produce", ["t", ["a"], 0, "key"], "produce has 1 argument(s) too many"],
+    ["values", ["t", 0, { nod: 1 }], "did you mean node?"],
+    ["leader", [], "the topic must be a string, not undefined"],
+    ["kill", [1, 2], "kill has 1 argument(s) too many"],
+    ["wait", ["t", 1], "the options of wait must be an object, not number"],
+    ["wait", ["t", { leader: null, timeout_ms: 20 }], "expected none"],
+    ["clientFault", ["disconnect", "Produce"], "the options of clientFault must be an object"],
+  ] as const) {
+    await expect(Reflect.apply(cluster[method], cluster, args)).rejects.toThrow(message);
+  }
+  expect(() => new Control(cluster.control, "s3cret" as never)).toThrow("must be an object");
+  expect(() => Reflect.construct(Cluster, [])).toThrow("await Cluster.start");
+  expect(await cluster.produce("t", ["a"], { key: "k" })).toBe(0);
+  expect(await Promise.all([1].map(cluster.kill, cluster))).toEqual([1]);
 });
 
 test("the command passes on the exit status", () => {

@@ -9,6 +9,7 @@ with Cluster() as cluster:
 
 from . import actions
 from ._cluster import Cluster
+from ._config import HighwaterWarning
 from ._control import ClientFault, Control, Node, Record
 from ._http import ControlError, HighwaterError
 from .actions import ClientFaultAction
@@ -20,6 +21,7 @@ __all__ = [
     "Control",
     "ControlError",
     "HighwaterError",
+    "HighwaterWarning",
     "Node",
     "Record",
     "actions",

@@ -9,7 +9,8 @@ from collections.abc import Sequence
 from typing import Any
 
 from ._binary import find_binary
-from ._control import Config, Control
+from ._config import Config, config_text, warn
+from ._control import Control
 from ._http import TOKEN_FILE_VARIABLE, TOKEN_VARIABLE, HighwaterError, resolve_token
 
 # `highwater up` reports its own timeouts, which are shorter.
@@ -25,7 +26,8 @@ class Cluster(Control):
     Args:
         brokers: Number of brokers. Their ids start at 1.
         preset: "fast" for short timeouts and a dedicated controller; None for Kafka's defaults.
-        config: Broker configuration, which overrides the preset.
+        config: Broker configuration, which overrides the preset. A key that is unknown or has no
+            effect causes a `HighwaterWarning`.
         args: More options for `highwater up`, such as `["--processes"]`.
         binary: The `highwater` binary. The default is HIGHWATER_BIN, then the one in this
             package's wheel, then the one on PATH.
@@ -42,11 +44,12 @@ class Cluster(Control):
         binary: str | os.PathLike[str] | None = None,
         token: str | None = None,
     ) -> None:
+        if args and isinstance(args, str):
+            raise HighwaterError('args must be a list, such as ["--processes"], not str')
         command = [find_binary(binary), "up", "--port=0", "--control=0", "--json"]
         command += ["--while-stdin", f"--brokers={brokers}", *args]
         command += [f"--preset={preset}"] if preset else []
-        for key, value in (config or {}).items():
-            command.append(f"--set={key}={value if isinstance(value, str) else json.dumps(value)}")
+        command += [f"--set={key}={value}" for key, value in config_text(config).items()]
         environment = dict(os.environ)
         environment.pop(TOKEN_FILE_VARIABLE, None)
         if token := resolve_token(token):
@@ -75,6 +78,12 @@ class Cluster(Control):
         super().__init__(ready["control"], token=token)
         self.bootstrap: str = ready["bootstrap"]
         """The value for a client's `bootstrap.servers`."""
+        self.brokers: list[str] = self.bootstrap.split(",")
+        """The same addresses as a list."""
+        self.pid: int = self._process.pid
+        """The id of the cluster's process."""
+        for warning in ready.get("warnings", ()):
+            warn(warning)
 
     def _wait_until_ready(self) -> dict[str, Any]:
         assert self._process.stdout is not None

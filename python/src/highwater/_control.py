@@ -1,17 +1,16 @@
 """Typed methods for the actions of the control API."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields
 from typing import Any, Literal, TypeAlias
 
-from ._http import HighwaterError, HttpClient, resolve_token
-from .actions import Action, ClientFaultAction
+from ._config import Config, config_text
+from ._http import HighwaterError, HttpClient, host_and_port, resolve_token
+from .actions import Action, ClientFaultAction, Wait
 
 Node: TypeAlias = int | str
 """A node id, or a role: "controller", "leader:TOPIC[:PARTITION]", "coordinator:GROUP",
 "transaction-coordinator:ID" or "share-coordinator:TOPIC:PARTITION:GROUP"."""
-
-Config: TypeAlias = Mapping[str, str | int | float | bool]
 
 
 @dataclass(frozen=True)
@@ -59,14 +58,15 @@ class ClientFault:
 class Control:
     """Controls a cluster that was started with `highwater up --control`.
 
+    `address` is `HOST:PORT`, a port on loopback, or the URL that `up --lab` prints.
     Methods raise `ControlError` with the server's message. Those that take a `Node` return its id.
     The default `token` is that of HIGHWATER_CONTROL_TOKEN or HIGHWATER_CONTROL_TOKEN_FILE.
     """
 
-    def __init__(self, address: str, *, token: str | None = None) -> None:
-        self.control = address
+    def __init__(self, address: str | int, *, token: str | None = None) -> None:
+        self.control = host_and_port(address)
         """The control API's `host:port`."""
-        self._http = HttpClient(address, resolve_token(token))
+        self._http = HttpClient(self.control, resolve_token(token))
 
     def request(self, method: str, path: str, body: object = None) -> Any:  # noqa: ANN401
         """Sends any request and returns the decoded response; see `GET /openapi.json`."""
@@ -106,7 +106,7 @@ class Control:
             partitions=partitions,
             replication_factor=replication_factor,
             replicas=replicas,
-            config=dict(config or {}),
+            config=config_text(dict(config or {})),
         )
 
     def produce(
@@ -114,12 +114,13 @@ class Control:
         topic: str,
         values: Sequence[str],
         *,
+        key: str | None = None,
         partition: int = 0,
         acks: Literal[1, "all"] = "all",
     ) -> int:
-        """Produces one batch and returns its first offset."""
+        """Produces one batch and returns its first offset. `key` does not choose the partition."""
         outcome = self._perform(
-            "produce", topic=topic, values=values, partition=partition, acks=acks
+            "produce", topic=topic, values=values, key=key, partition=partition, acks=acks
         )
         return int(outcome["offset"])
 
@@ -132,8 +133,15 @@ class Control:
     def values(
         self, topic: str, partition: int = 0, *, node: Node | None = None
     ) -> list[str | None]:
-        """The values of `read_replica`."""
+        """The values of `read_replica`, so of one partition. `all_values` reads the whole topic."""
         return [record.value for record in self.read_replica(topic, partition, node=node)]
+
+    def all_values(self, topic: str) -> list[str | None]:
+        """The `values` of every partition, ordered by partition and then by offset."""
+        partitions = range(len(self._partitions(topic)))
+        if not partitions:
+            raise HighwaterError(f"the cluster has no topic {topic}")
+        return [value for partition in partitions for value in self.values(topic, partition)]
 
     def snapshot(self, *, internal: bool = False) -> dict[str, Any]:
         """The nodes, faults, topics and replicas, as in `highwater describe --json`."""
@@ -141,11 +149,15 @@ class Control:
 
     def leader(self, topic: str, partition: int = 0) -> int | None:
         """The partition's leader according to the controller, if it has one."""
-        for known in self.snapshot(internal=topic.startswith("__"))["topics"]:
-            if known["name"] == topic and 0 <= partition < len(known["partitions"]):
-                leader = int(known["partitions"][partition]["leader"])
-                return leader if leader >= 0 else None
-        raise HighwaterError(f"the cluster has no partition {topic}-{partition}")
+        partitions = self._partitions(topic)
+        if partition not in range(len(partitions)):
+            raise HighwaterError(f"the cluster has no partition {topic}-{partition!r}")
+        leader = int(partitions[partition]["leader"])
+        return leader if leader >= 0 else None
+
+    def _partitions(self, topic: str) -> list[dict[str, Any]]:
+        topics = self.snapshot(internal=str(topic).startswith("__"))["topics"]
+        return next((known["partitions"] for known in topics if known["name"] == topic), [])
 
     def wait(self, topic: str | None = None, **condition: object) -> None:
         """Waits for a condition such as `leader=2`, `isr=[1, 2]` or `high_watermark=5`.
@@ -153,8 +165,10 @@ class Control:
         `leader=None` and `controller=None` wait until there is none. Any other `None` is
         ignored. After `timeout_ms`, the error reports the last observed state.
         """
-        for key in ("leader", "controller"):
-            if condition.get(key, 0) is None:
+        known = {each.name for each in fields(Wait)}
+        for key, value in condition.items():
+            # An unknown key must reach the server, which rejects it with a suggestion.
+            if value is None and (key in ("leader", "controller") or key not in known):
                 condition[key] = "none"
         self._perform("wait", topic=topic, **condition)
 

@@ -4,6 +4,7 @@ import http.client
 import json
 import os
 import re
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -36,10 +37,23 @@ def resolve_token(token: str | None) -> str | None:
             raise HighwaterError(message) from None
     if token is None:
         return None
+    if not isinstance(token, str):
+        raise HighwaterError(f"token must be a string, not {type(token).__name__}")
     # http.client would quote an invalid header value in its exception.
     if not re.fullmatch(r"[!-~]{1,1024}", token.strip()):
         raise HighwaterError("invalid token; use 1 to 1024 ASCII letters, digits or punctuation")
     return token.strip()
+
+
+def host_and_port(address: str | int) -> str:
+    """Reduces the lab's URL to `host:port`, and expands a bare port to a loopback address."""
+    text = str(address).strip().removeprefix("http://")
+    if not isinstance(address, str | int) or not text or "://" in text:
+        raise HighwaterError(
+            "the control API's address must be HOST:PORT, a port or an http:// URL"
+        )
+    text = re.split("[/?#]", text)[0]
+    return f"127.0.0.1:{text}" if text.isdigit() else text
 
 
 class HttpClient:
@@ -54,16 +68,15 @@ class HttpClient:
     def request(self, method: str, path: str, body: object = None) -> Any:  # noqa: ANN401
         __tracebackhide__ = True
         data = None if body is None else json.dumps(body).encode()
-        connection = http.client.HTTPConnection(self._address, timeout=_TIMEOUT_SECONDS)
         try:
-            connection.request(method, path, data, self._headers)
-            response = connection.getresponse()
-            result = json.load(response)
+            connection = http.client.HTTPConnection(self._address, timeout=_TIMEOUT_SECONDS)
+            with closing(connection):
+                connection.request(method, path, data, self._headers)
+                response = connection.getresponse()
+                result = json.load(response)
         except (OSError, ValueError, http.client.HTTPException) as cause:
             message = f"no control API at {self._address} ({cause}); is the cluster running?"
             raise HighwaterError(message) from None
-        finally:
-            connection.close()
         if response.status != 200:
             error = ControlError(result.get("error") if isinstance(result, dict) else result)
             error.status = response.status

@@ -9,6 +9,7 @@ import java.net.URL;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.nio.file.attribute.PosixFilePermissions;
+import java.util.List;
 import java.util.Locale;
 import java.util.Optional;
 import java.util.stream.Stream;
@@ -56,7 +57,7 @@ final class Binary {
         };
     }
 
-    private static Optional<Path> which(String name) {
+    static Optional<Path> which(String name) {
         Stream<Path> candidates = name.contains("/")
                 ? Stream.of(Path.of(name))
                 : Stream.of(System.getenv().getOrDefault("PATH", "").split(File.pathSeparator))
@@ -77,7 +78,7 @@ final class Binary {
         String remedy = "; set the system property " + DIRECTORY_PROPERTY + " to another directory";
         try (InputStream content = bundled.openStream()) {
             Path directory = Files.createTempDirectory(parent.toAbsolutePath(), "highwater-junit-");
-            cleaner = new ProcessBuilder("/bin/sh", "-c", CLEANER, "highwater-cleaner", directory.toString())
+            cleaner = Detached.builder(List.of("/bin/sh", "-c", CLEANER, "highwater-cleaner", directory.toString()))
                     .redirectOutput(Redirect.DISCARD)
                     .redirectError(Redirect.DISCARD)
                     .start();

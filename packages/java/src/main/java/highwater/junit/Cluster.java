@@ -1,10 +1,13 @@
 // The public face of a running cluster.
 package highwater.junit;
 
+import java.lang.reflect.Array;
 import java.util.ArrayList;
+import java.util.Collection;
 import java.util.List;
 import java.util.Map;
-import java.util.OptionalInt;
+import java.util.stream.Collectors;
+import java.util.stream.IntStream;
 
 /**
  * A cluster in a child process, on free ports. It runs until {@link #close} or the death of this JVM.
@@ -12,18 +15,17 @@ import java.util.OptionalInt;
  * <p>{@link Highwater} manages one for a test; {@link #builder} starts one anywhere else. Threads can
  * share it. Methods throw {@link HighwaterException} with the server's message.
  */
-public final class Cluster implements AutoCloseable {
+public final class Cluster extends Control implements AutoCloseable {
     private final ClusterProcess process;
     private final String bootstrap;
-    private final String control;
-    private final ControlClient client;
 
-    private Cluster(List<String> command, String token) {
-        process = new ClusterProcess(command, token);
-        Map<?, ?> ready = process.awaitReady();
+    private Cluster(ClusterProcess process, Map<?, ?> ready, String token) {
+        super((String) ready.get("control"), token);
+        this.process = process;
         bootstrap = (String) ready.get("bootstrap");
-        control = (String) ready.get("control");
-        client = new ControlClient(control, token);
+        if (ready.get("warnings") instanceof List<?> warnings) {
+            warnings.forEach(warning -> System.err.println("highwater: warning: " + warning));
+        }
     }
 
     /** The options of a new cluster, by default three brokers with short timeouts. */
@@ -44,86 +46,19 @@ public final class Cluster implements AutoCloseable {
         return bootstrap;
     }
 
-    /** The control API's {@code host:port}. */
-    public String control() {
-        return control;
+    /** The addresses in {@link #bootstrap}, for clients that take a list. */
+    public List<String> brokers() {
+        return List.of(bootstrap.split(","));
+    }
+
+    /** The id of the cluster's process. */
+    public long pid() {
+        return process.pid();
     }
 
     /** The log so far: warnings, elections, ISR changes and truncations. It remains after {@link #close}. */
     public String log() {
         return process.log();
-    }
-
-    /** Performs any action, such as {@code new Action.Isolate("leader:orders")}. */
-    public Outcome perform(Action action) {
-        return new Outcome((Map<?, ?>) request("POST", "/actions", action.toJson()));
-    }
-
-    /**
-     * Sends any request to the control API; see {@code GET /openapi.json}. The body may be null. JSON is
-     * represented by Map, List, String, Long, Double, Boolean and null.
-     */
-    public Object request(String method, String path, Object body) {
-        return client.request(method, path, body);
-    }
-
-    /** Creates a topic of one partition with up to three replicas, and waits for its leader. */
-    public void createTopic(String topic) {
-        perform(new Action.CreateTopic(topic));
-    }
-
-    /** Produces one batch to partition 0 with {@code acks=all}, and returns its first offset. */
-    public long produce(String topic, String... values) {
-        return perform(new Action.Produce(topic).values(List.of(values))).offset();
-    }
-
-    /** The values in the leader's log of partition 0, including uncommitted ones. */
-    public List<String> values(String topic) {
-        return perform(new Action.ReadReplica(topic)).values();
-    }
-
-    /** The leader of partition 0 according to the controller, if it has one. */
-    public OptionalInt leader(String topic) {
-        String path = topic.startsWith("__") ? "/cluster?internal=true" : "/cluster";
-        Map<?, ?> snapshot = (Map<?, ?>) request("GET", path, null);
-        for (Object entry : (List<?>) snapshot.get("topics")) {
-            if (entry instanceof Map<?, ?> known && topic.equals(known.get("name"))) {
-                Map<?, ?> partition = (Map<?, ?>) ((List<?>) known.get("partitions")).get(0);
-                int leader = ((Number) partition.get("leader")).intValue();
-                return leader < 0 ? OptionalInt.empty() : OptionalInt.of(leader);
-            }
-        }
-        throw new HighwaterException("the cluster has no partition " + topic + "-0");
-    }
-
-    /** Crashes a node, and returns its id. Written data survives in the page cache. */
-    public int kill(int node) {
-        return perform(new Action.Kill(node)).node();
-    }
-
-    /** Crashes the node with a role, such as "leader:orders" or "controller", and returns its id. */
-    public int kill(String role) {
-        return perform(new Action.Kill(role)).node();
-    }
-
-    /** Starts a node that is down, and returns its id. */
-    public int start(int node) {
-        return perform(new Action.Start(node)).node();
-    }
-
-    /** Starts the node with a role, and returns its id. */
-    public int start(String role) {
-        return perform(new Action.Start(role)).node();
-    }
-
-    /** Removes all network and client faults. */
-    public void heal() {
-        perform(new Action.Heal());
-    }
-
-    /** Removes all faults, starts all nodes, and deletes all topics and groups. */
-    public void reset() {
-        perform(new Action.Reset());
     }
 
     /** Stops the cluster and deletes its data. Later calls do nothing. */
@@ -154,9 +89,27 @@ public final class Cluster implements AutoCloseable {
             return this;
         }
 
-        /** Adds a broker setting, which overrides the preset. */
+        /**
+         * Adds a broker setting, which overrides the preset. A collection or array stands for its items,
+         * separated by commas. A key that is unknown or has no effect causes a warning on standard error.
+         */
         public Builder config(String key, Object value) {
-            return args("--set=" + key + "=" + value);
+            return args("--set=" + key + "=" + text(key, value));
+        }
+
+        private static String text(String key, Object value) {
+            if (value == null || value instanceof Map) {
+                throw new HighwaterException("config " + key + " must be a string, number, boolean or list of those,"
+                        + " not " + (value == null ? "null" : "a map"));
+            } else if (value instanceof Collection<?> items) {
+                return items.stream().map(item -> text(key, item)).collect(Collectors.joining(","));
+            } else if (value instanceof char[] password) {
+                return new String(password);
+            } else if (value.getClass().isArray()) {
+                IntStream indexes = IntStream.range(0, Array.getLength(value));
+                return text(key, indexes.mapToObj(at -> Array.get(value, at)).toList());
+            }
+            return value instanceof Class<?> type ? type.getName() : value.toString();
         }
 
         /** Adds options for {@code highwater up}. */
@@ -186,7 +139,9 @@ public final class Cluster implements AutoCloseable {
             if (preset != null && !preset.isEmpty()) {
                 command.add("--preset=" + preset);
             }
-            return new Cluster(command, ControlClient.resolveToken(token));
+            String required = ControlClient.resolveToken(token);
+            ClusterProcess process = new ClusterProcess(command, required);
+            return new Cluster(process, process.awaitReady(), required);
         }
     }
 }

@@ -29,7 +29,7 @@ final class ClusterProcess {
     private String finalLog;
 
     ClusterProcess(List<String> command, String token) {
-        ProcessBuilder builder = new ProcessBuilder(command);
+        ProcessBuilder builder = Detached.builder(command);
         builder.environment().remove(ControlClient.TOKEN_FILE_VARIABLE);
         if (token != null) {
             builder.environment().put(ControlClient.TOKEN_VARIABLE, token);
@@ -69,6 +69,10 @@ final class ClusterProcess {
         stop();
         String status = process.isAlive() ? "" : " (exit status " + process.exitValue() + ")";
         throw new HighwaterException("`highwater up` " + problem + status + ":\n" + log());
+    }
+
+    long pid() {
+        return process.pid();
     }
 
     synchronized String log() {

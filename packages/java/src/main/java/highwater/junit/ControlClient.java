@@ -64,6 +64,15 @@ final class ControlClient {
         return token == null ? null : token.strip();
     }
 
+    /** Reduces the lab's URL to `host:port`, and expands a bare port to a loopback address. */
+    static String hostAndPort(String address) {
+        String text = address == null ? "" : address.strip().replaceFirst("^http://", "");
+        if (text.contains("://") || !text.matches("[\\w.:\\[\\]-]+([/?#].*)?")) {
+            throw new HighwaterException("the control API's address must be HOST:PORT, a port or an http:// URL");
+        }
+        return text.replaceFirst("[/?#].*", "").replaceFirst("^\\d+$", "127.0.0.1:$0");
+    }
+
     static Object decode(String json) {
         return GSON.fromJson(json, Object.class);
     }

@@ -32,12 +32,17 @@ public final class Outcome {
         return ((List<?>) field("fault_ids")).stream().map(id -> ((Number) id).longValue()).toList();
     }
 
-    /** The values of the records that the action read or lost, as UTF-8. A tombstone is null. */
-    public List<String> values() {
-        return ((List<?>) field("records")).stream().map(it -> (String) ((Map<?, ?>) it).get("value")).toList();
+    /** The records that the action read or lost. */
+    public List<StoredRecord> records() {
+        return ((List<?>) field("records")).stream().map(it -> new StoredRecord((Map<?, ?>) it)).toList();
     }
 
-    /** Every field, decoded as by {@link Cluster#request}. */
+    /** The values of those records, as UTF-8. A tombstone is null. */
+    public List<String> values() {
+        return records().stream().map(StoredRecord::value).toList();
+    }
+
+    /** Every field, decoded as by {@link Control#request}. */
     public Map<?, ?> toJson() {
         return json;
     }

@@ -1,6 +1,7 @@
 // Runs packages/cases.json, which every language's package must pass.
 package tests;
 
+import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
@@ -12,22 +13,40 @@ import com.google.gson.GsonBuilder;
 import com.google.gson.ToNumberPolicy;
 import highwater.junit.Action;
 import highwater.junit.Cluster;
+import highwater.junit.Control;
 import highwater.junit.HighwaterException;
+import highwater.junit.InjectedFault;
+import highwater.junit.StoredRecord;
+import java.io.ByteArrayOutputStream;
 import java.io.IOException;
+import java.io.PrintStream;
 import java.net.ConnectException;
 import java.net.Socket;
 import java.net.URI;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.DynamicTest;
+import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.TestFactory;
 
 class CasesTest {
+    /** The subject of a `fault` step. */
+    private static InjectedFault lastFault;
+
+    @Test
+    void aConfigValueIsAnArrayButNeitherNullNorAMap() {
+        Cluster.Builder builder = Cluster.builder().brokers(1);
+        assertContains("config a must be", assertThrows(HighwaterException.class, () -> builder.config("a", null)));
+        assertContains("not a map", assertThrows(HighwaterException.class, () -> builder.config("a", Map.of())));
+        builder.config("log.cleanup.policy", new String[] {"compact", "delete"}).start().close();
+    }
+
     @TestFactory
     Stream<DynamicTest> sharedCases() throws IOException {
         Map<?, ?> file = new GsonBuilder().setObjectToNumberStrategy(ToNumberPolicy.LONG_OR_DOUBLE).create()
@@ -45,7 +64,7 @@ class CasesTest {
             return;
         }
         List<ProcessHandle> before = ProcessHandle.current().children().toList();
-        Cluster cluster = builder.start();
+        Cluster cluster = start(builder, (String) test.get("warning"));
         List<ProcessHandle> started = ProcessHandle.current().children()
                 .filter(it -> !before.contains(it) && it.info().command().orElse("").endsWith("/highwater"))
                 .toList();
@@ -55,12 +74,31 @@ class CasesTest {
             }
         }
         cluster.close();
+        assertEquals(List.of(cluster.pid()), started.stream().map(ProcessHandle::pid).toList());
         assertEquals(List.of(false), started.stream().map(ProcessHandle::isAlive).toList());
         for (String address : (cluster.control() + "," + cluster.bootstrap()).split(",")) {
             URI uri = URI.create("tcp://" + address);
             assertThrows(ConnectException.class, () -> new Socket(uri.getHost(), uri.getPort()).close());
         }
         Run.assertStopped(cluster);
+    }
+
+    /** Checks that standard error gets this warning, or nothing if it is null. */
+    private static Cluster start(Cluster.Builder builder, String warning) {
+        var captured = new ByteArrayOutputStream();
+        PrintStream original = System.err;
+        System.setErr(new PrintStream(captured, true, UTF_8));
+        try {
+            Cluster cluster = builder.start();
+            if (warning == null) {
+                assertEquals("", captured.toString(UTF_8));
+            } else {
+                assertContains(warning, captured.toString(UTF_8));
+            }
+            return cluster;
+        } finally {
+            System.setErr(original);
+        }
     }
 
     private static Cluster.Builder builder(Map<?, ?> options) {
@@ -97,6 +135,15 @@ class CasesTest {
     private static Object execute(Cluster cluster, Map<?, ?> step) {
         if (step.get("perform") instanceof Map<?, ?> action) {
             return cluster.perform(TypedActions.build(action)).toJson();
+        } else if (step.get("method") instanceof Map<?, ?> action) {
+            return callWith(cluster, action);
+        } else if (step.get("fault") instanceof List<?> call) {
+            return callFault(call);
+        } else if (step.get("connect") instanceof String address) {
+            String[] parts = cluster.control().split(":");
+            Control control = new Control(address.replace("HOST", parts[0]).replace("PORT", parts[1]), "s3cret");
+            assertEquals(cluster.control(), control.control());
+            control.heal();
         } else if (step.get("request") instanceof List<?> request) {
             Object body = request.size() > 2 ? request.get(2) : null;
             return cluster.request((String) request.get(0), (String) request.get(1), body);
@@ -105,7 +152,7 @@ class CasesTest {
         } else if (step.get("log_contains") instanceof String text) {
             assertContains(text, cluster.log());
         } else if (step.get("bootstrap_servers") instanceof Long count) {
-            assertEquals(count.intValue(), cluster.bootstrap().split(",").length);
+            assertEquals(count.intValue(), cluster.brokers().size());
         } else if (step.containsKey("every_action_has_a_type")) {
             Map<?, ?> paths = (Map<?, ?>) ((Map<?, ?>) cluster.request("GET", "/openapi.json", null)).get("paths");
             Set<String> served = paths.keySet().stream().map(String::valueOf)
@@ -120,8 +167,68 @@ class CasesTest {
         return null;
     }
 
+    /** Performs an action through the method that takes it. */
+    private static Object callWith(Cluster cluster, Map<?, ?> json) {
+        Action action = TypedActions.build(json);
+        if (action instanceof Action.CreateTopic options) {
+            cluster.createTopic(options);
+        } else if (action instanceof Action.Produce options) {
+            Map<?, ?> given = (Map<?, ?>) json.get("produce");
+            return given.containsKey("partition")
+                    ? cluster.produce(options)
+                    : cluster.produceWithKey(
+                            (String) given.get("topic"), (String) given.get("key"), strings(given.get("values")));
+        } else if (action instanceof Action.ReadReplica options) {
+            return fields(cluster.readReplica(options));
+        } else if (action instanceof Action.Wait condition) {
+            cluster.waitFor(condition);
+        } else if (action instanceof Action.ClientFault fault) {
+            lastFault = cluster.clientFault(fault);
+        } else if (action instanceof Action.MoveLeader options) {
+            return cluster.moveLeader(options);
+        } else {
+            return fields(cluster.loseRecords((Action.LoseRecords) action));
+        }
+        return null;
+    }
+
+    private static List<?> fields(List<StoredRecord> records) {
+        return records.stream().map(it -> Map.of("offset", it.offset(), "leader_epoch", it.leaderEpoch(),
+                "key", String.valueOf(it.key()), "value", it.value())).toList();
+    }
+
+    private static Object callFault(List<?> call) {
+        switch (call.get(0) + "/" + (call.size() - 1)) {
+            case "hits/0" -> {
+                return lastFault.hits();
+            }
+            case "wait/1" -> lastFault.waitFor((Long) call.get(1));
+            case "wait/2" -> lastFault.waitFor((Long) call.get(1), Duration.ofMillis((Long) call.get(2)));
+            case "remove/0" -> lastFault.remove();
+            case "discard/0" -> lastFault.discard();
+            default -> fail("unknown call " + call);
+        }
+        return null;
+    }
+
+    private static Object onNode(Cluster cluster, String method, Object node) {
+        Integer id = node instanceof Long number ? number.intValue() : null;
+        return switch (method) {
+            case "kill" -> id != null ? cluster.kill(id) : cluster.kill((String) node);
+            case "start" -> cluster.start(id);
+            case "power_loss" -> cluster.powerLoss(id);
+            case "wipe" -> cluster.wipe(id);
+            case "stop" -> cluster.stop(id);
+            case "freeze" -> cluster.freeze(id);
+            case "thaw" -> cluster.thaw(id);
+            case "isolate" -> cluster.isolate(id);
+            default -> fail("unknown call " + method);
+        };
+    }
+
     private static Object call(Cluster cluster, List<?> call) {
         Object first = call.size() > 1 ? call.get(1) : null;
+        Integer partition = call.size() > 2 && call.get(2) instanceof Long number ? number.intValue() : null;
         switch ((String) call.get(0)) {
             case "create_topic" -> cluster.createTopic((String) first);
             case "heal" -> cluster.heal();
@@ -129,19 +236,23 @@ class CasesTest {
             case "produce" -> {
                 return cluster.produce((String) first, strings(call.get(2)));
             }
+            case "rolling_restart" -> cluster.rollingRestart();
+            case "snapshot" -> {
+                return cluster.snapshot();
+            }
             case "values" -> {
-                return cluster.values((String) first);
+                return partition == null ? cluster.values((String) first) : cluster.values((String) first, partition);
+            }
+            case "all_values" -> {
+                return cluster.allValues((String) first);
             }
             case "leader" -> {
-                return cluster.leader((String) first).stream().boxed().findFirst().orElse(null);
+                return (partition == null ? cluster.leader((String) first) : cluster.leader((String) first, partition))
+                        .stream().boxed().findFirst().orElse(null);
             }
-            case "kill" -> {
-                return first instanceof Long id ? cluster.kill(id.intValue()) : cluster.kill((String) first);
+            default -> {
+                return onNode(cluster, (String) call.get(0), first);
             }
-            case "start" -> {
-                return first instanceof Long id ? cluster.start(id.intValue()) : cluster.start((String) first);
-            }
-            default -> fail("unknown call " + call);
         }
         return null;
     }

@@ -52,7 +52,9 @@ class JvmTest {
         String classPath = Stream.of(System.getProperty("java.class.path").split(File.pathSeparator))
                 .filter(it -> !it.contains("springframework") && (withPlatformJar || !it.endsWith(PLATFORM_JAR)))
                 .collect(Collectors.joining(File.pathSeparator));
-        List<String> command = new ArrayList<>(List.of(System.getProperty("java.home") + "/bin/java",
+        // Perl gives the JVM a process group of its own.
+        List<String> command = new ArrayList<>(List.of("perl", "-e", "setpgrp; exec @ARGV",
+                System.getProperty("java.home") + "/bin/java",
                 "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Djava.io.tmpdir=" + temporary, "-cp", classPath));
         command.addAll(List.of(options));
         command.add(Child.class.getName());
@@ -93,7 +95,7 @@ class JvmTest {
         List<ProcessHandle> orphans = killed.descendants().filter(JvmTest::isRunning).toList();
         assertTrue(orphans.size() >= 3, "a supervisor, a broker and a controller");
 
-        killed.destroyForcibly();
+        assertEquals(0, new ProcessBuilder("sh", "-c", "kill -s KILL -- -" + killed.pid()).start().waitFor());
         while (orphans.stream().anyMatch(JvmTest::isRunning)) {
             Thread.sleep(20);
         }

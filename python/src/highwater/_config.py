@@ -1,0 +1,47 @@
+"""Configuration values as Kafka writes them, and the cluster's warnings about them."""
+
+import json
+import warnings
+from collections.abc import Mapping, Sequence
+from typing import TypeAlias
+
+from ._http import HighwaterError
+
+Config: TypeAlias = Mapping[str, str | int | float | bool | Sequence[str | int]]
+
+
+class HighwaterWarning(UserWarning):
+    """The cluster has started, but a setting does not do what it appears to do."""
+
+
+def config_text(config: Config | None) -> dict[str, str]:
+    """Converts each value to text. A list becomes its items, separated by commas."""
+    if config and not isinstance(config, Mapping):
+        raise HighwaterError(f"config must be a dict, not {type(config).__name__}")
+    return {
+        key: ",".join(_text(key, item) for item in value)
+        if isinstance(value, list | tuple)
+        else _text(key, value)
+        for key, value in (config or {}).items()
+    }
+
+
+def _text(key: str, value: object) -> str:
+    if isinstance(value, str):
+        return value
+    if isinstance(value, int | float):
+        return json.dumps(value)
+    # The value may be a secret.
+    raise HighwaterError(
+        f"config {key} must be a string, number, boolean or list of those, "
+        f"not {type(value).__name__}"
+    )
+
+
+def warn(message: str) -> None:
+    """Shows a warning at the line that created the cluster, even if warnings are errors."""
+    try:
+        warnings.warn(message, HighwaterWarning, stacklevel=3)
+    except HighwaterWarning as warning:
+        # The cluster works, so `-W error` must not fail the tests that use it.
+        warnings.showwarning(warning, HighwaterWarning, __file__, 0, line="")
