@@ -32,6 +32,7 @@ CRATES = [
     "kafka_tools",
     "scenarios",
     "lab",
+    "explore",
 ]
 STD = {"std", "core", "alloc"}
 PRELUDE = {"Option", "Vec", "String", "Box", "Clone", "Copy", "Default", "Send", "Sync", "Sized"}

@@ -15,13 +15,19 @@ from binary import archive, run, running
 
 CONTROL = "127.0.0.1:17080"
 METRICS_PORT = 17404
+WAIT = {"max_wait_ms": 30_000}
 # The test replays these in order, and compares the keys of the responses.
 REQUESTS: list[tuple[str, object]] = [
     ("POST /actions/create-topic", {"topic": "pinned", "replicas": [[1, 2, 3]]}),
+    ("POST /journal", {}),
     ("POST /actions/produce", {"topic": "pinned", "values": ["a", "b"]}),
+    ("GET /journal", None),
+    ("DELETE /journal", None),
+    ("GET /actions", None),
     ("POST /actions/wait", {"topic": "pinned", "high_watermark": 2}),
     ("POST /actions/read-replica", {"topic": "pinned"}),
     ("POST /actions", {"poll": {"topic": "pinned"}}),
+    ("POST /actions/share-fetch", {"topic": "jobs", "group": "workers", "consumer": "C", **WAIT}),
     ("POST /faults/move-leader", {"topic": "pinned"}),
     ("POST /faults/slow", {"from": 1, "to": 2, "latency_ms": 1, "name": "slow"}),
     ("POST /faults/hold", {"message": "AlterPartition"}),
@@ -102,6 +108,11 @@ def send(address: str, route: str, body: object = None) -> str:
     request = urllib.request.Request(f"http://{address}{path}", data, headers, method=method)
     with urllib.request.urlopen(request) as response:
         return str(response.read().decode())
+
+
+def perform(action: str, arguments: object) -> dict[str, Any]:
+    """Perform an action through the control API, and return its outcome."""
+    return dict(json.loads(send(CONTROL, "POST /actions", {action: arguments})))
 
 
 def record_control_api(output: Path) -> None:

@@ -13,14 +13,18 @@ import time
 from contextlib import AbstractContextManager
 from pathlib import Path
 
+import compacted
+import finding
 import interface
 import secured
+import stand_in
 from binary import CLIENT, PORT, archive, running
 from confluent_kafka import Consumer, Producer, TopicPartition, admin
 
 SETTINGS = [
     "offsets.topic.num.partitions=1",
     "transaction.state.log.num.partitions=1",
+    "share.coordinator.state.topic.num.partitions=1",
     "group.initial.rebalance.delay.ms=0",
     "metadata.log.max.record.bytes.between.snapshots=1024",
 ]
@@ -30,6 +34,7 @@ def cluster(
     binary: Path, directory: Path, stop: signal.Signals, *options: str
 ) -> AbstractContextManager[str]:
     command = [str(binary), "up", "--quiet", "--data=.", f"--port={PORT}", *options]
+    command += [f"--control={interface.CONTROL}"]
     command += [f"--set={setting}" for setting in SETTINGS]
     return running(command, directory, "bootstrap", stop)
 
@@ -37,7 +42,7 @@ def cluster(
 def create_topics_and_configs() -> None:
     client = admin.AdminClient(CLIENT)
     config = {"retention.ms": "-1", "min.insync.replicas": "2", "index.interval.bytes": "100"}
-    topics = [admin.NewTopic(name, 1, 3, config=config) for name in ("orders", "transfers")]
+    topics = [admin.NewTopic(name, 1, 3, config=config) for name in ("orders", "transfers", "jobs")]
     for future in client.create_topics(topics).values():
         future.result()
     entry = admin.ConfigEntry(
@@ -79,6 +84,21 @@ def run_transaction(outcome: str) -> None:
     time.sleep(1)
 
 
+def create_share_group() -> None:
+    config = {"share.auto.offset.reset": "earliest"}
+    interface.perform("set-group-config", {"group": "workers", "config": config})
+    interface.perform("produce", {"topic": "jobs", "values": list("abcdef")})
+
+
+def process_jobs(consumer: str, outcomes: dict[int, str]) -> None:
+    """Acquire the records at these offsets, and acknowledge each with its type."""
+    member = {"topic": "jobs", "group": "workers", "consumer": consumer}
+    interface.perform("share-fetch", {**member, **interface.WAIT, "max_records": len(outcomes)})
+    for offset, outcome in outcomes.items():
+        acknowledgement = {"offsets": [offset], "acknowledge_type": outcome}
+        interface.perform("share-acknowledge", {**member, **acknowledgement})
+
+
 def main() -> None:
     if len(sys.argv) != 3:
         sys.exit(__doc__)
@@ -87,27 +107,33 @@ def main() -> None:
     interface.record_commands(binary, output)
     interface.record_files(binary, output)
     interface.record_lab(binary, output)
-    secured.record(binary, output)
+    for part in (secured, compacted, stand_in, finding):
+        part.record(binary, output)
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name)
         with cluster(binary, directory, signal.SIGINT):
             create_topics_and_configs()
+            interface.send(interface.CONTROL, "POST /journal", {})
             produce_orders(range(10))
             commit_offset("classic", 3)
             commit_offset("consumer", 7)
             run_transaction("committed")
             run_transaction("aborted")
+            create_share_group()
+            process_jobs("A", {0: "accept", 1: "release", 2: "accept", 3: "reject"})
+            (output / "journal.json").write_text(interface.send(interface.CONTROL, "GET /journal"))
         archive(directory, output / "clean-stop.tar.gz")
         # The requests change the data, so they get a copy.
         with tempfile.TemporaryDirectory() as copy:
             shutil.copytree(directory, copy, dirs_exist_ok=True)
-            options = [f"--control={interface.CONTROL}", f"--metrics-port={interface.METRICS_PORT}"]
-            with cluster(binary, Path(copy), signal.SIGINT, *options, "--json") as ready:
+            metrics = f"--metrics-port={interface.METRICS_PORT}"
+            with cluster(binary, Path(copy), signal.SIGINT, metrics, "--json") as ready:
                 (output / "ready.json").write_text(ready)
                 interface.record_control_api(output)
         with cluster(binary, directory, signal.SIGKILL):
             produce_orders(range(10, 20))
             commit_offset("classic", 15)
+            process_jobs("B", {1: "accept", 4: "release"})
             run_transaction("open")
         archive(directory, output / "crash.tar.gz")
 

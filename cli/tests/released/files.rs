@@ -1,32 +1,40 @@
 //! Scenario files, lesson files and lab links that users got from a release.
 
+use std::collections::BTreeSet;
+
 use lab::Lab;
 use serde_json::{Value, json};
 
-use crate::{RELEASE_C7D1598, highwater, lines, unpack};
+use crate::{RELEASES_WITH_LAB, highwater, lines, unpack};
 
 /// Runs each file of a directory in `files.tar.gz`, which fails if an expectation does not hold.
-fn run_each(directory: &str, command: &[&str]) -> usize {
-    let files = unpack(RELEASE_C7D1598, "files.tar.gz");
-    let mut count = 0;
-    for entry in std::fs::read_dir(files.path().join(directory)).unwrap() {
-        let path = entry.unwrap().path();
-        if path.extension().is_some_and(|extension| extension == "yaml") {
-            highwater(&[command, &[path.to_str().unwrap()]].concat());
-            count += 1;
+/// Returns each release's number of files. One that an earlier release also has runs once.
+fn run_each(directory: &str, command: &[&str]) -> [usize; 2] {
+    let mut seen = BTreeSet::new();
+    RELEASES_WITH_LAB.map(|release| {
+        let files = unpack(release, "files.tar.gz");
+        let mut count = 0;
+        for entry in std::fs::read_dir(files.path().join(directory)).unwrap() {
+            let path = entry.unwrap().path();
+            if path.extension().is_some_and(|extension| extension == "yaml") {
+                if seen.insert(std::fs::read(&path).unwrap()) {
+                    highwater(&[command, &[path.to_str().unwrap()]].concat());
+                }
+                count += 1;
+            }
         }
-    }
-    count
+        count
+    })
 }
 
 #[test]
 fn released_scenario_files_pass() {
-    assert_eq!(run_each("scenarios", &["scenario", "run"]), 39);
+    assert_eq!(run_each("scenarios", &["scenario", "run"]), [39, 62]);
 }
 
 #[test]
 fn released_lesson_files_keep_their_answers() {
-    assert_eq!(run_each("lessons", &["lesson", "run", "--no-input"]), 12);
+    assert_eq!(run_each("lessons", &["lesson", "run", "--no-input"]), [12, 18]);
 }
 
 fn call(lab: &mut Lab, request: &Value) -> Value {
@@ -38,7 +46,8 @@ fn call(lab: &mut Lab, request: &Value) -> Value {
 #[test]
 fn released_lab_links_show_the_same_run() {
     let lab = &mut Lab::new();
-    for line in lines(RELEASE_C7D1598, "lab-links.jsonl") {
+    let links = RELEASES_WITH_LAB.iter().flat_map(|release| lines(release, "lab-links.jsonl"));
+    for line in BTreeSet::from_iter(links) {
         let shared: Value = serde_json::from_str(&line).unwrap();
         let mut shown = call(lab, &json!({ "op": "open", "link": shared["link"] }));
         while let Some(at_us) = shown["busy"]["target_us"].as_u64() {
@@ -54,12 +63,14 @@ fn released_lab_links_show_the_same_run() {
 #[test]
 fn released_lesson_comparison_and_bug_names_exist() {
     let hello = call(&mut Lab::new(), &json!({ "op": "hello" }));
-    let names = lines(RELEASE_C7D1598, "lab-names.json").concat();
-    let names: Value = serde_json::from_str(&names).unwrap();
-    for (list, key) in [("lessons", "id"), ("comparisons", "id"), ("bugs", "name")] {
-        let current = hello[list].as_array().unwrap();
-        for name in names[list].as_array().unwrap() {
-            assert!(current.iter().any(|each| each[key] == *name), "{list} lacks {name}");
+    for release in RELEASES_WITH_LAB {
+        let names = lines(release, "lab-names.json").concat();
+        let names: Value = serde_json::from_str(&names).unwrap();
+        for (list, key) in [("lessons", "id"), ("comparisons", "id"), ("bugs", "name")] {
+            let current = hello[list].as_array().unwrap();
+            for name in names[list].as_array().unwrap() {
+                assert!(current.iter().any(|each| each[key] == *name), "{list} lacks {name}");
+            }
         }
     }
 }

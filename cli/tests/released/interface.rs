@@ -1,7 +1,7 @@
 //! Checks the released command line, HTTP routes, JSON keys, metric names, and scenario and
 //! lesson names.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
@@ -9,8 +9,8 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use crate::{
-    BINARY, KillOnDrop, RELEASE_0017139, RELEASE_C7D1598, RELEASES, Upgraded, highwater, lines,
-    retry,
+    BINARY, KillOnDrop, RELEASE_0017139, RELEASES, RELEASES_WITH_LAB, Upgraded, highwater, lines,
+    request, retry,
 };
 
 /// The distinct lines of all releases.
@@ -35,7 +35,16 @@ fn released_commands_and_flags_exist() {
     assert!(!is_known("up --no-such-flag VALUE") && !is_known("fault no-such-command"));
     assert!(!is_known("topics --no-such-flag VALUE"));
     let mut missing = released("flags.txt");
-    missing.retain(|line| !is_known(line));
+    // One help text shows most flags of a command, which saves a process for each.
+    let mut help = BTreeMap::new();
+    missing.retain(|line| {
+        let Some((command, flag)) = line.split_once(" --") else { return !is_known(line) };
+        let words = Vec::from_iter(command.split(' ').chain(["-h"]));
+        let text = help.entry(command.to_owned()).or_insert_with(|| highwater(&words));
+        let usage = format!("      --{}", flag.replace("VALUE", "<"));
+        let endings = if flag.ends_with("VALUE") { &[""][..] } else { &["  ", "[=", "\n"] };
+        !endings.iter().any(|end| text.contains(&format!("{usage}{end}"))) && !is_known(line)
+    });
     assert!(missing.is_empty(), "{missing:?}");
 }
 
@@ -52,21 +61,12 @@ fn released_scenarios_exist() {
 
 #[test]
 fn released_lessons_keep_their_names_and_numbers() {
-    for (number, name) in (1..).zip(lines(RELEASE_C7D1598, "lessons.txt")) {
+    let numbered =
+        RELEASES_WITH_LAB.iter().flat_map(|release| (1..).zip(lines(release, "lessons.txt")));
+    for (number, name) in BTreeSet::<(u32, String)>::from_iter(numbered) {
         let show = |name: &str| highwater(&["lesson", "show", name]);
         assert_eq!(show(&number.to_string()), show(&name), "{name}");
     }
-}
-
-/// Sends `route`, such as `GET /cluster`, and returns the status and the body.
-fn request(address: &str, route: &str, body: &str) -> (u16, String) {
-    let text = format!(
-        "{route} HTTP/1.1\r\nHost: {address}\r\nContent-Type: application/json\r\n\
-         Content-Length: {}\r\nConnection: close\r\n\r\n{body}",
-        body.len()
-    );
-    let response = testkit::metrics::http(address, &text).unwrap();
-    (response.status, response.body)
 }
 
 #[test]
@@ -79,6 +79,9 @@ fn released_routes_exist() {
             let (_, created) = send("POST /faults/hold", r#"{"message": "AlterPartition"}"#);
             let created: Value = serde_json::from_str(&created).unwrap();
             route = route.replace("{id}", &created["faults"][0]["id"].to_string());
+        }
+        if route == "GET /journal" {
+            send("POST /journal", "{}");
         }
         // A malformed body shows that the route is served without injecting its fault.
         let (body, expected) = if route.starts_with("POST") { ("{", 400) } else { ("", 200) };
@@ -131,8 +134,12 @@ fn released_json_keys_and_metrics_exist() {
 
 #[test]
 fn control_api_responses_keep_their_keys() {
-    let cluster = Upgraded::start(RELEASE_C7D1598, "clean-stop.tar.gz", true);
-    for line in lines(RELEASE_C7D1598, "responses.jsonl") {
+    RELEASES_WITH_LAB.into_iter().for_each(replay_requests);
+}
+
+fn replay_requests(release: &str) {
+    let cluster = Upgraded::start(release, "clean-stop.tar.gz", true);
+    for line in lines(release, "responses.jsonl") {
         let exchange = json(&[line]);
         let route = exchange["route"].as_str().unwrap();
         let check = |body: &str| {
@@ -167,7 +174,9 @@ fn json_ready_line_keeps_its_keys() {
     command.arg("--data").arg(data.path()).stdout(Stdio::piped());
     let mut up = KillOnDrop(command.spawn().unwrap());
     let ready = BufReader::new(up.0.stdout.as_mut().unwrap()).lines().next().unwrap().unwrap();
-    ensure_keys(&json(&lines(RELEASE_C7D1598, "ready.json")), &ready).unwrap();
+    for release in RELEASES_WITH_LAB {
+        ensure_keys(&json(&lines(release, "ready.json")), &ready).unwrap();
+    }
 }
 
 #[test]

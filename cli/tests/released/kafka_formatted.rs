@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitStatus};
+use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use protocol::messages::DeleteTopicsRequest;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
@@ -63,10 +63,6 @@ impl Setup {
 }
 
 impl Served {
-    fn wait(&mut self) -> ExitStatus {
-        retry(|| self.child.0.try_wait()?.with_context(|| self.log()))
-    }
-
     fn interrupt(mut self) {
         kill_process(Pid::from_child(&self.child.0), Signal::INT).unwrap();
         assert!(self.wait().success(), "{}", self.log());

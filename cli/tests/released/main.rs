@@ -7,21 +7,25 @@
 #![allow(deprecated, reason = "these are the tests of `compat`")]
 
 mod files;
+mod findings;
 mod heal;
 mod interface;
 mod kafka_formatted;
 mod own_impls;
+mod removal;
 mod secured;
+mod stand_in;
 mod stored_data;
 mod test_api;
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
+use serde_json::Value;
 use tempfile::{NamedTempFile, TempDir};
 use testkit::real::free_port_range;
 
@@ -29,9 +33,12 @@ const BINARY: &str = env!("CARGO_BIN_EXE_highwater");
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The directories of the releases in `testdata/released`.
-const RELEASES: [&str; 2] = [RELEASE_0017139, RELEASE_C7D1598];
+const RELEASES: [&str; 3] = [RELEASE_0017139, RELEASE_C7D1598, RELEASE_98C5AD4C];
+/// Those that have the lab, lessons, scenario files and security.
+const RELEASES_WITH_LAB: [&str; 2] = [RELEASE_C7D1598, RELEASE_98C5AD4C];
 const RELEASE_0017139: &str = ".";
 const RELEASE_C7D1598: &str = "c7d1598";
+const RELEASE_98C5AD4C: &str = "98c5ad4c";
 
 fn fixture(release: &str, name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../testdata/released").join(release).join(name)
@@ -69,6 +76,17 @@ fn retry<T>(mut attempt: impl FnMut() -> Result<T>) -> T {
     }
 }
 
+/// Sends `route`, such as `GET /cluster`, and returns the status and the body.
+fn request(address: &str, route: &str, body: &str) -> (u16, String) {
+    let text = format!(
+        "{route} HTTP/1.1\r\nHost: {address}\r\nContent-Type: application/json\r\n\
+         Content-Length: {}\r\nConnection: close\r\n\r\n{body}",
+        body.len()
+    );
+    let response = testkit::metrics::http(address, &text).unwrap();
+    (response.status, response.body)
+}
+
 /// `highwater up`, running on a copy of a released data directory.
 struct Upgraded {
     child: KillOnDrop,
@@ -102,6 +120,14 @@ impl Upgraded {
         assert_eq!(ready, Some(format!("ready bootstrap={}", cluster.brokers.join(","))));
         cluster
     }
+
+    /// Performs an action, which must succeed, and returns its outcome.
+    fn perform(&self, action: &str, arguments: Value) -> Value {
+        let route = format!("POST /actions/{action}");
+        let (status, outcome) = request(&self.control, &route, &arguments.to_string());
+        assert!((200..300).contains(&status), "{action}: {outcome}");
+        serde_json::from_str(&outcome).unwrap()
+    }
 }
 
 /// `highwater serve`, running on an unpacked archive.
@@ -113,17 +139,25 @@ struct Served {
 impl Served {
     /// The voter listens on `controller_port`.
     fn start(data: &Path, properties: &str, controller_port: u16, settings: &[String]) -> Self {
+        let voters = format!("--set=controller.quorum.voters=1@127.0.0.1:{controller_port}");
+        Self::spawn(data, &["serve", properties, &voters], settings)
+    }
+
+    fn spawn(data: &Path, arguments: &[&str], settings: &[String]) -> Self {
         let log = NamedTempFile::new().unwrap();
         let child = Command::new(BINARY)
             .current_dir(data)
             .env_remove("CLUSTER_ID")
-            .args(["serve", properties])
-            .arg(format!("--set=controller.quorum.voters=1@127.0.0.1:{controller_port}"))
+            .args(arguments)
             .args(settings.iter().map(|setting| format!("--set={setting}")))
             .stderr(log.reopen().unwrap())
             .spawn()
             .unwrap();
         Self { child: KillOnDrop(child), log }
+    }
+
+    fn wait(&mut self) -> ExitStatus {
+        retry(|| self.child.0.try_wait()?.with_context(|| self.log()))
     }
 
     fn log(&self) -> String {

@@ -10,7 +10,7 @@ use protocol::messages::{
 use testkit::client::{Client, Login, Mechanism, metadata_request};
 use testkit::real::free_port_range;
 
-use crate::{RELEASE_C7D1598, Served, TIMEOUT, retry, unpack};
+use crate::{RELEASES_WITH_LAB, Served, TIMEOUT, retry, unpack};
 
 /// The code of `ANY` in each field of an ACL filter.
 const ANY: i8 = 1;
@@ -80,7 +80,11 @@ fn assert_listed(admin: &mut Client) -> Result<()> {
 
 #[test]
 fn acls_and_credentials_in_the_snapshot_and_the_log_are_enforced() -> Result<()> {
-    let data = unpack(RELEASE_C7D1598, "secured.tar.gz");
+    RELEASES_WITH_LAB.into_iter().try_for_each(assert_enforced)
+}
+
+fn assert_enforced(release: &str) -> Result<()> {
+    let data = unpack(release, "secured.tar.gz");
     let recorded = ["in-snapshot", "removed", "in-log"];
     assert_eq!(recorded.map(|user| is_in_snapshot(data.path(), user)), [true, true, false]);
     let (_node, port, mut admin) = start(data.path());
@@ -105,8 +109,10 @@ fn acls_and_credentials_in_the_snapshot_and_the_log_are_enforced() -> Result<()>
 
 #[test]
 fn directory_that_was_only_formatted_starts_with_its_scram_user() -> Result<()> {
-    let data = unpack(RELEASE_C7D1598, "secured-formatted.tar.gz");
-    let (_node, _, mut admin) = start(data.path());
-    assert_eq!(admin.metadata()?.cluster_id.as_deref(), Some("5L6g3nShT-eMCtK--X86sw"));
+    for release in RELEASES_WITH_LAB {
+        let data = unpack(release, "secured-formatted.tar.gz");
+        let (_node, _, mut admin) = start(data.path());
+        assert_eq!(admin.metadata()?.cluster_id.as_deref(), Some("5L6g3nShT-eMCtK--X86sw"));
+    }
     Ok(())
 }

@@ -3,10 +3,11 @@
 use anyhow::{Context, Result, ensure};
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::{DescribeConfigsRequest, ListGroupsRequest, ListTransactionsRequest};
+use serde_json::json;
 use testkit::client::{Client, batch_of, fetch_request};
 use testkit::group::GroupClient;
 
-use crate::{RELEASES, TIMEOUT, Upgraded, fixture, highwater, retry};
+use crate::{RELEASE_98C5AD4C, RELEASES, TIMEOUT, Upgraded, fixture, highwater, retry};
 
 const TOPIC_RESOURCE: i8 = 2;
 const BROKER_RESOURCE: i8 = 4;
@@ -93,34 +94,57 @@ impl Upgraded {
         assert_eq!(aborted.iter().map(|each| each.first_offset).collect::<Vec<_>>(), [2]);
         assert_eq!(data.last_stable_offset, 4);
     }
+
+    /// Checks the records of `jobs` that the share group has neither accepted nor rejected.
+    fn assert_share_group(&self, values: &[&str], delivery_counts: &[u8]) {
+        retry(|| self.leader("jobs"));
+        let fetch = json!({
+            "topic": "jobs", "group": "workers", "consumer": "after-upgrade", "max_wait_ms": 30_000,
+            "values": values, "delivery_counts": delivery_counts,
+        });
+        self.perform("share-fetch", fetch);
+    }
 }
 
 #[test]
 fn data_from_a_clean_stop_opens_whole() {
     for release in RELEASES {
-        let cluster = Upgraded::start(release, "clean-stop.tar.gz", false);
+        let cluster = Upgraded::start(release, "clean-stop.tar.gz", release == RELEASE_98C5AD4C);
         cluster.assert_orders(10);
         cluster.assert_configs();
         cluster.assert_group("classic", 3);
         cluster.assert_group("consumer", 7);
         cluster
             .assert_transactions(&[("committed", "CompleteCommit"), ("aborted", "CompleteAbort")]);
+        if release == RELEASE_98C5AD4C {
+            cluster.assert_share_group(&["b", "e", "f"], &[2, 1, 1]);
+        }
     }
 }
 
 #[test]
 fn data_from_a_crash_opens_whole() {
-    for release in RELEASES {
-        let cluster = Upgraded::start(release, "crash.tar.gz", false);
-        cluster.assert_orders(20);
-        cluster.assert_configs();
-        cluster.assert_group("classic", 15);
-        cluster.assert_group("consumer", 7);
-        cluster.assert_transactions(&[
-            ("committed", "CompleteCommit"),
-            ("aborted", "CompleteAbort"),
-            ("open", "Ongoing"),
-        ]);
+    // Each cluster first waits for its brokers' old sessions to expire.
+    std::thread::scope(|scope| {
+        for release in RELEASES {
+            scope.spawn(move || assert_opens_after_crash(release));
+        }
+    });
+}
+
+fn assert_opens_after_crash(release: &str) {
+    let cluster = Upgraded::start(release, "crash.tar.gz", release == RELEASE_98C5AD4C);
+    cluster.assert_orders(20);
+    cluster.assert_configs();
+    cluster.assert_group("classic", 15);
+    cluster.assert_group("consumer", 7);
+    cluster.assert_transactions(&[
+        ("committed", "CompleteCommit"),
+        ("aborted", "CompleteAbort"),
+        ("open", "Ongoing"),
+    ]);
+    if release == RELEASE_98C5AD4C {
+        cluster.assert_share_group(&["e", "f"], &[2, 1]);
     }
 }
 

@@ -38,3 +38,8 @@ pins!("c7d1598/api/":
     protocol replication storage security controller fetcher coordinator broker testkit
     testkit_client testkit_checker testkit_model testkit_sim testkit_cluster kafka_tools scenarios lab
 );
+pins!("98c5ad4c/api/":
+    protocol replication storage security controller fetcher coordinator broker testkit
+    testkit_client testkit_checker testkit_model testkit_sim testkit_cluster kafka_tools scenarios lab
+    explore
+);

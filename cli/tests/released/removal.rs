@@ -1,0 +1,51 @@
+//! Opens removal checkpoints. `tools/released-data/compacted.py` wrote them.
+//!
+//! The leader removed the tombstone of the record `stale` while broker 3 was down. Only the
+//! checkpoints show that this follower cannot continue from its log end.
+
+use std::path::Path;
+
+use serde_json::json;
+
+use crate::{RELEASE_98C5AD4C, Upgraded, unpack};
+
+const CHECKPOINT: &str = "removal-offset-checkpoint";
+
+/// The contents of the files in a broker's replica whose names end with `suffix`.
+fn replica_files(data: &Path, broker: i32, suffix: &str) -> String {
+    let entries = std::fs::read_dir(data.join(format!("node{broker}/data/table-0"))).unwrap();
+    let paths = entries.map(|entry| entry.unwrap().path());
+    let paths = paths.filter(|path| path.to_string_lossy().ends_with(suffix));
+    paths.map(|path| String::from_utf8_lossy(&std::fs::read(path).unwrap()).into_owned()).collect()
+}
+
+fn assert_replicas_converge(archive: &str) {
+    let cluster = Upgraded::start(RELEASE_98C5AD4C, archive, true);
+    cluster.perform("wait", json!({ "topic": "table", "isr": [1, 2, 3] }));
+    let expected: Vec<_> = (0..20).map(|number| format!("kept-{number}")).collect();
+    // The recording does not wait for broker 2's cleaner, so that one may have both records.
+    for node in [1, 3] {
+        let outcome = cluster.perform("read-replica", json!({ "topic": "table", "node": node }));
+        let records = outcome["records"].as_array().unwrap().iter();
+        let records = records.filter(|record| record["key"] != "filler");
+        let values: Vec<_> = records.filter_map(|record| record["value"].as_str()).collect();
+        assert_eq!(values, expected, "broker {node}");
+    }
+}
+
+#[test]
+fn follower_that_missed_a_tombstone_loses_the_deleted_key() {
+    let data = unpack(RELEASE_98C5AD4C, "removal-missed.tar.gz");
+    assert_eq!(replica_files(data.path(), 1, CHECKPOINT), "0\n1\n0 22\n");
+    assert!(replica_files(data.path(), 3, ".log").contains("stale"));
+    assert_replicas_converge("removal-missed.tar.gz");
+}
+
+#[test]
+fn follower_that_crashed_while_copying_completes_its_log() {
+    let data = unpack(RELEASE_98C5AD4C, "removal-copying.tar.gz");
+    assert_eq!(replica_files(data.path(), 3, CHECKPOINT), "0\n1\n0 22\n");
+    let log = replica_files(data.path(), 3, ".log");
+    assert!(log.contains("kept-0") && !log.contains("kept-19"));
+    assert_replicas_converge("removal-copying.tar.gz");
+}
