@@ -127,6 +127,18 @@ impl ConsumerGroup {
         self.members.get(id)
     }
 
+    /// Sets a member's [`Member::unacknowledged`].
+    pub(super) fn set_unacknowledged(&mut self, id: &str, unacknowledged: bool) {
+        if let Some(member) = self.members.get_mut(id) {
+            member.unacknowledged = unacknowledged;
+        }
+    }
+
+    /// Discards what the members have acknowledged, which the log does not hold.
+    pub(super) fn forget_acknowledgements(&mut self) {
+        self.members.values_mut().for_each(|member| member.unacknowledged = true);
+    }
+
     /// The member with this instance id, and its member id.
     pub(super) fn static_member(&self, instance_id: &str) -> Option<(&Arc<str>, &Member)> {
         let id = self.static_members.get(instance_id)?;

@@ -4,12 +4,17 @@
 //! brings the target assignment up to that epoch, and reconciles the member with its target.
 //! `membership` handles leaving.
 //!
+//! Responses repeat the assignment until the member reports it as its owned partitions. Kafka sends
+//! a change once, but the response may go to a heartbeat that has timed out, and the member epoch
+//! need not change with it. Clients ignore an assignment that they already have.
+//!
 //! Version 1 adds regular expressions and requires client-generated member ids.
 
 use protocol::ErrorCode;
 use protocol::messages::consumer_group_heartbeat_request::TopicPartitions as OwnedTopic;
 use protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
+use replication::bugs::{self, HistoricalBug};
 
 use super::base::{self, Base};
 use super::error::ApiError;
@@ -17,7 +22,7 @@ use super::member::{LEAVE_EPOCH, LEAVE_STATIC_EPOCH, Member, partitions_of};
 use super::membership::{self, Joiner};
 use super::{settings, step, timers};
 use crate::assignor::Partitions;
-use crate::group::Groups;
+use crate::group::{Group, Groups};
 use crate::shard::{Call, Context, ShardConfig};
 
 /// The first version in which clients generate their member ids.
@@ -143,7 +148,10 @@ fn join_or_update(
         epoch: request.member_epoch,
         owned: owned.as_ref(),
     };
-    let before = joiner.get_or_create(&mut draft)?;
+    let mut before = joiner.get_or_create(&mut draft)?;
+    if let Some(owned) = &owned {
+        before.unacknowledged = *owned != partitions_of(&before.assigned);
+    }
 
     let changed = changed(&before, request, call);
     let subscription_changed =
@@ -172,6 +180,10 @@ fn join_or_update(
     let records = draft.into_records();
     base::respond(context, &group_id, call.token, records, response, seen);
     base::note_checked(groups, &group_id, checked);
+    // If the records change the assignment, replaying them overrides this.
+    if let Some(group) = groups.get_mut(&group_id).and_then(Group::as_consumer_mut) {
+        group.set_unacknowledged(&member_id, before.unacknowledged);
+    }
     if upgraded {
         base::release_classic(groups, context, &group_id);
     }
@@ -205,8 +217,7 @@ fn changed(before: &Member, request: &ConsumerGroupHeartbeatRequest, call: Call<
     member
 }
 
-/// Includes the assignment if it changed or the request is full. Clients send a full request after
-/// an error, when they may have missed a change.
+/// Includes the assignment if it changed, the request is full, or the member may have missed it.
 fn response(
     context: &Context<'_>,
     group_id: &str,
@@ -219,8 +230,13 @@ fn response(
         && (request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some())
         && request.topic_partitions.is_some();
     let assigned = partitions_of(&after.assigned);
+    let is_changed = assigned != partitions_of(&before.assigned);
+    // A request with the previous epoch was sent without knowledge of the last response, so its
+    // owned partitions acknowledge nothing that the response changed.
+    let may_have_missed = (before.unacknowledged || request.member_epoch != before.epoch)
+        && !bugs::is_active(HistoricalBug::AssignmentSentOnce);
     let sends_assignment =
-        request.member_epoch == 0 || is_full_request || assigned != partitions_of(&before.assigned);
+        request.member_epoch == 0 || is_full_request || is_changed || may_have_missed;
     ConsumerGroupHeartbeatResponse {
         member_id: Some(member_id.to_owned()),
         member_epoch: after.epoch,

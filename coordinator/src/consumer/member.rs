@@ -54,7 +54,7 @@ impl MemberState {
     }
 }
 
-/// A member's persisted state.
+/// A member's state. Apart from soft state, it is persisted.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Member {
     /// The member epoch, which is the generation for a classic member.
@@ -85,6 +85,9 @@ pub(crate) struct Member {
     pub assigned: Owned,
     /// Partitions pending revocation.
     pub revoking: Owned,
+    /// Soft state: whether the client may not know `assigned`. Set by a change and by loading, and
+    /// recomputed whenever the client reports its owned partitions.
+    pub unacknowledged: bool,
 }
 
 impl Default for Member {
@@ -104,6 +107,7 @@ impl Default for Member {
             classic: None,
             assigned: Owned::new(),
             revoking: Owned::new(),
+            unacknowledged: false,
         }
     }
 }
@@ -174,7 +178,9 @@ impl Member {
         self.epoch = value.member_epoch;
         self.previous_epoch = value.previous_member_epoch;
         self.state = MemberState::from_i8(value.state);
-        self.assigned = owned(&value.assigned_partitions, value.member_epoch);
+        let assigned = owned(&value.assigned_partitions, value.member_epoch);
+        self.unacknowledged |= partitions_of(&assigned) != partitions_of(&self.assigned);
+        self.assigned = assigned;
         self.revoking = owned(&value.partitions_pending_revocation, value.member_epoch);
     }
 

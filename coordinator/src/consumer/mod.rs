@@ -226,8 +226,12 @@ pub(crate) fn on_write_failed(
     start_timers(groups, context, &group);
 }
 
-/// Restarts all member sessions after loading.
+/// Restarts all member sessions after loading. Any member may have missed the previous
+/// coordinator's last response.
 pub(crate) fn on_loaded(groups: &mut Groups, context: &mut Context<'_>) {
+    for group in groups.values_mut().filter_map(Group::as_consumer_mut) {
+        group.forget_acknowledgements();
+    }
     let ids: Vec<Arc<str>> = groups.keys().cloned().collect();
     for id in ids {
         start_timers(groups, context, &id);

@@ -3,13 +3,16 @@
 //!
 //! The file's first line lists the topics. Each further line is a case: encoded request and
 //! response bodies, pauses, and the resulting `__consumer_offsets` records. Timestamps, metadata
-//! versions and hash table ordering are ignored.
+//! versions and hash table ordering are ignored. The one difference, a repeated assignment, must
+//! vanish with [`HistoricalBug::AssignmentSentOnce`].
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::messages::{RequestBody, ResponseBody};
 use protocol::{ApiKey, Uuid};
+use replication::bugs::{self, HistoricalBug, SimulationScope};
 use serde_json::Value;
 
 use super::{Cluster, Host};
@@ -145,6 +148,7 @@ fn run(case: &Value, topics: &Cluster) {
     };
     let mut host = Host::new(config, topics.clone());
     let mut ids = MemberIds::default();
+    let mut last_assignments = BTreeMap::new();
     if let Some(generated) = case["generated"].as_str() {
         ids.kafka = generated.as_bytes().to_vec();
     }
@@ -167,7 +171,16 @@ fn run(case: &Value, topics: &Cluster) {
         let written = response.to_bytes(version).expect("an encodable response");
         let response = ResponseBody::from_bytes(key, version, written).expect("a response");
         let expected = Bytes::from(ids.to_local(bytes(&step["response"])));
-        let expected = ResponseBody::from_bytes(key, version, expected).expect("a response");
+        let mut expected = ResponseBody::from_bytes(key, version, expected).expect("a response");
+        if let ResponseBody::ConsumerGroupHeartbeat(ours) = &response
+            && let ResponseBody::ConsumerGroupHeartbeat(kafka) = &mut expected
+            && ours.assignment.is_some()
+            && !bugs::is_active(HistoricalBug::AssignmentSentOnce)
+        {
+            let last = last_assignments.entry(kafka.member_id.clone()).or_insert(None);
+            kafka.assignment = kafka.assignment.take().or(last.take());
+            last.clone_from(&kafka.assignment);
+        }
         assert_eq!(
             comparable(response),
             comparable(expected),
@@ -227,7 +240,9 @@ fn responses_and_records_match_kafka() {
     let topics = cluster(&lines.next().expect("the topics"));
     let cases: Vec<Value> = lines.collect();
     assert!(cases.len() >= 8);
-    for case in &cases {
-        run(case, &topics);
+    for enabled in [&[HistoricalBug::AssignmentSentOnce][..], &[]] {
+        bugs::enable(enabled);
+        let _scope = SimulationScope::enter();
+        cases.iter().for_each(|case| run(case, &topics));
     }
 }

@@ -1,5 +1,6 @@
 //! Test harness that drives consumer groups through the shard's public entry points.
 
+mod acknowledgement;
 mod kafka;
 mod mixed;
 mod random;
@@ -231,6 +232,7 @@ fn consumer_groups(shard: &Shard) -> BTreeMap<Arc<str>, ConsumerGroup> {
         .filter_map(|(id, group)| {
             let mut group = group.as_consumer()?.clone();
             group.checked = None;
+            group.forget_acknowledgements();
             Some((id.clone(), group))
         })
         .collect()

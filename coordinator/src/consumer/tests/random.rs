@@ -21,8 +21,8 @@ const PATTERNS: [&str; 3] = ["a.*", "b|c", ".*"];
 
 pub(super) type Owned = BTreeSet<(Uuid, i32)>;
 
-/// A KIP-848 client modeled on the Java consumer. It reports its owned partitions, revokes
-/// asynchronously and adopts new assignments.
+/// A KIP-848 client. It reports its owned partitions when they change, revokes asynchronously and
+/// adopts new assignments.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Client {
     pub id: String,
@@ -34,6 +34,8 @@ pub(super) struct Client {
     assignor: Option<String>,
     pub owned: Owned,
     assigned: Owned,
+    /// The owned partitions in the last heartbeat that succeeded, unless they may have changed.
+    reported: Option<Owned>,
     /// Whether the next heartbeat must include the subscription.
     send_subscription: bool,
     /// Set after a lost response. A full request makes the coordinator resend the assignment.
@@ -108,14 +110,30 @@ impl Client {
             subscribed_topic_names: sends_subscription.then(|| self.topics.clone()),
             subscribed_topic_regex: sends_subscription.then(|| self.regex.clone()),
             server_assignor: self.assignor.clone(),
-            topic_partitions: (all || revokes).then(|| reported(&self.owned)),
+            topic_partitions: (all || self.reported.as_ref() != Some(&self.owned))
+                .then(|| reported(&self.owned)),
             ..Default::default()
         };
         let response = send(host, request);
         self.send_full_request = !delivered;
+        let succeeded = response.error_code == 0;
         if delivered {
             self.take(response);
         }
+        if delivered && succeeded {
+            let member = host.group(GROUP).and_then(|group| group.member(&self.id));
+            let topics = member.expect("a member").assigned.iter();
+            let assigned = topics.flat_map(|(topic, all)| all.keys().map(|at| (*topic, *at)));
+            assert_eq!(self.assigned, assigned.collect(), "{} missed its assignment", self.id);
+        }
+    }
+
+    /// Sends a heartbeat whose response the client never sees, and after which it sends no full
+    /// request: librdkafka has timed out, or the heartbeat has arrived after its successors.
+    fn unnoticed_heartbeat(&mut self, host: &mut Host) {
+        let send_full_request = self.send_full_request;
+        self.heartbeat(host, false, false);
+        self.send_full_request = send_full_request;
     }
 
     /// Applies a heartbeat response.
@@ -124,12 +142,16 @@ impl Client {
             ErrorCode::None => {
                 self.epoch = response.member_epoch;
                 self.send_subscription = false;
+                self.reported = Some(self.owned.clone());
                 if let Some(assignment) = response.assignment {
-                    self.assigned = assignment
+                    let assigned: Owned = assignment
                         .topic_partitions
                         .iter()
                         .flat_map(|topic| topic.partitions.iter().map(|at| (topic.topic_id, *at)))
                         .collect();
+                    if assigned != self.assigned {
+                        (self.assigned, self.reported) = (assigned, None);
+                    }
                 }
                 // Revocation must finish before new partitions are adopted.
                 if self.owned.is_subset(&self.assigned) {
@@ -170,6 +192,8 @@ enum Event {
     Slow(usize),
     /// The heartbeat response is lost.
     Lost(usize),
+    /// The response is lost, and the next heartbeat does not show it.
+    Unnoticed(usize),
     Leave(usize),
     LeaveForAWhile(usize),
     Die(usize),
@@ -189,6 +213,7 @@ fn event() -> impl Strategy<Value = Event> {
         12 => client.clone().prop_map(Event::Heartbeat),
         3 => client.clone().prop_map(Event::Slow),
         2 => client.clone().prop_map(Event::Lost),
+        4 => client.clone().prop_map(Event::Unnoticed),
         1 => client.clone().prop_map(Event::Leave),
         1 => client.clone().prop_map(Event::LeaveForAWhile),
         1 => client.clone().prop_map(Event::Die),
@@ -239,6 +264,7 @@ impl Harness {
             Event::Heartbeat(client) => self.clients[client].heartbeat(&mut self.host, true, true),
             Event::Slow(client) => self.clients[client].heartbeat(&mut self.host, false, true),
             Event::Lost(client) => self.clients[client].heartbeat(&mut self.host, true, false),
+            Event::Unnoticed(client) => self.clients[client].unnoticed_heartbeat(&mut self.host),
             Event::Leave(client) => self.clients[client].leave(&mut self.host, -1),
             Event::LeaveForAWhile(client) if self.clients[client].instance_id.is_some() => {
                 self.clients[client].leave(&mut self.host, -2);

@@ -13,13 +13,13 @@ use protocol::{ErrorCode, Message};
 use super::{Cluster, Host};
 use crate::shard::{MigrationPolicy, ShardConfig};
 
-fn host(config: ShardConfig) -> Host {
+pub(super) fn host(config: ShardConfig) -> Host {
     let mut cluster = Cluster::default();
     cluster.put("a", 4);
     Host::new(config, cluster)
 }
 
-fn no_delays() -> ShardConfig {
+pub(super) fn no_delays() -> ShardConfig {
     ShardConfig {
         initial_rebalance_delay: Duration::ZERO,
         consumer_assignment_interval: Duration::ZERO,
@@ -27,7 +27,7 @@ fn no_delays() -> ShardConfig {
     }
 }
 
-fn heartbeat(member: &str, epoch: i32) -> ConsumerGroupHeartbeatRequest {
+pub(super) fn heartbeat(member: &str, epoch: i32) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest {
         group_id: "g".to_owned(),
         member_id: member.to_owned(),
@@ -36,7 +36,7 @@ fn heartbeat(member: &str, epoch: i32) -> ConsumerGroupHeartbeatRequest {
     }
 }
 
-fn joining(member: &str) -> ConsumerGroupHeartbeatRequest {
+pub(super) fn joining(member: &str) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest {
         rebalance_timeout_ms: 5000,
         subscribed_topic_names: Some(vec!["a".to_owned()]),
@@ -45,7 +45,10 @@ fn joining(member: &str) -> ConsumerGroupHeartbeatRequest {
     }
 }
 
-fn send(host: &mut Host, request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse {
+pub(super) fn send(
+    host: &mut Host,
+    request: ConsumerGroupHeartbeatRequest,
+) -> ConsumerGroupHeartbeatResponse {
     match host.send(1, request).1 {
         Some(ResponseBody::ConsumerGroupHeartbeat(response)) => response,
         other => panic!("{other:?}"),
@@ -56,7 +59,7 @@ fn error(response: &ConsumerGroupHeartbeatResponse) -> ErrorCode {
     ErrorCode::from_code(response.error_code)
 }
 
-fn partitions(response: &ConsumerGroupHeartbeatResponse) -> Vec<i32> {
+pub(super) fn partitions(response: &ConsumerGroupHeartbeatResponse) -> Vec<i32> {
     let topics = response.assignment.iter().flat_map(|assignment| &assignment.topic_partitions);
     topics.flat_map(|topic| topic.partitions.clone()).collect()
 }
@@ -185,7 +188,7 @@ fn target_assignment_is_kept_for_the_assignment_interval() {
     assert_eq!((error(&second), second.member_epoch), (ErrorCode::None, 2));
     assert_eq!(host.group("g").expect("a group").state_name(), "Assigning");
     host.advance(Duration::from_millis(999));
-    assert!(send(&mut host, heartbeat("m1", 2)).assignment.is_none());
+    assert_eq!(partitions(&send(&mut host, heartbeat("m1", 2))), [0, 1, 2, 3]);
     host.advance(Duration::from_millis(1));
     assert_eq!(partitions(&send(&mut host, heartbeat("m1", 2))), [0, 1]);
 }
@@ -199,7 +202,7 @@ fn new_partitions_are_assigned_on_the_next_heartbeat() {
     assert_eq!((next.member_epoch, partitions(&next)), (epoch + 1, (0..6).collect()));
     host.cluster.put("unrelated", 1);
     let next = send(&mut host, heartbeat("m1", epoch + 1));
-    assert_eq!((next.member_epoch, next.assignment), (epoch + 1, None));
+    assert_eq!((next.member_epoch, partitions(&next)), (epoch + 1, (0..6).collect()));
 }
 
 #[test]

@@ -12,7 +12,7 @@ pub(super) const MAX_ENTRIES: usize = 100_000;
 pub(super) const MAX_BYTES: usize = 64 << 20;
 /// The most record data that pending requests keep. Further records are only counted.
 pub(super) const MAX_PENDING_BYTES: usize = 32 << 20;
-/// The most pending requests, coordinators or runs of idle requests that are tracked.
+/// The most pending requests, coordinators, assignments or runs of idle requests that are tracked.
 const MAX_TRACKED: usize = 10_000;
 
 /// A run of idle requests: their broker, connection, client id, API and member.
@@ -37,6 +37,8 @@ pub(super) struct Store {
     coordinators: BTreeMap<(CoordinatorKind, String), NodeId>,
     /// The index of the entry that stands for each run.
     idle_runs: BTreeMap<RunKey, u64>,
+    /// The index of the entry with the last assignment that each KIP-848 member received.
+    assignments: BTreeMap<RunKey, u64>,
     retries: Retries,
 }
 
@@ -144,7 +146,8 @@ impl Store {
         }
     }
 
-    fn end(&mut self, entry: Entry) {
+    fn end(&mut self, mut entry: Entry) {
+        self.omit_repeated_assignment(&mut entry);
         let Some(request) = entry.request() else { return };
         self.pending_bytes = self.pending_bytes.saturating_sub(record_bytes(request));
         self.retries.on_ended(entry.client_id.as_deref(), request);
@@ -157,11 +160,34 @@ impl Store {
         moves.into_iter().for_each(|moved| self.append(moved));
     }
 
+    /// A coordinator repeats an assignment until the member reports it. That is not a rebalance, and
+    /// must not make an idle program look active.
+    fn omit_repeated_assignment(&mut self, entry: &mut Entry) {
+        let Some(request) = entry.request() else { return };
+        if request.api != "ConsumerGroupHeartbeat" || request.assignment.is_none() {
+            return;
+        }
+        let key = run_key(entry, request);
+        let position = self.assignments.get(&key).and_then(|index| index.checked_sub(self.evicted));
+        let last = position.and_then(|at| self.entries.get(at as usize)?.request());
+        let is_repeated = request.topics.is_empty()
+            && last.is_some_and(|last| {
+                (&last.group, &last.assignment) == (&request.group, &request.assignment)
+            });
+        if !is_repeated {
+            if self.assignments.len() >= MAX_TRACKED {
+                self.assignments.clear();
+            }
+            self.assignments.insert(key, self.next_index());
+        } else if let Some(request) = entry.request_mut() {
+            request.assignment = None;
+        }
+    }
+
     /// Counts a request in the entry of its run, if it only repeats that. Otherwise it begins or
     /// ends a run.
     fn fold(&mut self, entry: &Entry, request: &Request) -> bool {
-        let (api, member) = (request.api.clone(), request.member.clone());
-        let key = (entry.node, entry.connection, entry.client_id.clone(), api, member);
+        let key = run_key(entry, request);
         if !request.is_idle() {
             self.idle_runs.remove(&key);
             return false;
@@ -190,6 +216,11 @@ impl Store {
         });
         moves.collect()
     }
+}
+
+fn run_key(entry: &Entry, request: &Request) -> RunKey {
+    let (api, member) = (request.api.clone(), request.member.clone());
+    (entry.node, entry.connection, entry.client_id.clone(), api, member)
 }
 
 /// Whether the idle request `next` shows nothing that `first` does not.

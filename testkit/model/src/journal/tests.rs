@@ -87,6 +87,20 @@ fn idle_requests_are_folded_until_something_changes() {
 }
 
 #[test]
+fn a_repeated_assignment_is_an_idle_heartbeat() {
+    let journal = journal();
+    for partition in [0, 0, 0, 1, 0] {
+        let assignment = json!([{"topic": "t", "partitions": [partition]}]);
+        let api = "ConsumerGroupHeartbeat";
+        exchange(&journal, 1, &json!({"api": api, "generation": 2, "assignment": assignment}));
+    }
+    let entries = journal.read(0).entries;
+    let requests = entries.iter().filter_map(Entry::request);
+    let seen = Vec::from_iter(requests.map(|it| (it.is_idle(), it.repeats)));
+    assert_eq!(seen, [(false, 0), (true, 1), (false, 0), (false, 0)]);
+}
+
+#[test]
 fn without_idempotence_only_an_unacknowledged_batch_is_retried() {
     let journal = journal();
     for (node, delivery) in [(1, "closed"), (2, "delivered"), (2, "delivered")] {
