@@ -1,5 +1,7 @@
 //! Items for the other Highwater crates, with no compatibility promise.
 
+pub use crate::log::replace::{commit_copy, create_copy, is_copy_intact, replace_with_copy};
+
 /// Marks a disk whose data is deleted when its cluster stops, so that flushes do not read it back.
 #[must_use]
 pub fn mark_temporary(disk: crate::DynDisk) -> crate::DynDisk {
@@ -23,4 +25,8 @@ pub fn fail_writeback(
 ) -> std::io::Result<()> {
     disk.fail_writeback(path)
 }
-pub use crate::log::replace::{create_copy, is_copy_intact, replace_with_copy};
+
+/// Whether `error` only reports that the log is waiting for its repair.
+pub fn is_awaiting_repair(error: &crate::LogError) -> bool {
+    matches!(error, crate::LogError::Storage { action: crate::log::ACCESS_INTERRUPTED, .. })
+}

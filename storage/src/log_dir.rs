@@ -18,6 +18,7 @@ use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, LogError};
 use crate::files::{DirKind, METADATA_DIR, STRAY_SUFFIX, dir_kind, retired_dir_name, topic_id_hex};
+use crate::log::replace::commit_copy;
 use crate::log::{FlushTicket, Log, LogMove, OpenLog, Volume, remove_partition_dir};
 use crate::parallel::map_in_parallel;
 
@@ -82,7 +83,7 @@ pub enum LogDirError {
 /// A formatted log directory, locked by this process.
 #[derive(Debug)]
 pub struct LogDir<D: Disk = DynDisk> {
-    disk: DynDisk,
+    pub(crate) disk: DynDisk,
     path: PathBuf,
     meta: MetaProperties,
     clean_shutdown: Option<CleanShutdown>,
@@ -194,9 +195,9 @@ impl<D: Disk> LogDir<D> {
     /// # Errors
     /// A storage failure in any partition makes the whole directory unusable.
     pub fn load(&self, options: LoadOptions<'_>, now: Now) -> Result<LoadedLogs<D>, LogDirError> {
-        let starts = self.checkpoints.read(checkpoint::LOG_START_OFFSETS)?;
-        let points = self.checkpoints.read(checkpoint::RECOVERY_POINTS)?;
-        let cleaned = self.checkpoints.read(checkpoint::CLEANER_OFFSETS)?;
+        let mut starts = self.checkpoints.read(checkpoint::LOG_START_OFFSETS)?;
+        let mut points = self.checkpoints.read(checkpoint::RECOVERY_POINTS)?;
+        let mut cleaned = self.checkpoints.read(checkpoint::CLEANER_OFFSETS)?;
         let high_watermarks = self.checkpoints.read(checkpoint::HIGH_WATERMARKS)?;
         checkpoint::remove_clean_shutdown(&self.disk, &self.path)?;
         if self.clean_shutdown.is_none() {
@@ -221,6 +222,12 @@ impl<D: Disk> LogDir<D> {
             }
             match dir_kind(&entry.name) {
                 DirKind::Partition(partition) => {
+                    if self.clean_shutdown.is_none() && commit_copy(self, &partition)? {
+                        let high_watermarks = &mut loaded.high_watermarks;
+                        for known in [&mut starts, &mut points, &mut cleaned, high_watermarks] {
+                            known.remove(&partition);
+                        }
+                    }
                     let offset_in = |known: &PartitionOffsets| {
                         known.get(&partition).copied().unwrap_or(Offset::ZERO)
                     };

@@ -70,6 +70,7 @@ pub(crate) use relocate::sync_parent;
 pub use relocate::{LogMove, MoveProgress};
 pub use removal::AdoptedRemoval;
 pub(crate) use removal::Removal;
+pub(crate) use repair::ACCESS_INTERRUPTED;
 pub use repair::Repair;
 pub use retention::remove_partition_dir;
 pub use timestamps::TimestampAndOffset;

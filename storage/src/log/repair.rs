@@ -23,6 +23,9 @@ use crate::disk::Disk;
 use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, LogError, Result};
 
+/// The action in the error with which an interrupted log rejects an operation.
+pub(crate) const ACCESS_INTERRUPTED: &str = "access interrupted log";
+
 /// The reopening of an interrupted log, which can run without the partition lock.
 #[derive(Debug)]
 pub struct Repair {
@@ -116,7 +119,7 @@ impl<D: Disk> Log<D> {
     pub(super) fn check_not_interrupted(&self) -> Result<()> {
         if self.interrupted {
             let error = io::Error::from_raw_os_error(crate::error::EMFILE);
-            return Err(error).at("access interrupted log", &self.dir);
+            return Err(error).at(ACCESS_INTERRUPTED, &self.dir);
         }
         Ok(())
     }

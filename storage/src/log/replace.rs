@@ -6,7 +6,7 @@
 //! | subdirectory | the log is | next step |
 //! |---|---|---|
 //! | `copy` | the old one | remove the copy, which may be incomplete |
-//! | `copy-complete` | the copy | remove the old files, and rename it |
+//! | `copy-complete` | the copy | reset the checkpoints, remove the old files, and rename it |
 //! | `copy-installing` | the copy | move its files up |
 
 use std::path::Path;
@@ -20,6 +20,7 @@ use crate::config::LogConfig;
 use crate::disk::{DirEntry, Disk};
 use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, Result};
+use crate::log_dir::LogDir;
 use crate::segment::remove_if_exists;
 
 const PARTIAL: &str = "copy";
@@ -62,7 +63,7 @@ pub fn is_copy_intact(copy: &Log) -> bool {
 }
 
 /// Makes `copy` the log, which then needs [`Log::repair`] to put the files in place. First flush
-/// the copy, run the log's pending sync, and lower its checkpoints to the copy's start.
+/// the copy and run the log's pending sync. Call [`commit_copy`] before the repair.
 ///
 /// # Errors
 /// A storage failure, after which the log is unchanged.
@@ -85,6 +86,21 @@ pub fn replace_with_copy(log: &mut Log, mut copy: Log) -> Result<()> {
         ..copy
     };
     Ok(())
+}
+
+/// If a copy has replaced the partition's log, makes that durable and resets the old log's
+/// checkpoints. Returns whether one has. An old log that survives must keep its checkpoints, which
+/// show whether it can be truncated.
+///
+/// # Errors
+/// After a storage failure, the log must not be opened or repaired.
+pub fn commit_copy<D: Disk>(log_dir: &LogDir<D>, partition: &TopicPartition) -> Result<bool> {
+    let dir = log_dir.path().join(partition.to_string());
+    if !log_dir.disk.exists(&dir.join(COMPLETE)).at("stat", &dir)? {
+        return Ok(false);
+    }
+    log_dir.disk.sync_dir(&dir).at("sync", &dir)?;
+    log_dir.lower_checkpoints(partition, Offset::ZERO).map(|()| true)
 }
 
 /// Finishes or discards the replacement in `dir`, whose contents are `entries`. Returns whether a

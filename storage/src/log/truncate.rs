@@ -58,7 +58,7 @@ impl<D: Disk> Log<D> {
             return Ok(None);
         }
         let segment = &self.segments[self.segment_at(target)];
-        let first_dropped = segment.locate(target)?;
+        let first_dropped = segment.locate(target).map_err(LogError::escalate)?;
         Ok(first_dropped.and_then(|batch| segment.prefix_copy(u64::from(batch.position))))
     }
 
@@ -72,7 +72,8 @@ impl<D: Disk> Log<D> {
         if !(self.segments[0].base_offset()..self.log_end_offset()).contains(&target) {
             return Ok(target);
         }
-        let first_dropped = self.segments[self.segment_at(target)].locate(target)?;
+        let first_dropped =
+            self.segments[self.segment_at(target)].locate(target).map_err(LogError::escalate)?;
         Ok(first_dropped.map_or(target, |batch| target.min(batch.base_offset)))
     }
 

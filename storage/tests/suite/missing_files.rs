@@ -125,6 +125,9 @@ fn a_missing_transaction_index_does_not_pass_for_an_empty_one() {
 fn a_missing_directory_or_an_unfinished_truncation_is_a_storage_failure() {
     let mut it = Fixture::new();
     it.delete(10, "log");
+    let prepared =
+        [it.log.truncation_point(Offset(15)).err(), it.log.prefix_copy(Offset(15)).err()];
+    assert!(prepared.iter().all(|error| error.as_ref().is_some_and(|it| it.is_storage_failure())));
     let error = it.log.truncate_to(Offset(15), now(2_000)).expect_err("the file is needed");
     assert!(error.is_storage_failure(), "{error}");
 

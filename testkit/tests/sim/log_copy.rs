@@ -241,3 +241,41 @@ fn t13_a_crash_during_the_replacement_leaves_the_old_log_or_the_new_one() -> Res
     assert!(old > 0 && new > 0, "{old} crashes left the old log, and {new} the new one");
     Ok(())
 }
+
+/// The old log's high watermark and cleaner offset are the only signs that it must not be truncated.
+#[test]
+fn t13_a_diverged_log_that_survives_its_replacement_is_replaced_again() -> Result<()> {
+    let (compacting, behind) = (NodeId(4), NodeId(5));
+    for changes in (0..).step_by(2) {
+        let mut config = eager_cleaning(5).set("unclean.leader.election.enable", true);
+        config.model.unclean_elections = true;
+        let mut simulation = cluster_of(config, &[4, 5], COMPACTED)?;
+        let old = write(&mut simulation, "k", Some("old"))?;
+        simulation.stop_and_wait(behind)?;
+        write(&mut simulation, "k", Some("new"))?;
+        expire(&mut simulation, 4, old)?;
+        simulation.stop_and_wait(compacting)?;
+        simulation.start(behind)?;
+        simulation.wait_for_leader(TOPIC, 0, Some(compacting))?;
+        let fetches = simulation.hold(MessageKind::Response(ApiKey::Fetch), None, Some(compacting));
+        simulation.start(compacting)?;
+        simulation.run_for(Duration::from_millis(200))?;
+        simulation.node(compacting).disk.fail_after(changes);
+        simulation.release(fetches);
+        until(&mut simulation, "a failure or the ISR", |simulation| {
+            simulation.replica(compacting, TOPIC, 0).is_none() || isr(simulation).contains(&4)
+        })?;
+        if isr(&simulation).contains(&4) {
+            assert!(changes > 20, "the replacement took only {changes} changes");
+            break;
+        }
+        if simulation.node(compacting).running().is_some() {
+            simulation.crash(compacting, CrashKind::LoseUnsynced)?;
+        }
+        simulation.node(compacting).disk.heal();
+        simulation.start(compacting)?;
+        healthy(&mut simulation)?;
+        ensure!(has(&simulation, 4, TOPIC, old), "after {changes} changes, `k` has no value");
+    }
+    Ok(())
+}

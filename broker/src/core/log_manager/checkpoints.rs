@@ -13,7 +13,7 @@ use crate::core::partition::{Partition, Replica};
 impl LogManager {
     /// Takes the checkpoint lock in order to edit single entries. The next periodic write runs even
     /// if the operation fails and no partition changes.
-    pub(super) fn lock_checkpoints(&self) -> MutexGuard<'_, ()> {
+    pub(crate) fn lock_checkpoints(&self) -> MutexGuard<'_, ()> {
         let guard = self.checkpoints.lock();
         self.changes.request_checkpoint();
         guard
@@ -112,6 +112,19 @@ impl LogManager {
             dir.lower_checkpoints(&partition.id().topic_partition, point)?;
         }
         Ok(writing)
+    }
+
+    /// Resets the partition's checkpoints if a new copy has replaced its log (T13). This must precede
+    /// the log's repair.
+    pub(crate) fn commit_copy(
+        &self,
+        partition: &Partition,
+        _checkpoints: MutexGuard<'_, ()>,
+    ) -> Result<(), LogError> {
+        if let Some(dir) = self.open_dirs().get(&partition.dir()) {
+            storage::internal::commit_copy(dir, &partition.id().topic_partition)?;
+        }
+        Ok(())
     }
 
     /// Closes every log, writes the checkpoints, and finally writes the clean shutdown marker.

@@ -44,6 +44,10 @@ impl LogManager {
         if self.schedule.lock().scan_by(now + RETRY_BACKOFF) {
             self.wake_maintenance_by(now + RETRY_BACKOFF);
         }
+        if storage::internal::is_awaiting_repair(error) {
+            // Either the cause has been logged, or a new copy is replacing the log (T13).
+            return;
+        }
         let mut logged_at = self.exhaustion_logged_at.lock();
         if logged_at.is_none_or(|logged_at| now >= logged_at + LOG_INTERVAL) {
             *logged_at = Some(now);

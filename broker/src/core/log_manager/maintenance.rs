@@ -225,6 +225,7 @@ impl LogManager {
         let log = &mut replica.untracked().log;
         if log.is_interrupted() {
             drop(replica);
+            self.commit_copy(files.partition(), self.lock_checkpoints())?;
             return files.repair(now).map(Maintained::Repaired);
         }
         let has_flushed_segments = log.has_unflushed_segments();
@@ -247,7 +248,9 @@ impl LogManager {
         // The files of a new partition stay locked until its whole batch is synced.
         for partition in self.online_partitions().into_iter().filter(|it| it.lock().has_role()) {
             let files = partition.lock_files();
-            remove_unused_copy(&files);
+            if partition.lock().state.is_leader() {
+                files.remove_copy();
+            }
             let mut locked = partition.lock();
             if !locked.has_role() || partition.is_removed() {
                 continue;
@@ -277,23 +280,5 @@ impl LogManager {
                 Err(error) => self.on_storage_failure(&partition, &error, events),
             }
         }
-    }
-}
-
-/// Removes a partial copy of the log (T13) if the replica has become the leader, or has caught up
-/// without it.
-fn remove_unused_copy(files: &FilesGuard<'_>) {
-    let partition = files.partition();
-    let replica = partition.lock();
-    let unused = partition.copy().take_if(|copy| {
-        let is_needless =
-            replica.state.is_leader() || copy.progress.is_reached_by(replica.log.log_end_offset());
-        is_needless
-            && !partition.is_removed()
-            && !replica.follows(copy.progress.source().leader_epoch)
-    });
-    drop(replica);
-    if let Some(Err(error)) = unused.map(|copy| copy.log.remove()) {
-        tracing::warn!(%error, "failed to remove an unused copy of a log");
     }
 }

@@ -336,4 +336,12 @@ impl FilesGuard<'_> {
     pub(crate) fn partition(&self) -> &Partition {
         self.partition
     }
+
+    /// Removes the new copy of the log, if there is one (T13).
+    pub(crate) fn remove_copy(&self) {
+        let copy = self.partition.copy().take().filter(|_| !self.partition.is_removed());
+        if let Some(Err(error)) = copy.map(|copy| copy.log.remove()) {
+            tracing::warn!(%error, "failed to remove an unused copy of a log");
+        }
+    }
 }

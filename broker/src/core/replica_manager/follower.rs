@@ -67,8 +67,9 @@ impl ReplicaManager {
         removal: Removal,
     ) -> Result<(), ReplicaError> {
         let found = self.followed(partition)?;
-        // The offset then refers to the copy, not to the log.
-        if self.abandon_copy(&found, leader_epoch)? {
+        if active_copy(&found, leader_epoch).is_some() {
+            // The offset refers to the copy, not to the log.
+            self.remove_copy(&found, leader_epoch);
             return Ok(());
         }
         let mut deferred = DeferredEffects::default();
@@ -237,7 +238,7 @@ impl ReplicaAccess for ReplicaManager {
         removal_offset: Offset,
     ) -> Result<(), ReplicaError> {
         let found = self.followed(partition)?;
-        self.abandon_copy(&found, leader_epoch)?;
+        self.remove_copy(&found, leader_epoch);
         let source = CopySource::unbounded(leader_epoch, log_start_offset, removal_offset);
         self.begin_copy(&found, &source)
     }
@@ -307,6 +308,10 @@ impl ReplicaAccess for ReplicaManager {
             deferred.wake = deferred.wake.or(Wake { fetch: true, ..Wake::NONE });
         }
         self.apply_deferred(&found, deferred);
+        if log.log_end_offset >= data.high_watermark {
+            // The log has caught up without the copy that an earlier leader required.
+            self.remove_copy(&found, data.leader_epoch);
+        }
         Ok(log)
     }
 

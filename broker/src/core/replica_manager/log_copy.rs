@@ -32,10 +32,16 @@ enum CopyError {
     Replica(#[from] ReplicaError),
 }
 
-/// The offsets of the copy that continues from the leader of `leader_epoch`, if there is one.
+/// The offsets of the copy that continues from the leader of `leader_epoch`, if there is one. A copy
+/// that has failed to replace the log is not active, because a fetch from its end could join the ISR.
 pub(super) fn active_copy(partition: &Partition, leader_epoch: LeaderEpoch) -> Option<ReplicaLog> {
     let copy = partition.copy();
-    let log = &copy.as_ref().filter(|it| it.progress.source().leader_epoch == leader_epoch)?.log;
+    let LogCopy { log, progress } = copy.as_deref()?;
+    if progress.source().leader_epoch != leader_epoch
+        || progress.is_reached_by(log.log_end_offset())
+    {
+        return None;
+    }
     Some(ReplicaLog {
         log_start_offset: log.log_start_offset(),
         log_end_offset: log.log_end_offset(),
@@ -52,19 +58,17 @@ impl ReplicaManager {
         source: &CopySource,
     ) -> Result<(), ReplicaError> {
         self.change_copy(partition, source.leader_epoch, |slot| {
-            let mut reused = None;
-            if let Some(mut copy) = slot.take()
-                && keep_reusable(&mut copy, source, self.now())?
-            {
-                copy.progress.continue_from(source.clone(), copy.log.log_end_offset());
-                reused = Some(copy);
-            }
-            let mut copy = reused.map_or_else(|| self.create_copy(partition, source), Ok)?;
+            let is_reused =
+                slot.as_mut().map_or(Ok(false), |copy| keep_reusable(copy, source, self.now()))?;
+            let copy = match slot.take().filter(|_| is_reused) {
+                Some(copy) => slot.insert(copy),
+                None => slot.insert(self.create_copy(partition, source)?),
+            };
             let removal_offset = source.compaction.removal_offset.max(copy.log.removal_offset());
             let adopted = copy.log.begin_adoption(source.leader_epoch, removal_offset);
             adopted.write()?;
             copy.log.complete_adoption(&adopted);
-            *slot = Some(copy);
+            copy.progress.continue_from(source.clone(), copy.log.log_end_offset());
             Ok(())
         })
     }
@@ -110,6 +114,7 @@ impl ReplicaManager {
                 self.counts.replication_bytes_in.add(bytes.len() as u64);
                 self.record_fetched_from_leader(partition, bytes.len());
             }
+            log.on_high_watermark(log.log_end_offset());
             log.increment_log_start(data.log_start_offset.min(log.log_end_offset()))?;
             // Maintenance does not flush the copy's rolled segments.
             if log.has_unflushed_segments() {
@@ -119,19 +124,16 @@ impl ReplicaManager {
         })
     }
 
-    /// Removes the active copy, so that fetching returns to the log. Returns false if there is none.
-    pub(super) fn abandon_copy(
-        &self,
-        partition: &Arc<Partition>,
-        leader_epoch: LeaderEpoch,
-    ) -> Result<bool, ReplicaError> {
-        if active_copy(partition, leader_epoch).is_none() {
-            return Ok(false);
+    /// Removes the partition's copy, so that fetching returns to the log.
+    pub(super) fn remove_copy(&self, partition: &Partition, leader_epoch: LeaderEpoch) {
+        if partition.copy().is_some() {
+            self.logs.blocking(|| {
+                let files = partition.lock_files();
+                if partition.lock().follows(leader_epoch) {
+                    files.remove_copy();
+                }
+            });
         }
-        let remove = |slot: &mut Option<Box<LogCopy>>| {
-            Ok(slot.take().map_or(Ok(()), |copy| copy.log.remove())?)
-        };
-        self.change_copy(partition, leader_epoch, remove).map(|()| true)
     }
 
     /// Runs `change` without the partition lock, and replaces the log if that completes the copy.
@@ -149,14 +151,10 @@ impl ReplicaManager {
             }
             let taken = partition.copy().take();
             let mut slot = taken.filter(|copy| is_copy_intact(&copy.log));
-            let changed = change(&mut slot);
-            let is_log_empty = is_empty(&partition.lock().log);
-            // A complete copy is never left active, because its next fetch could join the ISR.
-            let complete = slot
-                .take_if(|copy| copy.progress.is_complete(copy.log.log_end_offset(), is_log_empty));
+            let changed = change(&mut slot)
+                .and_then(|()| self.replace_if_complete(&files, &mut slot, &mut deferred));
             *partition.copy() = slot;
-            changed?;
-            complete.map_or(Ok(()), |copy| self.replace_log(&files, copy, &mut deferred))
+            changed
         });
         self.apply_deferred(partition, deferred);
         changed.map_err(|error| match error {
@@ -165,25 +163,26 @@ impl ReplicaManager {
         })
     }
 
-    /// Makes a complete copy the log. `deferred` is set even if a later step fails.
-    fn replace_log(
+    /// Makes the copy the log, if it is complete. `deferred` is set even if a later step fails.
+    fn replace_if_complete(
         &self,
         files: &FilesGuard<'_>,
-        mut copy: Box<LogCopy>,
+        slot: &mut Option<Box<LogCopy>>,
         deferred: &mut DeferredEffects,
     ) -> Result<(), CopyError> {
         let partition = files.partition();
-        let &CopySource { leader_epoch, high_watermark, .. } = copy.progress.source();
-        let (start, end) = (copy.log.log_start_offset(), copy.log.log_end_offset());
-        copy.log.flush()?;
-        files.flush(FlushScope::Pending)?;
-        let _checkpoints = self.logs.lower_checkpoints(partition, start)?;
-        let mut replica = partition.lock();
-        if !replica.follows(leader_epoch) {
-            drop(replica);
-            *partition.copy() = Some(copy);
-            return Err(ReplicaError::NotFollower.into());
+        let Some(LogCopy { log, progress }) = slot.as_deref_mut() else { return Ok(()) };
+        let (start, end) = (log.log_start_offset(), log.log_end_offset());
+        if !progress.is_complete(end, is_empty(&partition.lock().log)) {
+            return Ok(());
         }
+        let &CopySource { leader_epoch, high_watermark, .. } = progress.source();
+        log.flush()?;
+        files.flush(FlushScope::Pending)?;
+        let checkpoints = self.logs.lock_checkpoints();
+        let mut replica = partition.lock();
+        let copy =
+            slot.take_if(|_| replica.follows(leader_epoch)).ok_or(ReplicaError::NotFollower)?;
         let (name, from) = (&partition.id().topic_partition, replica.log.log_end_offset());
         // A transaction can outlive the segments that retention deleted.
         let is_unused = from == start
@@ -211,6 +210,7 @@ impl ReplicaManager {
         let high_watermark = replica.state.high_watermark().offset;
         replica.log.on_high_watermark(high_watermark);
         drop(replica);
+        self.logs.commit_copy(partition, checkpoints)?;
         let repaired = files.repair(self.now())?;
         *deferred = std::mem::take(deferred).then(repaired);
         Ok(())
