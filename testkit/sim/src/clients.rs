@@ -27,6 +27,7 @@ use testkit_checker::invariants::{
 use testkit_client::metadata_request;
 
 pub use consumer::{ConsumerSettings, SimConsumer};
+pub(crate) use kip848_member::HeartbeatRetry;
 pub use kip848_member::{Kip848MemberSettings, SimKip848Member};
 pub use member::{EmbeddedProtocol, MemberSettings, SimMember};
 pub use producer::{ProducerConfig, SimProducer};
@@ -168,7 +169,7 @@ impl Client {
             Client::TransactionalProducer(producer) => producer.on_response(reply, now),
             Client::Consumer(consumer) => consumer.on_response(reply),
             Client::Member(member) => member.on_response(reply),
-            Client::Kip848Member(member) => member.on_response(reply),
+            Client::Kip848Member(member) => member.on_response(reply, now.monotonic),
             Client::ShareConsumer(consumer) => {
                 consumer.on_response((rpc.to, rpc.response_kind), reply, now.monotonic)
             }
@@ -324,6 +325,13 @@ impl Simulation {
         self.clients.insert(id, Client::Kip848Member(member));
         self.schedule(self.now(), WorldEvent::ClientTimer { client: id });
         id
+    }
+
+    /// Sets how a KIP-848 member retries its heartbeats.
+    pub(crate) fn set_heartbeat_retry(&mut self, id: u32, retry: HeartbeatRetry) {
+        if let Some(Client::Kip848Member(member)) = self.clients.get_mut(&id) {
+            member.retry = Some(retry);
+        }
     }
 
     /// Makes a member leave its group. Only a static KIP-848 member can leave `temporarily`.

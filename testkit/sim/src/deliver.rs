@@ -87,7 +87,8 @@ impl Simulation {
                     process.controller.on_raft_message(bytes, now)?;
                 }
             }
-            MessageBody::Request(_, request) if self.is_too_late(envelope.from, &request) => {}
+            MessageBody::Request(rpc, request)
+                if self.is_too_late(envelope.from, rpc, &request) => {}
             MessageBody::Request(rpc, _) if self.muted_until(rpc).is_some() => {
                 self.deliver_after_mute(rpc, envelope);
             }
@@ -114,17 +115,25 @@ impl Simulation {
         Ok(())
     }
 
-    /// See [`super::SimSetup::late_ends`].
-    fn is_too_late(&self, from: Address, request: &RpcRequest) -> bool {
-        let (Address::Client(id), RpcRequest::Kafka { body: RequestBody::EndTxn(end), .. }) =
-            (from, request)
-        else {
+    /// Whether a delayed request is dropped because Kafka's protocol cannot survive it.
+    fn is_too_late(&self, from: Address, rpc: u64, request: &RpcRequest) -> bool {
+        let (Address::Client(id), RpcRequest::Kafka { body, .. }) = (from, request) else {
             return false;
         };
-        !self.setup.late_ends
-            && self
-                .transactional_producer(id)
-                .is_some_and(|producer| producer.would_be_torn_by(end))
+        match body {
+            // See `SimSetup::late_ends`.
+            RequestBody::EndTxn(end) => {
+                let producer = self.transactional_producer(id);
+                !self.setup.late_ends && producer.is_some_and(|it| it.would_be_torn_by(end))
+            }
+            // Stale owned partitions look like the acknowledgement of a later revocation.
+            RequestBody::ConsumerGroupHeartbeat(heartbeat) => {
+                heartbeat.topic_partitions.is_some()
+                    && !self.rpcs.contains_key(&rpc)
+                    && self.kip848_member(id).is_some_and(|member| member.retries_heartbeats())
+            }
+            _ => false,
+        }
     }
 
     pub(super) fn on_request(&mut self, id: NodeId, from: Address, rpc: u64, request: RpcRequest) {

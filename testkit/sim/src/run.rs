@@ -14,6 +14,7 @@ mod io_faults;
 mod options;
 mod perform;
 mod plan;
+mod rebalances;
 #[cfg(test)]
 mod regressions;
 mod share_groups;
@@ -87,6 +88,8 @@ struct Run<'a> {
     /// Client ids of the current group members.
     group: Vec<u32>,
     share: Option<share_groups::ShareWorkload>,
+    /// Client ids of the rebalance workload's members, if the run has that workload.
+    rebalancing: Option<Vec<u32>>,
     /// A node that lost data and may still be in an ISR. Until it recovers, no other process may
     /// exit uncleanly, and with `min.insync.replicas=1` no other fault is injected.
     recovering: Option<NodeId>,
@@ -178,6 +181,7 @@ impl<'a> RandomRun<'a> {
             transactional_producers: Vec::new(),
             group: Vec::new(),
             share: None,
+            rebalancing: None,
             recovering: None,
             min_isr: script.min_isr,
             is_crash_free: true,
@@ -208,6 +212,7 @@ impl Run<'_> {
             REPLICAS.into_iter().cycle().take(self.partitions() as usize).collect();
         self.simulation.create_topic(TOPIC, &partitions, configs)?;
         self.set_up_share_groups(&script.events)?;
+        self.set_up_rebalances(&script.events)?;
         let start = self.simulation.now();
         for event in &script.events {
             self.advance(start + event.at)?;

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use protocol::NodeId;
+use replication::bugs::HistoricalBug;
+use testkit::model::ClientFault;
 use testkit::sim::disk::CrashKind;
 use testkit::sim::{EmbeddedProtocol, Kip848MemberSettings, MemberSettings, SimSetup, Simulation};
 
@@ -280,5 +282,36 @@ fn downgrade_interrupted_by_failover_leaves_no_partition_unassigned() -> Result<
         let victim = kill_coordinator(&mut simulation)?;
         finish(&mut simulation, Some(victim)).with_context(|| format!("seed {seed}"))?;
     }
+    Ok(())
+}
+
+/// Whether the group settles after a member's partitions are granted to a heartbeat that arrives
+/// after its successors.
+fn settles_after_a_late_heartbeat(bugs: &[HistoricalBug]) -> Result<bool> {
+    let (long, second) = (Duration::from_secs(30), Duration::from_secs(1));
+    let setup = SimSetup::new(1).with_bugs(bugs);
+    let mut simulation = cluster(setup.set("group.consumer.session.timeout.ms", 10_000))?;
+    let slow = Kip848MemberSettings { rebalance_timeout: long, ..settings(None) };
+    let owner = simulation
+        .add_kip848_member(Kip848MemberSettings { revocation: 8 * second, ..slow.clone() });
+    wait_until_assigned(&mut simulation)?;
+    let waiting = simulation.add_kip848_member(Kip848MemberSettings { interval: second, ..slow });
+    let is_revoking =
+        move |it: &Simulation| it.kip848_member(owner).is_some_and(|it| it.is_revoking());
+    until(&mut simulation, "a revocation", is_revoking)?;
+
+    let pause = ClientFault::pause().api("ConsumerGroupHeartbeat").client_id(format!("c{waiting}"));
+    let late = simulation.inject_client_fault(&pause.count(1))?;
+    until(&mut simulation, "its acknowledgement", |it| owned(it, owner).is_ok())?;
+    ensure!(owned(&simulation, waiting)?.is_empty(), "the grant should be pending");
+    ensure!(simulation.remove_client_fault(late)?.is_some_and(|fault| fault.hits == 1));
+    simulation.run_for(5 * second)?;
+    Ok(simulation.groups_are_settled())
+}
+
+#[test]
+fn a_grant_to_a_late_heartbeat_is_repeated() -> Result<()> {
+    ensure!(settles_after_a_late_heartbeat(&[])?);
+    ensure!(!settles_after_a_late_heartbeat(&[HistoricalBug::AssignmentSentOnce])?);
     Ok(())
 }

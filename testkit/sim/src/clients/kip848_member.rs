@@ -3,7 +3,7 @@
 //! It joins with a client-generated id, revokes partitions before acknowledging the revocation,
 //! fetches the committed offsets of new partitions, then commits increasing offsets with its member
 //! epoch. When fenced, it releases all partitions and rejoins. After a lost response it sends a
-//! full heartbeat.
+//! full heartbeat, unless its [`HeartbeatRetry`] says otherwise.
 //!
 //! After a commit with an unknown outcome it rejoins under a new member id, which the group
 //! invariants rely on.
@@ -51,6 +51,14 @@ pub struct Kip848MemberSettings {
     pub revocation: Duration,
 }
 
+/// How a member retries a heartbeat within its session.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct HeartbeatRetry {
+    pub(crate) timeout: Duration,
+    /// Whether the retry carries every field, as the Java client's does. librdkafka's does not.
+    pub(crate) is_full: bool,
+}
+
 /// The request in flight.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum InFlight {
@@ -68,6 +76,8 @@ enum InFlight {
 pub struct SimKip848Member {
     id: u32,
     settings: Kip848MemberSettings,
+    /// Without it, a heartbeat times out after the session has expired in a random run.
+    pub(super) retry: Option<HeartbeatRetry>,
     topic_id: TopicId,
     nodes: Vec<NodeId>,
     next_node: usize,
@@ -124,6 +134,7 @@ impl SimKip848Member {
         let mut made = Self {
             id,
             settings,
+            retry: None,
             topic_id,
             nodes: nodes.to_vec(),
             next_node: id as usize,
@@ -253,11 +264,16 @@ impl SimKip848Member {
         vec![request]
     }
 
-    pub(super) fn on_response(&mut self, reply: Option<ResponseBody>) -> Vec<Effect> {
+    /// Whether a heartbeat can time out while its session is alive.
+    pub(crate) fn retries_heartbeats(&self) -> bool {
+        self.retry.is_some()
+    }
+
+    pub(super) fn on_response(&mut self, reply: Option<ResponseBody>, now: Instant) -> Vec<Effect> {
         let responder = self.coordinator;
         let is_heartbeat = self.in_flight == InFlight::Heartbeat;
         self.last_error = ErrorCode::None;
-        let mut effects = self.handle_response(reply);
+        let mut effects = self.handle_response(reply, now.since(self.sent_at));
         if self.quiesced {
             return effects;
         }
@@ -271,7 +287,7 @@ impl SimKip848Member {
         effects
     }
 
-    fn handle_response(&mut self, reply: Option<ResponseBody>) -> Vec<Effect> {
+    fn handle_response(&mut self, reply: Option<ResponseBody>, waited: Duration) -> Vec<Effect> {
         let in_flight = std::mem::replace(&mut self.in_flight, InFlight::Nothing);
         match (in_flight, reply) {
             (InFlight::Coordinator, Some(ResponseBody::FindCoordinator(response))) => {
@@ -289,6 +305,13 @@ impl SimKip848Member {
             }
             (InFlight::Leave, _) => {
                 self.quiesced = true;
+                Vec::new()
+            }
+            (InFlight::Heartbeat, None)
+                if self.retry.is_some_and(|retry| !retry.is_full && waited >= retry.timeout) =>
+            {
+                self.last_error = ErrorCode::RequestTimedOut;
+                self.coordinator = None;
                 Vec::new()
             }
             (in_flight, _) => {
@@ -350,7 +373,7 @@ impl SimKip848Member {
             to,
             version: HEARTBEAT_VERSION,
             body: request.into(),
-            timeout: REQUEST_TIMEOUT * 2,
+            timeout: self.retry.map_or(REQUEST_TIMEOUT * 2, |retry| retry.timeout),
         }
     }
 

@@ -8,6 +8,9 @@ use crate::clients::{EmbeddedProtocol, Kip848MemberSettings, MemberSettings};
 const GROUP: &str = "g";
 const SESSION: Duration = Duration::from_millis(1500);
 const REBALANCE: Duration = Duration::from_millis(2000);
+/// For runs that hold heartbeats. A member's lease does not allow for being fenced because the
+/// acknowledgement of a revocation was held (INV-G4).
+const LONG_REBALANCE: Duration = Duration::from_secs(300);
 const INTERVAL: Duration = Duration::from_millis(100);
 
 impl Run<'_> {
@@ -31,17 +34,25 @@ impl Run<'_> {
     }
 
     pub(super) fn add_kip848_member(&mut self, is_static: bool, revocation: Duration) {
-        let member = self.simulation.add_kip848_member(Kip848MemberSettings {
+        let settings = Kip848MemberSettings {
+            instance_id: is_static.then(|| "one".to_owned()),
+            ..self.kip848_settings(revocation)
+        };
+        self.group.push(self.simulation.add_kip848_member(settings));
+    }
+
+    /// The settings of a dynamic member of the run's group.
+    pub(super) fn kip848_settings(&self, revocation: Duration) -> Kip848MemberSettings {
+        Kip848MemberSettings {
             group: GROUP.into(),
             topic: TOPIC.into(),
             partitions: self.partitions(),
-            instance_id: is_static.then(|| "one".to_owned()),
+            instance_id: None,
             session_timeout: SESSION,
-            rebalance_timeout: REBALANCE,
+            rebalance_timeout: if self.rebalancing.is_some() { LONG_REBALANCE } else { REBALANCE },
             interval: INTERVAL,
             revocation,
-        });
-        self.group.push(member);
+        }
     }
 
     /// Replaces a member, which leaves or hangs, with a new member of either protocol.

@@ -9,6 +9,7 @@ use testkit_model::action::Plane;
 
 use super::disk_loss::DiskLoss;
 use super::io_faults::describe;
+use super::rebalances::RebalanceAction;
 use super::share_groups::{ShareAction, ShareRole};
 use crate::clients::{ConsumerSettings, ProducerConfig, TransactionalProducerSettings};
 use crate::disk::{IoFaultKind, IoOperation, OneShotFault};
@@ -181,6 +182,8 @@ pub(crate) enum Action {
     Renew { which: u64, hangs: bool, replaced: bool },
     /// An event of the share group workload.
     Share(ShareAction),
+    /// An event of the rebalance workload.
+    Rebalance(RebalanceAction),
 }
 
 impl Action {
@@ -228,6 +231,7 @@ impl Action {
                 | Action::DriftClock { .. }
                 | Action::When { .. }
                 | Action::BackUp
+                | Action::Rebalance(_)
         )
     }
 }
@@ -306,6 +310,7 @@ impl fmt::Display for Action {
             }
             Action::When { messages, then } => write!(f, "as soon as {messages} are sent: {then}"),
             Action::Share(action) => action.fmt(f),
+            Action::Rebalance(action) => action.fmt(f),
             Action::Produce { .. }
             | Action::Consume { .. }
             | Action::JoinClassic

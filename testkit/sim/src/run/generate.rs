@@ -68,6 +68,7 @@ impl SimPlan {
         self.add_disk_losses(seed, &mut events, &mut properties);
         self.add_occasional_writes(seed, &mut events);
         self.add_share_groups(seed, &mut events, &mut properties);
+        self.add_rebalances(seed, &mut events);
         Script { seed, min_isr, latency_max, snapshots, properties, events }
     }
 

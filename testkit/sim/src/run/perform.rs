@@ -245,6 +245,10 @@ impl Run<'_> {
             Action::Transact { partitions, settings } => self.transact(partitions, settings),
             Action::Renew { which, hangs, replaced } => self.renew(*which, *hangs, *replaced),
             Action::Share(action) => self.perform_share_action(action),
+            Action::Rebalance(action) => {
+                self.perform_rebalance_action(*action);
+                Ok(())
+            }
         }
     }
 

@@ -21,7 +21,7 @@ use crate::clients::{ProducerConfig, ShareConsumerConfig, TransactionalProducerS
 
 pub(super) const SHARE_TOPIC: &str = "s";
 const DELETE_RECORDS_VERSION: i16 = 2;
-const FIND_VERSION: i16 = 6;
+pub(super) const FIND_VERSION: i16 = 6;
 
 /// Which runs have share groups.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

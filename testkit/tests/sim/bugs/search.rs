@@ -98,6 +98,11 @@ fn random_runs_find_the_share_group_bugs() {
 }
 
 #[test]
+fn random_runs_find_an_assignment_that_is_sent_once() {
+    search(&[HistoricalBug::AssignmentSentOnce], 0..200);
+}
+
+#[test]
 #[ignore = "long sweep"]
 fn long_sweep_finds_every_bug() {
     let mut bugs = HistoricalBug::ALL.to_vec();
