@@ -174,3 +174,20 @@ fn tools_manage_a_classic_group() {
 fn tools_manage_a_kip_848_group() {
     tools_work("consumer");
 }
+
+#[test]
+#[ignore = "needs Java and Kafka"]
+fn the_java_consumer_gets_partitions_that_a_late_heartbeat_was_granted() -> anyhow::Result<()> {
+    use crate::real::group_heartbeats::{Grant, NAME, member_consumes_after};
+
+    let _permit = permit::heavy();
+    member_consumes_after(Grant::ArrivesLate, |bootstrap| {
+        let mut command = kafka::tool(kafka::CONSOLE_CONSUMER, bootstrap);
+        command.args(["--topic", NAME, "--group", NAME, "--from-beginning"]);
+        let client_id = format!("client.id={NAME}");
+        for property in ["group.protocol=consumer", "request.timeout.ms=2000", &client_id] {
+            command.args(["--command-property", property]);
+        }
+        command
+    })
+}

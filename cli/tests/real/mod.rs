@@ -28,6 +28,7 @@ mod fetch;
 mod fixtures;
 mod follower_fetching;
 mod group_failover;
+pub mod group_heartbeats;
 mod group_kcat;
 mod groups;
 mod historical_bugs;
