@@ -135,7 +135,8 @@ prepare_binary() {
     [ -z "$has_binary" ] || return 0
     if [ -n "${HIGHWATER_BINARY:-}" ]; then
         mkdir -p target/docker/data
-        [ "$HIGHWATER_BINARY" -ef target/docker/highwater ] || cp "$HIGHWATER_BINARY" target/docker/highwater
+        [ "$HIGHWATER_BINARY" -ef target/docker/highwater ] ||
+            install -m 755 "$HIGHWATER_BINARY" target/docker/highwater
     else
         PROFILE=${PROFILE:-dev} docker/prebuild
     fi
