@@ -218,15 +218,14 @@ impl RunningBroker {
 /// Binds the listeners, and the first one also on `highwater.extra.listener.port` if that is free.
 async fn bind_listeners(config: &BrokerConfig) -> Result<BoundListeners, ListenError> {
     let addresses = config.listener_addresses();
+    let mut listeners = BoundListeners::bind(&addresses, config.network.clone()).await?;
     let port = config.properties.get("highwater.extra.listener.port");
-    if let (Some(first), Some(Ok(port))) = (addresses.first(), port.map(|it| it.trim().parse())) {
-        let all = [&addresses[..], &[ListenerAddress { port, ..first.clone() }]].concat();
-        match BoundListeners::bind(&all, config.network.clone()).await {
-            Err(error) if error.port == port => tracing::warn!("skipping the extra port: {error}"),
-            bound => return bound,
-        }
+    if let (Some(first), Some(Ok(port))) = (addresses.first(), port.map(|it| it.trim().parse()))
+        && let Err(error) = listeners.bind_extra(&ListenerAddress { port, ..first.clone() }).await
+    {
+        tracing::warn!("skipping the extra port (highwater.extra.listener.port): {error}");
     }
-    BoundListeners::bind(&addresses, config.network.clone()).await
+    Ok(listeners)
 }
 
 /// Starts serving once the broker has applied the metadata up to its own registration. Older

@@ -9,6 +9,7 @@ use std::net::{Ipv6Addr, SocketAddr};
 
 use tokio::net::{TcpListener, TcpSocket};
 
+use super::extra_port;
 use super::socket_buffers::RECEIVE_BUFFER;
 
 /// The listen backlog of listeners that have no setting for it.
@@ -17,6 +18,7 @@ const DEFAULT_BACKLOG: u32 = 1024;
 /// Listens on `host`, which may be a name, an address or empty. The IPv4 clients of a wildcard
 /// listener have IPv4-mapped addresses; [`std::net::IpAddr::to_canonical`] converts them.
 pub async fn bind(host: &str, port: u16) -> io::Result<TcpListener> {
+    let _reservation = extra_port::reserve(port).await?;
     bind_with(host, port, DEFAULT_BACKLOG, None).await
 }
 

@@ -23,6 +23,7 @@ use super::authentication::Identity;
 use super::bind::bind_with;
 use super::connection::{Connection, ConnectionHandle, ConnectionShared};
 use super::counters::{ListenerCounters, NetworkCounters};
+use super::extra_port::{self, PortRequests};
 use super::kernel_tls::KernelTls;
 use super::limits::{ConnectionQuota, QuotaListener};
 use super::log_limiter::{LogLimiter, LogPermit};
@@ -83,9 +84,38 @@ struct BoundListener {
     name: Arc<str>,
     address: SocketAddr,
     socket: TcpListener,
+    port_requests: PortRequests,
     limited: QuotaListener,
     tls: Option<ListenerTls>,
     authentication: Arc<Authentication>,
+}
+
+impl BoundListener {
+    async fn bind(
+        address: &ListenerAddress,
+        settings: &NetworkSettings,
+    ) -> Result<Self, ListenError> {
+        let bound = bind_one(address, settings).await;
+        let (socket, bound_to) = bound.map_err(|source| listen_error(address, source))?;
+        Ok(BoundListener {
+            name: address.name.as_str().into(),
+            address: bound_to,
+            socket,
+            port_requests: PortRequests::default(),
+            limited: QuotaListener::new(&address.name, address.is_protected),
+            tls: None,
+            authentication: Arc::default(),
+        })
+    }
+}
+
+fn listen_error(address: &ListenerAddress, source: io::Error) -> ListenError {
+    ListenError {
+        listener: address.name.clone(),
+        host: address.host.clone(),
+        port: address.port,
+        source,
+    }
 }
 
 impl BoundListeners {
@@ -96,21 +126,9 @@ impl BoundListeners {
     ) -> Result<BoundListeners, ListenError> {
         let mut listeners = Vec::with_capacity(addresses.len());
         for address in addresses {
-            let bound = bind_one(address, &settings).await;
-            let (socket, bound_to) = bound.map_err(|source| ListenError {
-                listener: address.name.clone(),
-                host: address.host.clone(),
-                port: address.port,
-                source,
-            })?;
-            listeners.push(BoundListener {
-                name: address.name.as_str().into(),
-                address: bound_to,
-                socket,
-                limited: QuotaListener::new(&address.name, address.is_protected),
-                tls: None,
-                authentication: Arc::default(),
-            });
+            let reserved = extra_port::reserve(address.port).await;
+            let _reservation = reserved.map_err(|source| listen_error(address, source))?;
+            listeners.push(BoundListener::bind(address, &settings).await?);
         }
         let quota = ConnectionQuota::new(settings.limits.clone());
         Ok(BoundListeners {
@@ -120,6 +138,18 @@ impl BoundListeners {
             queued_bytes: None,
             resetter: ConnectionResetter::default(),
         })
+    }
+
+    /// Also listens on `address`, until another node needs its port.
+    pub(crate) async fn bind_extra(
+        &mut self,
+        address: &ListenerAddress,
+    ) -> Result<(), ListenError> {
+        let port_requests =
+            PortRequests::listen(address.port).map_err(|source| listen_error(address, source))?;
+        let bound = BoundListener::bind(address, &self.settings).await?;
+        self.listeners.push(BoundListener { port_requests, ..bound });
+        Ok(())
     }
 
     /// Sets `queued.max.request.bytes`, the total size of the large requests that may be in memory
@@ -366,6 +396,14 @@ impl Acceptor {
             tokio::select! {
                 _ = stopped.changed() => break,
                 Ok(()) = limits.changed() => self.server.close_excess(0),
+                _request = self.bound.port_requests.next() => {
+                    let port = self.bound.address.port();
+                    tracing::warn!("releasing highwater.extra.listener.port {port} to another node");
+                    drop(self.bound.socket);
+                    drop(self.bound.port_requests);
+                    // These clients may take this broker for the one that advertises the port.
+                    return tasks.shutdown().await;
+                }
                 Some(joined) = tasks.join_next(), if !tasks.is_empty() => {
                     propagate_panic(joined);
                 }
@@ -387,6 +425,7 @@ impl Acceptor {
             }
         }
         drop(self.bound.socket);
+        drop(self.bound.port_requests);
         while let Some(joined) = tasks.join_next().await {
             propagate_panic(joined);
         }

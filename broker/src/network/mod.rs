@@ -8,6 +8,7 @@
 //! | file | responsibility |
 //! |---|---|
 //! | `bind.rs`, `listener.rs`, `limits.rs` | bind; accept and shut down; connection limits |
+//! | `extra_port.rs` | releasing an optional port to a node that needs it |
 //! | `connection.rs`, `close_reason.rs` | the request loop; why it ends |
 //! | `authentication.rs` | the client's principal: SASL and client certificates |
 //! | `inbound.rs`, `memory.rs` | framing and buffers; limits on request memory |
@@ -27,6 +28,7 @@ mod close_reason;
 mod connection;
 mod counters;
 mod encrypted_writer;
+mod extra_port;
 mod inbound;
 mod kernel_tls;
 mod limits;

@@ -131,6 +131,25 @@ fn broker_without_listeners_serves_on_its_port_and_if_free_on_the_advertised_one
     setup.running_broker(0, &variables).wait_for_output("skipping the extra port");
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn extra_port_passes_to_a_later_broker_that_listens_on_it() {
+    let _permit = permit::shared();
+    let setup = Setup::new();
+    let _stand_in = setup.stand_in(0, "");
+    let port = setup.first_port + 7;
+    let variables = format!("KAFKA_BROKER_ID=1 KAFKA_HIGHWATER_EXTRA_LISTENER_PORT={port}");
+    let mut first = setup.running_broker(0, &variables);
+    let mut misdirected = setup.client(1);
+    misdirected.metadata().unwrap();
+    let _second = setup.running_broker(1, "KAFKA_BROKER_ID=2");
+    first.wait_for_output("releasing highwater.extra.listener.port");
+    assert!(misdirected.metadata().is_err());
+    for number in [0, 1] {
+        setup.wait_for_brokers(number, &[1, 2]);
+    }
+}
+
 #[test]
 fn lost_data_on_either_side_is_reported() {
     let _permit = permit::shared();
