@@ -7,7 +7,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, anyhow, ensure};
 use broker::config::{HostAndPort, environment, properties};
 use controller::config::is_printable_key;
+use controller::quorum::stored_voters;
 use kafka_tools::zookeeper::ConnectString;
+use storage::METADATA_DIR;
 
 use super::data_dir::{Mounts, default_dir, read_myid};
 use super::zoo_cfg::{Topology, ignored_keys, value};
@@ -113,7 +115,10 @@ impl ServerConfig {
         // Docker creates a directory if the source of a mount is missing.
         let missing = MOUNTED_FILES.iter().filter(|path| is_container && Path::new(path).is_dir());
         warnings.extend(missing.map(|path| format!("{path} is a directory; check its mount")));
-        add_dynamic_file(&mut keys)?;
+        let dynamic = value(&keys, "dynamicConfigFile").map(|file| read_keys(Path::new(file)));
+        if let Some(Ok(dynamic)) = &dynamic {
+            add_dynamic_keys(&mut keys, dynamic)?;
+        }
         let mounts = Mounts::read(is_container);
         let dir = mounts.data_dir().or(dir).unwrap_or(default_dir(is_container));
         keys.entry("dataDir".to_owned()).or_insert(dir.to_owned());
@@ -125,6 +130,11 @@ impl ServerConfig {
             ));
         }
         let data_dir = PathBuf::from(data_dir);
+        let dir = mounts.controller_dir(&data_dir);
+        if let Some(Err(error)) = dynamic {
+            ensure!(lists_stored_quorum(&keys, &dir), "dynamicConfigFile: {error}");
+            warnings.push(format!("dynamicConfigFile is ignored: {error}"));
+        }
         let myid = mounts.myid_file().unwrap_or_else(|| data_dir.join("myid"));
         add_myid(&mut keys, &myid, &mut warnings)?;
         let topology = Topology::parse(&keys, &mut warnings)?;
@@ -138,7 +148,6 @@ impl ServerConfig {
             || value(&keys, "secureClientPort").is_some()
             || keys.keys().any(|key| key.starts_with("authProvider"))
             || variables.iter().any(|(name, value)| enables_sasl(name, value));
-        let dir = mounts.controller_dir(&data_dir);
         Ok(ServerConfig { properties: keys, topology, dir, warnings, is_secured })
     }
 }
@@ -166,16 +175,23 @@ fn replace_with_file(keys: &mut Settings, file: &Path, warnings: &mut Vec<String
 }
 
 /// Adds the servers in `dynamicConfigFile`. The ensemble is read once, and cannot be reconfigured.
-fn add_dynamic_file(keys: &mut Settings) -> Result<()> {
-    let Some(file) = value(keys, "dynamicConfigFile") else { return Ok(()) };
-    for (key, text) in read_keys(Path::new(file)).context("dynamicConfigFile")? {
+fn add_dynamic_keys(keys: &mut Settings, dynamic: &Settings) -> Result<()> {
+    for (key, text) in dynamic {
         ensure!(
-            keys.get(&key).is_none_or(|own| own.trim() == text.trim()),
+            keys.get(key).is_none_or(|own| own.trim() == text.trim()),
             "{key:?} has another value in dynamicConfigFile; set it in only one file"
         );
-        keys.insert(key, text);
+        keys.insert(key.clone(), text.clone());
     }
     Ok(())
+}
+
+/// Whether `dir` holds the data of a quorum with as many servers as `keys` list, or of a standalone
+/// server. Such data comes from a release that ignored `dynamicConfigFile`.
+fn lists_stored_quorum(keys: &Settings, dir: &Path) -> bool {
+    let servers = keys.keys().filter(|key| key.starts_with("server.")).count();
+    let voters = stored_voters(&dir.join(METADATA_DIR)).ok().flatten();
+    voters.is_some_and(|voters| [1, servers].contains(&voters.len()))
 }
 
 /// Adds the id in the file `myid`, unless a variable has set one. Only an ensemble needs an id.

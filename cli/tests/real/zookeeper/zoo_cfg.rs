@@ -90,7 +90,7 @@ fn keys_without_effect_are_named_and_a_standalone_server_keeps_its_data_under_a_
 }
 
 #[test]
-fn standalone_data_opens_although_the_dynamic_file_lists_an_ensemble() {
+fn standalone_data_opens_although_the_dynamic_file_lists_an_ensemble_or_is_missing() {
     let _permit = permit::shared();
     let setup = Setup::new();
     let (server, line) = (setup.server(0), format!("clientPort={}", setup.server(0).port));
@@ -98,9 +98,13 @@ fn standalone_data_opens_although_the_dynamic_file_lists_an_ensemble() {
     retry("a mode", || mode(&server));
     stand_in.interrupt();
     write(&setup, "dynamic", ensemble(&setup));
-    let mut stand_in = start(&setup, &format!("{line}\ndynamicConfigFile=dynamic"));
-    stand_in.wait_for_output("dynamicConfigFile is ignored");
-    assert_eq!(retry("a mode", || mode(&server)), "standalone");
+    for (file, warning) in [("dynamic", "is ignored"), ("absent", "is ignored: cannot read")] {
+        let mut stand_in = start(&setup, &format!("{line}\ndynamicConfigFile={file}"));
+        stand_in.wait_for_output(&format!("dynamicConfigFile {warning}"));
+        assert_eq!(retry("a mode", || mode(&server)), "standalone");
+        assert!(stand_in.output().contains(file));
+        stand_in.interrupt();
+    }
 }
 
 #[test]
