@@ -255,6 +255,7 @@ impl ControllerState {
     pub(super) fn on_unregister_broker(
         &mut self,
         request: &UnregisterBrokerRequest,
+        now: Now,
     ) -> UnregisterBrokerResponse {
         let id = NodeId(request.broker_id);
         let Some(broker) = self.image.broker(id).cloned() else {
@@ -267,7 +268,7 @@ impl ControllerState {
         // Without a registration, the broker could not later prove that it shut down cleanly.
         self.handle_unclean_shutdown(id);
         self.sessions.remove(id);
-        self.forget_settings_of(id);
+        self.forget_settings_of(id, now.monotonic);
         self.emit(UnregisterBroker { broker_id: id.get(), broker_epoch: broker.epoch.get() });
         UnregisterBrokerResponse::default()
     }

@@ -205,7 +205,7 @@ impl ControllerState {
         let mut response: ResponseBody = match request {
             Body::BrokerRegistration(request) => self.on_broker_registration(request, now).into(),
             Body::BrokerHeartbeat(request) => self.on_broker_heartbeat(request, now).into(),
-            Body::UnregisterBroker(request) => self.on_unregister_broker(request).into(),
+            Body::UnregisterBroker(request) => self.on_unregister_broker(request, now).into(),
             Body::AlterPartition(request) => self.on_alter_partition(api_version, request).into(),
             Body::CreateTopics(request) => self.on_create_topics(request).into(),
             Body::DeleteTopics(request) => self.on_delete_topics(api_version, request).into(),

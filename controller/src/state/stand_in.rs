@@ -141,13 +141,51 @@ impl ControllerState {
             // The broker learns the cause from another dry run.
             let adoption = self.plan_adoption(request.broker_id, &join);
             self.adopt(&adoption.map_err(|_| ErrorCode::InvalidRegistration)?, now);
+        } else if self.image.broker(NodeId(request.broker_id)).is_none() {
+            // An older broker has stored its settings with its join, and they count from here on.
+            self.recombine(request.broker_id, &format!("broker {}", request.broker_id), now);
         }
         Ok(())
     }
 
-    /// Leaves an unregistered broker out of later joins.
-    pub(super) fn forget_settings_of(&mut self, broker: NodeId) {
+    /// Withdraws the settings of a broker that is being unregistered.
+    pub(super) fn forget_settings_of(&mut self, broker: NodeId, now: Instant) {
         self.replace(&format!("{BROKER}{broker}."), &ConfigMap::new());
+        self.recombine(broker.get(), &format!("unregistering broker {broker}"), now);
+    }
+
+    /// Combines the stored settings again, because `broker` arrives or leaves. A value that applies
+    /// stays if a broker still has it. Without any broker, the authorizer stays as it is.
+    fn recombine(&mut self, broker: i32, cause: &str, now: Instant) {
+        let brokers = self.settings_of_registered_and(broker);
+        let is_any_left = self.image.brokers().any(|it| it.id.get() != broker);
+        if !self.is_stand_in() || brokers.is_empty() && !is_any_left {
+            return;
+        }
+        let before = self.stored(ADOPTED);
+        let mut kept = before.clone();
+        kept.retain(|key, value| brokers.values().any(|own| own.get(key) == Some(&*value)));
+        let after = combine(brokers.values(), &kept);
+        if after != before && self.config_with(&after).is_ok() {
+            for warning in access::weakenings(cause, &before, &after) {
+                tracing::warn!("{}", warning.escape_debug());
+            }
+            self.apply(&after, now);
+        }
+    }
+
+    /// The own settings of the registered brokers and of `broker`. An older broker stores its
+    /// settings before it registers, which it may never do.
+    fn settings_of_registered_and(&self, broker: i32) -> BTreeMap<i32, ConfigMap> {
+        let counts = |id: &i32| *id == broker || self.image.broker(NodeId(*id)).is_some();
+        let mut brokers: BTreeMap<i32, ConfigMap> = BTreeMap::new();
+        for (name, value) in self.stored(BROKER) {
+            let Some((id, key)) = name.split_once('.') else { continue };
+            if let Some(id) = id.parse().ok().filter(counts) {
+                brokers.entry(id).or_default().insert(key.to_owned(), value);
+            }
+        }
+        brokers
     }
 
     /// The next id in sequence, and its claim if that is not stored yet. A broker that replaces a
@@ -204,23 +242,15 @@ impl ControllerState {
         }
         let mut own = request.settings.clone();
         own.retain(|key, _| is_adopted(key));
-        let mut others: BTreeMap<i32, ConfigMap> = BTreeMap::new();
-        for (name, value) in self.stored(BROKER) {
-            let Some((id, key)) = name.split_once('.') else { continue };
-            if let Some(id) = id.parse().ok().filter(|id| *id != broker) {
-                others.entry(id).or_default().insert(key.to_owned(), value);
-            }
-        }
-        let all = || others.values().rev().chain([&own]);
-        let mut applied: ConfigMap = all().flat_map(ConfigMap::clone).collect();
-        applied.retain(|key, _| !access::KEYS.contains(&key.as_str()));
-        applied.extend(access::strictest(all()));
+        let mut others = self.settings_of_registered_and(broker);
+        others.remove(&broker);
+        let applied = combine(others.values().chain([&own]), &own);
         for settings in [&own, &applied] {
             self.config_with(settings).map_err(|error| error.to_string())?;
         }
         let before = self.stored(ADOPTED);
         let mut warnings = differences(&own, &others, &applied);
-        warnings.extend(access::weakenings(broker, &before, &applied));
+        warnings.extend(access::weakenings(&format!("broker {broker}"), &before, &applied));
         let users = self.unknown_users(&request.credentials);
         if let Some(access) = AccessSettings::of(&before) {
             let created = users.iter().filter(|it| self.lacks_credential(it));
@@ -234,23 +264,13 @@ impl ControllerState {
     }
 
     fn adopt(&mut self, adoption: &Adoption, now: Instant) {
-        let Adoption { broker, chroot, own, applied: after, users, warnings } = adoption;
+        let Adoption { broker, chroot, own, applied, users, warnings } = adoption;
         for warning in warnings {
             tracing::warn!("broker {broker} joins: {}", warning.escape_debug());
         }
-        let before = self.stored(ADOPTED);
         self.store(CHROOT.to_owned(), Some(chroot));
         self.replace(&format!("{BROKER}{broker}."), own);
-        self.replace(ADOPTED, after);
-        // With ELR, the cluster-wide value hides every broker's own, so it follows them unless a
-        // client has set it.
-        if before.get(MIN_INSYNC_REPLICAS) != after.get(MIN_INSYNC_REPLICAS)
-            && !self.stored("").contains_key(DYNAMIC_MIN_ISR)
-        {
-            let value = after.get(MIN_INSYNC_REPLICAS).map_or("1", |text| text.trim());
-            self.set_default_min_isr(value);
-        }
-        self.apply_adopted_settings(now);
+        self.apply(applied, now);
         for user in users {
             if self.lacks_credential(user) {
                 self.emit(UserScramCredential::new(
@@ -261,6 +281,21 @@ impl ControllerState {
             }
             self.store(format!("{USER}{}", user_key(user)), Some(&String::new()));
         }
+    }
+
+    /// Makes `after` the settings that apply.
+    fn apply(&mut self, after: &ConfigMap, now: Instant) {
+        let before = self.stored(ADOPTED);
+        self.replace(ADOPTED, after);
+        // With ELR, the cluster-wide value hides every broker's own, so it follows them unless a
+        // client has set it.
+        if before.get(MIN_INSYNC_REPLICAS) != after.get(MIN_INSYNC_REPLICAS)
+            && !self.stored("").contains_key(DYNAMIC_MIN_ISR)
+        {
+            let value = after.get(MIN_INSYNC_REPLICAS).map_or("1", |text| text.trim());
+            self.set_default_min_isr(value);
+        }
+        self.apply_adopted_settings(now);
     }
 
     /// Records a client's change of `min.insync.replicas`, which a join must not undo.
@@ -328,6 +363,19 @@ impl ControllerState {
             });
         }
     }
+}
+
+/// The strictest access settings of `brokers`. Any other key has its value in `preferred`, or else
+/// that of the first broker that sets it.
+fn combine<'a>(
+    brokers: impl DoubleEndedIterator<Item = &'a ConfigMap> + Clone,
+    preferred: &'a ConfigMap,
+) -> ConfigMap {
+    let all = brokers.clone().rev().chain([preferred]);
+    let mut combined: ConfigMap = all.flat_map(ConfigMap::clone).collect();
+    combined.retain(|key, _| !access::KEYS.contains(&key.as_str()));
+    combined.extend(access::strictest(brokers));
+    combined
 }
 
 fn user_key(user: &UserCredential) -> String {

@@ -46,20 +46,20 @@ pub(super) fn strictest<'a>(brokers: impl Iterator<Item = &'a ConfigMap>) -> Con
     entries.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
 }
 
-/// A warning for each way in which the settings of `broker` make the stand-in allow more.
-pub(super) fn weakenings(broker: i32, before: &ConfigMap, after: &ConfigMap) -> Vec<String> {
+/// A warning for each way in which `cause`, such as "broker 1", makes the stand-in allow more.
+pub(super) fn weakenings(cause: &str, before: &ConfigMap, after: &ConfigMap) -> Vec<String> {
     let Some(before) = AccessSettings::of(before) else { return Vec::new() };
     let Some(after) = AccessSettings::of(after) else {
         return vec![format!(
-            "broker {broker} turns the authorizer off, because no broker sets {CLASS} any more; \
+            "{cause} turns the authorizer off, because no broker sets {CLASS} any more; \
              ACLs are not enforced"
         )];
     };
     let added = after.super_users.difference(&before.super_users);
     let mut warnings: Vec<String> =
-        added.map(|user| format!("broker {broker} adds {user} to {SUPER_USERS}")).collect();
+        added.map(|user| format!("{cause} adds {user} to {SUPER_USERS}")).collect();
     if after.allows_everyone && !before.allows_everyone {
-        warnings.push(format!("broker {broker} turns {ALLOW_EVERYONE} on"));
+        warnings.push(format!("{cause} turns {ALLOW_EVERYONE} on"));
     }
     warnings
 }

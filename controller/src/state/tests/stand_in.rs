@@ -259,6 +259,34 @@ fn weaker_setting_applies_with_a_warning_once_no_registered_broker_objects() {
 }
 
 #[test]
+fn unregistering_withdraws_a_brokers_settings_unless_it_is_the_last() {
+    let mut cluster = stand_in();
+    let partitions = |count| ("num.partitions", count);
+    send(&mut cluster, &request(Some(1), &[AUTHORIZER, ADMIN, partitions("2")]));
+    send(&mut cluster, &request(Some(2), &[AUTHORIZER, ("super.users", "User:old")]));
+    send(&mut cluster, &request(Some(3), &[partitions("3")]));
+    assert!(!admits(&cluster, "User:admin"));
+    for (broker_id, expected) in [(2, 3), (3, 2), (1, 2)] {
+        cluster.send(0, UnregisterBrokerRequest { broker_id, ..Default::default() });
+        for _ in 0..2 {
+            assert!(admits(&cluster, "User:admin") && !admits(&cluster, "User:old"), "{broker_id}");
+            assert_eq!(cluster.state.config.default_partitions, expected);
+            cluster.fail_over();
+        }
+    }
+}
+
+#[test]
+fn older_brokers_settings_count_against_others_only_once_it_registers() {
+    let mut cluster = stand_in();
+    cluster.send(JOIN_VERSION, request(Some(2), &[AUTHORIZER]).to_registration());
+    send(&mut cluster, &request(Some(1), &[AUTHORIZER, ADMIN]));
+    assert!(admits(&cluster, "User:admin"));
+    cluster.join(2);
+    assert!(!admits(&cluster, "User:admin"));
+}
+
+#[test]
 fn new_credential_of_a_super_user_is_reported() {
     let mut cluster = stand_in();
     send(&mut cluster, &request(Some(1), &[AUTHORIZER, ADMIN]));
