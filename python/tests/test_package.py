@@ -204,3 +204,10 @@ def test_node_faults(highwater: Cluster) -> None:
     highwater.wait("t", isr=[1, 2, 3])
     highwater.rolling_restart()
     highwater.wait("t", isr=[1, 2, 3], live=[1, 2, 3])
+
+
+def test_bytes_are_refused_with_the_packages_own_error() -> None:
+    with Cluster(brokers=1) as cluster:
+        cluster.create_topic("t")
+        with pytest.raises(HighwaterError, match="bytes"):
+            cluster.produce("t", [b"x"])

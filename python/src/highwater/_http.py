@@ -67,7 +67,10 @@ class HttpClient:
 
     def request(self, method: str, path: str, body: object = None) -> Any:  # noqa: ANN401
         __tracebackhide__ = True
-        data = None if body is None else json.dumps(body).encode()
+        try:
+            data = None if body is None else json.dumps(body).encode()
+        except TypeError as error:
+            raise HighwaterError(f"an argument has the wrong type: {error}") from None
         try:
             connection = http.client.HTTPConnection(self._address, timeout=_TIMEOUT_SECONDS)
             with closing(connection):
