@@ -14,6 +14,7 @@ import time
 import confluent_kafka
 import kafka
 from kafka.net.sasl.oauth import AbstractTokenProvider
+from kafka.net.transport import KafkaSSLTransport, KafkaTCPTransport
 
 BOOTSTRAP, TOPIC, PROTOCOL, CA_FILE = sys.argv[1:]
 TIMEOUT = 60
@@ -67,6 +68,17 @@ def with_librdkafka(mechanism: str, password: str) -> str:
     return str(results[0])
 
 
+def deliver_data_before_eof(transport: type) -> None:
+    """kafka-python drops a response that it reads together with the EOF, as on a busy machine."""
+    receive = transport._sock_recv
+
+    def receive_data_first(self: object) -> tuple[bytes, Exception | None]:
+        data, error = receive(self)
+        return data, None if data else error
+
+    transport._sock_recv = receive_data_first
+
+
 def with_kafka_python(mechanism: str, password: str) -> str:
     """Produces a record. Returns "delivered" or the authentication error."""
     # This client only logs a rejected login, and retries until its bootstrap timeout.
@@ -96,6 +108,8 @@ def with_kafka_python(mechanism: str, password: str) -> str:
 
 
 def main() -> None:
+    deliver_data_before_eof(KafkaTCPTransport)
+    deliver_data_before_eof(KafkaSSLTransport)
     for produce in (with_librdkafka, with_kafka_python):
         for mechanism in ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"):
             right = "kafka" if mechanism == "OAUTHBEARER" else "alice-secret"
