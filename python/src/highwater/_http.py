@@ -69,8 +69,8 @@ class HttpClient:
         __tracebackhide__ = True
         try:
             data = None if body is None else json.dumps(body).encode()
-        except TypeError as error:
-            raise HighwaterError(f"an argument has the wrong type: {error}") from None
+        except TypeError as cause:
+            raise HighwaterError(f"an argument has the wrong type: {cause}") from None
         try:
             connection = http.client.HTTPConnection(self._address, timeout=_TIMEOUT_SECONDS)
             with closing(connection):
