@@ -1,7 +1,7 @@
 //! Each setting in `zoo.cfg` and `myid` takes effect, or is named.
 
 use std::fs;
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpListener;
 
 use kafka_tools::zookeeper::{mode, send_command};
 
@@ -41,8 +41,8 @@ fn own_entry_restricts_the_client_port_and_the_quorum_port() {
     let setup = Setup::new();
     let mut stand_in = start(&setup, &ensemble(&setup));
     for port in [setup.server(0).port, setup.quorum_port(0)] {
-        retry("the port", || Ok(TcpStream::connect(("127.0.0.1", port))?));
-        assert!(TcpStream::connect(("127.0.0.2", port)).is_err(), "{port}");
+        retry("the port", || Ok(std::net::TcpStream::connect(("127.0.0.1", port))?));
+        assert!(std::net::TcpStream::connect(("127.0.0.2", port)).is_err(), "{port}");
     }
     stand_in.wait_for_output("myid is missing or empty");
 }
