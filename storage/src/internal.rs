@@ -1,6 +1,8 @@
 //! Items for the other Highwater crates, with no compatibility promise.
 
-pub use crate::log::replace::{commit_copy, create_copy, is_copy_intact, replace_with_copy};
+pub use crate::log::replace::{
+    commit_copy, create_copy, flush_copy, is_copy_intact, replace_with_copy,
+};
 
 /// Marks a disk whose data is deleted when its cluster stops, so that flushes do not read it back.
 #[must_use]

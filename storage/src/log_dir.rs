@@ -87,7 +87,7 @@ pub struct LogDir<D: Disk = DynDisk> {
     path: PathBuf,
     meta: MetaProperties,
     clean_shutdown: Option<CleanShutdown>,
-    checkpoints: DirCheckpoints,
+    pub(crate) checkpoints: DirCheckpoints,
     is_case_insensitive: bool,
     pub(crate) volume: Volume,
     disk_type: PhantomData<fn() -> D>,
@@ -222,9 +222,11 @@ impl<D: Disk> LogDir<D> {
             }
             match dir_kind(&entry.name) {
                 DirKind::Partition(partition) => {
-                    if self.clean_shutdown.is_none() && commit_copy(self, &partition)? {
-                        let high_watermarks = &mut loaded.high_watermarks;
-                        for known in [&mut starts, &mut points, &mut cleaned, high_watermarks] {
+                    if self.clean_shutdown.is_none()
+                        && let Some(high_watermark) = commit_copy(self, &partition)?
+                    {
+                        loaded.high_watermarks.insert(partition.clone(), high_watermark);
+                        for known in [&mut starts, &mut points, &mut cleaned] {
                             known.remove(&partition);
                         }
                     }

@@ -6,7 +6,7 @@
 //! | subdirectory | the log is | next step |
 //! |---|---|---|
 //! | `copy` | the old one | remove the copy, which may be incomplete |
-//! | `copy-complete` | the copy | reset the checkpoints, remove the old files, and rename it |
+//! | `copy-complete` | the copy | replace the checkpoints, remove the old files, and rename it |
 //! | `copy-installing` | the copy | move its files up |
 
 use std::path::Path;
@@ -15,7 +15,9 @@ use protocol::{Offset, TopicPartition};
 use replication::time::Now;
 
 use super::{Log, OpenLog, remove_partition_dir};
-use crate::checkpoint::{LEADER_EPOCHS, REMOVAL_OFFSET};
+use crate::checkpoint::{
+    HIGH_WATERMARKS, LEADER_EPOCHS, REMOVAL_OFFSET, read_offsets, write_offsets,
+};
 use crate::config::LogConfig;
 use crate::disk::{DirEntry, Disk};
 use crate::dyn_disk::DynDisk;
@@ -62,8 +64,19 @@ pub fn is_copy_intact(copy: &Log) -> bool {
     !copy.interrupted && copy.disk.exists(&copy.dir).unwrap_or(false)
 }
 
-/// Makes `copy` the log, which then needs [`Log::repair`] to put the files in place. First flush
-/// the copy and run the log's pending sync. Call [`commit_copy`] before the repair.
+/// Makes a complete `copy` durable, with its high watermark. After a crash, only that shows whether
+/// a truncation would lose committed records.
+///
+/// # Errors
+/// Returns an error on storage failure.
+pub fn flush_copy(copy: &mut Log, high_watermark: Offset) -> Result<()> {
+    copy.flush()?;
+    let entry = (copy.topic_partition().clone(), high_watermark.min(copy.log_end_offset()));
+    write_offsets(&copy.disk, &copy.dir, HIGH_WATERMARKS, &[entry].into())
+}
+
+/// Makes `copy` the log, which then needs [`Log::repair`] to put the files in place. First call
+/// [`flush_copy`] and run the log's pending sync. Call [`commit_copy`] before the repair.
 ///
 /// # Errors
 /// A storage failure, after which the log is unchanged.
@@ -88,19 +101,26 @@ pub fn replace_with_copy(log: &mut Log, mut copy: Log) -> Result<()> {
     Ok(())
 }
 
-/// If a copy has replaced the partition's log, makes that durable and resets the old log's
-/// checkpoints. Returns whether one has. An old log that survives must keep its checkpoints, which
+/// If a copy has replaced the partition's log, makes that durable and replaces the old log's
+/// checkpoints. Returns the copy's high watermark if one has. An old log that survives must keep its checkpoints, which
 /// show whether it can be truncated.
 ///
 /// # Errors
 /// After a storage failure, the log must not be opened or repaired.
-pub fn commit_copy<D: Disk>(log_dir: &LogDir<D>, partition: &TopicPartition) -> Result<bool> {
+pub fn commit_copy<D: Disk>(
+    log_dir: &LogDir<D>,
+    partition: &TopicPartition,
+) -> Result<Option<Offset>> {
     let dir = log_dir.path().join(partition.to_string());
     if !log_dir.disk.exists(&dir.join(COMPLETE)).at("stat", &dir)? {
-        return Ok(false);
+        return Ok(None);
     }
     log_dir.disk.sync_dir(&dir).at("sync", &dir)?;
-    log_dir.lower_checkpoints(partition, Offset::ZERO).map(|()| true)
+    log_dir.lower_checkpoints(partition, Offset::ZERO)?;
+    let stored = read_offsets(&log_dir.disk, &dir.join(COMPLETE), HIGH_WATERMARKS)?;
+    let high_watermark = stored.get(partition).copied().unwrap_or(Offset::ZERO);
+    log_dir.checkpoints.set(HIGH_WATERMARKS, partition, Some(high_watermark))?;
+    Ok(Some(high_watermark))
 }
 
 /// Finishes or discards the replacement in `dir`, whose contents are `entries`. Returns whether a
@@ -123,6 +143,7 @@ pub(super) fn resolve_copy(disk: &DynDisk, dir: &Path, entries: &[DirEntry]) -> 
         return Ok(false);
     }
     sync(dir)?;
+    remove_if_exists(disk, &installing.join(HIGH_WATERMARKS))?;
     for entry in disk.list(&installing).at("list", &installing)? {
         let path = installing.join(&entry.name);
         disk.rename(&path, &dir.join(&entry.name)).at("rename", &path)?;

@@ -231,8 +231,10 @@ fn t13_a_crash_during_the_replacement_leaves_the_old_log_or_the_new_one() -> Res
         }
         simulation.node(NodeId(3)).disk.heal();
         simulation.start(NodeId(3))?;
-        let end = simulation.replica(NodeId(3), TOPIC, 0).context("no replica")?.log_end;
-        let is_old = has(&simulation, 3, TOPIC, Offset(2));
+        let replica = simulation.replica(NodeId(3), TOPIC, 0).context("no replica")?;
+        let (end, is_old) = (replica.log_end, has(&simulation, 3, TOPIC, Offset(2)));
+        // Otherwise a truncation after an unclean election would not be seen to lose committed records.
+        ensure!(is_old || replica.high_watermark == end, "after {changes} changes: {replica:?}");
         let is_whole = if is_old { end == tombstone } else { end > tombstone };
         ensure!(is_whole && keys_on(&simulation, 3) == 2, "after {changes} changes: ends at {end}");
         *(if is_old { &mut old } else { &mut new }) += 1;

@@ -114,17 +114,20 @@ impl LogManager {
         Ok(writing)
     }
 
-    /// Resets the partition's checkpoints if a new copy has replaced its log (T13). This must precede
+    /// Replaces the partition's checkpoints if a new copy has replaced its log (T13). This must precede
     /// the log's repair.
     pub(crate) fn commit_copy(
         &self,
         partition: &Partition,
         _checkpoints: MutexGuard<'_, ()>,
     ) -> Result<(), LogError> {
-        if let Some(dir) = self.open_dirs().get(&partition.dir()) {
-            storage::internal::commit_copy(dir, &partition.id().topic_partition)?;
-        }
-        Ok(())
+        let dirs = self.open_dirs();
+        let dir = dirs.get(&partition.dir()).ok_or_else(|| LogError::Storage {
+            path: partition.lock().log.dir().to_owned(),
+            action: "repair",
+            source: std::io::Error::other("its log directory is offline"),
+        })?;
+        storage::internal::commit_copy(dir, &partition.id().topic_partition).map(drop)
     }
 
     /// Closes every log, writes the checkpoints, and finally writes the clean shutdown marker.

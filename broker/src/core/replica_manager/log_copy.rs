@@ -14,7 +14,7 @@ use replication::internal::{CopyProgress, CopySource, Reusable};
 use replication::time::Now;
 use replication::trace::{Event, Why};
 use replication::{LogFacts, LogOffsetMetadata};
-use storage::internal::{create_copy, is_copy_intact, replace_with_copy};
+use storage::internal::{create_copy, flush_copy, is_copy_intact, replace_with_copy};
 use storage::{FlushScope, Log, LogError};
 
 use super::ReplicaManager;
@@ -177,7 +177,7 @@ impl ReplicaManager {
             return Ok(());
         }
         let &CopySource { leader_epoch, high_watermark, .. } = progress.source();
-        log.flush()?;
+        flush_copy(log, high_watermark)?;
         files.flush(FlushScope::Pending)?;
         let checkpoints = self.logs.lock_checkpoints();
         let mut replica = partition.lock();
