@@ -18,7 +18,7 @@ const DEFAULT_BACKLOG: u32 = 1024;
 /// Listens on `host`, which may be a name, an address or empty. The IPv4 clients of a wildcard
 /// listener have IPv4-mapped addresses; [`std::net::IpAddr::to_canonical`] converts them.
 pub async fn bind(host: &str, port: u16) -> io::Result<TcpListener> {
-    let _reservation = extra_port::reserve(port).await?;
+    let _reservation = extra_port::reserve(port).await;
     bind_with(host, port, DEFAULT_BACKLOG, None).await
 }
 

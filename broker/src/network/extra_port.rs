@@ -12,7 +12,7 @@ use tokio::io::AsyncReadExt;
 use tokio::net::{UnixListener, UnixStream};
 
 /// A holder responds only once it has registered and caught up with the metadata.
-const RELEASE_TIMEOUT: Duration = Duration::from_secs(60);
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 fn socket_name(port: u16) -> String {
     format!("\0highwater.extra.listener.port={port}")
@@ -44,24 +44,22 @@ impl PortRequests {
 
 /// Waits until no broker has `port` as its extra port, and keeps brokers from taking it while the
 /// result is alive.
-pub(super) async fn reserve(port: u16) -> io::Result<PortRequests> {
+pub(super) async fn reserve(port: u16) -> PortRequests {
     if port == 0 {
-        return Ok(PortRequests::default());
+        return PortRequests::default();
     }
-    let request = async {
-        loop {
-            if let Ok(reservation) = PortRequests::listen(port) {
-                return reservation;
-            }
-            if let Ok(mut holder) = UnixStream::connect(socket_name(port)).await {
-                let _ = holder.read(&mut [0]).await;
-            }
-            tokio::time::sleep(Duration::from_millis(10)).await;
+    loop {
+        if let Ok(reservation) = PortRequests::listen(port) {
+            return reservation;
         }
-    };
-    tokio::time::timeout(RELEASE_TIMEOUT, request).await.map_err(|_| {
-        let cause = "another broker has it as its highwater.extra.listener.port, and has not \
-                     released it; set listeners on that broker";
-        io::Error::new(ErrorKind::AddrInUse, cause)
-    })
+        if let Ok(mut holder) = UnixStream::connect(socket_name(port)).await {
+            while tokio::time::timeout(WARNING_INTERVAL, holder.read(&mut [0])).await.is_err() {
+                tracing::warn!(
+                    "waiting for another broker to release its highwater.extra.listener.port \
+                     {port}; to avoid this, set listeners on that broker"
+                );
+            }
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
 }

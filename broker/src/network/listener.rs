@@ -126,8 +126,7 @@ impl BoundListeners {
     ) -> Result<BoundListeners, ListenError> {
         let mut listeners = Vec::with_capacity(addresses.len());
         for address in addresses {
-            let reserved = extra_port::reserve(address.port).await;
-            let _reservation = reserved.map_err(|source| listen_error(address, source))?;
+            let _reservation = extra_port::reserve(address.port).await;
             listeners.push(BoundListener::bind(address, &settings).await?);
         }
         let quota = ConnectionQuota::new(settings.limits.clone());

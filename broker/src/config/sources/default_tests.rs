@@ -109,7 +109,7 @@ fn missing_settings_follow_from_the_given_ones() {
         (
             &format!("{zookeeper} BROKER_ID=-1 ADVERTISED_LISTENERS=PLAINTEXT://k:1 PORT=2"),
             "process.roles= node.id= broker.id=-1 controller.listener.names= port= \
-             listeners=PLAINTEXT://:2 offsets.topic.replication.factor= \
+             listeners=PLAINTEXT://0.0.0.0:1 offsets.topic.replication.factor= \
              highwater.capped.internal.topics=__consumer_offsets,__transaction_state",
         ),
         (
@@ -185,9 +185,9 @@ fn lone_advertised_port_is_bound_as_well_as_wurstmeisters() {
     };
     for (variables, expected) in [
         ("", "PLAINTEXT://0.0.0.0:9095 9092"),
-        ("KAFKA_ADVERTISED_HOST_NAME=host", "PLAINTEXT://:9092 9095"),
-        ("KAFKA_PORT=9094 KAFKA_HOST_NAME=kafka", "PLAINTEXT://kafka:9094 9095"),
-        ("KAFKA_PORT=9095", "PLAINTEXT://:9095 -"),
+        ("KAFKA_ADVERTISED_HOST_NAME=host", "PLAINTEXT://0.0.0.0:9095 9092"),
+        ("KAFKA_PORT=9094 KAFKA_HOST_NAME=kafka", "PLAINTEXT://0.0.0.0:9095 9094"),
+        ("KAFKA_PORT=9095", "PLAINTEXT://0.0.0.0:9095 -"),
         ("KAFKA_PORT=tcp://10.0.0.1:9092", "PLAINTEXT://0.0.0.0:9095 9092"),
         ("KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://host:9092", "PLAINTEXT://0.0.0.0:9092 -"),
         ("KAFKA_ADVERTISED_LISTENERS=SSL://host:9095 KAFKA_PORT=1", "SSL://0.0.0.0:9095 -"),
@@ -198,6 +198,7 @@ fn lone_advertised_port_is_bound_as_well_as_wurstmeisters() {
     }
     image.write("sys/class/net/docker0/mtu", "");
     assert_eq!(ports(""), "PLAINTEXT://0.0.0.0:9095 -");
+    assert_eq!(ports("KAFKA_CREATE_TOPICS=t:1:1"), "PLAINTEXT://0.0.0.0:9095 9092");
 }
 
 #[test]

@@ -67,12 +67,15 @@ impl Sources {
             self.is_container && path.is_none() && keys.is_empty() && edited.is_empty();
         let mut settings = merge([&edited, &file, &bitnami::initial_quorum(&self, &given)?, &keys]);
         let advertised_port = wurstmeister::sole_advertised_port(&settings);
-        wurstmeister::convert_addresses(&mut settings, family)?;
+        let own = wurstmeister::convert_addresses(&mut settings, family)?;
         apache::default_listeners(&self, &mut settings);
+        if let Some(own) = own.as_ref().filter(|_| !inputs::is_set(&settings, "listeners")) {
+            settings.insert("listeners".to_owned(), format!("PLAINTEXT://{own}"));
+        }
         if let Some(port) =
             advertised_port.filter(|_| self.is_container && is_zookeeper_mode(&settings))
         {
-            wurstmeister::bind_both_ports(&self, &mut settings, port);
+            wurstmeister::bind_both_ports(&self, &mut settings, own.map(|it| it.port), port);
         }
         let mut warnings = Vec::new();
         if self.is_container || family == Family::Bitnami || is_zookeeper_mode(&settings) {

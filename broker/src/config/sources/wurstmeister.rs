@@ -25,29 +25,27 @@ pub(super) fn is_in_use(sources: &Sources, given: &Settings) -> bool {
 }
 
 /// Replaces the host and port keys with `listeners` and `advertised.listeners`, which override them.
+/// Returns where wurstmeister's image would listen, if only `advertised.listeners` is given.
 pub(super) fn convert_addresses(
     settings: &mut Settings,
     family: Family,
-) -> Result<(), ConfigError> {
+) -> Result<Option<HostAndPort>, ConfigError> {
     let is_advertised = KEYS[2..].iter().any(|key| is_set(settings, key));
     // Files for KRaft keep these variables from older ones, and Kafka ignores them there.
     let is_kraft = KRAFT_KEYS.iter().any(|key| is_set(settings, key));
     if !is_zookeeper_mode(settings) && (!is_advertised || is_kraft) {
-        return Ok(());
+        return Ok(None);
     }
     let [host, port, advertised_host, advertised_port] = KEYS.map(|key| settings.remove(key));
     let has_advertised_listeners = is_set(settings, "advertised.listeners");
     if has_advertised_listeners && sole_advertised_port(settings).is_none() {
-        return Ok(());
+        return Ok(None);
     }
     // Kubernetes sets KAFKA_PORT to a URL if there is a service named kafka.
     let port = port.filter(|port| !port.starts_with("tcp://"));
     let bound = address(KEYS[0], host.as_deref(), KEYS[1], port.as_deref().unwrap_or("9092"))?;
     if has_advertised_listeners {
-        if port.is_some() || family == Family::Wurstmeister {
-            settings.insert("listeners".to_owned(), format!("PLAINTEXT://{bound}"));
-        }
-        return Ok(());
+        return Ok((port.is_some() || family == Family::Wurstmeister).then_some(bound));
     }
     if host.is_some() || port.is_some() || is_advertised {
         settings.entry("listeners".to_owned()).or_insert_with(|| format!("PLAINTEXT://{bound}"));
@@ -60,7 +58,7 @@ pub(super) fn convert_addresses(
         let advertised = address(KEYS[2], host.as_deref(), KEYS[3], &port)?;
         settings.insert("advertised.listeners".to_owned(), format!("PLAINTEXT://{advertised}"));
     }
-    Ok(())
+    Ok(None)
 }
 
 /// The advertised port, if there are no `listeners` and only `PLAINTEXT` is advertised.
@@ -71,16 +69,20 @@ pub(super) fn sole_advertised_port(settings: &Settings) -> Option<u16> {
     }
 }
 
-/// For the same variables, wurstmeister's image binds `KAFKA_PORT` and Confluent's the `advertised`
+/// For the same variables, wurstmeister's image binds its `own` port and Confluent's the `advertised`
 /// port. A container cannot see which one is published, so its derived listener binds both.
-pub(super) fn bind_both_ports(sources: &Sources, settings: &mut Settings, advertised: u16) {
+pub(super) fn bind_both_ports(
+    sources: &Sources,
+    settings: &mut Settings,
+    own: Option<u16>,
+    advertised: u16,
+) {
     let Some((_, bound)) = endpoints(settings, "listeners").pop() else { return };
     // On the host's network no port is mapped, and the default one may be another broker's.
     let is_mapped = !sources.path("/sys/class/net/docker0").exists();
-    let has_port = sources.variable("KAFKA_PORT").is_some_and(|port| port.parse::<u16>().is_ok());
-    let extra =
-        if bound.port == advertised && is_mapped && !has_port { DEFAULT_PORT } else { advertised };
-    if extra != bound.port && extra != 0 {
+    let own = own.or(is_mapped.then_some(DEFAULT_PORT));
+    let extra = if bound.port == advertised { own } else { Some(advertised) };
+    if let Some(extra) = extra.filter(|&port| port != bound.port && port != 0) {
         settings.entry(EXTRA_PORT.to_owned()).or_insert_with(|| extra.to_string());
     }
 }
