@@ -115,10 +115,6 @@ impl ServerConfig {
         // Docker creates a directory if the source of a mount is missing.
         let missing = MOUNTED_FILES.iter().filter(|path| is_container && Path::new(path).is_dir());
         warnings.extend(missing.map(|path| format!("{path} is a directory; check its mount")));
-        let dynamic = value(&keys, "dynamicConfigFile").map(|file| read_keys(Path::new(file)));
-        if let Some(Ok(dynamic)) = &dynamic {
-            add_dynamic_keys(&mut keys, dynamic)?;
-        }
         let mounts = Mounts::read(is_container);
         let dir = mounts.data_dir().or(dir).unwrap_or(default_dir(is_container));
         keys.entry("dataDir".to_owned()).or_insert(dir.to_owned());
@@ -131,9 +127,15 @@ impl ServerConfig {
         }
         let data_dir = PathBuf::from(data_dir);
         let dir = mounts.controller_dir(&data_dir);
-        if let Some(Err(error)) = dynamic {
-            ensure!(lists_stored_quorum(&keys, &dir), "dynamicConfigFile: {error}");
-            warnings.push(format!("dynamicConfigFile is ignored: {error}"));
+        if let Some(file) = value(&keys, "dynamicConfigFile") {
+            let is_stored = lists_stored_quorum(&keys, &dir);
+            match with_dynamic_keys(&keys, Path::new(file), is_stored) {
+                Ok(all) => keys = all,
+                Err(error) => {
+                    ensure!(is_stored, "dynamicConfigFile: {error}");
+                    warnings.push(format!("dynamicConfigFile is ignored: {error}"));
+                }
+            }
         }
         let myid = mounts.myid_file().unwrap_or_else(|| data_dir.join("myid"));
         add_myid(&mut keys, &myid, &mut warnings)?;
@@ -175,28 +177,37 @@ fn replace_with_file(keys: &mut Settings, file: &Path, warnings: &mut Vec<String
 }
 
 /// Adds the servers in `dynamicConfigFile`. The ensemble is read once, and cannot be reconfigured.
-fn add_dynamic_keys(keys: &mut Settings, dynamic: &Settings) -> Result<()> {
-    for (key, text) in dynamic {
+fn with_dynamic_keys(keys: &Settings, file: &Path, is_stored: bool) -> Result<Settings> {
+    let mut all = keys.clone();
+    for (key, text) in read_keys(file)? {
         ensure!(
-            keys.get(key).is_none_or(|own| own.trim() == text.trim()),
+            keys.get(&key).is_none_or(|own| own.trim() == text.trim()),
             "{key:?} has another value in dynamicConfigFile; set it in only one file"
         );
-        keys.insert(key.clone(), text.clone());
+        all.insert(key, text);
     }
-    Ok(())
+    let is_stored_ensemble = is_stored && count_servers(keys) > 1;
+    ensure!(
+        !is_stored_ensemble || count_servers(&all) == count_servers(keys),
+        "it adds servers to an ensemble that already has data"
+    );
+    Ok(all)
+}
+
+fn count_servers(keys: &Settings) -> usize {
+    keys.keys().filter(|key| key.starts_with("server.")).count()
 }
 
 /// Whether `dir` holds the data of a quorum with as many servers as `keys` list, or of a standalone
 /// server. Such data comes from a release that ignored `dynamicConfigFile`.
 fn lists_stored_quorum(keys: &Settings, dir: &Path) -> bool {
-    let servers = keys.keys().filter(|key| key.starts_with("server.")).count();
     let voters = stored_voters(&dir.join(METADATA_DIR)).ok().flatten();
-    voters.is_some_and(|voters| [1, servers].contains(&voters.len()))
+    voters.is_some_and(|voters| [1, count_servers(keys)].contains(&voters.len()))
 }
 
 /// Adds the id in the file `myid`, unless a variable has set one. Only an ensemble needs an id.
 fn add_myid(keys: &mut Settings, path: &Path, warnings: &mut Vec<String>) -> Result<()> {
-    let is_ensemble = keys.keys().filter(|key| key.starts_with("server.")).count() > 1;
+    let is_ensemble = count_servers(keys) > 1;
     match (value(keys, "myid"), read_myid(path)) {
         (None, Ok(Some(id))) => drop(keys.insert("myid".to_owned(), id)),
         (None, Err(error)) if is_ensemble => return Err(error),

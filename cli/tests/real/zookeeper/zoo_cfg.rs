@@ -108,6 +108,31 @@ fn standalone_data_opens_although_the_dynamic_file_lists_an_ensemble_or_is_missi
 }
 
 #[test]
+fn an_ensembles_data_opens_although_the_dynamic_file_disagrees() {
+    let _permit = permit::shared();
+    let setup = Setup::new();
+    let ready = format!("binding to port {}", setup.server(0).port);
+    write(&setup, "other/myid", "2");
+    write(
+        &setup,
+        "other.cfg",
+        format!("dataDir={}/other\n{}", setup.dir.path().display(), ensemble(&setup)),
+    );
+    let _other = Process::spawn(&mut setup.command("zkServer.sh start-foreground other.cfg", ""));
+    let stand_in = start(&setup, &ensemble(&setup));
+    retry("a mode", || mode(&setup.server(0)));
+    stand_in.interrupt();
+    for dynamic in ["server.1=a:2888:3888:participant;2181", "server.9=a:2888:3888;2181"] {
+        write(&setup, "dynamic", dynamic);
+        let mut stand_in =
+            start(&setup, &format!("{}\ndynamicConfigFile=dynamic", ensemble(&setup)));
+        stand_in.wait_for_output("dynamicConfigFile is ignored");
+        stand_in.wait_for_output(&ready);
+        stand_in.interrupt();
+    }
+}
+
+#[test]
 fn stand_in_whose_port_is_taken_exits() {
     let setup = Setup::new();
     let _taken = TcpListener::bind(setup.server(0).to_string()).unwrap();
