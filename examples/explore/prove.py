@@ -1,11 +1,13 @@
 """Checks that `highwater explore` finds every planted bug, and nothing in the correct programs.
 
 The parts are:
-  bugs     searches each faulty program with the default options, and replays every finding three
-           times as it is and once with the repair
-  correct  divides --runs among the repaired programs and the copiers
-  busy     does the same with keyed input, while every core is busy
-  deep     tries every single fault, and some combinations, on a few correct programs
+  bugs          searches each faulty program with the default options, and replays every finding
+                three times as it is and once with the repair
+  correct       divides --runs among the repaired programs and the copiers
+  busy          does the same with keyed input, while every core is busy
+  deep          tries every single fault, and some combinations, on a few correct programs
+  applications  does what `bugs --first` and `correct` do for the applications that are made of
+                services, and checks which service each finding blames
 """
 
 import argparse
@@ -21,12 +23,12 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
 HERE = Path(__file__).resolve().parent
-PARTS = ("bugs", "correct", "busy", "deep")
+PARTS = ("bugs", "correct", "busy", "deep", "applications")
 REPLAYS = 3
 VIOLATION = re.compile(r"FAILED: .*; read \d+ record", re.DOTALL)
 
@@ -42,9 +44,15 @@ class Program:
     id: str = "value"
     # Enough runs to get past the single faults, if the program is in the part `deep`.
     deep_runs: int = 0
+    # Further options of a search. A replay does without them.
+    options: tuple[str, ...] = ()
 
     def is_in(self, part: str) -> bool:
-        return {"bugs": self.violation is not None, "deep": self.deep_runs > 0}.get(part, True)
+        parts = {"bugs": self.violation is not None, "deep": self.deep_runs > 0}
+        return parts.get(part, part != "applications")
+
+    def check_blame(self, finding: dict[str, Any]) -> None:
+        """Raises `ProofError` if the finding blames the wrong part. A program has only one."""
 
     def command(self, *, repaired: bool) -> list[str]:
         """The options that searches and replays share, and the program."""
@@ -56,6 +64,57 @@ class Program:
         return [*words, "--repaired"] if repaired else words
 
 
+def shell_command(program: str, *, repaired: bool = False) -> str:
+    return shlex.join([str(HERE / "run"), program, *(["--repaired"] if repaired else [])])
+
+
+@dataclass(frozen=True)
+class Application(Program):
+    """Programs that are each started with `--service`."""
+
+    file: str | None = "topics.yaml"
+    violation: str | None = "lost"
+    id: str = "/order"
+    # The program of each service. The last one has the bug.
+    services: dict[str, str] = field(default_factory=dict)
+    workload: str | None = None
+    check: str | None = None
+
+    def is_in(self, part: str) -> bool:
+        return part == "applications"
+
+    def check_blame(self, finding: dict[str, Any]) -> None:
+        *_, faulty = self.services
+        if finding["service"] != faulty:
+            raise ProofError(f"the finding blames the service {finding['service']}, not {faulty}")
+
+    def command(self, *, repaired: bool) -> list[str]:
+        words = [
+            f"--service={name}={shell_command(program, repaired=repaired)}"
+            for name, program in self.services.items()
+        ]
+        hooks = {"workload": self.workload, "check": self.check}
+        return words + [f"--{hook}={shell_command(name)}" for hook, name in hooks.items() if name]
+
+
+class WrappedPipeline(Application):
+    """The pipeline's stages under one shell, which exits as soon as either does."""
+
+    def check_blame(self, finding: dict[str, Any]) -> None:
+        text = finding["explanation"]
+        if "shipping" not in text or "billing" in text:
+            raise ProofError(f"the finding must name the group shipping, and not billing: {text}")
+
+    def command(self, *, repaired: bool) -> list[str]:
+        stages = [shell_command(program, repaired=repaired) for program in self.services.values()]
+        return ["--", "bash", "-c", " & ".join([*stages, "wait -n"])]
+
+
+def input_options(file: str, key: str) -> tuple[str, ...]:
+    return f"--input=orders={HERE / file}", f"--input-key={key}"
+
+
+STAGES = {"pay": "pay.py", "ship": "ship.py"}
 PROGRAMS = [
     Program("commit_before_flush.py", violation="lost", deep_runs=110),
     Program("auto_commit.py", violation="lost"),
@@ -75,6 +134,27 @@ PROGRAMS = [
     Program("franz_copier.go", guarantee="exactly-once", deep_runs=160),
     Program("franz_share_copier.go", file="share.yaml", deep_runs=110),
     Program("dead_letter_copier.py", id="/order"),
+    Application("http", services={"api": "order_api.py"}, workload="post_orders.py"),
+    Application(
+        "outbox",
+        services={"api": "outbox_api.py", "relay": "outbox_relay.py"},
+        workload="post_orders.py",
+    ),
+    Application("pipeline", services=STAGES, options=input_options("orders.jsonl", "customer")),
+    WrappedPipeline("wrapper", services=STAGES, options=input_options("orders.jsonl", "customer")),
+    Application(
+        "aggregator",
+        services={"totals": "totals.py"},
+        check="check_totals.py",
+        violation="check-failed",
+        id="value",
+        options=(*input_options("orders.csv", "customer"), "--check-only"),
+    ),
+    Application(
+        "dead-letters",
+        services={"invoicer": "invoicer.py"},
+        options=(*input_options("orders.jsonl", "order"), "--dead-letter=dead-letters"),
+    ),
 ]
 
 
@@ -105,6 +185,7 @@ class Workspace:
     def explore(self, program: Program, options: list[str], *, repaired: bool) -> dict[str, Any]:
         file = [str(HERE / program.file)] if program.file else []
         options = [*file, "--guarantee", program.guarantee, "--id", program.id, "--json", *options]
+        options += program.options
         status = self.run(["explore", *options, *program.command(repaired=repaired)])
         if status not in (0, 1):
             raise ProofError(f"the search exited with {status}")
@@ -135,6 +216,7 @@ def find_bug(workspace: Workspace, program: Program, options: list[str]) -> str:
         f"first finding at {first:.0f} s, {summary['coverage']['runs']} runs in {seconds:.0f} s"
     ]
     for finding in findings:
+        program.check_blame(finding)
         failures = replay(workspace, program, f"finding-{finding['number']}")
         lines.append(f"{finding['title']} (fails {failures} of {REPLAYS} replays, passes repaired)")
     return "\n    ".join(lines)
@@ -205,6 +287,13 @@ def run_part(part: str, root: Workspace, programs: list[Program], args: argparse
                 runs = max(1, math.ceil((args.runs - passed) / (len(programs) - index)))
                 result, categories = find_nothing(workspace, program, runs)
                 passed += len(categories)
+                # The last application makes up for its own.
+                is_last = isinstance(program, Application) and program is programs[-1]
+                while is_last and passed < args.runs:
+                    workspace = workspace.at("more")
+                    more, categories = find_nothing(workspace, program, args.runs - passed)
+                    result += f"; {more}"
+                    passed += len(categories)
         except ProofError as error:
             result = f"FAILED: {error}; see {workspace.directory}"
             failures += 1
@@ -217,6 +306,17 @@ def run_part(part: str, root: Workspace, programs: list[Program], args: argparse
     return failures
 
 
+def run_applications(root: Workspace, programs: list[Program], args: argparse.Namespace) -> int:
+    """Returns the number of wrong results."""
+    root = replace(root, directory=root.directory / "applications")
+    # Their ports and files belong to one run, so runs can overlap despite --workload and --check.
+    programs = [replace(program, options=(*program.options, "--jobs=4")) for program in programs]
+    failures = run_part("bugs", root, programs, argparse.Namespace(runs=args.runs, first=True))
+    if repaired := [program for program in programs if not isinstance(program, WrappedPipeline)]:
+        failures += run_part("correct", root, repaired, args)
+    return failures
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
@@ -224,7 +324,7 @@ def main() -> None:
     parser.add_argument("names", nargs="*", metavar="PART|PROGRAM", help="default: all")
     parser.add_argument("--binary", type=Path, required=True, help="the highwater binary")
     parser.add_argument("--out", type=Path, default=HERE.parents[1] / "target/explore/proof")
-    parser.add_argument("--runs", type=int, default=300, help="in `correct`, and in `busy`")
+    parser.add_argument("--runs", type=int, default=300, help="per part, except `bugs` and `deep`")
     parser.add_argument("--first", action="store_true", help="end a search at its first finding")
     args = parser.parse_intermixed_args()
     known = [*PARTS, *(program.name for program in PROGRAMS)]
@@ -240,6 +340,9 @@ def main() -> None:
     failures = 0
     for part in parts:
         programs = [program for program in selected if program.is_in(part)]
+        if part == "applications":
+            failures += run_applications(root, programs, args)
+            continue
         with busy_cores((os.cpu_count() or 2) if part == "busy" else 0):
             failures += run_part(part, root, programs, args)
     sys.exit(1 if failures else 0)

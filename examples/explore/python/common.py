@@ -1,21 +1,23 @@
-"""What the Python examples share: their settings, and a consumer loop for confluent-kafka."""
+"""What the Python examples share: their settings, and helpers for confluent-kafka."""
 
+import json
 import os
 import sys
 from collections.abc import Iterator
+from typing import Any
 
-from confluent_kafka import Consumer, KafkaError, KafkaException, Message
+from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer
 
 BOOTSTRAP = os.environ["KAFKA_BOOTSTRAP_SERVERS"]
 REPAIRED = "--repaired" in sys.argv
 
 
-def subscribe(topic: str) -> Consumer:
-    """A member of the group `billing` that commits its offsets manually."""
+def subscribe(topic: str, group: str = "billing") -> Consumer:
+    """A group member that commits its offsets manually."""
     consumer = Consumer(
         {
             "bootstrap.servers": BOOTSTRAP,
-            "group.id": "billing",
+            "group.id": group,
             "auto.offset.reset": "earliest",
             "enable.auto.commit": False,
             "enable.partition.eof": True,
@@ -49,7 +51,28 @@ def batches(consumer: Consumer) -> Iterator[list[Message]]:
             return
 
 
+def json_records(consumer: Consumer) -> Iterator[tuple[Message, dict[str, Any]]]:
+    """Yields each record with its parsed value, and never ends."""
+    while True:
+        message = consumer.poll(1)
+        if message is not None and is_record(message):
+            yield message, json.loads(message.value() or b"{}")
+
+
 def raise_on_error(error: KafkaError | None, _message: Message) -> None:
     """A delivery callback. Its exception comes out of `flush`."""
     if error:
         raise KafkaException(error)
+
+
+def create_producer() -> Producer:
+    """It needs no idempotence to keep the order, because `send` has one record in flight."""
+    return Producer({"bootstrap.servers": BOOTSTRAP, "acks": "all"})
+
+
+def send(
+    producer: Producer, topic: str, key: str | bytes | None, value: str | bytes | None
+) -> None:
+    """Returns once the broker has acknowledged the record, or raises `KafkaException`."""
+    producer.produce(topic, value, key, on_delivery=raise_on_error)
+    producer.flush()
