@@ -168,12 +168,21 @@ func Connect(address, token string) (*Cluster, error) {
 	return &Cluster{Control: address, token: token}, nil
 }
 
+// findBinary returns the path of name, of HIGHWATER_BIN or of the binary on the PATH, in that order.
+func findBinary(name string) (string, error) {
+	binary, err := exec.LookPath(cmp.Or(name, os.Getenv("HIGHWATER_BIN"), "highwater"))
+	if err != nil {
+		return "", fmt.Errorf("cannot find the Highwater binary: %w. Put `highwater` from a "+
+			"release archive on the PATH, or set HIGHWATER_BIN to its path", err)
+	}
+	return binary, nil
+}
+
 // command returns the `highwater up` command and the token that it will require.
 func command(options Options) (*exec.Cmd, string, error) {
-	binary, err := exec.LookPath(cmp.Or(options.Binary, os.Getenv("HIGHWATER_BIN"), "highwater"))
+	binary, err := findBinary(options.Binary)
 	if err != nil {
-		return nil, "", fmt.Errorf("cannot find the Highwater binary: %w. Put `highwater` from a "+
-			"release archive on the PATH, or set HIGHWATER_BIN to its path", err)
+		return nil, "", err
 	}
 	token, err := resolveToken(options.Token)
 	if err != nil {

@@ -1,9 +1,17 @@
-// Finds the binary in the package for this platform.
+// Finds the binary, by default in the package for this platform.
 
+import { wrongType } from "./arguments";
 import { HighwaterError } from "./errors";
 
 /** The platforms that releases cover. */
 const PLATFORMS = ["darwin-arm64", "linux-arm64", "linux-x64"];
+
+/** Returns `given`, HIGHWATER_BIN or the bundled binary, in that order. */
+export function findBinary(given: string | undefined): string {
+  const binary = given || process.env.HIGHWATER_BIN || bundledBinary();
+  if (typeof binary !== "string") throw wrongType("binary", "a string", binary);
+  return binary;
+}
 
 export function bundledBinary(): string {
   const platform = `${process.platform}-${process.arch}`;

@@ -2,7 +2,7 @@
 // A cluster that belongs to a test.
 
 import { type Config, checkOptions, configText, wrongType } from "./arguments";
-import { bundledBinary } from "./binary";
+import { findBinary } from "./binary";
 import { Control } from "./control";
 import { HighwaterError } from "./errors";
 import { type Addresses, ClusterProcess } from "./process";
@@ -52,8 +52,7 @@ export class Cluster extends Control {
     const command = ["up", "--port=0", "--control=0", "--json", "--while-stdin"];
     command.push(`--brokers=${brokers}`, ...args, ...(preset ? [`--preset=${preset}`] : []));
     command.push(...Object.entries(config).map(([key, value]) => `--set=${key}=${value}`));
-    const binary = options.binary || process.env.HIGHWATER_BIN || bundledBinary();
-    if (typeof binary !== "string") throw wrongType("binary", "a string", binary);
+    const binary = findBinary(options.binary);
     const token = resolveToken(options.token);
     const child = new ClusterProcess(binary, command, token);
     const ready = await child.ready();

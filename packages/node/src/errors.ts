@@ -1,6 +1,6 @@
 // The errors that this package throws.
 
-/** The cluster cannot be started or reached, or a request failed. */
+/** The cluster cannot be started or reached, a request failed, or a search has no verdict. */
 export class HighwaterError extends Error {
   override name = "HighwaterError";
 }

@@ -11,6 +11,7 @@ from . import actions
 from ._cluster import Cluster
 from ._config import HighwaterWarning
 from ._control import ClientFault, Control, Node, Record
+from ._explore import explore
 from ._http import ControlError, HighwaterError
 from .actions import ClientFaultAction
 
@@ -25,4 +26,5 @@ __all__ = [
     "Node",
     "Record",
     "actions",
+    "explore",
 ]

@@ -15,7 +15,7 @@ _TIMEOUT_SECONDS = 180
 
 
 class HighwaterError(Exception):
-    """The cluster cannot be started or reached, or a request failed."""
+    """The cluster cannot be started or reached, a request failed, or a search has no verdict."""
 
 
 class ControlError(HighwaterError):

@@ -3,7 +3,7 @@ package highwater.junit;
 
 import java.util.OptionalInt;
 
-/** The cluster cannot be started or reached, or the control API rejected a request. */
+/** The cluster cannot be started or reached, the control API rejected a request, or a search has no verdict. */
 public final class HighwaterException extends RuntimeException {
     private static final long serialVersionUID = 1;
 
