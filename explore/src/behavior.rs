@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use protocol::ApiKey;
 use scenarios::file::printable;
+use testkit::model::internal::{Call, program_calls};
 use testkit::model::journal::{Entry, Event, Partition, Request, program_requests};
 
 /// The requests to a group coordinator that faults are aimed at.
@@ -93,19 +94,16 @@ fn partitions(api: ApiKey, request: &Request) -> impl Iterator<Item = &Partition
 }
 
 /// The APIs of the sites that a request can belong to.
-fn site_apis(request: &Request) -> impl Iterator<Item = ApiKey> {
-    let carried = (request.api == "ShareFetch").then_some(ApiKey::ShareAcknowledge);
-    carried.into_iter().chain(request.api_key())
+fn site_apis(call: Call<'_>) -> impl Iterator<Item = (Call<'_>, ApiKey)> {
+    let carried = (call.api == ApiKey::ShareFetch).then_some(ApiKey::ShareAcknowledge);
+    carried.into_iter().chain([call.api]).map(move |api| (call, api))
 }
 
 /// The sites of one run. `stable` has the names that all runs use.
 fn sites(journal: &[Entry], stable: &BTreeSet<&str>) -> Vec<Site> {
     let if_stable = |name: &Option<String>| name.clone().filter(|it| stable.contains(it.as_str()));
     let mut sites: Vec<Site> = Vec::new();
-    let entries = journal.iter().filter(|entry| entry.is_from_program());
-    let requests = entries.filter_map(|entry| Some((entry, entry.request()?)));
-    let requests = requests.flat_map(|(entry, it)| site_apis(it).map(move |api| (entry, it, api)));
-    for (entry, request, api) in requests {
+    for (Call { entry, request, .. }, api) in program_calls(journal).flat_map(site_apis) {
         let subjects: BTreeSet<Option<String>> = match api {
             _ if is_for_leader(api) => {
                 partitions(api, request).map(|it| Some(it.topic.clone())).collect()
@@ -152,18 +150,16 @@ fn since_start(journal: &[Entry]) -> &[Entry] {
 }
 
 fn is_sent_by_steps(journal: &[Entry], api: ApiKey, topic: Option<&str>) -> bool {
-    let own = journal.iter().filter(|entry| !entry.is_from_program());
-    let mut own =
-        own.filter_map(Entry::request).filter(|request| site_apis(request).any(|it| it == api));
-    own.any(|request| partitions(api, request).any(|it| Some(it.topic.as_str()) == topic))
+    let own = journal.iter().filter(|entry| !entry.is_from_program()).filter_map(Call::of);
+    let mut own = own.flat_map(site_apis).filter(|it| it.1 == api);
+    own.any(|(call, _)| partitions(api, &call).any(|it| Some(it.topic.as_str()) == topic))
 }
 
 fn busy_time(journal: &[Entry]) -> Duration {
-    let is_work =
-        |request: &Request| ["Produce", "OffsetCommit", "EndTxn"].contains(&&*request.api);
+    let work = [ApiKey::Produce, ApiKey::OffsetCommit, ApiKey::EndTxn];
     let entries = since_start(journal);
-    let last = entries.iter().rfind(|it| it.is_from_program() && it.request().is_some_and(is_work));
-    last.map_or(Duration::ZERO, |last| last.at().saturating_sub(entries[0].at()))
+    let last = program_calls(entries).rfind(|call| work.contains(&call.api));
+    last.map_or(Duration::ZERO, |last| last.entry.at().saturating_sub(entries[0].at()))
 }
 
 impl Site {
@@ -225,8 +221,8 @@ impl Behavior {
             !written.contains(topic)
                 || journals.iter().any(|it| is_sent_by_steps(it, ApiKey::Produce, Some(topic)))
         });
-        let all = journals.iter().flat_map(|journal| program_requests(journal));
-        let creations = all.filter(|request| request.api == "CreateTopics");
+        let all = journals.iter().flat_map(|journal| program_calls(journal));
+        let creations = all.filter(|call| call.api == ApiKey::CreateTopics);
         Self {
             inputs: inputs.into_iter().collect(),
             group,

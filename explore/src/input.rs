@@ -91,9 +91,9 @@ impl Input {
         // A request that one fault hits is hidden from those injected after it, so the fault that
         // counts the most requests goes first.
         for fault in plan.faults.iter().rev() {
-            draft.script.extend(fault.setup.iter().cloned());
+            draft.script.extend(fault.setup.iter().map(|step| json!(step)));
             fault_steps.insert(0, draft.script.len());
-            draft.script.push(fault.step());
+            draft.script.push(fault.effect.step());
         }
         draft.script.extend(self.beside.iter().cloned());
         draft.script.push(json!({"expect-output": expected}));

@@ -5,7 +5,8 @@ use std::process::ExitStatus;
 use protocol::ApiKey;
 use scenarios::file::{Instance, OutputCheck, ProgramRun, Report, printable};
 use scenarios::output::{Baseline, count, derive, listed, skipped_share_input, written_topics};
-use testkit::model::journal::{Entry, program_requests};
+use testkit::model::internal::program_calls;
+use testkit::model::journal::Entry;
 
 use crate::behavior::Behavior;
 use crate::plan::Plan;
@@ -151,8 +152,8 @@ fn usable<'a>(
 }
 
 fn has_failed_produce(report: &Report) -> bool {
-    let mut requests = report.program.iter().flat_map(|run| program_requests(&run.journal));
-    requests.any(|request| request.api == "Produce" && !request.errors.is_empty())
+    let mut requests = report.program.iter().flat_map(|run| program_calls(&run.journal));
+    requests.any(|request| request.api == ApiKey::Produce && !request.errors.is_empty())
 }
 
 fn failure(instance: &Instance) -> Option<ExitStatus> {

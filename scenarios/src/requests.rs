@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use testkit::harness::EventSummary;
+use testkit::model::internal::{ApiKey, Call};
 use testkit::model::journal::{Cursor, Entry, Event, Journal};
 
 use crate::file::printable;
@@ -19,8 +20,6 @@ const REPLICATION: [&str; 4] =
     ["AppendedAsLeader", "AppendedAsFollower", "FollowerProgressed", "HighWatermarkMoved"];
 /// The effects of client faults, which the request's own line has.
 const FAULT_EFFECTS: [&str; 3] = ["ProduceAnswered", "ProduceRefused", "RequestRefused"];
-/// The requests that are worth a line only if they fail.
-const DISCOVERY: [&str; 3] = ["ApiVersions", "Metadata", "GetTelemetrySubscriptions"];
 
 /// A transcript's position in the client journal.
 pub(crate) struct Requests {
@@ -46,7 +45,7 @@ pub(crate) fn is_folded(event: &EventSummary) -> bool {
 
 /// Whether an entry is notable, or `None` if it gets no line at all.
 fn is_notable(entry: &Entry) -> Option<bool> {
-    let Some(request) = entry.request() else {
+    let Some(request) = Call::of(entry) else {
         return matches!(entry.event, Event::CoordinatorMoved { .. }).then_some(true);
     };
     let has_failed = !request.succeeded() && request.acks != Some(0) || !request.errors.is_empty();
@@ -56,8 +55,7 @@ fn is_notable(entry: &Entry) -> Option<bool> {
     }
     // Clients negotiate versions through an error, and abandon their last poll when they close.
     let is_empty_poll = request.is_empty_poll() && request.errors.is_empty();
-    let is_discovery =
-        DISCOVERY.contains(&&*request.api) && (!has_failed || request.api == "ApiVersions");
+    let is_discovery = request.is_lookup() && (!has_failed || request.api == ApiKey::ApiVersions);
     (!request.is_idle() && !is_empty_poll && !is_discovery).then_some(has_failed)
 }
 

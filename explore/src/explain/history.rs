@@ -1,110 +1,17 @@
 //! Queries on the requests that a program sent in one run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::ops::{Deref, Range};
 use std::time::Duration;
 
+use protocol::ApiKey;
 use scenarios::output::{Record, RecordId};
-use testkit::model::journal::{
-    Applied, Delivery, Entry, Event, Partition, ProgramChange, Request, ShareRecords,
-};
+pub(super) use testkit::model::internal::{Call, Part};
+use testkit::model::internal::{ClientHistory, Interruption, TransactionState, program_calls};
+use testkit::model::journal::ProgramChange;
 
 use super::Recording;
 use super::sources::{self, Source};
-
-/// A request of the program.
-#[derive(Clone, Copy)]
-pub(super) struct Call<'a> {
-    /// Its position in the journal.
-    pub(super) position: usize,
-    entry: &'a Entry,
-    pub(super) request: &'a Request,
-}
-
-impl Deref for Call<'_> {
-    type Target = Request;
-
-    fn deref(&self) -> &Request {
-        self.request
-    }
-}
-
-impl<'a> Call<'a> {
-    pub(super) fn started(self) -> Duration {
-        self.entry.started()
-    }
-
-    pub(super) fn ended(self) -> Duration {
-        if self.delivery == Delivery::Pending { Duration::MAX } else { self.entry.at() }
-    }
-
-    pub(super) fn broker(self) -> String {
-        self.entry.node.map_or("a broker".to_owned(), |node| format!("broker {node}"))
-    }
-
-    /// What the client saw of the request, as a predicate: "failed with NOT_COORDINATOR".
-    pub(super) fn outcome(self) -> String {
-        match self.delivery {
-            Delivery::Delivered if self.errors.is_empty() => "succeeded".to_owned(),
-            Delivery::Delivered => format!("failed with {}", self.errors.join(" and ")),
-            Delivery::BrokerStopped => "got no response because the broker stopped".to_owned(),
-            _ => "got no response".to_owned(),
-        }
-    }
-
-    fn parts(self) -> impl Iterator<Item = Part<'a>> {
-        self.request.partitions.iter().map(move |partition| Part { call: self, partition })
-    }
-}
-
-/// One partition of a request. It is displayed as `topic-partition`.
-#[derive(Clone, Copy)]
-pub(super) struct Part<'a> {
-    pub(super) call: Call<'a>,
-    pub(super) partition: &'a Partition,
-}
-
-impl fmt::Display for Part<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}", self.partition.topic, self.partition.partition)
-    }
-}
-
-impl<'a> Part<'a> {
-    pub(super) fn offset(self) -> i64 {
-        self.partition.offset.unwrap_or(-1)
-    }
-
-    /// The offsets that a Fetch returned or a Produce wrote.
-    pub(super) fn offsets(self) -> Range<i64> {
-        self.offset()..self.partition.end_offset.unwrap_or(-1)
-    }
-
-    /// Whether a fetch returned this offset. A ShareFetch can skip some within its range.
-    fn has_offset(self, offset: i64) -> bool {
-        let acquired = &self.partition.acquired;
-        self.offsets().contains(&offset)
-            && (acquired.is_empty() || acquired.iter().any(|it| it.offsets().contains(&offset)))
-    }
-
-    pub(super) fn group(self) -> &'a str {
-        self.call.request.group.as_deref().unwrap_or("?")
-    }
-
-    pub(super) fn is_acknowledged(self) -> bool {
-        self.call.acknowledged(self.partition)
-    }
-
-    pub(super) fn is_of(self, source: &Source) -> bool {
-        self.partition.topic == source.topic && self.partition.partition == source.partition
-    }
-
-    pub(super) fn has_partition_of(self, other: Self) -> bool {
-        (&self.partition.topic, self.partition.partition)
-            == (&other.partition.topic, other.partition.partition)
-    }
-}
 
 /// One attempt to write a record.
 #[derive(Clone, Copy)]
@@ -122,21 +29,11 @@ impl Attempt<'_> {
     }
 }
 
-/// A moment at which an instance stopped working against its will.
-#[derive(Clone, Copy)]
-pub(super) struct Interruption {
-    pub(super) position: usize,
-    pub(super) at: Duration,
-    pub(super) change: ProgramChange,
-}
-
-impl fmt::Display for Interruption {
-    /// The object of "before" or "after".
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.change {
-            ProgramChange::Killed => f.write_str("the crash"),
-            change => write!(f, "the program {change}"),
-        }
+/// Names an interruption as the object of "before" or "after".
+pub(super) fn event(interruption: Interruption) -> String {
+    match interruption.change {
+        ProgramChange::Killed => "the crash".to_owned(),
+        change => format!("the program {change}"),
     }
 }
 
@@ -160,10 +57,9 @@ pub(super) struct History<'a> {
     pub(super) recording: &'a Recording,
     /// In the order of their arrival.
     pub(super) calls: Vec<Call<'a>>,
-    pub(super) interruptions: Vec<Interruption>,
+    pub(super) clients: ClientHistory,
     /// The offset commits that took effect, in order.
     pub(super) commits: Vec<Part<'a>>,
-    pub(super) shares: ShareRecords,
     attempts: BTreeMap<RecordId, Vec<Attempt<'a>>>,
     sources: BTreeMap<RecordId, Source>,
 }
@@ -171,25 +67,8 @@ pub(super) struct History<'a> {
 impl<'a> History<'a> {
     pub(super) fn new(recording: &'a Recording) -> Self {
         let (journal, expectation) = (&recording.journal, &recording.comparison.expectation);
-        let (mut calls, mut interruptions, mut latest) = (Vec::new(), Vec::new(), BTreeMap::new());
-        for (position, entry) in journal.iter().enumerate() {
-            match &entry.event {
-                Event::Request(request) if entry.is_from_program() => {
-                    calls.push(Call { position, entry, request });
-                }
-                &Event::Program { ref name, change } => {
-                    let is_involuntary = match (latest.insert(name, change), change) {
-                        (_, ProgramChange::Killed | ProgramChange::Frozen) => true,
-                        (Some(ProgramChange::Killed | ProgramChange::Stopped), _) => false,
-                        (_, ProgramChange::Exited { status }) => status != Some(0),
-                        _ => false,
-                    };
-                    let interruption = Interruption { position, at: entry.at(), change };
-                    interruptions.extend(is_involuntary.then_some(interruption));
-                }
-                _ => {}
-            }
-        }
+        let clients = ClientHistory::of(journal);
+        let mut calls: Vec<Call<'a>> = program_calls(journal).collect();
         calls.sort_by_key(|call| call.started());
         let mut attempts: BTreeMap<RecordId, Vec<Attempt<'a>>> = BTreeMap::new();
         for batch in calls.iter().flat_map(|call| call.parts()) {
@@ -205,31 +84,18 @@ impl<'a> History<'a> {
             }
         }
         let sources = sources::trace(expectation, journal);
-        let mut history = Self {
-            recording,
-            calls,
-            interruptions,
-            commits: Vec::new(),
-            shares: ShareRecords::of_program(journal),
-            attempts,
-            sources,
-        };
-        let takes_effect = |call: &&Call<'a>| match call.api.as_str() {
-            "OffsetCommit" => true,
-            "TxnOffsetCommit" => history.is_committed(**call),
-            _ => false,
-        };
-        let commits = history.calls.iter().filter(takes_effect).flat_map(|call| call.parts());
+        let stored: BTreeSet<usize> = clients.commits.iter().map(|it| it.position).collect();
+        let commits =
+            calls.iter().filter(|it| stored.contains(&it.position)).flat_map(|it| it.parts());
         let commits = commits.filter(|commit| commit.partition.applied).collect();
-        history.commits = commits;
-        history
+        Self { recording, calls, clients, commits, attempts, sources }
     }
 
-    pub(super) fn requests(&self, api: &str) -> impl DoubleEndedIterator<Item = Call<'a>> {
+    pub(super) fn requests(&self, api: ApiKey) -> impl DoubleEndedIterator<Item = Call<'a>> {
         self.calls.iter().copied().filter(move |call| call.api == api)
     }
 
-    pub(super) fn parts(&self, api: &str) -> impl Iterator<Item = Part<'a>> {
+    pub(super) fn parts(&self, api: ApiKey) -> impl Iterator<Item = Part<'a>> {
         self.requests(api).flat_map(Call::parts)
     }
 
@@ -242,13 +108,13 @@ impl<'a> History<'a> {
     }
 
     pub(super) fn interruption_after(&self, time: Duration) -> Option<Interruption> {
-        self.interruptions.iter().copied().find(|it| it.at >= time)
+        self.clients.interruptions.iter().copied().find(|it| it.at >= time)
     }
 
     /// The fetches that gave the program `source`, or any records if it is unknown.
     pub(super) fn deliveries(&self, source: Option<&Source>) -> Vec<Part<'a>> {
         let has_source = |part: &Part<'_>| match source {
-            Some(source) => part.is_of(source) && part.has_offset(source.offset),
+            Some(source) => source.is_in(*part) && part.has_offset(source.offset),
             None => !part.offsets().is_empty(),
         };
         let fetches =
@@ -272,23 +138,20 @@ impl<'a> History<'a> {
         })
     }
 
-    /// The EndTxn requests that follow `call` for its producer and epoch.
-    pub(super) fn endings(&self, call: Call<'a>) -> impl Iterator<Item = Call<'a>> {
-        let later = &self.calls[self.calls.partition_point(|it| it.started() < call.started())..];
-        later.iter().copied().filter(move |end| {
-            end.api == "EndTxn"
-                && (&end.transactional_id, end.producer_id, end.producer_epoch)
-                    == (&call.transactional_id, call.producer_id, call.producer_epoch)
-        })
+    /// The requests of the transaction that `call` belongs to.
+    pub(super) fn transaction(&self, call: Call<'a>) -> impl Iterator<Item = Call<'a>> {
+        let id = |call: Call<'_>| self.clients.transaction_of.get(&call.position);
+        self.calls.iter().copied().filter(move |other| id(*other) == id(call))
     }
 
-    /// The EndTxn that ended the transaction of `call`.
+    /// The EndTxn that ended the transaction of `call`, or left it in doubt.
     pub(super) fn ending(&self, call: Call<'a>) -> Option<Call<'a>> {
-        self.endings(call).find(|end| end.applied != Applied::No)
+        let (position, _) = self.clients.transaction(call)?.ending?;
+        self.transaction(call).find(|end| end.position == position)
     }
 
     pub(super) fn is_committed(&self, call: Call<'a>) -> bool {
-        self.ending(call).is_some_and(|end| end.commit == Some(true))
+        self.clients.transaction(call).is_some_and(|it| it.state == TransactionState::Committed)
     }
 
     /// The last commit before `time`, of the partition of `source` if that is known.
@@ -297,7 +160,7 @@ impl<'a> History<'a> {
         source: Option<&Source>,
         time: Duration,
     ) -> Option<Part<'a>> {
-        let is_relevant = |it: &Part<'_>| source.is_none_or(|source| it.is_of(source));
+        let is_relevant = |it: &Part<'_>| source.is_none_or(|source| source.is_in(*it));
         self.commits.iter().copied().rfind(|it| it.call.started() <= time && is_relevant(it))
     }
 }

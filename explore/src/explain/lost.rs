@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use protocol::{ApiKey, ErrorCode};
 use scenarios::output::{
     Difference, Violation, ViolationKind, count, is_fatal_produce_error, listed,
 };
 use testkit::model::journal::{Applied, Delivery};
 
-use super::history::{Attempt, Call, History, Part};
+use super::history::{Attempt, Call, History, Part, event};
 use super::sources::{Source, name, offsets};
 use super::{Cause, MAX_TRIED_RECORDS, Match, has_failed, share};
 
@@ -91,14 +92,14 @@ impl<'a> Missing<'_, 'a> {
             .commits
             .iter()
             .copied()
-            .find(|it| it.is_of(source) && it.offset() > source.offset)
+            .find(|it| source.is_in(*it) && it.offset() > source.offset)
     }
 
     /// The input offsets before `end`, in the same partition, whose output is missing.
     fn skipped_before(&self, end: Part<'_>) -> Vec<i64> {
         let sources =
             self.violation.records.iter().filter_map(|it| self.history.source(&it.record));
-        sources.filter(|it| end.is_of(it) && it.offset < end.offset()).map(|it| it.offset).collect()
+        sources.filter(|it| it.is_in(end) && it.offset < end.offset()).map(|it| it.offset).collect()
     }
 }
 
@@ -106,7 +107,7 @@ impl<'a> Missing<'_, 'a> {
 fn reused_sequence(missing: &Missing<'_, '_>) -> Option<Match> {
     let Attempt { batch, call, .. } = *missing.attempts.last()?;
     let sequence = batch.partition.sequence.filter(|_| batch.is_acknowledged())?;
-    let earlier = missing.history.parts("Produce").find(|it| {
+    let earlier = missing.history.parts(ApiKey::Produce).find(|it| {
         it.call.position < call.position
             && it.has_partition_of(batch)
             && (it.call.producer_id, it.call.producer_epoch)
@@ -183,21 +184,21 @@ fn acknowledged(missing: &Missing<'_, '_>) -> Option<Match> {
 
 fn reset_to_latest(missing: &Missing<'_, '_>) -> Option<Match> {
     let Missing { history, source, .. } = missing;
-    history.parts("ListOffsets").find_map(|end| {
+    history.parts(ApiKey::ListOffsets).find_map(|end| {
         let is_past =
-            source.map_or(end.offset() > 0, |it| end.is_of(it) && end.offset() > it.offset);
+            source.map_or(end.offset() > 0, |it| it.is_in(end) && end.offset() > it.offset);
         let fetch = history
-            .parts("Fetch")
+            .parts(ApiKey::Fetch)
             .find(|it| it.has_partition_of(end) && it.call.started() >= end.call.ended())?;
-        let lookups = history.parts("OffsetFetch").chain(history.parts("Fetch"));
+        let lookups = history.parts(ApiKey::OffsetFetch).chain(history.parts(ApiKey::Fetch));
         let lookup = lookups
             .filter(|it| it.has_partition_of(end) && it.call.ended() <= end.call.started())
             .max_by_key(|it| it.call.ended())?;
-        let reason = match lookup.partition.error.as_deref() {
-            Some("OFFSET_OUT_OF_RANGE") => {
+        let reason = match lookup.error() {
+            Some(ErrorCode::OffsetOutOfRange) => {
                 format!("Offset {} of {end} was out of range", lookup.offset())
             }
-            None if lookup.call.api == "OffsetFetch" && lookup.offset() < 0 => {
+            None if lookup.call.api == ApiKey::OffsetFetch && lookup.offset() < 0 => {
                 format!("Group {} had no committed offset for {end}", lookup.group())
             }
             _ => return None,
@@ -208,8 +209,8 @@ fn reset_to_latest(missing: &Missing<'_, '_>) -> Option<Match> {
                 && it.call.position > end.call.position
         };
         // Without a source, only a jump in a run that had already begun is known to skip input.
-        let is_relevant =
-            source.is_some() || history.interruptions.iter().any(|it| it.at < end.call.started());
+        let is_relevant = source.is_some()
+            || history.clients.interruptions.iter().any(|it| it.at < end.call.started());
         if !is_past
             || !is_relevant
             || fetch.offset() != end.offset()
@@ -241,15 +242,18 @@ fn failed_transaction(missing: &Missing<'_, '_>) -> Option<Match> {
     let (last, record) = (missing.attempts.last(), missing.name());
     let is_failure = |end: &Call<'_>| end.commit == Some(false) || end.applied == Applied::No;
     let (member, ending) = match last {
-        Some(last) if last.call.transactional_id.is_none() || history.is_committed(last.call) => {
+        Some(it) if it.call.transactional_id.is_none() || history.is_committed(it.call) => {
             return None;
         }
-        Some(last) => (last.call, history.ending(last.call).or(history.endings(last.call).last())),
+        Some(Attempt { call, .. }) => {
+            let ends = history.transaction(*call).filter(|it| it.commit.is_some());
+            (*call, history.ending(*call).or(ends.last()))
+        }
         // The transaction may have failed before the record was sent.
         None => {
             let since =
                 delivery.filter(|_| source.is_some()).map_or(Duration::ZERO, |it| it.call.ended());
-            let mut endings = history.requests("EndTxn").filter(|end| end.started() >= since);
+            let mut endings = history.requests(ApiKey::EndTxn).filter(|end| end.started() >= since);
             let end = endings.rfind(|end| end.commit == Some(false))?;
             (end, Some(end))
         }
@@ -259,16 +263,10 @@ fn failed_transaction(missing: &Missing<'_, '_>) -> Option<Match> {
         Some(_) => format!("Transaction {id}, which held {record},"),
         None => format!("Transaction {id}"),
     };
-    let failure = history.calls.iter().copied().find(|call| {
-        let is_within = call.started() >= member.started()
-            && ending.is_none_or(|end| call.started() < end.started());
-        is_within
-            && call.transactional_id == member.transactional_id
-            && !call.errors.is_empty()
-            && has_failed(call)
-    });
-    let reason =
-        failure.map(|it| format!(" after its {} {}", it.api, it.outcome())).unwrap_or_default();
+    let mut own = history.transaction(member).filter(|it| it.started() >= member.started());
+    let failure = own.find(|it| it.commit.is_none() && !it.errors.is_empty() && has_failed(it));
+    let reason = failure.map(|it| format!(" after its {} {}", it.api.name(), it.outcome()));
+    let reason = reason.unwrap_or_default();
     let fate = match ending {
         Some(end) if end.commit == Some(false) => format!("was aborted{reason}"),
         Some(end) => format!("did not commit: its EndTxn {}", end.outcome()),
@@ -284,7 +282,7 @@ fn failed_transaction(missing: &Missing<'_, '_>) -> Option<Match> {
         Some(_) => commit,
         None => interruption.and_then(|it| history.commit_before(None, it.at)),
     };
-    if let Some(commit) = outside.filter(|it| it.call.api == "OffsetCommit") {
+    if let Some(commit) = outside.filter(|it| it.call.api == ApiKey::OffsetCommit) {
         let text = format!(
             "Group {} committed offset {} of {commit} with OffsetCommit, outside the transaction. \
              {subject} {fate}, but the offset stayed. {}",
@@ -379,10 +377,10 @@ fn commit_before_output(missing: &Missing<'_, '_>) -> Option<Match> {
     }
     evidence.extend(interruption.map(|it| it.position));
     text += &match interruption {
-        Some(interruption) => format!(" After {interruption}, {subject} never written."),
+        Some(it) => format!(" After {}, {subject} never written.", event(it)),
         None => format!(" {}", missing.total()),
     };
-    let resumed = history.parts("OffsetFetch").find(|it| {
+    let resumed = history.parts(ApiKey::OffsetFetch).find(|it| {
         it.has_partition_of(commit)
             && it.call.position > commit.call.position
             && it.offset() >= offset
@@ -406,10 +404,10 @@ fn commit_before_output(missing: &Missing<'_, '_>) -> Option<Match> {
 
 /// The last failure that can keep a producer from sending a record at all.
 fn producer_failure<'a>(history: &History<'a>) -> Option<Call<'a>> {
-    history.calls.iter().copied().rfind(|call| match call.api.as_str() {
+    history.calls.iter().copied().rfind(|call| match call.api {
         _ if call.succeeded() || call.delivery == Delivery::NotExpected => false,
-        "Produce" | "InitProducerId" => true,
-        "Metadata" | "ApiVersions" => !call.faults.is_empty(),
+        ApiKey::Produce | ApiKey::InitProducerId => true,
+        ApiKey::Metadata | ApiKey::ApiVersions => !call.faults.is_empty(),
         _ => false,
     })
 }
@@ -424,7 +422,7 @@ fn failed_send(missing: &Missing<'_, '_>) -> Option<Match> {
             evidence.push(call.position);
             let text = format!(
                 "The producer's {} {}, and {record} never reached a broker",
-                call.api,
+                call.api.name(),
                 call.outcome()
             );
             ("A failed send goes unnoticed", text, call)

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use protocol::ApiKey;
 use scenarios::output::{Difference, Violation};
-use testkit::model::journal::{Delivery, ProgramChange};
+use testkit::model::journal::ProgramChange;
 
-use super::history::{Attempt, History, Redelivery};
+use super::history::{Attempt, History, Redelivery, event};
 use super::lost::offsets_outside_transaction;
 use super::sources::{Source, name};
 use super::{Cause, MAX_TRIED_RECORDS, Match, share};
@@ -75,7 +76,8 @@ impl Copies<'_, '_> {
         };
         let between = history.redelivery(self.source, first.call.started()).filter(is_between);
         // A frozen instance writes its copy last, although it fetched the input first.
-        let was_frozen = history.interruptions.iter().any(|it| it.change == ProgramChange::Frozen);
+        let was_frozen =
+            history.clients.interruptions.iter().any(|it| it.change == ProgramChange::Frozen);
         if let Some(redelivery) = between.or(redelivery.filter(|_| was_frozen)) {
             let mut found = reprocessing(history, &redelivery, &format!("so {}", self.locations()));
             found.evidence = self.evidence(found.evidence);
@@ -110,12 +112,8 @@ impl Copies<'_, '_> {
         let mut evidence = self.evidence([ending.position]);
         evidence.extend(interruption.map(|it| it.position));
 
-        let mut endings =
-            history.endings(first.call).take_while(|it| it.started() < second.call.started());
-        let unknown = endings.find(|it| it.commit == Some(true) && !it.succeeded());
-        let was_learned = history.endings(first.call).any(|it| {
-            it.started() < second.call.started() && it.commit == Some(true) && it.succeeded()
-        });
+        let commits = || history.transaction(first.call).filter(|it| it.commit == Some(true));
+        let (unknown, was_learned) = (commits().next(), commits().any(|it| it.succeeded()));
         if let Some(unknown) = unknown.filter(|_| interruption.is_none() && !was_learned) {
             evidence.push(unknown.position);
             return Some(Match {
@@ -138,15 +136,17 @@ impl Copies<'_, '_> {
         if let Some(found) = share::redelivered(&redelivery, &format!("so {locations}")) {
             return Some(Match { evidence, ..found });
         }
-        if history.requests("TxnOffsetCommit").next().is_none() {
-            let after = interruption.map_or("Then".to_owned(), |it| format!("After {it},"));
+        if history.requests(ApiKey::TxnOffsetCommit).next().is_none() {
+            let after =
+                interruption.map_or("Then".to_owned(), |it| format!("After {},", event(it)));
             let text = format!(
                 "Transaction {id} committed its output without the input offsets. {after} the \
                  program fetched {redelivery} again, so {locations}."
             );
             return Some(offsets_outside_transaction(text, evidence));
         }
-        let frozen = history.interruptions.iter().find(|it| it.change == ProgramChange::Frozen);
+        let frozen =
+            history.clients.interruptions.iter().find(|it| it.change == ProgramChange::Frozen);
         if let Some(frozen) = frozen.filter(|_| id != other_id) {
             evidence.extend(history.ending(second.call).map(|it| it.position));
             evidence.push(frozen.position);
@@ -166,7 +166,7 @@ impl Copies<'_, '_> {
             });
         }
         let commit = history.commit_before(source, ending.started())?;
-        let is_behind = commit.call.api == "TxnOffsetCommit"
+        let is_behind = commit.call.api == ApiKey::TxnOffsetCommit
             && history.ending(commit.call)?.position == ending.position
             && commit.offset() <= source?.offset;
         evidence.push(commit.call.position);
@@ -245,7 +245,7 @@ fn reprocessing(history: &History<'_>, redelivery: &Redelivery<'_>, result: &str
         call.assignment.is_some() && (first.ended()..=second.ended()).contains(&call.ended())
     });
     let (when, position) = match (interruption, rejoin) {
-        (Some(it), _) => (format!("After {it}, the consumer"), Some(it.position)),
+        (Some(it), _) => (format!("After {}, the consumer", event(it)), Some(it.position)),
         (None, Some(it)) => ("After a rebalance, the consumer".to_owned(), Some(it.position)),
         (None, None) => ("The consumer".to_owned(), None),
     };
@@ -290,8 +290,8 @@ pub(super) fn reordered(history: &History<'_>, violation: &Violation) -> Option<
             return (!is_interrupted(first.call.started())).then_some(found);
         }
         // A broker never reads the requests behind one whose connection it closes.
-        let closed = history.parts("Produce").find(|it| {
-            matches!(it.call.delivery, Delivery::Closed | Delivery::BrokerStopped)
+        let closed = history.parts(ApiKey::Produce).find(|it| {
+            it.call.is_lost()
                 && it.has_partition_of(batch)
                 && it.call.started() <= overtaker.call.started()
         })?;

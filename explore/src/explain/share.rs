@@ -1,9 +1,10 @@
 //! The rules for records that a share group delivered too often, or will not deliver again.
 
+use protocol::ApiKey;
 use scenarios::output::End;
 use testkit::model::journal::{Entry, SharePartition, ShareRecord, ShareState};
 
-use super::history::{History, Redelivery};
+use super::history::{History, Redelivery, event};
 use super::lost::Missing;
 use super::sources::{Source, offsets};
 use super::{Cause, Match};
@@ -24,7 +25,7 @@ impl Delivered<'_> {
 }
 
 fn delivered<'h>(history: &'h History<'_>) -> impl Iterator<Item = Delivered<'h>> {
-    history.shares.partitions().iter().flat_map(|(partition, records)| {
+    history.clients.shares.partitions().iter().flat_map(|(partition, records)| {
         records.iter().map(move |(offset, record)| Delivered { partition, offset: *offset, record })
     })
 }
@@ -55,7 +56,7 @@ pub(super) fn never_delivered_again(missing: &Missing<'_, '_>) -> Option<Match> 
 /// Without the input behind the record, a cause needs the group to be done with all of its input.
 fn untraced(missing: &Missing<'_, '_>) -> Option<Match> {
     let all = || delivered(missing.history);
-    let has_no_other_input = missing.history.requests("Fetch").next().is_none();
+    let has_no_other_input = missing.history.requests(ApiKey::Fetch).next().is_none();
     let is_finished = missing.history.recording.comparison.end == End::Finished;
     if !has_no_other_input || !is_finished || all().any(|it| it.record.is_in_flight()) {
         return None;
@@ -128,7 +129,7 @@ fn describe(
     }
     let interruption = history.interruption_after(delivered_at);
     if let Some(interruption) = interruption.filter(|_| cause == Cause::AcceptBeforeOutput) {
-        text += &format!(" After {interruption}, the output was never written.");
+        text += &format!(" After {}, the output was never written.", event(interruption));
         evidence.push(interruption.position);
     }
     text += &format!(" {}", missing.total());
@@ -137,7 +138,8 @@ fn describe(
 
 fn started_at_latest(missing: &Missing<'_, '_>, source: &Source) -> Option<Match> {
     let history = missing.history;
-    let first = history.parts("ShareFetch").find(|it| it.is_of(source) && it.is_acknowledged())?;
+    let first =
+        history.parts(ApiKey::ShareFetch).find(|it| source.is_in(*it) && it.is_acknowledged())?;
     let is_written_before = |entry: &&Entry| {
         let mut batches = entry.request().into_iter().flat_map(|it| &it.partitions);
         !entry.is_from_program()

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use scenarios::output::{Expectation, Record, RecordId, input_records, listed};
+use testkit::model::internal::Part;
 use testkit::model::journal::Entry;
 
 /// Beyond this many pairs of records, nothing is traced.
@@ -18,6 +19,12 @@ pub(super) struct Source {
     pub(super) topic: String,
     pub(super) partition: i32,
     pub(super) offset: i64,
+}
+
+impl Source {
+    pub(super) fn is_in(&self, part: Part<'_>) -> bool {
+        part.partition.topic == self.topic && part.partition.partition == self.partition
+    }
 }
 
 /// An expected record, with its position among the `of` ordered records of its key.

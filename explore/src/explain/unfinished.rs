@@ -2,28 +2,18 @@
 
 use std::time::Duration;
 
+use protocol::ApiKey;
 use scenarios::output::{End, Violation, ViolationKind, count};
 use testkit::model::journal::{Applied, Entry, Event, ProgramChange};
 
-use super::history::{Call, History};
+use super::history::{Call, History, event};
 use super::{Cause, MAX_TRIED_RECORDS, Match, has_failed};
-
-/// Requests that say nothing about a program's work, unless they fail.
-const HOUSEKEEPING: [&str; 7] = [
-    "ApiVersions",
-    "Metadata",
-    "FindCoordinator",
-    "GetTelemetrySubscriptions",
-    "Heartbeat",
-    "ConsumerGroupHeartbeat",
-    "ShareGroupHeartbeat",
-];
 
 /// This many aborts after the last commit explain a lack of progress.
 const MIN_REPEATED_ABORTS: usize = 3;
 
 fn describe(call: Call<'_>) -> String {
-    format!("{} to {} {}", call.api, call.broker(), call.outcome())
+    format!("{} to {} {}", call.api.name(), call.broker(), call.outcome())
 }
 
 fn sentence(violation: &Violation) -> String {
@@ -34,16 +24,14 @@ fn sentence(violation: &Violation) -> String {
 
 pub(super) fn open_transaction(history: &History<'_>, violation: &Violation) -> Option<Match> {
     let id = violation.detail.split(", ").next()?;
-    let own =
-        || history.calls.iter().copied().filter(|it| it.transactional_id.as_deref() == Some(id));
-    let ended = own().rfind(|it| it.api == "EndTxn" && it.applied == Applied::Yes);
-    let since = ended.map_or(Duration::ZERO, Call::ended);
-    let written = history.parts("Produce").find(|it| {
-        it.call.transactional_id.as_deref() == Some(id)
-            && it.partition.applied
-            && it.call.started() >= since
-    });
-    let failure = own().rfind(|it| it.started() >= since && has_failed(it));
+    let open = Some(&history.clients.transactions.latest(id)?.id);
+    let last = history
+        .calls
+        .iter()
+        .rfind(|it| history.clients.transaction_of.get(&it.position) == open)?;
+    let mut produces = history.transaction(*last).filter(|it| it.api == ApiKey::Produce);
+    let written = produces.find_map(|call| call.parts().find(|it| it.partition.applied));
+    let failure = history.transaction(*last).filter(|it| has_failed(it)).last();
     let mut text = format!("Transaction {id} was neither committed nor aborted");
     text += &failure.map_or(".".to_owned(), |it| format!(" after its {}.", describe(it)));
     if let Some(batch) = written {
@@ -52,7 +40,7 @@ pub(super) fn open_transaction(history: &History<'_>, violation: &Violation) -> 
             batch.offset()
         );
     }
-    let calls = [written.map(|it| it.call), failure, own().next_back()];
+    let calls = [written.map(|it| it.call), failure, Some(*last)];
     Some(Match {
         cause: Cause::OpenTransaction,
         title: "A transaction is left open",
@@ -69,14 +57,14 @@ pub(super) fn no_progress(history: &History<'_>, violation: &Violation) -> Match
     if let Some(failure) = failure {
         let is_same =
             |it: &Call<'_>| it.errors == failure.errors && it.delivery == failure.delivery;
-        text += &match history.requests(&failure.api).filter(is_same).count() {
+        text += &match history.requests(failure.api).filter(is_same).count() {
             1 => format!(" The last failure: {}.", describe(failure)),
             times => format!(" The last failure, seen {times} times: {}.", describe(failure)),
         };
     }
     if history.recording.comparison.end == End::KeptFailing {
         let is_exit = |change| matches!(change, ProgramChange::Exited { .. });
-        let exits = history.interruptions.iter().filter(|it| is_exit(it.change));
+        let exits = history.clients.interruptions.iter().filter(|it| is_exit(it.change));
         evidence.extend(exits.clone().map(|it| it.position));
         text += &format!(
             " The program exited with an error {}, and was not restarted again.",
@@ -92,7 +80,7 @@ pub(super) fn no_progress(history: &History<'_>, violation: &Violation) -> Match
             evidence,
         };
     }
-    let ends = history.requests("EndTxn").rev().filter(|it| it.applied == Applied::Yes);
+    let ends = history.requests(ApiKey::EndTxn).rev().filter(|it| it.applied == Applied::Yes);
     let aborts: Vec<Call<'_>> = ends.take_while(|it| it.commit == Some(false)).collect();
     if aborts.len() >= MIN_REPEATED_ABORTS {
         evidence.extend(aborts.iter().take(MIN_REPEATED_ABORTS).map(|it| it.position));
@@ -111,16 +99,17 @@ pub(super) fn no_progress(history: &History<'_>, violation: &Violation) -> Match
         matches!(entry.event, Event::Program { change: ProgramChange::Stopped, .. })
     });
     let until = stopped.or(journal.last()).map_or(Duration::ZERO, Entry::at);
-    let is_work = |call: &&Call<'_>| match call.api.as_str() {
+    let is_work = |call: &&Call<'_>| match call.api {
         _ if has_failed(call) => true,
         _ if call.is_fetch() => !call.is_empty_poll(),
-        api => !HOUSEKEEPING.contains(&api),
+        ApiKey::FindCoordinator | ApiKey::Heartbeat => false,
+        _ => !call.is_lookup() && !call.is_member_heartbeat(),
     };
     if let Some(last) = history.calls.iter().filter(is_work).rfind(|it| it.started() <= until) {
         evidence.push(last.position);
         text += &format!(
             " Apart from routine polling, its last request was {}, {} s before the run ended.",
-            last.api,
+            last.api.name(),
             (until - last.started()).as_secs()
         );
     }
@@ -155,12 +144,13 @@ pub(super) fn failed_check(history: &History<'_>, violation: &Violation) -> Matc
 /// Sentences on the commit before the first interruption, and on input that was fetched twice.
 fn consumer_facts(history: &History<'_>) -> (String, Vec<usize>) {
     let (mut text, mut evidence) = (String::new(), Vec::new());
-    if let Some(interruption) = history.interruptions.first() {
+    if let Some(interruption) = history.clients.interruptions.first() {
         evidence.push(interruption.position);
         if let Some(commit) = history.commit_before(None, interruption.at) {
             let (group, offset) = (commit.group(), commit.offset());
             text += &format!(
-                " Before {interruption}, group {group} last committed offset {offset} of {commit}."
+                " Before {}, group {group} last committed offset {offset} of {commit}.",
+                event(*interruption)
             );
             evidence.push(commit.call.position);
         }

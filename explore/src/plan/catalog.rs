@@ -8,9 +8,12 @@
 
 mod share;
 
-use protocol::ApiKey;
-use serde_json::{Value, json};
+use protocol::{ApiKey, ErrorCode};
+use testkit::model::{Action, ClientFault, Target};
 
+use super::Category::*;
+use super::Step::{self, Cluster, FreezeCommand, KillCommand, ThawCommand};
+use super::step::{Effect, after_response, pause};
 use super::{Category, Fault, Topology};
 use crate::behavior::{Site, is_for_group_coordinator, is_for_leader};
 
@@ -33,15 +36,6 @@ const MAX_GATHERED_PARTITIONS: i32 = 8;
 const ABORTABLE_PRODUCE_VERSION: i16 = 11;
 /// The first Fetch version with a leader epoch (KIP-320).
 const EPOCH_FETCH_VERSION: i16 = 9;
-
-/// When a trigger pauses the request, and what becomes of it.
-#[derive(Clone, Copy, PartialEq)]
-enum Pause {
-    Before,
-    BeforeAndDiscard,
-    After,
-    AfterAndDiscard,
-}
 
 /// Returns every single fault for the program, likeliest first.
 pub(crate) fn single_faults(topology: Topology<'_>) -> Vec<Fault> {
@@ -80,7 +74,7 @@ struct Catalog<'a> {
     /// The partition that the next faults are limited to.
     partition: Option<i32>,
     /// The steps that the next faults need first.
-    setup: Vec<Value>,
+    setup: Vec<Step>,
     ranked: &'a mut Vec<(usize, Fault)>,
 }
 
@@ -92,29 +86,33 @@ impl Catalog<'_> {
         let text = "crash the program while @ is on its way, and lose that request";
         // A share consumer's acknowledgements wait for the long poll that is in progress.
         let wait_ms = if self.topology.behavior.sends(ApiKey::ShareFetch) { 1200 } else { 400 };
-        self.crash(0, text, Pause::BeforeAndDiscard, Some(wait_ms));
+        self.crash(0, text, pause([sleep(wait_ms), KillCommand]));
         if !site.is_transactional {
             let text = "hold @ for 6 s, then crash the program and lose that request";
-            self.crash(10, text, Pause::BeforeAndDiscard, Some(STALL_MS));
+            self.crash(10, text, pause([sleep(STALL_MS), KillCommand]));
         }
         self.crash_after(12);
         self.disconnect(if is_acknowledged { 18 } else { 1 });
-        self.stall(14, Pause::BeforeAndDiscard);
+        self.add(
+            14,
+            Connection,
+            "hold @ for 6 s, then lose it",
+            pause([sleep(STALL_MS)]).discarded(),
+        );
         if is_acknowledged {
             self.lose_response(2);
-            self.fatal(3, "TOPIC_AUTHORIZATION_FAILED");
-            let error =
-                if is_replicated { "NOT_ENOUGH_REPLICAS" } else { "NOT_LEADER_OR_FOLLOWER" };
-            self.retriable(10, error, MANY_ERRORS);
-            self.retriable(16, "NOT_LEADER_OR_FOLLOWER", FEW_ERRORS);
+            self.fatal(3, ErrorCode::TopicAuthorizationFailed);
+            let errors = [ErrorCode::NotLeaderOrFollower, ErrorCode::NotEnoughReplicas];
+            self.retriable(10, errors[usize::from(is_replicated)], MANY_ERRORS);
+            self.retriable(16, ErrorCode::NotLeaderOrFollower, FEW_ERRORS);
             self.fail_pipelined(if site.is_idempotent { 24 } else { 4 });
         }
         if is_replicated {
-            self.retriable_after(13, "REQUEST_TIMED_OUT");
-            self.retriable_after(34, "NOT_ENOUGH_REPLICAS_AFTER_APPEND");
+            self.retriable_after(13, ErrorCode::RequestTimedOut);
+            self.retriable_after(34, ErrorCode::NotEnoughReplicasAfterAppend);
         }
         if site.is_transactional && site.version >= ABORTABLE_PRODUCE_VERSION {
-            self.fatal(17, "TRANSACTION_ABORTABLE");
+            self.fatal(17, ErrorCode::TransactionAbortable);
         }
         self.expire_transaction(9);
         self.expire_members(15);
@@ -125,12 +123,12 @@ impl Catalog<'_> {
 
     fn fetch(&mut self) {
         self.lose_response(22);
-        self.retriable(26, "NOT_LEADER_OR_FOLLOWER", FEW_ERRORS);
-        self.retriable(42, "NOT_LEADER_OR_FOLLOWER", MANY_ERRORS);
+        self.retriable(26, ErrorCode::NotLeaderOrFollower, FEW_ERRORS);
+        self.retriable(42, ErrorCode::NotLeaderOrFollower, MANY_ERRORS);
         if self.site.version >= EPOCH_FETCH_VERSION {
-            self.retriable(44, "FENCED_LEADER_EPOCH", 1);
+            self.retriable(44, ErrorCode::FencedLeaderEpoch, 1);
         }
-        self.fatal(23, "TOPIC_AUTHORIZATION_FAILED");
+        self.fatal(23, ErrorCode::TopicAuthorizationFailed);
         self.crash_after(41);
         self.expire_members(20);
         self.add_member(35);
@@ -147,11 +145,11 @@ impl Catalog<'_> {
         self.expire_members(7);
         self.expire_transaction(21);
         self.lose_response(base + 16);
-        self.fatal(15, "GROUP_AUTHORIZATION_FAILED");
+        self.fatal(15, ErrorCode::GroupAuthorizationFailed);
         if is_plain && self.topology.behavior.sends(ApiKey::JoinGroup) {
-            self.fatal(18, "REBALANCE_IN_PROGRESS");
+            self.fatal(18, ErrorCode::RebalanceInProgress);
         }
-        self.retriable_after(38, "COORDINATOR_NOT_AVAILABLE");
+        self.retriable_after(38, ErrorCode::CoordinatorNotAvailable);
         self.add_member(28);
         self.freeze(base + 12);
         self.fail_coordinator(base + 21);
@@ -162,10 +160,11 @@ impl Catalog<'_> {
         self.lose_response(3);
         self.expire_transaction(4);
         self.crash_after(5);
-        self.stall(11, Pause::AfterAndDiscard);
-        self.fatal(17, "TRANSACTIONAL_ID_AUTHORIZATION_FAILED");
-        self.retriable_after(19, "COORDINATOR_NOT_AVAILABLE");
-        self.retriable(29, "CONCURRENT_TRANSACTIONS", FEW_ERRORS);
+        let text = "hold the response to @ for 6 s, then lose it";
+        self.add(11, Connection, text, pause([sleep(STALL_MS)]).after().discarded());
+        self.fatal(17, ErrorCode::TransactionalIdAuthorizationFailed);
+        self.retriable_after(19, ErrorCode::CoordinatorNotAvailable);
+        self.retriable(29, ErrorCode::ConcurrentTransactions, FEW_ERRORS);
         self.expire_members(22);
         self.freeze(14);
         self.fail_coordinator(20);
@@ -179,12 +178,12 @@ impl Catalog<'_> {
             // session expires, which takes 45 s by default.
             (_, Some(group)) => {
                 let text = "lose the response to @, and let that member's session expire";
-                let steps = json!([{"expire-member": {"group": group}}]);
-                self.trigger(33, Category::Connection, text, Pause::AfterAndDiscard, steps);
+                let steps = [Cluster(Action::expire_members(group))];
+                self.add(33, Connection, text, pause(steps).after().discarded());
             }
             (_, None) => self.disconnect(33),
         }
-        self.fatal(39, "GROUP_AUTHORIZATION_FAILED");
+        self.fatal(39, ErrorCode::GroupAuthorizationFailed);
         self.crash_after(45);
         if matches!(self.site.api, ApiKey::SyncGroup | ApiKey::OffsetFetch) {
             self.expire_members(36);
@@ -196,92 +195,91 @@ impl Catalog<'_> {
     fn begin_transaction(&mut self) {
         self.lose_response(31);
         if !self.site.is_transactional {
-            return self.retriable(43, "COORDINATOR_LOAD_IN_PROGRESS", FEW_ERRORS);
+            return self.retriable(43, ErrorCode::CoordinatorLoadInProgress, FEW_ERRORS);
         }
-        self.retriable(37, "CONCURRENT_TRANSACTIONS", FEW_ERRORS);
+        self.retriable(37, ErrorCode::ConcurrentTransactions, FEW_ERRORS);
         match self.site.api {
-            ApiKey::AddPartitionsToTxn => self.fatal(25, "TOPIC_AUTHORIZATION_FAILED"),
+            ApiKey::AddPartitionsToTxn => self.fatal(25, ErrorCode::TopicAuthorizationFailed),
             ApiKey::AddOffsetsToTxn => {
-                self.fatal(25, "GROUP_AUTHORIZATION_FAILED");
+                self.fatal(25, ErrorCode::GroupAuthorizationFailed);
                 self.expire_transaction(23);
             }
-            _ => self.fatal(41, "TRANSACTIONAL_ID_AUTHORIZATION_FAILED"),
+            _ => self.fatal(41, ErrorCode::TransactionalIdAuthorizationFailed),
         }
         self.crash_after(39);
         self.fail_coordinator(42);
     }
 }
 
+fn sleep(ms: u64) -> Step {
+    Cluster(Action::Sleep(ms))
+}
+
 /// The faults themselves. One that does not apply to the program adds nothing.
 impl Catalog<'_> {
-    fn crash(&mut self, rank: usize, text: &str, pause: Pause, after_ms: Option<u64>) {
+    fn crash(&mut self, rank: usize, text: &str, effect: Effect) {
         if self.topology.behavior.consumes() {
-            let sleep = after_ms.map(|ms| json!({"sleep": ms}));
-            let steps = sleep.into_iter().chain([json!("kill-command")]).collect();
-            self.trigger(rank, Category::Crash, text, pause, steps);
+            self.add(rank, Crash, text, effect.discarded());
         }
     }
 
     fn crash_before(&mut self, rank: usize) {
-        self.crash(rank, "crash the program just before @", Pause::BeforeAndDiscard, None);
+        self.crash(rank, "crash the program just before @", pause([KillCommand]));
     }
 
     fn crash_after(&mut self, rank: usize) {
-        self.crash(rank, "crash the program just after @", Pause::AfterAndDiscard, None);
+        self.crash(rank, "crash the program just after @", pause([KillCommand]).after());
     }
 
     fn lose_response(&mut self, rank: usize) {
-        let effect = json!({"action": "drop-response", "count": 1});
-        self.client_fault(rank, Category::Connection, "lose the response to @", effect);
+        self.add(rank, Connection, "lose the response to @", ClientFault::drop_response().count(1));
     }
 
     fn disconnect(&mut self, rank: usize) {
-        let effect = json!({"action": "disconnect", "count": 1});
-        self.client_fault(rank, Category::Connection, "lose @ with its connection", effect);
+        self.add(
+            rank,
+            Connection,
+            "lose @ with its connection",
+            ClientFault::disconnect().count(1),
+        );
     }
 
-    fn stall(&mut self, rank: usize, pause: Pause) {
-        let text = match pause {
-            Pause::BeforeAndDiscard => "hold @ for 6 s, then lose it",
-            _ => "hold the response to @ for 6 s, then lose it",
-        };
-        self.trigger(rank, Category::Connection, text, pause, json!([{"sleep": STALL_MS}]));
-    }
-
-    fn retriable(&mut self, rank: usize, error: &str, count: u64) {
+    fn retriable(&mut self, rank: usize, error: ErrorCode, count: u64) {
         let text = match count {
             1 => format!("fail @ with {error}"),
             _ => format!("fail @ and the next {} with {error}", count - 1),
         };
-        let effect = json!({"action": "error", "error": error, "count": count});
-        self.client_fault(rank, Category::RetriableError, &text, effect);
+        let effect = ClientFault::error(error).count(count);
+        self.add(rank, RetriableError, &text, effect);
     }
 
-    fn retriable_after(&mut self, rank: usize, error: &str) {
-        let effect = json!({"action": "error", "error": error, "when": "after", "count": 1});
+    fn retriable_after(&mut self, rank: usize, error: ErrorCode) {
         let text = format!("apply @, but respond with {error}");
-        self.client_fault(rank, Category::RetriableError, &text, effect);
+        self.add(rank, RetriableError, &text, ClientFault::error(error).after().count(1));
     }
 
-    fn fatal(&mut self, rank: usize, error: &str) {
-        let effect = json!({"action": "error", "error": error, "count": 1});
-        self.client_fault(rank, Category::FatalError, &format!("fail @ with {error}"), effect);
+    fn fatal(&mut self, rank: usize, error: ErrorCode) {
+        self.add(
+            rank,
+            FatalError,
+            &format!("fail @ with {error}"),
+            ClientFault::error(error).count(1),
+        );
     }
 
     /// The pause lets later requests queue behind the one that fails, and so overtake its retry.
     fn fail_pipelined(&mut self, rank: usize) {
-        let error = "NOT_LEADER_OR_FOLLOWER";
-        let fault = self.filtered(json!({"action": "error", "error": error, "count": 1}));
-        let steps = json!([{"sleep": 300}, {"client-fault": fault}]);
+        let error = ErrorCode::NotLeaderOrFollower;
+        let fault =
+            Action::ClientFault(filtered(self.site, None, ClientFault::error(error).count(1)));
         let text = format!("fail @ with {error}, and accept those sent after it");
-        self.trigger(rank, Category::RetriableError, &text, Pause::Before, steps);
+        self.add(rank, RetriableError, &text, pause([sleep(300), Cluster(fault)]));
     }
 
     fn expire_transaction(&mut self, rank: usize) {
         let Some(id) = &self.site.transaction else { return };
-        let steps = json!([{"expire-transaction": {"transaction": id}}]);
-        let text = "time out the transaction just before @";
-        self.trigger(rank, Category::TransactionTimeout, text, Pause::Before, steps);
+        let action = Action::expire_transaction(id);
+        self.before(rank, TransactionTimeout, "time out the transaction", action);
     }
 
     /// The group that the program is a member of when it sends this request.
@@ -297,59 +295,53 @@ impl Catalog<'_> {
 
     fn expire_members(&mut self, rank: usize) {
         let Some(group) = self.group() else { return };
-        let steps = json!([{"expire-member": {"group": group}}]);
-        let text = "expire the consumer's session just before @";
-        self.trigger(rank, Category::Rebalance, text, Pause::Before, steps);
+        let action = Action::expire_members(&group);
+        self.before(rank, Rebalance, "expire the consumer's session", action);
     }
 
     /// The steps that start a second instance, and give it the time that the first needed in all.
-    fn second_instance(&self) -> [Value; 2] {
+    fn second_instance(&self) -> [Step; 2] {
         let busy_ms = self.topology.behavior.busy_time.as_millis() as u64;
         let sleep_ms = (busy_ms * 3 / 2).next_multiple_of(1000).clamp(2000, 20_000);
-        [json!({"start-command": {"name": "second"}}), json!({"sleep": sleep_ms})]
+        [Step::StartCommand { name: "second".into() }, sleep(sleep_ms)]
     }
 
     fn add_member(&mut self, rank: usize) {
         if self.group().is_some() {
             let text = "start a second instance during @";
-            let steps = self.second_instance().into_iter().collect();
-            self.trigger(rank, Category::Rebalance, text, Pause::Before, steps);
+            self.add(rank, Rebalance, text, pause(self.second_instance()));
         }
     }
 
     /// A group member becomes a zombie: it resumes after another instance has taken over its work.
     fn freeze(&mut self, rank: usize) {
         let Some(group) = self.group() else {
-            let steps = json!(["freeze-command", {"sleep": 2000}, "thaw-command"]);
+            let steps = [FreezeCommand, sleep(2000), ThawCommand];
             let text = "freeze the program for 2 s at @";
-            return self.trigger(rank + 30, Category::Freeze, text, Pause::Before, steps);
+            return self.add(rank + 30, Freeze, text, pause(steps));
         };
-        let [start, sleep] = self.second_instance();
-        let expire = json!({"expire-member": {"group": group}});
-        let steps = json!(["freeze-command", expire, start, sleep, "thaw-command"]);
+        let ([start, sleep], expire) = (self.second_instance(), Action::expire_members(&group));
+        let steps = [FreezeCommand, Cluster(expire), start, sleep, ThawCommand];
         let text = "freeze the program at @ until a second instance has taken over";
-        self.trigger(rank, Category::Freeze, text, Pause::Before, steps);
+        self.add(rank, Freeze, text, pause(steps));
     }
 
     fn fail_coordinator(&mut self, rank: usize) {
-        self.retriable(rank + 4, "COORDINATOR_LOAD_IN_PROGRESS", FEW_ERRORS);
-        self.retriable(rank + 12, "COORDINATOR_NOT_AVAILABLE", MANY_ERRORS);
+        self.retriable(rank + 4, ErrorCode::CoordinatorLoadInProgress, FEW_ERRORS);
+        self.retriable(rank + 12, ErrorCode::CoordinatorNotAvailable, MANY_ERRORS);
         let Some(name) = &self.site.subject else { return };
-        let (role, key) = if is_for_group_coordinator(self.site.api) {
-            (format!("coordinator:{name}"), "group")
+        let (role, moving) = if is_for_group_coordinator(self.site.api) {
+            (Target::Coordinator(name.clone()), Action::move_group_coordinator(name))
         } else {
-            (format!("transaction-coordinator:{name}"), "transaction")
+            let role = Target::TransactionCoordinator(name.clone());
+            (role, Action::move_transaction_coordinator(name))
         };
-        let mut add = |rank, verb: &str, steps| {
-            let text = format!("{verb} the coordinator just before @");
-            self.trigger(rank, Category::Coordinator, &text, Pause::Before, steps);
-        };
-        add(rank + 2, "kill", json!([{"kill": role}]));
-        add(rank + 14, "isolate", json!([{"isolate": role}, {"sleep": FAILOVER_MS}]));
+        self.before(rank + 2, Coordinator, "kill the coordinator", Action::Kill(role.clone()));
+        let steps = [Cluster(Action::isolate(role)), sleep(FAILOVER_MS)];
+        let text = "isolate the coordinator just before @";
+        self.add(rank + 14, Coordinator, text, pause(steps));
         if self.topology.can_move_coordinators() {
-            let (text, steps) =
-                ("move the coordinator just before @", json!([{"move-coordinator": {key: name}}]));
-            self.trigger(rank, Category::Coordinator, text, Pause::Before, steps);
+            self.before(rank, Coordinator, "move the coordinator", moving);
         }
     }
 
@@ -360,9 +352,8 @@ impl Catalog<'_> {
         if let (true, Some(count @ 2..=MAX_GATHERED_PARTITIONS)) =
             (self.site.has_unkeyed_records, partitions)
         {
-            let to = self.topology.brokers().start;
-            let step = |it| json!({"move-leader": {"topic": topic, "partition": it, "to": to}});
-            self.setup = (0..count).map(step).collect();
+            let to = Some(self.topology.brokers().start);
+            self.setup = (0..count).map(|it| Cluster(Action::move_leader(topic, it, to))).collect();
             return 0;
         }
         let busiest = self.site.partitions.iter().rev().max_by_key(|(_, requests)| **requests);
@@ -373,113 +364,76 @@ impl Catalog<'_> {
     fn fail_leader(&mut self, rank: usize) {
         let Some(topic) = self.site.subject.as_deref() else { return };
         let partition = self.aim_at_leader(topic);
-        let leader = format!("leader:{topic}:{partition}");
+        let leader = Target::leader(topic, partition);
         let replicas = self.topology.replication_factor(topic);
         let is_replicated = replicas.is_some_and(|replicas| replicas > 1);
         let isolate = if is_replicated && self.topology.survives_a_broker() {
-            let elected = json!({
-                "topic": topic, "partition": partition, "not_leader": "$old", "timeout_ms": 20_000,
-            });
-            json!([{"isolate": leader, "as": "old"}, {"wait": elected}])
+            let (topic, not_leader, timeout_ms) = (topic.to_owned(), "$old", 20_000);
+            let elected = Step::Wait { topic, partition, not_leader, timeout_ms };
+            [Step::Named { isolate: leader.clone(), r#as: "old" }, elected]
         } else {
-            json!([{"isolate": leader}, {"sleep": FAILOVER_MS}])
+            [Cluster(Action::isolate(leader.clone())), sleep(FAILOVER_MS)]
         };
         let text = "isolate the leader from the other brokers just before @";
-        self.trigger(rank, Category::Leader, text, Pause::Before, isolate);
-        let kill = json!([{"kill": leader}]);
+        self.add(rank, Leader, text, pause(isolate));
         let text = "kill the leader before it responds to @";
-        self.trigger(rank + 9, Category::Leader, text, Pause::After, kill);
+        self.add(rank + 9, Leader, text, pause([Cluster(Action::Kill(leader))]).after());
         if is_replicated {
-            let steps = json!([{"move-leader": {"topic": topic, "partition": partition}}]);
-            let text = "move the leader just before @";
-            self.trigger(rank + 12, Category::Leader, text, Pause::Before, steps);
+            let action = Action::move_leader(topic, partition, None);
+            self.before(rank + 12, Leader, "move the leader", action);
         }
-        self.lose_data(topic, partition, &leader);
+        self.lose_data(topic, partition);
     }
 
     /// The faults with which Kafka does not keep its promises.
-    fn lose_data(&mut self, topic: &str, partition: i32, leader: &str) {
+    fn lose_data(&mut self, topic: &str, partition: i32) {
         if self.topology.unclean_elections {
             // With gathered leaders, the request may be for any partition.
             let gathered = (std::mem::take(&mut self.setup), self.partition.replace(partition));
-            let lose = json!({"topic": topic, "partition": partition, "count": 1});
             let text = "lose the last record in an unclean election after the response to @";
-            let steps = vec![json!({"lose-records": lose})];
-            self.after_response(5, Category::UncleanElection, text, steps);
+            let lose = [Action::lose_records(topic, partition, 1)];
+            self.add(5, UncleanElection, text, after_response(lose));
             (self.setup, self.partition) = gathered;
         }
         if self.topology.power_loss {
             let text = "the leader loses power after the response to @";
-            self.after_response(8, Category::PowerLoss, text, vec![json!({"power-loss": leader})]);
-            let steps = self.topology.brokers().map(|node| json!({"power-loss": node})).collect();
+            let leader = [Action::power_loss(Target::leader(topic, partition))];
+            self.add(8, PowerLoss, text, after_response(leader));
+            let all = self.topology.brokers().map(Action::power_loss);
             let text = "all brokers lose power after the response to @";
-            self.after_response(5, Category::PowerLoss, text, steps);
+            self.add(5, PowerLoss, text, after_response(all));
         }
     }
 }
 
-/// The steps that inject them.
-impl Catalog<'_> {
-    /// Puts the site's filters before `effect`.
-    fn filtered(&self, effect: Value) -> Value {
-        let site = self.site;
-        let subject = match site.api {
-            api if is_for_leader(api) => "topic",
-            api if is_for_group_coordinator(api) => "group",
-            _ => "transaction",
-        };
-        let mut arguments = json!({
-            "api": (site.api != ApiKey::ShareAcknowledge).then_some(site.api.name()),
-            "with_acknowledgements": (site.api == ApiKey::ShareAcknowledge).then_some(true),
-            subject: site.subject,
-            "partition": self.partition,
-            "client_id": site.client_id,
-        });
+/// Aims `fault` at the requests of a site.
+fn filtered(site: &Site, partition: Option<i32>, mut fault: ClientFault) -> ClientFault {
+    *match site.api {
+        api if is_for_leader(api) => &mut fault.topic,
+        api if is_for_group_coordinator(api) => &mut fault.group,
+        _ => &mut fault.transaction,
+    } = site.subject.clone();
+    (fault.partition, fault.client_id) = (partition, site.client_id.clone());
+    match site.api {
+        ApiKey::ShareAcknowledge => fault.with_acknowledgements(),
         // Only its response shows whether a fetch matters, and reading changes nothing. A ShareFetch
         // acquires records, which a real error would not leave locked.
-        let needs_records = site.api == ApiKey::Fetch
-            || (site.api == ApiKey::ShareFetch && effect["action"] != "error");
-        let fetch = needs_records.then(|| json!({"with_records": true, "when": "after"}));
-        if let Some(fields) = arguments.as_object_mut() {
-            fields.retain(|_, value| !value.is_null());
-            let more = fetch.iter().chain([&effect]).filter_map(Value::as_object).flatten();
-            for (key, value) in more {
-                fields.entry(key).or_insert_with(|| value.clone());
-            }
+        api if api == ApiKey::Fetch || (api == ApiKey::ShareFetch && fault.error.is_none()) => {
+            fault.api(api.name()).with_records().after()
         }
-        arguments
+        api => fault.api(api.name()),
+    }
+}
+
+impl Catalog<'_> {
+    /// Performs `action`, which `what` describes, just before the request.
+    fn before(&mut self, rank: usize, category: Category, what: &str, action: Action) {
+        self.add(rank, category, &format!("{what} just before @"), pause([Cluster(action)]));
     }
 
-    fn client_fault(&mut self, rank: usize, category: Category, text: &str, effect: Value) {
-        self.add(rank, category, text, "client-fault", effect);
-    }
-
-    fn trigger(&mut self, rank: usize, category: Category, text: &str, pause: Pause, steps: Value) {
-        let is_before = matches!(pause, Pause::Before | Pause::BeforeAndDiscard);
-        let mut effect =
-            json!({"when": if is_before { "before" } else { "after" }, "steps": steps});
-        if matches!(pause, Pause::BeforeAndDiscard | Pause::AfterAndDiscard) {
-            effect["discard"] = true.into();
-        }
-        self.add(rank, category, text, "trigger", effect);
-    }
-
-    /// Runs `steps` once the client has its response, so that it has no reason to retry.
-    fn after_response(&mut self, rank: usize, category: Category, text: &str, steps: Vec<Value>) {
-        let deliver = vec![json!({"release": {"name": "response"}}), json!({"sleep": 200})];
-        let steps = [deliver, steps].concat();
-        let effect = json!({"when": "after", "name": "response", "steps": steps});
-        self.add(rank, category, text, "trigger", effect);
-    }
-
-    fn add(
-        &mut self,
-        rank: usize,
-        category: Category,
-        text: &str,
-        name: &'static str,
-        effect: Value,
-    ) {
+    fn add(&mut self, rank: usize, category: Category, text: &str, effect: impl Into<Effect>) {
+        let mut effect = effect.into();
+        effect.fault = filtered(self.site, self.partition, effect.fault);
         let (before, after) = text.split_once('@').unwrap_or((text, ""));
         let requests = match self.partition {
             Some(partition) => self.site.partitions.get(&partition).copied().unwrap_or(0),
@@ -497,9 +451,7 @@ impl Catalog<'_> {
             id: self.ranked.len(),
             category,
             setup: self.setup.clone(),
-            name,
-            arguments: self.filtered(effect),
-            skip: 0,
+            effect,
             requests: requests.max(1),
             text: (before.to_owned(), self.site.describe(self.partition) + after),
         };

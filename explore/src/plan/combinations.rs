@@ -32,17 +32,17 @@ fn exclusive_resource(fault: &Fault) -> Option<&'static str> {
 }
 
 fn has_same_api(a: &Fault, b: &Fault) -> bool {
-    a.arguments["api"] == b.arguments["api"]
+    a.effect.fault.api == b.effect.fault.api
 }
 
 fn conflict(a: &Fault, b: &Fault) -> bool {
-    let is_same_request = a.skip == b.skip && has_same_api(a, b);
+    let is_same_request = a.effect.fault.skip == b.effect.fault.skip && has_same_api(a, b);
     is_same_request || exclusive_resource(a).is_some_and(|it| exclusive_resource(b) == Some(it))
 }
 
 impl Combinations {
     pub(crate) fn new(singles: &[Fault], seed: u64) -> Self {
-        let faults = singles.iter().filter(|fault| fault.skip == 0).cloned().collect();
+        let faults = singles.iter().filter(|fault| fault.effect.fault.skip == 0).cloned().collect();
         Self { faults, rng: Xoshiro256PlusPlus::seed_from_u64(seed), drawn: BTreeSet::new() }
     }
 
@@ -58,11 +58,11 @@ impl Combinations {
             for _ in 0..size {
                 faults.push(self.draw(&faults));
             }
-            faults.sort_by_key(|fault| (fault.skip, fault.id));
+            faults.sort_by_key(|fault| (fault.effect.fault.skip, fault.id));
             let is_valid = faults.iter().enumerate().all(|(index, fault)| {
                 !faults[..index].iter().any(|earlier| conflict(earlier, fault))
             });
-            let key = faults.iter().map(|fault| (fault.id, fault.skip)).collect();
+            let key = faults.iter().map(|fault| (fault.id, fault.effect.fault.skip)).collect();
             let is_new = is_valid && self.drawn.insert(key);
             let is_wanted = !faults.iter().any(|fault| excluded.contains(&fault.id));
             (is_new && is_wanted).then_some(Plan { faults })

@@ -5,16 +5,16 @@
 
 mod catalog;
 mod combinations;
+mod step;
 #[cfg(test)]
 pub(crate) mod tests;
 mod topology;
 
 use std::fmt;
 
-use serde_json::{Value, json};
-
 pub(crate) use catalog::single_faults;
 pub(crate) use combinations::Combinations;
+use step::{Effect, Step};
 pub(crate) use topology::Topology;
 
 /// A kind of fault.
@@ -76,12 +76,8 @@ pub(crate) struct Fault {
     pub(crate) id: usize,
     pub(crate) category: Category,
     /// The steps that prepare the cluster for it.
-    pub(crate) setup: Vec<Value>,
-    /// `trigger` or `client-fault`.
-    name: &'static str,
-    arguments: Value,
-    /// Number of matching requests to let through.
-    skip: u64,
+    pub(crate) setup: Vec<Step>,
+    pub(crate) effect: Effect,
     /// Number of matching requests in a run without faults.
     requests: u64,
     /// The description before and after the request's ordinal.
@@ -90,24 +86,15 @@ pub(crate) struct Fault {
 
 impl Fault {
     fn skipping(&self, skip: u64) -> Self {
-        Self { skip, ..self.clone() }
-    }
-
-    /// The step that injects it.
-    pub(crate) fn step(&self) -> Value {
-        let mut arguments = self.arguments.clone();
-        if let (1.., Some(fields)) = (self.skip, arguments.as_object_mut()) {
-            // The filters read best before a trigger's steps.
-            let position = fields.keys().position(|key| key == "steps").unwrap_or(fields.len());
-            fields.shift_insert(position, "skip".to_owned(), self.skip.into());
-        }
-        json!({self.name: arguments})
+        let mut fault = self.clone();
+        fault.effect.fault.skip = skip;
+        fault
     }
 }
 
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let number = self.skip + 1;
+        let number = self.effect.fault.skip + 1;
         let ordinal = match (number % 10, number % 100) {
             _ if number == 1 => "first".to_owned(),
             (_, 11..=13) | (0 | 4.., _) => format!("{number}th"),

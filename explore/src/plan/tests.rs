@@ -99,7 +99,7 @@ pub(crate) fn recording() -> Recording {
 }
 
 fn steps(faults: &[Fault]) -> String {
-    faults.iter().map(|fault| fault.step().to_string()).collect()
+    faults.iter().map(|fault| fault.effect.step().to_string()).collect()
 }
 
 #[test]
@@ -115,7 +115,7 @@ fn every_plan_is_a_valid_scenario_with_its_own_description() {
         let combined = (0..10).map(|_| combinations.next(&BTreeSet::new()).unwrap());
         let plans = singles
             .iter()
-            .filter(|fault| fault.skip == 0)
+            .filter(|fault| fault.effect.fault.skip == 0)
             .map(|fault| Plan { faults: vec![fault.clone()] });
         let mut descriptions = BTreeSet::new();
         for plan in plans.chain(combined) {
@@ -166,10 +166,9 @@ fn the_likeliest_faults_come_first() {
 #[test]
 fn a_share_consumer_s_acknowledgements_are_one_site_whichever_request_carries_them() {
     let faults = faults(&share_copier());
-    let of_acknowledgements =
-        faults.iter().filter(|it| it.arguments["with_acknowledgements"] == true);
+    let of_acknowledgements = faults.iter().filter(|it| it.effect.fault.with_acknowledgements);
     let texts = of_acknowledgements.take(6).map(|fault| {
-        assert_eq!((&fault.arguments["api"], fault.requests), (&Value::Null, 2));
+        assert_eq!((&fault.effect.fault.api, fault.requests), (&None, 2));
         fault.to_string().replace("the first acknowledgement of records from orders", "@")
     });
     let expected = [
@@ -187,11 +186,13 @@ fn a_share_consumer_s_acknowledgements_are_one_site_whichever_request_carries_th
 fn each_kind_of_request_gets_each_kind_of_fault() {
     let faults = faults(&transactional_copier("copier-1"));
     let apis: BTreeSet<&str> =
-        faults.iter().filter_map(|it| it.arguments["api"].as_str()).collect();
+        faults.iter().filter_map(|it| it.effect.fault.api.as_deref()).collect();
     assert_eq!(apis.len(), 10, "{apis:?}");
     for api in apis {
         let has = |category| {
-            faults.iter().any(|it| it.category == category && it.arguments["api"] == api)
+            faults
+                .iter()
+                .any(|it| it.category == category && it.effect.fault.api.as_deref() == Some(api))
         };
         let kinds =
             [Category::Connection, Category::RetriableError, Category::FatalError, Category::Crash];
@@ -251,11 +252,11 @@ fn one_broker_leads_all_partitions_if_records_have_no_key() {
         faults(&journal(&[request])).into_iter().find(|it| it.category == Category::Leader).unwrap()
     };
     let keyed = leader_fault(produce(1));
-    assert_eq!((keyed.setup.len(), &keyed.arguments["partition"]), (0, &json!(1)));
+    assert_eq!((keyed.setup.len(), keyed.effect.fault.partition), (0, Some(1)));
     let mut request = produce(1);
     request["partitions"][0]["records"][0]["key"] = Value::Null;
     let unkeyed = leader_fault(request);
-    assert_eq!((unkeyed.setup.len(), &unkeyed.arguments["partition"]), (2, &Value::Null));
+    assert_eq!((unkeyed.setup.len(), unkeyed.effect.fault.partition), (2, None));
 }
 
 #[test]

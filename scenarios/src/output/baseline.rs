@@ -3,7 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use testkit::model::journal::{Entry, ShareRecords, program_requests};
+use testkit::model::internal::ClientHistory;
+use testkit::model::journal::{Entry, ShareRecords};
 
 use super::identity::label;
 use super::observation::{consumed_partitions, uses_share_group};
@@ -99,11 +100,9 @@ fn check_end(run: &Observation) -> Result<(), OutputError> {
 
 /// After a restart, a program that stops early would rightly write records that are not expected.
 fn check_input_is_consumed(run: &Observation, journal: &[Entry]) -> Result<(), OutputError> {
-    let commits = program_requests(journal).filter(|it| it.api.ends_with("OffsetCommit"));
-    let committed: BTreeMap<(&str, i32), i64> = (commits.flat_map(|it| &it.partitions))
-        .filter(|it| it.applied)
-        .filter_map(|it| Some(((it.topic.as_str(), it.partition), it.offset?)))
-        .collect();
+    let commits = ClientHistory::of(journal).commits;
+    let committed = commits.iter().map(|it| ((&*it.partition.0, it.partition.1), it.offset));
+    let committed: BTreeMap<(&str, i32), i64> = committed.collect();
     let consumed = consumed_partitions(journal);
     let Sources { input, searches_values, .. } = Sources::of(journal, run.records.len());
     let is_quoted = |record: &Record| {

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use testkit::model::journal::{Entry, Event, ProgramChange, program_requests};
+use testkit::model::internal::{ApiKey, ClientHistory, program_calls};
+use testkit::model::journal::{Entry, ProgramChange};
 
 use super::observation::{is_internal, uses_share_group, written_batches};
 use super::text::{count, listed};
@@ -229,21 +230,13 @@ impl Expectation {
 
 /// Returns why later records may rightly have overtaken one that failed.
 fn reported_failure(observation: &Observation, journal: &[Entry]) -> Option<String> {
-    let mut stopped = BTreeSet::new();
-    let has_failed = journal.iter().any(|entry| match &entry.event {
-        Event::Program { name, change: ProgramChange::Stopped } => {
-            stopped.insert(name);
-            false
-        }
-        Event::Program { name, change: ProgramChange::Exited { status } } => {
-            !stopped.remove(name) && status.is_some_and(|status| status != 0)
-        }
-        _ => false,
-    });
+    let mut interruptions = ClientHistory::of(journal).interruptions.into_iter();
+    let has_failed =
+        interruptions.any(|it| matches!(it.change, ProgramChange::Exited { status: Some(_) }));
     if has_failed || observation.end == End::Failed {
         return Some("the program reported a failure".to_owned());
     }
-    let produces = program_requests(journal).filter(|request| request.api == "Produce");
-    let fatal = produces.flat_map(|it| &it.errors).find(|error| is_fatal_produce_error(error))?;
+    let produces = program_calls(journal).filter(|call| call.api == ApiKey::Produce);
+    let fatal = produces.flat_map(|it| &it.request.errors).find(|it| is_fatal_produce_error(it))?;
     Some(format!("a Produce failed with {fatal}"))
 }

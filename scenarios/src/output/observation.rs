@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use testkit::harness::ErrorCode;
+use testkit::model::internal::{ApiKey, ClientHistory, error_named, program_calls};
 use testkit::model::journal::{Data, Entry, Partition, program_requests};
 
 use crate::file::printable;
@@ -13,10 +14,9 @@ pub const MAX_READ_RECORDS: usize = 100_000;
 
 /// Whether a client gives a batch up when its Produce fails with the error of this name.
 pub fn is_fatal_produce_error(name: &str) -> bool {
-    let mut errors = (0..=i16::from(u8::MAX)).map(ErrorCode::from_code);
     // An idempotent producer gets this error for the batches behind one that failed, and retries.
-    name != "OUT_OF_ORDER_SEQUENCE_NUMBER"
-        && !errors.any(|error| error.is_retriable() && error.kafka_name() == name)
+    error_named(name)
+        .is_none_or(|it| it != ErrorCode::OutOfOrderSequenceNumber && !it.is_retriable())
 }
 
 /// A record of a topic.
@@ -113,8 +113,8 @@ pub struct Observation {
 
 /// The batches that the program got into a log.
 pub(super) fn written_batches(journal: &[Entry]) -> impl Iterator<Item = &Partition> {
-    let produces = program_requests(journal).filter(|request| request.api == "Produce");
-    produces.flat_map(|request| &request.partitions).filter(|batch| batch.applied)
+    let produces = program_calls(journal).filter(|call| call.api == ApiKey::Produce);
+    produces.flat_map(|call| &call.request.partitions).filter(|batch| batch.applied)
 }
 
 /// Kafka Streams keeps state in these topics, and may write them differently after a failure.
@@ -137,17 +137,17 @@ pub(super) fn consumed_partitions(journal: &[Entry]) -> BTreeSet<(&str, i32)> {
 
 /// Whether the program reads through a share group, which delivers records in no fixed order.
 pub(super) fn uses_share_group(journal: &[Entry]) -> bool {
-    program_requests(journal).any(|request| request.api == "ShareFetch")
+    program_calls(journal).any(|call| call.api == ApiKey::ShareFetch)
 }
 
 /// Explains that the program's share group has delivered nothing and starts at the latest offset,
 /// if that is so.
 pub fn skipped_share_input(journal: &[Entry]) -> Option<String> {
-    let fetches = || program_requests(journal).filter(|request| request.api == "ShareFetch");
-    let fetch = fetches().find(|it| it.share_config.is_some_and(|it| it.starts_at_latest))?;
-    let group = printable(fetch.group.as_deref()?);
-    let of_group = fetches().filter(|it| it.group == fetch.group);
-    of_group.flat_map(|it| &it.partitions).all(|it| it.acquired.is_empty()).then(|| {
+    let history = ClientHistory::of(journal);
+    let mut groups = history.groups.iter();
+    let (id, _) = groups.find(|(_, it)| it.share_config.is_some_and(|it| it.starts_at_latest))?;
+    let group = printable(id);
+    history.shares.partitions().keys().all(|it| it.0 != *id).then(|| {
         format!(
             "share group {group} delivered no record. It starts at the latest offset, which skips \
              input that is there before the program. Add the step `set-group-config: {{group: \

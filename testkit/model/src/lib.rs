@@ -16,6 +16,8 @@ pub mod config;
 pub mod driver;
 mod engine;
 mod error;
+#[doc(hidden)]
+pub mod internal;
 pub mod journal;
 mod ledger;
 pub mod log_files;

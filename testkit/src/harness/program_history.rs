@@ -11,6 +11,7 @@ use protocol::ApiKey;
 use super::recording::HistoryWriter;
 use super::{Harness, Host, host};
 use crate::history::{Action, NOT_RECORDED, Phase, Recorder, name_of};
+use crate::model::internal::{Call, Transactions};
 use crate::model::journal::{Applied, Cursor, Data, Delivery, Entry, Journal, Partition, Request};
 use crate::model::{Role, Snapshot};
 
@@ -23,6 +24,7 @@ const FINAL_READER: &str = "final reader";
 #[derive(Debug, Default)]
 pub(super) struct ProgramHistory {
     cursor: Cursor,
+    transactions: Transactions,
     /// One moment on the clocks of the history and of the journal.
     clocks: Option<(Duration, Duration)>,
     /// The partitions that the program has written or read.
@@ -97,7 +99,7 @@ impl HistoryWriter {
     }
 
     fn on_entry(&mut self, history: &Recorder, entry: &Entry) {
-        let Some(request) = entry.request() else { return };
+        let Some(call @ Call { request, .. }) = Call::of(entry) else { return };
         let during = self.program.time(entry.started())..self.program.time(entry.at());
         let insert = |partition: Option<&Partition>, act, outcome| {
             let name =
@@ -106,10 +108,9 @@ impl HistoryWriter {
             history.insert(during.clone(), (client, &name), act, outcome);
         };
         // Every request of a transaction counts, because one without records can be ended too.
-        let producer = request.producer_id.zip(request.producer_epoch);
-        let producer = producer.filter(|_| request.transactional_id.is_some());
-        let transaction = producer.map(|it| self.transaction(it, request.commit.is_some()));
-        match (request.api_key(), request.commit.zip(transaction.clone())) {
+        let transaction = self.program.transactions.add(call).zip(request.producer_id);
+        let transaction = transaction.map(|(it, producer)| format!("{producer}-{}", it.id.2));
+        match (call.api, request.commit.zip(transaction.clone())) {
             (_, Some((commit, transaction))) => {
                 insert(
                     None,
@@ -117,7 +118,7 @@ impl HistoryWriter {
                     outcome(request, request.errors.first()),
                 );
             }
-            (Some(ApiKey::Produce), _) => {
+            (ApiKey::Produce, _) => {
                 let mut is_whole = request.omitted_partitions == 0;
                 for batch in &request.partitions {
                     let send = self.program.send(request, batch, transaction.clone());
@@ -128,7 +129,7 @@ impl HistoryWriter {
                     self.program.mark_partial(history, entry.at());
                 }
             }
-            (Some(ApiKey::Fetch), _) => {
+            (ApiKey::Fetch, _) => {
                 for partition in request.partitions.iter().filter(|it| request.acknowledged(it)) {
                     let Some((from, end)) = partition.offset.zip(partition.end_offset) else {
                         continue;

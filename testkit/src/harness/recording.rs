@@ -91,7 +91,7 @@ impl HistoryWriter {
     }
 
     /// Names a producer's current transaction. The first write after EndTxn starts the next one.
-    pub(super) fn transaction(&mut self, (id, epoch): (i64, i16), ends: bool) -> String {
+    fn transaction(&mut self, (id, epoch): (i64, i16), ends: bool) -> String {
         let (number, has_ended) = self.transactions.entry((id, epoch)).or_insert((1, false));
         *number += u32::from(*has_ended && !ends);
         *has_ended = ends;

@@ -4,23 +4,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use testkit::model::journal::{Applied, Delivery, Entry, Event, ProgramChange, Request};
+use testkit::model::internal::ApiKey::{self, *};
+use testkit::model::internal::TransactionState::{Aborted, Committed, InDoubt, Open};
+use testkit::model::internal::{Call, ClientHistory, PartitionId, Transaction, TransactionId};
+use testkit::model::journal::{Entry, Event, ProgramChange};
 
-use super::shares::{Shares, is_for_share_group};
 use crate::output::is_fatal_produce_error;
 
-/// A topic and a partition index.
-pub(super) type PartitionId = (String, i32);
-
 /// The requests that a client repeats if it has not seen them succeed.
-const WRITES: [&str; 4] = ["Produce", "OffsetCommit", "TxnOffsetCommit", "EndTxn"];
+const WRITES: [ApiKey; 4] = [Produce, OffsetCommit, TxnOffsetCommit, EndTxn];
 /// The requests that an idle program does not send.
-const WORK: [&str; 6] =
-    ["Produce", "JoinGroup", "SyncGroup", "LeaveGroup", "InitProducerId", "AddPartitionsToTxn"];
-
-/// The errors after which a producer cannot even abort its transaction.
-const FATAL_TO_TRANSACTION: [&str; 3] =
-    ["TRANSACTIONAL_ID_AUTHORIZATION_FAILED", "CLUSTER_AUTHORIZATION_FAILED", "INVALID_TXN_STATE"];
+const WORK: [ApiKey; 6] =
+    [Produce, JoinGroup, SyncGroup, LeaveGroup, InitProducerId, AddPartitionsToTxn];
 /// After this many aborts in a row, a transactional id's writes are no progress until it commits.
 const MAX_ABORTS: usize = 3;
 /// A rebalance that takes longer may be waiting for a member that no client remembers.
@@ -56,67 +51,43 @@ pub(super) struct Activity {
     /// The offset of each group that has looked it up or committed it since then. It is 0 if the
     /// group has none.
     pub(super) committed: BTreeMap<PartitionId, BTreeMap<String, i64>>,
-    pub(super) shares: Shares,
-    /// The topics of which a consumer group has assigned partitions.
-    pub(super) subscribed: BTreeSet<String>,
-    pub(super) groups: BTreeSet<String>,
+    pub(super) history: ClientHistory,
     /// The topics that any instance has tried to fetch.
     pub(super) fetched: BTreeSet<String>,
     /// The topics that the program has sent records to.
     pub(super) written: BTreeSet<String>,
     /// The APIs in [`WRITES`] whose last request failed, and whether the error was retriable. Produce
     /// has an entry for each partition.
-    unretried: BTreeMap<(String, Option<PartitionId>), bool>,
+    unretried: BTreeMap<(ApiKey, Option<PartitionId>), bool>,
     last_write: Option<Duration>,
     /// The highest position and the highest committed offset in the whole run.
     furthest: BTreeMap<PartitionId, (i64, i64)>,
-    transactions: BTreeMap<String, Transaction>,
-    /// The connection on which each group's members were last seen.
-    members: BTreeMap<(String, String), u64>,
-    /// The groups that may have a member whose id no client has received.
-    lost_joins: BTreeSet<String>,
+    /// For each transactional id, the transactions with records that were aborted since its last commit.
+    aborts: BTreeMap<String, usize>,
     open_connections: BTreeSet<u64>,
     /// The connections that were open, or already closed, when an instance last died.
     before_death: BTreeSet<u64>,
     connections: BTreeSet<u64>,
     alive: usize,
-    /// The instances that have been sent SIGTERM.
-    stopping: BTreeSet<String>,
-}
-
-/// The state of a transactional id.
-#[derive(Debug, Default)]
-struct Transaction {
-    /// The connection on which it was last used.
-    connection: Option<u64>,
-    has_records: bool,
-    /// The transactions with records that were aborted since the last commit.
-    aborts: usize,
-    /// Whether its last request got one of [`FATAL_TO_TRANSACTION`].
-    is_abandoned: bool,
-    /// The new offsets that it commits, with their groups.
-    offsets: Vec<(PartitionId, String, i64)>,
-}
-
-impl Transaction {
-    fn is_open(&self) -> bool {
-        self.has_records || !self.offsets.is_empty()
-    }
 }
 
 impl Activity {
     /// Takes account of a completed entry.
     pub(super) fn observe(&mut self, entry: &Entry, now: Duration) {
-        if entry.is_from_program() && self.shares.observe(entry) {
+        if entry.node.is_some() && !entry.is_from_program() {
+            return;
+        }
+        let id = entry.request().and_then(|it| it.transactional_id.as_deref());
+        let open = id.and_then(|id| self.open_transaction(id));
+        if self.history.add(entry.index as usize, entry) {
             (self.last_progress, self.milestones) = (now, self.milestones + 1);
         }
         match &entry.event {
-            Event::Program { name, change } => self.on_program(name, change, now),
+            Event::Program { change, .. } => self.on_program(*change, now),
             Event::Step { .. } => {
                 self.has_seen_step |= self.connected_at.is_some();
                 self.disturb(now);
             }
-            _ if !entry.is_from_program() => {}
             Event::Connected => {
                 self.connected_at.get_or_insert(now);
                 self.connections.extend(entry.connection);
@@ -125,8 +96,11 @@ impl Activity {
             Event::Disconnected { .. } => {
                 self.open_connections.retain(|open| Some(*open) != entry.connection);
             }
-            Event::Request(request) => self.on_request(request, entry.connection, now),
-            _ => {}
+            _ => Call::of(entry).into_iter().for_each(|call| self.on_request(call, now)),
+        }
+        id.into_iter().for_each(|id| self.on_transaction(id, open.as_ref(), now));
+        for it in std::mem::take(&mut self.history.commits) {
+            self.on_offset(it.partition, &it.group, it.offset, now);
         }
     }
 
@@ -134,15 +108,13 @@ impl Activity {
     /// log.
     pub(super) fn observe_pending(&mut self, entries: &[Entry], now: Duration) -> bool {
         let (mut is_writing, mut is_joining) = (false, false);
-        for entry in entries.iter().filter(|it| it.is_from_program()) {
-            let Some(request) = entry.request() else { continue };
-            let api = request.api.as_str();
-            self.has_fetched |= request.is_fetch();
-            self.on_member(request, entry.connection);
-            is_writing |= WRITES.contains(&api);
-            is_joining |= self.alive > 0 && matches!(api, "JoinGroup" | "SyncGroup");
+        for call in entries.iter().filter(|it| it.is_from_program()).filter_map(Call::of) {
+            self.has_fetched |= call.is_fetch();
+            self.history.add_membership(call);
+            is_writing |= WRITES.contains(&call.api);
+            is_joining |= self.alive > 0 && matches!(call.api, JoinGroup | SyncGroup);
             // An idle program may commit the same offsets so often that one commit is always pending.
-            if WORK.contains(&api) {
+            if WORK.contains(&call.api) {
                 self.last_active = now;
             }
         }
@@ -153,7 +125,7 @@ impl Activity {
     /// Restarts the clocks, because something was done to the program or its cluster.
     pub(super) fn disturb(&mut self, now: Duration) {
         (self.last_disturbance, self.last_write) = (now, None);
-        self.transactions.values_mut().for_each(|transaction| transaction.aborts = 0);
+        self.aborts.clear();
     }
 
     /// Whether the last Produce, commit or EndTxn failed, so that the program may repeat it.
@@ -168,13 +140,26 @@ impl Activity {
 
     /// Whether a transaction has records or new offsets, and the program has not ended it.
     pub(super) fn has_open_transaction(&self) -> bool {
-        self.transactions.values().any(Transaction::is_open)
+        self.history.transactions.all.values().any(|it| self.is_open(it))
+    }
+
+    fn is_open(&self, transaction: &Transaction) -> bool {
+        let mut offsets = transaction.offsets.iter();
+        let has_offsets = offsets.any(|it| {
+            self.committed.get(&it.partition).and_then(|all| all.get(&it.group)) != Some(&it.offset)
+        });
+        matches!(transaction.state, Open | InDoubt)
+            && (has_offsets || !transaction.topics.is_empty())
+    }
+
+    fn open_transaction(&self, id: &str) -> Option<TransactionId> {
+        self.history.transactions.latest(id).filter(|it| self.is_open(it)).map(|it| it.id.clone())
     }
 
     /// Whether a transactional id's producer has died or failed for good, or `None` if the id is not
     /// the program's.
     pub(super) fn is_orphaned_transaction(&self, id: &str) -> Option<bool> {
-        let transaction = self.transactions.get(id)?;
+        let transaction = self.history.transactions.latest(id)?;
         Some(
             transaction.is_abandoned
                 || transaction.connection.is_some_and(|it| self.is_orphaned(it)),
@@ -186,13 +171,16 @@ impl Activity {
     /// its id was in that response only, all members of the group are returned as `None`.
     pub(super) fn orphaned_members(&self, now: Duration) -> Vec<(String, Option<String>)> {
         let is_blocked = self.joining_since.is_some_and(|since| now >= since + REBALANCE_TIME);
-        let orphans = self.members.iter().filter(|(_, connection)| {
-            self.is_orphaned(**connection)
-                || (is_blocked && !self.open_connections.contains(connection))
+        let is_orphan = |connection| {
+            self.is_orphaned(connection)
+                || (is_blocked && !self.open_connections.contains(&connection))
+        };
+        let orphans = self.history.groups.iter().flat_map(|(id, group)| {
+            let named = group.members.iter().filter(|(_, it)| it.connection.is_some_and(is_orphan));
+            let unnamed = (group.has_lost_join && is_blocked).then_some(None);
+            named.map(|it| Some(it.0.clone())).chain(unnamed).map(|member| (id.clone(), member))
         });
-        let named = orphans.map(|((group, member), _)| (group.clone(), Some(member.clone())));
-        let unnamed = self.lost_joins.iter().filter(|_| is_blocked).map(|it| (it.clone(), None));
-        named.chain(unnamed).collect()
+        orphans.collect()
     }
 
     /// The journal does not say which instance a connection belongs to. Those of a dead instance
@@ -201,17 +189,14 @@ impl Activity {
         self.before_death.contains(&connection) && !self.open_connections.contains(&connection)
     }
 
-    pub(super) fn forget_transaction(&mut self, id: &str) {
-        self.transactions.remove(id);
-    }
-
     /// Forgets a member, or all members of the group.
     pub(super) fn forget_members(&mut self, group: &str, member: Option<&str>) {
-        self.lost_joins.retain(|it| it != group || member.is_some());
-        self.members.retain(|it, _| it.0 != group || member.is_some_and(|member| member != it.1));
+        let Some(group) = self.history.groups.get_mut(group) else { return };
+        group.has_lost_join &= member.is_some();
+        group.members.retain(|id, _| member.is_some_and(|member| member != id));
     }
 
-    fn on_program(&mut self, name: &str, change: &ProgramChange, now: Duration) {
+    fn on_program(&mut self, change: ProgramChange, now: Duration) {
         match change {
             ProgramChange::Started => {
                 if self.alive == 0 {
@@ -222,11 +207,10 @@ impl Activity {
                 }
                 (self.alive, self.connected_at) = (self.alive + 1, None);
             }
-            ProgramChange::Stopped => drop(self.stopping.insert(name.to_owned())),
             ProgramChange::Exited { .. } | ProgramChange::Killed => {
                 let is_clean = matches!(change, ProgramChange::Exited { status: Some(0) });
-                let was_stopped = self.stopping.remove(name) && *change != ProgramChange::Killed;
-                self.has_succeeded = is_clean || was_stopped;
+                let last = self.history.interruptions.drain(..).next_back();
+                self.has_succeeded = last.is_none_or(|it| it.change != change);
                 self.alive = self.alive.saturating_sub(1);
                 // A program that exits with 0 is responsible for its own transactions.
                 if !is_clean || self.alive > 0 {
@@ -238,91 +222,46 @@ impl Activity {
         self.disturb(now);
     }
 
-    fn on_request(&mut self, request: &Request, connection: Option<u64>, now: Duration) {
-        let api = request.api.as_str();
-        let is_failed = !request.errors.is_empty() || is_lost(request);
-        if !request.faults.is_empty() {
+    fn on_request(&mut self, call: Call<'_>, now: Duration) {
+        if !call.faults.is_empty() {
             self.milestones += 1;
             self.disturb(now);
         }
         // A client keeps looking up a topic that does not exist, and probes for unsupported APIs.
-        let is_lookup = matches!(api, "Metadata" | "ApiVersions" | "GetTelemetrySubscriptions");
-        let moves_records = request.session_epoch.is_some() && !request.is_empty_poll();
-        if WORK.contains(&api)
-            || moves_records
-            || request.assignment.is_some()
-            || (is_failed && !is_lookup)
-        {
+        let has_failed = (!call.errors.is_empty() || call.is_lost()) && !call.is_lookup();
+        let moves_records = call.session_epoch.is_some() && !call.is_empty_poll();
+        if WORK.contains(&call.api) || moves_records || call.assignment.is_some() || has_failed {
             self.last_active = now;
         }
-        if WRITES.contains(&api) {
-            self.on_write(request);
-        }
-        if !is_for_share_group(api) {
-            self.subscribed.extend(request.assignment.iter().flatten().map(|it| it.topic.clone()));
-        }
-        self.on_member(request, connection);
-        self.on_partitions(request, now);
-        self.on_transaction(request, connection, now);
-    }
-
-    fn on_member(&mut self, request: &Request, connection: Option<u64>) {
-        let api = request.api.as_str();
-        self.groups.extend(request.group.clone());
-        if api == "JoinGroup"
-            && is_lost(request)
-            && request.member.as_ref().is_none_or(String::is_empty)
-        {
-            self.lost_joins.extend(request.group.clone());
-        }
-        if let (Some(group), Some(member), Some(connection)) =
-            (&request.group, &request.member, connection)
-        {
-            // A transaction's offsets are committed on the producer's connection, and share sessions
-            // have their own.
-            if api == "LeaveGroup" && request.succeeded() {
-                self.forget_members(group, Some(member));
-            } else if !member.is_empty()
-                && api != "TxnOffsetCommit"
-                && request.session_epoch.is_none()
-            {
-                self.members.insert((group.clone(), member.clone()), connection);
+        match call.api {
+            Produce => {
+                call.parts()
+                    .for_each(|it| self.on_write(call, Some(it.id()), it.partition.error.as_ref()));
             }
+            api if WRITES.contains(&api) => self.on_write(call, None, call.errors.first()),
+            _ => {}
+        }
+        self.on_partitions(call, now);
+    }
+
+    fn on_write(&mut self, call: Call<'_>, partition: Option<PartitionId>, error: Option<&String>) {
+        let key = (call.api, partition);
+        if error.is_some() || call.is_lost() {
+            self.unretried.insert(key, !error.is_some_and(|it| is_fatal_produce_error(it)));
+        } else {
+            self.unretried.remove(&key);
         }
     }
 
-    fn on_write(&mut self, request: &Request) {
-        let mut parts = vec![(None, request.errors.first())];
-        if request.api == "Produce" {
-            let partitions = request.partitions.iter();
-            parts = partitions
-                .map(|it| (Some((it.topic.clone(), it.partition)), it.error.as_ref()))
-                .collect();
-        }
-        for (partition, error) in parts {
-            let key = (request.api.clone(), partition);
-            if error.is_some() || is_lost(request) {
-                self.unretried.insert(key, !error.is_some_and(|it| is_fatal_produce_error(it)));
-            } else {
-                self.unretried.remove(&key);
-            }
-        }
-    }
-
-    fn on_partitions(&mut self, request: &Request, now: Duration) {
-        self.has_fetched |= request.is_fetch();
-        let transaction =
-            request.transactional_id.as_ref().and_then(|id| self.transactions.get(id));
-        let is_futile = transaction.is_some_and(|it| it.aborts >= MAX_ABORTS);
-        for it in &request.partitions {
+    fn on_partitions(&mut self, call: Call<'_>, now: Duration) {
+        self.has_fetched |= call.is_fetch();
+        let aborts = call.transactional_id.as_ref().and_then(|id| self.aborts.get(id));
+        let is_futile = aborts.is_some_and(|aborts| *aborts >= MAX_ABORTS);
+        for part in call.parts() {
+            let (it, id) = (part.partition, part.id());
             self.has_worked |= it.end_offset.is_some();
-            if request.api == "Fetch" {
-                self.fetched.insert(it.topic.clone());
-            }
-            let (id, group) = ((it.topic.clone(), it.partition), request.group.as_deref());
-            let is_received = request.acknowledged(it);
-            match (request.api.as_str(), group) {
-                ("Produce", _) => {
+            match call.api {
+                Produce => {
                     self.written.insert(id.0);
                     if it.applied {
                         let pause = now.saturating_sub(self.last_write.replace(now).unwrap_or(now));
@@ -332,15 +271,15 @@ impl Activity {
                         }
                     }
                 }
-                ("Fetch", _) if it.error.is_none() => {
-                    let next = it.end_offset.filter(|_| is_received).or(it.offset);
-                    next.into_iter().for_each(|next| self.on_position(id.clone(), next, now));
+                Fetch => {
+                    self.fetched.insert(it.topic.clone());
+                    let next = it.end_offset.filter(|_| part.is_acknowledged()).or(it.offset);
+                    if let Some(next) = next.filter(|_| it.error.is_none()) {
+                        self.on_position(id, next, now);
+                    }
                 }
-                ("OffsetFetch", Some(group)) if is_received => {
-                    self.on_offset(id, group, it.offset.unwrap_or(0).max(0), now);
-                }
-                ("OffsetCommit", Some(group)) if it.applied => {
-                    self.on_offset(id, group, it.offset.unwrap_or(0), now);
+                OffsetFetch if part.is_acknowledged() => {
+                    self.on_offset(id, part.group(), part.offset().max(0), now);
                 }
                 _ => {}
             }
@@ -368,49 +307,21 @@ impl Activity {
         }
     }
 
-    fn on_transaction(&mut self, request: &Request, connection: Option<u64>, now: Duration) {
-        let Some(id) = &request.transactional_id else { return };
-        let mut transaction = self.transactions.remove(id).unwrap_or_default();
-        let was_open = transaction.is_open();
-        transaction.is_abandoned =
-            request.errors.iter().any(|it| FATAL_TO_TRANSACTION.contains(&it.as_str()));
-        let group = request.group.clone().unwrap_or_default();
-        for it in request.partitions.iter().filter(|it| it.applied) {
-            let id = (it.topic.clone(), it.partition);
-            let committed = self.committed.get(&id).and_then(|groups| groups.get(&group));
-            match (request.api.as_str(), it.offset) {
-                ("Produce", _) => transaction.has_records = true,
-                ("TxnOffsetCommit", Some(offset)) if committed != Some(&offset) => {
-                    transaction.offsets.push((id, group.clone(), offset));
-                }
-                _ => {}
-            }
-        }
-        if request.applied != Applied::No {
-            transaction.connection = connection;
-        }
-        if was_open || transaction.is_open() {
+    /// `open` is the transaction that was open before a request of the transactional id.
+    fn on_transaction(&mut self, id: &str, open: Option<&TransactionId>, now: Duration) {
+        if open.is_some() || self.open_transaction(id).is_some() {
             self.last_active = now;
         }
-        if request.applied == Applied::Yes && matches!(&*request.api, "EndTxn" | "InitProducerId") {
-            match (std::mem::take(&mut transaction.has_records), request.commit) {
-                (true, Some(true)) => (transaction.aborts, self.last_progress) = (0, now),
-                (true, _) => transaction.aborts += 1,
-                (false, _) => {}
+        let transaction = open.and_then(|it| self.history.transactions.all.get(it));
+        match transaction.filter(|it| !it.topics.is_empty()).map(|it| it.state) {
+            Some(Committed) => {
+                self.aborts.remove(id);
+                self.last_progress = now;
             }
-            let offsets = std::mem::take(&mut transaction.offsets);
-            for (id, group, offset) in offsets.into_iter().filter(|_| request.commit == Some(true))
-            {
-                self.on_offset(id, &group, offset, now);
-            }
+            Some(Aborted) => *self.aborts.entry(id.to_owned()).or_default() += 1,
+            _ => {}
         }
-        self.transactions.insert(id.clone(), transaction);
     }
-}
-
-/// Whether the client waited for a response that never came.
-fn is_lost(request: &Request) -> bool {
-    matches!(request.delivery, Delivery::Closed | Delivery::BrokerStopped)
 }
 
 #[cfg(test)]

@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 use testkit::harness::{Harness, Host};
+use testkit::model::internal::PartitionId;
 use testkit::model::snapshot::{Partition, Replica, State};
 use testkit::model::{Role, Snapshot};
 
-use super::activity::{Activity, PartitionId};
+use super::activity::Activity;
 use super::decision::Input;
+use super::shares;
 use crate::output::{MAX_READ_RECORDS, Record};
 
 /// The logs at one moment.
@@ -95,8 +97,9 @@ impl<'c, 'h> Logs<'c, 'h> {
         consumes: bool,
         is_incomplete: bool,
     ) -> Result<Input> {
+        let history = &activity.history;
         let mut grouped: BTreeSet<PartitionId> = activity.committed.keys().cloned().collect();
-        grouped.extend(self.partitions(&activity.subscribed).map(|(id, _)| id));
+        grouped.extend(self.partitions(&shares::subscribed(history, false)).map(|(id, _)| id));
         // A program may read its own output without a group, as Kafka Streams restores a store.
         let fetched = activity.positions.keys().filter(|id| !activity.written.contains(&id.0));
         let topics = &activity.fetched - &activity.written;
@@ -104,8 +107,9 @@ impl<'c, 'h> Logs<'c, 'h> {
         unreached.retain(|_| is_incomplete && grouped.is_empty());
         let inputs: BTreeSet<&PartitionId> =
             grouped.iter().chain(fetched).chain(&unreached).collect();
-        let shared = Vec::from_iter(self.partitions(&activity.shares.topics()).map(|(id, _)| id));
-        if inputs.is_empty() && !consumes && activity.groups.is_empty() {
+        let shared =
+            Vec::from_iter(self.partitions(&shares::subscribed(history, true)).map(|(id, _)| id));
+        if inputs.is_empty() && !consumes && history.groups.is_empty() {
             return Ok(Input::None);
         } else if (inputs.is_empty() && shared.is_empty()) || !activity.has_fetched {
             return Ok(Input::Unread);
@@ -113,12 +117,12 @@ impl<'c, 'h> Logs<'c, 'h> {
         let has_no_group = grouped.is_empty() && !inputs.is_empty();
         let mut input = if has_no_group { Input::Fetched } else { Input::Committed };
         for id in &shared {
-            for progress in activity.shares.progress(id) {
+            for (undelivered, is_in_flight) in shares::progress(history, id) {
                 // A group that starts at the latest offset may just not have got its records yet.
-                let undelivered = progress.undelivered.or(is_incomplete.then_some(0));
+                let undelivered = undelivered.or(is_incomplete.then_some(0));
                 if undelivered.map_or(Ok(false), |offset| self.has_records(id, offset))? {
                     return Ok(Input::Unread);
-                } else if progress.has_records_in_flight {
+                } else if is_in_flight {
                     input = Input::Uncommitted;
                 }
             }

@@ -19,8 +19,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use serde_json::json;
 use testkit::model::Action;
+use testkit::model::action::ExpireMember;
 use testkit::model::journal::{Entry, Journal};
 
 use self::activity::Activity;
@@ -304,6 +304,9 @@ impl Supervisor<'_, '_, '_> {
         let since = |event: Duration| {
             self.now - event.max(activity.last_disturbance).max(self.last_unavailable)
         };
+        let configs = || shares::configs(&activity.history);
+        let lock_ms = configs().map(|it| it.record_lock_duration_ms).max().unwrap_or(0);
+        let timeout = NO_PROGRESS_TIMEOUT.max(Duration::from_millis(lock_ms) + REDELIVERY_TIME);
         Situation {
             life: match (alive.len(), activity.connected_at) {
                 (0, _) if activity.has_succeeded => Life::Succeeded,
@@ -321,10 +324,8 @@ impl Supervisor<'_, '_, '_> {
             // A program that waits for its coordinator is not at fault.
             stalled: since(activity.joining_since.map_or(activity.last_progress, |_| self.now)),
             longest_pause: activity.longest_pause,
-            no_progress_timeout: self.step.timeout().unwrap_or(
-                NO_PROGRESS_TIMEOUT.max(activity.shares.lock_duration() + REDELIVERY_TIME),
-            ),
-            has_worked: activity.has_worked || activity.shares.skips_input(),
+            no_progress_timeout: self.step.timeout().unwrap_or(timeout),
+            has_worked: activity.has_worked || configs().any(|it| it.starts_at_latest),
             may_restart: self.step.restart,
             futile_restarts: self.futile_restarts,
             is_broken: self.outage_since.is_some() || self.has_endless_fault,
@@ -407,8 +408,9 @@ impl Supervisor<'_, '_, '_> {
         for (group, member) in
             self.activity.orphaned_members(self.now).into_iter().filter(|_| is_alive)
         {
-            let arguments = json!({ "group": group, "member": member });
-            self.session.perform(&Action::from_parts("expire-member", arguments)?, None)?;
+            let mut expire = ExpireMember::default();
+            (expire.group, expire.member) = (group.clone(), member.clone());
+            self.session.perform(&Action::ExpireMember(expire), None)?;
             self.activity.forget_members(&group, member.as_deref());
         }
         if !is_alive || self.activity.connected_at.is_some_and(|at| self.now >= at + FENCING_TIME) {
@@ -423,7 +425,6 @@ impl Supervisor<'_, '_, '_> {
     }
 
     fn expire_transaction(&mut self, id: &str) -> Result<()> {
-        self.activity.forget_transaction(id);
         self.session.perform(&Action::expire_transaction(id), None).map(drop)
     }
 
@@ -432,7 +433,7 @@ impl Supervisor<'_, '_, '_> {
             // The members cannot be expired without their coordinator.
             self.end_outage()?;
         }
-        for group in self.activity.groups.clone() {
+        for group in Vec::from_iter(self.activity.history.groups.keys().cloned()) {
             self.session.perform(&Action::expire_members(&group), None)?;
             self.activity.forget_members(&group, None);
         }

@@ -18,6 +18,8 @@
 mod cursor;
 mod display;
 mod entry;
+#[allow(missing_docs, reason = "it is public only through `internal`")]
+pub(crate) mod history;
 mod retries;
 mod share;
 mod store;

@@ -20,11 +20,7 @@ pub(super) struct Retries {
     unacknowledged: BTreeMap<u64, Option<i16>>,
 }
 
-pub(super) fn fingerprint(
-    client_id: Option<&str>,
-    producer_id: Option<i64>,
-    batch: &Partition,
-) -> u64 {
+fn fingerprint(client_id: Option<&str>, producer_id: Option<i64>, batch: &Partition) -> u64 {
     let mut hasher = DefaultHasher::new();
     (client_id, producer_id, &batch.topic, batch.partition, batch.records.first())
         .hash(&mut hasher);

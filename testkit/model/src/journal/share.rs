@@ -99,12 +99,24 @@ impl ShareRecords {
             is_closed = (request.session_epoch == Some(-1) && request.applied != Applied::No)
                 || matches!(request.delivery, Delivery::ClientGone | Delivery::Closed);
         }
-        // A broker releases the records of a session that is closed or loses its connection.
-        if is_closed && entry.connection.is_some() {
-            let all = self.partitions.values_mut().flat_map(BTreeMap::values_mut);
-            all.filter(|it| it.connection == entry.connection).for_each(ShareRecord::release);
-        }
+        self.close(entry.connection.filter(|_| is_closed));
         is_progress
+    }
+
+    /// A broker releases the records of a session that is closed or loses its connection.
+    pub(super) fn close(&mut self, connection: Option<u64>) {
+        let all = self.partitions.values_mut().filter(|_| connection.is_some());
+        let own = all.flat_map(BTreeMap::values_mut).filter(|it| it.connection == connection);
+        own.for_each(ShareRecord::release);
+    }
+
+    /// Forgets the records that are done with, or all if more than `limit` remain. Returns how many a member holds.
+    pub(super) fn prune(&mut self, limit: usize) -> usize {
+        self.partitions.retain(|_, _| self.count <= limit);
+        self.partitions.values_mut().for_each(|it| it.retain(|_, record| !record.is_final));
+        let all = || self.partitions.values().flat_map(BTreeMap::values);
+        self.count = all().count();
+        all().filter(|it| it.state == ShareState::Acquired).count()
     }
 
     fn acknowledge(

@@ -11,7 +11,8 @@ use protocol::ApiKey;
 use super::{Ledger, Tally};
 use crate::Record;
 use crate::action::Payload;
-use crate::journal::{self, Applied, Cursor, Data, Journal, Partition, Request};
+use crate::internal::{Part, TransactionId, TransactionState, Transactions, program_calls};
+use crate::journal::{self, Cursor, Data, Journal};
 
 /// Records beyond this much memory are not checked.
 const MAX_BYTES: usize = 128 << 20;
@@ -28,14 +29,8 @@ struct Sent {
     is_transactional: bool,
 }
 
-/// A transaction that has not ended, as far as the journal shows.
-#[derive(Debug, Default)]
-struct Transaction {
-    /// The topic, partition, offset and value of each acknowledged record.
-    records: BTreeSet<(String, i32, i64, String)>,
-    /// Whether the coordinator stopped while it handled the commit.
-    is_in_doubt: bool,
-}
+/// The topic, partition, offset and value of an acknowledged record.
+type Written = (String, i32, i64, String);
 
 /// The ledger's state about a program.
 #[derive(Debug, Default)]
@@ -43,10 +38,10 @@ pub(super) struct Program {
     cursor: Cursor,
     /// By topic, because a record that is sent again may go to another partition.
     sent: BTreeMap<String, BTreeMap<Identity, Sent>>,
-    /// By producer id and epoch. A transaction that its coordinator has aborted stays here.
-    transactions: BTreeMap<(Option<i64>, Option<i16>), Transaction>,
+    transactions: Transactions,
+    /// The records of the transactions that have not committed.
+    uncommitted: BTreeMap<TransactionId, BTreeSet<Written>>,
     acknowledged: usize,
-    aborted: usize,
     unchecked: usize,
     share_deliveries: usize,
     size_bytes: usize,
@@ -55,9 +50,7 @@ pub(super) struct Program {
 impl Program {
     pub(super) fn forget(&mut self, topic: &str) {
         self.sent.remove(topic);
-        for transaction in self.transactions.values_mut() {
-            transaction.records.retain(|(name, ..)| name != topic);
-        }
+        self.uncommitted.values_mut().for_each(|it| it.retain(|(name, ..)| name != topic));
     }
 }
 
@@ -83,34 +76,43 @@ impl Ledger {
     #[doc(hidden)]
     pub fn follow(&mut self, journal: &Journal) {
         let entries = self.program.cursor.advance(journal).entries;
-        for request in
-            entries.iter().filter(|it| it.is_from_program()).filter_map(|it| it.request())
-        {
-            match request.api_key() {
-                Some(ApiKey::Produce) => {
+        for call in program_calls(&entries) {
+            let transaction =
+                self.program.transactions.add(call).map(|it| (it.id.clone(), it.state));
+            match call.api {
+                ApiKey::Produce => {
                     // Each omitted partition has at least one record.
-                    self.program.unchecked += request.omitted_partitions;
-                    request.partitions.iter().for_each(|batch| self.on_batch(request, batch));
+                    self.program.unchecked += call.omitted_partitions;
+                    call.parts()
+                        .for_each(|it| self.on_batch(it, transaction.as_ref().map(|it| &it.0)));
                 }
-                Some(ApiKey::EndTxn) => self.on_transaction_end(request),
-                Some(ApiKey::ShareFetch) => {
-                    let ranges = request.partitions.iter().flat_map(|it| &it.acquired);
+                ApiKey::ShareFetch => {
+                    let ranges = call.partitions.iter().flat_map(|it| &it.acquired);
                     let counts = ranges.map(|it| it.offsets().size_hint().0);
                     let total = &mut self.program.share_deliveries;
                     *total = counts.fold(*total, usize::saturating_add);
                 }
                 // Records under the same name were in a topic that has been deleted.
-                Some(ApiKey::CreateTopics) if request.succeeded() => {
-                    request.topics.iter().for_each(|topic| self.forget(topic));
+                ApiKey::CreateTopics if call.succeeded() => {
+                    call.topics.iter().for_each(|topic| self.forget(topic));
                 }
                 _ => {}
+            }
+            if let Some((id, TransactionState::Committed)) = transaction {
+                self.program
+                    .uncommitted
+                    .remove(&id)
+                    .into_iter()
+                    .flatten()
+                    .for_each(|it| self.on_durable(it));
             }
         }
     }
 
-    fn on_batch(&mut self, request: &Request, batch: &Partition) {
-        let base = batch.offset.filter(|_| request.acknowledged(batch));
-        let is_transactional = request.transactional_id.is_some();
+    fn on_batch(&mut self, part: Part<'_>, transaction: Option<&TransactionId>) {
+        let batch = part.partition;
+        let base = batch.offset.filter(|_| part.is_acknowledged());
+        let is_transactional = transaction.is_some();
         if batch.applied || base.is_some() {
             self.entry(&batch.topic, batch.partition).is_transactional |= is_transactional;
         }
@@ -127,11 +129,11 @@ impl Ledger {
             sent.is_acknowledged |= base.is_some();
             let Some(base) = base else { continue };
             let written = (batch.topic.clone(), batch.partition, base + position, value);
-            if is_transactional {
-                let producer = (request.producer_id, request.producer_epoch);
-                self.program.transactions.entry(producer).or_default().records.insert(written);
-            } else {
-                self.on_durable(written);
+            match transaction {
+                Some(it) => {
+                    _ = self.program.uncommitted.entry(it.clone()).or_default().insert(written)
+                }
+                None => self.on_durable(written),
             }
         }
         if !batch.retry {
@@ -139,24 +141,7 @@ impl Ledger {
         }
     }
 
-    fn on_transaction_end(&mut self, request: &Request) {
-        let producer = (request.producer_id, request.producer_epoch);
-        let Some(transaction) = self.program.transactions.get_mut(&producer) else { return };
-        let commits = request.commit == Some(true);
-        if request.applied != Applied::Yes {
-            transaction.is_in_doubt |= commits && request.applied == Applied::Unknown;
-            return;
-        }
-        let records = std::mem::take(&mut transaction.records);
-        self.program.transactions.remove(&producer);
-        if commits {
-            records.into_iter().for_each(|written| self.on_durable(written));
-        } else {
-            self.program.aborted += records.len();
-        }
-    }
-
-    fn on_durable(&mut self, (topic, partition, offset, value): (String, i32, i64, String)) {
+    fn on_durable(&mut self, (topic, partition, offset, value): Written) {
         let is_new = self.note_durable((&topic, partition), offset, value);
         self.program.acknowledged += usize::from(is_new);
     }
@@ -196,13 +181,16 @@ impl Ledger {
     pub(crate) fn count_program(&self, tally: &mut Tally) {
         let program = &self.program;
         let in_transactions = |is_in_doubt: bool| -> usize {
-            let selected = program.transactions.values().filter(|it| it.is_in_doubt == is_in_doubt);
-            selected.map(|it| it.records.len()).sum()
+            let selected = program.uncommitted.iter().filter(|(id, _)| {
+                let state = program.transactions.all.get(*id).map(|it| it.state);
+                state.is_none_or(|it| it == TransactionState::InDoubt) == is_in_doubt
+            });
+            selected.map(|(_, records)| records.len()).sum()
         };
         let sent = program.sent.values().flat_map(BTreeMap::values);
         tally.unacknowledged = sent.filter(|it| !it.is_acknowledged).count();
         tally.from_program = program.acknowledged;
-        tally.uncommitted = program.aborted + in_transactions(false);
+        tally.uncommitted = in_transactions(false);
         tally.unchecked = program.unchecked + in_transactions(true);
         tally.share_deliveries = program.share_deliveries;
         tally.missed_entries = program.cursor.missed();

@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use protocol::{ApiKey, ErrorCode};
+
 use super::fact::{Fact, Kind, STALL_US, fold};
-use super::sentences::{self, broker, group, name, offsets, records};
-use super::share::HeldRecords;
+use super::sentences::{self, group, name, offsets, records};
+use super::share;
 use super::view::Role;
 use super::waits::{MAX_TRACKED, PartitionWaits, RECENT_US, Wait};
 use crate::NodeId;
-use crate::journal::retries::fingerprint;
-use crate::journal::{Applied, Delivery, Entry, Partition, Record, Request, has_failed};
+use crate::journal::history::{Call, Part};
+use crate::journal::{Applied, Delivery, Record, Request, ShareRecords, has_failed};
 use crate::text::quote;
 
 /// Beyond this, the older half is folded, and then the oldest facts are dropped.
@@ -23,15 +25,15 @@ pub(super) struct Identity {
 }
 
 impl Identity {
-    pub(super) fn of(entry: &Entry, request: &Request) -> Self {
-        let role = match request.api.as_str() {
+    pub(super) fn of(request: Call<'_>) -> Self {
+        let role = match request.api {
             _ if request.transactional_id.is_some() => Role::Producer,
-            "Produce" => Role::Producer,
-            "Fetch" => Role::Consumer,
+            ApiKey::Produce => Role::Producer,
+            ApiKey::Fetch => Role::Consumer,
             _ if request.group.is_some() => Role::Consumer,
             _ => Role::Client,
         };
-        let name = entry.client_id.clone().unwrap_or_default();
+        let name = request.entry.client_id.clone().unwrap_or_default();
         Self { name, role, transactional_id: request.transactional_id.clone() }
     }
 
@@ -46,7 +48,7 @@ pub(super) fn blocks_client(request: &Request) -> bool {
     !request.is_fetch() || !request.faults.is_empty()
 }
 
-/// A batch that is or may be in the log, and of which another copy may follow.
+/// A batch of which another copy may follow.
 #[derive(Debug)]
 struct Attempt {
     first_record: Option<Record>,
@@ -54,18 +56,11 @@ struct Attempt {
     /// Its offset, if the broker is known to have appended it.
     offset: Option<i64>,
     record_count: usize,
+    may_be_in_log: bool,
     /// Whether the whole ISR had it, so that a new leader has it too.
     is_committed: bool,
     /// When it succeeded, if it is a retry that overtook the request that it repeats.
     overtook_us: Option<u64>,
-}
-
-/// How the last batch with some first record ended, if an equal one may be part of a retry.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Outcome {
-    Failed,
-    /// It succeeded at this time, while an equal one was in flight.
-    Overtook(u64),
 }
 
 #[derive(Debug)]
@@ -80,7 +75,7 @@ pub(super) struct Lane {
     pub(super) last_us: u64,
     pub(super) group: Option<String>,
     pub(super) is_share_consumer: bool,
-    held: HeldRecords,
+    held: ShareRecords,
     /// The wait for any progress since a failure or an outage.
     pub(super) trouble: Option<Wait>,
     pub(super) partitions: PartitionWaits,
@@ -98,8 +93,6 @@ pub(super) struct Lane {
     positions: BTreeMap<(String, i32), i64>,
     /// By topic and partition.
     attempts: BTreeMap<(String, i32), Vec<Attempt>>,
-    /// By fingerprint, for batches without a sequence number.
-    outcomes: BTreeMap<u64, Outcome>,
 }
 
 impl Lane {
@@ -113,7 +106,7 @@ impl Lane {
             last_us: at_us,
             group: None,
             is_share_consumer: false,
-            held: HeldRecords::default(),
+            held: ShareRecords::default(),
             trouble: None,
             partitions: PartitionWaits::default(),
             pending: None,
@@ -124,7 +117,6 @@ impl Lane {
             brokers: BTreeMap::new(),
             positions: BTreeMap::new(),
             attempts: BTreeMap::new(),
-            outcomes: BTreeMap::new(),
         }
     }
 
@@ -136,11 +128,11 @@ impl Lane {
         self.facts.last().is_some_and(|fact| fact.kind == Kind::Exit)
     }
 
-    pub(super) fn on_pending(&mut self, entry: &Entry, request: &Request) {
-        let since_us = entry.at_us.saturating_sub(request.latency_us);
+    pub(super) fn on_pending(&mut self, request: Call<'_>) {
+        let since_us = request.entry.at_us.saturating_sub(request.latency_us);
         let is_oldest = self.pending.as_ref().is_none_or(|wait| since_us < wait.since_us);
         if is_oldest && since_us >= self.overtook_us && !self.has_exited() {
-            self.pending = Some(Wait::for_response(entry, request));
+            self.pending = Some(Wait::for_response(request));
         }
     }
 
@@ -172,7 +164,7 @@ impl Lane {
 
     /// `is_last` means that its client id has no connection left, in any role.
     pub(super) fn on_disconnected(&mut self, at_us: u64, id: u64, by_client: bool, is_last: bool) {
-        self.held.on_session_end(Some(id));
+        self.held.close(Some(id));
         // A client in trouble closes a connection in order to open another.
         let is_done = self.connections.remove(&id).is_some() && self.trouble.is_none();
         let has_left = by_client && self.connections.is_empty() && (is_done || is_last);
@@ -189,37 +181,44 @@ impl Lane {
         self.connections.clear();
         self.brokers.clear();
         self.attempts.clear();
-        self.outcomes.clear();
-        self.held = HeldRecords::default();
+        self.held = ShareRecords::default();
     }
 
-    pub(super) fn on_request(&mut self, entry: &Entry, request: &Request, is_evidence: bool) {
-        let (at_us, is_fetch) = (entry.at_us, request.is_fetch());
+    /// `in_transaction` is whether the transaction of the request is open and has records.
+    pub(super) fn on_request(
+        &mut self,
+        request: Call<'_>,
+        in_transaction: Option<bool>,
+        is_evidence: bool,
+    ) {
+        let (at_us, is_fetch) = (request.entry.at_us, request.is_fetch());
         let since_us = at_us.saturating_sub(request.latency_us);
         // A broker can notice late that a client has left, or has retried on another connection.
         let exit = self
             .facts
             .pop_if(|it| it.kind == Kind::Exit && request.delivery == Delivery::ClientGone);
         let is_awaited = exit.is_none() && since_us >= self.overtook_us;
-        self.note_use(entry, request);
+        self.note_use(request);
         let mut facts = Vec::new();
         let has_ended = request.delivery != Delivery::Pending;
-        if has_ended && is_awaited && blocks_client(request) && request.latency_us >= STALL_US {
-            self.push(Wait::for_response(entry, request).stall_until(at_us));
+        if has_ended && is_awaited && blocks_client(&request) && request.latency_us >= STALL_US {
+            self.push(Wait::for_response(request).stall_until(at_us));
         }
-        let is_abandoned = request.delivery == Delivery::ClientGone && blocks_client(request);
-        let is_rebalancing = request.errors.iter().any(|it| it == "REBALANCE_IN_PROGRESS")
-            && !request.api.ends_with("Commit");
-        let is_failure = has_ended && !is_rebalancing && (has_failed(request) || is_abandoned);
-        for partition in &request.partitions {
-            match request.api.as_str() {
-                "Produce" => self.on_batch(entry, request, partition, &mut facts),
-                "Fetch" => self.on_fetched(entry, request, partition, &mut facts),
+        self.in_transaction = in_transaction.unwrap_or(self.in_transaction);
+        let is_abandoned = request.delivery == Delivery::ClientGone && blocks_client(&request);
+        let is_rebalancing = request.has_error(ErrorCode::RebalanceInProgress)
+            && !matches!(request.api, ApiKey::OffsetCommit | ApiKey::TxnOffsetCommit);
+        let is_failure = has_ended && !is_rebalancing && (has_failed(&request) || is_abandoned);
+        for part in request.parts() {
+            match request.api {
+                ApiKey::Produce => self.on_batch(part, &mut facts),
+                ApiKey::Fetch => self.on_fetched(part, &mut facts),
                 _ => {}
             }
         }
         if has_ended && request.session_epoch.is_some() {
-            self.held.on_request(entry, request, &mut facts);
+            request.parts().for_each(|it| share::add_facts(it, &self.held, &mut facts));
+            self.held.add(request.position, request.entry);
         }
         if request.succeeded() {
             facts.extend(self.on_success(at_us, request));
@@ -228,50 +227,52 @@ impl Lane {
             self.end_trouble(at_us);
         }
         let is_blocked = is_failure && is_awaited && !self.is_scripted;
-        let stalls = self.partitions.on_request(entry, request, is_blocked);
+        let stalls = self.partitions.on_request(request, is_blocked);
         stalls.into_iter().for_each(|stall| self.push(stall));
         let note = |text| Fact::new(Kind::Note, at_us, text);
         if is_failure {
-            facts.push(Fact::new(Kind::Error, at_us, sentences::failure(entry, request)));
+            facts.push(Fact::new(Kind::Error, at_us, sentences::failure(request)));
             // An admin request with the same client id may be another client's.
             // A share consumer fetches on after a failed acknowledgement.
             if is_awaited
-                && Identity::of(entry, request).role != Role::Client
-                && request.api != "ShareAcknowledge"
+                && Identity::of(request).role != Role::Client
+                && request.api != ApiKey::ShareAcknowledge
             {
                 self.begin_trouble(at_us, sentences::cause(request), is_fetch);
             }
         } else if is_rebalancing {
             facts.push(note(format!("Learned that {} is rebalancing", group(request))));
         } else if !request.faults.is_empty() || (is_evidence && facts.is_empty()) {
-            let (subject, broker) = (sentences::subject(request), broker(entry));
+            let (subject, broker) = (sentences::subject(request), request.broker());
             facts.insert(
                 0,
                 note(format!("Sent {subject} to {broker}{}", sentences::injected(request))),
             );
         }
         if let Some(last) = facts.last_mut().filter(|_| is_evidence) {
-            last.evidence = Some(entry.event.to_string());
+            last.evidence = Some(request.entry.event.to_string());
         }
         facts.into_iter().chain(exit).for_each(|fact| self.push(fact));
     }
 
-    fn note_use(&mut self, entry: &Entry, request: &Request) {
-        self.last_us = self.last_us.max(entry.at_us);
-        self.first_us = self.first_us.min(entry.at_us.saturating_sub(request.latency_us));
+    fn note_use(&mut self, request: Call<'_>) {
+        self.last_us = self.last_us.max(request.entry.at_us);
+        self.first_us = self.first_us.min(request.entry.at_us.saturating_sub(request.latency_us));
         if request.group.is_some() && self.identity.role == Role::Consumer {
             self.group.clone_from(&request.group);
-            self.is_share_consumer = request.api.starts_with("Share");
+            self.is_share_consumer =
+                request.session_epoch.is_some() || request.api == ApiKey::ShareGroupHeartbeat;
         }
         if request.delivery == Delivery::Delivered || request.delivery == Delivery::NotExpected {
-            self.connections.extend(entry.connection.map(|id| (id, entry.node)));
-            if let Some(node) = entry.node {
+            self.connections.extend(request.entry.connection.map(|id| (id, request.entry.node)));
+            if let Some(node) = request.entry.node {
                 let (used_us, has_fetched) = self.brokers.entry(node).or_default();
-                (*used_us, *has_fetched) = (entry.at_us, *has_fetched || request.is_fetch());
+                (*used_us, *has_fetched) =
+                    (request.entry.at_us, *has_fetched || request.is_fetch());
             }
             // A client that reconnects at once had not exited.
             if self.has_exited() {
-                self.facts.pop_if(|exit| entry.at_us.saturating_sub(exit.at_us) < STALL_US);
+                self.facts.pop_if(|exit| request.entry.at_us.saturating_sub(exit.at_us) < STALL_US);
             }
         }
         if self.connections.len().max(self.brokers.len()) > MAX_TRACKED {
@@ -281,48 +282,50 @@ impl Lane {
     }
 
     /// Whether a request, which led to `facts`, shows that the client is working again.
-    fn is_progress(&self, request: &Request, facts: &[Fact]) -> bool {
+    fn is_progress(&self, request: Call<'_>, facts: &[Fact]) -> bool {
         let is_work = |it: &Fact| {
             matches!(it.kind, Kind::Write | Kind::Read | Kind::Duplicate | Kind::Redelivery)
         };
         let needs_fetch = self.trouble.as_ref().is_some_and(|wait| wait.needs_fetch);
-        let is_success = match (self.identity.role, request.api.as_str()) {
-            (Role::Producer, api) => ["Produce", "EndTxn", "InitProducerId"].contains(&api),
+        let is_success = match (self.identity.role, request.api) {
+            (Role::Producer, api) => {
+                [ApiKey::Produce, ApiKey::EndTxn, ApiKey::InitProducerId].contains(&api)
+            }
             _ => request.is_fetch() || !needs_fetch,
         };
         (is_success && request.succeeded()) || facts.iter().any(is_work)
     }
 
-    fn on_batch(
-        &mut self,
-        entry: &Entry,
-        request: &Request,
-        batch: &Partition,
-        facts: &mut Vec<Fact>,
-    ) {
-        let (at_us, name, records) = (entry.at_us, name(batch), records(batch));
+    fn on_batch(&mut self, part: Part<'_>, facts: &mut Vec<Fact>) {
+        let Part { call: request, partition: batch } = part;
+        let (at_us, name, records) = (request.entry.at_us, name(batch), records(batch));
         let is_written = request.acknowledged(batch) || request.delivery == Delivery::NotExpected;
-        let retry = self.retry(entry, request, batch, is_written);
-        let is_repeated = retry.is_some() || batch.sequence.is_some();
-        facts.extend(retry);
         let offset = batch.offset.filter(|_| batch.applied || is_written);
-        let key = (batch.topic.clone(), batch.partition);
-        let since_us = at_us.saturating_sub(request.latency_us);
+        let may_be_in_log = is_written || batch.applied || request.applied == Applied::Unknown;
         let is_same = |it: &Attempt| {
+            let since_us = at_us.saturating_sub(request.latency_us);
             it.first_record.as_ref() == batch.records.first()
                 && it.overtook_us.map_or(batch.retry, |overtook_us| since_us < overtook_us)
         };
-        let attempts = self.attempts.get_mut(&key).filter(|_| offset.is_some());
+        let attempts = self.attempts.get_mut(&part.id());
         let earlier = attempts.and_then(|all| Some(all.remove(all.iter().position(is_same)?)));
+        // Without a sequence number, equal batches in flight are separate writes unless one fails.
+        let retry = match (batch.sequence, earlier.as_ref().map(|it| it.overtook_us)) {
+            (None, None) => None,
+            (None, Some(Some(_))) => (!is_written).then(|| "before the first request ended".into()),
+            _ => batch.retry.then(|| format!("on {}", request.broker())),
+        };
+        let retry = retry.map(|when| format!("Sent {records} to {name} again, {when}"));
         let may_overtake = is_written && batch.retry && earlier.is_none();
         if may_overtake && self.trouble.is_none() {
             self.overtook_us = at_us;
             self.trouble = self.pending.take();
         }
-        let earlier = earlier.filter(|_| is_repeated);
-        let repetition = offset.zip(earlier).and_then(|(at, it)| repetition(entry, batch, at, &it));
+        let earlier =
+            earlier.filter(|it| it.may_be_in_log && (retry.is_some() || batch.sequence.is_some()));
+        let repetition = offset.zip(earlier.as_ref()).and_then(|(at, it)| repetition(part, at, it));
+        facts.extend(retry.map(|text| Fact::new(Kind::Retry, at_us, text)));
         if is_written {
-            self.in_transaction = request.transactional_id.is_some();
             let location = offset.map(|from| format!(" at {}", offsets(from, batch.end_offset)));
             let unconfirmed = if request.acks == Some(0) { ", unconfirmed (acks=0)" } else { "" };
             let text =
@@ -331,65 +334,26 @@ impl Lane {
             let amount = batch.record_count;
             facts.push(Fact { amount, ..Fact::routine(Kind::Write, at_us, text, summary) });
         }
-        if may_overtake || (!is_written && (batch.applied || request.applied == Applied::Unknown)) {
+        if may_overtake || !is_written {
             if self.attempts.values().map(Vec::len).sum::<usize>() >= MAX_TRACKED {
                 self.attempts.pop_first();
             }
-            self.attempts.entry(key).or_default().push(Attempt {
+            let attempt = earlier.filter(|_| offset.is_none()).unwrap_or_else(|| Attempt {
                 first_record: batch.records.first().cloned(),
-                node: entry.node,
+                node: request.entry.node,
                 offset,
                 record_count: batch.record_count,
+                may_be_in_log,
                 is_committed: request.applied == Applied::Yes && request.acks == Some(-1),
                 overtook_us: may_overtake.then_some(at_us),
             });
+            self.attempts.entry(part.id()).or_default().push(attempt);
         }
         facts.extend(repetition);
     }
 
-    /// The retry that the end of `batch` proves. Without a sequence number, equal batches in flight
-    /// are separate writes unless one of them fails.
-    fn retry(
-        &mut self,
-        entry: &Entry,
-        request: &Request,
-        batch: &Partition,
-        is_written: bool,
-    ) -> Option<Fact> {
-        let fact = |when: &str| {
-            let text = format!("Sent {} to {} again, {when}", records(batch), name(batch));
-            Fact::new(Kind::Retry, entry.at_us, text)
-        };
-        let on_broker = || fact(&format!("on {}", broker(entry)));
-        if batch.sequence.is_some() {
-            return batch.retry.then(on_broker);
-        }
-        let key = fingerprint(None, None, batch);
-        let earlier = self.outcomes.remove(&key);
-        if self.outcomes.len() >= MAX_TRACKED {
-            self.outcomes.pop_first();
-        }
-        if !is_written {
-            self.outcomes.insert(key, Outcome::Failed);
-        } else if batch.retry && earlier != Some(Outcome::Failed) {
-            self.outcomes.insert(key, Outcome::Overtook(entry.at_us));
-        }
-        let since_us = entry.at_us.saturating_sub(request.latency_us);
-        match earlier? {
-            Outcome::Failed => batch.retry.then(on_broker),
-            Outcome::Overtook(at_us) => {
-                (!is_written && since_us < at_us).then(|| fact("before the first request ended"))
-            }
-        }
-    }
-
-    fn on_fetched(
-        &mut self,
-        entry: &Entry,
-        request: &Request,
-        read: &Partition,
-        facts: &mut Vec<Fact>,
-    ) {
+    fn on_fetched(&mut self, part: Part<'_>, facts: &mut Vec<Fact>) {
+        let Part { call: request, partition: read } = part;
         let Some(from) = read.offset.filter(|_| request.acknowledged(read)) else { return };
         if self.positions.len() > MAX_TRACKED {
             self.positions.pop_first();
@@ -401,7 +365,7 @@ impl Lane {
         }
         // The end of a fetch is only an upper bound, so just its first offset is certain.
         let passed = std::mem::replace(position, from.saturating_add(1));
-        let (at_us, name) = (entry.at_us, name(read));
+        let (at_us, name) = (request.entry.at_us, name(read));
         if from < passed && !self.identity.is_own() {
             let text = format!("Went back to offset {from} of {name}, which it had fetched before");
             facts.push(Fact::new(Kind::Rewind, at_us, text));
@@ -412,34 +376,31 @@ impl Lane {
     }
 
     /// What a successful request to a coordinator achieved.
-    fn on_success(&mut self, at_us: u64, request: &Request) -> Option<Fact> {
+    fn on_success(&mut self, at_us: u64, request: Call<'_>) -> Option<Fact> {
         let fact = |kind, text| Some(Fact::new(kind, at_us, text));
         let routine = |kind, text, summary| Some(Fact::routine(kind, at_us, text, summary));
         let (positions, group) = (|| sentences::positions(request), || group(request));
-        if request.api == "EndTxn" || request.api == "InitProducerId" {
-            self.in_transaction = false;
-        }
-        match request.api.as_str() {
-            "EndTxn" if request.commit == Some(true) => routine(
+        match request.api {
+            ApiKey::EndTxn if request.commit == Some(true) => routine(
                 Kind::Commit,
                 "Committed its transaction".to_owned(),
                 "Committed {} transactions".to_owned(),
             ),
-            "EndTxn" => fact(Kind::Abort, "Aborted its transaction".to_owned()),
-            "OffsetCommit" => routine(
+            ApiKey::EndTxn => fact(Kind::Abort, "Aborted its transaction".to_owned()),
+            ApiKey::OffsetCommit => routine(
                 Kind::Commit,
                 format!("Committed {} for {}", positions()?, group()),
                 format!("Committed offsets {{}} times for {}", group()),
             ),
-            "TxnOffsetCommit" => routine(
+            ApiKey::TxnOffsetCommit => routine(
                 Kind::Note,
                 format!("Added {} to its transaction, for {}", positions()?, group()),
                 format!("Added offsets to {{}} transactions, for {}", group()),
             ),
-            "OffsetFetch" => {
+            ApiKey::OffsetFetch => {
                 fact(Kind::Note, format!("Found that {} is at {}", group(), positions()?))
             }
-            "InitProducerId" => {
+            ApiKey::InitProducerId => {
                 let (id, epoch) = (request.producer_id?, request.producer_epoch?);
                 fact(Kind::Note, format!("Got producer id {id} with epoch {epoch}"))
             }
@@ -471,7 +432,8 @@ impl Lane {
 
     fn push(&mut self, mut fact: Fact) {
         fact.at_us = fact.at_us.max(self.facts.last().map_or(0, |last| last.at_us));
-        (fact.in_transaction, fact.unacknowledged) = (self.in_transaction, self.held.awaited());
+        (fact.in_transaction, fact.unacknowledged) =
+            (self.in_transaction, self.held.prune(10 * MAX_TRACKED));
         self.facts.push(fact);
         if self.facts.len() > MAX_FACTS {
             self.compact();
@@ -494,9 +456,10 @@ impl Lane {
 }
 
 /// What became of a batch whose retry was appended, or found, at `offset`.
-fn repetition(entry: &Entry, batch: &Partition, offset: i64, earlier: &Attempt) -> Option<Fact> {
+fn repetition(part: Part<'_>, offset: i64, earlier: &Attempt) -> Option<Fact> {
+    let Part { call: request, partition: batch } = part;
     let (name, amount) = (name(batch), earlier.record_count.min(batch.record_count));
-    let fact = |kind, text| Some(Fact { amount, ..Fact::new(kind, entry.at_us, text) });
+    let fact = |kind, text| Some(Fact { amount, ..Fact::new(kind, request.entry.at_us, text) });
     let is_idempotent = batch.sequence.is_some();
     match earlier.offset {
         Some(first) if first == offset && is_idempotent => {
@@ -505,7 +468,8 @@ fn repetition(entry: &Entry, batch: &Partition, offset: i64, earlier: &Attempt) 
         }
         Some(first)
             if first < offset
-                && (earlier.is_committed || (earlier.node == entry.node && !is_idempotent)) =>
+                && (earlier.is_committed
+                    || (earlier.node == request.entry.node && !is_idempotent)) =>
         {
             let text = format!("Duplicate: {name} has the batch at offsets {first} and {offset}");
             fact(Kind::Duplicate, text)

@@ -36,7 +36,8 @@ use std::collections::{BTreeMap, VecDeque};
 pub use self::fact::{Kind, Tone};
 use self::lane::{Identity, Lane};
 pub use self::view::{Client, Item, Mark, MarkKind, Role, State, Status, View};
-use super::{Delivery, Entry, Event, Request, has_failed};
+use super::history::{Call, TransactionState::Open, Transactions};
+use super::{Delivery, Entry, Event, has_failed};
 use crate::NodeId;
 use crate::text::quote;
 
@@ -54,6 +55,7 @@ pub struct Timelines {
     lanes: Vec<Lane>,
     /// The client id of each open connection.
     connections: BTreeMap<u64, String>,
+    transactions: Transactions,
     marks: VecDeque<Mark>,
     is_scripted: bool,
     dropped_lanes: usize,
@@ -98,6 +100,7 @@ impl Timelines {
     /// Records that entries are missing from `at_us` on, so that no stall is inferred across them.
     pub fn add_gap(&mut self, at_us: u64) {
         self.connections.clear();
+        self.transactions = Transactions::default();
         self.lanes.iter_mut().for_each(|lane| lane.on_gap(at_us));
     }
 
@@ -113,15 +116,18 @@ impl Timelines {
                 }
             }
             Event::Disconnected { reason } => self.on_disconnected(entry, name, reason),
-            Event::Request(request) => {
+            Event::Request(_) => {
+                let Some(request) = Call::of(entry) else { return };
+                let transaction = self.transactions.add(request);
+                let is_open = transaction.map(|it| it.state == Open && !it.topics.is_empty());
                 if request.delivery == Delivery::Pending {
                     self.add_pending(entry);
                 }
-                let is_notable = is_evidence || has_failed(request) || !request.faults.is_empty();
+                let is_notable = is_evidence || has_failed(&request) || !request.faults.is_empty();
                 let has_left = request.delivery == Delivery::ClientGone
                     && self.connections.values().all(|other| other != name);
-                if let Some(lane) = self.lane_of(entry, request, is_notable) {
-                    lane.on_request(entry, request, is_evidence);
+                if let Some(lane) = self.lane_of(request, is_notable) {
+                    lane.on_request(request, is_open, is_evidence);
                     if let Some(connection) = entry.connection.filter(|_| has_left) {
                         lane.on_disconnected(entry.at_us, connection, true, true);
                     }
@@ -150,10 +156,10 @@ impl Timelines {
     }
 
     fn add_pending(&mut self, entry: &Entry) {
-        if let Some(request) = entry.request().filter(|request| lane::blocks_client(request))
-            && let Some(lane) = self.lane_of(entry, request, !request.faults.is_empty())
+        if let Some(request) = Call::of(entry).filter(|request| lane::blocks_client(request))
+            && let Some(lane) = self.lane_of(request, !request.faults.is_empty())
         {
-            lane.on_pending(entry, request);
+            lane.on_pending(request);
         }
     }
 
@@ -176,8 +182,8 @@ impl Timelines {
 
     /// Finds or starts the lane of a request. One that has no role, such as Metadata, matters only
     /// if it `is_notable`, and then belongs to the lane that used its connection or was active last.
-    fn lane_of(&mut self, entry: &Entry, request: &Request, is_notable: bool) -> Option<&mut Lane> {
-        let identity = Identity::of(entry, request);
+    fn lane_of(&mut self, request: Call<'_>, is_notable: bool) -> Option<&mut Lane> {
+        let (entry, identity) = (request.entry, Identity::of(request));
         let mut lanes = self.lanes.iter().enumerate();
         let found = match identity.role {
             Role::Client if !is_notable => return None,

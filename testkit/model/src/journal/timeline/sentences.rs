@@ -1,14 +1,13 @@
 //! The words for requests and errors. Text that a client chose is quoted and shortened.
 
-use crate::journal::{Applied, CoordinatorKind, Data, Delivery, Entry, Event, Partition, Request};
+use protocol::ApiKey;
+
+use crate::journal::history::{Call, error_named};
+use crate::journal::{Applied, CoordinatorKind, Data, Delivery, Event, Partition};
 use crate::text::{count, quote};
 
 /// Further partitions or values are only counted.
 const MAX_LISTED: usize = 3;
-
-pub(super) fn broker(entry: &Entry) -> String {
-    entry.node.map_or("the broker".to_owned(), |node| format!("broker {node}"))
-}
 
 pub(super) fn duration(us: u64) -> String {
     match us / 1_000_000 {
@@ -65,12 +64,12 @@ pub(super) fn records(batch: &Partition) -> String {
     }
 }
 
-pub(super) fn group(request: &Request) -> String {
+pub(super) fn group(request: Call<'_>) -> String {
     format!("group {}", quote(request.group.as_deref().unwrap_or_default()))
 }
 
 /// "offset 4 of orders-0", for each partition that has an offset and no error.
-pub(super) fn positions(request: &Request) -> Option<String> {
+pub(super) fn positions(request: Call<'_>) -> Option<String> {
     let stored = request.partitions.iter().filter(|it| it.error.is_none());
     let stored = stored.filter_map(|it| Some((it.offset.filter(|offset| *offset >= 0)?, it)));
     let total = stored.clone().count();
@@ -78,32 +77,34 @@ pub(super) fn positions(request: &Request) -> Option<String> {
     (total > 0).then(|| listed(phrases, total))
 }
 
-pub(super) fn assignment(request: &Request) -> String {
+pub(super) fn assignment(request: Call<'_>) -> String {
     let assigned = || request.assignment.iter().flatten();
     let total: usize = assigned().map(|it| it.partitions.len()).sum();
     let names = assigned().flat_map(|it| {
         it.partitions.iter().map(move |index| format!("{}-{index}", quote(&it.topic)))
     });
     let names = if total == 0 { "no partitions".to_owned() } else { listed(names, total) };
-    let counter = if request.api == "SyncGroup" { "generation" } else { "member epoch" };
+    let counter = if request.api == ApiKey::SyncGroup { "generation" } else { "member epoch" };
     let generation = request.generation.map(|it| format!(" ({counter} {it})"));
     format!("Was assigned {names} in {}{}", group(request), generation.unwrap_or_default())
 }
 
 /// "Produce to orders-0" or "EndTxn (commit)".
-pub(super) fn subject(request: &Request) -> String {
-    let api = quote(&request.api);
+pub(super) fn subject(request: Call<'_>) -> String {
+    let api = request.api.name().to_owned();
     let has_error = |it: &Partition| it.error.is_some() || it.acknowledge_error.is_some();
     let has_errors = request.partitions.iter().any(has_error);
     let named = request.partitions.iter().filter(|it| has_error(it) || !has_errors);
     let names = listed(named.clone().map(name), named.clone().count());
-    match (request.api.as_str(), request.commit) {
-        ("Produce", _) if !names.is_empty() => format!("{api} to {names}"),
-        ("ShareFetch", _) if has_errors && named.clone().all(|it| it.error.is_none()) => {
+    match (request.api, request.commit) {
+        (ApiKey::Produce, _) if !names.is_empty() => format!("{api} to {names}"),
+        (ApiKey::ShareFetch, _) if has_errors && named.clone().all(|it| it.error.is_none()) => {
             format!("Acknowledging records of {names} in a {api}")
         }
-        ("Fetch" | "ShareFetch", _) if !names.is_empty() => format!("{api} from {names}"),
-        ("ShareAcknowledge", _) if !names.is_empty() => format!("{api} for {names}"),
+        (ApiKey::Fetch | ApiKey::ShareFetch, _) if !names.is_empty() => {
+            format!("{api} from {names}")
+        }
+        (ApiKey::ShareAcknowledge, _) if !names.is_empty() => format!("{api} for {names}"),
         (_, Some(true)) => format!("{api} (commit)"),
         (_, Some(false)) => format!("{api} (abort)"),
         _ if request.group.is_some() => format!("{api} for {}", group(request)),
@@ -112,15 +113,15 @@ pub(super) fn subject(request: &Request) -> String {
 }
 
 /// Why the client is waiting after a failed request.
-pub(super) fn cause(request: &Request) -> String {
+pub(super) fn cause(request: Call<'_>) -> String {
     match request.errors.first().filter(|_| request.delivery == Delivery::Delivered) {
         Some(error) => format!("{} failed with {}", subject(request), quote(error)),
         None => format!("{} got no response", subject(request)),
     }
 }
 
-pub(super) fn failure(entry: &Entry, request: &Request) -> String {
-    let (cause, broker) = (cause(request), broker(entry));
+pub(super) fn failure(request: Call<'_>) -> String {
+    let (cause, broker) = (cause(request), request.broker());
     let mut text = match request.delivery {
         Delivery::Closed => format!("{cause}: {broker} closed the connection"),
         Delivery::BrokerStopped => format!("{cause}: {broker} stopped"),
@@ -135,43 +136,46 @@ pub(super) fn failure(entry: &Entry, request: &Request) -> String {
         .partitions
         .iter()
         .any(|it| it.applied && (!request.acknowledged(it) || it.acknowledge_error.is_some()));
-    match request.api.as_str() {
-        "Produce" if was_applied => text += ". The broker had appended the records",
-        "OffsetCommit" | "TxnOffsetCommit" if was_applied => text += ". The offsets were stored",
-        "ShareFetch" | "ShareAcknowledge" if was_applied => {
+    match request.api {
+        ApiKey::Produce if was_applied => text += ". The broker had appended the records",
+        ApiKey::OffsetCommit | ApiKey::TxnOffsetCommit if was_applied => {
+            text += ". The offsets were stored"
+        }
+        ApiKey::ShareFetch | ApiKey::ShareAcknowledge if was_applied => {
             text += ". The acknowledgements were applied"
         }
-        "EndTxn" if request.applied == Applied::Yes => text += ". It took effect",
+        ApiKey::EndTxn if request.applied == Applied::Yes => text += ". It took effect",
         _ => {}
     }
     text
 }
 
 /// " (injected fault: delay)", or nothing.
-pub(super) fn injected(request: &Request) -> String {
+pub(super) fn injected(request: Call<'_>) -> String {
     let fault = request.faults.last();
     fault.map(|it| format!(" (injected fault: {})", quote(&it.action))).unwrap_or_default()
 }
 
 fn meaning(error: &str) -> Option<&'static str> {
-    Some(match error {
-        "NOT_LEADER_OR_FOLLOWER" => "it is not the leader",
-        "FENCED_LEADER_EPOCH" => "the client's leader epoch is out of date",
-        "NOT_ENOUGH_REPLICAS" | "NOT_ENOUGH_REPLICAS_AFTER_APPEND" => {
+    use protocol::ErrorCode::*;
+    Some(match error_named(error)? {
+        NotLeaderOrFollower => "it is not the leader",
+        FencedLeaderEpoch => "the client's leader epoch is out of date",
+        NotEnoughReplicas | NotEnoughReplicasAfterAppend => {
             "the ISR is smaller than min.insync.replicas"
         }
-        "REQUEST_TIMED_OUT" | "NETWORK_EXCEPTION" => "the outcome is unknown",
-        "NOT_COORDINATOR" => "it is not the coordinator",
-        "OFFSET_OUT_OF_RANGE" => "the log does not have that offset",
-        "UNKNOWN_MEMBER_ID" => "the client is no longer a member of the group",
-        "ILLEGAL_GENERATION" | "FENCED_MEMBER_EPOCH" | "STALE_MEMBER_EPOCH" => {
+        RequestTimedOut | NetworkException => "the outcome is unknown",
+        NotCoordinator => "it is not the coordinator",
+        OffsetOutOfRange => "the log does not have that offset",
+        UnknownMemberId => "the client is no longer a member of the group",
+        IllegalGeneration | FencedMemberEpoch | StaleMemberEpoch => {
             "the group has rebalanced since"
         }
-        "PRODUCER_FENCED" | "INVALID_PRODUCER_EPOCH" => "the producer's epoch is out of date",
-        "OUT_OF_ORDER_SEQUENCE_NUMBER" => "an earlier batch is missing",
-        "INVALID_RECORD_STATE" => "the client no longer holds these records",
-        "SHARE_SESSION_NOT_FOUND" => "the broker does not have the client's share session",
-        _ => return None,
+        ProducerFenced | InvalidProducerEpoch => "the producer's epoch is out of date",
+        OutOfOrderSequenceNumber => "an earlier batch is missing",
+        InvalidRecordState => "the client no longer holds these records",
+        ShareSessionNotFound => "the broker does not have the client's share session",
+        _ => return Option::None,
     })
 }
 

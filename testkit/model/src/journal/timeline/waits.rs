@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use protocol::ErrorCode;
+use protocol::{ApiKey, ErrorCode};
 
 use super::fact::{Fact, Kind, STALL_US};
-use super::sentences::{self, broker};
+use super::sentences;
 use crate::NodeId;
-use crate::journal::{Delivery, Entry, Partition, Request};
+use crate::journal::Delivery;
+use crate::journal::history::Call;
 use crate::text::quote;
 
 /// The most partitions, connections or failed batches of one client that are remembered.
@@ -35,10 +36,13 @@ impl Wait {
 
     /// The wait for a response. Its broker may be healthy and waiting for another, so a failure or
     /// an outage before the wait is long enough to be a stall takes precedence as the cause.
-    pub(super) fn for_response(entry: &Entry, request: &Request) -> Self {
-        let since_us = entry.at_us.saturating_sub(request.latency_us);
-        let cause =
-            format!("waiting for {} to respond to {}", broker(entry), sentences::subject(request));
+    pub(super) fn for_response(request: Call<'_>) -> Self {
+        let since_us = request.entry.at_us.saturating_sub(request.latency_us);
+        let cause = format!(
+            "waiting for {} to respond to {}",
+            request.broker(),
+            sentences::subject(request)
+        );
         Self { since_us, cause, cause_us: since_us.saturating_add(STALL_US), needs_fetch: false }
     }
 
@@ -95,39 +99,33 @@ impl PartitionWaits {
     }
 
     /// `is_blocked` means that the request failed while the client was waiting for it.
-    pub(super) fn on_request(
-        &mut self,
-        entry: &Entry,
-        request: &Request,
-        is_blocked: bool,
-    ) -> Vec<Fact> {
-        let (at_us, is_fetch) = (entry.at_us, request.is_fetch());
+    pub(super) fn on_request(&mut self, request: Call<'_>, is_blocked: bool) -> Vec<Fact> {
+        let (at_us, is_fetch) = (request.entry.at_us, request.is_fetch());
         if request.succeeded() && (request.is_leave() || request.assignment.is_some()) {
             let assigned = || request.assignment.iter().flatten();
             return self.retain(at_us, |topic, index| {
                 assigned().any(|it| it.topic == topic && it.partitions.contains(&index))
             });
         }
-        if request.delivery == Delivery::Pending || !(is_fetch || request.api == "Produce") {
+        if request.delivery == Delivery::Pending || !(is_fetch || request.api == ApiKey::Produce) {
             return Vec::new();
         }
         let mut stalls = Vec::new();
-        for partition in &request.partitions {
+        for part in request.parts() {
             if self.0.len() > MAX_TRACKED {
                 self.0.pop_first();
             }
-            let key = (partition.topic.clone(), partition.partition);
+            let key = part.id();
             let used = self.0.entry(key.clone()).or_default();
             // A deposed leader can respond after the client has turned to its successor.
-            if used.node != entry.node
+            if used.node != request.entry.node
                 && used.node.is_some()
                 && used.used_us > at_us.saturating_sub(request.latency_us)
             {
                 continue;
             }
-            let is_done =
-                request.acknowledged(partition) || request.delivery == Delivery::NotExpected;
-            if is_done || !is_retriable(partition) {
+            let is_done = part.is_acknowledged() || request.delivery == Delivery::NotExpected;
+            if is_done || part.error().is_some_and(|it| !it.is_retriable()) {
                 stalls.extend(used.wait.take().and_then(|wait| wait.end(at_us)));
             } else if is_blocked {
                 used.is_fetched = is_fetch;
@@ -138,12 +136,12 @@ impl PartitionWaits {
             } else {
                 continue;
             }
-            let has_moved = partition.error.as_deref() == Some("NOT_LEADER_OR_FOLLOWER");
+            let has_moved = part.error() == Some(ErrorCode::NotLeaderOrFollower);
             (used.node, used.used_us, used.is_fetched) =
-                (entry.node.filter(|_| !has_moved), at_us, is_fetch);
+                (request.entry.node.filter(|_| !has_moved), at_us, is_fetch);
         }
         if is_fetch && request.succeeded() {
-            stalls.extend(self.on_session_served(at_us, entry.node));
+            stalls.extend(self.on_session_served(at_us, request.entry.node));
         } else if !is_fetch {
             for used in self.0.values_mut() {
                 if at_us.saturating_sub(used.used_us) > DELIVERY_TIMEOUT_US {
@@ -166,12 +164,4 @@ impl PartitionWaits {
         });
         stalls
     }
-}
-
-/// Whether a client tries `partition` again after a request that did not succeed.
-fn is_retriable(partition: &Partition) -> bool {
-    partition.error.as_deref().is_none_or(|name| {
-        let mut errors = (1..=i16::from(u8::MAX)).map(ErrorCode::from_code);
-        errors.any(|error| error.is_retriable() && error.kafka_name() == name)
-    })
 }

@@ -6,7 +6,7 @@ use broker::core::journal::Report;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::journal::Event;
+use crate::journal::{Event, Request};
 
 fn record(journal: &Journal, request: Value) {
     let request: Request = serde_json::from_value(request).unwrap();

@@ -1,0 +1,80 @@
+//! The steps of a plan, and how a scenario file spells them.
+
+use serde::Serialize;
+use serde_json::{Value, json};
+use testkit::model::action::Release;
+use testkit::model::{Action, ClientFault, Target};
+
+#[derive(Clone, PartialEq, Debug, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Step {
+    StartCommand {
+        name: String,
+    },
+    KillCommand,
+    FreezeCommand,
+    ThawCommand,
+    /// Waits until the node that the step named `old` has isolated is not the leader.
+    Wait {
+        topic: String,
+        partition: i32,
+        not_leader: &'static str,
+        timeout_ms: u64,
+    },
+    #[serde(untagged)]
+    Named {
+        isolate: Target,
+        r#as: &'static str,
+    },
+    #[serde(untagged)]
+    Cluster(Action),
+}
+
+/// What a fault does to a request.
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) struct Effect {
+    pub(super) fault: ClientFault,
+    /// What happens while a pause holds the request.
+    pub(super) steps: Vec<Step>,
+    discard: bool,
+}
+
+impl From<ClientFault> for Effect {
+    fn from(fault: ClientFault) -> Self {
+        Self { fault, steps: Vec::new(), discard: false }
+    }
+}
+
+pub(super) fn pause(steps: impl IntoIterator<Item = Step>) -> Effect {
+    Effect { steps: Vec::from_iter(steps), ..ClientFault::pause().into() }
+}
+
+/// Performs `actions` once the client has its response, so that it has no reason to retry.
+pub(super) fn after_response(actions: impl IntoIterator<Item = Action>) -> Effect {
+    let (fault, mut release) = (ClientFault::pause().after().named("response"), Release::default());
+    release.name.clone_from(&fault.name);
+    let actions = [Action::Release(release), Action::Sleep(200)].into_iter().chain(actions);
+    Effect { fault, ..pause(actions.map(Step::Cluster)) }
+}
+
+impl Effect {
+    pub(super) fn after(self) -> Self {
+        Self { fault: self.fault.after(), ..self }
+    }
+
+    pub(super) fn discarded(self) -> Self {
+        Self { discard: true, ..self }
+    }
+
+    /// The step that injects it.
+    pub(crate) fn step(&self) -> Value {
+        let mut arguments = Action::ClientFault(self.fault.clone()).arguments();
+        if self.steps.is_empty() {
+            return json!({"client-fault": arguments});
+        }
+        arguments.shift_remove("action");
+        arguments.insert("steps".into(), json!(self.steps));
+        arguments.extend(self.discard.then(|| ("discard".into(), true.into())));
+        json!({"trigger": arguments})
+    }
+}

@@ -1,0 +1,151 @@
+//! A request and its partitions, with the API and the errors as enums.
+
+use std::fmt;
+use std::ops::{Deref, Range};
+use std::time::Duration;
+
+use protocol::{ApiKey, ErrorCode};
+
+use crate::journal::{Delivery, Entry, Partition, Request};
+
+pub type PartitionId = (String, i32);
+
+/// The requests of the program under test.
+pub fn program_calls(entries: &[Entry]) -> impl DoubleEndedIterator<Item = Call<'_>> {
+    let own = entries.iter().enumerate().filter(|(_, entry)| entry.is_from_program());
+    own.filter_map(|(position, entry)| Call::at(position, entry))
+}
+
+/// The error that the journal lists under this name.
+pub fn error_named(name: &str) -> Option<ErrorCode> {
+    ErrorCode::ALL.into_iter().find(|error| error.kafka_name() == name)
+}
+
+/// A request, whose other fields it derefs to.
+#[derive(Clone, Copy, Debug)]
+pub struct Call<'a> {
+    /// Its position in the journal.
+    pub position: usize,
+    pub api: ApiKey,
+    pub entry: &'a Entry,
+    pub request: &'a Request,
+}
+
+impl Deref for Call<'_> {
+    type Target = Request;
+
+    fn deref(&self) -> &Request {
+        self.request
+    }
+}
+
+impl<'a> Call<'a> {
+    pub(super) fn at(position: usize, entry: &'a Entry) -> Option<Self> {
+        let request = entry.request()?;
+        Some(Self { position, api: request.api_key()?, entry, request })
+    }
+
+    /// The request of an entry, if it is one.
+    pub fn of(entry: &'a Entry) -> Option<Self> {
+        Self::at(entry.index as usize, entry)
+    }
+
+    pub fn started(self) -> Duration {
+        self.entry.started()
+    }
+
+    /// When it ended, or the end of time if it has not.
+    pub fn ended(self) -> Duration {
+        if self.delivery == Delivery::Pending { Duration::MAX } else { self.entry.at() }
+    }
+
+    /// Whether the client waited for a response that never came.
+    pub fn is_lost(self) -> bool {
+        matches!(self.delivery, Delivery::Closed | Delivery::BrokerStopped)
+    }
+
+    /// Whether it only discovers the cluster. Clients repeat such requests, also after errors.
+    pub fn is_lookup(self) -> bool {
+        use ApiKey::{ApiVersions, GetTelemetrySubscriptions, Metadata};
+        matches!(self.api, ApiVersions | Metadata | GetTelemetrySubscriptions)
+    }
+
+    /// Whether the client got this error.
+    pub fn has_error(self, error: ErrorCode) -> bool {
+        self.errors.iter().any(|name| name == error.kafka_name())
+    }
+
+    /// What the client saw, as a predicate: "failed with NOT_COORDINATOR".
+    pub fn outcome(self) -> String {
+        match self.delivery {
+            Delivery::Delivered if self.errors.is_empty() => "succeeded".to_owned(),
+            Delivery::Delivered => format!("failed with {}", self.errors.join(" and ")),
+            Delivery::BrokerStopped => "got no response because the broker stopped".to_owned(),
+            _ => "got no response".to_owned(),
+        }
+    }
+
+    /// Names its broker in a sentence.
+    pub fn broker(self) -> String {
+        self.entry.node.map_or("the broker".to_owned(), |node| format!("broker {node}"))
+    }
+
+    pub fn parts(self) -> impl Iterator<Item = Part<'a>> {
+        self.request.partitions.iter().map(move |partition| Part { call: self, partition })
+    }
+}
+
+/// One partition of a request, such as a batch. It is displayed as `topic-partition`.
+#[derive(Clone, Copy, Debug)]
+pub struct Part<'a> {
+    pub call: Call<'a>,
+    pub partition: &'a Partition,
+}
+
+impl fmt::Display for Part<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.partition.topic, self.partition.partition)
+    }
+}
+
+impl<'a> Part<'a> {
+    pub fn id(self) -> PartitionId {
+        (self.partition.topic.clone(), self.partition.partition)
+    }
+
+    /// Its offset, or -1.
+    pub fn offset(self) -> i64 {
+        self.partition.offset.unwrap_or(-1)
+    }
+
+    /// The offsets that a fetch returned or a Produce wrote.
+    pub fn offsets(self) -> Range<i64> {
+        self.offset()..self.partition.end_offset.unwrap_or(-1)
+    }
+
+    /// Whether a fetch returned this offset. A ShareFetch can skip some within its range.
+    pub fn has_offset(self, offset: i64) -> bool {
+        let acquired = &self.partition.acquired;
+        self.offsets().contains(&offset)
+            && (acquired.is_empty() || acquired.iter().any(|it| it.offsets().contains(&offset)))
+    }
+
+    pub fn group(self) -> &'a str {
+        self.call.request.group.as_deref().unwrap_or("?")
+    }
+
+    /// The error that the client got for it.
+    pub fn error(self) -> Option<ErrorCode> {
+        error_named(self.partition.error.as_deref()?)
+    }
+
+    /// Whether the client got a response without an error for it.
+    pub fn is_acknowledged(self) -> bool {
+        self.call.acknowledged(self.partition)
+    }
+
+    pub fn has_partition_of(self, other: Self) -> bool {
+        self.partition.partition == other.partition.partition
+            && self.partition.topic == other.partition.topic
+    }
+}
