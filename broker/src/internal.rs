@@ -17,3 +17,16 @@ pub async fn start_node(
 ) -> Result<Node, StartError> {
     Node::start_boxed(config, options, registration_fields).await
 }
+
+/// The id that the client journal and client faults know a connection by. It includes both ports,
+/// from which a supervisor on the same machine finds the client's process.
+#[cfg(feature = "host")]
+pub(crate) fn connection_id(connection: &crate::network::ConnectionInfo) -> u64 {
+    let [local, peer] = [connection.local, connection.peer].map(|it| u64::from(it.port()));
+    connection.id << 32 | local << 16 | peer
+}
+
+/// The broker's port and the client's port of a real connection with this id.
+pub fn connection_ports(id: u64) -> (u16, u16) {
+    ((id >> 16) as u16, id as u16)
+}

@@ -23,6 +23,7 @@ use testkit::model::BackendKind;
 use testkit::real::{Cluster, error_chain};
 
 use self::terminal::Terminal;
+use crate::application::ApplicationArguments;
 use crate::output::Stdout;
 use crate::scenario::{has_yaml_extension, junit, read_file};
 use crate::signals;
@@ -37,7 +38,9 @@ Exit status: 0 for no finding, 1 for findings, 2 if there is no verdict.
 
 Examples:
   highwater explore -- ./producer
-  highwater explore copier.yaml --guarantee exactly-once -- python app.py";
+  highwater explore copier.yaml --guarantee exactly-once -- python app.py
+  highwater explore --input orders=orders.csv --service pay='python pay.py' --service ship='node ship.js'
+  highwater explore --id /order --service api='python api.py' --workload 'python post_orders.py'";
 
 /// Options of `explore`.
 #[derive(Debug, Args)]
@@ -46,6 +49,22 @@ pub struct ExploreArguments {
     /// A scenario file with the cluster, the topics and the program's input. The default is a fast
     /// cluster that creates topics on demand.
     file: Option<PathBuf>,
+    #[command(flatten)]
+    application: ApplicationArguments,
+    /// Write the records of FILE to TOPIC before the program starts: JSON Lines, CSV with a header
+    /// (*.csv), or plain lines (repeatable).
+    #[arg(long = "input", value_name = "TOPIC=FILE")]
+    inputs: Vec<String>,
+    /// The column, field or JSON pointer that holds the keys of --input.
+    #[arg(long, value_name = "FIELD")]
+    input_key: Option<String>,
+    /// Judge only this topic, and count only its writes as progress (repeatable). The default is
+    /// every topic that the program writes.
+    #[arg(long = "output-topic", value_name = "TOPIC")]
+    output_topics: Vec<String>,
+    /// A topic in which a record is not lost (repeatable).
+    #[arg(long = "dead-letter", value_name = "TOPIC")]
+    dead_letters: Vec<String>,
     /// What the program promises: at-least-once or exactly-once.
     #[arg(long, default_value_t)]
     guarantee: Guarantee,
@@ -53,9 +72,12 @@ pub struct ExploreArguments {
     #[arg(long, default_value_t)]
     id: Identity,
     /// A shell command that checks the effects outside Kafka after each run, and exits with 0 if
-    /// they are right.
+    /// they are right. Each topic's records are in $HIGHWATER_OUTPUT/TOPIC.jsonl.
     #[arg(long, value_name = "COMMAND")]
     check: Option<String>,
+    /// Let --check alone decide, and compare no records.
+    #[arg(long)]
+    check_only: bool,
     /// A shell command that removes the effects outside Kafka before each run.
     #[arg(long, value_name = "COMMAND")]
     reset: Option<String>,
@@ -71,7 +93,8 @@ pub struct ExploreArguments {
     /// Stop after this many findings.
     #[arg(long, value_name = "COUNT", value_parser = at_least_one::<NonZeroUsize>)]
     max_findings: Option<NonZeroUsize>,
-    /// Runs at a time. The default is two per core up to 8, or one with --port, --check or --reset.
+    /// Runs at a time. The default is two per core up to 8, or one with --port, --check, --reset
+    /// or --workload.
     #[arg(long, value_name = "COUNT", value_parser = at_least_one::<NonZeroUsize>)]
     jobs: Option<NonZeroUsize>,
     /// Random seed for the combinations of faults.
@@ -99,7 +122,7 @@ pub struct ExploreArguments {
     #[arg(long)]
     verbose: bool,
     /// The program and its arguments.
-    #[arg(last = true, required = true, value_name = "COMMAND")]
+    #[arg(last = true, required_unless_present = "services", value_name = "COMMAND")]
     command: Vec<OsString>,
 }
 
@@ -160,7 +183,7 @@ fn read_input(path: &Path) -> Result<ScenarioFile> {
     Ok(ScenarioFile::parse_for(&path.to_string_lossy(), &bytes, BackendKind::Real, true)?)
 }
 
-fn at_least_one<T: std::str::FromStr<Err = ParseIntError>>(text: &str) -> Result<T, String> {
+pub fn at_least_one<T: std::str::FromStr<Err = ParseIntError>>(text: &str) -> Result<T, String> {
     text.parse().map_err(|error: ParseIntError| match error.kind() {
         IntErrorKind::Zero => "it must be at least 1".to_owned(),
         _ => error.to_string(),
@@ -177,6 +200,21 @@ impl ExploreArguments {
         let cluster = Cluster::builder().binary(std::env::current_exe()?);
         let mut options = Options::new(self.command.clone(), cluster);
         options.file = self.file.as_deref().map(read_input).transpose()?;
+        let application = &self.application;
+        (options.services, options.settings) = (application.services()?, application.settings()?);
+        (options.instances, options.workload) =
+            (application.instances, application.workload.clone());
+        for input in &self.inputs {
+            let pair =
+                input.split_once('=').filter(|(topic, file)| !topic.is_empty() && !file.is_empty());
+            let (topic, file) =
+                pair.with_context(|| format!("--input {input:?}: expected TOPIC=FILE"))?;
+            options.inputs.push((topic.to_owned(), file.into()));
+        }
+        options.input_key.clone_from(&self.input_key);
+        options.output_topics.clone_from(&self.output_topics);
+        options.dead_letters.clone_from(&self.dead_letters);
+        options.check_only = self.check_only;
         options.guarantee = self.guarantee;
         options.id = self.id.clone();
         options.check.clone_from(&self.check);

@@ -5,6 +5,7 @@ mod output;
 
 mod action;
 mod advertise_file;
+mod application;
 mod bugs;
 mod check;
 mod compat;

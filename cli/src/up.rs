@@ -23,7 +23,7 @@ use crate::{advertise_file, logging, signals};
 /// Maps port 9092 to 9404, the customary port of the Prometheus JMX exporter.
 const METRICS_PORT_OFFSET: u16 = 312;
 /// Keys that `up` generates, so `--set` cannot override them.
-const GENERATED_KEYS: [&str; 6] =
+pub const GENERATED_KEYS: [&str; 6] =
     ["broker.id", "controller.quorum.voters", "log.dir", "log.dirs", "node.id", "process.roles"];
 
 /// Options that configure the nodes that `up` starts itself.

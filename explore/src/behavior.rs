@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use protocol::ApiKey;
 use scenarios::file::printable;
-use testkit::model::internal::{Call, program_calls};
+use testkit::model::internal::{Call, ClientHistory, program_calls};
 use testkit::model::journal::{Entry, Event, Partition, Request, program_requests};
 
 /// The requests to a group coordinator that faults are aimed at.
@@ -51,7 +51,7 @@ pub(crate) struct Site {
     pub(crate) is_transactional: bool,
     /// The transactional id, if every run has the same.
     pub(crate) transaction: Option<String>,
-    /// The group that the request names, if every run has the same.
+    /// The group that the request names or fetches for, if every run has the same.
     pub(crate) group: Option<String>,
     /// Whether a record had no key, so that the client may choose its partition at random.
     pub(crate) has_unkeyed_records: bool,
@@ -59,15 +59,19 @@ pub(crate) struct Site {
     pub(crate) client_id: Option<String>,
 }
 
-/// What all runs without faults have in common.
+/// What one service does in all runs without faults.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Behavior {
+    /// Its name, unless the program is a single command.
+    pub(crate) service: Option<String>,
+    /// Whether it can get its work from elsewhere than Kafka: from a workload, or another service.
+    pub(crate) is_served: bool,
     /// In the order of their first requests.
     pub(crate) sites: Vec<Site>,
     /// The topics that the program received records from, unless it only reads back its own.
     pub(crate) inputs: BTreeSet<String>,
-    /// The first group that it joins, if every run has the same.
-    pub(crate) group: Option<String>,
+    /// The consumer and share groups that it joins in every run, in that order.
+    pub(crate) groups: Vec<String>,
     /// The topics that it tries to create, whose replicas are therefore unknown.
     pub(crate) created_topics: BTreeSet<String>,
     /// Whether a group or transactional id differs between runs.
@@ -102,7 +106,10 @@ fn site_apis(call: Call<'_>) -> impl Iterator<Item = (Call<'_>, ApiKey)> {
 /// The sites of one run. `stable` has the names that all runs use.
 fn sites(journal: &[Entry], stable: &BTreeSet<&str>) -> Vec<Site> {
     let if_stable = |name: &Option<String>| name.clone().filter(|it| stable.contains(it.as_str()));
-    let mut sites: Vec<Site> = Vec::new();
+    let (mut sites, groups) = (Vec::<Site>::new(), ClientHistory::of(journal).groups);
+    let reader = |topic: &String| {
+        groups.iter().find(|it| it.1.topics.contains(topic)).map(|it| it.0.clone())
+    };
     for (Call { entry, request, .. }, api) in program_calls(journal).flat_map(site_apis) {
         let subjects: BTreeSet<Option<String>> = match api {
             _ if is_for_leader(api) => {
@@ -126,7 +133,10 @@ fn sites(journal: &[Entry], stable: &BTreeSet<&str>) -> Vec<Site> {
                     is_idempotent: request.producer_id.is_some_and(|id| id >= 0),
                     is_transactional: request.transactional_id.is_some(),
                     transaction: if_stable(&request.transactional_id),
-                    group: if_stable(&request.group),
+                    group: if_stable(&match api {
+                        ApiKey::Fetch => subject.as_ref().and_then(reader),
+                        _ => request.group.clone(),
+                    }),
                     has_unkeyed_records: false,
                     client_id: entry.client_id.clone().filter(|_| is_shared),
                 });
@@ -208,29 +218,61 @@ impl Behavior {
             let sites = sites.iter().filter(|site| apis.contains(&site.api));
             sites.filter_map(|site| site.subject.clone()).collect()
         };
-        let group = subjects(&[
+        let all = || journals.iter().flat_map(|journal| program_calls(journal));
+        let mut groups = subjects(&[
             ApiKey::JoinGroup,
             ApiKey::ConsumerGroupHeartbeat,
             ApiKey::ShareGroupHeartbeat,
-        ])
-        .into_iter()
-        .next();
+        ]);
+        groups.retain(|id| {
+            !all().any(|it| it.protocol_type.is_some() && it.group.as_ref() == Some(id))
+        });
         let (written, mut inputs) =
             (subjects(&[ApiKey::Produce]), subjects(&[ApiKey::Fetch, ApiKey::ShareFetch]));
         inputs.retain(|topic| {
             !written.contains(topic)
                 || journals.iter().any(|it| is_sent_by_steps(it, ApiKey::Produce, Some(topic)))
         });
-        let all = journals.iter().flat_map(|journal| program_calls(journal));
-        let creations = all.filter(|call| call.api == ApiKey::CreateTopics);
+        let creations = all().filter(|call| call.api == ApiKey::CreateTopics);
         Self {
             inputs: inputs.into_iter().collect(),
-            group,
+            service: None,
+            is_served: false,
+            groups,
             created_topics: creations.flat_map(|request| request.topics.clone()).collect(),
             has_random_names: names.iter().any(|names| names.len() > stable.len()),
             busy_time: journals.iter().map(|it| busy_time(it)).max().unwrap_or_default(),
             sites,
         }
+    }
+
+    /// The behavior of the service with this name, or of the whole program.
+    pub(crate) fn of_service(
+        journals: &[&[Entry]],
+        service: Option<&str>,
+        has_workload: bool,
+    ) -> Self {
+        let is_own = |it: &&Entry| match it.sender.helper.as_deref() {
+            Some(helper) => helper == "workload",
+            None => {
+                service.is_none()
+                    || it.sender.service.as_deref().is_none_or(|it| Some(it) == service)
+            }
+        };
+        let own = Vec::from_iter(
+            journals.iter().map(|it| Vec::from_iter(it.iter().filter(is_own).cloned())),
+        );
+        let behavior = Self::of(&Vec::from_iter(own.iter().map(Vec::as_slice)));
+        Self {
+            service: service.map(String::from),
+            is_served: has_workload || service.is_some(),
+            ..behavior
+        }
+    }
+
+    /// Whether it is crashed, and restarted after a failure.
+    pub(crate) fn is_restarted(&self) -> bool {
+        self.is_served || self.consumes()
     }
 
     /// Whether a restarted program can take up its work again from Kafka.

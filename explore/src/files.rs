@@ -8,6 +8,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use scenarios::file::{Draft, printable};
+use scenarios::internal::Data;
 
 use crate::explain::Recording;
 use crate::{Error, Finding, Summary, report};
@@ -18,6 +19,7 @@ const EARLIER: &str = "earlier";
 /// The start of a finding's file, by which a later search recognizes it.
 const FINDING_MARKER: &str = "# Found by highwater explore.";
 const RECORDING_MARKER: &str = r#"{"comparison":"#;
+const DATA_MARKER: &str = r#"{"version":1,"input":"#;
 const REPORT_MARKER: &str = r#"<meta name="generator" content="highwater explore">"#;
 const MARKER_WITHIN_BYTES: u64 = 1024;
 const COMMENT_WIDTH: usize = 100;
@@ -51,6 +53,7 @@ fn marker_of(name: &str) -> Option<&'static str> {
     number.parse::<usize>().ok()?;
     match extension {
         "yaml" => Some(FINDING_MARKER),
+        Data::EXTENSION => Some(DATA_MARKER),
         "json" => Some(RECORDING_MARKER),
         _ => None,
     }
@@ -120,8 +123,12 @@ impl OutputDirectory {
         Ok(Some(target))
     }
 
-    pub(crate) fn write_finding(&self, finding: &Finding) -> Result<(), Error> {
+    pub(crate) fn write_finding(&self, finding: &Finding, data: &Data) -> Result<(), Error> {
         let path = self.path.join(&finding.file_name);
+        if !data.input.is_empty() || !data.records.is_empty() {
+            let (path, bytes) = (path.with_extension(Data::EXTENSION), serde_json::to_vec(data));
+            at(&path, bytes.map_err(io::Error::from).and_then(|bytes| fs::write(&path, bytes)))?;
+        }
         at(&path, fs::write(&path, &finding.scenario))?;
         let path = path.with_extension("json");
         let recording = serde_json::to_vec(&Recording::of(&finding.run)).map_err(io::Error::from);
@@ -168,6 +175,7 @@ mod tests {
     fn a_recording_starts_with_its_marker() {
         let text = serde_json::to_string(&crate::plan::tests::recording()).unwrap();
         assert!(text.starts_with(RECORDING_MARKER));
+        assert!(serde_json::to_string(&Data::default()).unwrap().starts_with(DATA_MARKER));
     }
 
     #[test]

@@ -1,14 +1,17 @@
 //! The user's cluster, topics and steps, to which each plan adds its faults.
 
-use scenarios::file::{Draft, ScenarioFile, printable};
+use scenarios::file::{Draft, ScenarioFile, StepAction, printable};
 use serde_json::{Value, json};
-use testkit::model::action::CreateTopic;
+use testkit::model::action::{CreateTopic, Produce};
 use testkit::model::{Action, BackendKind, ClusterSetup, Preset};
 
-use crate::Error;
 use crate::plan::Plan;
+use crate::{Error, Options, input_file};
 
 const START: &str = "start-command";
+const STORED_INPUT: &str = "stored-input";
+/// Larger input, or expected output, is stored beside a finding.
+pub(crate) const MAX_INLINE_BYTES: usize = 32 << 10;
 /// Under a fault the program needs longer, so these steps would end it early and lose records.
 const ENDING_STEPS: [&str; 3] = ["stop-command", "wait-for-command", "expect-output"];
 
@@ -21,6 +24,8 @@ pub(crate) struct Input {
     beside: Vec<Value>,
     /// The topics of the file, including those that its steps create.
     topics: Vec<CreateTopic>,
+    /// The batches of each `stored-input` step.
+    pub(crate) stored: Vec<Vec<Produce>>,
 }
 
 /// A plan as a scenario.
@@ -30,18 +35,59 @@ pub(crate) struct Scenario {
     pub(crate) fault_steps: Vec<usize>,
 }
 
+pub(crate) fn partition_count(topic: &CreateTopic) -> i32 {
+    topic.replicas.as_ref().map(|replicas| replicas.len() as i32).or(topic.partitions).unwrap_or(1)
+}
+
 fn is_named(step: &Value, name: &str) -> bool {
     step == name || step.get(name).is_some()
 }
 
 impl Input {
+    pub(crate) fn new(options: &Options<'_>) -> Result<Self, Error> {
+        let mut input = options.file.as_ref().map_or_else(|| Ok(Self::on_demand()), Self::of)?;
+        input.draft.services.extend(options.services.iter().map(|(name, _)| name.clone()));
+        input.draft.services.sort();
+        input.draft.services.dedup();
+        if options.input_key.is_some() && options.inputs.is_empty() {
+            return Err(Error::Input("--input-key needs --input TOPIC=FILE".into()));
+        }
+        for (topic, path) in &options.inputs {
+            if input.topic(topic).is_none() {
+                let created = CreateTopic::new(topic);
+                let valid = Action::from(created.clone()).validate();
+                valid.map_err(|error| Error::Input(format!("--input: {error}")))?;
+                input.draft.topics.push(created.clone());
+                input.topics.push(created);
+            }
+            let partitions = input.topic(topic).map_or(1, partition_count) as usize;
+            let batches =
+                input_file::batches(path, options.input_key.as_deref(), (topic, partitions))?;
+            // Each inline batch is a step, of which a file has a limited number.
+            if batches.len() > 32 || json!(batches).to_string().len() > MAX_INLINE_BYTES {
+                input.draft.script.push(json!({STORED_INPUT: input.stored.len()}));
+                input.stored.push(batches);
+            } else {
+                let steps =
+                    batches.into_iter().map(|it| json!({"produce": Action::from(it).arguments()}));
+                input.draft.script.extend(steps);
+            }
+        }
+        Ok(input)
+    }
+
     /// A cluster that creates topics on demand, and can lose a leader without losing records.
     pub(crate) fn on_demand() -> Self {
         let mut cluster = ClusterSetup::default()
             .set("default.replication.factor", 3)
             .set("min.insync.replicas", 2);
         cluster.preset = Some(Preset::Fast);
-        Self { draft: Draft::new("", cluster), beside: vec![json!(START)], topics: Vec::new() }
+        Self {
+            draft: Draft::new("", cluster),
+            beside: vec![json!(START)],
+            topics: Vec::new(),
+            stored: Vec::new(),
+        }
     }
 
     pub(crate) fn of(file: &ScenarioFile) -> Result<Self, Error> {
@@ -53,13 +99,38 @@ impl Input {
             )));
         }
         let mut draft = Draft::of(file);
-        for (step, parsed) in draft.script.iter().zip(&file.steps) {
-            if let Some(name) = ENDING_STEPS.into_iter().find(|name| is_named(step, name)) {
+        let mut stored: Vec<Vec<Produce>> = Vec::new();
+        for (step, parsed) in std::mem::take(&mut draft.script).into_iter().zip(&file.steps) {
+            if is_named(&step, STORED_INPUT) {
+                return Err(Error::Input(format!(
+                    "{origin}:{}: pass this input with --input",
+                    parsed.line()
+                )));
+            }
+            if let Some(name) = ENDING_STEPS.into_iter().find(|name| is_named(&step, name)) {
                 return Err(Error::Input(format!(
                     "{origin}:{}: explore decides when the program is done, so remove `{name}`; to \
                      run the file as it is, use `highwater scenario run --real`",
                     parsed.line()
                 )));
+            }
+            // A plan adds to the file, so a large one would outgrow the limit.
+            let is_plain = step
+                .as_object()
+                .is_some_and(|it| it.keys().all(|key| key == "produce" || key == "note"));
+            match &parsed.action {
+                StepAction::Cluster(Action::Produce(produce))
+                    if is_plain
+                        && !parsed.has_references()
+                        && file.text().len() > MAX_INLINE_BYTES =>
+                {
+                    if !draft.script.last().is_some_and(|it| is_named(it, STORED_INPUT)) {
+                        draft.script.push(json!({STORED_INPUT: stored.len()}));
+                        stored.push(Vec::new());
+                    }
+                    stored.last_mut().into_iter().for_each(|it| it.push(produce.clone()));
+                }
+                _ => draft.script.push(step),
             }
         }
         let beside = match draft.script.iter().position(|step| is_named(step, START)) {
@@ -71,7 +142,12 @@ impl Input {
             Action::CreateTopic(topic) => Some(topic),
             _ => None,
         });
-        Ok(Self { draft, beside, topics: file.topics.iter().chain(created).cloned().collect() })
+        Ok(Self {
+            draft,
+            beside,
+            topics: file.topics.iter().chain(created).cloned().collect(),
+            stored,
+        })
     }
 
     pub(crate) fn cluster(&self) -> &ClusterSetup {

@@ -20,6 +20,7 @@
 //! | module | responsibility |
 //! |---|---|
 //! | `input` | turns the user's file and a plan into a scenario |
+//! | `input_file` | reads the records of `--input` |
 //! | `runner` | runs one plan on a fresh cluster |
 //! | `observe`, `behavior` | learn the program's output and requests from runs without faults |
 //! | `plan` | lists the faults for those requests, likeliest first, and combines them |
@@ -35,6 +36,7 @@ mod error;
 pub mod explain;
 mod files;
 mod input;
+mod input_file;
 mod observe;
 mod options;
 mod plan;

@@ -1,14 +1,16 @@
 //! Runs the program without faults, to learn its requests and its output.
 
+use std::collections::BTreeSet;
 use std::process::ExitStatus;
 
 use protocol::ApiKey;
 use scenarios::file::{Instance, OutputCheck, ProgramRun, Report, printable};
-use scenarios::output::{Baseline, count, derive, listed, skipped_share_input, written_topics};
+use scenarios::internal::derive_like;
+use scenarios::output::{Baseline, count, listed, skipped_share_input, written_topics};
 use testkit::model::internal::program_calls;
 use testkit::model::journal::Entry;
 
-use crate::behavior::Behavior;
+use crate::behavior::{Behavior, Site};
 use crate::plan::Plan;
 use crate::runner::{Runner, without_position};
 use crate::{Error, Options};
@@ -24,7 +26,8 @@ Each run has its own cluster. Give the program its address in one of these ways:
 
 /// What the runs without faults have shown.
 pub(crate) struct Observed {
-    pub(crate) behavior: Behavior,
+    /// One for each service.
+    pub(crate) behaviors: Vec<Behavior>,
     pub(crate) baseline: Baseline,
     /// A predicate for the program: `reads orders, ...`.
     pub(crate) description: String,
@@ -41,10 +44,14 @@ impl Observed {
         let outputs = [&self.first, later]
             .into_iter()
             .filter_map(|run| Some((&run.output.as_ref()?.observation, run.journal.as_slice())));
-        let difference = match derive(options.guarantee, &options.id, &Vec::from_iter(outputs)) {
-            Err(error) => error.to_string(),
-            Ok(_) => later.output.iter().map(|it| printable(&it.comparison.to_string())).collect(),
-        };
+        let difference =
+            match derive_like(&options.expectation().unwrap_or_default(), &Vec::from_iter(outputs))
+            {
+                Err(error) => error.to_string(),
+                Ok(_) => {
+                    later.output.iter().map(|it| printable(&it.comparison.to_string())).collect()
+                }
+            };
         Error::Observation(format!(
             "a later run without faults differs from the first ones: {difference}\n\n\
              If the program keeps state between runs, put that in HIGHWATER_RUN_DIR, or clear it \
@@ -102,14 +109,18 @@ pub(crate) fn observe(
     let runs = runs.map_err(Error::Observation)?;
     let journals: Vec<&[Entry]> = runs.iter().map(|(run, _)| run.journal.as_slice()).collect();
     let outputs = runs.iter().map(|(run, output)| (&output.observation, run.journal.as_slice()));
-    let baseline = derive(options.guarantee, &options.id, &outputs.collect::<Vec<_>>())
+    let baseline = derive_like(&options.expectation()?, &outputs.collect::<Vec<_>>())
         .map_err(|error| Error::Observation(error.to_string()))?;
-    let behavior = Behavior::of(&journals);
+    let behavior = |name| Behavior::of_service(&journals, name, options.workload.is_some());
+    let behaviors = match &options.services[..] {
+        [] => vec![behavior(None)],
+        services => services.iter().map(|(name, _)| behavior(Some(name.as_str()))).collect(),
+    };
     Ok(Observed {
-        description: describe(&behavior, &baseline, runs[0].0),
+        description: describe(&behaviors, &baseline, runs[0].0),
         is_partial: runs.iter().any(|(run, _)| run.dropped_entries > 0),
         first: runs[0].0.clone(),
-        behavior,
+        behaviors,
         baseline,
         must_run_alone,
     })
@@ -121,31 +132,55 @@ fn usable<'a>(
     options: &Options<'_>,
 ) -> Result<(&'a ProgramRun, &'a OutputCheck), String> {
     let reason = without_position(&report.reason);
-    let started = report.program.as_ref().and_then(|run| Some((run, run.instances.last()?)));
+    let started = report.program.as_ref().and_then(|run| {
+        Some((run, run.instances.iter().find(|it| failure(it).is_some()).or(run.instances.last())?))
+    });
     let Some((run, instance)) = started else {
         return Err(format!("the program was not started: {reason}"));
     };
     let has_connected = run.journal.iter().any(Entry::is_from_program);
     let has_output = !written_topics(&run.journal).is_empty();
     let skipped = skipped_share_input(&run.journal).filter(|_| !has_output);
+    let name = match &options.services[..] {
+        [] => "the program".to_owned(),
+        _ => format!("the service {}", instance.name),
+    };
+    let mut calls = program_calls(&run.journal).filter(|it| !it.is_lookup());
+    let stray = calls.find(|it| it.entry.sender.service.is_none() && !options.services.is_empty());
+    let workload = run.output.as_ref().and_then(|it| it.observation.workload.as_ref());
     let problem = match (failure(instance), &run.output) {
+        (None, _) if workload.is_some_and(|it| !it.passed) => {
+            let output = workload.map_or("", |it| &it.output);
+            return Err(format!(
+                "the workload failed in a run without faults.{}",
+                last_lines(output)
+            ));
+        }
+        (None, _) if stray.is_some() => format!(
+            "the client `{}` is in no service's process group, so faults cannot be aimed at it; \
+             start each service directly, not through setsid, a daemon or a container. \
+             Except on Linux, telling the services apart needs lsof.",
+            printable(stray.and_then(|it| it.entry.client_id.as_deref()).unwrap_or_default())
+        ),
         (status, _) if !has_connected => {
             let what = status.map_or("never connected".to_owned(), |status| {
                 format!("failed ({status}) before it connected")
             });
             let help = options.port.map_or(ADDRESS_HELP.to_owned(), |port| {
-                format!("The first broker listens on 127.0.0.1:{port}, without TLS or SASL.")
+                format!("The first broker listens on 127.0.0.1:{port}, without TLS or SASL unless --set adds them.")
             });
-            format!("the program {what} to the cluster.\n\n{help}")
+            let name = if status.is_some() { &name } else { "the program" };
+            format!("{name} {what} to the cluster.\n\n{help}")
         }
-        (Some(status), _) => format!("the program failed ({status}) in a run without faults."),
+        (Some(status), _) => format!("{name} failed ({status}) in a run without faults."),
         (None, Some(_)) if skipped.is_some() => {
             format!("the program's {} to a scenario file.", skipped.unwrap_or_default())
         }
         (None, None) => format!("a run without faults did not finish: {reason}"),
-        (None, Some(_)) if options.check.is_none() && !has_output => {
-            no_output(&Behavior::of(&[&run.journal]), options.file.is_some())
-        }
+        (None, Some(_)) if options.check.is_none() && !has_output => no_output(
+            &Behavior::of(&[&run.journal]),
+            options.file.is_some() || !options.inputs.is_empty(),
+        ),
         (None, Some(output)) => return Ok((run, output)),
     };
     Err(problem + &last_lines(&instance.output))
@@ -171,8 +206,8 @@ fn no_output(behavior: &Behavior, has_file: bool) -> String {
         )
     } else if !has_file {
         "the program connected, but read and wrote no record.\n\n\
-         If it needs input, pass a scenario file that creates its topics and produces records. \
-         `highwater scenario new` writes one to start from."
+         If it needs input, pass `--input TOPIC=FILE`, a --workload, or a scenario file that \
+         creates its topics and produces records. `highwater scenario new` writes one."
             .to_owned()
     } else if behavior.sends(ApiKey::ShareGroupHeartbeat) {
         "the program's share consumer received no record, and nothing was written.\n\n\
@@ -203,23 +238,42 @@ fn last_lines(output: &str) -> String {
     format!("\n\nIts last output:{}", shown.collect::<String>())
 }
 
-fn describe(behavior: &Behavior, baseline: &Baseline, run: &ProgramRun) -> String {
-    let mut text = String::new();
-    if behavior.consumes() {
+fn describe(behaviors: &[Behavior], baseline: &Baseline, run: &ProgramRun) -> String {
+    let mut parts = Vec::new();
+    let services = Vec::from_iter(behaviors.iter().flat_map(|it| &it.service));
+    parts.extend((!services.is_empty()).then(|| format!("consists of {}", listed(services))));
+    for behavior in behaviors.iter().filter(|it| it.consumes()) {
         let noun = if behavior.sends(ApiKey::ShareFetch) { "share group" } else { "group" };
-        let group = behavior.group.as_deref().map(|it| format!(" in {noun} {}", printable(it)));
-        text = format!("reads {}{}, ", listed(&behavior.inputs), group.unwrap_or_default());
+        let reads = |it: &&Site| it.subject.as_ref().is_some_and(|it| behavior.inputs.contains(it));
+        let reader = behavior.sites.iter().filter(reads).find_map(|it| it.group.as_ref());
+        let group =
+            reader.or(behavior.groups.first()).map(|it| format!(" in {noun} {}", printable(it)));
+        parts.push(format!("reads {}{}", listed(&behavior.inputs), group.unwrap_or_default()));
     }
-    let records = &baseline.expectation.records;
-    text += &match records.values().flatten().map(|key| key.ids.len()).sum() {
-        0 => "writes nothing to Kafka".to_owned(),
-        total => format!(
-            "writes {} to {}{}",
-            count(total, "record"),
-            listed(records.keys()),
-            if behavior.sends(ApiKey::EndTxn) { " in transactions" } else { "" }
-        ),
+    let expectation = &baseline.expectation;
+    let topics: BTreeSet<&String> = expectation.records.keys().chain(&expectation.topics).collect();
+    let sites = || behaviors.iter().flat_map(|it| &it.sites);
+    let writes = || {
+        sites().filter(|it| {
+            it.api == ApiKey::Produce && it.subject.as_ref().is_some_and(|it| topics.contains(it))
+        })
     };
+    let manner = match writes().filter(|it| it.is_transactional).count() {
+        0 if sites().any(|it| it.api == ApiKey::TxnOffsetCommit) => {
+            " outside the transactions that commit its offsets"
+        }
+        0 => "",
+        some if some < writes().count() => ", partly in transactions",
+        _ => " in transactions",
+    };
+    parts.push(match expectation.records.values().flatten().map(|key| key.ids.len()).sum() {
+        _ if expectation.check_only => "has output that only --check judges".to_owned(),
+        _ if topics.is_empty() => "writes nothing to Kafka".to_owned(),
+        _ if expectation.acked => {
+            format!("writes what the workload acknowledges to {}{manner}", listed(&topics))
+        }
+        total => format!("writes {} to {}{manner}", count(total, "record"), listed(&topics)),
+    });
     let is_service = run.instances.iter().any(|instance| instance.was_stopped);
-    text + if is_service { ", and runs until it is stopped" } else { ", and exits" }
+    parts.join(", ") + if is_service { ", and runs until it is stopped" } else { ", and exits" }
 }

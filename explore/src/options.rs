@@ -1,13 +1,14 @@
 //! What to explore, and for how long.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::num::{NonZeroU16, NonZeroUsize};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use scenarios::file::{ScenarioFile, shell_word};
-use scenarios::output::{Guarantee, Identity};
+use scenarios::file::{ScenarioFile, UserCommand, printable, shell_word};
+use scenarios::output::{Expectation, Guarantee, Identity, listed};
 use testkit::real::ClusterBuilder;
 
 use crate::Error;
@@ -23,8 +24,26 @@ const MAX_DEFAULT_JOBS: usize = 8;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Options<'a> {
-    /// The program and its arguments.
+    /// The program and its arguments. It is empty if there are `services`.
     pub command: Vec<OsString>,
+    /// The name and the shell command of each service.
+    pub services: Vec<(String, String)>,
+    /// Number of copies of the program, or of each service.
+    pub instances: NonZeroUsize,
+    /// A shell command that starts after the services, and is never faulted.
+    pub workload: Option<String>,
+    /// The topics that are judged and count as progress. The default is all that are written.
+    pub output_topics: Vec<String>,
+    /// The topics in which a record is not lost.
+    pub dead_letters: Vec<String>,
+    /// Whether `check` alone decides.
+    pub check_only: bool,
+    /// Topics, each with a file of its input: JSON Lines, CSV or plain lines.
+    pub inputs: Vec<(String, PathBuf)>,
+    /// The column, field or JSON pointer that holds the keys of that input.
+    pub input_key: Option<String>,
+    /// Configuration for every node, such as that of SASL or TLS. No finding stores it.
+    pub settings: BTreeMap<String, String>,
     /// How to start each run's nodes.
     pub cluster: ClusterBuilder,
     /// The cluster, topics and input. The default is a fast cluster that creates topics on demand.
@@ -66,6 +85,15 @@ impl Options<'_> {
     pub fn new(command: Vec<OsString>, cluster: ClusterBuilder) -> Self {
         Self {
             command,
+            services: Vec::new(),
+            instances: NonZeroUsize::MIN,
+            workload: None,
+            output_topics: Vec::new(),
+            dead_letters: Vec::new(),
+            check_only: false,
+            inputs: Vec::new(),
+            input_key: None,
+            settings: BTreeMap::new(),
             cluster,
             file: None,
             guarantee: Guarantee::default(),
@@ -86,13 +114,45 @@ impl Options<'_> {
         }
     }
 
+    pub(crate) fn user_command(&self) -> Result<UserCommand, Error> {
+        let command = match (&self.services[..], &self.command[..]) {
+            ([], words) => UserCommand::new(words, self.command_timeout),
+            (services, []) => UserCommand::services(services, self.command_timeout),
+            _ => {
+                return Err(Error::Input("give either --service or `-- COMMAND`, not both".into()));
+            }
+        };
+        let command = command.and_then(|it| it.with_instances(self.instances));
+        let command = self.workload.iter().fold(command, |it, script| it?.with_workload(script));
+        command.map_err(|error| Error::Input(error.to_string()))
+    }
+
+    /// How the output is judged, before the expected records are known.
+    pub(crate) fn expectation(&self) -> Result<Expectation, Error> {
+        if self.check_only && self.check.is_none() {
+            return Err(Error::Input("--check-only needs --check COMMAND".into()));
+        } else if let Some(topic) =
+            self.output_topics.iter().find(|it| self.dead_letters.contains(it))
+        {
+            let topic = printable(topic);
+            return Err(Error::Input(format!(
+                "{topic} is both --output-topic and --dead-letter; remove one"
+            )));
+        }
+        let mut it = Expectation::default();
+        (it.guarantee, it.id, it.check_only) = (self.guarantee, self.id.clone(), self.check_only);
+        (it.topics, it.dead_letters) = (self.output_topics.clone(), self.dead_letters.clone());
+        Ok(it)
+    }
+
     pub(crate) fn time_limit(&self) -> Option<Duration> {
         self.time.or(self.runs.is_none().then_some(DEFAULT_TIME))
     }
 
     /// Runs that share a port or an external system cannot overlap.
     pub(crate) fn job_count(&self) -> Result<usize, Error> {
-        let shares_state = self.port.is_some() || self.check.is_some() || self.reset.is_some();
+        let shares_state = self.port.is_some()
+            || [&self.check, &self.reset, &self.workload].into_iter().any(Option::is_some);
         match self.jobs.map(NonZeroUsize::get) {
             Some(jobs @ 2..) if self.port.is_some() => Err(Error::Input(format!(
                 "{jobs} clusters cannot share one port; omit --jobs, or omit --port and let the \
@@ -114,6 +174,9 @@ impl Options<'_> {
     /// The program and the files that follow it, as in `python app.py ...`. Other arguments may hold
     /// passwords.
     pub(crate) fn program_name(&self) -> String {
+        if !self.services.is_empty() {
+            return listed(self.services.iter().map(|(name, _)| name));
+        }
         let files = self.command.iter().skip(1).take_while(|word| Path::new(word).is_file());
         let (shown, hidden) = self.command.split_at((1 + files.count()).min(self.command.len()));
         quote(shown) + if hidden.is_empty() { "" } else { " ..." }
@@ -121,25 +184,40 @@ impl Options<'_> {
 
     /// The shell command that replays `file`.
     pub(crate) fn replay(&self, file: &Path) -> String {
-        self.replay_with(file, shell_word, &quote(&self.command))
+        self.replay_with(file, |text, _| shell_word(text), &quote(&self.command))
     }
 
-    /// Like [`Options::replay`], but without the user's commands, which may hold passwords.
+    /// Like [`Options::replay`], but without the user's commands and settings, which may hold passwords.
     pub(crate) fn replay_outline(&self, file: &Path) -> String {
-        self.replay_with(file, |_| "COMMAND".to_owned(), "PROGRAM")
+        self.replay_with(
+            file,
+            |_, option| if option == "set" { "VALUE" } else { "COMMAND" }.to_owned(),
+            "PROGRAM",
+        )
     }
 
-    fn replay_with(&self, file: &Path, show: fn(&str) -> String, program: &str) -> String {
+    fn replay_with(&self, file: &Path, show: fn(&str, &str) -> String, program: &str) -> String {
         let timeout = Some(self.command_timeout).filter(|it| *it != DEFAULT_COMMAND_TIMEOUT);
+        let path = shell_word(&file.to_string_lossy());
+        let pair = |option, (name, value): (&String, &String)| {
+            format!("--{option} {}={}", shell_word(name), show(value, option))
+        };
+        let command = |option, it: &Option<String>| {
+            it.as_deref().map(|it| format!("--{option} {}", show(it, option)))
+        };
         let words = [
-            Some(format!("highwater scenario run {} --real", shell_word(&file.to_string_lossy()))),
-            self.check.as_deref().map(|command| format!("--check {}", show(command))),
-            self.reset.as_deref().map(|command| format!("--reset {}", show(command))),
+            (self.instances.get() > 1).then(|| format!("--instances {}", self.instances)),
+            command("workload", &self.workload),
+            command("check", &self.check),
+            command("reset", &self.reset),
             self.port.map(|port| format!("--port {port}")),
             timeout.map(|timeout| format!("--command-timeout {}", timeout.as_secs())),
-            Some(format!("-- {program}")),
+            self.services.is_empty().then(|| format!("-- {program}")),
         ];
-        words.into_iter().flatten().collect::<Vec<_>>().join(" ")
+        let services = self.services.iter().map(|(name, script)| pair("service", (name, script)));
+        let settings = self.settings.iter().map(|it| pair("set", it));
+        let words = Vec::from_iter(services.chain(settings).chain(words.into_iter().flatten()));
+        format!("highwater scenario run {path} --real {}", words.join(" "))
     }
 }
 
@@ -169,6 +247,24 @@ mod tests {
             options.replay_outline(file),
             format!("{start} --check COMMAND --port 9092 -- PROGRAM")
         );
+    }
+
+    #[test]
+    fn the_replay_of_services_names_them_and_no_secret() {
+        let options = Options {
+            command: Vec::new(),
+            services: vec![("pay".into(), "pay --password x".into())],
+            instances: NonZeroUsize::new(2).unwrap(),
+            workload: Some("post".into()),
+            settings: [("ssl.key.password".into(), "x y".into())].into(),
+            ..options()
+        };
+        let replay = |rest| format!("highwater scenario run f.yaml --real --service pay={rest}");
+        let full = "'pay --password x' --set ssl.key.password='x y' --instances 2 --workload post";
+        assert_eq!(options.replay(Path::new("f.yaml")), replay(full));
+        let outline = "COMMAND --set ssl.key.password=VALUE --instances 2 --workload COMMAND";
+        assert_eq!(options.replay_outline(Path::new("f.yaml")), replay(outline));
+        assert_eq!((options.program_name().as_str(), options.job_count().unwrap()), ("pay", 1));
     }
 
     #[test]

@@ -1,14 +1,17 @@
 //! Runs one plan on a fresh cluster.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use scenarios::file::{ProgramRun, Report, RunOptions, ScenarioFile, UserCommand, Verdict};
-use scenarios::output::End;
+use scenarios::file::{ProgramRun, Report, RunOptions, ScenarioFile, Verdict};
+use scenarios::internal::{Data, prepare_search};
+use scenarios::output::{End, Expectation};
 use serde_json::{Value, json};
 use testkit::real::ClusterBuilder;
 
 use crate::explain::{Explanation, Recording};
-use crate::input::Input;
+use crate::input::{Input, MAX_INLINE_BYTES};
 use crate::plan::Plan;
 use crate::search::{Failure, Trial};
 use crate::{Error, Options};
@@ -25,31 +28,59 @@ pub(crate) struct Runner {
     pub(crate) input: Input,
     /// The arguments of `expect-output`. They gain the expected records once those are known.
     pub(crate) expected: Value,
+    /// What is too large for a scenario file.
+    pub(crate) data: Arc<Data>,
     cluster: ClusterBuilder,
+    settings: BTreeMap<String, String>,
     options: RunOptions<'static>,
 }
 
 impl Runner {
     pub(crate) fn new(options: &Options<'_>) -> Result<Self, Error> {
-        let input = options.file.as_ref().map_or_else(|| Ok(Input::on_demand()), Input::of)?;
-        let command = UserCommand::new(&options.command, options.command_timeout);
         let mut run = RunOptions::default();
-        run.command = Some(command.map_err(|error| Error::Input(error.to_string()))?);
+        run.command = Some(options.user_command()?);
         run.check.clone_from(&options.check);
         run.reset.clone_from(&options.reset);
         run.captures_output = true;
-        let mut expected = json!({"guarantee": options.guarantee, "id": options.id});
-        if options.check.is_some() {
-            expected["check"] = true.into();
-        }
+        let (expectation, mut input) = (options.expectation()?, Input::new(options)?);
+        let mut data = Data::default();
+        data.input = std::mem::take(&mut input.stored);
         let cluster = options.cluster.clone().first_port(options.port.map(Into::into));
-        Ok(Self { input, expected, cluster, options: run })
+        let (data, settings) = (Arc::new(data), options.settings.clone());
+        let mut runner =
+            Self { input, expected: Value::Null, data, cluster, settings, options: run };
+        runner.expect(&expectation, false, options);
+        Ok(runner)
+    }
+
+    /// Sets what later runs must write, and whether a program that fails is restarted.
+    pub(crate) fn expect(
+        &mut self,
+        expectation: &Expectation,
+        restart: bool,
+        options: &Options<'_>,
+    ) {
+        let mut arguments = serde_json::Map::new();
+        let stored = json!(expectation.records).to_string().len() > MAX_INLINE_BYTES;
+        let (check, workload) = (options.check.is_some(), options.workload.is_some());
+        for (key, is_set) in
+            [("check", check), ("workload", workload), ("restart", restart), ("stored", stored)]
+        {
+            arguments.extend(is_set.then(|| (key.to_owned(), true.into())));
+        }
+        arguments
+            .extend(json!(expectation).as_object_mut().map(std::mem::take).unwrap_or_default());
+        if stored {
+            arguments.shift_remove("records");
+            Arc::make_mut(&mut self.data).records.clone_from(&expectation.records);
+        }
+        self.expected = arguments.into();
     }
 
     /// Returns the report, and whether each of the plan's faults was hit.
     pub(crate) fn report(&self, plan: &Plan, stop: Option<&AtomicBool>) -> (Report, Vec<bool>) {
         let scenario = self.input.scenario("A run of highwater explore", plan, &self.expected);
-        let file = match ScenarioFile::parse("plan.yaml", scenario.draft.to_yaml().as_bytes()) {
+        let mut file = match ScenarioFile::parse("plan.yaml", scenario.draft.to_yaml().as_bytes()) {
             Ok(file) => file,
             Err(mistakes) => {
                 return (Report::not_run(Verdict::Error, &mistakes.to_string()), Vec::new());
@@ -57,6 +88,9 @@ impl Runner {
         };
         let mut options = self.options.clone();
         options.interrupted = stop;
+        prepare_search(&mut options, Arc::clone(&self.data));
+        file.cluster =
+            self.settings.iter().fold(file.cluster, |it, (key, value)| it.set(key, value));
         let run = || file.report_real(self.cluster.clone(), &options, &mut |_| {});
         let mut report = run();
         // Another process may have taken a port that the cluster had chosen, or a loaded machine may
@@ -73,9 +107,13 @@ impl Runner {
         (report, hits)
     }
 
-    /// Returns the result, and what a run that passed did not check.
+    /// Returns the result, and what a run that did not fail has not checked.
     pub(crate) fn trial(&self, plan: &Plan, stop: &AtomicBool) -> (Trial<Evidence>, Vec<String>) {
         let (report, hits) = self.report(plan, Some(stop));
+        let mut instances = report.program.iter().flat_map(|run| &run.instances);
+        if instances.any(|it| it.is_detached) {
+            return (Trial::Detached(without_position(&report.reason).to_owned()), Vec::new());
+        }
         let recording = report.program.as_ref().and_then(Recording::of);
         let (Some(run), Some(recording)) = (report.program, recording) else {
             return (Trial::Inconclusive(without_position(&report.reason).to_owned()), Vec::new());
@@ -84,6 +122,7 @@ impl Runner {
             Some(explanation) => Trial::Failed(Failure {
                 kind: explanation.kind,
                 cause: explanation.cause,
+                service: explanation.service.clone(),
                 hits,
                 assumes_idle: run.instances.iter().any(|instance| instance.was_stopped),
                 evidence: Evidence { explanation, run },
@@ -92,6 +131,10 @@ impl Runner {
                 Trial::Inconclusive("the program exited with an error".to_owned())
             }
             None if hits.contains(&false) => Trial::NotHit,
+            None if !plan.faults.iter().all(|it| it.has_second_instance_worked(&run.journal)) => {
+                let phrase = "a second instance, since it did no work while the first one ran";
+                return (Trial::NotHit, vec![phrase.to_owned()]);
+            }
             None => return (Trial::Passed, recording.comparison.not_checked),
         };
         (trial, Vec::new())

@@ -7,8 +7,8 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use scenarios::output::count;
-use serde_json::json;
 
+use crate::behavior::Behavior;
 use crate::files::{OutputDirectory, finding_file_name, finding_text};
 use crate::observe::{Observed, observe, run_count};
 use crate::plan::{Topology, single_faults};
@@ -84,20 +84,15 @@ pub fn run(options: &Options<'_>, listener: &mut dyn FnMut(Event<'_>)) -> Result
             "The program failed beside other copies of itself, so only one runs at a time.",
         ));
     }
-    if observed.behavior.consumes() {
-        runner.expected["restart"] = true.into();
-    }
-    let records = &observed.baseline.expectation.records;
-    if !records.is_empty() {
-        runner.expected["records"] = json!(records);
-    }
-    let topology = Topology {
+    let restart = observed.behaviors.iter().any(Behavior::is_restarted);
+    runner.expect(&observed.baseline.expectation, restart, options);
+    let topologies = Vec::from_iter(observed.behaviors.iter().map(|behavior| Topology {
         input: &runner.input,
-        behavior: &observed.behavior,
+        behavior,
         unclean_elections: options.unclean_elections,
         power_loss: options.power_loss,
-    };
-    let singles = single_faults(topology);
+    }));
+    let singles = single_faults(&topologies);
     if singles.is_empty() {
         return Err(Error::Observation(
             "the program neither produced nor consumed, so there is no request to aim a fault at; \
@@ -132,7 +127,7 @@ pub fn run(options: &Options<'_>, listener: &mut dyn FnMut(Event<'_>)) -> Result
         listener,
     };
     session.perform_runs(jobs)?;
-    session.finish(topology)
+    session.finish(&topologies)
 }
 
 struct Session<'a> {
@@ -219,7 +214,7 @@ impl Session<'_> {
             }
             Change::Finding(number) => {
                 if let Some(finding) = self.finding(number) {
-                    self.directory.write_finding(&finding)?;
+                    self.directory.write_finding(&finding, &self.runner.data)?;
                     (self.listener)(Event::Finding(&finding));
                 }
             }
@@ -233,7 +228,7 @@ impl Session<'_> {
         let file_name = finding_file_name(number);
         let path = self.options.out.join(&file_name);
         let Runner { input, expected, .. } = self.runner;
-        let draft = input.scenario(&explanation.title, &best.plan, expected).draft;
+        let draft = input.scenario(&explanation.heading(), &best.plan, expected).draft;
         let mut finding = Finding {
             number,
             file_name,
@@ -251,14 +246,16 @@ impl Session<'_> {
         Some(finding)
     }
 
-    fn not_checked(&self, topology: Topology<'_>) -> Vec<String> {
+    fn not_checked(&self, topologies: &[Topology<'_>]) -> Vec<String> {
         let always = &self.observed.baseline.not_checked;
         let sometimes = self.omissions.iter().filter(|(phrase, _)| !always.contains(phrase));
         let mut phrases = always.clone();
         phrases.extend(
             sometimes.map(|(phrase, runs)| format!("in {}: {phrase}", count(*runs, "run"))),
         );
-        phrases.extend(topology.not_planned());
+        for phrase in topologies.iter().flat_map(Topology::not_planned) {
+            phrases.extend((!phrases.contains(&phrase)).then_some(phrase));
+        }
         if self.observed.is_partial {
             phrases.push("the program's first requests, which did not fit in the journal".into());
         }
@@ -266,8 +263,8 @@ impl Session<'_> {
         phrases
     }
 
-    fn finish(mut self, topology: Topology<'_>) -> Result<Summary, Error> {
-        let not_checked = self.not_checked(topology);
+    fn finish(mut self, topologies: &[Topology<'_>]) -> Result<Summary, Error> {
+        let not_checked = self.not_checked(topologies);
         let (end, unreported) = self.search.finish(self.options.is_interrupted());
         unreported.into_iter().try_for_each(|number| self.report(Change::Finding(number)))?;
         let numbers = 1..=self.search.finding_count();
@@ -288,7 +285,10 @@ impl Session<'_> {
             },
         };
         // A finding may have gained a better plan since it was reported.
-        summary.findings.iter().try_for_each(|finding| self.directory.write_finding(finding))?;
+        summary
+            .findings
+            .iter()
+            .try_for_each(|finding| self.directory.write_finding(finding, &self.runner.data))?;
         self.directory.write_report(&summary)?;
         Ok(summary)
     }

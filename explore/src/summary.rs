@@ -14,7 +14,7 @@ use crate::explain::Explanation;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Summary {
-    /// The program, without the arguments that may hold passwords.
+    /// The program without the arguments that may hold passwords, or the names of its services.
     pub command: String,
     /// The path of the user's scenario file.
     pub file: Option<String>,
@@ -103,7 +103,8 @@ pub enum Outcome {
     Passed,
     /// The output was wrong.
     Failed,
-    /// The output was correct, but the program never sent a request that a fault was aimed at.
+    /// The output was correct, but the program never sent a request that a fault was aimed at, or a
+    /// second instance did no work.
     NotHit,
     /// The run gave no verdict.
     Inconclusive,
@@ -125,6 +126,8 @@ pub enum End {
     Findings(usize),
     /// The user interrupted it.
     Interrupted,
+    /// The program runs outside its process group, where no crash or freeze reaches it.
+    Detached,
 }
 
 /// The number of plans in one category with each outcome.
@@ -174,12 +177,14 @@ impl Coverage {
     }
 
     /// Whether the absence of findings means anything: more plans passed than were not hit, at
-    /// most one was inconclusive for every five that passed, and no failure is unverified.
+    /// most one was inconclusive for every five that passed, no failure is unverified, and
+    /// signals reach the program.
     pub fn is_conclusive(&self) -> bool {
         let passed = self.count(Outcome::Passed);
         passed > self.count(Outcome::NotHit)
             && passed >= 5 * self.count(Outcome::Inconclusive)
             && !self.has_unverified_failure
+            && self.end != End::Detached
     }
 
     /// The outcomes of each category that has a plan.
@@ -228,6 +233,7 @@ impl fmt::Display for End {
             Self::Time(time) => write!(f, "--seconds {} ran out", time.as_secs()),
             Self::Runs(runs) => write!(f, "--runs {runs} was reached"),
             Self::Findings(findings) => write!(f, "--max-findings {findings} was reached"),
+            Self::Detached => f.write_str("signals do not reach the program"),
             Self::Interrupted => f.write_str("interrupted"),
         }
     }

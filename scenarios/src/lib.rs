@@ -26,6 +26,8 @@ mod compat;
 #[cfg(feature = "host")]
 mod embedded;
 pub mod file;
+#[doc(hidden)]
+pub mod internal;
 pub mod lesson;
 #[cfg(feature = "host")]
 mod library;

@@ -79,6 +79,8 @@ pub struct Runner<'a> {
     pub(crate) omissions: Vec<String>,
     /// Whether a user's program runs beside the scenario.
     pub(crate) has_program: bool,
+    /// Whether the run ends without the closing count.
+    pub(crate) omits_count: bool,
     /// Its requests, if the backend has a client journal.
     pub(crate) requests: Option<Requests>,
     text: String,
@@ -151,6 +153,7 @@ impl<'a> Runner<'a> {
             pending_writes: Vec::new(),
             omissions: Vec::new(),
             has_program: requests.is_some(),
+            omits_count: false,
             requests,
             text: String::new(),
             events: Vec::new(),
@@ -161,7 +164,7 @@ impl<'a> Runner<'a> {
             // Include the events leading up to the failure, if the cluster still responds.
             let _ = runner.flush();
         }
-        let tally = runner.print_count();
+        let tally = if runner.omits_count { None } else { runner.print_count() };
         runner.note_durability(tally);
         runner.cluster.finish_history();
         let result = match result {

@@ -27,7 +27,7 @@ pub const INTERNAL_CLIENT_ID: &str = "highwater-internal";
 
 /// The agent state that holds the [`rule::RuleSet`].
 pub const RULES_KEY: &str = "client-faults";
-/// The agent request with which a node gets a [`Verdict`] for a fault id.
+/// The agent request with which a node gets a [`Verdict`] for a fault id and a connection.
 pub const CLAIM_CALL: &str = "claim-client-fault";
 /// The agent request that returns a broker's metadata offset and snapshot.
 pub const METADATA_CALL: &str = "metadata-snapshot";
@@ -69,6 +69,12 @@ pub struct Verdict {
 pub trait Arbiter: Send + Sync {
     /// Counts one match of the fault `id`. Calls `reply` once, inline or from any thread.
     fn claim(&self, id: u64, reply: Box<dyn FnOnce(Verdict) + Send>);
+
+    /// Like [`Arbiter::claim`], for an arbiter that spares some connections.
+    #[doc(hidden)]
+    fn claim_on(&self, id: u64, _connection: Option<u64>, reply: Box<dyn FnOnce(Verdict) + Send>) {
+        self.claim(id, reply);
+    }
 }
 
 /// A rule on one broker.
@@ -197,7 +203,12 @@ impl ClientFaults {
     }
 
     /// Reports a match to the arbiter, then calls `resume` with whether it is a hit.
-    pub(crate) fn claim(self: &Arc<Self>, rule: Arc<InstalledRule>, resume: Resume) {
+    pub(crate) fn claim(
+        self: &Arc<Self>,
+        rule: Arc<InstalledRule>,
+        connection: Option<u64>,
+        resume: Resume,
+    ) {
         let Some(key) = self.hold(AWAITING_VERDICT, resume) else { return };
         let (faults, arbiter, id) = (self.clone(), rule.arbiter.clone(), rule.rule.id);
         let on_verdict = move |verdict: Verdict| {
@@ -207,7 +218,7 @@ impl ClientFaults {
             }
             faults.resume(key, verdict.is_hit);
         };
-        arbiter.claim(id, Box::new(on_verdict));
+        arbiter.claim_on(id, connection, Box::new(on_verdict));
     }
 
     /// Holds a request until [`ClientFaults::resume`] or the removal of the fault `id`. Returns

@@ -20,9 +20,14 @@ struct RemoteArbiter {
 
 impl Arbiter for RemoteArbiter {
     fn claim(&self, id: u64, reply: Box<dyn FnOnce(Verdict) + Send>) {
+        self.claim_on(id, None, reply);
+    }
+
+    fn claim_on(&self, id: u64, connection: Option<u64>, reply: Box<dyn FnOnce(Verdict) + Send>) {
         let (agent, group) = (self.agent.clone(), self.group.clone());
         self.runtime.spawn(async move {
-            let verdict = agent.call::<Verdict>(CLAIM_CALL, &id).await.unwrap_or_else(|error| {
+            let verdict = agent.call::<Verdict>(CLAIM_CALL, &(id, connection)).await;
+            let verdict = verdict.unwrap_or_else(|error| {
                 tracing::debug!(id, error, "no verdict for a client fault; serving the request");
                 Verdict::default()
             });

@@ -14,6 +14,7 @@ use super::health::Health;
 use crate::core::reply::Outcome;
 use crate::core::{Broker, CallContext, ClientGone};
 use crate::handlers;
+use crate::internal::connection_id;
 use crate::network::{Cancellation, ConnectionInfo, Reply, RequestContext, RequestService};
 
 /// Exposes the broker as a [`RequestService`].
@@ -93,7 +94,7 @@ impl RequestService for CoreService {
             request_bytes: context.size_bytes,
             meter: None,
             gone: Box::new(ClientConnection {
-                id: context.connection.id,
+                id: connection_id(&context.connection),
                 cancellation: context.cancellation,
                 principal: principal.clone(),
             }),
@@ -115,8 +116,8 @@ impl RequestService for CoreService {
     }
 
     fn on_close(&self, connection: &ConnectionInfo, reason: &dyn std::fmt::Display) {
-        self.0.journal.on_close(connection.id, reason);
-        self.0.on_connection_closed(connection.id);
+        self.0.journal.on_close(connection_id(connection), reason);
+        self.0.on_connection_closed(connection_id(connection));
     }
 
     fn hold_connection(&self, address: IpAddr) -> Duration {

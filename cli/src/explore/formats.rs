@@ -27,6 +27,7 @@ pub(super) fn json(summary: &Summary, times: &[Duration], out: &Path) -> Value {
             "file": out.join(&finding.file_name).to_string_lossy(),
             "kind": finding.explanation.kind,
             "cause": finding.explanation.cause,
+            "service": finding.explanation.service,
             "title": finding.explanation.title,
             "explanation": finding.explanation.to_string(),
             "faults": finding.faults,
@@ -86,7 +87,11 @@ pub(super) fn cases(result: Result<&Summary, &anyhow::Error>) -> Vec<Case> {
             ),
             Outcome::Inconclusive => (Verdict::Skipped, format!("inconclusive: {}", plan.reason)),
             Outcome::NotRun => (Verdict::Skipped, format!("not run: {}", summary.coverage.end)),
-            _ => (Verdict::Skipped, "not hit: the program never sent that request".to_owned()),
+            _ => (
+                Verdict::Skipped,
+                "not hit: the program never sent that request, or its second instance did no work"
+                    .to_owned(),
+            ),
         };
         Case { time: plan.time, ..Case::not_run(&plan.description, verdict, &reason) }
     };

@@ -77,7 +77,7 @@ impl<'a> Terminal<'a> {
         headline[..1].make_ascii_uppercase();
         text += &format!("{headline} ({} s; {}).\n", summary.elapsed.as_secs(), coverage.end);
         for Finding { file_name, explanation, reproduced, reruns, .. } in &summary.findings {
-            let (path, title) = (out.join(file_name), printable(&explanation.title));
+            let (path, title) = (out.join(file_name), printable(&explanation.heading()));
             text += &format!("  {}  {title} (reproduced {reproduced}/{reruns})\n", path.display());
         }
         if summary.findings.is_empty()
@@ -85,6 +85,9 @@ impl<'a> Terminal<'a> {
             && coverage.end != End::Interrupted
         {
             text += match coverage.has_unverified_failure {
+                _ if coverage.end == End::Detached => {
+                    "Start the program directly, not through setsid, a daemon or a container.\n"
+                }
                 true => "A run failed, but the program no longer finishes without faults either.\n",
                 false => "Too few runs passed to rely on. If the machine is busy, lower --jobs.\n",
             };
@@ -102,9 +105,13 @@ fn describe_start(start: &Start, options: &Options<'_>) -> String {
     let runs = options.runs.map(|runs| count(runs.get(), "run"));
     let time = start.time_limit.map(|time| format!("{} s", time.as_secs()));
     let limits: Vec<String> = runs.into_iter().chain(time).collect();
+    let subject = if options.check_only {
+        "its effects".into()
+    } else {
+        format!("{} delivery", options.guarantee)
+    };
     let search = format!(
-        "Checking {} delivery under {} and their combinations, {} at a time, for up to {}.",
-        options.guarantee,
+        "Checking {subject} under {} and their combinations, {} at a time, for up to {}.",
         count(start.faults, "fault"),
         start.jobs,
         limits.join(" or ")
@@ -134,7 +141,7 @@ fn describe_plan(plan: &PlanResult) -> String {
 pub(super) fn describe_finding(finding: &Finding, replay: &str) -> String {
     let explanation = &finding.explanation;
     let field = |name: &str, text: &str| paragraph(&format!("  {name:<12}"), text);
-    let mut text = format!("Finding {}: {}\n\n", finding.number, printable(&explanation.title));
+    let mut text = format!("Finding {}: {}\n\n", finding.number, printable(&explanation.heading()));
     text += &paragraph("  ", &explanation.to_string());
     text += "\n";
     text.extend(finding.faults.iter().map(|fault| field("Fault", fault)));

@@ -1,5 +1,6 @@
 //! `highwater scenario run`: checks every selected scenario, then runs them one after another.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{BufWriter, Write};
@@ -8,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use clap::Args;
+use clap::{ArgGroup, Args};
 use replication::bugs::HistoricalBug;
 use scenarios::file::{Report, RunOptions, UserCommand, Verdict};
 use testkit::harness::{Harness, Host};
@@ -18,6 +19,7 @@ use testkit::real::Cluster;
 
 use super::junit::{self, Case, count};
 use super::select::{Readiness, Runnable, Selected, has_yaml_extension, select};
+use crate::application::ApplicationArguments;
 use crate::bugs::BugArgument;
 use crate::progress;
 use crate::run_files::RunFiles;
@@ -25,6 +27,7 @@ use crate::signals::{self, INTERRUPTED};
 
 /// Options of `scenario run`.
 #[derive(Debug, Args)]
+#[command(group(ArgGroup::new("program").args(["command", "services"])))]
 pub struct RunArguments {
     /// A name or subject from `scenario list`, a name from `lesson list`, a scenario file, or a
     /// directory of them.
@@ -54,12 +57,14 @@ pub struct RunArguments {
     /// free one.
     #[arg(long, requires = "real", value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
+    #[command(flatten)]
+    application: ApplicationArguments,
     /// A shell command that checks COMMAND's effects outside Kafka once it has ended. The scenario
     /// fails unless it exits with 0.
-    #[arg(long, value_name = "SHELL_COMMAND", requires = "command")]
+    #[arg(long, value_name = "SHELL_COMMAND", requires = "program")]
     check: Option<String>,
     /// A shell command that undoes those effects before each scenario.
-    #[arg(long, value_name = "SHELL_COMMAND", requires = "command")]
+    #[arg(long, value_name = "SHELL_COMMAND", requires = "program")]
     reset: Option<String>,
     /// The longest wait for COMMAND, --check or --reset to finish.
     #[arg(long, value_name = "SECONDS", default_value_t = 60)]
@@ -78,6 +83,7 @@ struct Plan {
     bugs: Vec<HistoricalBug>,
     files: RunFiles,
     port: Option<u16>,
+    settings: BTreeMap<String, String>,
     /// The command lacks the brokers' addresses.
     options: RunOptions<'static>,
 }
@@ -124,8 +130,10 @@ impl RunArguments {
             (_, true) => BackendKind::Kafka,
             _ => BackendKind::Simulated,
         };
+        let (services, settings) = (self.application.services()?, self.application.settings()?);
+        ensure!(settings.is_empty() || self.real, "--set needs --real");
         ensure!(
-            self.command.is_empty() || backend != BackendKind::Simulated,
+            (self.command.is_empty() && services.is_empty()) || backend != BackendKind::Simulated,
             "a command cannot connect to the simulator; add --real before `--`"
         );
         let bugs = self.bug.bugs()?;
@@ -144,7 +152,23 @@ impl RunArguments {
             "--junit, --trace and --history must be different files"
         );
         let timeout = Duration::from_secs(self.command_timeout);
-        let command = (!self.command.is_empty()).then(|| UserCommand::new(&self.command, timeout));
+        let ApplicationArguments { instances, workload, .. } = &self.application;
+        let command = match (&services[..], &self.command[..]) {
+            ([], []) => {
+                let is_unused = workload.is_none() && instances.get() == 1;
+                ensure!(
+                    is_unused,
+                    "--workload and --instances need a program; add --service or `-- COMMAND`"
+                );
+                None
+            }
+            ([], words) => Some(UserCommand::new(words, timeout)?.with_instances(*instances)),
+            (services, _) => {
+                Some(UserCommand::services(services, timeout)?.with_instances(*instances))
+            }
+        };
+        let command =
+            command.map(|it| workload.iter().fold(it, |it, script| it?.with_workload(script)));
         let mut options = RunOptions::default();
         (options.command, options.interrupted) = (command.transpose()?, Some(&INTERRUPTED));
         (options.check, options.reset) = (self.check.clone(), self.reset.clone());
@@ -154,6 +178,7 @@ impl RunArguments {
             bugs,
             files: self.files.clone(),
             port: self.port,
+            settings,
             options,
         })
     }
@@ -272,7 +297,11 @@ fn run_one(plan: &Plan, runnable: &Runnable, listener: &mut dyn FnMut(&str)) -> 
     let (mut report, written) = match plan.backend {
         BackendKind::Real => {
             let builder = Cluster::builder().binary(std::env::current_exe()?).first_port(plan.port);
-            let mut backend = Harness::real(&runnable.cluster(), builder)?;
+            let setup = plan
+                .settings
+                .iter()
+                .fold(runnable.cluster(), |it, (key, value)| it.set(key, value));
+            let mut backend = Harness::real(&setup, builder)?;
             backend.record_history(history.clone());
             let options = options(backend.host().bootstrap());
             let report = run_in_real_time(runnable, &mut backend, &options, listener);
@@ -338,7 +367,15 @@ mod tests {
         let files = RunFiles { trace: Some(path.clone()), history: None };
         let backend = BackendKind::Simulated;
         let options = RunOptions::default();
-        let plan = Plan { backend, seed: None, bugs: Vec::new(), files, port: None, options };
+        let plan = Plan {
+            backend,
+            seed: None,
+            bugs: Vec::new(),
+            files,
+            port: None,
+            settings: BTreeMap::new(),
+            options,
+        };
         let state = Readiness::Ready(Runnable::BuiltIn(scenario));
         let (selected, mut out) = ([Selected { label: "H01".into(), state }], Vec::new());
         let error = run_all(&plan, &selected, false, &mut Vec::new(), &mut out)

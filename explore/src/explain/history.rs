@@ -8,10 +8,11 @@ use protocol::ApiKey;
 use scenarios::output::{Record, RecordId};
 pub(super) use testkit::model::internal::{Call, Part};
 use testkit::model::internal::{ClientHistory, Interruption, TransactionState, program_calls};
-use testkit::model::journal::ProgramChange;
+use testkit::model::journal::{Entry, ProgramChange};
 
 use super::Recording;
-use super::sources::{self, Source};
+use super::sources::{self, Source, Sources};
+use super::stage::Stage;
 
 /// One attempt to write a record.
 #[derive(Clone, Copy)]
@@ -52,7 +53,7 @@ impl fmt::Display for Redelivery<'_> {
     }
 }
 
-/// A run, indexed for the rules.
+/// One stage of a run, indexed for the rules.
 pub(super) struct History<'a> {
     pub(super) recording: &'a Recording,
     /// In the order of their arrival.
@@ -61,18 +62,36 @@ pub(super) struct History<'a> {
     /// The offset commits that took effect, in order.
     pub(super) commits: Vec<Part<'a>>,
     attempts: BTreeMap<RecordId, Vec<Attempt<'a>>>,
-    sources: BTreeMap<RecordId, Source>,
+    sources: &'a Sources,
 }
 
 impl<'a> History<'a> {
-    pub(super) fn new(recording: &'a Recording) -> Self {
+    pub(super) fn new(recording: &'a Recording, sources: &'a Sources, stage: &Stage) -> Self {
         let (journal, expectation) = (&recording.journal, &recording.comparison.expectation);
-        let clients = ClientHistory::of(journal);
-        let mut calls: Vec<Call<'a>> = program_calls(journal).collect();
+        let is_own =
+            |entry: &Entry| stage.service.is_none() || entry.sender.service == stage.service;
+        let mut clients = ClientHistory::of(journal);
+        clients.interruptions.retain(|it| is_own(&journal[it.position]));
+        let is_of_stage = |call: &Call<'_>| {
+            let reads = |inputs: &BTreeSet<String>| {
+                call.partitions.iter().any(|it| inputs.contains(&it.topic))
+            };
+            let writes = matches!(call.api, ApiKey::Produce | ApiKey::AddPartitionsToTxn);
+            is_own(call.entry)
+                && (writes || call.partitions.is_empty() || stage.inputs.as_ref().is_none_or(reads))
+        };
+        let mut calls: Vec<Call<'a>> = program_calls(journal).filter(is_of_stage).collect();
         calls.sort_by_key(|call| call.started());
         let mut attempts: BTreeMap<RecordId, Vec<Attempt<'a>>> = BTreeMap::new();
         for batch in calls.iter().flat_map(|call| call.parts()) {
-            for record in Record::of_batch(batch.partition) {
+            // What an earlier stage sends stands for the records that are expected in the end.
+            let is_early = stage.output.as_ref() == Some(&batch.partition.topic);
+            let topics =
+                expectation.records.keys().filter(|it| is_early || **it == batch.partition.topic);
+            for (mut record, topic) in topics
+                .flat_map(|it| Record::of_batch(batch.partition).map(move |record| (record, it)))
+            {
+                record.topic.clone_from(topic);
                 if let Ok(id) = expectation.identify(&record) {
                     let offset = if batch.partition.applied { record.offset } else { -1 };
                     attempts.entry(id).or_default().push(Attempt {
@@ -83,7 +102,6 @@ impl<'a> History<'a> {
                 }
             }
         }
-        let sources = sources::trace(expectation, journal);
         let stored: BTreeSet<usize> = clients.commits.iter().map(|it| it.position).collect();
         let commits =
             calls.iter().filter(|it| stored.contains(&it.position)).flat_map(|it| it.parts());
@@ -104,7 +122,7 @@ impl<'a> History<'a> {
     }
 
     pub(super) fn source(&self, record: &RecordId) -> Option<&Source> {
-        self.sources.get(record)
+        self.sources.of.get(record)
     }
 
     pub(super) fn interruption_after(&self, time: Duration) -> Option<Interruption> {

@@ -6,11 +6,13 @@ use protocol::{ApiKey, ErrorCode};
 use scenarios::output::{
     Difference, Violation, ViolationKind, count, is_fatal_produce_error, listed,
 };
-use testkit::model::journal::{Applied, Delivery};
+use testkit::model::journal::{Applied, Delivery, ProgramChange};
 
 use super::history::{Attempt, Call, History, Part, event};
 use super::sources::{Source, name, offsets};
 use super::{Cause, MAX_TRIED_RECORDS, Match, has_failed, share};
+
+const WEAK_ACKS: &str = "The producer does not wait for replication";
 
 type Rule = fn(&Missing<'_, '_>) -> Option<Match>;
 
@@ -35,7 +37,7 @@ pub(super) struct Missing<'h, 'a> {
 }
 
 pub(super) fn explain(history: &History<'_>, violation: &Violation) -> Option<Match> {
-    let rules: [Rule; 2] = [commit_before_output, failed_send];
+    let rules: [Rule; 3] = [commit_before_output, failed_send, done_before_acknowledged];
     first_match(history, violation, &[&SKIP_RULES[..], &rules].concat())
 }
 
@@ -175,7 +177,7 @@ fn acknowledged(missing: &Missing<'_, '_>) -> Option<Match> {
     };
     Some(Match {
         cause: Cause::WeakAcks,
-        title: "The producer does not wait for replication",
+        title: WEAK_ACKS,
         text,
         remedy: Some("Set acks=all."),
         evidence: vec![call.position],
@@ -471,5 +473,67 @@ fn failed_send(missing: &Missing<'_, '_>) -> Option<Match> {
              If one fails, exit with an error before you commit its input.",
         ),
         evidence,
+    })
+}
+
+/// A service that does not consume lost the record in a crash, and did not take it up again.
+fn done_before_acknowledged(missing: &Missing<'_, '_>) -> Option<Match> {
+    let (history, last) = (missing.history, missing.attempts.last());
+    let since = last.map_or(Duration::ZERO, |it| it.call.started());
+    let interruption =
+        history.interruption_after(since).filter(|it| it.change != ProgramChange::Frozen)?;
+    if !history.deliveries(None).is_empty() || last.is_some_and(|it| it.batch.is_acknowledged()) {
+        return None;
+    }
+    let (record, event) = (missing.name(), event(interruption));
+    let promise = match history.recording.comparison.expectation.acked {
+        true => format!(
+            "The workload has an acknowledgement for {record}, but no broker had acknowledged it"
+        ),
+        false => format!("No broker had acknowledged {record}"),
+    };
+    Some(Match {
+        cause: Cause::DoneBeforeAcknowledged,
+        title: "A record is treated as done before it is written",
+        text: format!("{promise} before {event}. It was not sent afterwards. {}", missing.total()),
+        remedy: Some(
+            "Respond to a request, or mark a row of an outbox as sent, only after the broker has \
+             acknowledged its record.",
+        ),
+        evidence: missing.positions().chain([interruption.position]).collect(),
+    })
+}
+
+/// A producer with acks=0 cannot wait for a send, check it or make it idempotent, so that setting is
+/// the one cause of what `found` would blame on those.
+pub(super) fn without_acks(
+    history: &History<'_>,
+    violation: &Violation,
+    found: Option<&Match>,
+) -> Option<Match> {
+    use Cause::{
+        AcceptBeforeOutput, CommitBeforeOutput, DoneBeforeAcknowledged, FailedSendIgnored, Resend,
+        RetryWithoutIdempotence,
+    };
+    let causes = [
+        AcceptBeforeOutput,
+        CommitBeforeOutput,
+        DoneBeforeAcknowledged,
+        FailedSendIgnored,
+        Resend,
+        RetryWithoutIdempotence,
+    ];
+    let topic = &violation.records.first()?.record.topic;
+    let write = history.parts(ApiKey::Produce).find(|it| it.partition.topic == *topic)?.call;
+    let is_explained = matches!(violation.kind, ViolationKind::Lost | ViolationKind::Reordered)
+        && found.is_none_or(|it| causes.contains(&it.cause));
+    (is_explained && write.acks == Some(0)).then(|| Match {
+        cause: Cause::WeakAcks,
+        title: WEAK_ACKS,
+        text: format!(
+            "The producer writes to {topic} with acks=0, so it never learns whether a broker has a record: {violation}."
+        ),
+        remedy: Some("Set acks=all."),
+        evidence: found.map_or(vec![write.position], |it| it.evidence.clone()),
     })
 }

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `history.rs` | queries on the program's requests |
 //! | `sources.rs` | the input record behind each output record |
+//! | `stage.rs` | the stage and the service that are to blame |
 //! | `lost.rs` | rules for missing records |
 //! | `repeated.rs` | rules for duplicated, reordered and unexpected records |
 //! | `share.rs` | rules for the input of share groups |
@@ -17,6 +18,7 @@ mod lost;
 mod repeated;
 mod share;
 mod sources;
+mod stage;
 #[cfg(test)]
 pub(crate) mod tests;
 mod unfinished;
@@ -26,9 +28,11 @@ use std::fmt;
 use scenarios::file::{ProgramRun, printable};
 use scenarios::output::{Comparison, Violation, ViolationKind};
 use serde::{Deserialize, Serialize};
+use testkit::model::internal::MAIN_SERVICE;
 use testkit::model::journal::{Entry, has_failed};
 
 use self::history::History;
+use self::stage::{Flow, Stage};
 
 /// The rules are tried on this many of a violation's records.
 const MAX_TRIED_RECORDS: usize = 50;
@@ -95,6 +99,12 @@ pub enum Cause {
     CrashLoop,
     /// The user's check failed.
     CheckFailed,
+    /// The input offsets were in a transaction, but the output was not.
+    OutputOutsideTransaction,
+    /// A service reported or marked a record as done before a broker had acknowledged it.
+    DoneBeforeAcknowledged,
+    /// The user's workload failed.
+    WorkloadFailed,
     /// No rule matches.
     Unexplained(ViolationKind),
 }
@@ -123,6 +133,8 @@ pub struct Explanation {
     pub kind: ViolationKind,
     /// The key by which findings are grouped.
     pub cause: Cause,
+    /// The service that is to blame, if the program has named ones.
+    pub service: Option<String>,
     /// A heading.
     pub title: String,
     /// What happened.
@@ -131,6 +143,14 @@ pub struct Explanation {
     pub remedy: Option<String>,
     /// The positions of the journal entries that show it, in ascending order.
     pub evidence: Vec<usize>,
+}
+
+impl Explanation {
+    /// The title, with the service.
+    pub fn heading(&self) -> String {
+        let service = self.service.as_ref().map(|name| format!(" (service {name})"));
+        format!("{}{}", self.title, service.unwrap_or_default())
+    }
 }
 
 impl fmt::Display for Explanation {
@@ -162,24 +182,32 @@ impl Recording {
 
     /// Explains the gravest violation that a rule matches. Returns `None` if the run passed.
     pub fn explain(&self) -> Option<Explanation> {
-        let history = History::new(self);
         let violations = &self.comparison.violations;
         let gravest = violations.first()?;
+        let flow = Flow::of(&self.journal);
+        let sources = sources::trace(&self.comparison, &self.journal, &flow);
+        let whole = History::new(self, &sources, &Stage::default());
+        let explain = |violation: &Violation,
+                       rules: fn(&History<'_>, &Violation) -> Option<Match>| {
+            let (stage, own) = stage::blame(&whole, &flow, &sources, violation);
+            Some((violation.kind, rules(&History::new(self, &sources, &stage), &own)?, stage))
+        };
         // The rules also conclude from the absence of requests, which needs the whole journal.
-        let matched = (violations.iter().filter(|_| self.dropped_entries == 0))
-            .find_map(|violation| Some((violation.kind, apply_rules(&history, violation)?)));
-        let (kind, Match { cause, title, text, remedy, mut evidence }) =
-            matched.unwrap_or_else(|| (gravest.kind, unfinished::unexplained(&history, gravest)));
+        let mut explicable = violations.iter().filter(|_| self.dropped_entries == 0);
+        let (kind, Match { cause, title, text, remedy, mut evidence }, stage) = (explicable
+            .find_map(|it| explain(it, apply_rules)))
+        .or_else(|| explain(gravest, |history, it| Some(unfinished::unexplained(history, it))))?;
+        let service = stage.service.filter(|name| name != MAIN_SERVICE);
         evidence.sort_unstable();
         evidence.dedup();
         let (title, remedy) = (title.to_owned(), remedy.map(str::to_owned));
-        Some(Explanation { kind, cause, title, text: printable(&text), remedy, evidence })
+        Some(Explanation { kind, cause, service, title, text: printable(&text), remedy, evidence })
     }
 }
 
 fn apply_rules(history: &History<'_>, violation: &Violation) -> Option<Match> {
     let mut records = violation.records.iter().take(MAX_TRIED_RECORDS);
-    match violation.kind {
+    let found = match violation.kind {
         ViolationKind::OpenTransaction => unfinished::open_transaction(history, violation),
         ViolationKind::Lost => lost::explain(history, violation),
         ViolationKind::Duplicated => records.find_map(|it| repeated::duplicated(history, it)),
@@ -188,6 +216,8 @@ fn apply_rules(history: &History<'_>, violation: &Violation) -> Option<Match> {
         ViolationKind::NoProgress => lost::explain_skipped(history, violation)
             .or_else(|| Some(unfinished::no_progress(history, violation))),
         ViolationKind::CheckFailed => Some(unfinished::failed_check(history, violation)),
+        ViolationKind::WorkloadFailed => Some(unfinished::failed_workload(history, violation)),
         _ => None,
-    }
+    };
+    lost::without_acks(history, violation, found.as_ref()).or(found)
 }

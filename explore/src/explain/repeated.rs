@@ -242,13 +242,31 @@ fn reprocessing(history: &History<'_>, redelivery: &Redelivery<'_>, result: &str
     let interruption =
         history.interruption_after(first.started()).filter(|it| it.at <= second.ended());
     let rejoin = history.calls.iter().find(|call| {
-        call.assignment.is_some() && (first.ended()..=second.ended()).contains(&call.ended())
+        let group = call.group.as_ref().and_then(|id| history.clients.groups.get(id));
+        call.assignment.is_some()
+            && group.is_none_or(|it| it.protocol_type.is_none())
+            && (first.ended()..=second.ended()).contains(&call.ended())
     });
     let (when, position) = match (interruption, rejoin) {
         (Some(it), _) => (format!("After {}, the consumer", event(it)), Some(it.position)),
         (None, Some(it)) => ("After a rebalance, the consumer".to_owned(), Some(it.position)),
         (None, None) => ("The consumer".to_owned(), None),
     };
+    let evidence = Vec::from_iter([first.position, second.position].into_iter().chain(position));
+    if let Some(commit) = history.requests(ApiKey::TxnOffsetCommit).next() {
+        return Match {
+            cause: Cause::OutputOutsideTransaction,
+            title: "Output is written outside the transaction",
+            text: format!(
+                "{when} fetched {redelivery} again. The program commits its offsets in a \
+                 transaction, but writes its output outside it, {result}."
+            ),
+            remedy: Some(
+                "Send the output with the transactional producer that commits the offsets.",
+            ),
+            evidence: [evidence, vec![commit.position]].concat(),
+        };
+    }
     Match {
         cause: Cause::Reprocessing,
         title: "Input is processed twice without a transaction",
@@ -259,7 +277,7 @@ fn reprocessing(history: &History<'_>, redelivery: &Redelivery<'_>, result: &str
             "Write the output and commit the input offsets in one transaction, and keep any state \
              in step with those offsets.",
         ),
-        evidence: [first.position, second.position].into_iter().chain(position).collect(),
+        evidence,
     }
 }
 

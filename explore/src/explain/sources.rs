@@ -1,15 +1,18 @@
 //! Finds the input record behind each expected record, and names records in sentences.
 //!
 //! A way to match them counts only if it works for every record of a topic, so that a chance
-//! resemblance does not put a wrong offset into an explanation.
+//! resemblance does not put a wrong offset into an explanation. In a pipeline, the source is in the
+//! last topic that the record reached.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use scenarios::output::{Expectation, Record, RecordId, input_records, listed};
+use scenarios::output::{Comparison, Record, RecordId, ViolationKind, input_records, listed};
 use testkit::model::internal::Part;
 use testkit::model::journal::Entry;
 
-/// Beyond this many pairs of records, nothing is traced.
+use super::stage::Flow;
+
+/// Beyond this many pairs of records, no value is searched for in another.
 const MAX_PAIRS: usize = 250_000;
 const MAX_NAME_CHARS: usize = 48;
 
@@ -33,8 +36,18 @@ struct Expected {
     rank: Option<(usize, usize)>,
 }
 
-pub(super) fn trace(expectation: &Expectation, journal: &[Entry]) -> BTreeMap<RecordId, Source> {
-    let input = input_records(journal);
+/// Where the expected records come from.
+#[derive(Default)]
+pub(super) struct Sources {
+    pub(super) of: BTreeMap<RecordId, Source>,
+    /// The pairs of an output topic and an earlier stage's topic whose records could be matched.
+    pub(super) traced: BTreeSet<(String, String)>,
+    /// The records whose source is in an earlier stage's topic more than once.
+    pub(super) repeated: BTreeSet<RecordId>,
+}
+
+pub(super) fn trace(comparison: &Comparison, journal: &[Entry], flow: &Flow) -> Sources {
+    let (expectation, input) = (&comparison.expectation, input_records(journal));
     let mut topics: BTreeMap<String, Vec<Expected>> = BTreeMap::new();
     for (records, is_ordered) in expectation.sequences() {
         let of = records.len();
@@ -43,45 +56,50 @@ pub(super) fn trace(expectation: &Expectation, journal: &[Entry]) -> BTreeMap<Re
             topics.entry(record.topic.clone()).or_default().push(Expected { record, rank });
         }
     }
-    let ids: Vec<Option<String>> = input.iter().map(|it| expectation.id.of(it).ok()).collect();
-    let has_key =
-        |it: &Record, key: &Option<String>| it.key.as_deref() == key.as_ref().map(String::as_bytes);
-    let candidates = |way: Way, Expected { record, rank }: &Expected| -> Vec<&Record> {
-        match way {
-            Way::SameId => {
-                let same = input.iter().zip(&ids).filter(|(_, id)| id.as_ref() == Some(&record.id));
-                same.map(|(it, _)| it).collect()
+    let violations = comparison.violations.iter().filter(|it| it.kind != ViolationKind::Reordered);
+    let missing = Vec::from_iter(
+        violations.flat_map(|it| &it.records).filter(|it| it.found.len() < it.expected),
+    );
+    let mut sources = Sources::default();
+    for (topic, expected) in &topics {
+        let ways = |input: &[Record]| {
+            let ids = Vec::from_iter(input.iter().map(|it| expectation.id.of(it).ok()));
+            [Way::SameId, Way::QuotedValue, Way::RankInKey]
+                .map(|way| way.matches(expected, input, &ids))
+        };
+        let mut add = |input: &[Record], pairs: &[(&RecordId, usize)]| {
+            for &(record, index) in pairs {
+                let Record { topic, partition, offset, .. } = input[index].clone();
+                sources.of.entry(record.clone()).or_insert(Source { topic, partition, offset });
             }
-            Way::QuotedValue => {
-                let mut output = Record::default();
-                output.value = Some(record.id.clone().into_bytes());
-                output.quoted(&input)
-            }
-            Way::RankInKey => {
-                let same: Vec<&Record> =
-                    input.iter().filter(|it| has_key(it, &record.key)).collect();
-                rank.filter(|(_, of)| *of == same.len())
-                    .map(|(at, _)| same[at])
-                    .into_iter()
-                    .collect()
+        };
+        let present = expected
+            .len()
+            .saturating_sub(missing.iter().filter(|it| it.record.topic == *topic).count());
+        for earlier in flow.upstream(topic) {
+            let (log, copies) = flow.log(earlier);
+            let best = ways(&log).into_iter().rev().max_by_key(Vec::len).unwrap_or_default();
+            if best.len() >= present.max(1) {
+                add(&log, &best);
+                sources.traced.insert((topic.clone(), earlier.clone()));
+                sources
+                    .repeated
+                    .extend(best.iter().filter(|it| copies[it.1] > 1).map(|it| it.0.clone()));
+            } else {
+                break;
             }
         }
-    };
-    let mut sources = BTreeMap::new();
-    for expected in topics.values().filter(|it| it.len() * input.len() <= MAX_PAIRS) {
-        let traced = [Way::SameId, Way::QuotedValue, Way::RankInKey].into_iter().find_map(|way| {
-            let pairs = expected.iter().map(|it| {
-                let [one] = candidates(way, it)[..] else { return None };
-                let source = Source {
-                    topic: one.topic.clone(),
-                    partition: one.partition,
-                    offset: one.offset,
-                };
-                Some((it.record.clone(), source))
-            });
-            pairs.collect::<Option<BTreeMap<_, _>>>().filter(|it| it.len() == expected.len())
-        });
-        sources.extend(traced.into_iter().flatten());
+        // The input says nothing about a stage that reads a topic which could not be matched.
+        if flow
+            .upstream(topic)
+            .into_iter()
+            .all(|it| sources.traced.contains(&(topic.clone(), it.clone())))
+        {
+            add(
+                &input,
+                &ways(&input).into_iter().find(|it| it.len() == expected.len()).unwrap_or_default(),
+            );
+        }
     }
     sources
 }
@@ -93,6 +111,47 @@ enum Way {
     QuotedValue,
     /// A key has as many output records as input records.
     RankInKey,
+}
+
+impl Way {
+    /// The index in `input` of each record that resembles exactly one. `ids` are those of `input`.
+    fn matches<'a>(
+        self,
+        expected: &'a [Expected],
+        input: &[Record],
+        ids: &[Option<String>],
+    ) -> Vec<(&'a RecordId, usize)> {
+        let mut index: BTreeMap<Option<&[u8]>, Vec<usize>> = BTreeMap::new();
+        for (position, (record, id)) in input.iter().zip(ids).enumerate() {
+            let name = if matches!(self, Self::SameId) {
+                id.as_ref().map(String::as_bytes)
+            } else {
+                record.key.as_deref()
+            };
+            index.entry(name).or_default().push(position);
+        }
+        let only = |Expected { record, rank }: &Expected| match self {
+            Self::SameId => {
+                index.get(&Some(record.id.as_bytes())).filter(|it| it.len() == 1).map(|it| it[0])
+            }
+            Self::QuotedValue if expected.len() * input.len() > MAX_PAIRS => None,
+            Self::QuotedValue => {
+                let mut output = Record::default();
+                output.value = Some(record.id.clone().into_bytes());
+                let [one] = output.quoted(input)[..] else { return None };
+                input.iter().position(|it| std::ptr::eq(it, one))
+            }
+            Self::RankInKey => {
+                let (same, (at, of)) =
+                    index.get(&record.key.as_ref().map(String::as_bytes)).zip(*rank)?;
+                (same.len() == of).then(|| same[at])
+            }
+        };
+        // A record that is expected twice has no single source.
+        let pairs =
+            BTreeMap::from_iter(expected.iter().filter_map(|it| Some((&it.record, only(it)?))));
+        pairs.into_iter().collect()
+    }
 }
 
 /// Formats offsets as `offset 2`, `offsets 2 and 5` or `offsets 2 to 9`.

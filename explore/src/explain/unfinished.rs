@@ -141,6 +141,28 @@ pub(super) fn failed_check(history: &History<'_>, violation: &Violation) -> Matc
     }
 }
 
+pub(super) fn failed_workload(history: &History<'_>, violation: &Violation) -> Match {
+    let mut text = sentence(violation);
+    let interruption = history.clients.interruptions.first();
+    let failure = history.calls.iter().find(|it| !it.faults.is_empty() && !it.succeeded());
+    text.extend(interruption.map(|it| format!(" A service {}.", it.change)));
+    text.extend(failure.map(|it| format!(" The service's {}.", describe(*it))));
+    Match {
+        cause: Cause::WorkloadFailed,
+        title: "The workload fails",
+        text,
+        remedy: Some(
+            "If a request may fail while a service is down or its write fails, let the workload \
+             retry or skip it, and append only the successful ones to $HIGHWATER_ACKED.",
+        ),
+        evidence: interruption
+            .map(|it| it.position)
+            .into_iter()
+            .chain(failure.map(|it| it.position))
+            .collect(),
+    }
+}
+
 /// Sentences on the commit before the first interruption, and on input that was fetched twice.
 fn consumer_facts(history: &History<'_>) -> (String, Vec<usize>) {
     let (mut text, mut evidence) = (String::new(), Vec::new());

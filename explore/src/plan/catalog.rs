@@ -15,7 +15,7 @@ use super::Category::*;
 use super::Step::{self, Cluster, FreezeCommand, KillCommand, ThawCommand};
 use super::step::{Effect, after_response, pause};
 use super::{Category, Fault, Topology};
-use crate::behavior::{Site, is_for_group_coordinator, is_for_leader};
+use crate::behavior::{Behavior, Site, is_for_group_coordinator, is_for_leader};
 
 /// Faults below this rank are also aimed at the last request and at one in the middle.
 const EVERY_POSITION_BELOW: usize = 10;
@@ -37,12 +37,18 @@ const ABORTABLE_PRODUCE_VERSION: i16 = 11;
 /// The first Fetch version with a leader epoch (KIP-320).
 const EPOCH_FETCH_VERSION: i16 = 9;
 
-/// Returns every single fault for the program, likeliest first.
-pub(crate) fn single_faults(topology: Topology<'_>) -> Vec<Fault> {
-    let sites = &topology.behavior.sites;
+/// Returns every single fault for the services of a program, likeliest first.
+pub(crate) fn single_faults(services: &[Topology<'_>]) -> Vec<Fault> {
     let mut ranked = Vec::new();
-    for (index, site) in sites.iter().enumerate() {
-        let earlier = sites[..index].iter().filter(|other| other.api == site.api).count();
+    let sites = || {
+        services.iter().flat_map(|it| {
+            it.behavior.sites.iter().enumerate().map(move |(index, site)| (*it, index, site))
+        })
+    };
+    let first_write = sites().position(|(.., site)| site.api == ApiKey::Produce).unwrap_or(0);
+    for (position, (topology, index, site)) in sites().enumerate() {
+        let earlier =
+            topology.behavior.sites[..index].iter().filter(|it| it.api == site.api).count();
         let mut catalog = Catalog {
             topology,
             site,
@@ -51,6 +57,11 @@ pub(crate) fn single_faults(topology: Topology<'_>) -> Vec<Fault> {
             setup: Vec::new(),
             ranked: &mut ranked,
         };
+        let without_requests =
+            services.iter().filter(|it| position == first_write && it.behavior.sites.is_empty());
+        without_requests
+            .flat_map(|it| &it.behavior.service)
+            .for_each(|name| catalog.bystander(name));
         match site.api {
             ApiKey::Produce => catalog.produce(),
             ApiKey::Fetch => catalog.fetch(),
@@ -119,6 +130,20 @@ impl Catalog<'_> {
         self.add_member(19);
         self.freeze(if site.is_transactional { 6 } else { 11 });
         self.fail_leader(if is_replicated { 13 } else { 1 });
+    }
+
+    /// A service that sends no request is crashed and frozen at those of another.
+    fn bystander(&mut self, service: &str) {
+        let name = || service.to_owned();
+        self.add(
+            1,
+            Crash,
+            &format!("crash {service} at @"),
+            pause([Step::KillNamed { name: name() }]),
+        );
+        let steps =
+            [Step::FreezeNamed { name: name() }, sleep(2000), Step::ThawNamed { name: name() }];
+        self.add(30, Freeze, &format!("freeze {service} for 2 s at @"), pause(steps));
     }
 
     fn fetch(&mut self) {
@@ -218,7 +243,7 @@ fn sleep(ms: u64) -> Step {
 /// The faults themselves. One that does not apply to the program adds nothing.
 impl Catalog<'_> {
     fn crash(&mut self, rank: usize, text: &str, effect: Effect) {
-        if self.topology.behavior.consumes() {
+        if self.topology.behavior.is_restarted() {
             self.add(rank, Crash, text, effect.discarded());
         }
     }
@@ -270,8 +295,12 @@ impl Catalog<'_> {
     /// The pause lets later requests queue behind the one that fails, and so overtake its retry.
     fn fail_pipelined(&mut self, rank: usize) {
         let error = ErrorCode::NotLeaderOrFollower;
-        let fault =
-            Action::ClientFault(filtered(self.site, None, ClientFault::error(error).count(1)));
+        let fault = Action::ClientFault(filtered(
+            self.topology.behavior,
+            self.site,
+            None,
+            ClientFault::error(error).count(1),
+        ));
         let text = format!("fail @ with {error}, and accept those sent after it");
         self.add(rank, RetriableError, &text, pause([sleep(300), Cluster(fault)]));
     }
@@ -285,12 +314,9 @@ impl Catalog<'_> {
     /// The group that the program is a member of when it sends this request.
     fn group(&self) -> Option<String> {
         let behavior = self.topology.behavior;
-        let joined = behavior.group.clone().filter(|_| behavior.consumes())?;
-        if is_for_group_coordinator(self.site.api) {
-            self.site.subject.clone()
-        } else {
-            Some(joined)
-        }
+        let named = self.site.group.as_ref().filter(|it| behavior.groups.contains(it));
+        let first = behavior.groups.first().filter(|_| !is_for_group_coordinator(self.site.api));
+        named.or(first).filter(|_| behavior.consumes()).cloned()
     }
 
     fn expire_members(&mut self, rank: usize) {
@@ -303,7 +329,9 @@ impl Catalog<'_> {
     fn second_instance(&self) -> [Step; 2] {
         let busy_ms = self.topology.behavior.busy_time.as_millis() as u64;
         let sleep_ms = (busy_ms * 3 / 2).next_multiple_of(1000).clamp(2000, 20_000);
-        [Step::StartCommand { name: "second".into() }, sleep(sleep_ms)]
+        let service = self.topology.behavior.service.as_ref();
+        let name = service.map_or("second".to_owned(), |name| format!("{name}/second"));
+        [Step::StartCommand { name }, sleep(sleep_ms)]
     }
 
     fn add_member(&mut self, rank: usize) {
@@ -407,7 +435,13 @@ impl Catalog<'_> {
 }
 
 /// Aims `fault` at the requests of a site.
-fn filtered(site: &Site, partition: Option<i32>, mut fault: ClientFault) -> ClientFault {
+fn filtered(
+    behavior: &Behavior,
+    site: &Site,
+    partition: Option<i32>,
+    mut fault: ClientFault,
+) -> ClientFault {
+    fault.service.clone_from(&behavior.service);
     *match site.api {
         api if is_for_leader(api) => &mut fault.topic,
         api if is_for_group_coordinator(api) => &mut fault.group,
@@ -433,8 +467,13 @@ impl Catalog<'_> {
 
     fn add(&mut self, rank: usize, category: Category, text: &str, effect: impl Into<Effect>) {
         let mut effect = effect.into();
-        effect.fault = filtered(self.site, self.partition, effect.fault);
-        let (before, after) = text.split_once('@').unwrap_or((text, ""));
+        effect.fault = filtered(self.topology.behavior, self.site, self.partition, effect.fault);
+        let text = match &self.topology.behavior.service {
+            Some(name) if text.contains("the program") => text.replace("the program", name),
+            Some(name) => text.replace('@', &format!("@ by {name}")),
+            None => text.to_owned(),
+        };
+        let (before, after) = text.split_once('@').unwrap_or((&text, ""));
         let requests = match self.partition {
             Some(partition) => self.site.partitions.get(&partition).copied().unwrap_or(0),
             // The journal folds plain heartbeats, so their number is unknown.

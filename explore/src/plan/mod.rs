@@ -11,6 +11,10 @@ pub(crate) mod tests;
 mod topology;
 
 use std::fmt;
+use std::time::Duration;
+
+use testkit::model::internal::program_calls;
+use testkit::model::journal::{Entry, Event};
 
 pub(crate) use catalog::single_faults;
 pub(crate) use combinations::Combinations;
@@ -89,6 +93,25 @@ impl Fault {
         let mut fault = self.clone();
         fault.effect.fault.skip = skip;
         fault
+    }
+
+    /// Whether the instance that it starts, if any, turned to a group or a partition before an
+    /// earlier one of its service ended or resumed. One that waits for a lock has not taken over.
+    pub(crate) fn has_second_instance_worked(&self, journal: &[Entry]) -> bool {
+        self.effect.steps.iter().all(|step| {
+            let Step::StartCommand { name } = step else { return true };
+            let is_second = |it: &Entry| it.sender.instance.as_ref() == Some(name);
+            let mut entries = journal.iter().skip_while(|it| !is_second(it));
+            let service = entries.next().map(|it| &it.sender.service);
+            let is_end = |it: &&Entry| {
+                matches!(it.event, Event::Program { .. })
+                    && Some(&it.sender.service) == service
+                    && !is_second(it)
+            };
+            let end = entries.find(is_end).map_or(Duration::MAX, Entry::at);
+            let mut calls = program_calls(journal).filter(|it| is_second(it.entry));
+            calls.any(|it| it.started() < end && (it.group.is_some() || !it.partitions.is_empty()))
+        })
     }
 }
 

@@ -14,6 +14,18 @@ pub(crate) enum Step {
     KillCommand,
     FreezeCommand,
     ThawCommand,
+    #[serde(rename = "kill-command")]
+    KillNamed {
+        name: String,
+    },
+    #[serde(rename = "freeze-command")]
+    FreezeNamed {
+        name: String,
+    },
+    #[serde(rename = "thaw-command")]
+    ThawNamed {
+        name: String,
+    },
     /// Waits until the node that the step named `old` has isolated is not the leader.
     Wait {
         topic: String,

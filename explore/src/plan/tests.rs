@@ -81,7 +81,7 @@ fn input() -> Input {
 fn faults_with(input: &Input, runs: [&[Entry]; 2], may_lose_data: bool) -> Vec<Fault> {
     let behavior = &Behavior::of(&runs);
     let (unclean_elections, power_loss) = (may_lose_data, may_lose_data);
-    single_faults(Topology { input, behavior, unclean_elections, power_loss })
+    single_faults(&[Topology { input, behavior, unclean_elections, power_loss }])
 }
 
 fn faults(journal: &[Entry]) -> Vec<Fault> {

@@ -6,7 +6,7 @@ use std::ops::Range;
 use testkit::model::{BackendKind, NodeId};
 
 use crate::behavior::{Behavior, is_for_leader};
-use crate::input::Input;
+use crate::input::{Input, partition_count};
 
 /// The cluster, as far as it decides what to plan.
 #[derive(Clone, Copy)]
@@ -40,9 +40,8 @@ impl Topology<'_> {
     /// Number of partitions of a topic in the file, if every broker has a replica of each.
     pub(super) fn partitions_on_all_brokers(&self, topic: &str) -> Option<i32> {
         let declared = self.input.topic(topic)?;
-        let listed = declared.replicas.as_ref().map(|replicas| replicas.len() as i32);
         let is_on_all = self.replication_factor(topic) == Some(self.brokers().len());
-        is_on_all.then(|| listed.or(declared.partitions).unwrap_or(1))
+        is_on_all.then(|| partition_count(declared))
     }
 
     /// Whether the controllers keep their quorum without one broker.
@@ -70,7 +69,7 @@ impl Topology<'_> {
         let single = Vec::from_iter(single).join(", ");
         let elections = format!("leader elections for topics with one replica: {single}");
         let phrases = [
-            (!self.behavior.consumes(), "crashes of the program, since it consumes nothing"),
+            (!self.behavior.is_restarted(), "crashes of the program, since it consumes nothing"),
             (
                 self.behavior.has_random_names,
                 "rebalances, zombies, timeouts and coordinator failures of a group or \

@@ -16,7 +16,7 @@ pub(super) fn render(finding: &Finding) -> Markup {
     let recording = finding.file_name.replace(".yaml", ".json");
     html! {
         section id={ "finding-" (number) } {
-            h2 { span.danger { "Finding " (number) ": " } (explanation.title) }
+            h2 { span.danger { "Finding " (number) ": " } (explanation.heading()) }
             p.explanation { (explanation.text) }
             @if let Some(remedy) = &explanation.remedy { p.remedy { (remedy) } }
             dl {
@@ -83,7 +83,7 @@ fn differences(violation: &Violation) -> Markup {
             }
         }
         @if violation.kind != ViolationKind::OpenTransaction && !violation.detail.is_empty() {
-            h3 { "The check's output" }
+            h3 { @if violation.kind == ViolationKind::WorkloadFailed { "The workload's output" } @else { "The check's output" } }
             (text(&violation.detail))
         }
     }

@@ -76,7 +76,7 @@ fn contents(summary: &Summary) -> Markup {
                 @for finding in &summary.findings {
                     li {
                         a href={ "#finding-" (finding.number) } {
-                            "Finding " (finding.number) ": " (finding.explanation.title)
+                            "Finding " (finding.number) ": " (finding.explanation.heading())
                         }
                     }
                 }
@@ -100,7 +100,7 @@ fn tried(coverage: &Coverage) -> Markup {
             h2 { "What was tried" }
             p {
                 "Each plan ran on a fresh cluster. A plan that was not hit tested nothing, because "
-                "the program never sent the request that it aims at."
+                "the program never sent the request that it aims at, or its second instance did no work."
             }
             div.scrolls tabindex="0" role="region" aria-label="Plans by kind of fault" {
                 table {

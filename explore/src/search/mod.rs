@@ -36,12 +36,15 @@ pub(crate) enum Trial<E> {
     Passed,
     NotHit,
     Inconclusive(String),
+    /// A signal would not have reached the program, so no crash or freeze can be tested.
+    Detached(String),
     Failed(Failure<E>),
 }
 
 pub(crate) struct Failure<E> {
     pub(crate) kind: ViolationKind,
     pub(crate) cause: Cause,
+    pub(crate) service: Option<String>,
     /// Whether each of the plan's faults was hit.
     pub(crate) hits: Vec<bool>,
     /// Whether the verdict rests on an idle service having finished.
@@ -116,10 +119,11 @@ impl<E> Candidate<E> {
     }
 }
 
-/// The failures with one cause.
+/// The failures with one cause in one service.
 struct Group<E> {
     kind: ViolationKind,
     cause: Cause,
+    service: Option<String>,
     /// The indexes of the plans that failed.
     plans: Vec<usize>,
     waiting: VecDeque<Candidate<E>>,
@@ -272,6 +276,9 @@ impl<E> Search<E> {
         time: Duration,
     ) -> Option<Change<E>> {
         self.runs += usize::from(!task.plan.faults.is_empty());
+        if matches!(trial, Trial::Detached(_)) {
+            self.end = Some(End::Detached);
+        }
         let trial = match trial {
             Trial::Failed(failure) if !failure.hits.contains(&true) => {
                 let is_control = matches!(task.purpose, Purpose::Control(index) if self.groups[index].kind == failure.kind);
@@ -287,7 +294,9 @@ impl<E> Search<E> {
                 let (outcome, reason) = match trial {
                     Trial::Passed => (Outcome::Passed, String::new()),
                     Trial::NotHit => (Outcome::NotHit, String::new()),
-                    Trial::Inconclusive(reason) => (Outcome::Inconclusive, reason),
+                    Trial::Inconclusive(reason) | Trial::Detached(reason) => {
+                        (Outcome::Inconclusive, reason)
+                    }
                     Trial::Failed(failure) => {
                         self.shrink(Candidate::new(index, task.plan, failure));
                         (Outcome::Failed, String::new())
@@ -352,23 +361,28 @@ impl<E> Search<E> {
     /// A failure without a known cause most likely has that of another with the same violation.
     fn join_group(&mut self, candidate: Candidate<E>) -> usize {
         let Failure { kind, cause, .. } = candidate.failure;
+        let service = candidate.failure.service.clone();
+        let find = |fits: &dyn Fn(&Group<E>) -> bool| {
+            self.groups.iter().position(|it| it.service == service && fits(it))
+        };
         let is_similar =
             |it: &Group<E>| it.kind == kind && !(it.cause.is_known() && cause.is_known());
-        let same = self.groups.iter().position(|group| group.cause == cause);
-        let index = same.or_else(|| self.groups.iter().position(is_similar)).unwrap_or_else(|| {
-            self.groups.push(Group {
-                kind,
-                cause,
-                plans: Vec::new(),
-                waiting: VecDeque::new(),
-                rerunning: None,
-                best: None,
-                attempts: 0,
-                awaits_control: false,
-                inconclusive_controls: 0,
+        let index =
+            find(&|it| it.cause == cause).or_else(|| find(&is_similar)).unwrap_or_else(|| {
+                self.groups.push(Group {
+                    kind,
+                    cause,
+                    service,
+                    plans: Vec::new(),
+                    waiting: VecDeque::new(),
+                    rerunning: None,
+                    best: None,
+                    attempts: 0,
+                    awaits_control: false,
+                    inconclusive_controls: 0,
+                });
+                self.groups.len() - 1
             });
-            self.groups.len() - 1
-        });
         let group = &mut self.groups[index];
         if cause.is_known() {
             group.cause = cause;

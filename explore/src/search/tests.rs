@@ -5,7 +5,7 @@ use crate::plan::tests::copier_faults;
 
 fn fails(plan: &Plan, kind: ViolationKind, cause: Cause) -> Trial<()> {
     let hits = vec![true; plan.faults.len()];
-    Trial::Failed(Failure { kind, cause, hits, assumes_idle: false, evidence: () })
+    Trial::Failed(Failure { kind, cause, service: None, hits, assumes_idle: false, evidence: () })
 }
 
 fn unexplained(plan: &Plan, kind: ViolationKind) -> Trial<()> {

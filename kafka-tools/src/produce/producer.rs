@@ -108,7 +108,7 @@ impl Producer {
     fn partition_of(&mut self, record: &NewRecord) -> usize {
         let count = self.leaders.len();
         if let Some(key) = &record.key {
-            return (murmur2(key) & 0x7fff_ffff) as usize % count;
+            return testkit_client::internal::partition_of_key(key, count);
         }
         if self.sticky_bytes >= self.batch_bytes {
             (self.sticky_partition, self.sticky_bytes) = (self.sticky_partition + 1, 0);
@@ -210,31 +210,4 @@ fn leaders(cluster: &mut Cluster, name: &str) -> Result<Vec<i32>> {
     };
     usable.with_context(|| format!("topic {name}"))?;
     Ok(topic.partitions.iter().map(|partition| partition.leader_id).collect())
-}
-
-/// MurmurHash2 with Kafka's seed, so that a key goes to the same partition as in the Java client.
-fn murmur2(bytes: &[u8]) -> u32 {
-    const MULTIPLIER: u32 = 0x5bd1_e995;
-    let mut hash = 0x9747_b28c ^ bytes.len() as u32;
-    let (words, tail) = bytes.as_chunks::<4>();
-    for word in words {
-        let word = u32::from_le_bytes(*word).wrapping_mul(MULTIPLIER);
-        hash = hash.wrapping_mul(MULTIPLIER) ^ (word ^ (word >> 24)).wrapping_mul(MULTIPLIER);
-    }
-    if !tail.is_empty() {
-        let word = tail.iter().rev().fold(0, |word, byte| (word << 8) | u32::from(*byte));
-        hash = (hash ^ word).wrapping_mul(MULTIPLIER);
-    }
-    hash = (hash ^ (hash >> 13)).wrapping_mul(MULTIPLIER);
-    hash ^ (hash >> 15)
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn keys_hash_as_in_the_java_client() {
-        let keys = ["21", "abc", "foobar", "a-little-bit-long-string"];
-        let hashes = keys.map(|key| super::murmur2(key.as_bytes()) as i32);
-        assert_eq!(hashes, [-973_932_308, 479_470_107, -790_332_482, -985_981_536]);
-    }
 }

@@ -68,7 +68,8 @@ impl ScenarioFile {
             let help = format!("add `only: [{only}]` to the step or to the file");
             report.add(step.position, format!("the kafka backend {message}"), help);
         }
-        if has_command {
+        // The instances of services depend on the command line.
+        if has_command && self.services.is_empty() {
             self.check_instances(backend, report);
         }
     }
@@ -82,7 +83,8 @@ impl ScenarioFile {
         for (step, command) in commands().filter(|(_, it)| !known.contains(&it.instance())) {
             let message =
                 format!("no step starts an instance named {}", quoted(command.instance()));
-            report.add(step.position, message, suggest(command.instance(), &known));
+            let help = suggest(command.instance(), &known);
+            report.add(step.position, message, help + " (list a service under `services`)");
         }
         // A trigger's steps can run at any time, so the state of their instances is not known.
         let nested = self.steps.iter().flat_map(Step::nested).filter_map(Step::command);
@@ -129,7 +131,7 @@ impl ScenarioFile {
     /// Whether a step that runs on `backend` needs a `--check` command.
     pub fn needs_check(&self, backend: BackendKind) -> bool {
         self.steps_on(backend)
-            .any(|step| matches!(&step.action, StepAction::Output(it) if it.check))
+            .any(|step| matches!(&step.action, StepAction::Output(it) if it.check || it.check_only))
     }
 
     /// The actions of the steps, of triggers and of a challenge's solution, on whichever backend they run.

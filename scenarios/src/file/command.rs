@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 use std::ffi::{OsStr, OsString};
 use std::io::{PipeReader, Read};
+use std::num::NonZeroUsize;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
@@ -19,11 +20,12 @@ use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process_group};
 use testkit::real::ExitGuard;
 
+use super::{MAIN_INSTANCE, printable};
+
 /// The environment variable in which the program receives the brokers' addresses.
 pub const BOOTSTRAP_VARIABLE: &str = "HIGHWATER_BOOTSTRAP";
 /// The variable that many applications and frameworks already read.
 const USUAL_BOOTSTRAP_VARIABLE: &str = "KAFKA_BOOTSTRAP_SERVERS";
-const RUN_DIR_VARIABLE: &str = "HIGHWATER_RUN_DIR";
 const BOOTSTRAP_PLACEHOLDER: &str = "{bootstrap}";
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Of a process's captured output, this much of the end is kept.
@@ -31,22 +33,32 @@ const MAX_OUTPUT_BYTES: usize = 16 << 10;
 /// A process that has left the group can keep the output pipe open indefinitely.
 const END_OF_OUTPUT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// A program and its arguments. No shell interprets them.
+const MAX_SERVICES: usize = 32;
+const MAX_INSTANCES: usize = 16;
+
+/// The user's program: one command or several services, and optionally a workload.
 #[derive(Clone, Debug)]
 pub struct UserCommand {
-    program: OsString,
-    arguments: Vec<OsString>,
+    /// The name and the words of each service. A single command is the service `main`.
+    services: Vec<(String, Vec<OsString>)>,
+    instances: usize,
+    pub(super) workload: Option<String>,
     bootstrap: String,
     pub(super) timeout: Duration,
 }
 
+/// The words that run a shell command.
+pub(super) fn shell(script: &str) -> Vec<OsString> {
+    vec!["sh".into(), "-c".into(), script.into()]
+}
+
 impl UserCommand {
-    /// `timeout` limits each wait for the program to exit.
+    /// A program and its arguments, which no shell interprets. `timeout` limits each wait for the program to exit.
     ///
     /// # Errors
     /// Fails if the program does not exist or is not executable.
     pub fn new(words: &[OsString], timeout: Duration) -> Result<Self> {
-        let (program, arguments) = words.split_first().context("the command is empty")?;
+        let program = words.first().context("the command is empty")?;
         let is_executable = |path: &Path| {
             let metadata = path.metadata();
             metadata.is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o111 != 0)
@@ -61,8 +73,64 @@ impl UserCommand {
             "cannot run {program:?}: no such executable; check the path and PATH, and use \
              `-- sh -c '...'` for a shell command"
         );
-        let (program, arguments) = (program.clone(), arguments.to_vec());
-        Ok(Self { program, arguments, bootstrap: String::new(), timeout })
+        Ok(Self::of(vec![(MAIN_INSTANCE.to_owned(), words.to_vec())], timeout))
+    }
+
+    fn of(services: Vec<(String, Vec<OsString>)>, timeout: Duration) -> Self {
+        Self { services, instances: 1, workload: None, bootstrap: String::new(), timeout }
+    }
+
+    /// Services, each with a name and a shell command.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    /// use scenarios::file::UserCommand;
+    ///
+    /// let api = ("api".to_owned(), "python api.py".to_owned());
+    /// let application = UserCommand::services(&[api], Duration::from_secs(60))?;
+    /// application.with_workload("python post_orders.py")?;
+    /// # Ok::<(), anyhow::Error>(())
+    /// ```
+    ///
+    /// # Errors
+    /// There are none or too many, a name is invalid or repeated, or a command is empty.
+    pub fn services(services: &[(String, String)], timeout: Duration) -> Result<Self> {
+        ensure!((1..=MAX_SERVICES).contains(&services.len()), "give 1 to {MAX_SERVICES} services");
+        for (index, (name, script)) in services.iter().enumerate() {
+            let is_legal = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+            // The text before `=` may be a part of the command, which can hold a password.
+            ensure!(
+                name.starts_with(|c: char| c.is_ascii_alphanumeric())
+                    && name.chars().all(is_legal)
+                    && name.len() <= 64,
+                "--service number {}: expected NAME=COMMAND, with a name of up to 64 letters, digits, `-`, `_` and `.`",
+                index + 1
+            );
+            ensure!(
+                services[..index].iter().all(|it| it.0 != *name),
+                "--service {name} is given twice"
+            );
+            ensure!(!script.trim().is_empty(), "--service {name} has no command");
+        }
+        Ok(Self::of(services.iter().map(|(name, it)| (name.clone(), shell(it))).collect(), timeout))
+    }
+
+    /// Runs this many copies of each service.
+    ///
+    /// # Errors
+    /// They are too many.
+    pub fn with_instances(self, instances: NonZeroUsize) -> Result<Self> {
+        ensure!(instances.get() <= MAX_INSTANCES, "--instances is at most {MAX_INSTANCES}");
+        Ok(Self { instances: instances.get(), ..self })
+    }
+
+    /// Adds a shell command that starts after the services, and is never faulted.
+    ///
+    /// # Errors
+    /// It is empty.
+    pub fn with_workload(self, script: &str) -> Result<Self> {
+        ensure!(!script.trim().is_empty(), "--workload has no command");
+        Ok(Self { workload: Some(script.to_owned()), ..self })
     }
 
     /// Sets the value of [`BOOTSTRAP_VARIABLE`] and `KAFKA_BOOTSTRAP_SERVERS`, which also replaces
@@ -73,18 +141,44 @@ impl UserCommand {
         self
     }
 
-    /// A shell command with the same addresses and timeout.
-    pub(super) fn shell(&self, script: &str) -> Self {
-        Self { program: "sh".into(), arguments: vec!["-c".into(), script.into()], ..self.clone() }
+    pub(super) fn service_names(&self) -> impl Iterator<Item = &str> {
+        self.services.iter().map(|(name, _)| name.as_str())
     }
 
-    pub(super) fn spawn(&self, run_dir: &Path, captures_output: bool) -> Result<Process> {
-        let mut command = Command::new(&self.program);
+    /// Whether it is more than one copy of one command.
+    pub(super) fn is_application(&self) -> bool {
+        self.instances > 1 || self.workload.is_some() || self.service_names().ne([MAIN_INSTANCE])
+    }
+
+    /// The instances of a service that run unless something fails: `pay`, `pay/2` and so on.
+    pub(super) fn instance_names(&self, service: &str) -> Vec<String> {
+        let further = (2..=self.instances).map(|number| format!("{service}/{number}"));
+        [service.to_owned()].into_iter().chain(further).collect()
+    }
+
+    /// The name and the words of an instance's service. Those of a single command can have any name.
+    pub(super) fn service_of(&self, instance: &str) -> Result<&(String, Vec<OsString>)> {
+        let is_single = self.service_names().eq([MAIN_INSTANCE]);
+        let prefix = instance.split('/').next().unwrap_or_default();
+        self.services.iter().find(|it| is_single || it.0 == prefix).with_context(|| {
+            let instance = printable(instance);
+            format!("{instance} is no instance of a service; write SERVICE or SERVICE/NAME")
+        })
+    }
+
+    pub(super) fn spawn(
+        &self,
+        words: &[OsString],
+        paths: &[(&str, &Path)],
+        captures_output: bool,
+    ) -> Result<Process> {
+        let (program, arguments) = words.split_first().context("the command is empty")?;
+        let mut command = Command::new(program);
         command
-            .args(self.arguments.iter().map(|argument| substitute(argument, &self.bootstrap)))
+            .args(arguments.iter().map(|argument| substitute(argument, &self.bootstrap)))
             .env(BOOTSTRAP_VARIABLE, &self.bootstrap)
             .env(USUAL_BOOTSTRAP_VARIABLE, &self.bootstrap)
-            .env(RUN_DIR_VARIABLE, run_dir)
+            .envs(paths.iter().copied())
             // Outside the foreground process group, reading from a terminal would suspend it.
             .stdin(Stdio::null())
             .process_group(0);
@@ -94,9 +188,9 @@ impl UserCommand {
             command.stdout(writer.try_clone()?).stderr(writer);
             capture = Some(Capture::start(reader)?);
         }
-        let child = command.spawn().with_context(|| format!("cannot run {:?}", self.program))?;
+        let child = command.spawn().with_context(|| format!("cannot run {program:?}"))?;
         let guard = ExitGuard::new(&format!("kill -s KILL -- -{}", child.id()), &[]);
-        Ok(Process { child, guard: Some(guard), capture })
+        Ok(Process { group: Some(Arc::new(child.id())), child, guard: Some(guard), capture })
     }
 }
 
@@ -139,6 +233,8 @@ pub(super) struct Process {
     child: Child,
     /// `None` once the group has been killed, after which its id may be reused.
     guard: Option<ExitGuard>,
+    /// The id of the group, until then.
+    pub(super) group: Option<Arc<u32>>,
     capture: Option<Capture>,
 }
 
@@ -151,7 +247,7 @@ impl Process {
     /// Kills the group, and waits for the program to exit.
     pub(super) fn kill(&mut self) -> std::io::Result<ExitStatus> {
         self.signal(Signal::KILL);
-        self.guard = None;
+        (self.guard, self.group) = (None, None);
         // The program itself may have left the group.
         self.child.kill().and_then(|()| self.child.wait())
     }
@@ -225,8 +321,8 @@ mod tests {
     fn only_the_end_of_the_output_is_kept() -> Result<()> {
         let command = UserCommand::new(&["sh".into()], Duration::ZERO)?;
         let script = "head -c 100000 /dev/zero; echo $KAFKA_BOOTSTRAP_SERVERS >&2";
-        let command = command.with_bootstrap("h:1".into()).shell(script);
-        let mut process = command.spawn(Path::new("."), true)?;
+        let command = command.with_bootstrap("h:1".into());
+        let mut process = command.spawn(&shell(script), &[], true)?;
         process.child.wait()?;
         let _ = process.capture.as_ref().context("the output is captured")?.ended.recv();
         let output = process.output();

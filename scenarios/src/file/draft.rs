@@ -44,6 +44,8 @@ pub struct Draft {
     pub bugs: Vec<Bug>,
     /// Whether the run violates an invariant.
     pub expect_violation: bool,
+    /// The names of the services that a run needs.
+    pub services: Vec<String>,
     /// The cluster.
     pub cluster: ClusterSetup,
     /// The topics to create before the first step.
@@ -84,6 +86,7 @@ impl Draft {
             seed: file.seed,
             historical_bugs: file.historical_bugs(),
             expect_violation: file.expect_violation,
+            services: file.services.clone(),
             topics: file.topics.clone(),
             script: steps
                 .iter()
@@ -108,6 +111,7 @@ impl Draft {
             ("seed", json!(self.seed)),
             ("bugs", json!((!bugs.is_empty()).then_some(bugs))),
             ("expect_violation", json!(self.expect_violation.then_some(true))),
+            ("services", json!(Some(&self.services).filter(|it| !it.is_empty()))),
             ("cluster", json!(self.cluster)),
         ];
         let present = header.iter().filter(|(_, value)| !value.is_null());

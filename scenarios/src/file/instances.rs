@@ -5,13 +5,21 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use rustix::process::Signal;
-use tempfile::TempDir;
-use testkit::model::journal::{Event, Journal, ProgramChange};
+use testkit::model::internal::{add_change, open_connections};
+use testkit::model::journal::{Journal, ProgramChange, Sender};
 
 use super::command::{POLL_INTERVAL, Process};
+use super::launcher::Launcher;
 use super::mistake::quoted;
+use super::sockets::{Holder, holders};
 use super::{MAIN_INSTANCE, UserCommand};
 
+/// The time between two checks of whether the instances are computing.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
+/// An instance has started up once it is this old, and was not computing in this many checks.
+const START_UP: (Duration, usize) = (Duration::from_secs(1), 3);
+/// The longest time that anything waits for that.
+pub(super) const MAX_START_UP: Duration = Duration::from_secs(20);
 /// The time between SIGTERM and SIGKILL when a scenario fails or is interrupted.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -21,12 +29,16 @@ const ABORT_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct Instance {
     /// The name from `start-command`. A restart keeps it.
     pub name: String,
+    /// Its service. A single command is the service `main`.
+    pub service: String,
     /// How it ended, or `None` while it is running.
     pub status: Option<ExitStatus>,
     /// Whether a `kill-command` step ended it.
     pub was_killed: bool,
     /// Whether it was sent SIGTERM.
     pub was_stopped: bool,
+    /// Whether a crash or a freeze was refused, because a signal would not reach its client.
+    pub is_detached: bool,
     /// The end of its standard output and error, if they were captured.
     pub output: String,
 }
@@ -38,13 +50,48 @@ pub(super) struct Started {
     pub(super) is_frozen: bool,
     /// Whether a step has accounted for its exit.
     pub(super) is_awaited: bool,
+    /// Whether it has started up.
+    is_ready: bool,
+    started_at: Instant,
+    /// The number of checks in a row in which it was not computing.
+    idle_samples: usize,
     process: Process,
+    sender: Sender,
     journal: Option<Journal>,
 }
 
 impl Started {
     pub(super) fn is_alive(&self) -> bool {
         self.instance.status.is_none()
+    }
+
+    /// Whether it may still be starting up. One that never stops computing is not.
+    pub(super) fn is_starting(&self) -> bool {
+        !self.is_ready && self.started_at.elapsed() < MAX_START_UP
+    }
+
+    /// Whether it was killed, or exited with an error by itself.
+    pub(super) fn has_failed(&self) -> bool {
+        let Instance { status, was_killed, was_stopped, .. } = self.instance;
+        was_killed || (!was_stopped && status.is_some_and(|it| !it.success()))
+    }
+
+    /// Fails if it has a connection that would outlive a signal to its process group.
+    pub(super) fn check_reach(&mut self) -> Result<()> {
+        let connections = self.journal.iter().flat_map(open_connections);
+        let own = connections.filter(|(_, it)| it.instance.is_none() || *it == self.sender);
+        let ports = Vec::from_iter(own.map(|(ports, _)| ports));
+        let group = Vec::from_iter(self.process.group.as_deref().copied());
+        let is_outside = |it: &Holder| matches!(it, Holder::Descendant(_) | Holder::Other);
+        self.instance.is_detached = holders(&ports, &group).iter().any(is_outside);
+        ensure!(
+            !self.instance.is_detached,
+            "{} cannot be crashed or frozen, because its connections belong to a process outside \
+             its process group, which may still be running; start the program directly, not \
+             through setsid, a daemon or a container",
+            label(&self.instance.name)
+        );
+        Ok(())
     }
 
     pub(super) fn kill(&mut self) -> Result<()> {
@@ -89,7 +136,7 @@ impl Started {
 
     fn record(&self, change: ProgramChange) {
         if let Some(journal) = &self.journal {
-            journal.add(Event::Program { name: self.instance.name.clone(), change });
+            add_change(journal, self.sender.clone(), change);
         }
     }
 }
@@ -99,11 +146,11 @@ impl Started {
 pub(super) struct Instances {
     /// In the order of their starts.
     pub(super) all: Vec<Started>,
-    pub(super) command: UserCommand,
+    pub(super) launcher: Launcher,
     captures_output: bool,
     /// `None` on Apache Kafka.
     pub(super) journal: Option<Journal>,
-    run_dir: TempDir,
+    sampled_at: Instant,
 }
 
 impl Instances {
@@ -112,9 +159,17 @@ impl Instances {
         captures_output: bool,
         journal: Option<Journal>,
     ) -> Result<Self> {
-        let run_dir = TempDir::with_prefix("highwater-run-");
-        let run_dir = run_dir.context("cannot create the command's temporary directory")?;
-        Ok(Self { all: Vec::new(), command, captures_output, journal, run_dir })
+        let launcher = Launcher::new(command, journal.as_ref())?;
+        Ok(Self { all: Vec::new(), launcher, captures_output, journal, sampled_at: Instant::now() })
+    }
+
+    pub(super) fn command(&self) -> &UserCommand {
+        &self.launcher.command
+    }
+
+    /// The names of the instances that run unless something fails.
+    pub(super) fn regular(&self) -> Vec<String> {
+        self.command().service_names().flat_map(|it| self.command().instance_names(it)).collect()
     }
 
     pub(super) fn start(&mut self, name: &str) -> Result<()> {
@@ -126,18 +181,25 @@ impl Instances {
         );
         // Later steps with this name refer to the new instance.
         self.all.iter_mut().for_each(|it| it.is_awaited |= it.instance.name == name);
-        let (name, output) = (name.to_owned(), String::new());
+        let ((service, words), mut sender) = (self.command().service_of(name)?, Sender::default());
+        (sender.service, sender.instance) = (Some(service.clone()), Some(name.to_owned()));
         let started = Started {
             instance: Instance {
-                name,
+                name: name.to_owned(),
+                service: service.clone(),
                 status: None,
                 was_killed: false,
                 was_stopped: false,
-                output,
+                is_detached: false,
+                output: String::new(),
             },
             is_frozen: false,
             is_awaited: false,
-            process: self.command.spawn(self.run_dir.path(), self.captures_output)?,
+            is_ready: false,
+            started_at: Instant::now(),
+            idle_samples: 0,
+            process: self.launcher.spawn(words, &sender, self.captures_output)?,
+            sender,
             journal: self.journal.clone(),
         };
         started.record(ProgramChange::Started);
@@ -155,8 +217,33 @@ impl Instances {
         self.all.iter().filter(|it| it.is_alive())
     }
 
+    pub(super) fn latest(&self, name: &str) -> Option<&Started> {
+        self.all.iter().rfind(|it| it.instance.name == name)
+    }
+
+    /// Checks which instances are computing, unless that has just been done.
+    pub(super) fn sample(&mut self) {
+        if self.sampled_at.elapsed() < SAMPLE_INTERVAL {
+            return;
+        }
+        self.sampled_at = Instant::now();
+        for it in self.all.iter_mut().filter(|it| it.is_alive()) {
+            it.idle_samples =
+                if it.is_frozen || it.process.is_busy() { 0 } else { it.idle_samples + 1 };
+            it.is_ready |= it.started_at.elapsed() >= START_UP.0 && it.idle_samples >= START_UP.1;
+        }
+    }
+
+    /// Whether an instance was computing or waiting for a processor at the last check.
     pub(super) fn is_busy(&self) -> bool {
-        self.alive().any(|it| it.process.is_busy())
+        self.alive().any(|it| it.idle_samples == 0 && !it.is_frozen)
+    }
+
+    /// Whether every regular instance has started up or is done. `None` until all were started.
+    pub(super) fn are_ready(&self) -> Option<bool> {
+        let latest: Option<Vec<&Started>> =
+            self.regular().iter().map(|it| self.latest(it)).collect();
+        Some(latest?.iter().all(|it| if it.is_alive() { it.is_ready } else { !it.has_failed() }))
     }
 
     /// Notices the instances that have exited.
@@ -171,27 +258,6 @@ impl Instances {
             if started.process.kill().is_ok() {
                 let _ = started.reap();
             }
-        }
-    }
-
-    /// Runs `--check` or `--reset`, and returns its status and output.
-    pub(super) fn run_shell(
-        &self,
-        (option, script): (&str, &str),
-        check_interruption: &dyn Fn() -> Result<()>,
-    ) -> Result<(ExitStatus, String)> {
-        let mut process = self.command.shell(script).spawn(self.run_dir.path(), true)?;
-        let (start, timeout) = (Instant::now(), self.command.timeout);
-        loop {
-            if let Some(status) = process.status()? {
-                return Ok((status, process.output()));
-            }
-            check_interruption()?;
-            ensure!(
-                start.elapsed() < timeout,
-                "the {option} command is still running after {timeout:?}; raise --command-timeout"
-            );
-            std::thread::sleep(POLL_INTERVAL);
         }
     }
 

@@ -35,7 +35,9 @@
 //! | `backends` | checks that a backend supports the steps, and starts it |
 //! | `run`, `session`, `events` | run the steps, with a transcript |
 //! | `injected` | keeps the triggers until they fire, and counts the hits of client faults |
-//! | `command`, `instances` | run the user's program |
+//! | `data` | loads the input and expected output that are stored beside a file |
+//! | `command`, `launcher`, `instances`, `workload` | run the user's program |
+//! | `sockets` | finds the process behind a connection |
 //! | `supervision` | restarts the program and repairs the cluster until the output can be checked |
 //! | `report` | reaches the verdict, and names what it does not cover |
 //! | `unawaited` | finds the steps whose responses no later step reads |
@@ -51,12 +53,16 @@ mod challenge;
 mod command;
 mod command_step;
 mod convert;
+#[cfg(feature = "host")]
+pub(crate) mod data;
 mod draft;
 mod events;
 #[cfg(feature = "host")]
 mod injected;
 #[cfg(feature = "host")]
 mod instances;
+#[cfg(feature = "host")]
+mod launcher;
 mod mistake;
 mod narration;
 mod output_step;
@@ -71,7 +77,9 @@ mod run;
 mod schema;
 #[cfg(feature = "host")]
 mod session;
-mod source;
+#[cfg(feature = "host")]
+mod sockets;
+pub(crate) mod source;
 mod spelling;
 #[cfg(feature = "host")]
 mod supervision;
@@ -81,6 +89,8 @@ mod trigger;
 #[cfg(feature = "host")]
 mod unawaited;
 mod variants;
+#[cfg(feature = "host")]
+mod workload;
 mod yaml;
 
 use std::ops::Range;
@@ -127,6 +137,7 @@ pub use variants::{Variant, bug_named};
 pub const VERSION: u32 = 1;
 /// The size limit of a file, and of its text once aliases are expanded.
 pub const MAX_FILE_BYTES: usize = 1 << 20;
+const STORED_INPUT: &str = "stored-input";
 const MAX_STEPS: usize = 1000;
 const MAX_TERMS: usize = 100;
 /// A transcript shows the events and replica states of this many partitions, starting with the first.
@@ -175,6 +186,8 @@ pub struct ScenarioFile {
     pub variants: Vec<Variant>,
     /// The variant's title, if this is one of another file's [runs](ScenarioFile::runs).
     pub variant: Option<String>,
+    /// The names of the services that a run needs.
+    pub services: Vec<String>,
     /// The cluster.
     pub cluster: ClusterSetup,
     /// The topics that are created before the first step.
@@ -219,6 +232,8 @@ pub enum StepAction {
     Trigger(Trigger),
     /// Checks the output of the user's program.
     Output(ExpectOutput),
+    /// Produces the records of this entry of the data file's input.
+    StoredInput(usize),
     /// Lets the reader of a lesson act.
     Challenge(Challenge),
 }

@@ -18,12 +18,30 @@ pub struct ExpectOutput {
     /// What identifies a record: `value` (the default), `key`, `header:NAME` or a JSON pointer.
     #[serde(default)]
     pub id: Identity,
-    /// Whether the command consumes, and is therefore restarted after a failure.
+    /// Whether the command is restarted after a failure, as one that consumes should be.
     #[serde(default)]
     pub restart: bool,
     /// Whether the run needs `--check COMMAND`.
     #[serde(default)]
     pub check: bool,
+    /// Whether `--check` alone decides. The records are then not compared.
+    #[serde(default)]
+    pub check_only: bool,
+    /// Whether the run needs `--workload COMMAND`.
+    #[serde(default)]
+    pub workload: bool,
+    /// Whether exactly the ids that the workload acknowledges are expected, even if there are none.
+    #[serde(default)]
+    pub acked: bool,
+    /// The output topics. Writes to other topics are not judged, and are no progress.
+    #[serde(default)]
+    pub topics: Vec<String>,
+    /// The topics in which a record is not lost.
+    #[serde(default)]
+    pub dead_letters: Vec<String>,
+    /// Whether `records` are in the data file.
+    #[serde(default)]
+    pub stored: bool,
     /// The longest time without progress. The default is 35 seconds.
     #[serde(default)]
     pub timeout_ms: Option<u64>,
@@ -37,8 +55,17 @@ impl ExpectOutput {
 
     /// What the output is compared with.
     pub fn expectation(&self) -> crate::output::Expectation {
-        let (id, records) = (self.id.clone(), self.records.clone());
-        crate::output::Expectation { guarantee: self.guarantee, id, records }
+        let Self { guarantee, id, records, topics, dead_letters, acked, check_only, .. } =
+            self.clone();
+        crate::output::Expectation {
+            guarantee,
+            id,
+            records,
+            topics,
+            dead_letters,
+            acked,
+            check_only,
+        }
     }
 
     #[cfg(feature = "host")]

@@ -16,8 +16,8 @@ use super::schema::{self, Header, SCHEMA};
 use super::source::{Position, Source};
 use super::yaml::{self, Kind, Node};
 use super::{
-    Challenge, CommandStep, EventStep, ExpectOutput, LessonStep, MAX_TERMS, Question, ScenarioFile,
-    Step, StepAction, Term, Trigger, VERSION, variants,
+    Challenge, CommandStep, EventStep, ExpectOutput, LessonStep, MAX_TERMS, Question, STORED_INPUT,
+    ScenarioFile, Step, StepAction, Term, Trigger, VERSION, variants,
 };
 
 /// The keys that a step can have besides its action.
@@ -36,7 +36,17 @@ pub(super) fn parse(origin: &str, bytes: &[u8]) -> Result<(ScenarioFile, Report)
     let Some(root) = root.as_ref().map(super::spelling::normalize) else {
         return Err(report.into_mistakes(&source));
     };
-    check_keys(&root, &SCHEMA, "", &mut report);
+    let has_topics = root.get("topics").is_some_and(|it| !it.entries().is_empty());
+    let root = match root.get("steps") {
+        Some(Node { kind: Kind::Null, .. }) if has_topics => root.without("steps"),
+        Some(Node { kind: Kind::List(items), .. }) if has_topics && items.is_empty() => {
+            root.without("steps")
+        }
+        _ => root,
+    };
+    let required = json!(&["version", "title", "steps"][..if has_topics { 2 } else { 3 }]);
+    let keys = json!({"properties": SCHEMA["properties"], "required": required});
+    check_keys(&root, &keys, "", &mut report);
     let header = header(&root, &mut report);
     let cluster = cluster(&root, &mut report);
     let mut scope = Scope::new(cluster.clone());
@@ -53,6 +63,7 @@ pub(super) fn parse(origin: &str, bytes: &[u8]) -> Result<(ScenarioFile, Report)
         description: header.description,
         rules: header.rules,
         aliases: header.aliases,
+        services: header.services,
         only: backends(&root, &mut report),
         seed: header.seed,
         bugs: Vec::new(),
@@ -108,7 +119,9 @@ pub(super) fn top_level(root: &Node, key: &str, report: &mut Report) -> Option<V
 
 fn header(root: &Node, report: &mut Report) -> Header {
     let mut fields = Map::new();
-    for key in ["title", "description", "rules", "aliases", "seed", "bugs", "expect_violation"] {
+    for key in
+        ["title", "description", "rules", "aliases", "services", "seed", "bugs", "expect_violation"]
+    {
         fields.extend(top_level(root, key, report).map(|value| (key.to_owned(), value)));
     }
     serde_json::from_value(Value::Object(fields)).unwrap_or_default()
@@ -261,6 +274,7 @@ fn step(node: &Node, scope: &mut Scope, report: &mut Report) -> Option<Step> {
             let pause = located(Trigger::pause(&value), key, &arguments, report)?;
             StepAction::Trigger(Trigger { pause, discard: value["discard"] == true, steps: nested })
         }
+        _ if name == STORED_INPUT => StepAction::StoredInput(value.as_u64()? as usize),
         _ if name == ExpectOutput::NAME => {
             StepAction::Output(output(value, key, &arguments, report)?)
         }

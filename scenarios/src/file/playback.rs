@@ -220,7 +220,7 @@ impl Playback {
             (StepAction::Trigger(_), _) => {
                 bail!("a trigger cannot be played step by step; use `highwater scenario run`")
             }
-            (StepAction::Command(_) | StepAction::Output(_), _) => {
+            (StepAction::Command(_) | StepAction::Output(_) | StepAction::StoredInput(_), _) => {
                 bail!("this step needs a command; run the file with `--real -- COMMAND`")
             }
             _ => {}

@@ -1,5 +1,6 @@
 //! Prepares a run of a file, and collects its results.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Result, ensure};
@@ -8,6 +9,7 @@ use testkit::model::{Action, BackendKind, NodeId};
 use testkit::real::ClusterBuilder;
 
 use super::command::describe;
+use super::data::Data;
 use super::instances::Instances;
 use super::mistake::printable;
 use super::report::{Finished, ProgramRun, Report};
@@ -30,6 +32,8 @@ pub struct RunOptions<'a> {
     pub reset: Option<String>,
     /// Whether the program's output goes to the [`Report`] instead of this process's own.
     pub captures_output: bool,
+    pub(super) data: Option<Arc<Data>>,
+    pub(super) omits_count: bool,
 }
 
 impl RunOptions<'_> {
@@ -109,6 +113,14 @@ impl ScenarioFile {
         );
         ensure!(self.variants.is_empty(), "the file has variants; run each of its `runs()`");
         self.check_backend(kind, options.command.is_some())?;
+        let needs_data = self.steps_on(kind).any(|step| match &step.action {
+            StepAction::Output(output) => output.stored,
+            action => matches!(action, StepAction::StoredInput(_)),
+        });
+        state.data = match &options.data {
+            None if needs_data => Arc::new(Data::beside(self.origin())?),
+            data => data.clone().unwrap_or_default(),
+        };
         state.instances = self.prepare_program(cluster, options)?;
         let rules: Vec<String> = self.rules.iter().map(|rule| printable(rule)).collect();
         let heading = Heading {
@@ -122,6 +134,7 @@ impl ScenarioFile {
             columns: &self.columns(),
         };
         Ok(Runner::run_with(&heading, cluster, false, listener, &mut |runner| {
+            runner.omits_count = options.omits_count;
             runner.has_program |= options.command.is_some();
             if let Some(notice) = self.cluster.ignored_notice(kind) {
                 runner.line(&notice);
@@ -153,6 +166,7 @@ impl ScenarioFile {
             ensure!(is_unused, "--check and --reset need a program; add `-- COMMAND`");
             return Ok(None);
         };
+        self.check_application(kind, &command)?;
         let journal = match cluster.start_journal() {
             Err(error) if self.steps_on(kind).any(Step::expects_output) => return Err(error),
             journal => journal.ok(),
@@ -160,11 +174,36 @@ impl ScenarioFile {
         let instances = Instances::new(command, options.captures_output, journal)?;
         if let Some(script) = &options.reset {
             let (status, output) =
-                instances.run_shell(("--reset", script), &|| options.check_interruption())?;
+                instances.launcher.run(("reset", script), &|| options.check_interruption())?;
             let output: String = output.lines().map(|it| format!("\n{}", printable(it))).collect();
             ensure!(status.success(), "the --reset command {}{output}", describe(status));
         }
         Ok(Some(instances))
+    }
+
+    /// Checks that the run has the services and the workload that the steps refer to. A fault that
+    /// is aimed at a missing service would never hit, and the run would pass.
+    fn check_application(&self, kind: BackendKind, command: &UserCommand) -> Result<()> {
+        let aimed = self.steps_on(kind).filter_map(|step| match &step.action {
+            StepAction::Trigger(trigger) => trigger.pause.service.as_ref(),
+            StepAction::Cluster(Action::ClientFault(fault)) => fault.service.as_ref(),
+            _ => None,
+        });
+        for name in self.services.iter().chain(aimed) {
+            let name_text = printable(name);
+            ensure!(
+                command.service_names().any(|given| given == name),
+                "the file needs the service {name_text}; pass --service {name_text}=COMMAND"
+            );
+        }
+        let mut steps = self.steps_on(kind);
+        let needs_workload =
+            steps.any(|it| matches!(&it.action, StepAction::Output(it) if it.workload || it.acked));
+        ensure!(
+            command.workload.is_some() || !needs_workload,
+            "`expect-output` needs a workload; pass the command with --workload"
+        );
+        Ok(())
     }
 
     /// The number of triggers and client faults that the file starts with. They are in place before

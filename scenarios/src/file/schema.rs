@@ -15,8 +15,8 @@ use super::results::{NAME_PATTERN, allow_references};
 use super::variants::MAX_VARIANTS;
 use super::yaml::Node;
 use super::{
-    Challenge, CommandStep, EventStep, ExpectOutput, LessonStep, MAX_STEPS, MAX_TERMS, Trigger,
-    VERSION, Variant,
+    Challenge, CommandStep, EventStep, ExpectOutput, LessonStep, MAX_STEPS, MAX_TERMS,
+    STORED_INPUT, Trigger, VERSION, Variant,
 };
 
 /// The top-level keys that describe a scenario.
@@ -34,6 +34,9 @@ pub(super) struct Header {
     /// Other names of a built-in scenario.
     #[serde(default)]
     pub(super) aliases: Vec<String>,
+    /// The services that a run needs, each given with `--service`. Steps can name them.
+    #[serde(default)]
+    pub(super) services: Vec<String>,
     /// The simulator's seed, unless the user chooses another.
     #[serde(default)]
     pub(super) seed: Option<u64>,
@@ -141,6 +144,7 @@ fn generate() -> Value {
     definitions.insert("ResultName".into(), name);
     definitions.values_mut().for_each(simplify);
     definitions.insert("Trigger".into(), Trigger::schema(&definitions["ClientFault"]));
+    definitions.insert("StoredInput".into(), json!({ "type": "integer", "minimum": 0 }));
     definitions.insert("Elements".into(), elements_schema());
     definitions.extend(Challenge::definitions().map(|(name, schema)| (name.to_owned(), schema)));
     definitions.insert("Step".into(), step());
@@ -174,7 +178,7 @@ fn generate() -> Value {
     });
     properties["steps"] = json!({
         "type": "array",
-        "description": "The steps, in order.",
+        "description": "The steps, in order. A file with `topics` needs none.",
         "items": { "$ref": "#/$defs/Step" },
         "minItems": 1,
         "maxItems": MAX_STEPS,
@@ -183,7 +187,8 @@ fn generate() -> Value {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         "title": "Highwater scenario",
         "type": "object",
-        "required": ["version", "title", "steps"],
+        "required": ["version", "title"],
+        "anyOf": [{ "required": ["steps"] }, { "required": ["topics"] }],
         "properties": properties,
         "patternProperties": { "^x-": {} },
         "additionalProperties": false,
@@ -201,12 +206,13 @@ fn step() -> Value {
     let trigger = other(Trigger::NAME, "Trigger", Trigger::DESCRIPTION);
     let output = other(ExpectOutput::NAME, "ExpectOutput", "Checks the command's output.");
     let challenge = other(Challenge::NAME, "Challenge", Challenge::DESCRIPTION);
+    let stored = other(STORED_INPUT, "StoredInput", "Produces an entry of the data file's input.");
     for mut variants in [
         json!(Action::schema()),
         json!(EventStep::schema()),
         json!(LessonStep::schema()),
         json!(CommandStep::schema()),
-        json!({ "oneOf": [trigger, output, challenge] }),
+        json!({ "oneOf": [trigger, output, challenge, stored] }),
     ] {
         simplify(&mut variants);
         for variant in list(&variants["oneOf"]) {

@@ -1,8 +1,10 @@
 //! Runs steps one after another, and a trigger's steps as soon as it has paused a request.
 
+mod program;
+
 use std::collections::VecDeque;
-use std::process::ExitStatus;
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use testkit::model::action::{Acks, CreateTopic, Produce, Release};
@@ -10,18 +12,19 @@ use testkit::model::journal::Event;
 use testkit::model::{Action, BackendKind, Condition, ErrorKind, Outcome};
 
 use super::answer::{Checker, Evidence};
-use super::command::{POLL_INTERVAL, describe, stopped_cleanly};
+use super::command::POLL_INTERVAL;
+use super::data::Data;
 use super::injected::{FaultUse, Injected};
-use super::instances::{Instances, label};
+use super::instances::Instances;
 use super::mistake::{excerpt, printable};
 use super::results::Results;
 use super::supervision::{self, OutputCheck};
 use super::unawaited::Unawaited;
+use super::workload::{StartUp, Workload};
 use super::{
-    Challenge, CommandStep, EventStep, ExpectEvents, LessonStep, MAIN_INSTANCE, MAX_WATCHED,
-    RunOptions, ScenarioFile, Step, StepAction, Trigger, WaitForCommand, partitions_of,
+    Challenge, CommandStep, EventStep, ExpectEvents, LessonStep, MAX_WATCHED, RunOptions,
+    ScenarioFile, Step, StepAction, Trigger, partitions_of,
 };
-use crate::output::CheckResult;
 use crate::runner::Runner;
 
 /// The default timeout of a wait.
@@ -39,6 +42,8 @@ const EVENT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub(super) struct RunState {
     /// `None` without a command.
     pub(super) instances: Option<Instances>,
+    pub(super) workload: Workload,
+    pub(super) data: Arc<Data>,
     pub(super) injected: Injected,
     /// The result of the last `expect-output` step.
     pub(super) output: Option<OutputCheck>,
@@ -51,6 +56,8 @@ pub(super) struct Session<'s, 'r> {
     pub(super) state: &'s mut RunState,
     /// The number of triggers whose steps have run.
     pub(super) fired: usize,
+    /// The instance whose request the running trigger has paused.
+    paused: Option<String>,
     file: &'s ScenarioFile,
     /// The command steps that have not finished, in the order in which they will.
     commands_ahead: VecDeque<CommandStep>,
@@ -75,11 +82,15 @@ impl<'s, 'r> Session<'s, 'r> {
         let backend = runner.kind();
         runner.omissions.extend(file.skipped_steps(backend));
         let outputs = file.steps.iter().filter(|it| it.runs_on(backend) && it.expects_output());
+        if options.command.as_ref().is_some_and(|it| it.workload.is_some()) {
+            state.workload = Workload::Waiting(StartUp::default());
+        }
         let mut session = Session {
             runner,
             options,
             state,
             fired: 0,
+            paused: None,
             file,
             commands_ahead: VecDeque::new(),
             outputs_ahead: outputs.count(),
@@ -91,6 +102,7 @@ impl<'s, 'r> Session<'s, 'r> {
         };
         let result = session.run_all();
         session.refresh_hits();
+        session.state.workload = Workload::None;
         if let Some(instances) = &mut session.state.instances {
             instances.end();
         }
@@ -108,10 +120,7 @@ impl<'s, 'r> Session<'s, 'r> {
         }
         self.run_list(rest)?;
         self.poll()?;
-        while let Some(name) = self.unawaited_instance() {
-            let wait = WaitForCommand { name: Some(name), ..WaitForCommand::default() };
-            self.run_command(&CommandStep::Wait(wait), None)?;
-        }
+        self.await_program()?;
         self.refresh_hits();
         for id in self.state.injected.disarm() {
             self.runner.cluster.perform(&release(id, false))?;
@@ -127,13 +136,6 @@ impl<'s, 'r> Session<'s, 'r> {
             ensure!(check.passed, "the --check command failed");
         }
         Ok(())
-    }
-
-    /// Thaws and names an instance that no step has seen end.
-    fn unawaited_instance(&mut self) -> Option<String> {
-        let all = &mut self.state.instances.as_mut()?.all;
-        all.iter_mut().for_each(|it| it.set_frozen(false));
-        all.iter().find(|it| !it.is_awaited).map(|it| it.instance.name.clone())
     }
 
     fn run_list(&mut self, steps: &[Step]) -> Result<()> {
@@ -173,6 +175,15 @@ impl<'s, 'r> Session<'s, 'r> {
                     (_, ids) => injected.network_faults.extend(ids),
                 }
                 Ok(())
+            }
+            StepAction::StoredInput(index) => {
+                let data = Arc::clone(&self.state.data);
+                let batches = data.input.get(*index).context("the data file has no such input")?;
+                batches.iter().try_for_each(|batch| {
+                    let note =
+                        format!("produce stored input to {}-{}", batch.topic, batch.partition);
+                    self.act(step, &Action::Produce(batch.clone()), Some(&note)).map(drop)
+                })
             }
             StepAction::Events(EventStep::Mark) => self.runner.mark().map(|mark| self.mark = mark),
             StepAction::Events(EventStep::Expect(expected)) => self.expect_events(expected, note),
@@ -290,7 +301,10 @@ impl<'s, 'r> Session<'s, 'r> {
 
     fn fire(&mut self, FaultUse { line, id, .. }: &FaultUse, trigger: &Trigger) -> Result<()> {
         self.runner.step(&format!("the trigger on line {line} has paused a request"))?;
+        let paused = self.paused_instance(*id);
+        let outer = std::mem::replace(&mut self.paused, paused);
         self.run_list(&trigger.steps)?;
+        self.paused = outer;
         // One of the steps may have released the request already.
         if self.is_active(*id) {
             let verb = if trigger.discard { "discard" } else { "resume" };
@@ -318,6 +332,8 @@ impl<'s, 'r> Session<'s, 'r> {
     pub(super) fn poll(&mut self) -> Result<()> {
         self.options.check_interruption()?;
         self.state.instances.as_mut().map_or(Ok(()), Instances::reap)?;
+        self.state.instances.iter_mut().for_each(Instances::sample);
+        self.poll_workload()?;
         self.refresh_hits();
         while let Some((used, trigger)) = self.state.injected.take_reached() {
             self.fire(&used, &trigger)?;
@@ -325,20 +341,12 @@ impl<'s, 'r> Session<'s, 'r> {
         let all = self.state.instances.iter().flat_map(|it| &it.all);
         for started in all.filter(|it| !it.is_awaited && !it.instance.was_stopped) {
             let name = &started.instance.name;
-            let next = self.commands_ahead.iter().find(|it| it.instance() == name);
+            let next = self.commands_ahead.iter().find(|it| {
+                it.instance() == name || (it.given_name().is_none() && self.is_application())
+            });
             let expected = if let Some(CommandStep::Wait(wait)) = next { wait.status } else { 0 };
             started.instance.status.map_or(Ok(()), |it| self.expect_status(name, it, expected))?;
         }
-        Ok(())
-    }
-
-    fn expect_status(&self, name: &str, status: ExitStatus, expected: u8) -> Result<()> {
-        ensure!(
-            status.code() == Some(expected.into()) || self.outputs_ahead > 0,
-            "{} {}; expected status {expected}",
-            label(name),
-            describe(status)
-        );
         Ok(())
     }
 
@@ -442,107 +450,6 @@ impl<'s, 'r> Session<'s, 'r> {
                 }
             }
         }
-    }
-
-    pub(super) fn instances(&mut self) -> Result<&mut Instances> {
-        self.state.instances.as_mut().context("this step needs `--real -- COMMAND`")
-    }
-
-    pub(super) fn run_command(&mut self, step: &CommandStep, note: Option<&str>) -> Result<()> {
-        let name = &self.target(step)?;
-        let verb = match step {
-            CommandStep::Start | CommandStep::StartNamed(_) => "start",
-            CommandStep::Stop | CommandStep::StopNamed(_) => "stop",
-            CommandStep::Wait(_) => "wait for",
-            CommandStep::Kill(_) => "kill",
-            CommandStep::Freeze(_) => "freeze",
-            CommandStep::Thaw(_) => "thaw",
-        };
-        self.runner.step(note.unwrap_or(&format!("{verb} {}", label(name))))?;
-        let instances = self.instances()?;
-        match step {
-            CommandStep::Start | CommandStep::StartNamed(_) => instances.start(name),
-            CommandStep::Stop | CommandStep::StopNamed(_) => self.stop_command(name),
-            CommandStep::Wait(wait) => self.wait_for_command(name, wait),
-            CommandStep::Kill(_) => instances.named(name)?.kill(),
-            CommandStep::Freeze(_) | CommandStep::Thaw(_) => {
-                let freezes = matches!(step, CommandStep::Freeze(_));
-                instances.named(name).map(|it| it.set_frozen(freezes))
-            }
-        }
-    }
-
-    /// The instance that a step acts on. Under `expect-output` the main instance is not restarted
-    /// while another one runs, so that one takes its place.
-    fn target(&mut self, step: &CommandStep) -> Result<String> {
-        let is_open = self.outputs_ahead > 0 && step.given_name().is_none() && !step.is_start();
-        let alive: Vec<&str> = self.instances()?.alive().map(|it| &*it.instance.name).collect();
-        let successor = alive.first().filter(|_| is_open && !alive.contains(&MAIN_INSTANCE));
-        Ok(successor.copied().unwrap_or(step.instance()).to_owned())
-    }
-
-    fn wait_for_command(&mut self, name: &str, wait: &WaitForCommand) -> Result<()> {
-        let default = self.instances()?.command.timeout;
-        let timeout = wait.timeout_ms.map_or(default, Duration::from_millis);
-        let status = self.wait_for_exit(name, timeout)?.with_context(|| {
-            format!(
-                "{} is still running after {timeout:?}; raise `timeout_ms` or \
-                 --command-timeout, or end it with a `stop-command` step",
-                label(name)
-            )
-        })?;
-        if !self.instances()?.named(name)?.instance.was_killed {
-            self.expect_status(name, status, wait.status)?;
-        }
-        self.runner.report(&format!("{} {}", label(name), describe(status)), ())
-    }
-
-    fn stop_command(&mut self, name: &str) -> Result<()> {
-        let (label, instances) = (label(name), self.instances()?);
-        instances.named(name)?.terminate();
-        let timeout = instances.command.timeout;
-        let status = self.wait_for_exit(name, timeout)?;
-        let status = status.with_context(|| format!("{label} ignored SIGTERM for {timeout:?}"))?;
-        let was_killed = self.instances()?.named(name)?.instance.was_killed;
-        ensure!(
-            stopped_cleanly(status) || was_killed || self.outputs_ahead > 0,
-            "after SIGTERM, {label} {}",
-            describe(status)
-        );
-        self.runner.report(&format!("{label} {}", describe(status)), ())
-    }
-
-    /// Waits for the latest instance of that name, which a trigger may replace. Returns `None` on
-    /// timeout.
-    fn wait_for_exit(&mut self, name: &str, timeout: Duration) -> Result<Option<ExitStatus>> {
-        let start = Instant::now();
-        loop {
-            let started = self.instances()?.named(name)?;
-            if let Some(status) = started.instance.status {
-                started.is_awaited = true;
-                return Ok(Some(status));
-            }
-            if start.elapsed() >= timeout {
-                return Ok(None);
-            }
-            std::thread::sleep(POLL_INTERVAL);
-            self.poll()?;
-        }
-    }
-
-    /// Runs the `--check` command, if there is one.
-    pub(super) fn run_check(&mut self) -> Result<Option<CheckResult>> {
-        let options = self.options;
-        let Some(script) = &options.check else { return Ok(None) };
-        self.runner.step("run the --check command")?;
-        let check_interruption = || options.check_interruption();
-        let (status, output) =
-            self.instances()?.run_shell(("--check", script), &check_interruption)?;
-        for line in output.lines() {
-            self.runner.line(&format!("   | {}", printable(line)));
-        }
-        let ended = format!("the --check command {}", describe(status));
-        self.runner.report(&ended, Some(CheckResult { passed: status.success(), output }))
     }
 }
 

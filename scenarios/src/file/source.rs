@@ -39,14 +39,8 @@ impl Source {
             report.add(Position::START, message, "split it into several scenarios");
             return Err(report.into_mistakes(&source));
         }
-        let (text, is_valid) = match bytes {
-            [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => utf16(bytes, u16::from_le_bytes),
-            [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => utf16(bytes, u16::from_be_bytes),
-            _ => (String::from_utf8_lossy(bytes).into_owned(), str::from_utf8(bytes).is_ok()),
-        };
-        // DOS tools end a file with Ctrl-Z.
-        let text = text.trim_start_matches('\u{feff}').trim_end_matches('\u{1a}');
-        source.text = text.replace("\r\n", "\n").replace('\r', "\n");
+        let is_valid;
+        (source.text, is_valid) = decode_text(bytes);
 
         let text = &source.text;
         let is_forbidden = |c: char| c.is_control() && !matches!(c, '\n' | '\t');
@@ -64,6 +58,19 @@ impl Source {
     pub(super) fn line(&self, number: usize) -> &str {
         self.text.lines().nth(number.saturating_sub(1)).unwrap_or_default()
     }
+}
+
+/// Decodes UTF-8 or UTF-16, and ends each line with `\n`. Returns the text with invalid bytes
+/// replaced, and whether there were none.
+pub fn decode_text(bytes: &[u8]) -> (String, bool) {
+    let (text, is_valid) = match bytes {
+        [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => utf16(bytes, u16::from_le_bytes),
+        [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => utf16(bytes, u16::from_be_bytes),
+        _ => (String::from_utf8_lossy(bytes).into_owned(), str::from_utf8(bytes).is_ok()),
+    };
+    // DOS tools end a file with Ctrl-Z.
+    let text = text.trim_start_matches('\u{feff}').trim_end_matches('\u{1a}');
+    (text.replace("\r\n", "\n").replace('\r', "\n"), is_valid)
 }
 
 /// Returns the text with invalid units replaced, and whether there were none.

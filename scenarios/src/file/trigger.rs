@@ -6,8 +6,8 @@ use testkit::model::{self, Action, ClientFault};
 use super::Step;
 
 /// The arguments that a trigger shares with `client-fault`.
-const SHARED_ARGUMENTS: &str = "name api topic partition group transaction client_id node skip with_records \
-    with_acknowledgements when";
+const SHARED_ARGUMENTS: &str = "name api topic partition group transaction client_id service node skip \
+    with_records with_acknowledgements when";
 
 /// Steps that run while a client's request is paused.
 #[derive(Clone, PartialEq, Debug)]

@@ -7,20 +7,14 @@ use testkit::model::internal::ClientHistory;
 use testkit::model::journal::{Entry, ShareRecords};
 
 use super::identity::label;
-use super::observation::{consumed_partitions, uses_share_group};
+use super::observation::{consumed_partitions, suggest_output_topics, written_topics};
+use super::order::Sources;
 use super::text::{count, listed};
 use super::{
-    End, Expectation, Guarantee, Identity, KeyRecords, Observation, OutputError, Record,
-    input_records,
+    CheckResult, End, Expectation, Guarantee, Identity, KeyRecords, MAX_READ_RECORDS, Observation,
+    OutputError, Record, Records, ViolationKind, input_records,
 };
 use crate::file::printable;
-
-/// The share of a file's limits that the expected records may use. A key counts as seven values.
-const MAX_VALUES: usize = 42_000;
-const VALUES_PER_KEY: usize = 7;
-const MAX_BYTES: usize = 700_000;
-/// Beyond this many pairs of records, no input is searched for in the output.
-const MAX_TRACED_PAIRS: usize = 250_000;
 
 /// What the runs without faults have in common.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -35,14 +29,22 @@ pub struct Baseline {
 /// Derives the expected output from runs without faults, each given with its journal.
 ///
 /// Fails if a run went wrong, if the runs disagree, if there is nothing to compare, or if the
-/// output would not fit in a scenario file.
+/// output is too large.
 pub fn derive(
     guarantee: Guarantee,
     id: &Identity,
     runs: &[(&Observation, &[Entry])],
 ) -> Result<Baseline, OutputError> {
+    derive_like(&Expectation { guarantee, id: id.clone(), ..Expectation::default() }, runs)
+}
+
+/// Like [`derive()`], with the settings of `template`.
+pub fn derive_like(
+    template: &Expectation,
+    runs: &[(&Observation, &[Entry])],
+) -> Result<Baseline, OutputError> {
     for (observation, journal) in runs {
-        check_end(observation)?;
+        check_end(observation, template.check_only)?;
         check_input_is_consumed(observation, journal)?;
         check_input_is_acknowledged(journal)?;
     }
@@ -55,44 +57,124 @@ pub fn derive(
                 .into(),
         ));
     };
-    let topics: BTreeSet<&String> =
-        runs.iter().flat_map(|(run, _)| &run.records).map(|record| &record.topic).collect();
-    let mut expectation = Expectation { guarantee, id: id.clone(), ..Expectation::default() };
-    let sources = Sources::of(journal, first.records.len());
-    for topic in topics {
-        let outputs: Vec<Vec<&Record>> = runs
-            .iter()
-            .map(|(run, _)| run.records.iter().filter(|it| it.topic == *topic).collect())
-            .collect();
-        expectation.records.insert(topic.clone(), derive_topic(topic, id, &outputs, &sources)?);
+    let mut expectation = template.clone();
+    if !template.check_only {
+        check_topics(template, first, journal)?;
+        match runs.iter().any(|(run, _)| !run.acked.is_empty()) {
+            true => (expectation.topics, expectation.acked) = (acked_topics(template, runs)?, true),
+            false => expectation.records = derive_records(template, runs, first, journal)?,
+        }
     }
-    let groups = || expectation.records.values().flatten();
-    let values: usize = groups().map(|group| group.ids.len() + VALUES_PER_KEY).sum();
-    let bytes = serde_json::to_vec(&expectation.records).map_or(usize::MAX, |json| json.len());
-    if first.is_truncated || values > MAX_VALUES || bytes > MAX_BYTES {
-        return Err(OutputError(format!(
-            "the output is too large to store in a finding: {} with {}, whose ids take {bytes} \
-             bytes. The limits are {MAX_VALUES} records, where each key counts as {VALUES_PER_KEY} \
-             more, and {MAX_BYTES} bytes. Give the program less input; a few dozen records are enough",
-            count(first.records.len(), "record"),
-            count(groups().count(), "key"),
-        )));
-    }
-    Ok(Baseline { not_checked: expectation.blind_spots(first, journal), expectation })
+    let not_checked = expectation.promising(&first.acked, &[]).blind_spots(first, journal);
+    Ok(Baseline { not_checked, expectation })
 }
 
-fn check_end(run: &Observation) -> Result<(), OutputError> {
+fn check_topics(
+    template: &Expectation,
+    run: &Observation,
+    journal: &[Entry],
+) -> Result<(), OutputError> {
+    let unwritten =
+        template.topics.iter().find(|topic| run.records.iter().all(|it| it.topic != **topic));
+    Err(OutputError(match unwritten {
+        _ if run.is_truncated => format!(
+            "the output is too large to compare: it has more than {MAX_READ_RECORDS} records. Give \
+             the program less input; a few dozen records are enough"
+        ),
+        Some(topic) => format!(
+            "without faults, the program wrote nothing to --output-topic {}; it wrote to {}",
+            printable(topic),
+            printable(&listed(written_topics(journal)))
+        ),
+        None => return Ok(()),
+    }))
+}
+
+fn derive_records(
+    template: &Expectation,
+    runs: &[(&Observation, &[Entry])],
+    first: &Observation,
+    journal: &[Entry],
+) -> Result<Records, OutputError> {
+    let topics: BTreeSet<&String> =
+        runs.iter().flat_map(|(run, _)| &run.records).map(|record| &record.topic).collect();
+    let (sources, mut records, mut failure) = (Sources::of(first, journal), Records::new(), None);
+    for topic in topics {
+        let outputs = runs
+            .iter()
+            .map(|(run, _)| run.records.iter().filter(|it| it.topic == *topic).collect());
+        let is_letters = template.dead_letters.contains(topic);
+        match derive_topic(topic, template, &Vec::from_iter(outputs), &sources) {
+            Ok(mut groups) => {
+                groups.iter_mut().for_each(|it| it.ordered &= !is_letters);
+                records.insert(topic.clone(), groups);
+            }
+            // Letters often hold a timestamp or a stack trace. They are then listed as not checked.
+            Err(_) if is_letters => {}
+            Err(error) => _ = failure.get_or_insert(error),
+        }
+    }
+    let Some(OutputError(message)) = failure else { return Ok(records) };
+    let stable = records.into_keys().filter(|it| !template.dead_letters.contains(it)).collect();
+    let hint = suggest_output_topics(journal, &stable);
+    Err(OutputError(message + &hint.map_or(String::new(), |hint| format!(". {hint}"))))
+}
+
+/// The topics in which every run has every record that its workload acknowledged.
+fn acked_topics(
+    template: &Expectation,
+    runs: &[(&Observation, &[Entry])],
+) -> Result<Vec<String>, OutputError> {
+    let problem = |id: &Identity, topic: &String| {
+        let one = Expectation {
+            id: id.clone(),
+            topics: vec![topic.clone()],
+            acked: true,
+            ..template.clone()
+        };
+        runs.iter().find_map(|(run, journal)| {
+            one.compare(run, journal).ok()?.violations.into_iter().next()
+        })
+    };
+    let records = || runs.iter().flat_map(|(run, _)| &run.records);
+    let written = records().map(|it| &it.topic).filter(|it| !template.dead_letters.contains(it));
+    let problems =
+        BTreeSet::from_iter(written).into_iter().map(|topic| (topic, problem(&template.id, topic)));
+    let (good, bad): (Vec<_>, Vec<_>) = problems.partition(|(_, problem)| problem.is_none());
+    let is_fatal =
+        |kind| kind != ViolationKind::Lost || good.is_empty() || !template.topics.is_empty();
+    let Some((topic, Some(violation))) =
+        bad.iter().find(|it| it.1.as_ref().is_some_and(|it| is_fatal(it.kind)))
+    else {
+        return Ok(good.into_iter().map(|(topic, _)| topic.clone()).collect());
+    };
+    let mut alternatives =
+        records().filter(|it| it.topic == **topic).take(1).flat_map(Identity::alternatives);
+    let remedy = match alternatives.find(|id| problem(id, topic).is_none()) {
+        Some(id) => format!("They match with `--id {}`", printable(&id.to_string())),
+        None => "Append each id as --id selects it, on a line of its own".to_owned(),
+    };
+    Err(OutputError(format!(
+        "even without faults, the output does not match the ids in $HIGHWATER_ACKED: {}. {remedy}",
+        printable(&violation.to_string())
+    )))
+}
+
+fn check_end(run: &Observation, is_check_only: bool) -> Result<(), OutputError> {
+    let last_line = |it: &CheckResult| {
+        it.output.trim().lines().last().map_or(String::new(), |it| format!(" ({})", printable(it)))
+    };
     let problem = match (run.end, &run.check) {
         (End::Failed | End::KeptFailing, _) => "the program exits with an error".to_owned(),
-        _ if !run.open_transactions.is_empty() => {
+        _ if run.workload.as_ref().is_some_and(|it| !it.passed) => {
+            format!("--workload fails{}", run.workload.as_ref().map(last_line).unwrap_or_default())
+        }
+        _ if !run.open_transactions.is_empty() && !is_check_only => {
             let ids = printable(&listed(&run.open_transactions));
             format!("the program leaves transaction {ids} open")
         }
         (End::Stalled, _) => "the program stops making progress".to_owned(),
-        (_, Some(check)) if !check.passed => match check.output.trim().lines().last() {
-            Some(line) => format!("--check fails ({})", printable(line)),
-            None => "--check fails".to_owned(),
-        },
+        (_, Some(check)) if !check.passed => format!("--check fails{}", last_line(check)),
         _ => return Ok(()),
     };
     Err(OutputError(format!("{problem} even without faults; repair that first")))
@@ -104,7 +186,7 @@ fn check_input_is_consumed(run: &Observation, journal: &[Entry]) -> Result<(), O
     let committed = commits.iter().map(|it| ((&*it.partition.0, it.partition.1), it.offset));
     let committed: BTreeMap<(&str, i32), i64> = committed.collect();
     let consumed = consumed_partitions(journal);
-    let Sources { input, searches_values, .. } = Sources::of(journal, run.records.len());
+    let Sources { input, searches_values, .. } = Sources::of(run, journal);
     let is_quoted = |record: &Record| {
         run.records.iter().any(|it| !it.quoted(std::slice::from_ref(record)).is_empty())
     };
@@ -154,11 +236,15 @@ fn check_input_is_acknowledged(journal: &[Entry]) -> Result<(), OutputError> {
 /// The ids of each key in one run, in order.
 type ByKey = BTreeMap<Option<String>, Vec<String>>;
 
-fn by_key(id: &Identity, records: &[&Record], with_keys: bool) -> Result<ByKey, OutputError> {
+fn by_key(
+    expectation: &Expectation,
+    records: &[&Record],
+    with_keys: bool,
+) -> Result<ByKey, OutputError> {
     let mut groups = ByKey::new();
     for record in records {
         let key = record.key.as_deref().filter(|_| with_keys).map(label);
-        groups.entry(key).or_default().push(id.of(record)?);
+        groups.entry(key).or_default().push(expectation.identify(record)?.id);
     }
     Ok(groups)
 }
@@ -179,13 +265,15 @@ fn disagreement(runs: &[ByKey]) -> Option<(&str, [usize; 2])> {
 
 fn derive_topic(
     topic: &str,
-    id: &Identity,
+    template: &Expectation,
     outputs: &[Vec<&Record>],
     sources: &Sources,
 ) -> Result<Vec<KeyRecords>, OutputError> {
     let group = |id: &Identity, with_keys: bool| -> Result<Vec<ByKey>, OutputError> {
-        outputs.iter().map(|records| by_key(id, records, with_keys)).collect()
+        let expectation = Expectation { id: id.clone(), ..template.clone() };
+        outputs.iter().map(|records| by_key(&expectation, records, with_keys)).collect()
     };
+    let id = &template.id;
     let mut runs = group(id, true)?;
     if disagreement(&runs).is_some() {
         // The keys may be random, while the ids are not.
@@ -222,50 +310,12 @@ fn derive_topic(
     let groups = runs[0].iter().map(|(key, ids)| {
         let is_determined = || {
             let records = &records_of[key];
-            !sources.is_shared
-                && runs.iter().all(|run| run[key] == *ids)
+            runs.iter().all(|run| run[key] == *ids)
                 && records.iter().all(|record| record.partition == records[0].partition)
-                && sources.is_one_partition(records)
+                && sources.determine_order(records)
         };
         let ordered = key.is_some() && (ids.len() == 1 || is_determined());
         KeyRecords { key: key.clone(), ids: ids.clone(), ordered }
     });
     Ok(groups.collect())
-}
-
-/// Traces output to the input. Kafka orders records only within a partition, so runs that agree on
-/// the order of records from several partitions may do so by luck.
-struct Sources {
-    /// Whether a share group delivers the input, in any order.
-    is_shared: bool,
-    reads_one_partition: bool,
-    searches_values: bool,
-    input: Vec<Record>,
-}
-
-impl Sources {
-    fn of(journal: &[Entry], output_records: usize) -> Self {
-        let input = input_records(journal);
-        Self {
-            is_shared: uses_share_group(journal),
-            reads_one_partition: consumed_partitions(journal).len() <= 1,
-            searches_values: input.len() * output_records <= MAX_TRACED_PAIRS,
-            input,
-        }
-    }
-
-    /// Whether `records`, which have one key, all come from one input partition.
-    fn is_one_partition(&self, records: &[&Record]) -> bool {
-        if self.reads_one_partition {
-            return true;
-        }
-        let searched = if self.searches_values { &self.input[..] } else { &[] };
-        let quoted: Vec<Vec<&Record>> = records.iter().map(|it| it.quoted(searched)).collect();
-        let sources = if quoted.iter().any(Vec::is_empty) {
-            self.input.iter().filter(|it| it.key == records[0].key).collect()
-        } else {
-            quoted.concat()
-        };
-        sources.iter().map(|it| (&it.topic, it.partition)).collect::<BTreeSet<_>>().len() == 1
-    }
 }

@@ -7,11 +7,11 @@ use serde::{Deserialize, Serialize};
 use testkit::model::internal::{ApiKey, ClientHistory, program_calls};
 use testkit::model::journal::{Entry, ProgramChange};
 
-use super::observation::{is_internal, uses_share_group, written_batches};
+use super::observation::{uses_share_group, written_batches};
 use super::text::{count, listed};
 use super::{
     Difference, End, Expectation, Guarantee, MAX_READ_RECORDS, Observation, OutputError, Record,
-    RecordId, Violation, ViolationKind, input_records, is_fatal_produce_error,
+    RecordId, Violation, ViolationKind, is_fatal_produce_error, letters,
 };
 
 /// The partition and offset of each copy of each record.
@@ -30,6 +30,9 @@ pub struct Comparison {
     pub expected: usize,
     /// The number of records that were read.
     pub read: usize,
+    /// Whether there are more than were read.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_truncated: bool,
     /// What is wrong, gravest first, with at most one of each kind. The run passed if it is empty.
     pub violations: Vec<Violation>,
     /// What the verdict does not cover, in phrases.
@@ -49,7 +52,7 @@ impl Comparison {
         let check = failed_check.map(|check| check.output.trim().to_owned());
         let (kind, detail) = match observation.end {
             // An open transaction hides the records behind it, so they need not be lost.
-            _ if !observation.open_transactions.is_empty() => {
+            _ if !observation.open_transactions.is_empty() && !self.expectation.check_only => {
                 (ViolationKind::OpenTransaction, observation.open_transactions.join(", "))
             }
             _ if missing.is_empty() && check.is_none() => return,
@@ -78,11 +81,17 @@ impl fmt::Display for Comparison {
         for violation in &self.violations {
             write!(f, "{violation}; ")?;
         }
-        write!(f, "read {}", count(self.read, "record"))?;
+        let part =
+            if self.is_truncated { format!("{} of more than ", self.read) } else { String::new() };
+        write!(f, "read {part}{}", count(self.read, "record"))?;
+        if self.expectation.check_only {
+            return f.write_str(", which only the check judges");
+        }
         if self.expectation.records.is_empty() {
             return f.write_str(", with no expected records to compare");
         }
-        write!(f, ", expected {} ({})", self.expected, self.expectation.guarantee)
+        let acked = if self.expectation.acked { " acknowledged" } else { "" };
+        write!(f, ", expected {}{acked} ({})", self.expected, self.expectation.guarantee)
     }
 }
 
@@ -93,13 +102,24 @@ impl Expectation {
         observation: &Observation,
         journal: &[Entry],
     ) -> Result<Comparison, OutputError> {
+        self.promising(&observation.acked, &observation.records)
+            .compare_records(observation, journal)
+    }
+
+    fn compare_records(
+        &self,
+        observation: &Observation,
+        journal: &[Entry],
+    ) -> Result<Comparison, OutputError> {
         let expected = self.copies();
         let mut found: Copies = expected.keys().map(|id| (id.clone(), Vec::new())).collect();
         for record in observation.records.iter().filter(|it| self.records.contains_key(&it.topic)) {
-            found
-                .entry(self.identify(record)?)
-                .or_default()
-                .push((record.partition, record.offset));
+            let is_open = self.acked || self.dead_letters.contains(&record.topic);
+            match self.identify(record) {
+                Ok(id) if is_open && !expected.contains_key(&id) => {}
+                Err(_) if is_open => {}
+                id => found.entry(id?).or_default().push((record.partition, record.offset)),
+            }
         }
         let select = |is_wrong: fn(usize, usize) -> bool| -> Vec<Difference> {
             let wrong = found.iter().filter_map(|(id, found)| {
@@ -115,6 +135,7 @@ impl Expectation {
             end: observation.end,
             expected: expected.values().sum(),
             read: observation.records.len(),
+            is_truncated: observation.is_truncated,
             violations: Vec::new(),
             not_checked: self.blind_spots(observation, journal),
         };
@@ -124,7 +145,13 @@ impl Expectation {
             missing.clear();
             comparison.not_checked.push(format!("loss, and all after {MAX_READ_RECORDS} records"));
         }
-        let diverted = self.remove_diverted(&mut missing, journal);
+        if let Some(failed) = observation.workload.as_ref().filter(|it| !it.passed) {
+            let (kind, detail) = (ViolationKind::WorkloadFailed, failed.output.trim().to_owned());
+            comparison.violations.push(Violation { kind, records: Vec::new(), detail });
+            // It may have ended before it sent them.
+            missing.retain(|_| self.acked);
+        }
+        let diverted = letters::remove_diverted(self, &mut missing, observation, journal);
         if diverted > 0 {
             let records = count(diverted, "missing record");
             comparison
@@ -133,7 +160,8 @@ impl Expectation {
         }
         comparison.add_shortfall(missing, observation);
         if self.guarantee == Guarantee::ExactlyOnce {
-            let duplicated = select(|expected, found| expected > 0 && found > expected);
+            let mut duplicated = select(|expected, found| expected > 0 && found > expected);
+            duplicated.retain(|it| !self.dead_letters.contains(&it.record.topic));
             comparison.add(ViolationKind::Duplicated, duplicated, "");
         }
         comparison.add(ViolationKind::Unexpected, select(|expected, _| expected == 0), "");
@@ -164,41 +192,22 @@ impl Expectation {
         pairs
     }
 
-    /// Removes the records that went to a dead-letter topic, and returns their number.
-    fn remove_diverted(&self, missing: &mut Vec<Difference>, journal: &[Entry]) -> usize {
-        let is_other = |topic: &String| !self.records.contains_key(topic) && !is_internal(topic);
-        let batches = written_batches(journal).filter(|batch| is_other(&batch.topic));
-        let (before, input) = (missing.len(), input_records(journal));
-        let mut letters: Vec<Record> = batches.flat_map(Record::of_batch).collect();
-        let mut seen = BTreeSet::new();
-        letters.retain(|it| seen.insert((it.topic.clone(), it.key.clone(), it.value.clone())));
-        // A letter holds either an output record or the input behind it. It stands for one record in
-        // each output topic, since the program may have skipped the rest of that input's work.
-        for letter in &letters {
-            let (id, quotes_input) = (self.id.of(letter).ok(), !letter.quoted(&input).is_empty());
-            let holds = |it: &Difference| letter.contains(it.record.id.as_bytes());
-            let is_letter = quotes_input
-                || missing.iter().any(|it| id.as_ref() == Some(&it.record.id) || holds(it));
-            for topic in self.records.keys().filter(|_| is_letter) {
-                let own = || missing.iter().enumerate().filter(|(_, it)| it.record.topic == *topic);
-                let found = (own().find(|(_, it)| id.as_ref() == Some(&it.record.id)))
-                    .or_else(|| own().find(|(_, it)| holds(it)))
-                    .or_else(|| own().next_back());
-                if let Some(position) = found.map(|(position, _)| position) {
-                    missing.remove(position);
-                }
-            }
-        }
-        before - missing.len()
-    }
-
     /// What no run with this expectation and this journal can show.
     pub(super) fn blind_spots(&self, observation: &Observation, journal: &[Entry]) -> Vec<String> {
         let mut phrases = Vec::new();
+        if self.check_only {
+            return vec!["anything that --check does not look at".to_owned()];
+        }
+        if self.acked {
+            phrases.push(match observation.acked.len() {
+                0 => "loss, since the workload acknowledged no record".to_owned(),
+                _ => "order, and the records that the workload did not acknowledge".to_owned(),
+            });
+        }
         if self.guarantee == Guarantee::AtLeastOnce && !self.records.is_empty() {
             phrases.push("duplicates, which at-least-once allows".to_owned());
         }
-        for (topic, groups) in &self.records {
+        for (topic, groups) in self.records.iter().filter(|_| !self.acked) {
             let unordered = groups.iter().filter(|it| it.ids.len() > 1 && !it.ordered);
             let keys = unordered.filter(|it| it.key.is_some()).count();
             let has_key = |record: &Record| record.topic == *topic && record.key.is_some();

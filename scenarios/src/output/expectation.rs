@@ -1,6 +1,6 @@
 //! The expected output of a program, as a scenario file stores it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 
@@ -93,6 +93,18 @@ pub struct Expectation {
     /// The output of a run without faults. Other topics are not compared.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub records: Records,
+    /// The output topics, if they were selected.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub topics: Vec<String>,
+    /// The topics in which a record is not lost. They may have more than the expected records.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub dead_letters: Vec<String>,
+    /// Whether exactly the ids that the workload acknowledges are expected. Others may be there too.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub acked: bool,
+    /// Whether the user's check alone decides.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub check_only: bool,
 }
 
 impl Expectation {
@@ -101,7 +113,38 @@ impl Expectation {
         let mut groups = self.records.get(&record.topic).into_iter().flatten();
         let compares_keys = groups.any(|group| group.key.is_some());
         let key = record.key.as_deref().filter(|_| compares_keys).map(label);
-        Ok(RecordId { topic: record.topic.clone(), key, id: self.id.of(record)? })
+        let id = match self.id.of(record) {
+            // What cannot be processed may well lack the field.
+            Err(_) if self.dead_letters.contains(&record.topic) => Identity::Value.of(record)?,
+            id => id?,
+        };
+        Ok(RecordId { topic: record.topic.clone(), key, id })
+    }
+
+    /// The topics that are compared, other than dead letters. It is empty if any may be.
+    pub(crate) fn judged_topics(&self) -> BTreeSet<String> {
+        let named = self.records.keys().chain(&self.topics);
+        named.filter(|it| !self.dead_letters.contains(it)).cloned().collect()
+    }
+
+    /// What is expected after a workload has acknowledged these ids. Unless topics are named, they
+    /// belong in those that have one of them in `output`, or else in all.
+    pub(crate) fn promising(&self, acked: &[String], output: &[Record]) -> Self {
+        if self.check_only || (acked.is_empty() && !self.acked) {
+            return self.clone();
+        }
+        let ids: BTreeSet<String> = acked.iter().map(|id| label(id.as_bytes())).collect();
+        let output = || output.iter().filter(|it| !self.dead_letters.contains(&it.topic));
+        let matching = output().filter(|it| self.id.of(it).is_ok_and(|id| ids.contains(&id)));
+        let topics = |records: &mut dyn Iterator<Item = &Record>| {
+            records.map(|it| it.topic.clone()).collect()
+        };
+        let choices: [BTreeSet<String>; 3] =
+            [self.judged_topics(), topics(&mut { matching }), topics(&mut output())];
+        let group = KeyRecords { key: None, ids: Vec::from_iter(ids.clone()), ordered: false };
+        let topics = choices.into_iter().find(|it| !it.is_empty()).unwrap_or_default();
+        let records = topics.into_iter().map(|topic| (topic, vec![group.clone()])).collect();
+        Self { records, acked: true, ..self.clone() }
     }
 
     /// Whether `records` include every expected one.

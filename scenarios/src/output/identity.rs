@@ -40,6 +40,10 @@ pub enum Identity {
 impl Identity {
     /// Returns the record's id as a file stores it. Fails if the record lacks the field.
     pub fn of(&self, record: &Record) -> Result<String, OutputError> {
+        if let Some((_, id)) = record.shortened.as_deref().filter(|(identity, _)| identity == self)
+        {
+            return id.clone();
+        }
         let lacks = |what: String| {
             let value = record.value.as_deref().map_or(NULL.to_owned(), label);
             OutputError(format!(

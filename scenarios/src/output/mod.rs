@@ -19,11 +19,13 @@
 //! # Ok::<(), anyhow::Error>(())
 //! ```
 
-mod baseline;
+pub(crate) mod baseline;
 mod comparison;
 mod expectation;
 mod identity;
-mod observation;
+mod letters;
+pub(crate) mod observation;
+mod order;
 #[cfg(test)]
 mod tests;
 mod text;

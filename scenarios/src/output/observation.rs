@@ -7,7 +7,8 @@ use testkit::harness::ErrorCode;
 use testkit::model::internal::{ApiKey, ClientHistory, error_named, program_calls};
 use testkit::model::journal::{Data, Entry, Partition, program_requests};
 
-use crate::file::printable;
+use super::{Identity, OutputError};
+use crate::file::{printable, shell_word};
 
 /// The most records that are read from all output topics together.
 pub const MAX_READ_RECORDS: usize = 100_000;
@@ -35,6 +36,8 @@ pub struct Record {
     pub value: Option<Vec<u8>>,
     /// Its headers.
     pub headers: Vec<(String, Option<Vec<u8>>)>,
+    /// If large parts were shortened, the id that the whole record has.
+    pub(crate) shortened: Option<Box<(Identity, Result<String, OutputError>)>>,
 }
 
 impl Record {
@@ -48,12 +51,31 @@ impl Record {
             key: bytes(&record.key),
             value: bytes(&record.value),
             headers: record.headers.iter().map(|(name, it)| (name.clone(), bytes(it))).collect(),
+            shortened: None,
         })
+    }
+
+    /// Replaces each part that is longer than `max_bytes` with its start and a hash. Returns the
+    /// size that is left.
+    #[cfg(feature = "host")]
+    pub(crate) fn shorten(&mut self, id: &Identity, max_bytes: usize) -> usize {
+        let parts = [&self.key, &self.value].into_iter().chain(self.headers.iter().map(|it| &it.1));
+        if parts.flatten().any(|it| it.len() > max_bytes) {
+            self.shortened = Some(Box::new((id.clone(), id.of(self))));
+        }
+        let headers = self.headers.iter_mut().map(|it| &mut it.1);
+        let shorten = |part: &mut Vec<u8>| {
+            if part.len() > max_bytes {
+                *part = super::identity::label(part).into_bytes();
+            }
+            part.len()
+        };
+        [&mut self.key, &mut self.value].into_iter().chain(headers).flatten().map(shorten).sum()
     }
 
     /// Whether the value contains `part`, which is not empty.
     pub(super) fn contains(&self, part: &[u8]) -> bool {
-        !part.is_empty() && self.bytes().windows(part.len()).any(|window| window == part)
+        !part.is_empty() && memchr::memmem::find(self.bytes(), part).is_some()
     }
 
     /// The records of `input` with the longest value that this record's value contains.
@@ -85,7 +107,7 @@ pub enum End {
     KeptFailing,
 }
 
-/// The result of the user's `--check` command.
+/// The result of the user's `--check` or `--workload` command.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct CheckResult {
@@ -109,6 +131,10 @@ pub struct Observation {
     pub open_transactions: Vec<String>,
     /// `None` if no check was run.
     pub check: Option<CheckResult>,
+    /// `None` if no workload has ended.
+    pub workload: Option<CheckResult>,
+    /// The ids that the workload has acknowledged.
+    pub acked: Vec<String>,
 }
 
 /// The batches that the program got into a log.
@@ -156,7 +182,27 @@ pub fn skipped_share_input(journal: &[Entry]) -> Option<String> {
     })
 }
 
-/// The records that the scenario's own steps wrote to the topics that the program fetches.
+/// A sentence with the options that select the output among `candidates`. Those whose records quote
+/// the input are preferred.
+pub fn suggest_output_topics(journal: &[Entry], candidates: &BTreeSet<String>) -> Option<String> {
+    const SAMPLE: usize = 100;
+    let input = input_records(journal);
+    let carries_input = |topic: &&String| {
+        let batches = written_batches(journal).filter(|it| it.topic == **topic);
+        let sample = Vec::from_iter(batches.flat_map(Record::of_batch).take(SAMPLE));
+        let quoting = sample.iter().filter(|it| {
+            input.iter().take(SAMPLE * SAMPLE).any(|input| it.contains(input.bytes()))
+        });
+        2 * quoting.count() > sample.len() && 2 * sample.len() >= input.len().min(SAMPLE)
+    };
+    let carriers = Vec::from_iter(candidates.iter().filter(carries_input));
+    let topics = if carriers.is_empty() { Vec::from_iter(candidates) } else { carriers };
+    let options = topics.iter().map(|it| format!("--output-topic {}", shell_word(it)));
+    let options = options.reduce(|all, next| format!("{all} {next}"))?;
+    Some(format!("To judge only its output, pass `{options}`"))
+}
+
+/// The records that the scenario's own steps or its workload wrote to the topics that the program fetches.
 pub fn input_records(journal: &[Entry]) -> Vec<Record> {
     let fetches = program_requests(journal).filter(|request| request.is_fetch());
     let topics: BTreeSet<&String> =

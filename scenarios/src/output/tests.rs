@@ -12,7 +12,7 @@ fn output(text: &str) -> Observation {
         let (partition, word) = numbered.unwrap_or((0, word));
         let (key, value) = word.split_once('=').map_or((None, word), |(key, it)| (Some(key), it));
         let (key, value) = (key.map(Vec::from), Some(value.into()));
-        Record { topic: "out".into(), partition, offset, key, value, headers: Vec::new() }
+        Record { topic: "out".into(), partition, offset, key, value, ..Record::default() }
     });
     Observation { records: records.collect(), ..Observation::default() }
 }
@@ -173,7 +173,7 @@ fn runs_that_disagree_suggest_an_id_and_random_keys_are_ignored() {
 
 #[test]
 fn unusable_runs_are_explained() {
-    let many: String = (0..6000).map(|key| format!("k{key}=v ")).collect();
+    let many = Observation { is_truncated: true, ..output("a") };
     let open = Observation { open_transactions: vec!["tx".into()], ..output("a") };
     let check = Observation { check: Some(CheckResult::default()), ..output("a") };
     for (id, runs, message) in [
@@ -183,7 +183,7 @@ fn unusable_runs_are_explained() {
         ("value", [output("a"), ended("a", End::Failed)], "exits with an error even without"),
         ("value", [output("a"), open], "leaves transaction tx open"),
         ("value", [output("a"), check], "--check fails"),
-        ("value", [output(&many), output(&many)], "too large"),
+        ("value", [many.clone(), many], "more than 100000 records"),
         ("key", [output("a"), output("a")], "offset 0 of out-0 has no key"),
         ("header:id", [output("a"), output("a")], "has no header `id`"),
         ("/id", [output("a"), output("a")], "is not JSON"),

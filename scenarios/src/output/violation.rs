@@ -28,6 +28,8 @@ pub enum ViolationKind {
     NoProgress,
     /// The user's `--check` command failed.
     CheckFailed,
+    /// The user's `--workload` command failed.
+    WorkloadFailed,
 }
 
 impl fmt::Display for ViolationKind {
@@ -59,7 +61,7 @@ pub struct Violation {
     /// then one that overtook it. For an open transaction or no progress, they are the missing ones.
     #[serde(default)]
     pub records: Vec<Difference>,
-    /// The ids of the open transactions, or what the check printed.
+    /// The ids of the open transactions, or what the check or the workload printed.
     #[serde(default)]
     pub detail: String,
 }
@@ -101,10 +103,13 @@ impl fmt::Display for Violation {
             (ViolationKind::NoProgress, _) => {
                 write!(f, "no progress, with {records} missing from {topics} ({ids})")
             }
-            (ViolationKind::CheckFailed, _) => match self.detail.trim().lines().last() {
-                Some(line) => write!(f, "the check failed ({})", printable(line)),
-                None => f.write_str("the check failed"),
-            },
+            (kind @ (ViolationKind::CheckFailed | ViolationKind::WorkloadFailed), _) => {
+                let command = if kind == ViolationKind::CheckFailed { "check" } else { "workload" };
+                match self.detail.trim().lines().last() {
+                    Some(line) => write!(f, "the {command} failed ({})", printable(line)),
+                    None => write!(f, "the {command} failed"),
+                }
+            }
         }
     }
 }

@@ -30,6 +30,8 @@ mod damage;
 #[cfg(feature = "host")]
 pub mod group;
 #[doc(hidden)]
+pub mod internal;
+#[doc(hidden)]
 pub mod inverted_checksum;
 #[cfg(feature = "host")]
 pub mod producer;

@@ -10,7 +10,7 @@ use broker::core::client_faults::rule::RuleSet;
 use broker::core::client_faults::{CLAIM_CALL, METADATA_CALL, RULES_KEY};
 use parking_lot::Mutex;
 use serde::Serialize;
-use testkit_model::{ActiveClientFault, ClientFault, ClientFaultTable, Error, ErrorKind};
+use testkit_model::{ActiveClientFault, ClientFault, ClientFaultTable, Error, ErrorKind, internal};
 
 use crate::agent::Agents;
 use crate::{ActiveLinkFault, Cluster, FaultId, Faults, NodeId};
@@ -43,8 +43,12 @@ struct Published {
 impl ClientFaults {
     fn connect(&self, agents: &Agents) {
         self.agents.lock().get_or_insert_with(|| {
-            let table = self.table.clone();
-            agents.serve(CLAIM_CALL, move |_: NodeId, id: u64| Ok(table.decide(id)));
+            let (table, links) = (self.table.clone(), agents.clone());
+            agents.serve(CLAIM_CALL, move |node, (id, connection): (u64, Option<u64>)| {
+                let journal = links.journal().zip(connection);
+                let sender = journal.map(|(journal, id)| internal::sender(&journal, node, id));
+                Ok(internal::decide(&table, id, &sender.unwrap_or_default()))
+            });
             agents.clone()
         });
     }

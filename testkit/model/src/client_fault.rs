@@ -120,6 +120,8 @@ arguments! {
         pub partition: Option<i32>,
         /// The client's `client.id`.
         pub client_id: Option<String>,
+        /// The `--service` that sends the request. Only a scenario that runs services knows them.
+        pub service: Option<String>,
         /// A group that the request names. Fetch names none; match a consumer's fetches by
         /// `client_id`.
         pub group: Option<String>,
@@ -182,6 +184,7 @@ impl fmt::Display for ClientFault {
             self.with_records.then(|| "with records".to_owned()),
             self.with_acknowledgements.then(|| "with acknowledgements".to_owned()),
             self.client_id.as_ref().map(|client_id| format!("client {client_id}")),
+            self.service.as_ref().map(|service| format!("service {service}")),
             self.node.as_ref().map(|node| format!("node {node}")),
             (self.skip > 0).then(|| format!("skipping {}", self.skip)),
             self.probability.map(|chance| format!("probability {chance} (seed {})", self.seed)),

@@ -42,6 +42,9 @@ pub struct Request {
     /// The generation or member epoch, from the response if it has one.
     #[serde(skip_serializing_if = "is_default")]
     pub generation: Option<i32>,
+    /// The protocol type of a JoinGroup, such as `connect`, unless it is `consumer`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub protocol_type: Option<String>,
     /// The assignment that the member received.
     #[serde(skip_serializing_if = "is_default")]
     pub assignment: Option<Vec<Assigned>>,

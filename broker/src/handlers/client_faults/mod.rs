@@ -106,8 +106,9 @@ impl Intercepted {
                 continue;
             }
             let (faults, claimed) = (self.core.client_faults.clone(), rule.clone());
+            let connection = self.context.gone.connection();
             let resume = move |is_hit| if is_hit { self.apply(&rule) } else { self.advance() };
-            return faults.claim(claimed, Box::new(resume));
+            return faults.claim(claimed, connection, Box::new(resume));
         }
         self.serve();
     }
@@ -237,10 +238,19 @@ impl Intercepted {
         let errors: Vec<_> = partial.map(|one| (one.filter.clone(), one.error)).collect();
         let (broker, observation) = (core.clone(), context.observation());
         let rules = std::mem::take(&mut plan.deferred).into_iter();
+        let connection = context.gone.connection();
         let finish = move |outcome| {
             let (outcome, delays) = plan.rewrite(outcome, expects_response);
-            Box::new(Responding { core: broker, observation, rules, delays, outcome, reply })
-                .advance();
+            Box::new(Responding {
+                core: broker,
+                connection,
+                observation,
+                rules,
+                delays,
+                outcome,
+                reply,
+            })
+            .advance();
         };
         match request {
             _ if skips_handler => finish(Outcome::NoResponse),

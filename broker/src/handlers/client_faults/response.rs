@@ -20,6 +20,7 @@ use crate::handlers::entries::{Entry, is_session_error, is_share_request_error};
 /// An outcome on its way to the client.
 pub(super) struct Responding {
     pub(super) core: Arc<Broker>,
+    pub(super) connection: Option<u64>,
     pub(super) observation: Observation,
     /// The faults that matched the request and have not been claimed yet.
     pub(super) rules: std::vec::IntoIter<Arc<InstalledRule>>,
@@ -35,9 +36,9 @@ impl Responding {
         let core = self.core.clone();
         while let Some(rule) = self.rules.next() {
             if self.matches(&rule) {
-                let claimed = rule.clone();
+                let (claimed, connection) = (rule.clone(), self.connection);
                 let resume = move |is_hit| if is_hit { self.apply(&rule) } else { self.advance() };
-                return core.client_faults.claim(claimed, Box::new(resume));
+                return core.client_faults.claim(claimed, connection, Box::new(resume));
             }
         }
         match self.delays.pop() {

@@ -102,7 +102,11 @@ fn note_fields(request: &mut Request, body: &RequestBody) {
             request.topics = names(it.topics.iter().map(|it| &it.name))
         }
         RequestBody::FindCoordinator(it) => request.coordinators = coordinators(it),
-        RequestBody::JoinGroup(it) => note_member(request, &it.group_id, &it.member_id, None),
+        RequestBody::JoinGroup(it) => {
+            note_member(request, &it.group_id, &it.member_id, None);
+            request.protocol_type =
+                (it.protocol_type != "consumer").then(|| clipped(&it.protocol_type));
+        }
         RequestBody::SyncGroup(it) => {
             note_member(request, &it.group_id, &it.member_id, Some(it.generation_id));
         }

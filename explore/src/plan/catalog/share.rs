@@ -42,7 +42,12 @@ impl Catalog<'_> {
             return;
         };
         let error = ErrorCode::TopicAuthorizationFailed;
-        let fault = Action::ClientFault(filtered(output, None, ClientFault::error(error).count(1)));
+        let fault = Action::ClientFault(filtered(
+            self.topology.behavior,
+            output,
+            None,
+            ClientFault::error(error).count(1),
+        ));
         let text = format!("fail the Produce that follows @ with {error}");
         self.add(rank, FatalError, &text, pause([Cluster(fault)]));
     }

@@ -1,4 +1,4 @@
-//! What the journal shows about the program: its input, output, groups and transactions, and when it
+//! What the journal shows about one service: its input, output, groups and transactions, and when it
 //! last did something.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -56,6 +56,8 @@ pub(super) struct Activity {
     pub(super) fetched: BTreeSet<String>,
     /// The topics that the program has sent records to.
     pub(super) written: BTreeSet<String>,
+    /// The topics whose traffic is neither activity nor progress, such as heartbeats.
+    pub(super) ignored: BTreeSet<String>,
     /// The APIs in [`WRITES`] whose last request failed, and whether the error was retriable. Produce
     /// has an entry for each partition.
     unretried: BTreeMap<(ApiKey, Option<PartitionId>), bool>,
@@ -89,7 +91,10 @@ impl Activity {
                 self.disturb(now);
             }
             Event::Connected => {
-                self.connected_at.get_or_insert(now);
+                // A service that starts slowly has yet to be idle.
+                if self.connected_at.is_none() {
+                    (self.connected_at, self.last_active) = (Some(now), now);
+                }
                 self.connections.extend(entry.connection);
                 self.open_connections.extend(entry.connection);
             }
@@ -106,20 +111,34 @@ impl Activity {
 
     /// Takes account of all requests that have not completed. Returns whether one can still change a
     /// log.
-    pub(super) fn observe_pending(&mut self, entries: &[Entry], now: Duration) -> bool {
+    pub(super) fn observe_pending<'a>(
+        &mut self,
+        calls: impl Iterator<Item = Call<'a>>,
+        now: Duration,
+    ) -> bool {
         let (mut is_writing, mut is_joining) = (false, false);
-        for call in entries.iter().filter(|it| it.is_from_program()).filter_map(Call::of) {
+        for call in calls {
             self.has_fetched |= call.is_fetch();
             self.history.add_membership(call);
             is_writing |= WRITES.contains(&call.api);
             is_joining |= self.alive > 0 && matches!(call.api, JoinGroup | SyncGroup);
             // An idle program may commit the same offsets so often that one commit is always pending.
-            if WORK.contains(&call.api) {
+            if self.is_work(call) {
                 self.last_active = now;
             }
         }
         self.joining_since = is_joining.then(|| self.joining_since.unwrap_or(now));
         is_writing
+    }
+
+    fn is_work(&self, call: Call<'_>) -> bool {
+        let is_judged = call.partitions.iter().any(|it| !self.ignored.contains(&it.topic));
+        WORK.contains(&call.api) && (is_judged || call.partitions.is_empty())
+    }
+
+    /// Whether it is known to read topics that it does not write.
+    pub(super) fn consumes(&self) -> bool {
+        !self.history.groups.is_empty() || !self.fetched.is_subset(&self.written)
     }
 
     /// Restarts the clocks, because something was done to the program or its cluster.
@@ -144,12 +163,13 @@ impl Activity {
     }
 
     fn is_open(&self, transaction: &Transaction) -> bool {
-        let mut offsets = transaction.offsets.iter();
+        let mut offsets =
+            transaction.offsets.iter().filter(|it| !self.ignored.contains(&it.partition.0));
         let has_offsets = offsets.any(|it| {
             self.committed.get(&it.partition).and_then(|all| all.get(&it.group)) != Some(&it.offset)
         });
         matches!(transaction.state, Open | InDoubt)
-            && (has_offsets || !transaction.topics.is_empty())
+            && (has_offsets || !transaction.topics.is_subset(&self.ignored))
     }
 
     fn open_transaction(&self, id: &str) -> Option<TransactionId> {
@@ -183,8 +203,7 @@ impl Activity {
         orphans.collect()
     }
 
-    /// The journal does not say which instance a connection belongs to. Those of a dead instance
-    /// were opened before its death, and are closed.
+    /// The connections of a dead instance were opened before its death, and are closed.
     fn is_orphaned(&self, connection: u64) -> bool {
         self.before_death.contains(&connection) && !self.open_connections.contains(&connection)
     }
@@ -230,7 +249,7 @@ impl Activity {
         // A client keeps looking up a topic that does not exist, and probes for unsupported APIs.
         let has_failed = (!call.errors.is_empty() || call.is_lost()) && !call.is_lookup();
         let moves_records = call.session_epoch.is_some() && !call.is_empty_poll();
-        if WORK.contains(&call.api) || moves_records || call.assignment.is_some() || has_failed {
+        if self.is_work(call) || moves_records || call.assignment.is_some() || has_failed {
             self.last_active = now;
         }
         match call.api {
@@ -263,7 +282,7 @@ impl Activity {
             match call.api {
                 Produce => {
                     self.written.insert(id.0);
-                    if it.applied {
+                    if it.applied && !self.ignored.contains(&it.topic) {
                         let pause = now.saturating_sub(self.last_write.replace(now).unwrap_or(now));
                         self.longest_pause = self.longest_pause.max(pause);
                         if !is_futile {
@@ -287,6 +306,10 @@ impl Activity {
     }
 
     fn on_position(&mut self, id: PartitionId, position: i64, now: Duration) {
+        if self.ignored.contains(&id.0) {
+            self.positions.insert(id, position);
+            return;
+        }
         let (furthest, _) = self.furthest.entry(id.clone()).or_default();
         if position > *furthest {
             (*furthest, self.last_progress) = (position, now);
@@ -297,6 +320,10 @@ impl Activity {
     }
 
     fn on_offset(&mut self, id: PartitionId, group: &str, offset: i64, now: Duration) {
+        if self.ignored.contains(&id.0) {
+            self.committed.entry(id).or_default().insert(group.to_owned(), offset);
+            return;
+        }
         let (_, furthest) = self.furthest.entry(id.clone()).or_default();
         if offset > *furthest {
             (*furthest, self.last_progress) = (offset, now);
@@ -325,154 +352,4 @@ impl Activity {
 }
 
 #[cfg(test)]
-mod tests {
-    use serde_json::{Value, json};
-
-    use super::*;
-
-    /// Observes one entry per second, starting at 1.
-    fn observed(entries: &[Value]) -> Activity {
-        let mut activity = Activity::default();
-        for (index, entry) in entries.iter().enumerate() {
-            let entry: Entry = serde_json::from_value(entry.clone()).expect("a valid entry");
-            activity.observe(&entry, Duration::from_secs(index as u64 + 1));
-        }
-        activity
-    }
-
-    fn on(connection: u64, mut entry: Value) -> Value {
-        let common = json!({
-            "index": 0, "at_us": 0, "node": 1, "connection": connection, "client_id": "app",
-            "event": "request", "applied": "yes", "delivery": "delivered",
-        });
-        for (key, value) in common.as_object().into_iter().flatten() {
-            entry.as_object_mut().expect("a map").entry(key).or_insert(value.clone());
-        }
-        entry
-    }
-
-    fn program(change: Value) -> Value {
-        json!({ "index": 0, "at_us": 0, "event": "program", "name": "main", "change": change })
-    }
-
-    fn at(offset: i64) -> Value {
-        json!([{ "topic": "t", "partition": 0, "offset": offset, "applied": true }])
-    }
-
-    #[test]
-    fn repeated_commits_and_lookups_are_not_activity() {
-        let commit = on(1, json!({ "api": "OffsetCommit", "group": "g", "partitions": at(4) }));
-        let fetch = on(1, json!({ "api": "Fetch", "partitions": at(4) }));
-        let lookup = on(1, json!({ "api": "Metadata", "errors": ["UNKNOWN_TOPIC_OR_PARTITION"] }));
-        let activity = observed(&[fetch.clone(), commit.clone(), commit, fetch, lookup]);
-        assert_eq!(activity.last_active, Duration::from_secs(2));
-    }
-
-    #[test]
-    fn records_in_a_lost_response_were_not_read() {
-        let partitions = json!([{ "topic": "t", "partition": 0, "offset": 1, "end_offset": 4 }]);
-        for (delivery, position) in [("delivered", 4), ("closed", 1)] {
-            let fetch = json!({ "api": "Fetch", "delivery": delivery, "partitions": partitions });
-            assert_eq!(observed(&[on(1, fetch)]).positions[&("t".to_owned(), 0)], position);
-        }
-    }
-
-    #[test]
-    fn a_client_backs_off_until_it_has_written_to_the_partition_that_failed() {
-        let produce = |partition: i32, error: Option<&str>| {
-            let partitions = json!([{ "topic": "t", "partition": partition, "error": error }]);
-            on(1, json!({ "api": "Produce", "partitions": partitions }))
-        };
-        let failed = produce(0, Some("NOT_ENOUGH_REPLICAS"));
-        assert!(observed(&[failed.clone(), produce(1, None)]).is_backing_off());
-        assert!(!observed(&[failed, produce(0, None)]).expects_retry());
-        let rejected = observed(&[produce(0, Some("TOPIC_AUTHORIZATION_FAILED"))]);
-        assert!(rejected.expects_retry() && !rejected.is_backing_off());
-    }
-
-    #[test]
-    fn a_transaction_commits_its_offsets_only_when_it_commits() {
-        let send = json!({
-            "api": "TxnOffsetCommit", "transactional_id": "x", "group": "g", "partitions": at(4),
-        });
-        assert!(observed(&[on(1, send.clone())]).has_open_transaction());
-        for commit in [false, true] {
-            let end = json!({ "api": "EndTxn", "transactional_id": "x", "commit": commit });
-            let activity = observed(&[on(1, send.clone()), on(1, end)]);
-            assert!(!activity.has_open_transaction());
-            assert_eq!(activity.committed.len(), usize::from(commit));
-        }
-    }
-
-    #[test]
-    fn writes_are_no_progress_while_every_transaction_aborts() {
-        let write =
-            on(1, json!({ "api": "Produce", "transactional_id": "x", "partitions": at(0) }));
-        let end =
-            |commit| on(1, json!({ "api": "EndTxn", "transactional_id": "x", "commit": commit }));
-        let mut entries = Vec::new();
-        (0..10).for_each(|_| entries.extend([write.clone(), end(false)]));
-        assert_eq!(observed(&entries).last_progress, Duration::from_secs(5));
-        entries.extend([write.clone(), end(true)]);
-        assert_eq!(observed(&entries).last_progress, Duration::from_secs(22));
-        entries.push(write);
-        assert_eq!(observed(&entries).last_progress, Duration::from_secs(23));
-    }
-
-    #[test]
-    fn a_forgotten_member_is_an_orphan_once_it_holds_up_a_rebalance() {
-        let join = |connection, member| {
-            on(connection, json!({ "api": "JoinGroup", "group": "g", "member": member }))
-        };
-        let connected = on(2, json!({ "event": "connected" }));
-        let mut activity =
-            observed(&[program(json!("started")), join(1, "a"), join(1, "b"), connected]);
-        let now = Duration::from_secs(10);
-        activity.observe_pending(&[serde_json::from_value(join(2, "b")).expect("valid")], now);
-        assert_eq!(activity.orphaned_members(now), []);
-        assert_eq!(
-            activity.orphaned_members(now + REBALANCE_TIME),
-            [("g".to_owned(), Some("a".to_owned()))]
-        );
-        activity.forget_members("g", Some("a"));
-        let lost = on(3, json!({ "api": "JoinGroup", "group": "g", "delivery": "closed" }));
-        activity.observe(&serde_json::from_value(lost).expect("valid"), now);
-        assert_eq!(activity.orphaned_members(now + REBALANCE_TIME), [("g".to_owned(), None)]);
-    }
-
-    #[test]
-    fn a_transaction_that_cannot_be_aborted_is_an_orphan() {
-        for (error, is_orphan) in
-            [("TRANSACTIONAL_ID_AUTHORIZATION_FAILED", true), ("NOT_COORDINATOR", false)]
-        {
-            let end = json!({ "api": "EndTxn", "transactional_id": "x", "applied": "no", "errors": [error] });
-            assert_eq!(observed(&[on(1, end)]).is_orphaned_transaction("x"), Some(is_orphan));
-        }
-    }
-
-    #[test]
-    fn only_a_dead_instance_leaves_orphans() {
-        let work = |connection, name: &str| {
-            [
-                json!({ "event": "connected" }),
-                json!({ "api": "JoinGroup", "group": "g", "member": name }),
-                json!({ "api": "Produce", "transactional_id": name, "partitions": at(0) }),
-            ]
-            .map(|entry| on(connection, entry))
-        };
-        let (started, closed) =
-            (program(json!("started")), on(1, json!({ "event": "disconnected", "reason": "" })));
-        let first = [std::slice::from_ref(&started), &work(1, "a")].concat();
-        let exited = program(json!({ "exited": { "status": 0 } }));
-        let activity = observed(&[&first[..], &[exited, closed.clone()]].concat());
-        assert_eq!(activity.is_orphaned_transaction("a"), Some(false));
-        let killed = [program(json!("killed")), closed];
-        let activity = observed(&[&first[..], &[started], &work(2, "b"), &killed].concat());
-        let orphaned = ["a", "b", "c"].map(|id| activity.is_orphaned_transaction(id));
-        assert_eq!(orphaned, [Some(true), Some(false), None]);
-        assert_eq!(
-            activity.orphaned_members(Duration::ZERO),
-            [("g".to_owned(), Some("a".to_owned()))]
-        );
-    }
-}
+mod tests;

@@ -1,17 +1,58 @@
 //! Reads how far the program is through its input, and what its output topics hold.
 
 use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{BufWriter, Write};
+use std::path::Path;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
+use serde_json::json;
 use testkit::harness::{Harness, Host};
+use testkit::model::action::Payload;
 use testkit::model::internal::PartitionId;
 use testkit::model::snapshot::{Partition, Replica, State};
-use testkit::model::{Role, Snapshot};
+use testkit::model::{self, Role, Snapshot};
 
 use super::activity::Activity;
 use super::decision::Input;
 use super::shares;
-use crate::output::{MAX_READ_RECORDS, Record};
+use crate::output::{Identity, MAX_READ_RECORDS, Record};
+
+const FIRST_PAGE_RECORDS: usize = 64;
+const PAGE_BYTES: usize = 8 << 20;
+/// The most that is kept of a key or value, before and after [`WHOLE_BYTES`] have been kept in all.
+const RECORD_BYTES: [usize; 2] = [16 << 10, 128];
+const WHOLE_BYTES: usize = 16 << 20;
+
+/// Writes the `read_committed` records of each topic to `TOPIC.jsonl`. A topic that lacks a leader
+/// gets no file, so that a check cannot take a part of it for the whole.
+pub(in crate::file) fn write_topics(
+    cluster: &mut Harness<dyn Host + '_>,
+    directory: &Path,
+) -> Result<()> {
+    let Ok(mut logs) = Logs::of(cluster) else { return Ok(()) };
+    for topic in logs.snapshot.topics.clone().iter().filter(|it| !it.name.starts_with("__")) {
+        let path = directory.join(format!("{}.jsonl", topic.name));
+        let is_served = |it: &Partition| {
+            logs.snapshot.node(it.leader).is_some_and(|it| it.state == State::Running)
+        };
+        if logs.snapshot.stale || !topic.partitions.iter().all(is_served) {
+            let _ = fs::remove_file(path);
+            continue;
+        }
+        let mut file =
+            BufWriter::new(File::create(path).context("cannot write to $HIGHWATER_OUTPUT")?);
+        for partition in topic.partitions.iter().map(|it| it.partition) {
+            logs.visit(&(topic.name.clone(), partition), |it| {
+                let [key, value] = [it.key_bytes(), it.value_bytes()].map(|it| it.map(|it| Payload(it.into())));
+                let line = json!({"partition": partition, "offset": it.offset, "key": key, "value": value, "headers": it.headers});
+                Ok(writeln!(file, "{line}").map(|()| true)?)
+            })?;
+        }
+        file.flush()?;
+    }
+    Ok(())
+}
 
 /// The logs at one moment.
 pub(super) struct Logs<'c, 'h> {
@@ -61,26 +102,59 @@ impl<'c, 'h> Logs<'c, 'h> {
         self.partitions(topics).map(|(_, it)| offsets(it).unwrap_or_default()).collect()
     }
 
+    /// Passes each `read_committed` record of a partition to `visit`, until that returns false. Only
+    /// a few megabytes are in memory at a time.
+    fn visit(
+        &mut self,
+        (topic, index): &PartitionId,
+        mut visit: impl FnMut(model::Record) -> Result<bool>,
+    ) -> Result<()> {
+        let (mut from, mut limit) = (0, FIRST_PAGE_RECORDS);
+        loop {
+            let page = self.cluster.read_committed(topic, *index, from, limit)?;
+            let is_last = page.records.len() < limit || page.next_offset >= page.last_stable_offset;
+            let sizes = page.records.iter().map(|it| it.value.as_ref().map_or(0, String::len));
+            limit = (PAGE_BYTES / sizes.max().unwrap_or(0).max(1)).clamp(1, 16 * limit);
+            from = page.next_offset;
+            for record in page.records {
+                if !visit(record)? {
+                    return Ok(());
+                }
+            }
+            if is_last {
+                return Ok(());
+            }
+        }
+    }
+
     /// Returns the `read_committed` records of those topics that exist, and whether there are more
-    /// than the limit.
-    pub(super) fn read(&mut self, topics: &BTreeSet<String>) -> Result<(Vec<Record>, bool)> {
-        let mut records = Vec::new();
-        for (topic, partition) in Vec::from_iter(self.partitions(topics).map(|(id, _)| id)) {
-            let limit = MAX_READ_RECORDS + 1 - records.len();
-            let read = self.cluster.read_committed(&topic, partition, 0, limit)?;
-            records.extend(read.records.iter().map(|it| {
-                let headers = it.headers.iter();
-                Record {
-                    topic: topic.clone(),
-                    partition,
+    /// than the limit. Large ones are shortened, and keep their `id`.
+    pub(super) fn read(
+        &mut self,
+        topics: &BTreeSet<String>,
+        id: &Identity,
+    ) -> Result<(Vec<Record>, bool)> {
+        let (mut records, mut size_bytes) = (Vec::new(), 0);
+        for partition in Vec::from_iter(self.partitions(topics).map(|(id, _)| id)) {
+            self.visit(&partition, |it| {
+                let mut record = Record {
+                    topic: partition.0.clone(),
+                    partition: partition.1,
                     offset: it.offset,
                     key: it.key_bytes().map(Vec::from),
                     value: it.value_bytes().map(Vec::from),
-                    headers: headers
-                        .map(|it| (it.key.clone(), it.value.clone().map(|it| it.0)))
+                    headers: it
+                        .headers
+                        .into_iter()
+                        .map(|it| (it.key, it.value.map(|it| it.0)))
                         .collect(),
-                }
-            }));
+                    shortened: None,
+                };
+                size_bytes +=
+                    record.shorten(id, RECORD_BYTES[usize::from(size_bytes > WHOLE_BYTES)]);
+                records.push(record);
+                Ok(records.len() <= MAX_READ_RECORDS)
+            })?;
             if records.len() > MAX_READ_RECORDS {
                 records.truncate(MAX_READ_RECORDS);
                 return Ok((records, true));

@@ -4,16 +4,20 @@
 //! | module | responsibility |
 //! |---|---|
 //! | `activity` | summarizes the journal |
+//! | `services` | keeps that summary for each service, and combines their decisions |
 //! | `shares` | follows the records of share groups |
 //! | `logs` | reads the input and output topics |
 //! | `repairs` | finds what the steps have left broken |
 //! | `decision` | decides whether to wait, restart or finish, from a summary of all that |
+//! | `verdict` | compares the output with the expectation |
 
 mod activity;
 mod decision;
 mod logs;
 mod repairs;
+mod services;
 mod shares;
+mod verdict;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -26,13 +30,13 @@ use testkit::model::journal::{Entry, Journal};
 use self::activity::Activity;
 use self::decision::{Decision, Input, Life, NO_PROGRESS_TIMEOUT, Output, Situation};
 use self::logs::Logs;
+pub(super) use self::logs::write_topics;
+use self::services::{Service, Services};
 use super::command::{POLL_INTERVAL, describe};
-use super::instances::Started;
+use super::instances::{Instances, Started, label};
 use super::session::{Session, release};
-use super::{CommandStep, ExpectOutput, printable};
-use crate::output::{
-    Comparison, End, Expectation, Observation, skipped_share_input, written_topics,
-};
+use super::{CommandStep, ExpectOutput};
+use crate::output::{Comparison, End, Expectation, Observation};
 
 /// How long the program experiences an outage that the steps have left.
 const OUTAGE_TIME: Duration = Duration::from_millis(1500);
@@ -72,7 +76,6 @@ struct Reading {
     is_available: bool,
     /// Whether the output is replicated, and no transaction but an open one holds it back.
     is_settled: bool,
-    input: Option<Input>,
     is_complete: bool,
     /// The offsets of the output for which `is_complete` holds.
     offsets: Option<Vec<[Option<i64>; 4]>>,
@@ -88,14 +91,16 @@ struct Supervisor<'a, 's, 'r> {
     expectation: Expectation,
     journal: Journal,
     next_entry: u64,
-    activity: Activity,
+    services: Services,
+    /// Whether the workload has ended, and the expectation has its ids.
+    has_acked: bool,
     has_write_in_flight: bool,
     reading: Reading,
     /// The clock of all timeouts, which does not count the time that load takes from the program.
     now: Duration,
     last_tick: Instant,
-    /// When the program was last checked for being busy, and the result.
-    busy: (Instant, bool),
+    /// When a service was last starting up, or the workload had not ended.
+    last_awaited: Duration,
     last_unavailable: Duration,
     /// The number of triggers that have been taken account of.
     fired: Option<usize>,
@@ -105,9 +110,6 @@ struct Supervisor<'a, 's, 'r> {
     /// The time of the first hit of each client fault that is to be removed.
     first_hits: BTreeMap<u64, Duration>,
     has_endless_fault: bool,
-    futile_restarts: usize,
-    /// The value of [`Activity::milestones`] when `futile_restarts` was last reset.
-    milestones: u64,
 }
 
 /// Runs the step. It fails if the output violates the guarantee.
@@ -118,26 +120,37 @@ pub(super) fn expect_output(
 ) -> Result<()> {
     session.runner.step(note.unwrap_or("wait for the command's output"))?;
     let journal = session.instances()?.journal.clone();
+    let mut expectation = step.expectation();
+    if step.stored {
+        expectation.records.clone_from(&session.state.data.records);
+    }
+    if step.check_only {
+        expectation.records.clear();
+    }
+    let selected = if step.topics.is_empty() {
+        BTreeSet::new()
+    } else {
+        &expectation.judged_topics() | &step.dead_letters.iter().cloned().collect()
+    };
     let mut supervisor = Supervisor {
+        services: Services::new(session.instances()?, selected),
         journal: journal.context("this cluster does not record its clients' requests")?,
         session,
         step,
-        expectation: step.expectation(),
+        expectation,
         next_entry: 0,
-        activity: Activity::default(),
+        has_acked: false,
         has_write_in_flight: false,
         reading: Reading::default(),
         now: Duration::ZERO,
         last_tick: Instant::now(),
-        busy: (Instant::now(), false),
+        last_awaited: Duration::ZERO,
         last_unavailable: Duration::ZERO,
         fired: None,
         outage_since: None,
         had_outage: false,
         first_hits: BTreeMap::new(),
         has_endless_fault: false,
-        futile_restarts: 0,
-        milestones: 0,
     };
     let observation = supervisor.run()?;
     supervisor.conclude(observation)
@@ -154,76 +167,82 @@ impl Supervisor<'_, '_, '_> {
     /// Supervises the program until it has ended for good, and returns what it left.
     fn run(&mut self) -> Result<Observation> {
         loop {
-            let (decision, situation) = self.wait_for_decision()?;
+            let (decision, index, situations) = self.wait_for_decision()?;
             if decision == Decision::Restart {
-                self.restart()?;
+                self.restart(index)?;
                 continue;
             }
             let mut open_transactions = self.reading.open_transactions.clone();
-            if !self.stop(&situation)? {
+            if !self.stop(&situations[index])? {
                 continue;
             }
-            let end = situation.end(decision);
+            let end =
+                if decision == Decision::Wait { End::Finished } else { services::end(&situations) };
             open_transactions
-                .retain(|_| decision == Decision::Finished && situation.life != Life::Failed);
+                .retain(|_| decision != Decision::Stuck && situations[index].life != Life::Failed);
             self.settle(&mut open_transactions)?;
             let check = self.session.run_check()?;
-            let incomplete = Situation { output: Output::Incomplete, ..situation };
-            if check.as_ref().is_some_and(|it| !it.passed)
-                && situation.life == Life::Succeeded
-                && incomplete.decide() == Decision::Restart
-            {
-                self.restart()?;
-                continue;
+            let unfinished = situations.iter().position(|it| {
+                it.life == Life::Succeeded
+                    && Situation { output: Output::Incomplete, ..*it }.decide() == Decision::Restart
+            });
+            match unfinished.filter(|_| check.as_ref().is_some_and(|it| !it.passed)) {
+                Some(index) => self.restart(index)?,
+                None => {
+                    return self.observe(Observation {
+                        end,
+                        open_transactions,
+                        check,
+                        ..Default::default()
+                    });
+                }
             }
-            let topics = match self.expected_topics() {
-                topics if topics.is_empty() => written_topics(&all_entries(&self.journal).0),
-                topics => topics,
-            };
-            let (records, is_truncated) = Logs::of(self.session.runner.cluster)?.read(&topics)?;
-            return Ok(Observation { records, is_truncated, end, open_transactions, check });
         }
     }
 
-    /// Never returns [`Decision::Wait`].
-    fn wait_for_decision(&mut self) -> Result<(Decision, Situation)> {
-        let limit = self.session.instances()?.command.timeout;
+    /// Returns the decision, the service that it is about, and the situation of each. It is
+    /// [`Decision::Wait`] only if the program is still working although its output is complete.
+    fn wait_for_decision(&mut self) -> Result<(Decision, usize, Vec<Situation>)> {
+        let limit = self.session.instances()?.command().timeout;
         // An explicit timeout must be able to expire first.
         let limit = limit.max(self.step.timeout().map_or(limit, |it| it + READ_INTERVALS[1]));
         loop {
             self.tick()?;
             self.repair()?;
-            self.expire_orphans()?;
-            let is_overdue = self.now - self.activity.last_disturbance >= limit;
-            let mut situation = self.situation();
-            let [shortest, longest] = READ_INTERVALS;
-            let interval = match situation.life {
-                Life::Succeeded | Life::Failed if situation.is_unsettled => POLL_INTERVAL,
-                _ if situation.idle < shortest => longest,
-                _ => (situation.idle / 4).clamp(shortest, longest),
+            (0..self.services.all.len()).try_for_each(|index| self.expire_orphans(index))?;
+            let is_overdue = self.now - self.services.latest(|it| it.last_disturbance) >= limit;
+            let (mut situations, is_pending) =
+                (self.situations(), self.session.state.workload.is_pending());
+            let ([shortest, longest], Situation { idle, is_unsettled, .. }) =
+                (READ_INTERVALS, situations[0]);
+            let has_ended = self.session.instances()?.alive().next().is_none();
+            let interval = match idle {
+                _ if has_ended && is_unsettled => POLL_INTERVAL,
+                _ if idle < shortest => longest,
+                _ => (idle / 4).clamp(shortest, longest),
             };
             let is_due = self.reading.at.is_none_or(|at| self.now - at >= interval);
             // No decision is made on an old reading.
-            if is_due || is_overdue || situation.decide() != Decision::Wait {
+            if is_due || is_overdue || services::decide(&situations, is_pending).0 != Decision::Wait
+            {
                 self.read_logs()?;
-                situation = self.situation();
+                situations = self.situations();
             }
-            match situation.decide() {
+            let (decision, index) = services::decide(&situations, is_pending);
+            match decision {
                 Decision::Wait if !is_overdue => std::thread::sleep(POLL_INTERVAL),
-                Decision::Wait if situation.output == Output::Complete => {
-                    return Ok((
-                        Decision::Finished,
-                        Situation { life: Life::Running, ..situation },
-                    ));
+                Decision::Wait if is_pending => {
+                    bail!("the workload has not ended after {limit:?}; raise --command-timeout")
                 }
-                Decision::Wait if !self.reading.is_available => {
+                Decision::Wait if !self.reading.is_available && !self.reading.is_complete => {
                     bail!("a partition still has no leader after {limit:?}")
                 }
-                Decision::Wait => bail!(
+                Decision::Wait if situations[index].output != Output::Complete => bail!(
                     "the command has neither finished nor become idle after {limit:?}; give it less \
-                     input, or raise --command-timeout"
+                     input, or raise --command-timeout{}",
+                    self.suggestion()
                 ),
-                decision => return Ok((decision, situation)),
+                _ => return Ok((decision, index, situations)),
             }
         }
     }
@@ -231,34 +250,35 @@ impl Supervisor<'_, '_, '_> {
     /// Runs the triggers that are due, advances the clock, and reads the journal.
     fn tick(&mut self) -> Result<()> {
         self.session.poll()?;
-        if self.busy.0.elapsed() >= READ_INTERVALS[0] {
-            self.busy = (Instant::now(), self.session.instances()?.is_busy());
-        }
         let elapsed =
             std::mem::replace(&mut self.last_tick, Instant::now()).elapsed().min(MAX_TICK);
-        self.now += if self.busy.1 { elapsed / BUSY_SLOWDOWN } else { elapsed };
+        let instances = self.session.instances()?;
+        self.now += if instances.is_busy() { elapsed / BUSY_SLOWDOWN } else { elapsed };
+        let is_starting =
+            instances.command().is_application() && instances.alive().any(|it| it.is_starting());
+        if is_starting || self.session.state.workload.is_pending() {
+            self.last_awaited = self.now;
+        }
+        if let Some((_, acked)) = self.session.state.workload.result().filter(|_| !self.has_acked) {
+            (self.has_acked, self.reading.offsets) = (true, None);
+            self.expectation = self.expectation.promising(acked, &[]);
+        }
         self.has_write_in_flight = self.read_journal();
         Ok(())
     }
 
     /// Returns whether a write is in flight.
     fn read_journal(&mut self) -> bool {
-        let (page, now) = (self.journal.read(self.next_entry), self.now);
+        let page = self.journal.read(self.next_entry);
         self.next_entry = page.next;
-        page.entries.iter().for_each(|entry| self.activity.observe(entry, now));
-        if self.activity.milestones != self.milestones {
-            (self.milestones, self.futile_restarts) = (self.activity.milestones, 0);
-        }
-        self.activity.observe_pending(&page.pending, now)
-    }
-
-    fn expected_topics(&self) -> BTreeSet<String> {
-        self.expectation.records.keys().cloned().collect()
+        self.services.observe(&page, self.now)
     }
 
     fn read_logs(&mut self) -> Result<()> {
-        let expected = self.expected_topics();
-        let written = &expected | &self.activity.written;
+        let expected: BTreeSet<String> = self.expectation.records.keys().cloned().collect();
+        let written =
+            self.services.activities().fold(expected.clone(), |all, it| &all | &it.written);
+        let is_application = self.session.is_application();
         let mut logs = Logs::of(self.session.runner.cluster)?;
         if let Some(node) = logs.failed_node().filter(|_| self.outage_since.is_none()) {
             bail!("node {node} exited unexpectedly, so the output says nothing about the command");
@@ -271,20 +291,28 @@ impl Supervisor<'_, '_, '_> {
         }
         let offsets = Some(logs.offsets(&expected));
         if offsets != reading.offsets {
-            reading.is_complete = self.expectation.is_complete(&logs.read(&expected)?.0);
-            reading.offsets = offsets;
+            let records = logs.read(&expected, &self.expectation.id)?.0;
+            (reading.is_complete, reading.offsets) =
+                (self.expectation.is_complete(&records), offsets);
         }
         let is_incomplete = !expected.is_empty() && !reading.is_complete;
-        reading.input = Some(logs.input(&self.activity, self.step.restart, is_incomplete)?);
+        for Service { activity, input, .. } in &mut self.services.all {
+            let consumes = if is_application { activity.consumes() } else { self.step.restart };
+            *input = Some(match logs.input(activity, consumes, is_incomplete)? {
+                // Its work comes from elsewhere, and is done once it has been idle for long.
+                Input::None if is_application => Input::Fetched,
+                input => input,
+            });
+        }
         let offsets = logs.offsets(&written);
         let is_stable = offsets.iter().all(|[_, stable, watermark, _]| stable == watermark);
         let is_replicated = offsets.iter().all(|[_, _, watermark, end]| watermark == end);
         (reading.open_transactions, reading.orphans) = (Vec::new(), Vec::new());
         let mut is_foreign_open = false;
-        if !is_stable || self.activity.has_open_transaction() {
+        if !is_stable || self.services.activities().any(|it| it.has_open_transaction()) {
             let listed = self.session.runner.cluster.open_transactions()?;
             for open in listed.into_iter().filter(|it| !it.is_ending) {
-                match self.activity.is_orphaned_transaction(&open.id) {
+                match self.services.is_orphaned_transaction(&open.id) {
                     Some(true) => reading.orphans.push(open.id),
                     Some(false) => reading.open_transactions.push(open.id),
                     None => is_foreign_open = true,
@@ -298,41 +326,48 @@ impl Supervisor<'_, '_, '_> {
         Ok(())
     }
 
-    fn situation(&self) -> Situation {
-        let Self { activity, reading, session, .. } = self;
-        let alive = Vec::from_iter(session.state.instances.iter().flat_map(|it| it.alive()));
-        let since = |event: Duration| {
-            self.now - event.max(activity.last_disturbance).max(self.last_unavailable)
+    fn situations(&self) -> Vec<Situation> {
+        let instances = self.session.state.instances.iter();
+        instances
+            .flat_map(|all| self.services.all.iter().map(|it| self.situation(it, all)))
+            .collect()
+    }
+
+    /// A service is idle only while all are, because another may yet give it work.
+    fn situation(&self, service: &Service, instances: &Instances) -> Situation {
+        let (Self { services, reading, session, .. }, activity) = (self, &service.activity);
+        let life = service.life(instances, self.step.restart);
+        let since = |event: &dyn Fn(&Activity) -> Duration| {
+            let own = |it: &Activity| event(it).max(it.last_disturbance).max(self.last_unavailable);
+            let all = services.latest(own).max(self.last_awaited);
+            self.now - if life == Life::Failed { own(activity) } else { all }
         };
-        let configs = || shares::configs(&activity.history);
+        let configs = || services.activities().flat_map(|it| shares::configs(&it.history));
         let lock_ms = configs().map(|it| it.record_lock_duration_ms).max().unwrap_or(0);
         let timeout = NO_PROGRESS_TIMEOUT.max(Duration::from_millis(lock_ms) + REDELIVERY_TIME);
         Situation {
-            life: match (alive.len(), activity.connected_at) {
-                (0, _) if activity.has_succeeded => Life::Succeeded,
-                (0, _) => Life::Failed,
-                (1, None) if !activity.has_fetched => Life::Starting,
-                _ => Life::Running,
-            },
-            input: reading.input.unwrap_or(Input::Unread),
+            life,
+            input: service.input.unwrap_or(Input::Unread),
             output: match reading.is_complete {
                 _ if self.expectation.records.is_empty() => Output::Unknown,
                 true => Output::Complete,
                 false => Output::Incomplete,
             },
-            idle: since(activity.last_active),
+            idle: since(&|it| it.last_active),
             // A program that waits for its coordinator is not at fault.
-            stalled: since(activity.joining_since.map_or(activity.last_progress, |_| self.now)),
-            longest_pause: activity.longest_pause,
+            stalled: since(&|it| it.joining_since.map_or(it.last_progress, |_| self.now)),
+            longest_pause: services.latest(|it| it.longest_pause),
             no_progress_timeout: self.step.timeout().unwrap_or(timeout),
-            has_worked: activity.has_worked || configs().any(|it| it.starts_at_latest),
+            has_worked: services.activities().any(|it| it.has_worked)
+                || self.has_acked
+                || configs().any(|it| it.starts_at_latest),
             may_restart: self.step.restart,
-            futile_restarts: self.futile_restarts,
+            futile_restarts: service.futile_restarts,
             is_broken: self.outage_since.is_some() || self.has_endless_fault,
             // What a frozen instance does once it is thawed is yet to be seen.
             is_unsettled: !reading.is_settled
                 || self.has_write_in_flight
-                || alive.iter().any(|it| it.is_frozen),
+                || instances.alive().any(|it| it.is_frozen),
             has_open_transaction: !reading.open_transactions.is_empty(),
             expects_retry: activity.expects_retry(),
             is_backing_off: activity.is_backing_off(),
@@ -348,11 +383,12 @@ impl Supervisor<'_, '_, '_> {
             self.outage_since =
                 (is_frozen || !self.outage_repairs()?.is_empty()).then_some(self.now);
             self.had_outage |= self.outage_since.is_some();
-            self.activity.disturb(self.now);
+            self.services.disturb(self.now, false);
         }
         if let Some(since) = self.outage_since {
             let is_alive = self.session.instances()?.alive().next().is_some();
-            let seen = self.activity.connected_at.or((!is_alive).then_some(since));
+            let connected_at = self.services.activities().filter_map(|it| it.connected_at).max();
+            let seen = connected_at.or((!is_alive).then_some(since));
             let due = seen.map_or(since + MAX_OUTAGE_TIME, |seen| seen.max(since) + OUTAGE_TIME);
             if self.now >= due {
                 self.end_outage()?;
@@ -366,8 +402,7 @@ impl Supervisor<'_, '_, '_> {
             } else if self.now >= *self.first_hits.entry(used.id).or_insert(self.now) + lifetime {
                 let note = format!("end the client fault of line {}", used.line);
                 self.session.perform(&release(used.id, false), Some(&note))?;
-                self.activity.disturb(self.now);
-                self.futile_restarts = 0;
+                self.services.disturb(self.now, true);
             } else {
                 self.has_endless_fault |= repairs::is_endless(&used);
             }
@@ -393,30 +428,34 @@ impl Supervisor<'_, '_, '_> {
             self.session.runner.step("repair: thaw the command")?;
             self.session.instances()?.all.iter_mut().for_each(|it| it.set_frozen(false));
         }
-        self.activity.disturb(self.now);
-        self.futile_restarts = 0;
+        self.services.disturb(self.now, true);
         Ok(())
     }
 
     /// Does at once what the session and transaction timeouts would do to a dead instance.
-    fn expire_orphans(&mut self) -> Result<()> {
-        let life = self.situation().life;
+    fn expire_orphans(&mut self, index: usize) -> Result<()> {
+        let service = &mut self.services.all[index];
+        let (life, activity) =
+            (service.life(self.session.instances()?, self.step.restart), &mut service.activity);
         if !self.reading.is_available || (life == Life::Failed && self.step.restart) {
             return Ok(());
         }
         let is_alive = matches!(life, Life::Starting | Life::Running);
-        for (group, member) in
-            self.activity.orphaned_members(self.now).into_iter().filter(|_| is_alive)
+        for (group, member) in activity.orphaned_members(self.now).into_iter().filter(|_| is_alive)
         {
+            activity.forget_members(&group, member.as_deref());
             let mut expire = ExpireMember::default();
-            (expire.group, expire.member) = (group.clone(), member.clone());
+            (expire.group, expire.member) = (group, member);
             self.session.perform(&Action::ExpireMember(expire), None)?;
-            self.activity.forget_members(&group, member.as_deref());
         }
-        if !is_alive || self.activity.connected_at.is_some_and(|at| self.now >= at + FENCING_TIME) {
-            for id in std::mem::take(&mut self.reading.orphans) {
+        if !is_alive || activity.connected_at.is_some_and(|at| self.now >= at + FENCING_TIME) {
+            let own = self
+                .reading
+                .orphans
+                .extract_if(.., |id| activity.is_orphaned_transaction(id).is_some());
+            for id in Vec::from_iter(own) {
                 // The successor may have taken over the id since the reading.
-                if self.activity.is_orphaned_transaction(&id) == Some(true) {
+                if self.services.is_orphaned_transaction(&id) == Some(true) {
                     self.expire_transaction(&id)?;
                 }
             }
@@ -428,19 +467,34 @@ impl Supervisor<'_, '_, '_> {
         self.session.perform(&Action::expire_transaction(id), None).map(drop)
     }
 
-    fn restart(&mut self) -> Result<()> {
+    fn restart(&mut self, index: usize) -> Result<()> {
         if !self.reading.is_available {
             // The members cannot be expired without their coordinator.
             self.end_outage()?;
         }
-        for group in Vec::from_iter(self.activity.history.groups.keys().cloned()) {
+        let (service, instances) = (&mut self.services.all[index], self.session.instances()?);
+        let (names, is_running) = (
+            service.down(instances),
+            instances.alive().any(|it| it.instance.service == service.name),
+        );
+        // Beside running instances, only the members of dead ones are expired, as orphans.
+        for group in
+            Vec::from_iter(service.activity.history.groups.keys().filter(|_| !is_running).cloned())
+        {
             self.session.perform(&Action::expire_members(&group), None)?;
-            self.activity.forget_members(&group, None);
+            service.activity.forget_members(&group, None);
         }
-        let last = self.session.instances()?.all.last().and_then(|it| it.instance.status);
-        let note = format!("restart the command, which {}", last.map(describe).unwrap_or_default());
-        self.futile_restarts += 1;
-        self.session.run_command(&CommandStep::Start, Some(&note))
+        service.futile_restarts += 1;
+        for name in names {
+            let last = self.session.instances()?.latest(&name).and_then(|it| it.instance.status);
+            let note = format!(
+                "restart {}, which {}",
+                label(&name),
+                last.map(describe).unwrap_or_default()
+            );
+            self.session.run_command(&CommandStep::StartNamed(name), Some(&note))?;
+        }
+        Ok(())
     }
 
     /// Stops the instances that are running. Returns false if a trigger fired meanwhile, after which
@@ -492,45 +546,6 @@ impl Supervisor<'_, '_, '_> {
                 "the output is still changing or unavailable {SETTLE_TIMEOUT:?} after the command ended"
             );
             std::thread::sleep(POLL_INTERVAL);
-        }
-    }
-
-    /// Compares the observation with the expectation, and reports the result.
-    fn conclude(self, observation: Observation) -> Result<()> {
-        let Self { session, expectation, journal, activity, had_outage, .. } = self;
-        let entries = all_entries(&journal).0;
-        let comparison = expectation.compare(&observation, &entries)?;
-        let is_hit = session.state.injected.client_faults.iter().any(|it| it.hits > 0);
-        let all = &mut session.instances()?.all;
-        all.iter_mut().for_each(|it| it.is_awaited = true);
-        let was_killed = all.iter().any(|it| it.instance.was_killed);
-        let ended = all.last().and_then(|it| it.instance.status).map(describe).unwrap_or_default();
-        let had_fault = is_hit || was_killed || had_outage || activity.has_seen_step;
-        let is_unchecked = expectation.records.is_empty() && observation.check.is_none();
-        let failure = match observation.end {
-            _ if !comparison.violations.is_empty() => Some(printable(&comparison.to_string())),
-            End::Failed if !had_fault => {
-                Some(format!("the command {ended}, although no fault had affected it"))
-            }
-            _ if is_unchecked && observation.records.is_empty() => {
-                Some("the command wrote no records; check its topics, or use --check".to_owned())
-            }
-            _ => None,
-        };
-        let failure = failure.map(|failure| match skipped_share_input(&entries) {
-            Some(hint) => format!("{failure}; {hint}"),
-            None => failure,
-        });
-        let summary = printable(&comparison.to_string());
-        let omissions = comparison.not_checked.iter();
-        session
-            .runner
-            .omissions
-            .extend(omissions.map(|it| format!("not checked: {}", printable(it))));
-        session.state.output = Some(OutputCheck { observation, comparison });
-        match failure {
-            Some(failure) => bail!(session.runner.report(&format!("FAILED: {failure}"), failure)?),
-            None => session.runner.assert(&summary, true),
         }
     }
 }

@@ -142,7 +142,7 @@ actions! {
         ///   Produce and Fetch responses (KIP-951) are never stale.
         ///
         /// A request must match every filter that is set: `api`, `topic`, `partition`, `group`,
-        /// `transaction`, `with_records`, `with_acknowledgements`, `client_id` and `node`. Without
+        /// `transaction`, `with_records`, `with_acknowledgements`, `client_id`, `service` and `node`. Without
         /// filters, every client request matches, including ApiVersions. Requests between nodes
         /// never match, nor do those of `describe`, `check`, `health` and waits. A fault that
         /// contradicts itself or can never match is rejected.

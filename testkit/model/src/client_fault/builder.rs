@@ -15,6 +15,7 @@ impl ClientFault {
             topic: None,
             partition: None,
             client_id: None,
+            service: None,
             group: None,
             transaction: None,
             with_records: false,

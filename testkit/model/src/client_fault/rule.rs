@@ -136,6 +136,7 @@ impl ClientFault {
         let unused = [
             ("api", !is_limit && self.api.is_some()),
             ("count", is_limit && self.count.is_some()),
+            ("service", self.service.is_some()),
             ("topic", self.topic.is_some()),
             ("partition", self.partition.is_some()),
             ("group", self.group.is_some()),

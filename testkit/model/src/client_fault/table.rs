@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::{ClientFault, ClientFaultAction};
+use crate::journal::Sender;
 use crate::{Error, NodeId, Target};
 
 /// A client fault that has been injected and not yet removed.
@@ -153,11 +154,20 @@ impl ClientFaultTable {
 
     /// Counts one match. `skip` applies first, then `probability`, and `count` limits the hits.
     pub fn decide(&self, id: u64) -> Verdict {
+        self.decide_for(id, &Sender::default())
+    }
+
+    /// A request of a workload, a check or another service is no match.
+    pub(crate) fn decide_for(&self, id: u64, sender: &Sender) -> Verdict {
         let mut entries = self.entries.lock();
         let entry = entries.get_mut(&id).filter(|entry| !entry.active.is_exhausted());
         let Some(Entry { active, random, .. }) = entry else {
             return Verdict { is_hit: false, is_exhausted: true };
         };
+        let service = &active.fault.service;
+        if sender.helper.is_some() || (service.is_some() && *service != sender.service) {
+            return Verdict::default();
+        }
         active.matched += 1;
         let is_hit = active.matched > active.fault.skip
             && active.fault.probability.is_none_or(|chance| uniform(random) < chance);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{CoordinatorKind, Request};
+use super::{CoordinatorKind, Request, Sender};
 use crate::NodeId;
 
 /// The result of a read.
@@ -41,6 +41,9 @@ pub struct Entry {
     /// The client's `client.id`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_id: Option<String>,
+    /// The process that the connection belongs to, or the instance that has changed.
+    #[serde(flatten)]
+    pub sender: Sender,
     /// What happened.
     #[serde(flatten)]
     pub event: Event,
@@ -48,7 +51,8 @@ pub struct Entry {
 
 impl Entry {
     pub(super) fn new(event: Event) -> Self {
-        Self { index: 0, at_us: 0, node: None, connection: None, client_id: None, event }
+        let sender = Sender::default();
+        Self { index: 0, at_us: 0, node: None, connection: None, client_id: None, sender, event }
     }
 
     /// A request that ended at `at_us`, for a source that has no journal.
@@ -59,7 +63,7 @@ impl Entry {
     /// Another event of the same broker, connection and client.
     pub(super) fn with_event(&self, event: Event) -> Self {
         let (node, connection, client_id) = (self.node, self.connection, self.client_id.clone());
-        Self { node, connection, client_id, ..Self::new(event) }
+        Self { node, connection, client_id, sender: self.sender.clone(), ..Self::new(event) }
     }
 
     /// The time since the journal was started.
@@ -88,9 +92,12 @@ impl Entry {
         }
     }
 
-    /// Whether a broker reported it about a client other than the one that performs actions.
+    /// Whether a broker reported it about a client other than the one that performs actions, a
+    /// workload, a check or a reset.
     pub fn is_from_program(&self) -> bool {
-        self.node.is_some() && self.client_id.as_deref() != Some(testkit_client::CLIENT_ID)
+        self.node.is_some()
+            && self.sender.helper.is_none()
+            && self.client_id.as_deref() != Some(testkit_client::CLIENT_ID)
     }
 }
 

@@ -21,6 +21,7 @@ mod entry;
 #[allow(missing_docs, reason = "it is public only through `internal`")]
 pub(crate) mod history;
 mod retries;
+pub(crate) mod senders;
 mod share;
 mod store;
 #[cfg(test)]
@@ -40,6 +41,7 @@ use parking_lot::Mutex;
 
 pub use self::cursor::Cursor;
 pub use self::entry::{Entry, Event, Page, ProgramChange};
+pub use self::senders::Sender;
 pub use self::share::{SharePartition, ShareRecord, ShareRecords, ShareState};
 use self::store::Store;
 use crate::NodeId;

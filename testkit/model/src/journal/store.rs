@@ -3,9 +3,11 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use broker::core::journal::Report;
+use broker::internal::connection_ports;
 
 use super::retries::Retries;
-use super::{CoordinatorKind, Delivery, Entry, Event, Page, Partition, Record, Request};
+use super::senders::Identify;
+use super::{CoordinatorKind, Delivery, Entry, Event, Page, Partition, Record, Request, Sender};
 use crate::NodeId;
 
 pub(super) const MAX_ENTRIES: usize = 100_000;
@@ -32,7 +34,8 @@ pub(super) struct Store {
     /// The size of their records.
     pending_bytes: usize,
     /// The `Connected` entry of each open connection, by its broker and its id for it.
-    connections: BTreeMap<(NodeId, u64), Entry>,
+    pub(super) connections: BTreeMap<(NodeId, u64), Entry>,
+    pub(super) identify: Option<Identify>,
     last_connection: u64,
     coordinators: BTreeMap<(CoordinatorKind, String), NodeId>,
     /// The index of the entry that stands for each run.
@@ -76,15 +79,15 @@ impl Store {
         match report {
             Report::Received { .. } if self.pending.len() >= MAX_TRACKED => self.lost += 1,
             Report::Received { id, connection, client_id, mut request } => {
-                let connection = connection.and_then(|id| self.connect(node, id, &client_id));
+                let connected = connection.map(|id| self.connect(node, id, &client_id));
+                let (connection, sender) = connected.unwrap_or_default();
                 self.retries.on_received(client_id.as_deref(), &mut request);
                 if self.pending_bytes + record_bytes(&request) > MAX_PENDING_BYTES {
                     request.partitions.iter_mut().for_each(|it| it.records = Vec::new());
                 }
                 self.pending_bytes += record_bytes(&request);
-                let (at_us, event) = (self.now_us, Event::Request(Box::new(request)));
-                let entry =
-                    Entry { index: 0, at_us, node: Some(node), connection, client_id, event };
+                let entry = Entry::of_request(self.now_us, node, client_id, request);
+                let entry = Entry { connection, sender, ..entry };
                 self.pending.insert((node, id), entry);
             }
             Report::Updated { id, request } => self.update((node, id), request),
@@ -110,18 +113,26 @@ impl Store {
         }
     }
 
-    /// Returns the number of a connection, and records it if it is new.
-    fn connect(&mut self, node: NodeId, id: u64, client_id: &Option<String>) -> Option<u64> {
+    /// Returns the number and the sender of a connection, and records it if it is new.
+    fn connect(
+        &mut self,
+        node: NodeId,
+        id: u64,
+        client_id: &Option<String>,
+    ) -> (Option<u64>, Sender) {
         if let Some(known) = self.connections.get(&(node, id)) {
-            return known.connection;
+            return (known.connection, known.sender.clone());
         }
         self.last_connection += 1;
         let (connection, client_id) = (Some(self.last_connection), client_id.clone());
-        let entry =
+        let mut entry =
             Entry { node: Some(node), connection, client_id, ..Entry::new(Event::Connected) };
+        let identify = self.identify.as_ref().filter(|_| entry.is_from_program());
+        let sender = identify.map(|identify| identify(connection_ports(id))).unwrap_or_default();
+        entry.sender = sender.clone();
         self.connections.insert((node, id), entry.clone());
         self.append(entry);
-        connection
+        (connection, sender)
     }
 
     fn disconnect(&mut self, key: (NodeId, u64), reason: String) {

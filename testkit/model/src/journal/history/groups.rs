@@ -6,7 +6,7 @@ use protocol::{ApiKey, ErrorCode};
 
 use super::{Call, PartitionId};
 use crate::NodeId;
-use crate::journal::ShareConfig;
+use crate::journal::{Assigned, ShareConfig};
 
 /// A member, until it leaves or learns that it was removed.
 #[derive(Debug, Default)]
@@ -23,6 +23,8 @@ pub struct Member {
 #[derive(Debug, Default)]
 pub struct Group {
     pub is_share: bool,
+    /// The protocol type of a group that is not one of consumers, such as Kafka Connect's workers.
+    pub protocol_type: Option<String>,
     pub share_config: Option<ShareConfig>,
     /// The broker that last served it.
     pub coordinator: Option<NodeId>,
@@ -41,7 +43,10 @@ impl Group {
     pub(super) fn add(&mut self, call: Call<'_>) {
         self.is_share |= call.session_epoch.is_some() || call.api == ApiKey::ShareGroupHeartbeat;
         self.share_config = call.share_config.or(self.share_config);
-        self.topics.extend(call.assignment.iter().flatten().map(|it| it.topic.clone()));
+        self.protocol_type = call.protocol_type.clone().or(self.protocol_type.take());
+        // The assignment of another protocol may happen to decode as partitions.
+        let assignment = call.assignment.as_ref().filter(|_| self.protocol_type.is_none());
+        self.topics.extend(assignment.into_iter().flatten().map(|it| it.topic.clone()));
         if call.session_epoch.is_some() {
             return self.topics.extend(call.partitions.iter().map(|it| it.topic.clone()));
         }
@@ -57,11 +62,11 @@ impl Group {
             None => self.has_lost_join |= call.api == ApiKey::JoinGroup && call.is_lost(),
             // It travels on the producer's connection.
             Some(_) if call.api == ApiKey::TxnOffsetCommit => {}
-            Some(id) => self.on_member(id, call),
+            Some(id) => self.on_member(id, call, assignment),
         }
     }
 
-    fn on_member(&mut self, id: &str, call: Call<'_>) {
+    fn on_member(&mut self, id: &str, call: Call<'_>, assignment: Option<&Vec<Assigned>>) {
         let mut member = self.members.remove(id).unwrap_or_default();
         if call.has_error(ErrorCode::UnknownMemberId) || (call.succeeded() && call.is_leave()) {
             return;
@@ -73,7 +78,7 @@ impl Group {
             // Every member of a classic group joins each generation.
             let is_new = call.api == ApiKey::JoinGroup && call.generation != self.generation;
             self.generation = call.generation.max(self.generation.filter(|_| !is_new));
-            let topics = call.assignment.iter().flatten();
+            let topics = assignment.into_iter().flatten();
             let owned =
                 topics.flat_map(|it| it.partitions.iter().map(|at| (it.topic.clone(), *at)));
             let owned: Vec<PartitionId> = owned.collect();
@@ -85,7 +90,7 @@ impl Group {
                 }
             }
             member.assignment.take_if(|_| is_new);
-            member.assignment = call.assignment.as_ref().map(|_| owned).or(member.assignment);
+            member.assignment = assignment.map(|_| owned).or(member.assignment);
             member.is_current = true;
         }
         self.members.insert(id.to_owned(), member);

@@ -11,7 +11,7 @@ use super::view::Role;
 use super::waits::{MAX_TRACKED, PartitionWaits, RECENT_US, Wait};
 use crate::NodeId;
 use crate::journal::history::{Call, Part};
-use crate::journal::{Applied, Delivery, Record, Request, ShareRecords, has_failed};
+use crate::journal::{Applied, Delivery, Entry, Record, Request, ShareRecords, has_failed};
 use crate::text::quote;
 
 /// Beyond this, the older half is folded, and then the oldest facts are dropped.
@@ -22,6 +22,21 @@ pub(super) struct Identity {
     pub(super) name: String,
     pub(super) role: Role,
     pub(super) transactional_id: Option<String>,
+    /// The instance of a named service.
+    pub(super) instance: Option<String>,
+    /// The id of a group that is not one of consumers.
+    pub(super) worker_group: Option<String>,
+}
+
+/// The instance of a named service that an entry is about.
+pub(super) fn instance_of(entry: &Entry) -> Option<String> {
+    entry.sender.named_service().and(entry.sender.instance.clone())
+}
+
+/// The `client.id`, after the instance. Services often leave it at their library's default.
+pub(super) fn name_of(entry: &Entry) -> String {
+    let parts = [instance_of(entry), entry.client_id.clone()];
+    Vec::from_iter(parts.into_iter().flatten()).join(": ")
 }
 
 impl Identity {
@@ -33,8 +48,17 @@ impl Identity {
             _ if request.group.is_some() => Role::Consumer,
             _ => Role::Client,
         };
-        let name = request.entry.client_id.clone().unwrap_or_default();
-        Self { name, role, transactional_id: request.transactional_id.clone() }
+        Self {
+            role,
+            transactional_id: request.transactional_id.clone(),
+            ..Self::plain(request.entry)
+        }
+    }
+
+    /// The identity of an entry's client or instance, in no role.
+    pub(super) fn plain(entry: &Entry) -> Self {
+        let (name, instance) = (name_of(entry), instance_of(entry));
+        Self { name, role: Role::Client, transactional_id: None, instance, worker_group: None }
     }
 
     /// Whether this is the client that performs actions.
@@ -405,6 +429,9 @@ impl Lane {
                 fact(Kind::Note, format!("Got producer id {id} with epoch {epoch}"))
             }
             _ if request.is_leave() => fact(Kind::Note, format!("Left {}", group())),
+            ApiKey::SyncGroup if self.identity.worker_group.is_some() => {
+                fact(Kind::Rebalance, format!("Received its assignment in {}", group()))
+            }
             _ if request.assignment.is_some() => {
                 fact(Kind::Rebalance, sentences::assignment(request))
             }
@@ -430,7 +457,7 @@ impl Lane {
         self.partitions.retain(at_us, |_, _| false).into_iter().for_each(|stall| self.push(stall));
     }
 
-    fn push(&mut self, mut fact: Fact) {
+    pub(super) fn push(&mut self, mut fact: Fact) {
         fact.at_us = fact.at_us.max(self.facts.last().map_or(0, |last| last.at_us));
         (fact.in_transaction, fact.unacknowledged) =
             (self.in_transaction, self.held.prune(10 * MAX_TRACKED));

@@ -31,10 +31,11 @@ mod tests;
 mod view;
 mod waits;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use self::fact::Fact;
 pub use self::fact::{Kind, Tone};
-use self::lane::{Identity, Lane};
+use self::lane::{Identity, Lane, instance_of, name_of};
 pub use self::view::{Client, Item, Mark, MarkKind, Role, State, Status, View};
 use super::history::{Call, TransactionState::Open, Transactions};
 use super::{Delivery, Entry, Event, has_failed};
@@ -56,6 +57,8 @@ pub struct Timelines {
     /// The client id of each open connection.
     connections: BTreeMap<u64, String>,
     transactions: Transactions,
+    /// The groups that are not of consumers.
+    worker_groups: BTreeSet<String>,
     marks: VecDeque<Mark>,
     is_scripted: bool,
     dropped_lanes: usize,
@@ -105,7 +108,8 @@ impl Timelines {
     }
 
     fn add_entry(&mut self, entry: &Entry, is_evidence: bool) {
-        let name = entry.client_id.as_deref().unwrap_or_default();
+        let name = name_of(entry);
+        let name = name.as_str();
         let mark =
             |kind, text| Mark { evidence: is_evidence, ..Mark::new(entry.at_us, kind, text) };
         match &entry.event {
@@ -137,6 +141,11 @@ impl Timelines {
                 self.add_mark(mark(MarkKind::Leader, sentences::of_event(&entry.event)));
             }
             Event::Program { name, change } => {
+                let lane =
+                    instance_of(entry).and_then(|_| self.lane(Identity::plain(entry), entry.at_us));
+                if let Some(lane) = lane {
+                    lane.push(Fact::new(Kind::Note, entry.at_us, format!("The process {change}")));
+                }
                 self.add_mark(mark(MarkKind::Program, format!("Program {} {change}", quote(name))));
             }
             Event::Step { .. } => {
@@ -183,16 +192,26 @@ impl Timelines {
     /// Finds or starts the lane of a request. One that has no role, such as Metadata, matters only
     /// if it `is_notable`, and then belongs to the lane that used its connection or was active last.
     fn lane_of(&mut self, request: Call<'_>, is_notable: bool) -> Option<&mut Lane> {
-        let (entry, identity) = (request.entry, Identity::of(request));
-        let mut lanes = self.lanes.iter().enumerate();
-        let found = match identity.role {
-            Role::Client if !is_notable => return None,
-            Role::Client => lanes
-                .filter(|(_, lane)| lane.identity.name == identity.name)
-                .max_by_key(|(_, lane)| (lane.uses(entry.connection), lane.last_us)),
-            _ => lanes.find(|(_, lane)| lane.identity == identity),
-        };
-        if let Some(index) = found.map(|(index, _)| index) {
+        let (entry, mut identity) = (request.entry, Identity::of(request));
+        if request.protocol_type.is_some() && self.worker_groups.len() < MAX_LANES {
+            self.worker_groups.extend(request.group.clone());
+        }
+        identity.worker_group = request.group.clone().filter(|it| self.worker_groups.contains(it));
+        if identity.worker_group.is_some() {
+            identity.role = Role::Client;
+        } else if identity.role == Role::Client {
+            if !is_notable {
+                return None;
+            }
+            let namesakes = self.lanes.iter().filter(|lane| lane.identity.name == identity.name);
+            let last = namesakes.max_by_key(|lane| (lane.uses(entry.connection), lane.last_us));
+            identity = last.map_or(identity, |lane| lane.identity.clone());
+        }
+        self.lane(identity, entry.at_us)
+    }
+
+    fn lane(&mut self, identity: Identity, at_us: u64) -> Option<&mut Lane> {
+        if let Some(index) = self.lanes.iter().position(|lane| lane.identity == identity) {
             return self.lanes.get_mut(index);
         }
         if self.lanes.len() >= MAX_LANES {
@@ -202,7 +221,7 @@ impl Timelines {
             self.dropped_lanes += 1;
         }
         let is_scripted = self.is_scripted || identity.is_own();
-        self.lanes.push(Lane::new(identity, is_scripted, entry.at_us));
+        self.lanes.push(Lane::new(identity, is_scripted, at_us));
         self.lanes.last_mut()
     }
 }

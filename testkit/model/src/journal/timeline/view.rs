@@ -54,7 +54,7 @@ pub enum Role {
 pub struct Client {
     /// Unique in the view, and the same in later ones.
     pub id: String,
-    /// Its `client.id`.
+    /// Its `client.id`, after the instance of its service if that has a name.
     pub name: String,
     /// What it does.
     pub role: Role,
@@ -153,7 +153,7 @@ impl Timelines {
     /// Returns what happened from `from_us` up to `at_us`, with the journal's marks and `marks`.
     pub fn view(&self, from_us: u64, at_us: u64, mut marks: Vec<Mark>) -> View {
         let mut lanes: Vec<&Lane> = self.lanes.iter().filter(|it| it.first_us <= at_us).collect();
-        lanes.sort_by_key(|lane| lane.identity.is_own());
+        lanes.sort_by_key(|lane| (lane.identity.is_own(), &lane.identity.instance));
         marks.extend(self.marks.iter().cloned());
         marks.retain(|mark| (from_us..=at_us).contains(&mark.at_us));
         let (marks, omitted_marks) = fold_marks(marks);
@@ -171,7 +171,10 @@ impl Timelines {
             client
         });
         let mut clients: Vec<Client> = clients.collect();
-        clients.sort_by_key(|client| client.status.state == State::Exited);
+        // The lanes of a service stay together.
+        if lanes.iter().all(|lane| lane.identity.instance.is_none()) {
+            clients.sort_by_key(|client| client.status.state == State::Exited);
+        }
         if self.dropped_lanes > 0 {
             let dropped = count(self.dropped_lanes, "client");
             omissions.push(format!("Left out: {dropped} that had been silent longest."));
@@ -291,10 +294,19 @@ impl Lane {
             }
             (Role::Consumer, _, Some(group)) => format!("consumer in group {}", quote(group)),
             (Role::Consumer, ..) => "consumer".to_owned(),
-            (Role::Client, ..) => "client".to_owned(),
+            (Role::Client, ..) => match (&identity.worker_group, &identity.instance) {
+                (Some(group), _) => format!("worker in group {}", quote(group)),
+                (_, Some(instance)) if *instance == identity.name => "service".to_owned(),
+                _ => "client".to_owned(),
+            },
         };
         let client = Client {
-            id: format!("{:?} {:?} {:?}", identity.role, identity.name, identity.transactional_id),
+            id: format!(
+                "{:?} {:?} {:?}",
+                identity.role,
+                identity.name,
+                identity.transactional_id.as_ref().or(identity.worker_group.as_ref())
+            ),
             name: identity.name.clone(),
             role: identity.role,
             description,

@@ -1,0 +1,50 @@
+//! The options with which `explore` and `scenario run` describe an application and its cluster.
+
+use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
+
+use anyhow::{Context, Result, bail};
+use clap::Args;
+
+use crate::settings::parse_sets;
+use crate::up::GENERATED_KEYS;
+
+/// Clap repeats a value that it rejects, and these may hold passwords, so they are parsed later.
+#[derive(Debug, Args)]
+pub struct ApplicationArguments {
+    /// Instead of COMMAND, a service: a shell command that is crashed, frozen and restarted on its
+    /// own (repeatable).
+    #[arg(long = "service", value_name = "NAME=COMMAND", conflicts_with = "command")]
+    pub services: Vec<String>,
+    /// Run this many copies of COMMAND, or of each service.
+    #[arg(long, value_name = "COUNT", default_value = "1", value_parser = crate::explore::at_least_one::<NonZeroUsize>)]
+    pub instances: NonZeroUsize,
+    /// A shell command that starts after the services, is never faulted, and must exit with 0. If it
+    /// appends ids to the file $HIGHWATER_ACKED, exactly those records are expected.
+    #[arg(long, value_name = "COMMAND")]
+    pub workload: Option<String>,
+    /// Set a Kafka configuration key on every node, such as those for SASL or TLS (repeatable).
+    #[arg(long = "set", value_name = "KEY=VALUE")]
+    pub sets: Vec<String>,
+}
+
+impl ApplicationArguments {
+    /// The name and the command of each service.
+    pub fn services(&self) -> Result<Vec<(String, String)>> {
+        let parse = |(number, service): (usize, &String)| {
+            let (name, script) = service
+                .split_once('=')
+                .with_context(|| format!("--service number {number}: expected NAME=COMMAND"))?;
+            Ok((name.to_owned(), script.to_owned()))
+        };
+        (1..).zip(&self.services).map(parse).collect()
+    }
+
+    pub fn settings(&self) -> Result<BTreeMap<String, String>> {
+        let settings = parse_sets(&self.sets)?;
+        if let Some(key) = GENERATED_KEYS.iter().find(|key| settings.contains_key(**key)) {
+            bail!("--set {key}: each node gets its own value of this key; remove it");
+        }
+        Ok(settings.into_iter().collect())
+    }
+}

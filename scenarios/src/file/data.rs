@@ -1,0 +1,57 @@
+//! The data file beside a scenario file, for input and expected output that would not fit in it.
+//! `NAME.yaml` always has `NAME.data.json`, so that a file still cannot choose a path.
+
+use std::fs::File;
+use std::io::{BufReader, Read};
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::{Context, Result, ensure};
+use serde::{Deserialize, Serialize};
+use testkit::model::action::Produce;
+
+use super::{RunOptions, VERSION, printable};
+use crate::output::Records;
+
+const MAX_BYTES: u64 = 256 << 20;
+
+/// The contents of a data file.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Data {
+    version: u32,
+    /// The batches of each `stored-input` step.
+    pub input: Vec<Vec<Produce>>,
+    /// The records of an `expect-output` step with `stored`.
+    #[serde(default)]
+    pub records: Records,
+}
+
+impl Default for Data {
+    fn default() -> Self {
+        Self { version: VERSION, input: Vec::new(), records: Records::new() }
+    }
+}
+
+impl Data {
+    /// What replaces the extension of the scenario file.
+    pub const EXTENSION: &str = "data.json";
+
+    pub(super) fn beside(origin: &str) -> Result<Self> {
+        let path = Path::new(origin).with_extension(Self::EXTENSION);
+        let read = || -> Result<Self> {
+            let data: Self =
+                serde_json::from_reader(BufReader::new(File::open(&path)?.take(MAX_BYTES)))?;
+            ensure!(data.version == VERSION, "it has version {}; upgrade Highwater", data.version);
+            Ok(data)
+        };
+        read().with_context(|| {
+            let path = printable(&path.to_string_lossy());
+            format!("cannot read {path}, which must be copied and renamed with its scenario file")
+        })
+    }
+}
+
+/// Gives a run its data without a file, and omits the closing count, which reads every log.
+pub fn prepare_search(options: &mut RunOptions<'_>, data: Arc<Data>) {
+    (options.data, options.omits_count) = (Some(data), true);
+}

@@ -1,0 +1,148 @@
+//! What the supervision concludes from small journals.
+
+use serde_json::{Value, json};
+
+use super::*;
+
+/// Observes one entry per second, starting at 1.
+fn observed(entries: &[Value]) -> Activity {
+    let mut activity = Activity::default();
+    for (index, entry) in entries.iter().enumerate() {
+        let entry: Entry = serde_json::from_value(entry.clone()).expect("a valid entry");
+        activity.observe(&entry, Duration::from_secs(index as u64 + 1));
+    }
+    activity
+}
+
+fn on(connection: u64, mut entry: Value) -> Value {
+    let common = json!({
+        "index": 0, "at_us": 0, "node": 1, "connection": connection, "client_id": "app",
+        "event": "request", "applied": "yes", "delivery": "delivered",
+    });
+    for (key, value) in common.as_object().into_iter().flatten() {
+        entry.as_object_mut().expect("a map").entry(key).or_insert(value.clone());
+    }
+    entry
+}
+
+fn program(change: Value) -> Value {
+    json!({ "index": 0, "at_us": 0, "event": "program", "name": "main", "change": change })
+}
+
+fn at(offset: i64) -> Value {
+    json!([{ "topic": "t", "partition": 0, "offset": offset, "applied": true }])
+}
+
+#[test]
+fn repeated_commits_and_lookups_are_not_activity() {
+    let commit = on(1, json!({ "api": "OffsetCommit", "group": "g", "partitions": at(4) }));
+    let fetch = on(1, json!({ "api": "Fetch", "partitions": at(4) }));
+    let lookup = on(1, json!({ "api": "Metadata", "errors": ["UNKNOWN_TOPIC_OR_PARTITION"] }));
+    let activity = observed(&[fetch.clone(), commit.clone(), commit, fetch, lookup]);
+    assert_eq!(activity.last_active, Duration::from_secs(2));
+}
+
+#[test]
+fn records_in_a_lost_response_were_not_read() {
+    let partitions = json!([{ "topic": "t", "partition": 0, "offset": 1, "end_offset": 4 }]);
+    for (delivery, position) in [("delivered", 4), ("closed", 1)] {
+        let fetch = json!({ "api": "Fetch", "delivery": delivery, "partitions": partitions });
+        assert_eq!(observed(&[on(1, fetch)]).positions[&("t".to_owned(), 0)], position);
+    }
+}
+
+#[test]
+fn a_client_backs_off_until_it_has_written_to_the_partition_that_failed() {
+    let produce = |partition: i32, error: Option<&str>| {
+        let partitions = json!([{ "topic": "t", "partition": partition, "error": error }]);
+        on(1, json!({ "api": "Produce", "partitions": partitions }))
+    };
+    let failed = produce(0, Some("NOT_ENOUGH_REPLICAS"));
+    assert!(observed(&[failed.clone(), produce(1, None)]).is_backing_off());
+    assert!(!observed(&[failed, produce(0, None)]).expects_retry());
+    let rejected = observed(&[produce(0, Some("TOPIC_AUTHORIZATION_FAILED"))]);
+    assert!(rejected.expects_retry() && !rejected.is_backing_off());
+}
+
+#[test]
+fn a_transaction_commits_its_offsets_only_when_it_commits() {
+    let send = json!({
+        "api": "TxnOffsetCommit", "transactional_id": "x", "group": "g", "partitions": at(4),
+    });
+    assert!(observed(&[on(1, send.clone())]).has_open_transaction());
+    for commit in [false, true] {
+        let end = json!({ "api": "EndTxn", "transactional_id": "x", "commit": commit });
+        let activity = observed(&[on(1, send.clone()), on(1, end)]);
+        assert!(!activity.has_open_transaction());
+        assert_eq!(activity.committed.len(), usize::from(commit));
+    }
+}
+
+#[test]
+fn writes_are_no_progress_while_every_transaction_aborts() {
+    let write = on(1, json!({ "api": "Produce", "transactional_id": "x", "partitions": at(0) }));
+    let end = |commit| on(1, json!({ "api": "EndTxn", "transactional_id": "x", "commit": commit }));
+    let mut entries = Vec::new();
+    (0..10).for_each(|_| entries.extend([write.clone(), end(false)]));
+    assert_eq!(observed(&entries).last_progress, Duration::from_secs(5));
+    entries.extend([write.clone(), end(true)]);
+    assert_eq!(observed(&entries).last_progress, Duration::from_secs(22));
+    entries.push(write);
+    assert_eq!(observed(&entries).last_progress, Duration::from_secs(23));
+}
+
+#[test]
+fn a_forgotten_member_is_an_orphan_once_it_holds_up_a_rebalance() {
+    let join = |connection, member| {
+        on(connection, json!({ "api": "JoinGroup", "group": "g", "member": member }))
+    };
+    let connected = on(2, json!({ "event": "connected" }));
+    let mut activity =
+        observed(&[program(json!("started")), join(1, "a"), join(1, "b"), connected]);
+    let now = Duration::from_secs(10);
+    let pending: Entry = serde_json::from_value(join(2, "b")).expect("valid");
+    activity.observe_pending(Call::of(&pending).into_iter(), now);
+    assert_eq!(activity.orphaned_members(now), []);
+    assert_eq!(
+        activity.orphaned_members(now + REBALANCE_TIME),
+        [("g".to_owned(), Some("a".to_owned()))]
+    );
+    activity.forget_members("g", Some("a"));
+    let lost = on(3, json!({ "api": "JoinGroup", "group": "g", "delivery": "closed" }));
+    activity.observe(&serde_json::from_value(lost).expect("valid"), now);
+    assert_eq!(activity.orphaned_members(now + REBALANCE_TIME), [("g".to_owned(), None)]);
+}
+
+#[test]
+fn a_transaction_that_cannot_be_aborted_is_an_orphan() {
+    for (error, is_orphan) in
+        [("TRANSACTIONAL_ID_AUTHORIZATION_FAILED", true), ("NOT_COORDINATOR", false)]
+    {
+        let end =
+            json!({ "api": "EndTxn", "transactional_id": "x", "applied": "no", "errors": [error] });
+        assert_eq!(observed(&[on(1, end)]).is_orphaned_transaction("x"), Some(is_orphan));
+    }
+}
+
+#[test]
+fn only_a_dead_instance_leaves_orphans() {
+    let work = |connection, name: &str| {
+        [
+            json!({ "event": "connected" }),
+            json!({ "api": "JoinGroup", "group": "g", "member": name }),
+            json!({ "api": "Produce", "transactional_id": name, "partitions": at(0) }),
+        ]
+        .map(|entry| on(connection, entry))
+    };
+    let (started, closed) =
+        (program(json!("started")), on(1, json!({ "event": "disconnected", "reason": "" })));
+    let first = [std::slice::from_ref(&started), &work(1, "a")].concat();
+    let exited = program(json!({ "exited": { "status": 0 } }));
+    let activity = observed(&[&first[..], &[exited, closed.clone()]].concat());
+    assert_eq!(activity.is_orphaned_transaction("a"), Some(false));
+    let killed = [program(json!("killed")), closed];
+    let activity = observed(&[&first[..], &[started], &work(2, "b"), &killed].concat());
+    let orphaned = ["a", "b", "c"].map(|id| activity.is_orphaned_transaction(id));
+    assert_eq!(orphaned, [Some(true), Some(false), None]);
+    assert_eq!(activity.orphaned_members(Duration::ZERO), [("g".to_owned(), Some("a".to_owned()))]);
+}

@@ -1,0 +1,86 @@
+//! Reads what the program has left, and compares it with the expectation.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Result, bail};
+
+use super::logs::Logs;
+use super::{OutputCheck, Supervisor, all_entries};
+use crate::file::command::describe;
+use crate::file::instances::label;
+use crate::file::{MAIN_INSTANCE, printable};
+use crate::output::observation::suggest_output_topics;
+use crate::output::{End, Observation, listed, skipped_share_input, written_topics};
+
+impl Supervisor<'_, '_, '_> {
+    /// Names the output topics, if the program keeps writing to others.
+    pub(super) fn suggestion(&self) -> String {
+        let entries = all_entries(&self.journal).0;
+        let recent = entries.partition_point(|it| it.at() < self.journal.now() / 2);
+        let noisy = written_topics(&entries[recent..]);
+        let quiet = &written_topics(&entries) - &noisy;
+        let hint = suggest_output_topics(&entries, &quiet)
+            .filter(|_| !noisy.is_empty() && self.step.topics.is_empty());
+        hint.map_or(String::new(), |hint| {
+            format!(". It keeps writing to {}. {hint}", printable(&listed(noisy)))
+        })
+    }
+
+    /// Adds the output and the workload's result to `observation`.
+    pub(super) fn observe(&mut self, observation: Observation) -> Result<Observation> {
+        let mut topics: BTreeSet<String> = self.expectation.judged_topics();
+        if topics.is_empty() {
+            topics = written_topics(&all_entries(&self.journal).0);
+        }
+        topics.extend(self.expectation.dead_letters.iter().cloned());
+        let mut logs = Logs::of(self.session.runner.cluster)?;
+        let (records, is_truncated) = logs.read(&topics, &self.expectation.id)?;
+        let (workload, acked) = self.session.state.workload.result().unzip();
+        let (workload, acked) = (workload.cloned(), acked.unwrap_or_default().to_vec());
+        Ok(Observation { records, is_truncated, workload, acked, ..observation })
+    }
+
+    /// Compares the observation with the expectation, and reports the result.
+    pub(super) fn conclude(self, observation: Observation) -> Result<()> {
+        let Self { session, expectation, journal, services, had_outage, .. } = self;
+        let entries = all_entries(&journal).0;
+        let comparison = expectation.compare(&observation, &entries)?;
+        let is_hit = session.state.injected.client_faults.iter().any(|it| it.hits > 0);
+        let all = &mut session.instances()?.all;
+        all.iter_mut().for_each(|it| it.is_awaited = true);
+        let was_killed = all.iter().any(|it| it.instance.was_killed);
+        let last = all.iter().rfind(|it| it.has_failed()).or(all.last());
+        let name = last.map_or(MAIN_INSTANCE, |it| &it.instance.name);
+        let ended = last.and_then(|it| it.instance.status).map(describe).unwrap_or_default();
+        let ended = format!("{} {ended}", label(name));
+        let had_fault =
+            is_hit || was_killed || had_outage || services.activities().any(|it| it.has_seen_step);
+        let is_unchecked =
+            expectation.records.is_empty() && !expectation.acked && observation.check.is_none();
+        let failure = match observation.end {
+            _ if !comparison.violations.is_empty() => Some(printable(&comparison.to_string())),
+            End::Failed if !had_fault => {
+                Some(format!("{ended}, although no fault had affected it"))
+            }
+            _ if is_unchecked && observation.records.is_empty() => {
+                Some("the command wrote no records; check its topics, or use --check".to_owned())
+            }
+            _ => None,
+        };
+        let failure = failure.map(|failure| match skipped_share_input(&entries) {
+            Some(hint) => format!("{failure}; {hint}"),
+            None => failure,
+        });
+        let summary = printable(&comparison.to_string());
+        let omissions = comparison.not_checked.iter();
+        session
+            .runner
+            .omissions
+            .extend(omissions.map(|it| format!("not checked: {}", printable(it))));
+        session.state.output = Some(OutputCheck { observation, comparison });
+        match failure {
+            Some(failure) => bail!(session.runner.report(&format!("FAILED: {failure}"), failure)?),
+            None => session.runner.assert(&summary, true),
+        }
+    }
+}

@@ -1,0 +1,33 @@
+//! Plumbing between Highwater's own crates, with no compatibility promise.
+
+/// The partition, of `count`, that the Java client chooses for a key.
+pub fn partition_of_key(key: &[u8], count: usize) -> usize {
+    (murmur2(key) & 0x7fff_ffff) as usize % count
+}
+
+/// MurmurHash2 with Kafka's seed.
+fn murmur2(bytes: &[u8]) -> u32 {
+    const MULTIPLIER: u32 = 0x5bd1_e995;
+    let mut hash = 0x9747_b28c ^ bytes.len() as u32;
+    let (words, tail) = bytes.as_chunks::<4>();
+    for word in words {
+        let word = u32::from_le_bytes(*word).wrapping_mul(MULTIPLIER);
+        hash = hash.wrapping_mul(MULTIPLIER) ^ (word ^ (word >> 24)).wrapping_mul(MULTIPLIER);
+    }
+    if !tail.is_empty() {
+        let word = tail.iter().rev().fold(0, |word, byte| (word << 8) | u32::from(*byte));
+        hash = (hash ^ word).wrapping_mul(MULTIPLIER);
+    }
+    hash = (hash ^ (hash >> 13)).wrapping_mul(MULTIPLIER);
+    hash ^ (hash >> 15)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn keys_hash_as_in_the_java_client() {
+        let keys = ["21", "abc", "foobar", "a-little-bit-long-string"];
+        let hashes = keys.map(|key| super::murmur2(key.as_bytes()) as i32);
+        assert_eq!(hashes, [-973_932_308, 479_470_107, -790_332_482, -985_981_536]);
+    }
+}
