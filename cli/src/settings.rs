@@ -45,6 +45,7 @@ pub fn reject_split_secrets(arguments: impl IntoIterator<Item = OsString>) -> Re
             .or((before == "--set" || before == "--override").then_some(&*set));
         let Some(key) = set.and_then(known_key).filter(|key| is_sensitive(key)) else { continue };
         let is_option = next == "-h"
+            || next == "--"
             || next.strip_prefix("--").is_some_and(|name| name.starts_with(char::is_lowercase));
         if !is_option && !Path::new(&window[2]).exists() {
             bail!(

@@ -192,6 +192,6 @@ mod tests {
         std::fs::write(&path, format!("k,v\n{}", String::from_iter(rows))).unwrap();
         let batches = batches(path.path(), Some("k"), ("t", 2)).unwrap();
         let shape = Vec::from_iter(batches.iter().map(|it| (it.partition, it.records.len() / 100)));
-        assert_eq!(shape, [(0, 2), (1, 2), (0, 0), (1, 0)]);
+        assert_eq!(shape, [(0, 2), (1, 2), (1, 0), (0, 0)]);
     }
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use scenarios::file::{ScenarioFile, UserCommand, printable, shell_word};
 use scenarios::output::{Expectation, Guarantee, Identity, listed};
+use testkit::model::internal::is_sensitive;
 use testkit::real::ClusterBuilder;
 
 use crate::Error;
@@ -215,7 +216,10 @@ impl Options<'_> {
             self.services.is_empty().then(|| format!("-- {program}")),
         ];
         let services = self.services.iter().map(|(name, script)| pair("service", (name, script)));
-        let settings = self.settings.iter().map(|it| pair("set", it));
+        let settings = self.settings.iter().map(|(key, value)| match is_sensitive(key) {
+            true => format!("--set {}=VALUE", shell_word(key)),
+            false => pair("set", (key, value)),
+        });
         let words = Vec::from_iter(services.chain(settings).chain(words.into_iter().flatten()));
         format!("highwater scenario run {path} --real {}", words.join(" "))
     }
@@ -260,7 +264,7 @@ mod tests {
             ..options()
         };
         let replay = |rest| format!("highwater scenario run f.yaml --real --service pay={rest}");
-        let full = "'pay --password x' --set ssl.key.password='x y' --instances 2 --workload post";
+        let full = "'pay --password x' --set ssl.key.password=VALUE --instances 2 --workload post";
         assert_eq!(options.replay(Path::new("f.yaml")), replay(full));
         let outline = "COMMAND --set ssl.key.password=VALUE --instances 2 --workload COMMAND";
         assert_eq!(options.replay_outline(Path::new("f.yaml")), replay(outline));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use scenarios::file::{ProgramRun, Report, RunOptions, ScenarioFile, Verdict};
+use scenarios::file::{OutputCheck, ProgramRun, Report, RunOptions, ScenarioFile, Verdict};
 use scenarios::internal::{Data, prepare_search};
 use scenarios::output::{End, Expectation};
 use serde_json::{Value, json};
@@ -131,13 +131,29 @@ impl Runner {
                 Trial::Inconclusive("the program exited with an error".to_owned())
             }
             None if hits.contains(&false) => Trial::NotHit,
-            None if !plan.faults.iter().all(|it| it.has_second_instance_worked(&run.journal)) => {
-                let phrase = "a second instance, since it did no work while the first one ran";
-                return (Trial::NotHit, vec![phrase.to_owned()]);
-            }
-            None => return (Trial::Passed, recording.comparison.not_checked),
+            None => match untested(plan, &run) {
+                Some(phrase) => return (Trial::NotHit, vec![phrase.to_owned()]),
+                None => return (Trial::Passed, recording.comparison.not_checked),
+            },
         };
         (trial, Vec::new())
+    }
+}
+
+/// What a run without a violation has not tested, although its requests were hit.
+fn untested(plan: &Plan, run: &ProgramRun) -> Option<&'static str> {
+    let is_unpromised = |it: &OutputCheck| {
+        it.comparison.expectation.acked
+            && it.observation.acked.is_empty()
+            && it.observation.check.is_none()
+    };
+    if !plan.faults.iter().all(|it| it.has_signaled(&run.journal)) {
+        Some("a crash or a freeze, since its target had already exited")
+    } else if !plan.faults.iter().all(|it| it.has_second_instance_worked(&run.journal)) {
+        Some("a second instance, since it did no work while the first one ran")
+    } else {
+        let is_moot = !plan.faults.is_empty() && run.output.as_ref().is_some_and(is_unpromised);
+        is_moot.then_some("loss, since the workload acknowledged no record")
     }
 }
 

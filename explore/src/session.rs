@@ -84,6 +84,15 @@ pub fn run(options: &Options<'_>, listener: &mut dyn FnMut(Event<'_>)) -> Result
             "The program failed beside other copies of itself, so only one runs at a time.",
         ));
     }
+    let reads_input = observed.behaviors.iter().any(|it| it.consumes());
+    if options.workload.is_some()
+        && !(observed.baseline.expectation.acked || options.check_only || reads_input)
+    {
+        listener(Event::Notice(
+            "The workload appends nothing to $HIGHWATER_ACKED, so every record is expected. Unless \
+             it retries each failed request, append the ids of those that succeed.",
+        ));
+    }
     let restart = observed.behaviors.iter().any(Behavior::is_restarted);
     runner.expect(&observed.baseline.expectation, restart, options);
     let topologies = Vec::from_iter(observed.behaviors.iter().map(|behavior| Topology {

@@ -103,8 +103,8 @@ pub enum Outcome {
     Passed,
     /// The output was wrong.
     Failed,
-    /// The output was correct, but the program never sent a request that a fault was aimed at, or a
-    /// second instance did no work.
+    /// The output was correct, but the program never sent a request that a fault was aimed at, or the
+    /// fault had no effect. [`Coverage::not_checked`] then says why.
     NotHit,
     /// The run gave no verdict.
     Inconclusive,

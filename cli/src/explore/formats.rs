@@ -89,7 +89,7 @@ pub(super) fn cases(result: Result<&Summary, &anyhow::Error>) -> Vec<Case> {
             Outcome::NotRun => (Verdict::Skipped, format!("not run: {}", summary.coverage.end)),
             _ => (
                 Verdict::Skipped,
-                "not hit: the program never sent that request, or its second instance did no work"
+                "not hit: the program never sent that request, or the fault had no effect"
                     .to_owned(),
             ),
         };

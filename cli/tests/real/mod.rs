@@ -45,6 +45,7 @@ mod node_failures;
 mod open_files;
 mod quorum_identity;
 mod remote;
+mod scenario_applications;
 mod scenario_files;
 mod scenario_programs;
 mod scenarios;

@@ -59,6 +59,8 @@ pub(super) struct History<'a> {
     /// In the order of their arrival.
     pub(super) calls: Vec<Call<'a>>,
     pub(super) clients: ClientHistory,
+    /// See [`Stage::output`].
+    pub(super) output: Option<String>,
     /// The offset commits that took effect, in order.
     pub(super) commits: Vec<Part<'a>>,
     attempts: BTreeMap<RecordId, Vec<Attempt<'a>>>,
@@ -106,7 +108,7 @@ impl<'a> History<'a> {
         let commits =
             calls.iter().filter(|it| stored.contains(&it.position)).flat_map(|it| it.parts());
         let commits = commits.filter(|commit| commit.partition.applied).collect();
-        Self { recording, calls, clients, commits, attempts, sources }
+        Self { recording, calls, clients, output: stage.output.clone(), commits, attempts, sources }
     }
 
     pub(super) fn requests(&self, api: ApiKey) -> impl DoubleEndedIterator<Item = Call<'a>> {

@@ -523,7 +523,7 @@ pub(super) fn without_acks(
         Resend,
         RetryWithoutIdempotence,
     ];
-    let topic = &violation.records.first()?.record.topic;
+    let topic = history.output.as_ref().unwrap_or(&violation.records.first()?.record.topic);
     let write = history.parts(ApiKey::Produce).find(|it| it.partition.topic == *topic)?.call;
     let is_explained = matches!(violation.kind, ViolationKind::Lost | ViolationKind::Reordered)
         && found.is_none_or(|it| causes.contains(&it.cause));

@@ -42,8 +42,8 @@ pub(super) struct Sources {
     pub(super) of: BTreeMap<RecordId, Source>,
     /// The pairs of an output topic and an earlier stage's topic whose records could be matched.
     pub(super) traced: BTreeSet<(String, String)>,
-    /// The records whose source is in an earlier stage's topic more than once.
-    pub(super) repeated: BTreeSet<RecordId>,
+    /// The pairs of a record and an earlier stage's topic that has it more than once.
+    pub(super) repeated: BTreeSet<(RecordId, String)>,
 }
 
 pub(super) fn trace(comparison: &Comparison, journal: &[Entry], flow: &Flow) -> Sources {
@@ -82,9 +82,11 @@ pub(super) fn trace(comparison: &Comparison, journal: &[Entry], flow: &Flow) -> 
             if best.len() >= present.max(1) {
                 add(&log, &best);
                 sources.traced.insert((topic.clone(), earlier.clone()));
-                sources
-                    .repeated
-                    .extend(best.iter().filter(|it| copies[it.1] > 1).map(|it| it.0.clone()));
+                sources.repeated.extend(
+                    best.iter()
+                        .filter(|it| copies[it.1] > 1)
+                        .map(|it| (it.0.clone(), earlier.clone())),
+                );
             } else {
                 break;
             }

@@ -88,17 +88,19 @@ impl<'a> Flow<'a> {
         let Traffic { writes, reads } = &self.topics[topic];
         let mut log = BTreeMap::new();
         for batch in writes.iter().filter(|it| it.partition.applied) {
-            let is_visible = self
-                .clients
-                .transaction(batch.call)
-                .is_none_or(|it| it.state == TransactionState::Committed);
-            let is_replicated = batch.call.acks == Some(-1) && batch.call.applied == Applied::Yes;
-            let was_read = |it: &Part<'_>| {
-                it.has_partition_of(*batch)
-                    && it.has_offset(batch.offset())
-                    && it.call.ended() >= batch.call.started()
+            let later = || {
+                let all = reads.iter().chain(writes).filter(|it| it.has_partition_of(*batch));
+                all.filter(|it| it.call.ended() >= batch.call.started() && it.is_acknowledged())
             };
-            if is_visible && (is_replicated || reads.iter().any(was_read)) {
+            let was_read = || later().any(|it| it.call.is_fetch() && it.has_offset(batch.offset()));
+            let is_visible = match self.clients.transaction(batch.call).map(|it| it.state) {
+                None | Some(TransactionState::Committed) => true,
+                Some(state) => state == TransactionState::InDoubt && was_read(),
+            };
+            // Only a new leader can lack what was appended.
+            let is_replicated = batch.call.acks == Some(-1) && batch.call.applied == Applied::Yes;
+            let has_moved = || later().any(|it| it.call.entry.node != batch.call.entry.node);
+            if is_visible && (is_replicated || was_read() || !has_moved()) {
                 log.extend(
                     Record::of_batch(batch.partition).map(|it| ((it.partition, it.offset), it)),
                 );
@@ -134,7 +136,10 @@ pub(super) fn blame(
             |it: &&&String| sources.traced.contains(&(record.topic.clone(), (**it).clone()));
         // The number of stages that only passed on what an earlier one did wrong.
         let innocent = match violation.kind {
-            ViolationKind::Duplicated => usize::from(sources.repeated.contains(record)),
+            ViolationKind::Duplicated => route
+                .iter()
+                .take_while(|it| sources.repeated.contains(&(record.clone(), (**it).clone())))
+                .count(),
             ViolationKind::Lost | ViolationKind::NoProgress => {
                 route.iter().take_while(is_traced).take_while(|it| Some(**it) != source).count()
             }
@@ -151,8 +156,11 @@ pub(super) fn blame(
             .calls
             .iter()
             .find(|it| it.transactional_id.is_some() && it.transactional_id.as_deref() == id);
-        let service =
-            owner.and_then(|it| it.entry.sender.service.as_ref()).or(faulted.first().copied());
+        // A fault in one service may have exposed the mistake of another.
+        let all: BTreeSet<&String> = journal.iter().flat_map(|it| &it.sender.service).collect();
+        let service = owner
+            .and_then(|it| it.entry.sender.service.as_ref())
+            .or(all.first().copied().filter(|_| all.len() == 1));
         return (Stage { service: service.cloned(), ..Stage::default() }, violation.clone());
     };
     let (mut own, mut keys) = (violation.clone(), keys.iter());

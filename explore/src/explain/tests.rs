@@ -1,5 +1,6 @@
 //! The rules, on journals that are written here and on recorded ones.
 
+mod applications;
 mod share;
 
 use std::path::Path;
@@ -118,7 +119,7 @@ impl Run {
     /// Compares `output`, in which `_` is an offset without a visible record, and explains it.
     fn recording(self, output: &str, change: impl FnOnce(&mut Observation)) -> Recording {
         let journal: Vec<Entry> = serde_json::from_value(self.0.into()).unwrap();
-        let expectation = json!({"guarantee": "exactly-once",
+        let expectation = json!({"guarantee": "exactly-once", "topics": ["invoices"],
             "records": {"invoices": [{"key": "k", "ids": ["a", "b", "c", "d"]}]}});
         let expectation: Expectation = serde_json::from_value(expectation).unwrap();
         let mut observation = Observation::default();

@@ -168,7 +168,10 @@ fn consumer_facts(history: &History<'_>) -> (String, Vec<usize>) {
     let (mut text, mut evidence) = (String::new(), Vec::new());
     if let Some(interruption) = history.clients.interruptions.first() {
         evidence.push(interruption.position);
-        if let Some(commit) = history.commit_before(None, interruption.at) {
+        // The commit of another service would say nothing about this one.
+        let service = &history.recording.journal[interruption.position].sender.service;
+        let commit = history.commit_before(None, interruption.at);
+        if let Some(commit) = commit.filter(|it| it.call.entry.sender.service == *service) {
             let (group, offset) = (commit.group(), commit.offset());
             text += &format!(
                 " Before {}, group {group} last committed offset {offset} of {commit}.",

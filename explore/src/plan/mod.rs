@@ -14,7 +14,7 @@ use std::fmt;
 use std::time::Duration;
 
 use testkit::model::internal::program_calls;
-use testkit::model::journal::{Entry, Event};
+use testkit::model::journal::{Entry, Event, ProgramChange};
 
 pub(crate) use catalog::single_faults;
 pub(crate) use combinations::Combinations;
@@ -93,6 +93,23 @@ impl Fault {
         let mut fault = self.clone();
         fault.effect.fault.skip = skip;
         fault
+    }
+
+    /// Whether each instance that it crashes or freezes was running.
+    pub(crate) fn has_signaled(&self, journal: &[Entry]) -> bool {
+        self.effect.steps.iter().all(|step| {
+            let (wanted, service) = match step {
+                Step::KillCommand => (ProgramChange::Killed, self.effect.fault.service.as_ref()),
+                Step::FreezeCommand => (ProgramChange::Frozen, self.effect.fault.service.as_ref()),
+                Step::KillNamed { name } => (ProgramChange::Killed, Some(name)),
+                Step::FreezeNamed { name } => (ProgramChange::Frozen, Some(name)),
+                _ => return true,
+            };
+            let mut own = journal
+                .iter()
+                .filter(|it| service.is_none() || it.sender.service.as_ref() == service);
+            own.any(|it| matches!(it.event, Event::Program { change, .. } if change == wanted))
+        })
     }
 
     /// Whether the instance that it starts, if any, turned to a group or a partition before an

@@ -270,3 +270,65 @@ fn the_smallest_program_has_300_combinations_that_the_seed_selects() {
     assert_eq!(draw(1), draw(1));
     assert_ne!(draw(1), draw(2));
 }
+
+fn by(service: &str, mut request: Value) -> Value {
+    (request["service"], request["instance"]) = (service.into(), service.into());
+    request
+}
+
+#[test]
+fn each_service_is_crashed_and_no_fault_is_aimed_at_a_helper() {
+    let mut check = consumer("check").remove(3);
+    check["helper"] = "check".into();
+    let (journal, input) = (journal(&[by("relay", produce(-1)), check]), input());
+    let behaviors =
+        ["api", "relay"].map(|name| Behavior::of_service(&[&journal], Some(name), true));
+    let topology = |behavior| Topology {
+        input: &input,
+        behavior,
+        unclean_elections: false,
+        power_loss: false,
+    };
+    let faults = single_faults(&behaviors.each_ref().map(topology));
+    let texts = Vec::from_iter(faults.iter().map(Fault::to_string));
+    let crashes = [
+        "crash relay while the first Produce to invoices is on its way, and lose that request",
+        "crash api at the first Produce to invoices by relay",
+    ];
+    assert_eq!(texts[..2], crashes);
+    assert!(texts.contains(&"freeze api for 2 s at the first Produce to invoices by relay".into()));
+    assert!(faults.iter().all(|it| it.effect.fault.service.as_deref() == Some("relay")));
+    assert!(!steps(&faults).contains("Fetch"));
+}
+
+#[test]
+fn a_worker_group_is_not_the_consumer_s_group() {
+    let workers = json!({"api": "JoinGroup", "group": "workers", "protocol_type": "connect"});
+    let journal = journal(&[vec![workers], consumer("billing"), vec![produce(-1)]].concat());
+    assert_eq!(Behavior::of(&[&journal]).groups, ["billing"]);
+    let rebalances = Vec::from_iter(
+        faults(&journal).into_iter().filter(|it| it.category == Category::Rebalance),
+    );
+    assert!(steps(&rebalances).contains("billing") && !steps(&rebalances).contains("workers"));
+}
+
+#[test]
+fn a_second_instance_that_waits_for_the_first_has_not_taken_over() {
+    let fault =
+        copier_faults().into_iter().find(|it| it.to_string().contains("taken over")).unwrap();
+    let entry = |at_us: u64, instance, mut entry: Value| {
+        (entry["at_us"], entry["service"], entry["instance"]) =
+            (at_us.into(), "main".into(), json!(instance));
+        entry
+    };
+    let change = |change| json!({"event": "program", "name": "", "change": change});
+    for (joined_us, has_worked) in [(2, true), (4, false)] {
+        let join = entry(joined_us, "second", json!({"api": "JoinGroup", "group": "billing"}));
+        let journal = journal(&[
+            entry(1, "second", change("started")),
+            entry(3, "main", change("thawed")),
+            join,
+        ]);
+        assert_eq!(fault.has_second_instance_worked(&journal), has_worked);
+    }
+}

@@ -100,7 +100,7 @@ fn tried(coverage: &Coverage) -> Markup {
             h2 { "What was tried" }
             p {
                 "Each plan ran on a fresh cluster. A plan that was not hit tested nothing, because "
-                "the program never sent the request that it aims at, or its second instance did no work."
+                "the program never sent the request that it aims at, or because it had no effect."
             }
             div.scrolls tabindex="0" role="region" aria-label="Plans by kind of fault" {
                 table {

@@ -108,6 +108,8 @@ impl<E> Candidate<E> {
             ViolationKind::Lost | ViolationKind::OpenTransaction | ViolationKind::CheckFailed => {
                 self.reproduced > 0 || !self.failure.assumes_idle
             }
+            // A test suite may be flaky by itself.
+            ViolationKind::WorkloadFailed => self.reproduced > 0,
             _ => true,
         }
     }

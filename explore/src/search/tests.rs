@@ -160,3 +160,14 @@ fn an_interruption_keeps_a_failure_that_was_not_yet_rerun() {
     assert_eq!(search.finish(true), (End::Interrupted, vec![1]));
     assert_eq!(search.finding(1).unwrap().0.reruns, 0);
 }
+
+#[test]
+fn one_cause_in_two_services_is_two_findings() {
+    let faults = copier_faults();
+    let (search, _) = search(Limits { runs: Some(3), ..Limits::default() }, |plan| {
+        let service = Some(if has(plan, &faults[0]) { "pay" } else { "ship" }.to_owned());
+        let (kind, cause, hits) = (ViolationKind::Lost, Cause::CommitBeforeOutput, vec![true]);
+        Trial::Failed(Failure { kind, cause, service, hits, assumes_idle: false, evidence: () })
+    });
+    assert_eq!(search.finding_count(), 2);
+}

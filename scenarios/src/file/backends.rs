@@ -84,7 +84,9 @@ impl ScenarioFile {
             let message =
                 format!("no step starts an instance named {}", quoted(command.instance()));
             let help = suggest(command.instance(), &known);
-            report.add(step.position, message, help + " (list a service under `services`)");
+            let services =
+                if known.len() == 1 { "; list a --service under `services`" } else { "" };
+            report.add(step.position, message, help + services);
         }
         // A trigger's steps can run at any time, so the state of their instances is not known.
         let nested = self.steps.iter().flat_map(Step::nested).filter_map(Step::command);

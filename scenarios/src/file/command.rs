@@ -110,6 +110,10 @@ impl UserCommand {
                 services[..index].iter().all(|it| it.0 != *name),
                 "--service {name} is given twice"
             );
+            ensure!(
+                name != MAIN_INSTANCE,
+                "--service {name}: that is the name of `-- COMMAND`; choose another"
+            );
             ensure!(!script.trim().is_empty(), "--service {name} has no command");
         }
         Ok(Self::of(services.iter().map(|(name, it)| (name.clone(), shell(it))).collect(), timeout))

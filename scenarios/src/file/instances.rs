@@ -82,8 +82,11 @@ impl Started {
         let own = connections.filter(|(_, it)| it.instance.is_none() || *it == self.sender);
         let ports = Vec::from_iter(own.map(|(ports, _)| ports));
         let group = Vec::from_iter(self.process.group.as_deref().copied());
-        let is_outside = |it: &Holder| matches!(it, Holder::Descendant(_) | Holder::Other);
-        self.instance.is_detached = holders(&ports, &group).iter().any(is_outside);
+        // Beside its own, a connection from elsewhere is most likely that of another tool.
+        let holders = holders(&ports, &group);
+        let has_own = holders.iter().any(|it| matches!(it, Holder::Member(_)));
+        self.instance.is_detached = holders.iter().any(|it| matches!(it, Holder::Descendant(_)))
+            || (holders.contains(&Holder::Other) && !has_own);
         ensure!(
             !self.instance.is_detached,
             "{} cannot be crashed or frozen, because its connections belong to a process outside \

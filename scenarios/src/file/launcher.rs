@@ -28,13 +28,20 @@ pub(super) struct Launcher {
 }
 
 /// `unknown` is the sender of a connection that no group holds.
-fn identify(groups: &Mutex<Groups>, ports: Ports, unknown: &Sender) -> Sender {
+fn identify(
+    groups: &Mutex<Groups>,
+    ports: Ports,
+    unknown: &Sender,
+    is_one_service: bool,
+) -> Sender {
     let groups = groups.lock().unwrap_or_else(PoisonError::into_inner);
     let running = Vec::from_iter(groups.iter().filter_map(|(id, it)| Some((*id.upgrade()?, it))));
     let ids = Vec::from_iter(running.iter().map(|(id, _)| *id));
     // Asking the system takes milliseconds, and would not find a client in a container.
-    let holder =
-        if let [only] = ids[..] { Holder::Member(only) } else { holders(&[ports], &ids)[0] };
+    let holder = match running[..] {
+        [(only, sender)] if is_one_service || sender.helper.is_some() => Holder::Member(only),
+        _ => holders(&[ports], &ids)[0],
+    };
     let holds = |id: u32| [Holder::Member(id), Holder::Descendant(id)].contains(&holder);
     running.into_iter().find(|(id, _)| holds(*id)).map_or(unknown, |(_, it)| it).clone()
 }
@@ -49,7 +56,10 @@ impl Launcher {
         if let Some(journal) = journal {
             let (groups, mut unknown) = (Arc::clone(&launcher.groups), Sender::default());
             unknown.service = (!launcher.command.is_application()).then(|| MAIN_SERVICE.into());
-            identify_senders(journal, move |ports| identify(&groups, ports, &unknown));
+            let is_one_service = launcher.command.service_names().count() == 1;
+            identify_senders(journal, move |ports| {
+                identify(&groups, ports, &unknown, is_one_service)
+            });
         }
         Ok(launcher)
     }

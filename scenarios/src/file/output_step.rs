@@ -39,6 +39,9 @@ pub struct ExpectOutput {
     /// The topics in which a record is not lost.
     #[serde(default)]
     pub dead_letters: Vec<String>,
+    /// The number of dead letters that a run without faults writes, and that `records` lacks.
+    #[serde(default)]
+    pub unlisted_letters: usize,
     /// Whether `records` are in the data file.
     #[serde(default)]
     pub stored: bool,
@@ -55,14 +58,24 @@ impl ExpectOutput {
 
     /// What the output is compared with.
     pub fn expectation(&self) -> crate::output::Expectation {
-        let Self { guarantee, id, records, topics, dead_letters, acked, check_only, .. } =
-            self.clone();
+        let Self {
+            guarantee,
+            id,
+            records,
+            topics,
+            dead_letters,
+            unlisted_letters,
+            acked,
+            check_only,
+            ..
+        } = self.clone();
         crate::output::Expectation {
             guarantee,
             id,
             records,
             topics,
             dead_letters,
+            unlisted_letters,
             acked,
             check_only,
         }

@@ -426,3 +426,13 @@ fn schema_has_every_action() {
         assert!(schema::SCHEMA.pointer(pointer).is_some(), "dangling reference {pointer}");
     }
 }
+
+#[test]
+fn a_file_with_topics_needs_no_steps() {
+    let parse =
+        |rest| ScenarioFile::parse("a.yaml", format!("version: 1\ntitle: t\n{rest}").as_bytes());
+    for rest in ["topics: {t: }", "topics: {t: }\nsteps:", "topics: {t: }\nsteps: []"] {
+        assert_eq!(parse(rest).unwrap().topics.len(), 1);
+    }
+    assert!(parse("topics:").unwrap_err().to_string().contains("has no `steps`"));
+}

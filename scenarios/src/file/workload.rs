@@ -90,6 +90,18 @@ impl Session<'_, '_> {
         Ok(())
     }
 
+    /// Fails a workload that is still waiting for services which will not respond.
+    pub(super) fn abandon_workload(&mut self) -> Result<()> {
+        if let Workload::Running(process) = &mut self.state.workload {
+            let status = process.kill()?;
+            let output = process.output() + "\nit did not end, and the services made no progress";
+            self.end_workload(status, output)?;
+        } else if self.state.workload.is_pending() {
+            self.state.workload = Workload::None;
+        }
+        Ok(())
+    }
+
     fn end_workload(&mut self, status: ExitStatus, output: String) -> Result<()> {
         let mut bytes = Vec::new();
         File::open(self.instances()?.launcher.acked_file())

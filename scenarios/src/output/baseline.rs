@@ -7,6 +7,7 @@ use testkit::model::internal::ClientHistory;
 use testkit::model::journal::{Entry, ShareRecords};
 
 use super::identity::label;
+use super::letters::letters;
 use super::observation::{consumed_partitions, suggest_output_topics, written_topics};
 use super::order::Sources;
 use super::text::{count, listed};
@@ -63,6 +64,12 @@ pub fn derive_like(
         match runs.iter().any(|(run, _)| !run.acked.is_empty()) {
             true => (expectation.topics, expectation.acked) = (acked_topics(template, runs)?, true),
             false => expectation.records = derive_records(template, runs, first, journal)?,
+        }
+        if !expectation.acked {
+            expectation.unlisted_letters = letters(&expectation, first, journal)
+                .iter()
+                .filter(|it| template.dead_letters.contains(&it.topic))
+                .count();
         }
     }
     let not_checked = expectation.promising(&first.acked, &[]).blind_spots(first, journal);

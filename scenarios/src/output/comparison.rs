@@ -201,6 +201,9 @@ impl Expectation {
         if self.acked {
             phrases.push(match observation.acked.len() {
                 0 => "loss, since the workload acknowledged no record".to_owned(),
+                _ if self.records.is_empty() => {
+                    "the acknowledged ids, which are in no topic".to_owned()
+                }
                 _ => "order, and the records that the workload did not acknowledge".to_owned(),
             });
         }

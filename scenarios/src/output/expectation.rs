@@ -56,6 +56,10 @@ pub struct KeyRecords {
     pub ordered: bool,
 }
 
+fn is_zero(number: &usize) -> bool {
+    *number == 0
+}
+
 fn ordered_by_default() -> bool {
     true
 }
@@ -99,6 +103,9 @@ pub struct Expectation {
     /// The topics in which a record is not lost. They may have more than the expected records.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub dead_letters: Vec<String>,
+    /// The number of dead letters that a run without faults writes, and that `records` lacks.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub unlisted_letters: usize,
     /// Whether exactly the ids that the workload acknowledges are expected. Others may be there too.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub acked: bool,

@@ -5,11 +5,15 @@ use std::collections::BTreeSet;
 use testkit::model::journal::Entry;
 
 use super::observation::{is_internal, written_batches};
-use super::{Difference, Expectation, Observation, Record, input_records};
+use super::{Difference, Expectation, Identity, Observation, Record, input_records};
 
 /// The distinct letters that a run without faults does not write. Unless the output topics are
 /// named, a letter is also what the program wrote to any topic that is not compared.
-fn letters(expectation: &Expectation, observation: &Observation, journal: &[Entry]) -> Vec<Record> {
+pub(super) fn letters(
+    expectation: &Expectation,
+    observation: &Observation,
+    journal: &[Entry],
+) -> Vec<Record> {
     let Expectation { records, topics, dead_letters, acked, .. } = expectation;
     let is_other = |topic: &String| {
         topics.is_empty()
@@ -25,9 +29,23 @@ fn letters(expectation: &Expectation, observation: &Observation, journal: &[Entr
         dead_letters.contains(&it.topic)
             && !expectation.identify(it).is_ok_and(|id| expected.contains_key(&id))
     });
-    let mut seen = BTreeSet::new();
+    // Two letters about one record may differ in a timestamp.
+    let (mut seen, input) = (BTreeSet::new(), input_records(journal));
+    let subject = |it: &Record| match (expectation.id.of(it), &it.quoted(&input)[..]) {
+        (Ok(id), _) if expectation.id != Identity::Value => Some(id.into_bytes()),
+        (_, [quoted]) => quoted.value.clone(),
+        _ => it.value.clone(),
+    };
     let all = declared.cloned().chain(others);
-    all.filter(|it| seen.insert((it.topic.clone(), it.key.clone(), it.value.clone()))).collect()
+    all.filter(|it| seen.insert((it.topic.clone(), it.key.clone(), subject(it)))).collect()
+}
+
+/// Whether `id` is in a letter as a whole word, unlike `order-1` in `order-12`.
+fn mentions(letter: &Record, id: &str) -> bool {
+    let text = letter.value.as_deref().unwrap_or_default();
+    let is_edge = |byte: Option<&u8>| byte.is_none_or(|it| !it.is_ascii_alphanumeric());
+    memchr::memmem::find_iter(text, id)
+        .any(|at| is_edge(text[..at].last()) && is_edge(text.get(at + id.len())))
 }
 
 /// Removes the records that have a letter, and returns their number.
@@ -44,17 +62,31 @@ pub(super) fn remove_diverted(
         return 0;
     }
     let (before, input) = (missing.len(), input_records(journal));
-    let known: BTreeSet<String> = expectation.copies().into_keys().map(|it| it.id).collect();
-    let mut unmatched = Vec::new();
+    let outputs =
+        expectation.copies().into_keys().filter(|it| !expectation.dead_letters.contains(&it.topic));
+    let known: BTreeSet<String> = outputs.map(|it| it.id).collect();
+    let (mut unmatched, mut poison) = (Vec::new(), expectation.unlisted_letters);
     for letter in &letters(expectation, observation, journal) {
         let id = expectation.id.of(letter).ok();
         let is_same = |it: &Difference| id.as_ref() == Some(&it.record.id);
         let is_known = id.as_ref().is_some_and(|id| known.contains(id));
-        // The longest id wins, because `order-12` also holds `order-1`.
         let fit = |it: &Difference| match is_known {
             true => is_same(it).then_some(0),
-            false => letter.contains(it.record.id.as_bytes()).then_some(it.record.id.len()),
+            false => mentions(letter, &it.record.id).then_some(it.record.id.len()),
         };
+        // A fault can change an offset or a count of attempts in the letter of a poison record.
+        let changed = missing.iter().position(|it| it.record.topic == letter.topic);
+        if !is_known
+            && missing.iter().all(|it| it.record.topic == letter.topic || fit(it).is_none())
+        {
+            if let Some(position) = changed {
+                missing.remove(position);
+                continue;
+            } else if poison > 0 {
+                poison -= 1;
+                continue;
+            }
+        }
         let is_letter = !expectation.acked
             && (missing.iter().any(|it| fit(it).is_some())
                 || (!is_known

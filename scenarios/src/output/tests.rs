@@ -243,3 +243,141 @@ fn input_is_needed_to_recognize_its_dead_letter_and_an_early_end() {
         assert_eq!(derived("value", &[output(text), output(text)], &journal).is_ok(), is_usable);
     }
 }
+
+/// Adds `text` to a run as the records of another topic.
+fn with_topic(mut run: Observation, topic: &str, text: &str) -> Observation {
+    let records = output(text).records.into_iter();
+    run.records.extend(records.map(|it| Record { topic: topic.into(), ..it }));
+    run
+}
+
+fn derived_like(
+    template: Value,
+    runs: [Observation; 2],
+    journal: &[Entry],
+) -> Result<Expectation, String> {
+    let template = serde_json::from_value(template).unwrap();
+    let baseline = baseline::derive_like(&template, &[(&runs[0], journal), (&runs[1], journal)]);
+    baseline.map(|it| it.expectation).map_err(|error| error.to_string())
+}
+
+#[test]
+fn exactly_the_acknowledged_records_are_promised() {
+    let run = |acked: &str, text| {
+        let acked = acked.split_whitespace().map(String::from).collect();
+        with_topic(Observation { acked, ..output(text) }, "audit", "x")
+    };
+    let template = json!({"guarantee": "exactly-once"});
+    let expectation =
+        derived_like(template.clone(), [run("a", "a"), run("b", "b c")], &[]).unwrap();
+    assert_eq!(expectation.topics, ["out"]);
+    for (acked, found, verdict) in [
+        ("p q", "q p r r", ""),
+        ("p q", "p r", "1 record lost from out (q)"),
+        ("p", "p p", "1 duplicate in out (p)"),
+        ("", "", ""),
+    ] {
+        assert_eq!(violations(&expectation, &run(acked, found), &[]), verdict);
+    }
+    let unpromised = expectation.compare(&run("", ""), &[]).unwrap().not_checked;
+    assert_eq!(unpromised[0], "loss, since the workload acknowledged no record");
+    let error = derived_like(template, [run("7", "7=a"), run("7", "7=a")], &[]).unwrap_err();
+    assert!(error.contains("$HIGHWATER_ACKED"), "{error}");
+}
+
+#[test]
+fn a_failed_workload_may_not_have_sent_the_missing_records() {
+    let workload = Some(CheckResult { passed: false, output: "503".into() });
+    let run = Observation { workload, ..output("a") };
+    assert_eq!(violations(&expecting("a b"), &run, &[]), "the workload failed (503)");
+}
+
+#[test]
+fn a_poison_record_is_expected_as_a_dead_letter_and_excuses_no_other() {
+    let run = |text, letters| with_topic(output(text), "dead", letters);
+    let runs = [run("o1 o12", "poison"), run("o1 o12", "poison")];
+    let expectation = derived_like(json!({"dead_letters": ["dead"]}), runs, &[]).unwrap();
+    for (text, letters, verdict) in [
+        ("o1", "poison failed:o12", ""),
+        ("o1", "poison poison opaque", ""),
+        ("", "poison failed:o12", "1 record lost from out (o1)"),
+        ("o1", "poison", "1 record lost from out (o12)"),
+        ("o1", "poison o1", "1 record lost from out (o12)"),
+        ("o1 o12", "o1", "1 record lost from dead (poison)"),
+    ] {
+        assert_eq!(
+            violations(&expectation, &run(text, letters), &[]),
+            verdict,
+            "{text}, {letters}"
+        );
+    }
+}
+
+#[test]
+fn a_dead_letter_that_differs_between_runs_excuses_no_other_record() {
+    let run = |text, letters| with_topic(output(text), "dead", letters);
+    let template = json!({"dead_letters": ["dead"]});
+    let dated =
+        derived_like(template.clone(), [run("7 8", "at17"), run("7 8", "at27")], &[]).unwrap();
+    assert_eq!(violations(&dated, &run("8", "at37"), &[]), "1 record lost from out (7)");
+    assert_eq!(violations(&dated, &run("8", "at37 at47"), &[]), "");
+    let counted = derived_like(template, [run("7", "try1"), run("7", "try1")], &[]).unwrap();
+    assert_eq!(violations(&counted, &run("7", "try2"), &[]), "");
+}
+
+#[test]
+fn a_topic_that_is_not_selected_neither_counts_nor_excuses() {
+    let run = |beat| with_topic(output("a b"), "heartbeats", beat);
+    let error = derived_like(json!({}), [run("1"), run("2")], &[]).unwrap_err();
+    assert!(error.ends_with("pass `--output-topic out`"), "{error}");
+    let selected =
+        |topic| derived_like(json!({"topics": [topic]}), [output("a b"), output("a b")], &[]);
+    assert!(selected("uot").unwrap_err().contains("wrote nothing to --output-topic uot"));
+    let journal = [produce("app", "payments", 0, "k", "b")];
+    assert_eq!(
+        violations(&selected("out").unwrap(), &output("a"), &journal),
+        "1 record lost from out (b)"
+    );
+}
+
+#[test]
+fn the_check_alone_decides_about_an_aggregate() {
+    let run = |text, passed| Observation {
+        check: Some(CheckResult { passed, output: String::new() }),
+        ..output(text)
+    };
+    let expectation =
+        derived_like(json!({"check_only": true}), [run("1", true), run("2", true)], &[]).unwrap();
+    assert_eq!(violations(&expectation, &run("9", true), &[]), "");
+    assert_eq!(violations(&expectation, &run("1", false), &[]), "the check failed");
+}
+
+#[test]
+fn a_key_that_an_earlier_stage_spreads_over_partitions_has_no_order() {
+    let fetch = |topic, index| {
+        request("app", "Fetch", json!({"topic": topic, "partition": index, "end_offset": 1}))
+    };
+    for (second, is_ordered) in [(0, true), (1, false)] {
+        let input = produce(testkit::client::CLIENT_ID, "in", 0, "k", "1");
+        let between = [produce("app", "mid", 0, "k", "x"), produce("app", "mid", second, "k", "y")];
+        let journal =
+            [&[input, fetch("in", 0), fetch("mid", 0), fetch("mid", 1)][..], &between].concat();
+        let baseline = derived("value", &[output("k=x k=y"), output("k=x k=y")], &journal).unwrap();
+        assert_eq!(baseline.expectation.records["out"][0].ordered, is_ordered);
+    }
+}
+
+#[test]
+#[cfg(feature = "host")]
+fn a_large_record_is_shortened_and_keeps_its_id() {
+    for id in ["value", "/id"].map(|id| id.parse::<Identity>().unwrap()) {
+        let whole =
+            output(&format!(r#"{{"text":"{}","id":7}}"#, "x".repeat(100_000))).records.remove(0);
+        let mut short = whole.clone();
+        assert!(short.shorten(&id, 1000) <= 100);
+        assert_eq!(id.of(&short), id.of(&whole));
+    }
+    let truncated = Observation { is_truncated: true, ..output("a b") };
+    let verdict = expecting("a b").compare(&truncated, &[]).unwrap().to_string();
+    assert!(verdict.starts_with("read 2 of more than 2 records"), "{verdict}");
+}

@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use broker::core::client_faults::rule::RuleSet;
 use broker::core::client_faults::{CLAIM_CALL, METADATA_CALL, RULES_KEY};
 use parking_lot::Mutex;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use testkit_model::{ActiveClientFault, ClientFault, ClientFaultTable, Error, ErrorKind, internal};
 
 use crate::agent::Agents;
@@ -38,13 +38,26 @@ struct Published {
     #[serde(flatten)]
     rules: RuleSet,
     descriptions: BTreeMap<u64, String>,
+    takes_connection: bool,
+}
+
+/// A broker's request for a verdict. A remote one may be older, and send only the fault's id.
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Claim {
+    OnConnection(u64, Option<u64>),
+    Plain(u64),
 }
 
 impl ClientFaults {
     fn connect(&self, agents: &Agents) {
         self.agents.lock().get_or_insert_with(|| {
             let (table, links) = (self.table.clone(), agents.clone());
-            agents.serve(CLAIM_CALL, move |node, (id, connection): (u64, Option<u64>)| {
+            agents.serve(CLAIM_CALL, move |node, claim| {
+                let (id, connection) = match claim {
+                    Claim::OnConnection(id, connection) => (id, connection),
+                    Claim::Plain(id) => (id, None),
+                };
                 let journal = links.journal().zip(connection);
                 let sender = journal.map(|(journal, id)| internal::sender(&journal, node, id));
                 Ok(internal::decide(&table, id, &sender.unwrap_or_default()))
@@ -57,7 +70,8 @@ impl ClientFaults {
         let agents = self.agents.lock();
         let active = self.table.list().into_iter().filter(|it| !it.is_exhausted());
         let descriptions = active.map(|it| (it.id, format!("client {}", it.fault))).collect();
-        let published = Published { rules: self.table.rule_set(), descriptions };
+        let published =
+            Published { rules: self.table.rule_set(), descriptions, takes_connection: true };
         let publish = |agents: &Agents| agents.publish_all(RULES_KEY, &published);
         agents
             .as_ref()

@@ -191,7 +191,11 @@ impl ClusterSpec {
     /// The options conflict, the data directory has another topology, or a node fails to start.
     pub fn start(&self) -> Result<Cluster> {
         ensure!(self.remote.is_none(), "remote nodes need `foreground::run`");
-        let mut cluster = Plan::new(self)?.launch()?;
+        let mut plan = Plan::new(self)?;
+        if self.fault_proxy {
+            plan.add_supervisor_listener()?;
+        }
+        let mut cluster = plan.launch()?;
         cluster.wait_until_all_live()?;
         Ok(cluster)
     }

@@ -104,6 +104,8 @@ pub(super) struct Situation {
     pub(super) has_unreached_fault: bool,
     /// Whether the program has effects outside Kafka, whose completion the logs do not show.
     pub(super) has_check: bool,
+    /// Whether it was restarted, and takes its work from outside Kafka, where a lease may hold it.
+    pub(super) may_await_lease: bool,
 }
 
 /// What to do next.
@@ -146,6 +148,11 @@ impl Situation {
             Life::Failed | Life::Succeeded => Decision::Finished,
             Life::Starting | Life::Running => match self.idle_timeout() {
                 Some(timeout) if self.idle >= timeout && !self.is_unsettled => Decision::Finished,
+                Some(_)
+                    if self.may_await_lease && self.stalled < self.no_progress_timeout + LONG =>
+                {
+                    Decision::Wait
+                }
                 _ if self.stalled < self.no_progress_timeout.max(2 * self.longest_pause) => {
                     Decision::Wait
                 }
@@ -177,6 +184,9 @@ impl Situation {
             _ if self.has_open_transaction => own_pace(LONG),
             (Output::Incomplete, Committed) if self.is_backing_off => own_pace(LONG),
             (Output::Incomplete, Committed) => own_pace(LOST),
+            (Output::Incomplete, Fetched) if self.may_await_lease => {
+                own_pace(self.no_progress_timeout)
+            }
             (Output::Incomplete, Fetched) => own_pace(LONG),
             (Output::Incomplete, _) => return None,
             (_, Unread) if self.has_check => return None,
@@ -218,6 +228,7 @@ mod tests {
         is_backing_off: false,
         has_unreached_fault: false,
         has_check: false,
+        may_await_lease: false,
     };
     const INCOMPLETE: Situation = Situation { output: Output::Incomplete, ..SERVICE };
 
@@ -258,6 +269,8 @@ mod tests {
             Some((Stuck, 35_000))
         );
         assert_eq!(outcome(INCOMPLETE), Some((Finished, 4000)));
+        let relay = Situation { input: Input::Fetched, may_await_lease: true, ..INCOMPLETE };
+        assert_eq!(outcome(relay), Some((Finished, 35_000)));
         let backing_off = Situation { is_backing_off: true, ..INCOMPLETE };
         assert_eq!(outcome(backing_off), Some((Finished, 15_000)));
     }

@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use serde_json::json;
 use testkit::harness::{Harness, Host};
 use testkit::model::action::Payload;
-use testkit::model::internal::PartitionId;
+use testkit::model::internal::{PartitionId, read_page};
 use testkit::model::snapshot::{Partition, Replica, State};
 use testkit::model::{self, Role, Snapshot};
 
@@ -18,8 +18,6 @@ use super::decision::Input;
 use super::shares;
 use crate::output::{Identity, MAX_READ_RECORDS, Record};
 
-const FIRST_PAGE_RECORDS: usize = 64;
-const PAGE_BYTES: usize = 8 << 20;
 /// The most that is kept of a key or value, before and after [`WHOLE_BYTES`] have been kept in all.
 const RECORD_BYTES: [usize; 2] = [16 << 10, 128];
 const WHOLE_BYTES: usize = 16 << 20;
@@ -106,15 +104,13 @@ impl<'c, 'h> Logs<'c, 'h> {
     /// a few megabytes are in memory at a time.
     fn visit(
         &mut self,
-        (topic, index): &PartitionId,
+        partition: &PartitionId,
         mut visit: impl FnMut(model::Record) -> Result<bool>,
     ) -> Result<()> {
-        let (mut from, mut limit) = (0, FIRST_PAGE_RECORDS);
+        let (engine, mut from) = (self.cluster.engine().clone(), 0);
         loop {
-            let page = self.cluster.read_committed(topic, *index, from, limit)?;
-            let is_last = page.records.len() < limit || page.next_offset >= page.last_stable_offset;
-            let sizes = page.records.iter().map(|it| it.value.as_ref().map_or(0, String::len));
-            limit = (PAGE_BYTES / sizes.max().unwrap_or(0).max(1)).clamp(1, 16 * limit);
+            let page = self.cluster.drive(|driver| read_page(&engine, driver, partition, from))?;
+            let is_last = page.next_offset >= page.last_stable_offset;
             from = page.next_offset;
             for record in page.records {
                 if !visit(record)? {

@@ -172,6 +172,7 @@ impl Supervisor<'_, '_, '_> {
                 self.restart(index)?;
                 continue;
             }
+            self.session.abandon_workload()?;
             let mut open_transactions = self.reading.open_transactions.clone();
             if !self.stop(&situations[index])? {
                 continue;
@@ -231,6 +232,9 @@ impl Supervisor<'_, '_, '_> {
             let (decision, index) = services::decide(&situations, is_pending);
             match decision {
                 Decision::Wait if !is_overdue => std::thread::sleep(POLL_INTERVAL),
+                Decision::Wait if is_pending && self.is_stalled_by_fault() => {
+                    return Ok((Decision::Stuck, index, situations));
+                }
                 Decision::Wait if is_pending => {
                     bail!("the workload has not ended after {limit:?}; raise --command-timeout")
                 }
@@ -245,6 +249,14 @@ impl Supervisor<'_, '_, '_> {
                 _ => return Ok((decision, index, situations)),
             }
         }
+    }
+
+    fn is_stalled_by_fault(&self) -> bool {
+        let stalled = self.now - self.services.latest(|it| it.last_progress);
+        let is_hit = self.session.state.injected.client_faults.iter().any(|it| it.hits > 0);
+        is_hit
+            && self.reading.is_available
+            && stalled >= self.step.timeout().unwrap_or(NO_PROGRESS_TIMEOUT)
     }
 
     /// Runs the triggers that are due, advances the clock, and reads the journal.
@@ -372,6 +384,11 @@ impl Supervisor<'_, '_, '_> {
             expects_retry: activity.expects_retry(),
             is_backing_off: activity.is_backing_off(),
             has_unreached_fault: session.state.injected.client_faults.iter().any(|it| it.hits == 0),
+            may_await_lease: !activity.consumes()
+                && instances
+                    .all
+                    .iter()
+                    .any(|it| it.instance.service == service.name && it.has_failed()),
             has_check: session.options.check.is_some(),
         }
     }

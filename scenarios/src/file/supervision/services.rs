@@ -136,8 +136,12 @@ pub(super) fn decide(situations: &[Situation], is_pending: bool) -> (Decision, u
     let gone = situations.iter().position(|it| {
         it.life == Life::Failed && !it.may_restart && it.decide() == Decision::Finished
     });
+    let failing = situations
+        .iter()
+        .position(|it| is_pending && it.life == Life::Failed && it.decide() == Decision::Stuck);
     (first(Decision::Restart))
         .or(gone.map(|at| (Decision::Finished, at)))
+        .or(failing.map(|at| (Decision::Stuck, at)))
         .or(first(Decision::Wait))
         .or(is_pending.then_some((Decision::Wait, 0)))
         .or(first(Decision::Stuck))

@@ -55,8 +55,9 @@ impl Supervisor<'_, '_, '_> {
         let ended = format!("{} {ended}", label(name));
         let had_fault =
             is_hit || was_killed || had_outage || services.activities().any(|it| it.has_seen_step);
-        let is_unchecked =
-            expectation.records.is_empty() && !expectation.acked && observation.check.is_none();
+        let is_unchecked = expectation.records.is_empty()
+            && (!expectation.acked || !observation.acked.is_empty())
+            && observation.check.is_none();
         let failure = match observation.end {
             _ if !comparison.violations.is_empty() => Some(printable(&comparison.to_string())),
             End::Failed if !had_fault => {

@@ -54,6 +54,17 @@ impl Engine {
         from: i64,
         limit: usize,
     ) -> Result<CommittedRead> {
+        self.read_committed_up_to(driver, (topic, partition), from, Some(limit))
+    }
+
+    /// Without a `limit`, reads what one Fetch returns.
+    pub(crate) fn read_committed_up_to(
+        &self,
+        driver: &mut dyn Driver,
+        (topic, partition): (&str, i32),
+        from: i64,
+        limit: Option<usize>,
+    ) -> Result<CommittedRead> {
         let (what, timeout) = (format!("the leader of {topic}-{partition}"), driver.timeout());
         self.inspect(driver, |run| {
             run.wait_until(&what, timeout, |run| {
@@ -73,7 +84,7 @@ impl Run<'_> {
         node: NodeId,
         (topic, index): (&str, i32),
         from: i64,
-        limit: usize,
+        limit: Option<usize>,
     ) -> Result<Observed<CommittedRead>> {
         let (mut records, mut next_offset, mut ends) = (Vec::new(), from, None);
         loop {
@@ -91,9 +102,10 @@ impl Run<'_> {
             next_offset = decode(&data, offset, &mut records).map_err(|error| {
                 Error::wrong_state(format!("{topic}-{index} on node {node}: {error:#}"))
             })?;
-            let is_done = records.len() > limit || next_offset >= last_stable_offset;
-            if let Some(excess) = records.get(limit) {
-                next_offset = excess.offset;
+            let is_full = limit.map_or(next_offset > offset, |limit| records.len() > limit);
+            let is_done = is_full || next_offset >= last_stable_offset;
+            if let Some(limit) = limit.filter(|_| is_full) {
+                next_offset = records[limit].offset;
                 records.truncate(limit);
             }
             if is_done {
@@ -117,7 +129,8 @@ impl Run<'_> {
         of: (&str, i32),
         from: i64,
     ) -> Result<Observed<Vec<Record>>> {
-        let records = observed!(self.fetch_committed(node, of, from, MAX_RECORDS + 1)?).records;
+        let records =
+            observed!(self.fetch_committed(node, of, from, Some(MAX_RECORDS + 1))?).records;
         if records.len() > MAX_RECORDS {
             Err(too_many_records(of.0, of.1))
         } else {
@@ -190,6 +203,7 @@ impl Run<'_> {
                 let from = committed.unwrap_or(0).max(log_start(seen, leader));
                 if from < end && condition.read_committed {
                     let limit = expected.min(MAX_RECORDS as u64) as usize + 1;
+                    let limit = Some(limit);
                     let read =
                         observed!(self.fetch_committed(leader, (topic, index), from, limit)?);
                     lag += read.records.len() as u64;

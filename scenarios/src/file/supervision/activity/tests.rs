@@ -146,3 +146,17 @@ fn only_a_dead_instance_leaves_orphans() {
     assert_eq!(orphaned, [Some(true), Some(false), None]);
     assert_eq!(activity.orphaned_members(Duration::ZERO), [("g".to_owned(), Some("a".to_owned()))]);
 }
+
+#[test]
+fn traffic_in_an_ignored_topic_is_neither_activity_nor_progress() {
+    for (ignored, seconds) in [("t", 0), ("other", 1)] {
+        for api in ["Produce", "Fetch", "OffsetCommit"] {
+            let mut activity = Activity { ignored: [ignored.into()].into(), ..Activity::default() };
+            let entry = on(1, json!({ "api": api, "group": "g", "partitions": at(4) }));
+            activity
+                .observe(&serde_json::from_value(entry).expect("valid"), Duration::from_secs(1));
+            let times = [activity.last_active, activity.last_progress];
+            assert_eq!(times, [Duration::from_secs(seconds); 2], "{api}");
+        }
+    }
+}

@@ -3,6 +3,8 @@
 
 mod call;
 mod groups;
+#[cfg(test)]
+mod tests;
 mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet};

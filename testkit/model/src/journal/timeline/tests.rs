@@ -399,3 +399,24 @@ fn a_failed_acknowledgement_accepts_nothing_and_a_new_leader_redelivers() {
                 broker 1: the client no longer holds these records";
     assert_eq!((texts(&client)[1], totals(&client)), (text, vec!["1 error", "4 redeliveries"]));
 }
+
+#[test]
+fn each_service_has_its_own_lanes_and_a_worker_is_no_consumer() {
+    let of = |name: &str| json!({"service": name, "instance": name});
+    let killed = json!({"event": "program", "name": "api", "change": "killed", "client_id": null});
+    let entries = [
+        produce(0, Some(0), false, of("ship")),
+        produce(0, Some(1), false, of("pay")),
+        entry(0, killed, &of("api")),
+        request(0, "JoinGroup", json!({"group": "workers", "protocol_type": "connect"})),
+    ];
+    let clients = timelines(&entries).view(0, 0, Vec::new()).clients;
+    let lanes = clients.iter().map(|it| format!("{}, {}", it.name, it.description));
+    let expected = [
+        "app, worker in group workers",
+        "api, service",
+        "pay: app, producer",
+        "ship: app, producer",
+    ];
+    assert_eq!(Vec::from_iter(lanes), expected);
+}

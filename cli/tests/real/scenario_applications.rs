@@ -1,0 +1,171 @@
+//! Services, workloads and their output, with shell scripts around the console clients as programs.
+
+use super::scenario_files::{Project, assert_contains};
+use crate::support::process::text;
+use crate::support::{BINARY, permit};
+
+const RUN: &str = "scenario run a.yaml --real";
+/// `put TOPIC` writes its standard input, and `get TOPIC GROUP` reads and commits two records.
+const CLIENTS: &str = r#"
+put() { "$HIGHWATER" produce --bootstrap-server "$KAFKA_BOOTSTRAP_SERVERS" --topic "$@"; }
+get() { "$HIGHWATER" consume --bootstrap-server "$KAFKA_BOOTSTRAP_SERVERS" --topic $1 --group $2 \
+    --from-beginning --max-messages ${3:-2} --timeout-ms 3000; }
+"#;
+
+fn project(rest: &str) -> Project {
+    let head =
+        "version: 1\ntitle: t\ncluster: {brokers: 1, preset: fast}\ntopics: {in: , mid: , out: }";
+    Project::new(&[("a.yaml", &format!("{head}\n{rest}\n")), ("clients", CLIENTS)])
+}
+
+/// Each of `options` is an option and its value, in which `@` loads the clients.
+#[track_caller]
+fn run(project: &Project, words: &str, options: &[(&str, &str)], status: i32) -> String {
+    let mut command = project.command(words, None);
+    for (option, value) in options {
+        command.arg(option).arg(value.replace('@', ". ./clients; "));
+    }
+    let output = command.env("HIGHWATER", BINARY).output().expect("highwater runs");
+    let printed = text(&output.stdout) + &text(&output.stderr);
+    assert_eq!(output.status.code(), Some(status), "{printed}");
+    printed
+}
+
+#[test]
+fn only_the_service_that_a_trigger_names_is_crashed_and_restarted() {
+    let _permit = permit::shared();
+    let project = project(
+        "services: [pay, ship]
+steps:
+- produce: {topic: in, values: [a, b]}
+- trigger: {api: Produce, service: ship, steps: [kill-command], discard: true}
+- start-command
+- expect-output: {restart: true, records: {mid: [{ids: [a, b]}], out: [{ids: [a, b]}]}}",
+    );
+    let pay = ("--service", "pay=@echo started >> pay.log; get in pay | put mid; sleep 600");
+    let ship = "ship=@cd $HIGHWATER_INSTANCE_DIR; get mid ship >> buffer; put out < buffer";
+    let printed = run(&project, RUN, &[pay, ("--service", ship)], 0);
+    assert_contains(&printed, &["kill the command `ship`", "restart the command `ship`"]);
+    assert_eq!(project.read("pay.log"), "started\n");
+    assert_contains(&run(&project, RUN, &[pay], 1), &["pass --service ship=COMMAND"]);
+}
+
+#[test]
+fn each_instance_has_its_own_directory() {
+    let _permit = permit::shared();
+    let project = project("");
+    let service = ("--service", "a=mkdir $HIGHWATER_INSTANCE_DIR/lock && echo locked >> log");
+    run(&project, RUN, &[service, ("--instances", "3")], 0);
+    assert_eq!(project.read("log"), "locked\n".repeat(3));
+}
+
+#[test]
+fn a_workload_and_a_check_are_never_faulted_and_promise_what_is_acknowledged() {
+    let _permit = permit::shared();
+    let project = project(
+        "steps:
+- client-fault: {topic: out, action: error, error: TOPIC_AUTHORIZATION_FAILED}
+- expect-output: {topics: [out], timeout_ms: 1s}",
+    );
+    let workload = |ids| {
+        format!("@test -e up && printf 'a\\nb\\n' | put out && printf '{ids}' >> $HIGHWATER_ACKED")
+    };
+    let service = ("--service", "api=sleep 0.3; touch up; sleep 600");
+    let check = ("--check", "@get out check | grep b && cp $HIGHWATER_OUTPUT/out.jsonl .");
+    let printed = run(&project, RUN, &[service, ("--workload", &workload("a")), check], 0);
+    assert_contains(&printed, &["read 2 records, expected 1 acknowledged", "never reached"]);
+    let line = r#"{"partition":0,"offset":1,"key":null,"value":"b","headers":[]}"#;
+    assert_eq!(project.read("out.jsonl").lines().nth(1), Some(line));
+
+    let printed = run(&project, RUN, &[service, ("--workload", &workload("a\\nc"))], 1);
+    assert_contains(&printed, &["FAILED", "from out (c)"]);
+    let printed = run(&project, RUN, &[service, ("--workload", "echo got 503; false")], 1);
+    assert_contains(&printed, &["FAILED: the workload failed (got 503)"]);
+}
+
+#[test]
+fn a_workload_that_waits_for_a_service_in_a_crash_loop_has_failed() {
+    let _permit = permit::shared();
+    let project = project("steps: [expect-output: {restart: true, topics: [out]}]");
+    let service =
+        ("--service", "api=test ! -e ran && until test -e ran; do sleep 0.5; done; false");
+    let printed = run(&project, RUN, &[service, ("--workload", "touch ran; sleep 600")], 1);
+    assert_contains(
+        &printed,
+        &["restart the command `api`", "FAILED: the workload failed (it did not end"],
+    );
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_program_that_signals_do_not_reach_gets_no_verdict() {
+    let _permit = permit::heavy();
+    let project = project("steps: [produce: {topic: in, values: [a, b]}]");
+    let service = "a=setsid -w sh -c '@get in g | put out'";
+    let printed = run(&project, "explore a.yaml --jobs 1 --runs 5", &[("--service", service)], 2);
+    assert_contains(&printed, &["cannot be crashed", "No verdict", "signals do not reach"]);
+}
+
+#[test]
+fn large_input_is_stored_beside_a_finding_that_names_its_service() {
+    let _permit = permit::heavy();
+    let project = project("");
+    let rows = String::from_iter((0..3000).map(|row| format!("{row},{row:0300}\n")));
+    std::fs::write(project.0.path().join("in.csv"), format!("k,v\n{rows}")).expect("a file");
+    let copier = |redirect| {
+        format!(
+            "copier=@cd $HIGHWATER_INSTANCE_DIR; get in g 3000 {redirect} buffer; put out < buffer"
+        )
+    };
+    let search = "explore a.yaml --input in=in.csv --input-key k --jobs 2 --max-findings 1 --json";
+    let printed = run(&project, search, &[("--service", &copier(">"))], 1);
+    assert_contains(&printed, &["commit-before-output", r#""service": "copier""#]);
+    assert!(project.read("findings/finding-1.yaml").len() < 2000);
+
+    let replay = "scenario run findings/finding-1.yaml --real";
+    assert_contains(
+        &run(&project, replay, &[("--service", &copier(">"))], 1),
+        &["3000 records lost"],
+    );
+    run(&project, replay, &[("--service", &copier(">>"))], 0);
+    std::fs::remove_file(project.0.path().join("findings/finding-1.data.json")).expect("the data");
+    let printed = run(&project, replay, &[("--service", &copier(">>"))], 1);
+    assert_contains(&printed, &["cannot read findings/finding-1.data.json"]);
+}
+
+#[test]
+fn a_search_runs_on_a_cluster_with_sasl() {
+    let _permit = permit::heavy();
+    let login = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config=\
+        org.apache.kafka.common.security.plain.PlainLoginModule required username=\"a\" password=\"hunter2\";";
+    let project = Project::new(&[("login", login)]);
+    let settings = [
+        "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+        "sasl.enabled.mechanisms=PLAIN",
+        r#"listener.name.plaintext.plain.sasl.jaas.config=PlainLoginModule required user_a="hunter2";"#,
+    ];
+    let script = r#"echo a | "$0" produce --bootstrap-server {bootstrap} --topic out --command-config login"#;
+    let mut command = project.command("explore --runs 1 --jobs 1", None);
+    command.args(settings.iter().flat_map(|setting| ["--set", setting]));
+    let output = command.args(["--", "sh", "-c", script, BINARY]).output().expect("highwater runs");
+    let printed =
+        text(&output.stdout) + &text(&output.stderr) + &project.read("findings/report.html");
+    assert_contains(&printed, &["writes 1 record to out", "No finding in 1 run"]);
+    assert!(!printed.contains("hunter2"));
+}
+
+#[test]
+fn invalid_options_are_rejected_without_their_commands() {
+    let project = project("");
+    for (words, option, message) in [
+        ("explore", ("--service", "psql -W hunter2"), "--service number 1: expected NAME=COMMAND"),
+        ("explore", ("--service", "psql hunter2 a=b"), "--service number 1: expected NAME=COMMAND"),
+        ("explore --service a=x", ("--service", "a=hunter2"), "--service a is given twice"),
+        ("explore --check-only", ("--service", "a=hunter2"), "--check-only needs --check"),
+        ("explore --instances 17", ("--service", "a=hunter2"), "--instances is at most 16"),
+        ("explore --input in=none.csv", ("--service", "a=hunter2"), "none.csv: cannot read it"),
+    ] {
+        let printed = run(&project, words, &[option], 2);
+        assert!(printed.contains(message) && !printed.contains("hunter2"), "{printed}");
+    }
+}
