@@ -375,10 +375,10 @@ func (Drop) ActionName() string { return "drop" }
 //     and Fetch responses (KIP-951) are never stale.
 //
 // A request must match every filter that is set: `api`, `topic`, `partition`, `group`,
-// `transaction`, `with_records`, `with_acknowledgements`, `client_id` and `node`. Without
-// filters, every client request matches, including ApiVersions. Requests between nodes never
-// match, nor do those of `describe`, `check`, `health` and waits. A fault that contradicts
-// itself or can never match is rejected.
+// `transaction`, `with_records`, `with_acknowledgements`, `client_id`, `service` and `node`.
+// Without filters, every client request matches, including ApiVersions. Requests between nodes
+// never match, nor do those of `describe`, `check`, `health` and waits. A fault that
+// contradicts itself or can never match is rejected.
 //
 // Hits are counted per request for the whole cluster, before the client sees the effect, and
 // stay exact across leader changes and restarts. A fault that has reached its `count` stays
@@ -427,6 +427,9 @@ type ClientFault struct {
 
 	// Random seed for `probability`. The same seed affects the same matches.
 	Seed *int `json:"seed,omitzero"`
+
+	// The `--service` that sends the request. Only a scenario that runs services knows them.
+	Service string `json:"service,omitzero"`
 
 	// Number of matching requests to let through first.
 	Skip *int `json:"skip,omitzero"`

@@ -314,10 +314,10 @@ export interface Drop {
  *   Fetch responses (KIP-951) are never stale.
  *
  * A request must match every filter that is set: `api`, `topic`, `partition`, `group`,
- * `transaction`, `with_records`, `with_acknowledgements`, `client_id` and `node`. Without
- * filters, every client request matches, including ApiVersions. Requests between nodes never
- * match, nor do those of `describe`, `check`, `health` and waits. A fault that contradicts
- * itself or can never match is rejected.
+ * `transaction`, `with_records`, `with_acknowledgements`, `client_id`, `service` and `node`.
+ * Without filters, every client request matches, including ApiVersions. Requests between nodes
+ * never match, nor do those of `describe`, `check`, `health` and waits. A fault that
+ * contradicts itself or can never match is rejected.
  *
  * Hits are counted per request for the whole cluster, before the client sees the effect, and
  * stay exact across leader changes and restarts. A fault that has reached its `count` stays
@@ -361,6 +361,8 @@ export interface ClientFault {
   probability?: number;
   /** Random seed for `probability`. The same seed affects the same matches. */
   seed?: number;
+  /** The `--service` that sends the request. Only a scenario that runs services knows them. */
+  service?: string;
   /** Number of matching requests to let through first. */
   skip?: number;
   /** A topic that the request names, by name or id. It need not exist yet. */

@@ -390,10 +390,10 @@ class ClientFault(Action):
       and Fetch responses (KIP-951) are never stale.
 
     A request must match every filter that is set: `api`, `topic`, `partition`, `group`,
-    `transaction`, `with_records`, `with_acknowledgements`, `client_id` and `node`. Without
-    filters, every client request matches, including ApiVersions. Requests between nodes never
-    match, nor do those of `describe`, `check`, `health` and waits. A fault that contradicts
-    itself or can never match is rejected.
+    `transaction`, `with_records`, `with_acknowledgements`, `client_id`, `service` and `node`.
+    Without filters, every client request matches, including ApiVersions. Requests between
+    nodes never match, nor do those of `describe`, `check`, `health` and waits. A fault that
+    contradicts itself or can never match is rejected.
 
     Hits are counted per request for the whole cluster, before the client sees the effect, and
     stay exact across leader changes and restarts. A fault that has reached its `count` stays
@@ -437,6 +437,8 @@ class ClientFault(Action):
     """The probability that each later match is affected: above 0 and at most 1."""
     seed: int | None = None
     """Random seed for `probability`. The same seed affects the same matches."""
+    service: str | None = None
+    """The `--service` that sends the request. Only a scenario that runs services knows them."""
     skip: int | None = None
     """Number of matching requests to let through first."""
     topic: str | None = None

@@ -990,11 +990,11 @@ public abstract class Action {
      *
      * <p>A request must match every filter that is set: <code>api</code>, <code>topic</code>,
      * <code>partition</code>, <code>group</code>, <code>transaction</code>,
-     * <code>with_records</code>, <code>with_acknowledgements</code>, <code>client_id</code> and
-     * <code>node</code>. Without filters, every client request matches, including ApiVersions.
-     * Requests between nodes never match, nor do those of <code>describe</code>,
-     * <code>check</code>, <code>health</code> and waits. A fault that contradicts itself or can
-     * never match is rejected.
+     * <code>with_records</code>, <code>with_acknowledgements</code>, <code>client_id</code>,
+     * <code>service</code> and <code>node</code>. Without filters, every client request
+     * matches, including ApiVersions. Requests between nodes never match, nor do those of
+     * <code>describe</code>, <code>check</code>, <code>health</code> and waits. A fault that
+     * contradicts itself or can never match is rejected.
      *
      * <p>Hits are counted per request for the whole cluster, before the client sees the effect,
      * and stay exact across leader changes and restarts. A fault that has reached its
@@ -1105,6 +1105,15 @@ public abstract class Action {
         /** Random seed for <code>probability</code>. The same seed affects the same matches. */
         public ClientFault seed(long seed) {
             arguments.put("seed", seed);
+            return this;
+        }
+
+        /**
+         * The <code>--service</code> that sends the request. Only a scenario that runs services
+         * knows them.
+         */
+        public ClientFault service(String service) {
+            arguments.put("service", service);
             return this;
         }
 
