@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use anyhow::Result;
 use protocol::messages::MetadataResponse;
+use testkit_client::{Client, ClientSecurity};
 use testkit_model::wait::until;
 use testkit_model::{Action, Condition, Error, Outcome};
 
-use crate::observe::{fetch_metadata, live_nodes};
+use crate::observe::live_nodes;
 use crate::{Cluster, ClusterDriver, KafkaCluster, KafkaDriver, NodeId};
 
 const ALL_LIVE: &str = "all brokers to be live on all nodes";
@@ -45,8 +46,12 @@ impl Cluster {
     /// # Errors
     /// See [`Cluster::wait_for`].
     pub fn wait_until_all_live(&mut self) -> Result<()> {
-        let (brokers, timeout) = (self.responsive_brokers(), self.plan.spec.timeout);
-        self.wait_for(ALL_LIVE, |_| Ok(check_each(&brokers, timeout, &all_live(&brokers))))
+        let (mut brokers, timeout) = (self.responsive_brokers(), self.plan.spec.timeout);
+        for (node, address) in &mut brokers {
+            *address = self.plan.supervisor_address(self.layout(*node));
+        }
+        let (security, check) = (self.plan.supervisor_security(), all_live(&brokers));
+        self.wait_for(ALL_LIVE, |_| Ok(check_each(&brokers, &security, timeout, &check)))
     }
 }
 
@@ -63,7 +68,7 @@ impl KafkaCluster {
         let brokers = self.responsive_brokers();
         Ok(until(&mut KafkaDriver(self), what, |_| {
             brokers.keys().try_for_each(|node| self.check_alive(*node))?;
-            Ok(check_each(&brokers, Self::TIMEOUT, check))
+            Ok(check_each(&brokers, &ClientSecurity::default(), Self::TIMEOUT, check))
         })?)
     }
 }
@@ -73,12 +78,14 @@ type MetadataCheck<'a> = &'a dyn Fn(&MetadataResponse) -> Result<(), String>;
 
 fn check_each(
     brokers: &BTreeMap<NodeId, String>,
+    security: &ClientSecurity,
     timeout: Duration,
     check: MetadataCheck<'_>,
 ) -> Result<(), String> {
     brokers.iter().try_for_each(|(node, address)| {
-        let response = fetch_metadata(address, timeout).map_err(|error| format!("{error:#}"));
-        let checked = response.and_then(|(_, metadata)| check(&metadata));
+        let client = Client::connect_with(address, timeout, security);
+        let response = client.and_then(|client| client.internal().metadata());
+        let checked = response.map_err(|error| format!("{error:#}")).and_then(|it| check(&it));
         checked.map_err(|state| format!("node {node}: {state}"))
     })
 }
