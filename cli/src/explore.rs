@@ -58,7 +58,7 @@ pub struct ExploreArguments {
     /// The column, field or JSON pointer that holds the keys of --input.
     #[arg(long, value_name = "FIELD")]
     input_key: Option<String>,
-    /// Judge only this topic, and count only its writes as progress (repeatable). The default is
+    /// Check only this topic, and count only its writes as progress (repeatable). The default is
     /// every topic that the program writes.
     #[arg(long = "output-topic", value_name = "TOPIC")]
     output_topics: Vec<String>,

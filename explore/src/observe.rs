@@ -267,7 +267,7 @@ fn describe(behaviors: &[Behavior], baseline: &Baseline, run: &ProgramRun) -> St
         _ => " in transactions",
     };
     parts.push(match expectation.records.values().flatten().map(|key| key.ids.len()).sum() {
-        _ if expectation.check_only => "has output that only --check judges".to_owned(),
+        _ if expectation.check_only => "has output on which only --check decides".to_owned(),
         _ if topics.is_empty() => "writes nothing to Kafka".to_owned(),
         _ if expectation.acked => {
             format!("writes what the workload acknowledges to {}{manner}", listed(&topics))

@@ -33,7 +33,7 @@ pub struct Options<'a> {
     pub instances: NonZeroUsize,
     /// A shell command that starts after the services, and is never faulted.
     pub workload: Option<String>,
-    /// The topics that are judged and count as progress. The default is all that are written.
+    /// The topics that are checked and count as progress. The default is all that are written.
     pub output_topics: Vec<String>,
     /// The topics in which a record is not lost.
     pub dead_letters: Vec<String>,
@@ -128,7 +128,7 @@ impl Options<'_> {
         command.map_err(|error| Error::Input(error.to_string()))
     }
 
-    /// How the output is judged, before the expected records are known.
+    /// How the output is checked, before the expected records are known.
     pub(crate) fn expectation(&self) -> Result<Expectation, Error> {
         if self.check_only && self.check.is_none() {
             return Err(Error::Input("--check-only needs --check COMMAND".into()));

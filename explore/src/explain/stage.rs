@@ -183,10 +183,10 @@ fn stage(
 ) -> (Duration, Stage) {
     let (output, input) =
         (innocent.checked_sub(1).map(|at| route[at]), route.get(innocent).copied());
-    let is_judged =
+    let is_checked =
         |topic: &String| history.recording.comparison.expectation.records.contains_key(topic);
-    // Without a match, nothing shows that the record reached a topic which is not judged.
-    let is_certain = input.is_none_or(|it| source == Some(it) || is_judged(it) || !was_never_sent);
+    // Without a match, nothing shows that the record reached a topic which is not checked.
+    let is_certain = input.is_none_or(|it| source == Some(it) || is_checked(it) || !was_never_sent);
     let external =
         flow.topics.keys().filter(|it| !flow.is_intermediate(it)).map(|it| (*it).clone());
     let inputs = input.map_or_else(|| external.collect(), |it| [it.clone()].into());

@@ -33,7 +33,7 @@ pub struct ExpectOutput {
     /// Whether exactly the ids that the workload acknowledges are expected, even if there are none.
     #[serde(default)]
     pub acked: bool,
-    /// The output topics. Writes to other topics are not judged, and are no progress.
+    /// The output topics. Writes to other topics are not checked, and are no progress.
     #[serde(default)]
     pub topics: Vec<String>,
     /// The topics in which a record is not lost.

@@ -85,7 +85,7 @@ impl fmt::Display for Comparison {
             if self.is_truncated { format!("{} of more than ", self.read) } else { String::new() };
         write!(f, "read {part}{}", count(self.read, "record"))?;
         if self.expectation.check_only {
-            return f.write_str(", which only the check judges");
+            return f.write_str(", on which only the check decides");
         }
         if self.expectation.records.is_empty() {
             return f.write_str(", with no expected records to compare");

@@ -129,7 +129,7 @@ impl Expectation {
     }
 
     /// The topics that are compared, other than dead letters. It is empty if any may be.
-    pub(crate) fn judged_topics(&self) -> BTreeSet<String> {
+    pub(crate) fn checked_topics(&self) -> BTreeSet<String> {
         let named = self.records.keys().chain(&self.topics);
         named.filter(|it| !self.dead_letters.contains(it)).cloned().collect()
     }
@@ -147,7 +147,7 @@ impl Expectation {
             records.map(|it| it.topic.clone()).collect()
         };
         let choices: [BTreeSet<String>; 3] =
-            [self.judged_topics(), topics(&mut { matching }), topics(&mut output())];
+            [self.checked_topics(), topics(&mut { matching }), topics(&mut output())];
         let group = KeyRecords { key: None, ids: Vec::from_iter(ids.clone()), ordered: false };
         let topics = choices.into_iter().find(|it| !it.is_empty()).unwrap_or_default();
         let records = topics.into_iter().map(|topic| (topic, vec![group.clone()])).collect();

@@ -92,7 +92,7 @@ pub(super) fn remove_diverted(
                 || (!is_known
                     && (expectation.dead_letters.contains(&letter.topic)
                         || !letter.quoted(&input).is_empty())));
-        for topic in expectation.judged_topics() {
+        for topic in expectation.checked_topics() {
             let own = missing.iter().enumerate().filter(|(_, it)| it.record.topic == topic);
             match own.filter_map(|(position, it)| Some((fit(it)?, position))).max() {
                 Some((_, position)) => _ = missing.remove(position),

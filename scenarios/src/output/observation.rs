@@ -199,7 +199,7 @@ pub fn suggest_output_topics(journal: &[Entry], candidates: &BTreeSet<String>) -
     let topics = if carriers.is_empty() { Vec::from_iter(candidates) } else { carriers };
     let options = topics.iter().map(|it| format!("--output-topic {}", shell_word(it)));
     let options = options.reduce(|all, next| format!("{all} {next}"))?;
-    Some(format!("To judge only its output, pass `{options}`"))
+    Some(format!("To check only its output, pass `{options}`"))
 }
 
 /// The records that the scenario's own steps or its workload wrote to the topics that the program fetches.

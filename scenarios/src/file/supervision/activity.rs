@@ -132,8 +132,8 @@ impl Activity {
     }
 
     fn is_work(&self, call: Call<'_>) -> bool {
-        let is_judged = call.partitions.iter().any(|it| !self.ignored.contains(&it.topic));
-        WORK.contains(&call.api) && (is_judged || call.partitions.is_empty())
+        let is_checked = call.partitions.iter().any(|it| !self.ignored.contains(&it.topic));
+        WORK.contains(&call.api) && (is_checked || call.partitions.is_empty())
     }
 
     /// Whether it is known to read topics that it does not write.

@@ -130,7 +130,7 @@ pub(super) fn expect_output(
     let selected = if step.topics.is_empty() {
         BTreeSet::new()
     } else {
-        &expectation.judged_topics() | &step.dead_letters.iter().cloned().collect()
+        &expectation.checked_topics() | &step.dead_letters.iter().cloned().collect()
     };
     let mut supervisor = Supervisor {
         services: Services::new(session.instances()?, selected),

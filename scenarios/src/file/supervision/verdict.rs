@@ -28,7 +28,7 @@ impl Supervisor<'_, '_, '_> {
 
     /// Adds the output and the workload's result to `observation`.
     pub(super) fn observe(&mut self, observation: Observation) -> Result<Observation> {
-        let mut topics: BTreeSet<String> = self.expectation.judged_topics();
+        let mut topics: BTreeSet<String> = self.expectation.checked_topics();
         if topics.is_empty() {
             topics = written_topics(&all_entries(&self.journal).0);
         }
