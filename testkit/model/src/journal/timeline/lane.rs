@@ -11,7 +11,9 @@ use super::view::Role;
 use super::waits::{MAX_TRACKED, PartitionWaits, RECENT_US, Wait};
 use crate::NodeId;
 use crate::journal::history::{Call, Part};
-use crate::journal::{Applied, Delivery, Entry, Record, Request, ShareRecords, has_failed};
+use crate::journal::{
+    Applied, Delivery, Entry, ProgramChange, Record, Request, ShareRecords, has_failed,
+};
 use crate::text::quote;
 
 /// Beyond this, the older half is folded, and then the oldest facts are dropped.
@@ -184,6 +186,22 @@ impl Lane {
             self.brokers.insert(node, (at_us, true));
         }
         stalls.into_iter().for_each(|stall| self.push(stall));
+    }
+
+    /// Only the lane of a service's instance gets this.
+    pub(super) fn on_process(&mut self, at_us: u64, change: &ProgramChange) {
+        self.end_trouble(at_us);
+        let kind = match change {
+            ProgramChange::Frozen => {
+                self.begin_trouble(at_us, "the process is frozen".to_owned(), false);
+                Kind::Note
+            }
+            ProgramChange::Started | ProgramChange::Thawed => Kind::Note,
+            // The signal that ended it is already there.
+            ProgramChange::Exited { status: None } if self.has_exited() => return,
+            _ => Kind::Exit,
+        };
+        self.push(Fact::new(kind, at_us, format!("The process {change}")));
     }
 
     /// `is_last` means that its client id has no connection left, in any role.

@@ -33,7 +33,6 @@ mod waits;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use self::fact::Fact;
 pub use self::fact::{Kind, Tone};
 use self::lane::{Identity, Lane, instance_of, name_of};
 pub use self::view::{Client, Item, Mark, MarkKind, Role, State, Status, View};
@@ -144,7 +143,7 @@ impl Timelines {
                 let lane =
                     instance_of(entry).and_then(|_| self.lane(Identity::plain(entry), entry.at_us));
                 if let Some(lane) = lane {
-                    lane.push(Fact::new(Kind::Note, entry.at_us, format!("The process {change}")));
+                    lane.on_process(entry.at_us, change);
                 }
                 self.add_mark(mark(MarkKind::Program, format!("Program {} {change}", quote(name))));
             }

@@ -420,3 +420,26 @@ fn each_service_has_its_own_lanes_and_a_worker_is_no_consumer() {
     ];
     assert_eq!(Vec::from_iter(lanes), expected);
 }
+
+#[test]
+fn the_lane_of_a_service_shows_its_crash_and_its_freeze() {
+    let changes = [
+        (0, json!("started")),
+        (3_000, json!("killed")),
+        (3_010, json!({"exited": {"status": null}})),
+        (6_000, json!("started")),
+        (9_000, json!("frozen")),
+        (14_000, json!("thawed")),
+    ];
+    let entries = changes.map(|(at_ms, change)| {
+        let event = json!({"event": "program", "name": "api", "change": change, "client_id": null});
+        entry(at_ms, event, &json!({"service": "api", "instance": "api"}))
+    });
+    let view = timelines(&entries).view(0, 14_000_000, Vec::new());
+    let items = view.clients[0].items.iter().filter(|it| it.kind != Kind::Note);
+    let expected = [
+        (Kind::Exit, "The process was killed"),
+        (Kind::Stall, "Stalled for 5.0 s: the process is frozen"),
+    ];
+    assert_eq!(Vec::from_iter(items.map(|it| (it.kind, it.text.as_str()))), expected);
+}
