@@ -121,6 +121,8 @@ fn rows(
     let mut reader = reader(delimiter.unwrap_or(b'\t'));
     let header = reader.headers().map_err(|error| error.to_string())?;
     let names = Vec::from_iter(header.iter().map(|name| name.trim().to_owned()));
+    // Spaces around the names show that the file has them around its separators.
+    let is_padded = header.iter().any(|name| name.trim() != name);
     if names.iter().collect::<std::collections::BTreeSet<_>>().len() < names.len() {
         return Err("the first line must name each column once".to_owned());
     }
@@ -135,7 +137,10 @@ fn rows(
                 names.len()
             ));
         }
-        Ok((line, Value::from_iter(names.iter().map(String::as_str).zip(&row)).to_string()))
+        let cells = row.iter().map(|cell| if is_padded { cell.trim() } else { cell });
+        // A separator at the end of each line is not a column.
+        let fields = names.iter().map(String::as_str).zip(cells).filter(|it| *it != ("", ""));
+        Ok((line, Value::from_iter(fields).to_string()))
     }))
 }
 
@@ -164,6 +169,8 @@ mod tests {
             (br#"{"o":{"id":"x"}}"#, "log", Some("/o/id"), r#"x={"o":{"id":"x"}}"#),
             (b"k,v\na,\"1,\n2\"\n,\n", "csv", Some("k"), r#"a={"k":"a","v":"1,\n2"}"#),
             (b"k; v\na;1,5\n", "csv", Some("v"), r#"1,5={"k":"a","v":"1,5"}"#),
+            (b"k, v,\na, b,\n", "csv", Some("v"), r#"b={"k":"a","v":"b"}"#),
+            (b"k,v\na, b\n", "csv", None, r#"={"k":"a","v":" b"}"#),
             (b"\xff\xfek\0\n\0a\0", "tsv", None, r#"={"k":"a"}"#),
             (b"k,v\na,1\nb\n", "csv", None, "line 3 has 1 columns"),
             (b"k,k\na,1\n", "csv", None, "the first line must name each column once"),
