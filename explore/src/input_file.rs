@@ -130,6 +130,11 @@ fn rows(
     Ok(reader.into_records().filter(move |row| !row.as_ref().is_ok_and(is_blank)).map(move |row| {
         let row = row.map_err(|error| error.to_string())?;
         let line = row.position().map_or(0, csv::Position::line);
+        // The parser lets such a cell run to the end of the file.
+        let last = row.iter().next_back().filter(|cell| cell.trim().contains('\n'));
+        if last.is_some_and(|cell| text.ends_with(cell)) {
+            return Err(format!("line {line} opens a quote that is never closed"));
+        }
         if row.len() != names.len() {
             return Err(format!(
                 "line {line} has {} columns, but the first has {}",
@@ -173,6 +178,7 @@ mod tests {
             (b"k,v\na, b\n", "csv", None, r#"={"k":"a","v":" b"}"#),
             (b"\xff\xfek\0\n\0a\0", "tsv", None, r#"={"k":"a"}"#),
             (b"k,v\na,1\nb\n", "csv", None, "line 3 has 1 columns"),
+            (b"k,v\na,\"1\nb,2\n", "csv", None, "line 2 opens a quote that is never closed"),
             (b"k,k\na,1\n", "csv", None, "the first line must name each column once"),
             (
                 b"k,v\na,1\n",

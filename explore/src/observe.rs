@@ -109,8 +109,18 @@ pub(crate) fn observe(
     let runs = runs.map_err(Error::Observation)?;
     let journals: Vec<&[Entry]> = runs.iter().map(|(run, _)| run.journal.as_slice()).collect();
     let outputs = runs.iter().map(|(run, output)| (&output.observation, run.journal.as_slice()));
-    let baseline = derive_like(&options.expectation()?, &outputs.collect::<Vec<_>>())
+    let mut baseline = derive_like(&options.expectation()?, &outputs.collect::<Vec<_>>())
         .map_err(|error| Error::Observation(error.to_string()))?;
+    let (first, _) = runs[0];
+    for (name, _) in &options.services {
+        let is_own = |it: &Entry| it.is_from_program() && it.sender.service.as_ref() == Some(name);
+        let has_run = first.instances.iter().any(|it| it.service == *name && it.was_stopped);
+        if !has_run && !first.journal.iter().any(is_own) {
+            baseline
+                .not_checked
+                .push(format!("the service {name}, which exited without connecting"));
+        }
+    }
     let behavior = |name| Behavior::of_service(&journals, name, options.workload.is_some());
     let behaviors = match &options.services[..] {
         [] => vec![behavior(None)],
@@ -177,10 +187,10 @@ fn usable<'a>(
             format!("the program's {} to a scenario file.", skipped.unwrap_or_default())
         }
         (None, None) => format!("a run without faults did not finish: {reason}"),
-        (None, Some(_)) if options.check.is_none() && !has_output => no_output(
-            &Behavior::of(&[&run.journal]),
-            options.file.is_some() || !options.inputs.is_empty(),
-        ),
+        (None, Some(_)) if options.check.is_none() && !has_output => {
+            let has_input = options.file.is_some() || !options.inputs.is_empty();
+            no_output(&Behavior::of(&[&run.journal]), has_input) + &last_failure(&run.journal)
+        }
         (None, Some(output)) => return Ok((run, output)),
     };
     Err(problem + &last_lines(&instance.output))
@@ -195,7 +205,7 @@ fn failure(instance: &Instance) -> Option<ExitStatus> {
     instance.status.filter(|it| !it.success() && !instance.was_stopped && !instance.was_killed)
 }
 
-fn no_output(behavior: &Behavior, has_file: bool) -> String {
+fn no_output(behavior: &Behavior, has_input: bool) -> String {
     let is_consumer = [ApiKey::JoinGroup, ApiKey::ConsumerGroupHeartbeat, ApiKey::OffsetFetch];
     if behavior.consumes() {
         format!(
@@ -204,26 +214,34 @@ fn no_output(behavior: &Behavior, has_file: bool) -> String {
              after each run, and `--reset COMMAND` to clear it before.",
             listed(&behavior.inputs)
         )
-    } else if !has_file {
+    } else if !has_input {
         "the program connected, but read and wrote no record.\n\n\
          If it needs input, pass `--input TOPIC=FILE`, a --workload, or a scenario file that \
          creates its topics and produces records. `highwater scenario new` writes one."
             .to_owned()
     } else if behavior.sends(ApiKey::ShareGroupHeartbeat) {
         "the program's share consumer received no record, and nothing was written.\n\n\
-         Check that the file produces to the topics that it subscribes to."
+         Check that the input is in the topics that it subscribes to."
             .to_owned()
     } else if is_consumer.into_iter().any(|api| behavior.sends(api)) {
         "the program's consumer received no record, and nothing was written.\n\n\
-         Check that the file produces to the topics that it reads. The input is there before the \
+         Check that the input is in the topics that it reads. The input is there before the \
          program starts, so set auto.offset.reset=earliest, or put `start-command` and a `sleep` \
          before the `produce` steps."
             .to_owned()
     } else {
         "the program connected, but read and wrote no record.\n\n\
-         Check that it uses the topics in the file, and that it flushes its producer before it exits."
+         Check that it uses the topics of the input, and that it flushes its producer before it exits."
             .to_owned()
     }
+}
+
+/// Shows a misspelled topic or a wrong password. A new cluster always lacks a coordinator at first.
+fn last_failure(journal: &[Entry]) -> String {
+    let calls = program_calls(journal).filter(|it| it.api != ApiKey::FindCoordinator);
+    let failed = calls.filter(|it| !it.errors.is_empty() && it.api != ApiKey::JoinGroup).last();
+    let line = failed.map(|it| printable(&it.entry.event.to_string()));
+    line.map_or(String::new(), |line| format!("\n\nIts last failed request: {line}"))
 }
 
 fn last_lines(output: &str) -> String {

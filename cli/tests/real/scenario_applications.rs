@@ -60,6 +60,23 @@ fn each_instance_has_its_own_directory() {
 }
 
 #[test]
+fn an_instance_is_restarted_while_another_waits_for_a_rebalance() {
+    let _permit = permit::shared();
+    let project = project(
+        "steps:
+- produce: {topic: in, values: [a, b]}
+- client-fault: {api: JoinGroup, action: delay, delay_ms: 8000, count: 1}
+- start-command
+- expect-output: {restart: true, records: {out: [{ids: [a, b]}]}}",
+    );
+    let service =
+        "a=@if mkdir one; then get in g | put out; elif mkdir two; then sleep 1; false; fi";
+    let printed = run(&project, RUN, &[("--service", service), ("--instances", "2")], 0);
+    let before_join = printed.split("JoinGroup group g").next().unwrap_or_default();
+    assert_contains(before_join, &["restart the command"]);
+}
+
+#[test]
 fn a_workload_and_a_check_are_never_faulted_and_promise_what_is_acknowledged() {
     let _permit = permit::shared();
     let project = project(
@@ -81,6 +98,26 @@ fn a_workload_and_a_check_are_never_faulted_and_promise_what_is_acknowledged() {
     assert_contains(&printed, &["FAILED", "from out (c)"]);
     let printed = run(&project, RUN, &[service, ("--workload", "echo got 503; false")], 1);
     assert_contains(&printed, &["FAILED: the workload failed (got 503)"]);
+}
+
+#[test]
+fn a_workload_that_acknowledges_nothing_without_a_fault_does_not_pass() {
+    let _permit = permit::shared();
+    let project = project("steps: [expect-output: {topics: [out], acked: true, timeout_ms: 1s}]");
+    let printed = run(&project, RUN, &[("--service", "api=true"), ("--workload", "true")], 1);
+    assert_contains(&printed, &["FAILED: the workload acknowledged no record"]);
+}
+
+#[test]
+fn a_search_names_a_service_that_did_nothing_and_a_topic_that_is_missing() {
+    let _permit = permit::heavy();
+    let project = project("steps: [produce: {topic: in, values: [a, b]}]");
+    let search = "explore a.yaml --jobs 1 --runs 1";
+    let services = [("--service", "pay=@echo a | put out"), ("--service", "ship=true")];
+    let printed = run(&project, search, &services, 0);
+    assert_contains(&printed, &["- the service ship, which exited without connecting"]);
+    let printed = run(&project, search, &[("--service", "pay=@get inn g; true")], 2);
+    assert_contains(&printed, &["Its last failed request: Metadata inn: UNKNOWN_TOPIC"]);
 }
 
 #[test]

@@ -135,7 +135,8 @@ pub(super) fn failed_check(history: &History<'_>, violation: &Violation) -> Matc
             Some(_) => "If effects are repeated, make them idempotent, because a share group delivers at \
                  least once. If they are missing, accept records only after them.",
             None => "If effects are repeated, make them idempotent, or store the offset with them in one \
-                 transaction. If they are missing, commit offsets only after them.",
+                 transaction. If they are missing, commit offsets only after them, and restore any \
+                 state in memory after a restart or a rebalance.",
         }),
         evidence,
     }

@@ -51,6 +51,7 @@ pub fn derive_like(
     }
     let is_observable = |run: &Observation| !run.records.is_empty() || run.check.is_some();
     let Some((first, journal)) = runs.iter().find(|(run, _)| is_observable(run)) else {
+        runs.iter().try_for_each(|(run, journal)| check_topics(template, run, journal))?;
         return Err(OutputError(
             "nothing was observed: without faults, the program wrote no record that a \
              read_committed consumer sees. Give it input in a scenario file, or pass --check COMMAND \
@@ -66,10 +67,11 @@ pub fn derive_like(
             false => expectation.records = derive_records(template, runs, first, journal)?,
         }
         if !expectation.acked {
-            expectation.unlisted_letters = letters(&expectation, first, journal)
-                .iter()
-                .filter(|it| template.dead_letters.contains(&it.topic))
-                .count();
+            let counts = runs.iter().map(|(run, journal)| {
+                let letters = letters(&expectation, run, journal);
+                letters.iter().filter(|it| template.dead_letters.contains(&it.topic)).count()
+            });
+            expectation.unlisted_letters = counts.min().unwrap_or(0);
         }
     }
     let not_checked = expectation.promising(&first.acked, &[]).blind_spots(first, journal);
@@ -116,7 +118,7 @@ fn derive_records(
                 groups.iter_mut().for_each(|it| it.ordered &= !is_letters);
                 records.insert(topic.clone(), groups);
             }
-            // Letters often hold a timestamp or a stack trace. They are then listed as not checked.
+            // Letters often hold a timestamp or a stack trace. They are then only counted.
             Err(_) if is_letters => {}
             Err(error) => _ = failure.get_or_insert(error),
         }

@@ -158,6 +158,9 @@ impl Expectation {
                 .not_checked
                 .push(format!("{records} that the program wrote to another topic"));
         }
+        if !observation.is_truncated && comparison.violations.is_empty() {
+            missing.extend(letters::missing_unlisted(self, &observation.records));
+        }
         comparison.add_shortfall(missing, observation);
         if self.guarantee == Guarantee::ExactlyOnce {
             let mut duplicated = select(|expected, found| expected > 0 && found > expected);
@@ -229,7 +232,13 @@ impl Expectation {
             }
         }
         let written = written_batches(journal).map(|batch| &batch.topic);
-        let others: BTreeSet<_> = written.filter(|it| !self.records.contains_key(*it)).collect();
+        let mut others: BTreeSet<_> =
+            written.filter(|it| !self.records.contains_key(*it)).collect();
+        for topic in self.counted_topics().filter(|it| others.remove(it)) {
+            phrases.push(format!(
+                "the letters in {topic}, which differ between runs, except for their number"
+            ));
+        }
         if !others.is_empty() {
             phrases.push(format!("what the program wrote to {}", listed(others)));
         }

@@ -134,6 +134,13 @@ impl Expectation {
         named.filter(|it| !self.dead_letters.contains(it)).cloned().collect()
     }
 
+    /// The dead-letter topics whose letters are counted instead of compared.
+    pub(crate) fn counted_topics(&self) -> impl Iterator<Item = &String> {
+        let is_counted =
+            |it: &&String| self.unlisted_letters > 0 && !self.records.contains_key(*it);
+        self.dead_letters.iter().filter(is_counted)
+    }
+
     /// What is expected after a workload has acknowledged these ids. Unless topics are named, they
     /// belong in those that have one of them in `output`, or else in all.
     pub(crate) fn promising(&self, acked: &[String], output: &[Record]) -> Self {
@@ -161,6 +168,7 @@ impl Expectation {
             missing.entry(id).and_modify(|copies| *copies = copies.saturating_sub(1));
         }
         missing.values().all(|copies| *copies == 0)
+            && super::letters::missing_unlisted(self, records).is_none()
     }
 
     /// Returns the records of each key in order, with whether that order is checked.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use testkit::model::journal::Entry;
 
 use super::observation::{is_internal, written_batches};
-use super::{Difference, Expectation, Identity, Observation, Record, input_records};
+use super::{Difference, Expectation, Identity, Observation, Record, RecordId, input_records};
 
 /// The distinct letters that a run without faults does not write. Unless the output topics are
 /// named, a letter is also what the program wrote to any topic that is not compared.
@@ -38,6 +38,19 @@ pub(super) fn letters(
     };
     let all = declared.cloned().chain(others);
     all.filter(|it| seen.insert((it.topic.clone(), it.key.clone(), subject(it)))).collect()
+}
+
+/// The shortfall in the letters that differ between runs, of which only the number is known.
+pub(super) fn missing_unlisted(
+    expectation: &Expectation,
+    records: &[Record],
+) -> Option<Difference> {
+    let topics = Vec::from_iter(expectation.counted_topics());
+    let letters = records.iter().filter(|it| topics.contains(&&it.topic));
+    let found = Vec::from_iter(letters.map(|it| (it.partition, it.offset)));
+    let (topic, id) = ((*topics.first()?).clone(), "a letter that differs between runs".to_owned());
+    let (record, expected) = (RecordId { topic, key: None, id }, expectation.unlisted_letters);
+    (found.len() < expected).then_some(Difference { record, expected, found })
 }
 
 /// Whether `id` is in a letter as a whole word, unlike `order-1` in `order-12`.

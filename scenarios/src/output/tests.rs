@@ -321,6 +321,10 @@ fn a_dead_letter_that_differs_between_runs_excuses_no_other_record() {
         derived_like(template.clone(), [run("7 8", "at17"), run("7 8", "at27")], &[]).unwrap();
     assert_eq!(violations(&dated, &run("8", "at37"), &[]), "1 record lost from out (7)");
     assert_eq!(violations(&dated, &run("8", "at37 at47"), &[]), "");
+    let lost = "1 record lost from dead (a letter that differs between runs)";
+    assert_eq!(violations(&dated, &output("7 8"), &[]), lost);
+    assert!(!dated.is_complete(&output("7 8").records));
+    assert!(dated.is_complete(&run("7 8", "at57").records));
     let counted = derived_like(template, [run("7", "try1"), run("7", "try1")], &[]).unwrap();
     assert_eq!(violations(&counted, &run("7", "try2"), &[]), "");
 }
@@ -333,6 +337,8 @@ fn a_topic_that_is_not_selected_neither_counts_nor_excuses() {
     let selected =
         |topic| derived_like(json!({"topics": [topic]}), [output("a b"), output("a b")], &[]);
     assert!(selected("uot").unwrap_err().contains("wrote nothing to --output-topic uot"));
+    let unread = derived_like(json!({"topics": ["uot"]}), Default::default(), &[]);
+    assert!(unread.unwrap_err().contains("wrote nothing to --output-topic uot"));
     let journal = [produce("app", "payments", 0, "k", "b")];
     assert_eq!(
         violations(&selected("out").unwrap(), &output("a"), &journal),

@@ -287,7 +287,8 @@ impl Supervisor<'_, '_, '_> {
     }
 
     fn read_logs(&mut self) -> Result<()> {
-        let expected: BTreeSet<String> = self.expectation.records.keys().cloned().collect();
+        let expected = self.expectation.records.keys().chain(self.expectation.counted_topics());
+        let expected: BTreeSet<String> = expected.cloned().collect();
         let written =
             self.services.activities().fold(expected.clone(), |all, it| &all | &it.written);
         let is_application = self.session.is_application();
@@ -366,8 +367,12 @@ impl Supervisor<'_, '_, '_> {
                 false => Output::Incomplete,
             },
             idle: since(&|it| it.last_active),
-            // A program that waits for its coordinator is not at fault.
-            stalled: since(&|it| it.joining_since.map_or(it.last_progress, |_| self.now)),
+            // A program that waits for its coordinator is not at fault, but that wait must not delay
+            // the restart of the instance that the coordinator waits for.
+            stalled: since(&|it| match it.joining_since {
+                Some(_) if life != Life::Failed => self.now,
+                _ => it.last_progress,
+            }),
             longest_pause: services.latest(|it| it.longest_pause),
             no_progress_timeout: self.step.timeout().unwrap_or(timeout),
             has_worked: services.activities().any(|it| it.has_worked)

@@ -63,6 +63,9 @@ impl Supervisor<'_, '_, '_> {
             End::Failed if !had_fault => {
                 Some(format!("{ended}, although no fault had affected it"))
             }
+            _ if expectation.acked && observation.acked.is_empty() && !had_fault => Some(
+                "the workload acknowledged no record, although no fault had affected it".to_owned(),
+            ),
             _ if is_unchecked && observation.records.is_empty() => {
                 Some("the command wrote no records; check its topics, or use --check".to_owned())
             }
