@@ -27,6 +27,18 @@ fn sample(name: &str) -> Result<String> {
     Ok(fs::read_to_string(path("../testdata/scenarios").join(name))?)
 }
 
+/// The text of every sample, without their data files.
+fn samples() -> Result<Vec<String>> {
+    let mut texts = Vec::new();
+    for entry in fs::read_dir(path("../testdata/scenarios"))? {
+        let path = entry?.path();
+        if path.extension().is_some_and(|it| it == "yaml") {
+            texts.push(fs::read_to_string(path)?);
+        }
+    }
+    Ok(texts)
+}
+
 fn run(text: &str, seed: u64) -> Result<String> {
     let file = ScenarioFile::parse("test.yaml", text.as_bytes())?;
     Ok(file
@@ -52,11 +64,10 @@ fn version_1_keeps_working() -> Result<()> {
 
 #[test]
 fn every_step_is_in_a_stored_sample_and_in_the_manual() -> Result<()> {
-    let mut samples = String::new();
-    for entry in fs::read_dir(path("../testdata/scenarios"))? {
-        let text = fs::read_to_string(entry?.path())?;
+    let mut all = String::new();
+    for text in samples()? {
         ScenarioFile::parse("sample", text.as_bytes())?;
-        samples.push_str(&text.replace("- {", "- ").replace('\n', ":\n"));
+        all.push_str(&text.replace("- {", "- ").replace('\n', ":\n"));
     }
     let manual = fs::read_to_string(path("../docs/reference/actions.md"))?
         + &fs::read_to_string(path("../docs/testing/scenarios.md"))?
@@ -64,7 +75,7 @@ fn every_step_is_in_a_stored_sample_and_in_the_manual() -> Result<()> {
     let schema: serde_json::Value = serde_json::from_str(&json_schema())?;
     let forms = schema["$defs"]["Step"]["oneOf"].as_array().context("no steps")?;
     for name in forms.iter().filter_map(|form| form["required"][0].as_str()) {
-        assert!(samples.contains(&format!("- {name}:")), "no sample uses {name}");
+        assert!(all.contains(&format!("- {name}:")), "no sample uses {name}");
         assert!(manual.contains(&format!("`{name}`")), "the manual does not list {name}");
     }
     Ok(())

@@ -123,6 +123,7 @@ fn one_partition_that_is_copied_again_is_logged_with_its_rule() -> anyhow::Resul
         Ok(output)
     });
     assert!(output.contains("t-0: copying the log again"), "{output}");
-    assert!(!output.contains("T11"), "{output}");
+    // From 11:00 to 11:59, every timestamp has it too.
+    assert!(!output.replace("T11:", "").contains("T11"), "{output}");
     Ok(())
 }

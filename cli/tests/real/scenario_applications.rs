@@ -171,6 +171,19 @@ fn large_input_is_stored_beside_a_finding_that_names_its_service() {
 }
 
 #[test]
+fn the_stored_sample_of_a_data_file_keeps_working() {
+    let _permit = permit::shared();
+    let project = Project::new(&[
+        ("a.yaml", include_str!("../../../testdata/scenarios/application.yaml")),
+        ("a.data.json", include_str!("../../../testdata/scenarios/application.data.json")),
+        ("clients", CLIENTS),
+    ]);
+    let copier = "copier=@get in g >> buffer; put out < buffer && date | put dead";
+    let printed = run(&project, RUN, &[("--service", copier)], 0);
+    assert_contains(&printed, &["restart the command `copier`", "read 3 records, expected 2"]);
+}
+
+#[test]
 fn a_search_runs_on_a_cluster_with_sasl() {
     let _permit = permit::heavy();
     let login = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config=\

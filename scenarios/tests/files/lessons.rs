@@ -297,8 +297,8 @@ fn playback_compares_events_like_a_transcript() -> Result<()> {
 
 #[test]
 fn written_files_parse_back_to_the_same_actions() -> Result<()> {
-    for entry in fs::read_dir(path("../testdata/scenarios"))? {
-        let mut file = parse(&fs::read_to_string(entry?.path())?)?;
+    for text in super::samples()? {
+        let mut file = parse(&text)?;
         file.steps.retain(|step| !step.has_references());
         let mut draft = Draft::new(&file.title, file.cluster.clone());
         (draft.topics, draft.steps) = (file.topics.clone(), file.actions().cloned().collect());
