@@ -132,7 +132,7 @@ fn rows(
         let line = row.position().map_or(0, csv::Position::line);
         // The parser lets such a cell run to the end of the file.
         let last = row.iter().next_back().filter(|cell| cell.trim().contains('\n'));
-        if last.is_some_and(|cell| text.ends_with(cell)) {
+        if last.is_some_and(|cell| text.ends_with(&cell.replace('"', "\"\""))) {
             return Err(format!("line {line} opens a quote that is never closed"));
         }
         if row.len() != names.len() {
@@ -178,7 +178,12 @@ mod tests {
             (b"k,v\na, b\n", "csv", None, r#"={"k":"a","v":" b"}"#),
             (b"\xff\xfek\0\n\0a\0", "tsv", None, r#"={"k":"a"}"#),
             (b"k,v\na,1\nb\n", "csv", None, "line 3 has 1 columns"),
-            (b"k,v\na,\"1\nb,2\n", "csv", None, "line 2 opens a quote that is never closed"),
+            (
+                b"k,v\na,\"1\nb,\"\"\nc,3\n",
+                "csv",
+                None,
+                "line 2 opens a quote that is never closed",
+            ),
             (b"k,k\na,1\n", "csv", None, "the first line must name each column once"),
             (
                 b"k,v\na,1\n",

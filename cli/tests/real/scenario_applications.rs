@@ -171,6 +171,19 @@ fn large_input_is_stored_beside_a_finding_that_names_its_service() {
 }
 
 #[test]
+fn a_job_that_ends_before_its_last_dead_letter_is_run_again() {
+    let _permit = permit::shared();
+    let project = project(
+        "steps:
+- produce: {topic: in, values: [a, poison]}
+- start-command
+- expect-output: {restart: true, dead_letters: [out], unlisted_letters: 1}",
+    );
+    let job = ("--service", "job=@get in g 1 | grep poison | put out");
+    assert_contains(&run(&project, RUN, &[job], 0), &["restart the command `job`"]);
+}
+
+#[test]
 fn the_stored_sample_of_a_data_file_keeps_working() {
     let _permit = permit::shared();
     let project = Project::new(&[

@@ -45,12 +45,12 @@ pub(super) fn missing_unlisted(
     expectation: &Expectation,
     records: &[Record],
 ) -> Option<Difference> {
-    let topics = Vec::from_iter(expectation.counted_topics());
-    let letters = records.iter().filter(|it| topics.contains(&&it.topic));
+    let topics = Vec::from_iter(expectation.counted_topics().cloned());
+    let letters = records.iter().filter(|it| topics.contains(&it.topic));
     let found = Vec::from_iter(letters.map(|it| (it.partition, it.offset)));
-    let (topic, id) = ((*topics.first()?).clone(), "a letter that differs between runs".to_owned());
+    let (topic, id) = (topics.join(" or "), "a letter that differs between runs".to_owned());
     let (record, expected) = (RecordId { topic, key: None, id }, expectation.unlisted_letters);
-    (found.len() < expected).then_some(Difference { record, expected, found })
+    (!topics.is_empty() && found.len() < expected).then_some(Difference { record, expected, found })
 }
 
 /// Whether `id` is in a letter as a whole word, unlike `order-1` in `order-12`.

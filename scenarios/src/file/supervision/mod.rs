@@ -126,6 +126,7 @@ pub(super) fn expect_output(
     }
     if step.check_only {
         expectation.records.clear();
+        expectation.unlisted_letters = 0;
     }
     let selected = if step.topics.is_empty() {
         BTreeSet::new()
@@ -362,7 +363,11 @@ impl Supervisor<'_, '_, '_> {
             life,
             input: service.input.unwrap_or(Input::Unread),
             output: match reading.is_complete {
-                _ if self.expectation.records.is_empty() => Output::Unknown,
+                _ if self.expectation.records.is_empty()
+                    && self.expectation.unlisted_letters == 0 =>
+                {
+                    Output::Unknown
+                }
                 true => Output::Complete,
                 false => Output::Incomplete,
             },

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, bail};
+use testkit::model::journal::Event;
 
 use super::logs::Logs;
 use super::{OutputCheck, Supervisor, all_entries};
@@ -55,6 +56,11 @@ impl Supervisor<'_, '_, '_> {
         let ended = format!("{} {ended}", label(name));
         let had_fault =
             is_hit || was_killed || had_outage || services.activities().any(|it| it.has_seen_step);
+        // A step can disturb a workload even if no service has connected yet.
+        let mut running =
+            entries.iter().skip_while(|it| !matches!(it.event, Event::Program { .. }));
+        let is_undisturbed =
+            !had_fault && !running.any(|it| matches!(it.event, Event::Step { .. }));
         let is_unchecked = expectation.records.is_empty()
             && (!expectation.acked || !observation.acked.is_empty())
             && observation.check.is_none();
@@ -63,7 +69,7 @@ impl Supervisor<'_, '_, '_> {
             End::Failed if !had_fault => {
                 Some(format!("{ended}, although no fault had affected it"))
             }
-            _ if expectation.acked && observation.acked.is_empty() && !had_fault => Some(
+            _ if expectation.acked && observation.acked.is_empty() && is_undisturbed => Some(
                 "the workload acknowledged no record, although no fault had affected it".to_owned(),
             ),
             _ if is_unchecked && observation.records.is_empty() => {
