@@ -238,8 +238,8 @@ fn no_output(behavior: &Behavior, has_input: bool) -> String {
 
 /// Shows a misspelled topic or a wrong password. A new cluster always lacks a coordinator at first.
 fn last_failure(journal: &[Entry]) -> String {
-    let calls = program_calls(journal).filter(|it| it.api != ApiKey::FindCoordinator);
-    let failed = calls.filter(|it| !it.errors.is_empty() && it.api != ApiKey::JoinGroup).last();
+    let mut calls = program_calls(journal).filter(|it| it.api != ApiKey::FindCoordinator);
+    let failed = calls.rfind(|it| !it.errors.is_empty() && it.api != ApiKey::JoinGroup);
     let line = failed.map(|it| printable(&it.entry.event.to_string()));
     line.map_or(String::new(), |line| format!("\n\nIts last failed request: {line}"))
 }
