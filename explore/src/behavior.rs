@@ -6,7 +6,7 @@ use std::time::Duration;
 use protocol::ApiKey;
 use scenarios::file::printable;
 use testkit::model::internal::{Call, ClientHistory, program_calls};
-use testkit::model::journal::{Entry, Event, Partition, Request, program_requests};
+use testkit::model::journal::{Entry, Event, Partition, Request};
 
 /// The requests to a group coordinator that faults are aimed at.
 const GROUP_APIS: [ApiKey; 7] = [
@@ -80,11 +80,9 @@ pub(crate) struct Behavior {
     pub(crate) busy_time: Duration,
 }
 
-/// The groups and transactional ids in a journal.
-fn names(journal: &[Entry]) -> BTreeSet<&str> {
-    let names =
-        program_requests(journal).flat_map(|it| it.group.iter().chain(&it.transactional_id));
-    names.map(String::as_str).collect()
+/// The groups and transactional ids of a run.
+fn names(history: &ClientHistory) -> BTreeSet<&String> {
+    history.groups.keys().chain(history.transactions.all.keys().map(|id| &id.0)).collect()
 }
 
 /// The partitions that a Produce writes, or of which a request gets or acknowledges records.
@@ -104,9 +102,9 @@ fn site_apis(call: Call<'_>) -> impl Iterator<Item = (Call<'_>, ApiKey)> {
 }
 
 /// The sites of one run. `stable` has the names that all runs use.
-fn sites(journal: &[Entry], stable: &BTreeSet<&str>) -> Vec<Site> {
-    let if_stable = |name: &Option<String>| name.clone().filter(|it| stable.contains(it.as_str()));
-    let (mut sites, groups) = (Vec::<Site>::new(), ClientHistory::of(journal).groups);
+fn sites(journal: &[Entry], history: &ClientHistory, stable: &BTreeSet<&String>) -> Vec<Site> {
+    let if_stable = |name: &Option<String>| name.clone().filter(|it| stable.contains(it));
+    let (mut sites, groups) = (Vec::<Site>::new(), &history.groups);
     let reader = |topic: &String| {
         groups.iter().find(|it| it.1.topics.contains(topic)).map(|it| it.0.clone())
     };
@@ -203,9 +201,10 @@ impl Site {
 
 impl Behavior {
     pub(crate) fn of(journals: &[&[Entry]]) -> Self {
-        let names: Vec<BTreeSet<&str>> = journals.iter().map(|journal| names(journal)).collect();
+        let histories = Vec::from_iter(journals.iter().map(|it| ClientHistory::of(it)));
+        let names = Vec::from_iter(histories.iter().map(names));
         let stable = names.iter().cloned().reduce(|all, next| &all & &next).unwrap_or_default();
-        let mut runs = journals.iter().map(|journal| sites(journal, &stable));
+        let mut runs = journals.iter().zip(&histories).map(|(run, it)| sites(run, it, &stable));
         let mut sites = runs.next().unwrap_or_default();
         for others in runs {
             sites.retain_mut(|site| {
@@ -218,22 +217,22 @@ impl Behavior {
             let sites = sites.iter().filter(|site| apis.contains(&site.api));
             sites.filter_map(|site| site.subject.clone()).collect()
         };
-        let all = || journals.iter().flat_map(|journal| program_calls(journal));
         let mut groups = subjects(&[
             ApiKey::JoinGroup,
             ApiKey::ConsumerGroupHeartbeat,
             ApiKey::ShareGroupHeartbeat,
         ]);
-        groups.retain(|id| {
-            !all().any(|it| it.protocol_type.is_some() && it.group.as_ref() == Some(id))
-        });
+        groups.retain(|id| histories.iter().all(|it| it.groups[id].protocol_type.is_none()));
         let (written, mut inputs) =
             (subjects(&[ApiKey::Produce]), subjects(&[ApiKey::Fetch, ApiKey::ShareFetch]));
         inputs.retain(|topic| {
             !written.contains(topic)
                 || journals.iter().any(|it| is_sent_by_steps(it, ApiKey::Produce, Some(topic)))
         });
-        let creations = all().filter(|call| call.api == ApiKey::CreateTopics);
+        let creations = journals
+            .iter()
+            .flat_map(|it| program_calls(it))
+            .filter(|it| it.api == ApiKey::CreateTopics);
         Self {
             inputs: inputs.into_iter().collect(),
             service: None,

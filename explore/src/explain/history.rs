@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use protocol::ApiKey;
 use scenarios::output::{Record, RecordId};
+use testkit::model::internal::{
+    Batch, ClientHistory, Interruption, TransactionState, program_calls,
+};
 pub(super) use testkit::model::internal::{Call, Part};
-use testkit::model::internal::{ClientHistory, Interruption, TransactionState, program_calls};
 use testkit::model::journal::{Entry, ProgramChange};
 
 use super::Recording;
@@ -58,7 +60,8 @@ pub(super) struct History<'a> {
     pub(super) recording: &'a Recording,
     /// In the order of their arrival.
     pub(super) calls: Vec<Call<'a>>,
-    pub(super) clients: ClientHistory,
+    pub(super) clients: &'a ClientHistory,
+    pub(super) interruptions: Vec<Interruption>,
     /// See [`Stage::output`].
     pub(super) output: Option<String>,
     /// The offset commits that took effect, in order.
@@ -68,12 +71,16 @@ pub(super) struct History<'a> {
 }
 
 impl<'a> History<'a> {
-    pub(super) fn new(recording: &'a Recording, sources: &'a Sources, stage: &Stage) -> Self {
+    pub(super) fn new(
+        recording: &'a Recording,
+        (clients, sources): (&'a ClientHistory, &'a Sources),
+        stage: &Stage,
+    ) -> Self {
         let (journal, expectation) = (&recording.journal, &recording.comparison.expectation);
         let is_own =
             |entry: &Entry| stage.service.is_none() || entry.sender.service == stage.service;
-        let mut clients = ClientHistory::of(journal);
-        clients.interruptions.retain(|it| is_own(&journal[it.position]));
+        let mut interruptions = clients.interruptions.clone();
+        interruptions.retain(|it| is_own(&journal[it.position]));
         let is_of_stage = |call: &Call<'_>| {
             let reads = |inputs: &BTreeSet<String>| {
                 call.partitions.iter().any(|it| inputs.contains(&it.topic))
@@ -90,17 +97,13 @@ impl<'a> History<'a> {
             let is_early = stage.output.as_ref() == Some(&batch.partition.topic);
             let topics =
                 expectation.records.keys().filter(|it| is_early || **it == batch.partition.topic);
-            for (mut record, topic) in topics
-                .flat_map(|it| Record::of_batch(batch.partition).map(move |record| (record, it)))
-            {
-                record.topic.clone_from(topic);
-                if let Ok(id) = expectation.identify(&record) {
-                    let offset = if batch.partition.applied { record.offset } else { -1 };
-                    attempts.entry(id).or_default().push(Attempt {
-                        batch,
-                        call: batch.call,
-                        offset,
-                    });
+            let (call, is_appended) = (batch.call, Batch::of(batch).offset.is_some());
+            for topic in topics {
+                for mut record in Record::of_batch(batch.partition) {
+                    record.topic.clone_from(topic);
+                    let Ok(id) = expectation.identify(&record) else { continue };
+                    let offset = if is_appended { record.offset } else { -1 };
+                    attempts.entry(id).or_default().push(Attempt { batch, call, offset });
                 }
             }
         }
@@ -108,7 +111,8 @@ impl<'a> History<'a> {
         let commits =
             calls.iter().filter(|it| stored.contains(&it.position)).flat_map(|it| it.parts());
         let commits = commits.filter(|commit| commit.partition.applied).collect();
-        Self { recording, calls, clients, output: stage.output.clone(), commits, attempts, sources }
+        let output = stage.output.clone();
+        Self { recording, calls, clients, interruptions, output, commits, attempts, sources }
     }
 
     pub(super) fn requests(&self, api: ApiKey) -> impl DoubleEndedIterator<Item = Call<'a>> {
@@ -128,7 +132,7 @@ impl<'a> History<'a> {
     }
 
     pub(super) fn interruption_after(&self, time: Duration) -> Option<Interruption> {
-        self.clients.interruptions.iter().copied().find(|it| it.at >= time)
+        self.interruptions.iter().copied().find(|it| it.at >= time)
     }
 
     /// The fetches that gave the program `source`, or any records if it is unknown.

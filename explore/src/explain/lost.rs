@@ -139,10 +139,10 @@ fn reused_sequence(missing: &Missing<'_, '_>) -> Option<Match> {
 
 /// The producer took the record for written.
 fn acknowledged(missing: &Missing<'_, '_>) -> Option<Match> {
-    let attempt = missing.attempts.iter().rfind(|it| {
-        let is_done = it.batch.is_acknowledged() || it.call.delivery == Delivery::NotExpected;
-        is_done && it.call.transactional_id.is_none()
-    })?;
+    let attempt = missing
+        .attempts
+        .iter()
+        .rfind(|it| it.batch.is_done() && it.call.transactional_id.is_none())?;
     let (record, total, Attempt { batch, call, offset }) =
         (missing.name(), missing.total(), *attempt);
     let broker = call.broker();
@@ -211,8 +211,8 @@ fn reset_to_latest(missing: &Missing<'_, '_>) -> Option<Match> {
                 && it.call.position > end.call.position
         };
         // Without a source, only a jump in a run that had already begun is known to skip input.
-        let is_relevant = source.is_some()
-            || history.clients.interruptions.iter().any(|it| it.at < end.call.started());
+        let is_relevant =
+            source.is_some() || history.interruptions.iter().any(|it| it.at < end.call.started());
         if !is_past
             || !is_relevant
             || fetch.offset() != end.offset()

@@ -28,7 +28,7 @@ use std::fmt;
 use scenarios::file::{ProgramRun, printable};
 use scenarios::output::{Comparison, Violation, ViolationKind};
 use serde::{Deserialize, Serialize};
-use testkit::model::internal::MAIN_SERVICE;
+use testkit::model::internal::{ClientHistory, MAIN_SERVICE};
 use testkit::model::journal::{Entry, has_failed};
 
 use self::history::History;
@@ -184,13 +184,15 @@ impl Recording {
     pub fn explain(&self) -> Option<Explanation> {
         let violations = &self.comparison.violations;
         let gravest = violations.first()?;
-        let flow = Flow::of(&self.journal);
+        let clients = ClientHistory::of(&self.journal);
+        let flow = Flow::of(&self.journal, &clients);
         let sources = sources::trace(&self.comparison, &self.journal, &flow);
-        let whole = History::new(self, &sources, &Stage::default());
+        let history = |stage: &Stage| History::new(self, (&clients, &sources), stage);
+        let whole = history(&Stage::default());
         let explain = |violation: &Violation,
                        rules: fn(&History<'_>, &Violation) -> Option<Match>| {
             let (stage, own) = stage::blame(&whole, &flow, &sources, violation);
-            Some((violation.kind, rules(&History::new(self, &sources, &stage), &own)?, stage))
+            Some((violation.kind, rules(&history(&stage), &own)?, stage))
         };
         // The rules also conclude from the absence of requests, which needs the whole journal.
         let mut explicable = violations.iter().filter(|_| self.dropped_entries == 0);

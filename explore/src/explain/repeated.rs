@@ -76,8 +76,7 @@ impl Copies<'_, '_> {
         };
         let between = history.redelivery(self.source, first.call.started()).filter(is_between);
         // A frozen instance writes its copy last, although it fetched the input first.
-        let was_frozen =
-            history.clients.interruptions.iter().any(|it| it.change == ProgramChange::Frozen);
+        let was_frozen = history.interruptions.iter().any(|it| it.change == ProgramChange::Frozen);
         if let Some(redelivery) = between.or(redelivery.filter(|_| was_frozen)) {
             let mut found = reprocessing(history, &redelivery, &format!("so {}", self.locations()));
             found.evidence = self.evidence(found.evidence);
@@ -145,8 +144,7 @@ impl Copies<'_, '_> {
             );
             return Some(offsets_outside_transaction(text, evidence));
         }
-        let frozen =
-            history.clients.interruptions.iter().find(|it| it.change == ProgramChange::Frozen);
+        let frozen = history.interruptions.iter().find(|it| it.change == ProgramChange::Frozen);
         if let Some(frozen) = frozen.filter(|_| id != other_id) {
             evidence.extend(history.ending(second.call).map(|it| it.position));
             evidence.push(frozen.position);

@@ -2,9 +2,9 @@
 
 use protocol::ApiKey;
 use scenarios::output::End;
-use testkit::model::journal::{Entry, SharePartition, ShareRecord, ShareState};
+use testkit::model::journal::{SharePartition, ShareRecord, ShareState};
 
-use super::history::{History, Redelivery, event};
+use super::history::{Call, History, Redelivery, event};
 use super::lost::Missing;
 use super::sources::{Source, offsets};
 use super::{Cause, Match};
@@ -140,19 +140,13 @@ fn started_at_latest(missing: &Missing<'_, '_>, source: &Source) -> Option<Match
     let history = missing.history;
     let first =
         history.parts(ApiKey::ShareFetch).find(|it| source.is_in(*it) && it.is_acknowledged())?;
-    let is_written_before = |entry: &&Entry| {
-        let mut batches = entry.request().into_iter().flat_map(|it| &it.partitions);
-        !entry.is_from_program()
-            && entry.at() <= first.call.started()
-            && batches.any(|it| {
-                (&it.topic, it.partition) == (&source.topic, source.partition)
-                    && it.end_offset > Some(source.offset)
-            })
-    };
+    let calls = history.recording.journal.iter().filter_map(Call::of);
+    let input =
+        calls.filter(|it| !it.entry.is_from_program() && it.ended() <= first.call.started());
+    input.flat_map(Call::parts).find(|it| source.is_in(*it) && it.offsets().end > source.offset)?;
     let has_earlier = |it: Delivered<'_>| {
         it.is_at(&Source { offset: it.offset, ..source.clone() }) && it.offset < source.offset
     };
-    history.recording.journal.iter().find(is_written_before)?;
     (first.call.share_config?.starts_at_latest && !delivered(history).any(has_earlier)).then(|| Match {
         cause: Cause::ResetToLatest,
         title: "The share group skips to the end of its input",

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use protocol::ApiKey;
 use scenarios::output::{Difference, Record, Violation, ViolationKind};
-use testkit::model::internal::{Call, ClientHistory, Part, TransactionState, program_calls};
-use testkit::model::journal::{Applied, Entry};
+use testkit::model::internal::{Call, ClientHistory, Part, program_calls};
+use testkit::model::journal::Entry;
 
 use super::history::History;
 use super::sources::Sources;
@@ -31,7 +31,7 @@ struct Traffic<'a> {
 /// How records flow through the program's topics.
 pub(super) struct Flow<'a> {
     topics: BTreeMap<&'a String, Traffic<'a>>,
-    clients: ClientHistory,
+    clients: &'a ClientHistory,
 }
 
 fn services<'a>(parts: &[Part<'a>]) -> BTreeSet<&'a String> {
@@ -39,14 +39,14 @@ fn services<'a>(parts: &[Part<'a>]) -> BTreeSet<&'a String> {
 }
 
 impl<'a> Flow<'a> {
-    pub(super) fn of(journal: &'a [Entry]) -> Self {
+    pub(super) fn of(journal: &'a [Entry], clients: &'a ClientHistory) -> Self {
         let mut topics: BTreeMap<&String, Traffic<'_>> = BTreeMap::new();
         for part in program_calls(journal).flat_map(Call::parts) {
             let traffic = topics.entry(&part.partition.topic).or_default();
             traffic.writes.extend((part.call.api == ApiKey::Produce).then_some(part));
             traffic.reads.extend(part.call.is_fetch().then_some(part));
         }
-        Self { topics, clients: ClientHistory::of(journal) }
+        Self { topics, clients }
     }
 
     fn first_write(&self, topic: &String) -> Duration {
@@ -86,26 +86,10 @@ impl<'a> Flow<'a> {
     /// The distinct records that a later stage could read from a topic, and how often each is there.
     pub(super) fn log(&self, topic: &String) -> (Vec<Record>, Vec<usize>) {
         let Traffic { writes, reads } = &self.topics[topic];
-        let mut log = BTreeMap::new();
-        for batch in writes.iter().filter(|it| it.partition.applied) {
-            let later = || {
-                let all = reads.iter().chain(writes).filter(|it| it.has_partition_of(*batch));
-                all.filter(|it| it.call.ended() >= batch.call.started() && it.is_acknowledged())
-            };
-            let was_read = || later().any(|it| it.call.is_fetch() && it.has_offset(batch.offset()));
-            let is_visible = match self.clients.transaction(batch.call).map(|it| it.state) {
-                None | Some(TransactionState::Committed) => true,
-                Some(state) => state == TransactionState::InDoubt && was_read(),
-            };
-            // Only a new leader can lack what was appended.
-            let is_replicated = batch.call.acks == Some(-1) && batch.call.applied == Applied::Yes;
-            let has_moved = || later().any(|it| it.call.entry.node != batch.call.entry.node);
-            if is_visible && (is_replicated || was_read() || !has_moved()) {
-                log.extend(
-                    Record::of_batch(batch.partition).map(|it| ((it.partition, it.offset), it)),
-                );
-            }
-        }
+        let uses = [&reads[..], writes].concat();
+        let readable = writes.iter().filter(|it| self.clients.is_readable(**it, &uses));
+        let records = readable.flat_map(|it| Record::of_batch(it.partition));
+        let log = BTreeMap::from_iter(records.map(|it| ((it.partition, it.offset), it)));
         let mut distinct: BTreeMap<_, (&Record, usize)> = BTreeMap::new();
         for record in log.values() {
             distinct.entry((&record.key, &record.value)).or_insert((record, 0)).1 += 1;
@@ -124,7 +108,7 @@ pub(super) fn blame(
     violation: &Violation,
 ) -> (Stage, Violation) {
     let journal = &history.recording.journal;
-    let interrupted = history.clients.interruptions.iter().map(|it| &journal[it.position]);
+    let interrupted = history.interruptions.iter().map(|it| &journal[it.position]);
     let hit = history.calls.iter().filter(|it| !it.faults.is_empty()).map(|it| it.entry);
     let faulted = Vec::from_iter(interrupted.chain(hit).flat_map(|it| &it.sender.service));
     let mut routes = BTreeMap::new();

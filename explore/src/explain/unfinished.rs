@@ -64,7 +64,7 @@ pub(super) fn no_progress(history: &History<'_>, violation: &Violation) -> Match
     }
     if history.recording.comparison.end == End::KeptFailing {
         let is_exit = |change| matches!(change, ProgramChange::Exited { .. });
-        let exits = history.clients.interruptions.iter().filter(|it| is_exit(it.change));
+        let exits = history.interruptions.iter().filter(|it| is_exit(it.change));
         evidence.extend(exits.clone().map(|it| it.position));
         text += &format!(
             " The program exited with an error {}, and was not restarted again.",
@@ -144,7 +144,7 @@ pub(super) fn failed_check(history: &History<'_>, violation: &Violation) -> Matc
 
 pub(super) fn failed_workload(history: &History<'_>, violation: &Violation) -> Match {
     let mut text = sentence(violation);
-    let interruption = history.clients.interruptions.first();
+    let interruption = history.interruptions.first();
     let failure = history.calls.iter().find(|it| !it.faults.is_empty() && !it.succeeded());
     text.extend(interruption.map(|it| format!(" A service {}.", it.change)));
     text.extend(failure.map(|it| format!(" The service's {}.", describe(*it))));
@@ -167,7 +167,7 @@ pub(super) fn failed_workload(history: &History<'_>, violation: &Violation) -> M
 /// Sentences on the commit before the first interruption, and on input that was fetched twice.
 fn consumer_facts(history: &History<'_>) -> (String, Vec<usize>) {
     let (mut text, mut evidence) = (String::new(), Vec::new());
-    if let Some(interruption) = history.clients.interruptions.first() {
+    if let Some(interruption) = history.interruptions.first() {
         evidence.push(interruption.position);
         // The commit of another service would say nothing about this one.
         let service = &history.recording.journal[interruption.position].sender.service;

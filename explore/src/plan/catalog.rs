@@ -104,12 +104,8 @@ impl Catalog<'_> {
         }
         self.crash_after(12);
         self.disconnect(if is_acknowledged { 18 } else { 1 });
-        self.add(
-            14,
-            Connection,
-            "hold @ for 6 s, then lose it",
-            pause([sleep(STALL_MS)]).discarded(),
-        );
+        let text = "hold @ for 6 s, then lose it";
+        self.add(14, Connection, text, pause([sleep(STALL_MS)]).discarded());
         if is_acknowledged {
             self.lose_response(2);
             self.fatal(3, ErrorCode::TopicAuthorizationFailed);
@@ -261,12 +257,8 @@ impl Catalog<'_> {
     }
 
     fn disconnect(&mut self, rank: usize) {
-        self.add(
-            rank,
-            Connection,
-            "lose @ with its connection",
-            ClientFault::disconnect().count(1),
-        );
+        let text = "lose @ with its connection";
+        self.add(rank, Connection, text, ClientFault::disconnect().count(1));
     }
 
     fn retriable(&mut self, rank: usize, error: ErrorCode, count: u64) {
@@ -284,25 +276,26 @@ impl Catalog<'_> {
     }
 
     fn fatal(&mut self, rank: usize, error: ErrorCode) {
-        self.add(
-            rank,
-            FatalError,
-            &format!("fail @ with {error}"),
-            ClientFault::error(error).count(1),
-        );
+        let text = format!("fail @ with {error}");
+        self.add(rank, FatalError, &text, ClientFault::error(error).count(1));
     }
 
     /// The pause lets later requests queue behind the one that fails, and so overtake its retry.
     fn fail_pipelined(&mut self, rank: usize) {
         let error = ErrorCode::NotLeaderOrFollower;
-        let fault = Action::ClientFault(filtered(
-            self.topology.behavior,
-            self.site,
-            None,
-            ClientFault::error(error).count(1),
-        ));
         let text = format!("fail @ with {error}, and accept those sent after it");
-        self.add(rank, RetriableError, &text, pause([sleep(300), Cluster(fault)]));
+        self.add(
+            rank,
+            RetriableError,
+            &text,
+            pause([sleep(300), self.fail_next(self.site, error)]),
+        );
+    }
+
+    /// The step that fails the next request of `site`.
+    fn fail_next(&self, site: &Site, error: ErrorCode) -> Step {
+        let fault = ClientFault::error(error).count(1);
+        Cluster(Action::ClientFault(filtered(self.topology.behavior, site, None, fault)))
     }
 
     fn expire_transaction(&mut self, rank: usize) {

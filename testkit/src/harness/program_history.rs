@@ -11,8 +11,8 @@ use protocol::ApiKey;
 use super::recording::HistoryWriter;
 use super::{Harness, Host, host};
 use crate::history::{Action, NOT_RECORDED, Phase, Recorder, name_of};
-use crate::model::internal::{Call, Transactions};
-use crate::model::journal::{Applied, Cursor, Data, Delivery, Entry, Journal, Partition, Request};
+use crate::model::internal::{Call, Transactions, program_calls};
+use crate::model::journal::{Applied, Cursor, Data, Delivery, Journal, Partition, Request};
 use crate::model::{Role, Snapshot};
 
 /// Records beyond this much memory are left out.
@@ -89,17 +89,14 @@ impl HistoryWriter {
         };
         self.program.clocks.get_or_insert((now, journal.now()));
         let page = self.program.cursor.advance(journal);
-        let pending = page.pending.iter().filter(|_| is_last);
-        for entry in page.entries.iter().chain(pending).filter(|it| it.is_from_program()) {
-            self.on_entry(&history, entry);
-        }
+        let pending = program_calls(&page.pending).filter(|_| is_last);
+        program_calls(&page.entries).chain(pending).for_each(|it| self.on_call(&history, it));
         if self.program.cursor.missed() > 0 {
             self.program.mark_partial(&history, journal.now());
         }
     }
 
-    fn on_entry(&mut self, history: &Recorder, entry: &Entry) {
-        let Some(call @ Call { request, .. }) = Call::of(entry) else { return };
+    fn on_call(&mut self, history: &Recorder, call @ Call { entry, request, .. }: Call<'_>) {
         let during = self.program.time(entry.started())..self.program.time(entry.at());
         let insert = |partition: Option<&Partition>, act, outcome| {
             let name =

@@ -5,7 +5,7 @@ use testkit::model::action::MoveCoordinator;
 use testkit::model::{Action, ClientFault, Target};
 
 use super::Category::*;
-use super::{Catalog, Cluster, FEW_ERRORS, filtered, pause};
+use super::{Catalog, FEW_ERRORS, pause};
 
 impl Catalog<'_> {
     pub(super) fn share_fetch(&mut self) {
@@ -42,14 +42,8 @@ impl Catalog<'_> {
             return;
         };
         let error = ErrorCode::TopicAuthorizationFailed;
-        let fault = Action::ClientFault(filtered(
-            self.topology.behavior,
-            output,
-            None,
-            ClientFault::error(error).count(1),
-        ));
         let text = format!("fail the Produce that follows @ with {error}");
-        self.add(rank, FatalError, &text, pause([Cluster(fault)]));
+        self.add(rank, FatalError, &text, pause([self.fail_next(output, error)]));
     }
 
     /// This comes last for a site, because it narrows the filter.

@@ -252,13 +252,8 @@ impl Activity {
         if self.is_work(call) || moves_records || call.assignment.is_some() || has_failed {
             self.last_active = now;
         }
-        match call.api {
-            Produce => {
-                call.parts()
-                    .for_each(|it| self.on_write(call, Some(it.id()), it.partition.error.as_ref()));
-            }
-            api if WRITES.contains(&api) => self.on_write(call, None, call.errors.first()),
-            _ => {}
+        if call.api != Produce && WRITES.contains(&call.api) {
+            self.on_write(call, None, call.errors.first());
         }
         self.on_partitions(call, now);
     }
@@ -281,7 +276,8 @@ impl Activity {
             self.has_worked |= it.end_offset.is_some();
             match call.api {
                 Produce => {
-                    self.written.insert(id.0);
+                    self.written.insert(it.topic.clone());
+                    self.on_write(call, Some(id), it.error.as_ref());
                     if it.applied && !self.ignored.contains(&it.topic) {
                         let pause = now.saturating_sub(self.last_write.replace(now).unwrap_or(now));
                         self.longest_pause = self.longest_pause.max(pause);

@@ -12,7 +12,7 @@ impl fmt::Display for Entry {
     /// The client, the broker and the event, without the time.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(node) = self.node {
-            if let Some(instance) = self.sender.named_service().and(self.sender.instance.as_ref()) {
+            if let Some(instance) = self.sender.named_instance() {
                 write!(f, "{}: ", one_line(instance))?;
             }
             write!(f, "{} -> b{node}: ", self.client_id.as_deref().map_or("client".into(), quote))?;

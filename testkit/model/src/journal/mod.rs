@@ -53,14 +53,17 @@ pub fn program_requests(entries: &[Entry]) -> impl Iterator<Item = &Request> {
 
 /// Whether a request failed in a way that it does not on a healthy, new cluster.
 pub fn has_failed(request: &Request) -> bool {
+    use protocol::{ApiKey::*, ErrorCode::*};
     let is_routine = |error: &String| {
         matches!(
-            (request.api.as_str(), error.as_str()),
-            ("ApiVersions", "UNSUPPORTED_VERSION")
-                | ("JoinGroup", "MEMBER_ID_REQUIRED")
-                | ("FindCoordinator", "COORDINATOR_NOT_AVAILABLE")
-                | ("Metadata", "LEADER_NOT_AVAILABLE" | "UNKNOWN_TOPIC_OR_PARTITION")
-                | (_, "COORDINATOR_LOAD_IN_PROGRESS" | "CONCURRENT_TRANSACTIONS")
+            request.api_key().zip(history::error_named(error)),
+            Some(
+                (ApiVersions, UnsupportedVersion)
+                    | (JoinGroup, MemberIdRequired)
+                    | (FindCoordinator, CoordinatorNotAvailable)
+                    | (Metadata, LeaderNotAvailable | UnknownTopicOrPartition)
+                    | (_, CoordinatorLoadInProgress | ConcurrentTransactions)
+            )
         )
     };
     match request.delivery {

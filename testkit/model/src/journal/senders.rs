@@ -30,6 +30,10 @@ impl Sender {
     pub fn named_service(&self) -> Option<&str> {
         self.service.as_deref().filter(|name| *name != MAIN_SERVICE)
     }
+
+    pub(super) fn named_instance(&self) -> Option<&String> {
+        self.named_service().and(self.instance.as_ref())
+    }
 }
 
 /// Finds the sender of a connection from the broker's port and the client's.

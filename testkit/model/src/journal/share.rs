@@ -73,11 +73,7 @@ pub struct ShareRecords {
 impl ShareRecords {
     /// Follows the program under test through a journal. Positions are indexes into `entries`.
     pub fn of_program(entries: &[Entry]) -> Self {
-        let mut records = Self::default();
-        for (position, entry) in entries.iter().enumerate().filter(|(_, it)| it.is_from_program()) {
-            records.add(position, entry);
-        }
-        records
+        super::history::ClientHistory::of(entries).shares
     }
 
     /// The delivered records of each share partition, by offset.

@@ -11,7 +11,9 @@ use protocol::ApiKey;
 use super::{Ledger, Tally};
 use crate::Record;
 use crate::action::Payload;
-use crate::internal::{Part, TransactionId, TransactionState, Transactions, program_calls};
+use crate::internal::{
+    Batch, BatchState, Part, TransactionId, TransactionState, Transactions, program_calls,
+};
 use crate::journal::{self, Cursor, Data, Journal};
 
 /// Records beyond this much memory are not checked.
@@ -113,7 +115,7 @@ impl Ledger {
         let batch = part.partition;
         let base = batch.offset.filter(|_| part.is_acknowledged());
         let is_transactional = transaction.is_some();
-        if batch.applied || base.is_some() {
+        if Batch::of(part).state >= BatchState::Appended {
             self.entry(&batch.topic, batch.partition).is_transactional |= is_transactional;
         }
         let mut unchecked = batch.record_count;

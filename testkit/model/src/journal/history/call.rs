@@ -144,6 +144,11 @@ impl<'a> Part<'a> {
         self.call.acknowledged(self.partition)
     }
 
+    /// Whether the client has no reason to retry: it has an acknowledgement, or expects none.
+    pub fn is_done(self) -> bool {
+        self.is_acknowledged() || self.call.delivery == Delivery::NotExpected
+    }
+
     pub fn has_partition_of(self, other: Self) -> bool {
         self.partition.partition == other.partition.partition
             && self.partition.topic == other.partition.topic

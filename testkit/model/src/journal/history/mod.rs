@@ -1,6 +1,7 @@
-//! Folds the journal, entry by entry, into transactions, commits, memberships and interruptions.
+//! Folds the journal, entry by entry, into batches, transactions, commits and memberships.
 //! Readers query the result, so that they agree on what an unknown outcome means.
 
+mod batches;
 mod call;
 mod groups;
 #[cfg(test)]
@@ -12,7 +13,7 @@ use std::time::Duration;
 
 pub use protocol::ApiKey;
 
-pub use self::{call::*, groups::*, transactions::*};
+pub use self::{batches::*, call::*, groups::*, transactions::*};
 use super::ProgramChange::{self, Exited, Frozen, Killed, Started, Stopped};
 use super::{Entry, Event, ShareRecords};
 

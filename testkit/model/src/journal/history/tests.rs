@@ -45,3 +45,37 @@ fn the_assignment_of_a_worker_group_names_no_topic() {
         assert_eq!(history(&[join, sync]).groups["g"].topics.len(), topics);
     }
 }
+
+#[test]
+fn a_batch_is_readable_unless_a_new_leader_may_lack_it() {
+    let entry = |at_us: u64, node: i32, mut fields: Value, applied: bool| -> Entry {
+        fields["partitions"] = json!([{"offset": 0, "end_offset": 1, "applied": applied}]);
+        (fields["event"], fields["node"]) = (json!("request"), json!(node));
+        fields["at_us"] = json!(at_us);
+        serde_json::from_value(fields).unwrap()
+    };
+    let produce = |acks, applied, delivery| {
+        let fields =
+            json!({"api": "Produce", "acks": acks, "applied": applied, "delivery": delivery});
+        entry(1, 1, fields, applied == "yes")
+    };
+    let elsewhere = || entry(2, 2, json!({"api": "Produce"}), true);
+    let read = entry(3, 2, json!({"api": "Fetch"}), false);
+    for (entries, state, is_readable) in [
+        (vec![produce(-1, "no", "closed")], BatchState::Rejected, false),
+        (vec![produce(-1, "unknown", "broker-stopped")], BatchState::InDoubt, false),
+        (vec![produce(0, "no", "not-expected")], BatchState::InDoubt, false),
+        (vec![produce(1, "yes", "closed")], BatchState::Appended, true),
+        (vec![produce(1, "yes", "delivered"), elsewhere()], BatchState::Appended, false),
+        (vec![produce(1, "yes", "delivered"), elsewhere(), read], BatchState::Appended, true),
+        (vec![produce(-1, "yes", "closed"), elsewhere()], BatchState::Replicated, true),
+    ] {
+        let uses = Vec::from_iter(program_calls(&entries).flat_map(Call::parts));
+        assert_eq!(Batch::of(uses[0]).state, state, "{entries:?}");
+        assert_eq!(
+            ClientHistory::of(&entries).is_readable(uses[0], &uses),
+            is_readable,
+            "{entries:?}"
+        );
+    }
+}

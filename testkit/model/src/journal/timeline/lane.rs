@@ -10,16 +10,14 @@ use super::share;
 use super::view::Role;
 use super::waits::{MAX_TRACKED, PartitionWaits, RECENT_US, Wait};
 use crate::NodeId;
-use crate::journal::history::{Call, Part};
-use crate::journal::{
-    Applied, Delivery, Entry, ProgramChange, Record, Request, ShareRecords, has_failed,
-};
+use crate::journal::history::{Batch, BatchState, Batches, Call, Part};
+use crate::journal::{Delivery, Entry, ProgramChange, Request, ShareRecords, has_failed};
 use crate::text::quote;
 
 /// Beyond this, the older half is folded, and then the oldest facts are dropped.
 pub(super) const MAX_FACTS: usize = 2000;
 
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Identity {
     pub(super) name: String,
     pub(super) role: Role,
@@ -30,14 +28,9 @@ pub(super) struct Identity {
     pub(super) worker_group: Option<String>,
 }
 
-/// The instance of a named service that an entry is about.
-pub(super) fn instance_of(entry: &Entry) -> Option<String> {
-    entry.sender.named_service().and(entry.sender.instance.clone())
-}
-
 /// The `client.id`, after the instance. Services often leave it at their library's default.
 pub(super) fn name_of(entry: &Entry) -> String {
-    let parts = [instance_of(entry), entry.client_id.clone()];
+    let parts = [entry.sender.named_instance().cloned(), entry.client_id.clone()];
     Vec::from_iter(parts.into_iter().flatten()).join(": ")
 }
 
@@ -59,8 +52,8 @@ impl Identity {
 
     /// The identity of an entry's client or instance, in no role.
     pub(super) fn plain(entry: &Entry) -> Self {
-        let (name, instance) = (name_of(entry), instance_of(entry));
-        Self { name, role: Role::Client, transactional_id: None, instance, worker_group: None }
+        let instance = entry.sender.named_instance().cloned();
+        Self { name: name_of(entry), instance, ..Self::default() }
     }
 
     /// Whether this is the client that performs actions.
@@ -74,22 +67,7 @@ pub(super) fn blocks_client(request: &Request) -> bool {
     !request.is_fetch() || !request.faults.is_empty()
 }
 
-/// A batch of which another copy may follow.
-#[derive(Debug)]
-struct Attempt {
-    first_record: Option<Record>,
-    node: Option<NodeId>,
-    /// Its offset, if the broker is known to have appended it.
-    offset: Option<i64>,
-    record_count: usize,
-    may_be_in_log: bool,
-    /// Whether the whole ISR had it, so that a new leader has it too.
-    is_committed: bool,
-    /// When it succeeded, if it is a retry that overtook the request that it repeats.
-    overtook_us: Option<u64>,
-}
-
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Lane {
     pub(super) identity: Identity,
     /// In order of `at_us`.
@@ -117,33 +95,12 @@ pub(super) struct Lane {
     brokers: BTreeMap<NodeId, (u64, bool)>,
     /// The offset below which it has fetched each partition.
     positions: BTreeMap<(String, i32), i64>,
-    /// By topic and partition.
-    attempts: BTreeMap<(String, i32), Vec<Attempt>>,
+    batches: Batches,
 }
 
 impl Lane {
     pub(super) fn new(identity: Identity, is_scripted: bool, at_us: u64) -> Self {
-        Self {
-            identity,
-            facts: Vec::new(),
-            dropped: BTreeMap::new(),
-            dropped_until_us: None,
-            first_us: at_us,
-            last_us: at_us,
-            group: None,
-            is_share_consumer: false,
-            held: ShareRecords::default(),
-            trouble: None,
-            partitions: PartitionWaits::default(),
-            pending: None,
-            overtook_us: 0,
-            is_scripted,
-            in_transaction: false,
-            connections: BTreeMap::new(),
-            brokers: BTreeMap::new(),
-            positions: BTreeMap::new(),
-            attempts: BTreeMap::new(),
-        }
+        Self { identity, first_us: at_us, last_us: at_us, is_scripted, ..Self::default() }
     }
 
     pub(super) fn uses(&self, connection: Option<u64>) -> bool {
@@ -222,8 +179,7 @@ impl Lane {
         (self.pending, self.in_transaction) = (None, false);
         self.connections.clear();
         self.brokers.clear();
-        self.attempts.clear();
-        self.held = ShareRecords::default();
+        (self.batches, self.held) = Default::default();
     }
 
     /// `in_transaction` is whether the transaction of the request is open and has records.
@@ -341,16 +297,7 @@ impl Lane {
     fn on_batch(&mut self, part: Part<'_>, facts: &mut Vec<Fact>) {
         let Part { call: request, partition: batch } = part;
         let (at_us, name, records) = (request.entry.at_us, name(batch), records(batch));
-        let is_written = request.acknowledged(batch) || request.delivery == Delivery::NotExpected;
-        let offset = batch.offset.filter(|_| batch.applied || is_written);
-        let may_be_in_log = is_written || batch.applied || request.applied == Applied::Unknown;
-        let is_same = |it: &Attempt| {
-            let since_us = at_us.saturating_sub(request.latency_us);
-            it.first_record.as_ref() == batch.records.first()
-                && it.overtook_us.map_or(batch.retry, |overtook_us| since_us < overtook_us)
-        };
-        let attempts = self.attempts.get_mut(&part.id());
-        let earlier = attempts.and_then(|all| Some(all.remove(all.iter().position(is_same)?)));
+        let (is_written, (attempt, earlier)) = (part.is_done(), self.batches.add(part));
         // Without a sequence number, equal batches in flight are separate writes unless one fails.
         let retry = match (batch.sequence, earlier.as_ref().map(|it| it.overtook_us)) {
             (None, None) => None,
@@ -358,17 +305,14 @@ impl Lane {
             _ => batch.retry.then(|| format!("on {}", request.broker())),
         };
         let retry = retry.map(|when| format!("Sent {records} to {name} again, {when}"));
-        let may_overtake = is_written && batch.retry && earlier.is_none();
-        if may_overtake && self.trouble.is_none() {
-            self.overtook_us = at_us;
-            self.trouble = self.pending.take();
+        if attempt.overtook_us.is_some() && self.trouble.is_none() {
+            (self.overtook_us, self.trouble) = (at_us, self.pending.take());
         }
-        let earlier =
-            earlier.filter(|it| it.may_be_in_log && (retry.is_some() || batch.sequence.is_some()));
-        let repetition = offset.zip(earlier.as_ref()).and_then(|(at, it)| repetition(part, at, it));
+        let earlier = earlier.filter(|_| retry.is_some() || batch.sequence.is_some());
         facts.extend(retry.map(|text| Fact::new(Kind::Retry, at_us, text)));
         if is_written {
-            let location = offset.map(|from| format!(" at {}", offsets(from, batch.end_offset)));
+            let location =
+                attempt.offset.map(|from| format!(" at {}", offsets(from, batch.end_offset)));
             let unconfirmed = if request.acks == Some(0) { ", unconfirmed (acks=0)" } else { "" };
             let text =
                 format!("Wrote {records} to {name}{}{unconfirmed}", location.unwrap_or_default());
@@ -376,22 +320,7 @@ impl Lane {
             let amount = batch.record_count;
             facts.push(Fact { amount, ..Fact::routine(Kind::Write, at_us, text, summary) });
         }
-        if may_overtake || !is_written {
-            if self.attempts.values().map(Vec::len).sum::<usize>() >= MAX_TRACKED {
-                self.attempts.pop_first();
-            }
-            let attempt = earlier.filter(|_| offset.is_none()).unwrap_or_else(|| Attempt {
-                first_record: batch.records.first().cloned(),
-                node: request.entry.node,
-                offset,
-                record_count: batch.record_count,
-                may_be_in_log,
-                is_committed: request.applied == Applied::Yes && request.acks == Some(-1),
-                overtook_us: may_overtake.then_some(at_us),
-            });
-            self.attempts.entry(part.id()).or_default().push(attempt);
-        }
-        facts.extend(repetition);
+        facts.extend(earlier.and_then(|earlier| repetition(part, &attempt, &earlier)));
     }
 
     fn on_fetched(&mut self, part: Part<'_>, facts: &mut Vec<Fact>) {
@@ -475,7 +404,7 @@ impl Lane {
         self.partitions.retain(at_us, |_, _| false).into_iter().for_each(|stall| self.push(stall));
     }
 
-    pub(super) fn push(&mut self, mut fact: Fact) {
+    fn push(&mut self, mut fact: Fact) {
         fact.at_us = fact.at_us.max(self.facts.last().map_or(0, |last| last.at_us));
         (fact.in_transaction, fact.unacknowledged) =
             (self.in_transaction, self.held.prune(10 * MAX_TRACKED));
@@ -500,33 +429,32 @@ impl Lane {
     }
 }
 
-/// What became of a batch whose retry was appended, or found, at `offset`.
-fn repetition(part: Part<'_>, offset: i64, earlier: &Attempt) -> Option<Fact> {
-    let Part { call: request, partition: batch } = part;
-    let (name, amount) = (name(batch), earlier.record_count.min(batch.record_count));
-    let fact = |kind, text| Some(Fact { amount, ..Fact::new(kind, request.entry.at_us, text) });
-    let is_idempotent = batch.sequence.is_some();
+/// Describes the copies that two attempts have left in the log.
+fn repetition(part: Part<'_>, attempt: &Batch, earlier: &Batch) -> Option<Fact> {
+    let (name, amount) = (name(part.partition), earlier.record_count.min(attempt.record_count));
+    let fact = |kind, text| Some(Fact { amount, ..Fact::new(kind, part.call.entry.at_us, text) });
+    let (offset, is_idempotent) = (attempt.offset?, part.partition.sequence.is_some());
     match earlier.offset {
         Some(first) if first == offset && is_idempotent => {
             let text = format!("No duplicate: {name} has this sequence once, at offset {first}");
             fact(Kind::Note, text)
         }
-        Some(first)
-            if first < offset
-                && (earlier.is_committed
-                    || (earlier.node == request.entry.node && !is_idempotent)) =>
-        {
+        Some(first) if first < offset && earlier.survives_until(attempt, is_idempotent) => {
             let text = format!("Duplicate: {name} has the batch at offsets {first} and {offset}");
             fact(Kind::Duplicate, text)
         }
         // The first copy was truncated, or the broker would have recognized the sequence.
-        Some(first) if first >= offset => None,
-        _ if is_idempotent => None,
-        _ => fact(
-            Kind::PossibleDuplicate,
-            format!(
-                "Offset {offset} of {name} may be a duplicate: the first attempt may also be in the log"
-            ),
-        ),
+        first
+            if first >= Some(offset) || is_idempotent || earlier.state == BatchState::Rejected =>
+        {
+            None
+        }
+        _ => {
+            let reason = "the first attempt may also be in the log";
+            fact(
+                Kind::PossibleDuplicate,
+                format!("Offset {offset} of {name} may be a duplicate: {reason}"),
+            )
+        }
     }
 }

@@ -34,7 +34,7 @@ mod waits;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 pub use self::fact::{Kind, Tone};
-use self::lane::{Identity, Lane, instance_of, name_of};
+use self::lane::{Identity, Lane, name_of};
 pub use self::view::{Client, Item, Mark, MarkKind, Role, State, Status, View};
 use super::history::{Call, TransactionState::Open, Transactions};
 use super::{Delivery, Entry, Event, has_failed};
@@ -140,8 +140,10 @@ impl Timelines {
                 self.add_mark(mark(MarkKind::Leader, sentences::of_event(&entry.event)));
             }
             Event::Program { name, change } => {
-                let lane =
-                    instance_of(entry).and_then(|_| self.lane(Identity::plain(entry), entry.at_us));
+                let lane = entry
+                    .sender
+                    .named_instance()
+                    .and_then(|_| self.lane(Identity::plain(entry), entry.at_us));
                 if let Some(lane) = lane {
                     lane.on_process(entry.at_us, change);
                 }

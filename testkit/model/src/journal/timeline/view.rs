@@ -36,7 +36,7 @@ pub struct View {
 }
 
 /// What a client does.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Role {
@@ -45,6 +45,7 @@ pub enum Role {
     /// It reads, or is a member of a group.
     Consumer,
     /// It has done neither.
+    #[default]
     Client,
 }
 

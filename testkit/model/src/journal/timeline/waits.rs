@@ -124,8 +124,7 @@ impl PartitionWaits {
             {
                 continue;
             }
-            let is_done = part.is_acknowledged() || request.delivery == Delivery::NotExpected;
-            if is_done || part.error().is_some_and(|it| !it.is_retriable()) {
+            if part.is_done() || part.error().is_some_and(|it| !it.is_retriable()) {
                 stalls.extend(used.wait.take().and_then(|wait| wait.end(at_us)));
             } else if is_blocked {
                 used.is_fetched = is_fetch;

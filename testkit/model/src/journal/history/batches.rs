@@ -1,0 +1,103 @@
+//! What became of each batch, and which retry repeats which.
+
+use std::collections::BTreeMap;
+
+use super::{ClientHistory, Part, PartitionId, TransactionState};
+use crate::NodeId;
+use crate::journal::{Applied, Record};
+
+/// Beyond this many batches that may be sent again, those of one partition are forgotten.
+const MAX_BATCHES: usize = 1000;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum BatchState {
+    Rejected,
+    InDoubt,
+    Appended,
+    /// The whole ISR had it, so a new leader has it too.
+    Replicated,
+}
+
+/// One attempt to write a batch.
+#[derive(Clone, Debug)]
+pub struct Batch {
+    pub state: BatchState,
+    /// Its base offset, if it is known to have been appended.
+    pub offset: Option<i64>,
+    pub record_count: usize,
+    /// When it succeeded, if it is a retry that overtook the request that it repeats.
+    pub overtook_us: Option<u64>,
+    first_record: Option<Record>,
+    node: Option<NodeId>,
+}
+
+impl Batch {
+    pub fn of(part @ Part { call, partition }: Part<'_>) -> Self {
+        let is_appended = partition.applied || part.is_acknowledged();
+        let state = match call.applied {
+            Applied::Yes if is_appended && call.acks == Some(-1) => BatchState::Replicated,
+            _ if is_appended => BatchState::Appended,
+            applied if applied == Applied::Unknown || part.is_done() => BatchState::InDoubt,
+            _ => BatchState::Rejected,
+        };
+        let (offset, first_record) =
+            (partition.offset.filter(|_| is_appended), partition.records.first().cloned());
+        let (record_count, node) = (partition.record_count, call.entry.node);
+        Self { state, offset, record_count, overtook_us: None, first_record, node }
+    }
+
+    /// Whether a log that has `later` still has this batch.
+    pub fn survives_until(&self, later: &Self, is_idempotent: bool) -> bool {
+        // A broker that still had it would have recognized the sequence.
+        self.state == BatchState::Replicated || (self.node == later.node && !is_idempotent)
+    }
+}
+
+/// The batches of one client of which another copy may follow.
+#[derive(Debug, Default)]
+pub struct Batches(BTreeMap<PartitionId, Vec<Batch>>);
+
+impl Batches {
+    /// Adds an attempt. Returns it, and the attempt with the same records that ended before it.
+    pub fn add(&mut self, part: Part<'_>) -> (Batch, Option<Batch>) {
+        let (mut batch, sent, since) = (Batch::of(part), part.partition, part.call.started());
+        let all = self.0.entry(part.id()).or_default();
+        let earlier = all.iter().position(|it| {
+            it.first_record == batch.first_record
+                && it.overtook_us.map_or(sent.retry, |at_us| since.as_micros() < at_us.into())
+        });
+        let earlier = earlier.map(|index| all.remove(index));
+        let overtakes = part.is_done() && sent.retry && earlier.is_none();
+        batch.overtook_us = overtakes.then_some(part.call.entry.at_us);
+        // An attempt without an offset adds nothing to what an earlier one may have left.
+        let kept =
+            earlier.as_ref().filter(|it| it.state > BatchState::Rejected && batch.offset.is_none());
+        all.extend((overtakes || !part.is_done()).then(|| kept.unwrap_or(&batch).clone()));
+        self.0.retain(|_, all| !all.is_empty());
+        if self.0.values().map(Vec::len).sum::<usize>() > MAX_BATCHES {
+            self.0.pop_first();
+        }
+        (batch, earlier)
+    }
+}
+
+impl ClientHistory {
+    /// Whether a `read_committed` consumer can get a batch. `uses` are all writes and reads of its topic.
+    pub fn is_readable(&self, batch: Part<'_>, uses: &[Part<'_>]) -> bool {
+        let later = uses.iter().filter(|it| {
+            it.has_partition_of(batch)
+                && it.call.ended() >= batch.call.started()
+                && it.is_acknowledged()
+        });
+        let was_read =
+            || later.clone().any(|it| it.call.is_fetch() && it.has_offset(batch.offset()));
+        // Only a new leader can lack what was appended.
+        let has_moved = || later.clone().any(|it| it.call.entry.node != batch.call.entry.node);
+        match (Batch::of(batch).state, self.transaction(batch.call).map(|it| it.state)) {
+            (BatchState::Rejected | BatchState::InDoubt, _) => false,
+            (_, Some(TransactionState::InDoubt)) => was_read(),
+            (_, Some(TransactionState::Open | TransactionState::Aborted)) => false,
+            (state, _) => state == BatchState::Replicated || was_read() || !has_moved(),
+        }
+    }
+}
