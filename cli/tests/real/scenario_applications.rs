@@ -1,6 +1,7 @@
 //! Services, workloads and their output, with shell scripts around the console clients as programs.
 
 use super::scenario_files::{Project, assert_contains};
+use crate::support::certificates::Certificates;
 use crate::support::process::text;
 use crate::support::{BINARY, permit};
 
@@ -197,13 +198,19 @@ fn the_stored_sample_of_a_data_file_keeps_working() {
 }
 
 #[test]
-fn a_search_runs_on_a_cluster_with_sasl() {
-    let _permit = permit::heavy();
-    let login = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config=\
-        org.apache.kafka.common.security.plain.PlainLoginModule required username=\"a\" password=\"hunter2\";";
-    let project = Project::new(&[("login", login)]);
+fn a_search_runs_on_a_cluster_with_sasl_and_tls() {
+    let (_permit, certificates) = (permit::heavy(), Certificates::generate());
+    let login = format!(
+        "security.protocol=SASL_SSL\nssl.truststore.type=PEM\nssl.truststore.location={}\n\
+         sasl.mechanism=PLAIN\nsasl.jaas.config=org.apache.kafka.common.security.plain.\
+         PlainLoginModule required username=\"a\" password=\"hunter2\";",
+        certificates.text("ours.pem")
+    );
+    let project = Project::new(&[("login", &login)]);
     let settings = [
-        "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
+        "listener.security.protocol.map=PLAINTEXT:SASL_SSL,CONTROLLER:PLAINTEXT",
+        "ssl.keystore.type=PEM",
+        &format!("ssl.keystore.location={}", certificates.text("node.pem")),
         "sasl.enabled.mechanisms=PLAIN",
         r#"listener.name.plaintext.plain.sasl.jaas.config=PlainLoginModule required user_a="hunter2";"#,
     ];
@@ -211,10 +218,25 @@ fn a_search_runs_on_a_cluster_with_sasl() {
     let mut command = project.command("explore --runs 1 --jobs 1", None);
     command.args(settings.iter().flat_map(|setting| ["--set", setting]));
     let output = command.args(["--", "sh", "-c", script, BINARY]).output().expect("highwater runs");
-    let printed =
-        text(&output.stdout) + &text(&output.stderr) + &project.read("findings/report.html");
+    let printed = text(&output.stdout) + &text(&output.stderr);
     assert_contains(&printed, &["writes 1 record to out", "No finding in 1 run"]);
-    assert!(!printed.contains("hunter2"));
+    assert!(!(printed + &project.read("findings/report.html")).contains("hunter2"));
+}
+
+#[test]
+fn a_program_with_heartbeats_needs_its_output_topic() {
+    let _permit = permit::heavy();
+    let project = project("steps: [produce: {topic: in, values: [a, b]}]");
+    let mirror = [("--service", "m=@get in g | put out; while sleep 0.3; do date | put mid; done")];
+    let printed = run(&project, "explore a.yaml --jobs 1 --command-timeout 8", &mirror, 2);
+    assert_contains(&printed, &["It keeps writing to mid", "pass `--output-topic out`"]);
+    let project = self::project(
+        "steps:
+- produce: {topic: in, values: [a, b]}
+- start-command
+- expect-output: {topics: [out], records: {out: [{ids: [a, b]}]}}",
+    );
+    assert_contains(&run(&project, RUN, &mirror, 0), &["read 2 records, expected 2"]);
 }
 
 #[test]
