@@ -1,6 +1,7 @@
 //! The user's cluster, topics and steps, to which each plan adds its faults.
 
 use scenarios::file::{Draft, ScenarioFile, StepAction, printable};
+use scenarios::internal::STORED_INPUT;
 use serde_json::{Value, json};
 use testkit::model::action::{CreateTopic, Produce};
 use testkit::model::{Action, BackendKind, ClusterSetup, Preset};
@@ -9,7 +10,6 @@ use crate::plan::Plan;
 use crate::{Error, Options, input_file};
 
 const START: &str = "start-command";
-const STORED_INPUT: &str = "stored-input";
 /// Larger input, or expected output, is stored beside a finding.
 pub(crate) const MAX_INLINE_BYTES: usize = 32 << 10;
 /// Under a fault the program needs longer, so these steps would end it early and lose records.

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use scenarios::file::{ScenarioFile, UserCommand, printable, shell_word};
+use scenarios::internal::user_command;
 use scenarios::output::{Expectation, Guarantee, Identity, listed};
 use testkit::model::internal::is_sensitive;
 use testkit::real::ClusterBuilder;
@@ -116,15 +117,8 @@ impl Options<'_> {
     }
 
     pub(crate) fn user_command(&self) -> Result<UserCommand, Error> {
-        let command = match (&self.services[..], &self.command[..]) {
-            ([], words) => UserCommand::new(words, self.command_timeout),
-            (services, []) => UserCommand::services(services, self.command_timeout),
-            _ => {
-                return Err(Error::Input("give either --service or `-- COMMAND`, not both".into()));
-            }
-        };
-        let command = command.and_then(|it| it.with_instances(self.instances));
-        let command = self.workload.iter().fold(command, |it, script| it?.with_workload(script));
+        let (program, workload) = ((&*self.command, &*self.services), self.workload.as_deref());
+        let command = user_command(program, self.instances, workload, self.command_timeout);
         command.map_err(|error| Error::Input(error.to_string()))
     }
 

@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use clap::{ArgGroup, Args};
 use replication::bugs::HistoricalBug;
-use scenarios::file::{Report, RunOptions, UserCommand, Verdict};
+use scenarios::file::{Report, RunOptions, Verdict};
+use scenarios::internal::user_command;
 use testkit::harness::{Harness, Host};
 use testkit::history::Recorder;
 use testkit::model::{BackendKind, Progress};
@@ -153,22 +154,14 @@ impl RunArguments {
         );
         let timeout = Duration::from_secs(self.command_timeout);
         let ApplicationArguments { instances, workload, .. } = &self.application;
-        let command = match (&services[..], &self.command[..]) {
-            ([], []) => {
-                let is_unused = workload.is_none() && instances.get() == 1;
-                ensure!(
-                    is_unused,
-                    "--workload and --instances need a program; add --service or `-- COMMAND`"
-                );
-                None
-            }
-            ([], words) => Some(UserCommand::new(words, timeout)?.with_instances(*instances)),
-            (services, _) => {
-                Some(UserCommand::services(services, timeout)?.with_instances(*instances))
-            }
-        };
+        let has_program = !(services.is_empty() && self.command.is_empty());
+        ensure!(
+            has_program || (workload.is_none() && instances.get() == 1),
+            "--workload and --instances need a program; add --service or `-- COMMAND`"
+        );
+        let program = (&*self.command, &*services);
         let command =
-            command.map(|it| workload.iter().fold(it, |it, script| it?.with_workload(script)));
+            has_program.then(|| user_command(program, *instances, workload.as_deref(), timeout));
         let mut options = RunOptions::default();
         (options.command, options.interrupted) = (command.transpose()?, Some(&INTERRUPTED));
         (options.check, options.reset) = (self.check.clone(), self.reset.clone());

@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use std::{fs, thread};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process_group};
 use testkit::real::ExitGuard;
 
@@ -50,6 +50,21 @@ pub struct UserCommand {
 /// The words that run a shell command.
 pub(super) fn shell(script: &str) -> Vec<OsString> {
     vec!["sh".into(), "-c".into(), script.into()]
+}
+
+/// The program that the command line's options describe.
+pub fn user_command(
+    (words, services): (&[OsString], &[(String, String)]),
+    instances: NonZeroUsize,
+    workload: Option<&str>,
+    timeout: Duration,
+) -> Result<UserCommand> {
+    let command = match (services, words) {
+        ([], _) => UserCommand::new(words, timeout)?,
+        (_, []) => UserCommand::services(services, timeout)?,
+        _ => bail!("give either --service or `-- COMMAND`, not both"),
+    };
+    workload.into_iter().try_fold(command.with_instances(instances)?, UserCommand::with_workload)
 }
 
 impl UserCommand {

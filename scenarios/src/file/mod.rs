@@ -50,7 +50,7 @@ mod answer;
 mod backends;
 mod challenge;
 #[cfg(feature = "host")]
-mod command;
+pub(crate) mod command;
 mod command_step;
 mod convert;
 #[cfg(feature = "host")]
@@ -137,7 +137,6 @@ pub use variants::{Variant, bug_named};
 pub const VERSION: u32 = 1;
 /// The size limit of a file, and of its text once aliases are expanded.
 pub const MAX_FILE_BYTES: usize = 1 << 20;
-const STORED_INPUT: &str = "stored-input";
 const MAX_STEPS: usize = 1000;
 const MAX_TERMS: usize = 100;
 /// A transcript shows the events and replica states of this many partitions, starting with the first.

@@ -58,17 +58,9 @@ impl ExpectOutput {
 
     /// What the output is compared with.
     pub fn expectation(&self) -> crate::output::Expectation {
-        let Self {
-            guarantee,
-            id,
-            records,
-            topics,
-            dead_letters,
-            unlisted_letters,
-            acked,
-            check_only,
-            ..
-        } = self.clone();
+        let Self { guarantee, id, topics, dead_letters, acked, check_only, .. } = self.clone();
+        let compared = (!check_only).then(|| (self.records.clone(), self.unlisted_letters));
+        let (records, unlisted_letters) = compared.unwrap_or_default();
         crate::output::Expectation {
             guarantee,
             id,

@@ -16,9 +16,10 @@ use super::schema::{self, Header, SCHEMA};
 use super::source::{Position, Source};
 use super::yaml::{self, Kind, Node};
 use super::{
-    Challenge, CommandStep, EventStep, ExpectOutput, LessonStep, MAX_TERMS, Question, STORED_INPUT,
-    ScenarioFile, Step, StepAction, Term, Trigger, VERSION, variants,
+    Challenge, CommandStep, EventStep, ExpectOutput, LessonStep, MAX_TERMS, Question, ScenarioFile,
+    Step, StepAction, Term, Trigger, VERSION, variants,
 };
+use crate::internal::STORED_INPUT;
 
 /// The keys that a step can have besides its action.
 pub(super) const STEP_OPTIONS: [&str; 4] = ["note", "only", "variants", "as"];

@@ -15,9 +15,10 @@ use super::results::{NAME_PATTERN, allow_references};
 use super::variants::MAX_VARIANTS;
 use super::yaml::Node;
 use super::{
-    Challenge, CommandStep, EventStep, ExpectOutput, LessonStep, MAX_STEPS, MAX_TERMS,
-    STORED_INPUT, Trigger, VERSION, Variant,
+    Challenge, CommandStep, EventStep, ExpectOutput, LessonStep, MAX_STEPS, MAX_TERMS, Trigger,
+    VERSION, Variant,
 };
+use crate::internal::STORED_INPUT;
 
 /// The top-level keys that describe a scenario.
 #[derive(Default, Deserialize, ToSchema)]

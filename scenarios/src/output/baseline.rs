@@ -9,11 +9,11 @@ use testkit::model::journal::{Entry, ShareRecords};
 use super::identity::label;
 use super::letters::letters;
 use super::observation::{consumed_partitions, suggest_output_topics, written_topics};
-use super::order::Sources;
-use super::text::{count, listed};
+use super::order::{Sources, is_traceable};
+use super::text::{count, last_line, listed};
 use super::{
-    CheckResult, End, Expectation, Guarantee, Identity, KeyRecords, MAX_READ_RECORDS, Observation,
-    OutputError, Record, Records, ViolationKind, input_records,
+    End, Expectation, Guarantee, Identity, KeyRecords, MAX_READ_RECORDS, Observation, OutputError,
+    Record, Records, ViolationKind, input_records,
 };
 use crate::file::printable;
 
@@ -170,20 +170,15 @@ fn acked_topics(
 }
 
 fn check_end(run: &Observation, is_check_only: bool) -> Result<(), OutputError> {
-    let last_line = |it: &CheckResult| {
-        it.output.trim().lines().last().map_or(String::new(), |it| format!(" ({})", printable(it)))
-    };
-    let problem = match (run.end, &run.check) {
-        (End::Failed | End::KeptFailing, _) => "the program exits with an error".to_owned(),
-        _ if run.workload.as_ref().is_some_and(|it| !it.passed) => {
-            format!("--workload fails{}", run.workload.as_ref().map(last_line).unwrap_or_default())
-        }
+    let problem = match (run.end, &run.workload, &run.check) {
+        (End::Failed | End::KeptFailing, ..) => "the program exits with an error".to_owned(),
+        (_, Some(it), _) if !it.passed => format!("--workload fails{}", last_line(&it.output)),
         _ if !run.open_transactions.is_empty() && !is_check_only => {
             let ids = printable(&listed(&run.open_transactions));
             format!("the program leaves transaction {ids} open")
         }
-        (End::Stalled, _) => "the program stops making progress".to_owned(),
-        (_, Some(check)) if !check.passed => format!("--check fails{}", last_line(check)),
+        (End::Stalled, ..) => "the program stops making progress".to_owned(),
+        (.., Some(it)) if !it.passed => format!("--check fails{}", last_line(&it.output)),
         _ => return Ok(()),
     };
     Err(OutputError(format!("{problem} even without faults; repair that first")))
@@ -195,11 +190,11 @@ fn check_input_is_consumed(run: &Observation, journal: &[Entry]) -> Result<(), O
     let committed = commits.iter().map(|it| ((&*it.partition.0, it.partition.1), it.offset));
     let committed: BTreeMap<(&str, i32), i64> = committed.collect();
     let consumed = consumed_partitions(journal);
-    let Sources { input, searches_values, .. } = Sources::of(run, journal);
+    let input = input_records(journal);
     let is_quoted = |record: &Record| {
         run.records.iter().any(|it| !it.quoted(std::slice::from_ref(record)).is_empty())
     };
-    let quotes_input = searches_values && input.iter().any(is_quoted);
+    let quotes_input = is_traceable(&input, run) && input.iter().any(is_quoted);
     let is_left = |record: &Record| {
         let partition = (record.topic.as_str(), record.partition);
         consumed.contains(&partition)

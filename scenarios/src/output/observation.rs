@@ -184,7 +184,10 @@ pub fn skipped_share_input(journal: &[Entry]) -> Option<String> {
 
 /// A sentence with the options that select the output among `candidates`. Those whose records quote
 /// the input are preferred.
-pub fn suggest_output_topics(journal: &[Entry], candidates: &BTreeSet<String>) -> Option<String> {
+pub(crate) fn suggest_output_topics(
+    journal: &[Entry],
+    candidates: &BTreeSet<String>,
+) -> Option<String> {
     const SAMPLE: usize = 100;
     let input = input_records(journal);
     let carries_input = |topic: &&String| {

@@ -11,6 +11,10 @@ use super::{Observation, Record, input_records};
 /// Beyond this many pairs of records, no input is searched for in the output.
 const MAX_TRACED_PAIRS: usize = 250_000;
 
+pub(super) fn is_traceable(input: &[Record], run: &Observation) -> bool {
+    input.len() * run.records.len() <= MAX_TRACED_PAIRS
+}
+
 /// The topics and partitions in which each key occurs.
 type KeyPartitions = BTreeMap<Option<Vec<u8>>, BTreeSet<(String, i32)>>;
 
@@ -27,8 +31,8 @@ pub(super) struct Sources {
     /// Whether the input arrives in any order: from a share group, or from a workload's requests.
     is_unordered: bool,
     reads_one_partition: bool,
-    pub(super) searches_values: bool,
-    pub(super) input: Vec<Record>,
+    searches_values: bool,
+    input: Vec<Record>,
     input_keys: KeyPartitions,
     /// The topics between two stages, if a stage reads several of their partitions.
     intermediate: BTreeSet<String>,
@@ -45,7 +49,7 @@ impl Sources {
         Self {
             is_unordered: uses_share_group(journal) || (run.workload.is_some() && input.is_empty()),
             reads_one_partition: consumed.len() <= 1,
-            searches_values: input.len() * run.records.len() <= MAX_TRACED_PAIRS,
+            searches_values: is_traceable(&input, run),
             input_keys: key_partitions(input.iter().cloned()),
             intermediate: batches().map(|it| it.topic.clone()).collect(),
             intermediate_keys: key_partitions(batches().flat_map(Record::of_batch)),

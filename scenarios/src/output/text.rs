@@ -2,6 +2,8 @@
 
 use std::fmt::Display;
 
+use crate::file::printable;
+
 /// Further items of a list are only counted.
 const MAX_LISTED: usize = 4;
 
@@ -20,4 +22,9 @@ pub fn listed(items: impl IntoIterator<Item = impl Display>) -> String {
         rest => format!("{rest} more"),
     };
     if shown.is_empty() { last } else { format!("{} and {last}", shown.join(", ")) }
+}
+
+/// The last line of a command's output in parentheses, after a space. It is empty if there is none.
+pub(super) fn last_line(output: &str) -> String {
+    output.trim().lines().last().map_or(String::new(), |line| format!(" ({})", printable(line)))
 }

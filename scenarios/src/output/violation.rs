@@ -6,6 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::RecordId;
+use super::text::last_line;
 use super::text::{count, listed};
 use crate::file::printable;
 
@@ -105,10 +106,7 @@ impl fmt::Display for Violation {
             }
             (kind @ (ViolationKind::CheckFailed | ViolationKind::WorkloadFailed), _) => {
                 let command = if kind == ViolationKind::CheckFailed { "check" } else { "workload" };
-                match self.detail.trim().lines().last() {
-                    Some(line) => write!(f, "the {command} failed ({})", printable(line)),
-                    None => write!(f, "the {command} failed"),
-                }
+                write!(f, "the {command} failed{}", last_line(&self.detail))
             }
         }
     }

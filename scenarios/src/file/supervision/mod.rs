@@ -121,12 +121,8 @@ pub(super) fn expect_output(
     session.runner.step(note.unwrap_or("wait for the command's output"))?;
     let journal = session.instances()?.journal.clone();
     let mut expectation = step.expectation();
-    if step.stored {
+    if step.stored && !step.check_only {
         expectation.records.clone_from(&session.state.data.records);
-    }
-    if step.check_only {
-        expectation.records.clear();
-        expectation.unlisted_letters = 0;
     }
     let selected = if step.topics.is_empty() {
         BTreeSet::new()

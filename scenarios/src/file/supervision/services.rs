@@ -132,7 +132,7 @@ impl Services {
 pub(super) fn decide(situations: &[Situation], is_pending: bool) -> (Decision, usize) {
     let first =
         |wanted| situations.iter().position(|it| it.decide() == wanted).map(|at| (wanted, at));
-    // The others would wait in vain for a service that is not restarted.
+    // The others would wait forever for a service that is not restarted.
     let gone = situations.iter().position(|it| {
         it.life == Life::Failed && !it.may_restart && it.decide() == Decision::Finished
     });
