@@ -8,6 +8,8 @@ The parts are:
   deep          tries every single fault, and some combinations, on a few correct programs
   applications  does what `bugs --first` and `correct` do for the applications that are made of
                 services, and checks which service each finding blames
+  frameworks    searches the quick-start copiers of frameworks with the default options, and
+                compares the findings with those expected; most run only if they are named
 """
 
 import argparse
@@ -28,7 +30,7 @@ from pathlib import Path
 from typing import Any
 
 HERE = Path(__file__).resolve().parent
-PARTS = ("bugs", "correct", "busy", "deep", "applications")
+PARTS = ("bugs", "correct", "busy", "deep", "applications", "frameworks")
 REPLAYS = 3
 VIOLATION = re.compile(r"FAILED: .*; read \d+ record", re.DOTALL)
 
@@ -46,10 +48,12 @@ class Program:
     deep_runs: int = 0
     # Further options of a search. A replay does without them.
     options: tuple[str, ...] = ()
+    # Whether it runs without being named.
+    is_default: bool = True
 
     def is_in(self, part: str) -> bool:
         parts = {"bugs": self.violation is not None, "deep": self.deep_runs > 0}
-        return parts.get(part, part != "applications")
+        return parts.get(part, part in ("correct", "busy"))
 
     def check_blame(self, finding: dict[str, Any]) -> None:
         """Raises `ProofError` if the finding blames the wrong part. A program has only one."""
@@ -110,6 +114,21 @@ class WrappedPipeline(Application):
         return ["--", "bash", "-c", " & ".join([*stages, "wait -n"])]
 
 
+@dataclass(frozen=True)
+class Framework(Program):
+    """A quick-start copier. Its `violation`, if it has one, is due to the framework's defaults."""
+
+    is_default: bool = False
+    # Further real violations, which a search finds only if it gets far enough.
+    tolerated: tuple[str, ...] = ()
+
+    def is_in(self, part: str) -> bool:
+        return part == "frameworks"
+
+    def command(self, *, repaired: bool) -> list[str]:
+        return ["--", str(HERE / "frameworks/run"), self.name]
+
+
 def input_options(file: str, key: str) -> tuple[str, ...]:
     return f"--input=orders={HERE / file}", f"--input-key={key}"
 
@@ -155,6 +174,14 @@ PROGRAMS = [
         services={"invoicer": "invoicer.py"},
         options=(*input_options("orders.jsonl", "order"), "--dead-letter=dead-letters"),
     ),
+    Framework("watermill", violation="lost", is_default=True),
+    Framework("faststream", violation="lost", is_default=True),
+    Framework("bytewax", violation="lost"),
+    Framework("nestjs", violation="no-progress"),
+    Framework("quix-streams"),
+    Framework("kafka-streams"),
+    Framework("spring-kafka", violation="lost"),
+    Framework("kafka-connect", options=("--output-topic=invoices",)),
 ]
 
 
@@ -254,6 +281,21 @@ def find_nothing(workspace: Workspace, program: Program, runs: int) -> tuple[str
     return f"no finding: {counts} in {time.monotonic() - started:.0f} s", passed
 
 
+def search_framework(workspace: Workspace, framework: Framework) -> str:
+    if subprocess.call([HERE / "frameworks/build", framework.name]) != 0:
+        raise ProofError("it could not be built")
+    started = time.monotonic()
+    summary = workspace.explore(framework, [], repaired=False)
+    findings, seconds = summary["findings"], time.monotonic() - started
+    lines = [f"{summary['coverage']['runs']} runs in {seconds:.0f} s"]
+    lines += [f"{it['kind']}: {it['title']}" for it in findings] or ["no finding"]
+    result = "\n    ".join(lines)
+    kinds = {finding["kind"] for finding in findings} - set(framework.tolerated)
+    if kinds != {framework.violation} - {None}:
+        raise ProofError(f"expected {framework.violation or 'no finding'}, but got {result}")
+    return result
+
+
 @contextmanager
 def busy_cores(count: int) -> Iterator[None]:
     # A loop also ends if this process is killed.
@@ -275,7 +317,9 @@ def run_part(part: str, root: Workspace, programs: list[Program], args: argparse
         if part == "busy" and program.file == "copier.yaml":
             program = replace(program, file="keyed.yaml")
         try:
-            if part == "bugs":
+            if isinstance(program, Framework):
+                result = search_framework(workspace, program)
+            elif part == "bugs":
                 result = find_bug(workspace, program, ["--max-findings=1"] if args.first else [])
             elif part == "deep":
                 result, categories = find_nothing(workspace, program, program.deep_runs)
@@ -300,7 +344,7 @@ def run_part(part: str, root: Workspace, programs: list[Program], args: argparse
             # Later programs need not make up for this one.
             passed += args.runs // len(programs)
         print(f"{part} {program.name}: {result}", flush=True)
-    total = "" if part == "bugs" or failures else f", {passed} runs passed"
+    total = "" if part in ("bugs", "frameworks") or failures else f", {passed} runs passed"
     seconds = time.monotonic() - started
     print(f"{part}: {failures} of {len(programs)} programs failed{total}, {seconds:.0f} s\n")
     return failures
@@ -324,7 +368,7 @@ def main() -> None:
     parser.add_argument("names", nargs="*", metavar="PART|PROGRAM", help="default: all")
     parser.add_argument("--binary", type=Path, required=True, help="the highwater binary")
     parser.add_argument("--out", type=Path, default=HERE.parents[1] / "target/explore/proof")
-    parser.add_argument("--runs", type=int, default=300, help="per part, except `bugs` and `deep`")
+    parser.add_argument("--runs", type=int, default=300, help="per part that divides runs")
     parser.add_argument("--first", action="store_true", help="end a search at its first finding")
     args = parser.parse_intermixed_args()
     known = [*PARTS, *(program.name for program in PROGRAMS)]
@@ -332,7 +376,8 @@ def main() -> None:
         parser.error(f"unknown name {unknown[0]}; the names are: {' '.join(known)}")
 
     root = Workspace(args.binary.resolve(), args.out.resolve())
-    selected = [program for program in PROGRAMS if program.name in args.names] or PROGRAMS
+    selected = [program for program in PROGRAMS if program.name in args.names]
+    selected = selected or [program for program in PROGRAMS if program.is_default]
     parts = [part for part in PARTS if part in args.names] or list(PARTS)
     parts = [part for part in parts if any(program.is_in(part) for program in selected)]
     if not parts:
