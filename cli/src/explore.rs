@@ -87,14 +87,15 @@ pub struct ExploreArguments {
     /// Run this many plans, not counting shrinking and reruns.
     #[arg(long, value_name = "COUNT", value_parser = at_least_one::<NonZeroUsize>)]
     runs: Option<NonZeroUsize>,
-    /// Start no plan after this time. The default is 90, or no limit with --runs.
+    /// Start no plan after this time. Without --seconds and --runs, every kind of fault is tried,
+    /// and further faults until 90 seconds have passed.
     #[arg(long, value_parser = at_least_one::<NonZeroU32>)]
     seconds: Option<NonZeroU32>,
     /// Stop after this many findings.
     #[arg(long, value_name = "COUNT", value_parser = at_least_one::<NonZeroUsize>)]
     max_findings: Option<NonZeroUsize>,
-    /// Runs at a time. The default is two per core up to 8, or one with --port, --check, --reset
-    /// or --workload.
+    /// Runs at a time. The default follows the free cores and memory. It is one with --port,
+    /// --reset, --workload, or a --check whose state is outside the run's directory.
     #[arg(long, value_name = "COUNT", value_parser = at_least_one::<NonZeroUsize>)]
     jobs: Option<NonZeroUsize>,
     /// Random seed for the combinations of faults.

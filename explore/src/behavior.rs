@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use protocol::ApiKey;
 use scenarios::file::printable;
+use scenarios::internal::PAUSED_TRANSACTION;
 use testkit::model::internal::{Call, ClientHistory, program_calls};
 use testkit::model::journal::{Entry, Event, Partition, Request};
 
@@ -28,7 +29,14 @@ pub(crate) fn is_for_group_coordinator(api: ApiKey) -> bool {
 
 /// Whether the subject of a site of `api` is a topic.
 pub(crate) fn is_for_leader(api: ApiKey) -> bool {
-    matches!(api, ApiKey::Produce | ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::ShareAcknowledge)
+    matches!(
+        api,
+        ApiKey::Produce
+            | ApiKey::Fetch
+            | ApiKey::ListOffsets
+            | ApiKey::ShareFetch
+            | ApiKey::ShareAcknowledge
+    )
 }
 
 /// One kind of request: an API with one topic, group or transactional id.
@@ -49,7 +57,11 @@ pub(crate) struct Site {
     pub(crate) acks: Option<i16>,
     pub(crate) is_idempotent: bool,
     pub(crate) is_transactional: bool,
-    /// The transactional id, if every run has the same.
+    /// Whether it writes, reads or commits the application's records, and not a framework's own.
+    pub(crate) has_data: bool,
+    /// Whether it is sent before the input that is kept back.
+    pub(crate) recurs: bool,
+    /// The transactional id, or a reference to it if it differs between runs.
     pub(crate) transaction: Option<String>,
     /// The group that the request names or fetches for, if every run has the same.
     pub(crate) group: Option<String>,
@@ -74,8 +86,10 @@ pub(crate) struct Behavior {
     pub(crate) groups: Vec<String>,
     /// The topics that it tries to create, whose replicas are therefore unknown.
     pub(crate) created_topics: BTreeSet<String>,
-    /// Whether a group or transactional id differs between runs.
-    pub(crate) has_random_names: bool,
+    /// Whether a group id differs between runs.
+    pub(crate) has_random_groups: bool,
+    /// The shortest time from its start to its first request.
+    pub(crate) start_time: Duration,
     /// The longest time from its start to its last write or commit.
     pub(crate) busy_time: Duration,
 }
@@ -88,7 +102,7 @@ fn names(history: &ClientHistory) -> BTreeSet<&String> {
 /// The partitions that a Produce writes, or of which a request gets or acknowledges records.
 fn partitions(api: ApiKey, request: &Request) -> impl Iterator<Item = &Partition> {
     request.partitions.iter().filter(move |partition| match api {
-        ApiKey::Produce => true,
+        ApiKey::Produce | ApiKey::ListOffsets => true,
         ApiKey::Fetch | ApiKey::ShareFetch => partition.end_offset.is_some(),
         ApiKey::ShareAcknowledge => !partition.acknowledgements.is_empty(),
         _ => false,
@@ -130,7 +144,12 @@ fn sites(journal: &[Entry], history: &ClientHistory, stable: &BTreeSet<&String>)
                     acks: request.acks,
                     is_idempotent: request.producer_id.is_some_and(|id| id >= 0),
                     is_transactional: request.transactional_id.is_some(),
-                    transaction: if_stable(&request.transactional_id),
+                    has_data: false,
+                    recurs: false,
+                    transaction: request.transactional_id.as_ref().map(|_| {
+                        if_stable(&request.transactional_id)
+                            .unwrap_or(PAUSED_TRANSACTION.to_owned())
+                    }),
                     group: if_stable(&match api {
                         ApiKey::Fetch => subject.as_ref().and_then(reader),
                         _ => request.group.clone(),
@@ -163,6 +182,11 @@ fn is_sent_by_steps(journal: &[Entry], api: ApiKey, topic: Option<&str>) -> bool
     own.any(|(call, _)| partitions(api, &call).any(|it| Some(it.topic.as_str()) == topic))
 }
 
+fn start_time(journal: &[Entry]) -> Option<Duration> {
+    let entries = since_start(journal);
+    Some(program_calls(entries).next()?.started().saturating_sub(entries[0].at()))
+}
+
 fn busy_time(journal: &[Entry]) -> Duration {
     let work = [ApiKey::Produce, ApiKey::OffsetCommit, ApiKey::EndTxn];
     let entries = since_start(journal);
@@ -190,6 +214,7 @@ impl Site {
             ApiKey::Fetch | ApiKey::ShareFetch => {
                 format!("{api} of records from {subject}{partition}")
             }
+            ApiKey::ListOffsets => format!("{api} for {subject}{partition}"),
             ApiKey::ShareAcknowledge => {
                 format!("acknowledgement of records from {subject}{partition}")
             }
@@ -233,15 +258,50 @@ impl Behavior {
             .iter()
             .flat_map(|it| program_calls(it))
             .filter(|it| it.api == ApiKey::CreateTopics);
-        Self {
+        let mut behavior = Self {
             inputs: inputs.into_iter().collect(),
             service: None,
             is_served: false,
             groups,
             created_topics: creations.flat_map(|request| request.topics.clone()).collect(),
-            has_random_names: names.iter().any(|names| names.len() > stable.len()),
+            has_random_groups: histories
+                .iter()
+                .flat_map(|it| it.groups.keys())
+                .any(|id| !stable.contains(id)),
+            start_time: journals.iter().filter_map(|it| start_time(it)).min().unwrap_or_default(),
             busy_time: journals.iter().map(|it| busy_time(it)).max().unwrap_or_default(),
             sites,
+        };
+        behavior.select_data(|_| true);
+        behavior
+    }
+
+    /// Marks the sites that carry the application's records. `is_data` selects their topics.
+    pub(crate) fn select_data(&mut self, is_data: impl Fn(&String) -> bool) {
+        for site in &mut self.sites {
+            site.has_data = match site.api {
+                ApiKey::OffsetCommit | ApiKey::TxnOffsetCommit | ApiKey::EndTxn => true,
+                ApiKey::ListOffsets => false,
+                api => is_for_leader(api) && site.subject.as_ref().is_some_and(&is_data),
+            };
+        }
+    }
+
+    /// Limits the sites to the requests of `early`, which precede the input that is kept back. One
+    /// that it lacks, such as a commit at shutdown, keeps its first request.
+    pub(crate) fn limit_to(&mut self, early: &Self) {
+        for site in &mut self.sites {
+            // In a single run, even a random id looks stable.
+            let is_same = |it: &&Site| {
+                it.api == site.api && (site.subject.is_none() || it.subject == site.subject)
+            };
+            match early.sites.iter().find(is_same) {
+                Some(other) => {
+                    site.intersect(other);
+                    site.recurs = true;
+                }
+                None => site.requests = 1,
+            }
         }
     }
 

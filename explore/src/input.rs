@@ -1,11 +1,14 @@
 //! The user's cluster, topics and steps, to which each plan adds its faults.
 
+mod waves;
+
 use scenarios::file::{Draft, ScenarioFile, StepAction, printable};
-use scenarios::internal::STORED_INPUT;
+use scenarios::internal::{AWAIT_OUTPUT, STORED_INPUT};
 use serde_json::{Value, json};
 use testkit::model::action::{CreateTopic, Produce};
 use testkit::model::{Action, BackendKind, ClusterSetup, Preset};
 
+use self::waves::Wave;
 use crate::plan::Plan;
 use crate::{Error, Options, input_file};
 
@@ -26,6 +29,8 @@ pub(crate) struct Input {
     topics: Vec<CreateTopic>,
     /// The batches of each `stored-input` step.
     pub(crate) stored: Vec<Vec<Produce>>,
+    /// The input that follows the program's start.
+    pub(crate) waves: Vec<Wave>,
 }
 
 /// A plan as a scenario.
@@ -63,17 +68,20 @@ impl Input {
             let partitions = input.topic(topic).map_or(1, partition_count) as usize;
             let batches =
                 input_file::batches(path, options.input_key.as_deref(), (topic, partitions))?;
-            // Each inline batch is a step, of which a file has a limited number.
-            if batches.len() > 32 || json!(batches).to_string().len() > MAX_INLINE_BYTES {
-                input.draft.script.push(json!({STORED_INPUT: input.stored.len()}));
-                input.stored.push(batches);
-            } else {
-                let steps =
-                    batches.into_iter().map(|it| json!({"produce": Action::from(it).arguments()}));
-                input.draft.script.extend(steps);
-            }
+            let steps = input.steps(batches);
+            input.draft.script.extend(steps);
         }
         Ok(input)
+    }
+
+    /// The steps that write `batches`.
+    fn steps(&mut self, batches: Vec<Produce>) -> Vec<Value> {
+        // Each inline batch is a step, of which a file has a limited number.
+        if batches.len() > 32 || json!(batches).to_string().len() > MAX_INLINE_BYTES {
+            self.stored.push(batches);
+            return vec![json!({STORED_INPUT: self.stored.len() - 1})];
+        }
+        batches.into_iter().map(|it| json!({"produce": Action::from(it).arguments()})).collect()
     }
 
     /// A cluster that creates topics on demand, and can lose a leader without losing records.
@@ -87,6 +95,7 @@ impl Input {
             beside: vec![json!(START)],
             topics: Vec::new(),
             stored: Vec::new(),
+            waves: Vec::new(),
         }
     }
 
@@ -147,6 +156,7 @@ impl Input {
             beside,
             topics: file.topics.iter().chain(created).cloned().collect(),
             stored,
+            waves: Vec::new(),
         })
     }
 
@@ -158,20 +168,30 @@ impl Input {
         self.topics.iter().find(|topic| topic.topic == name)
     }
 
-    /// The faults come after the input, so that they cannot hit it. `expected` has the arguments of
+    /// The faults come after the first input, so that they cannot hit it. `expected` has the arguments of
     /// `expect-output`.
     pub(crate) fn scenario(&self, title: &str, plan: &Plan, expected: &Value) -> Scenario {
         let mut draft = self.draft.clone();
         draft.title = title.to_owned();
-        let mut fault_steps = Vec::new();
-        // A request that one fault hits is hidden from those injected after it, so the fault that
-        // counts the most requests goes first.
-        for fault in plan.faults.iter().rev() {
-            draft.script.extend(fault.setup.iter().map(|step| json!(step)));
-            fault_steps.insert(0, draft.script.len());
-            draft.script.push(fault.effect.step());
-        }
+        let mut fault_steps = vec![0; plan.faults.len()];
+        draft.script.extend(plan.faults.iter().flat_map(|it| &it.setup).map(|step| json!(step)));
+        let mut inject = |script: &mut Vec<Value>, wave: usize| {
+            // A request that one fault hits is hidden from those injected after it, so the fault
+            // that counts the most requests goes first.
+            for (index, fault) in
+                plan.faults.iter().enumerate().rev().filter(|it| it.1.wave == wave)
+            {
+                fault_steps[index] = script.len();
+                script.push(fault.effect.step());
+            }
+        };
+        inject(&mut draft.script, 0);
         draft.script.extend(self.beside.iter().cloned());
+        for (wave, number) in self.waves.iter().zip(1..) {
+            draft.script.push(json!({AWAIT_OUTPUT: wave.awaited}));
+            inject(&mut draft.script, number);
+            draft.script.extend(wave.steps.iter().cloned());
+        }
         draft.script.push(json!({"expect-output": expected}));
         Scenario { draft, fault_steps }
     }

@@ -26,12 +26,14 @@
 //! | `plan` | lists the faults for those requests, likeliest first, and combines them |
 //! | `search` | decides what runs next; shrinks, groups and confirms failures |
 //! | `session` | runs the search on threads, and reports its events |
+//! | `capacity` | decides how many runs the machine can take |
 //! | `explain` | names the cause of a failure |
 //! | `summary`, `files`, `report` | the result, the output directory and `report.html` |
 //!
 //! `behavior`, `plan`, `search` and `explain` are pure.
 
 mod behavior;
+mod capacity;
 mod error;
 pub mod explain;
 mod files;
@@ -51,4 +53,4 @@ pub use files::REPORT_FILE_NAME;
 pub use options::Options;
 pub use plan::Category;
 pub use session::{Event, Progress, Start, run};
-pub use summary::{Coverage, End, Finding, Outcome, PlanResult, Row, Summary};
+pub use summary::{Coverage, End, Finding, Outcome, PlanResult, Row, Summary, Untried};

@@ -2,20 +2,28 @@
 
 use std::collections::BTreeSet;
 use std::process::ExitStatus;
+use std::time::Duration;
 
 use protocol::ApiKey;
-use scenarios::file::{Instance, OutputCheck, ProgramRun, Report, printable};
-use scenarios::internal::derive_like;
-use scenarios::output::{Baseline, count, listed, skipped_share_input, written_topics};
+use scenarios::file::{Instance, OutputCheck, ProgramRun, Report, Verdict, printable};
+use scenarios::internal::{awaited_output, derive_like};
+use scenarios::output::{
+    Baseline, Expectation, count, listed, skipped_share_input, written_topics,
+};
 use testkit::model::internal::program_calls;
 use testkit::model::journal::Entry;
 
 use crate::behavior::{Behavior, Site};
+use crate::input::Input;
 use crate::plan::Plan;
 use crate::runner::{Runner, without_position};
 use crate::{Error, Options};
 
 const MAX_REPLACED_RUNS: usize = 3;
+/// How much of the input precedes each later wave, in a run with one fault and in a shared run.
+const WAVE_PERCENTS: [&[usize]; 2] = [&[75], &[25, 50, 75]];
+/// The faults of a service that needs this long to start share their runs.
+const SLOW_START: Duration = Duration::from_secs(1);
 const SHOWN_LINES: usize = 15;
 const SHOWN_LINE_CHARS: usize = 300;
 const ADDRESS_HELP: &str = "\
@@ -35,10 +43,75 @@ pub(crate) struct Observed {
     pub(crate) must_run_alone: bool,
     /// Whether a journal has lost its oldest entries.
     pub(crate) is_partial: bool,
+    /// The duration of a run.
+    pub(crate) run_time: Duration,
+    pub(crate) run_count: usize,
     first: ProgramRun,
 }
 
 impl Observed {
+    /// Keeps a part of a service's input back until the faults have ended, provided that a run without
+    /// faults then has the same output. Returns the number of runs that this took.
+    pub(crate) fn hold_input_back(
+        &mut self,
+        runner: &mut Runner,
+        options: &Options<'_>,
+        jobs: usize,
+    ) -> usize {
+        let is_service = self.first.instances.iter().all(|it| it.was_stopped);
+        let is_written = |topic: &&String| {
+            let mut sites = self.behaviors.iter().flat_map(|it| &it.sites);
+            sites.any(|it| it.api == ApiKey::Produce && it.subject.as_ref() == Some(topic))
+        };
+        let topics = BTreeSet::from_iter(
+            self.behaviors.iter().flat_map(|it| &it.inputs).filter(|it| !is_written(it)),
+        );
+        if !is_service || topics.is_empty() {
+            return 0;
+        }
+        let shares_runs =
+            options.runs.is_none() && self.behaviors.iter().any(|it| it.start_time >= SLOW_START);
+        let percents = WAVE_PERCENTS[..1 + usize::from(shares_runs)]
+            .iter()
+            .filter(|_| options.workload.is_none());
+        let inputs = Vec::from_iter(percents.map_while(|it| runner.input.in_waves(&topics, it)));
+        let confirm = |input: &Input| {
+            let (report, _) = runner.report(input, &Plan::default(), options.interrupted);
+            let run = report.program.filter(|_| report.verdict == Verdict::Passed)?;
+            let mut input = input.clone();
+            input
+                .waves
+                .iter_mut()
+                .zip(awaited_output(&run))
+                .for_each(|(wave, it)| wave.awaited = it.1);
+            Some((input, run))
+        };
+        let confirmed =
+            inputs.chunks(jobs).flat_map(|some| in_parallel(some.iter().map(|it| || confirm(it))));
+        let mut confirmed = Vec::from_iter(confirmed).into_iter();
+        let Some((input, mut run)) = confirmed.next().flatten() else {
+            let reason = match inputs.len() {
+                0 => "none of it can be kept back",
+                _ => "a run without faults failed when some was kept back",
+            };
+            self.baseline
+                .not_checked
+                .push(format!("input that arrives after a fault, since {reason}"));
+            return inputs.len();
+        };
+        (runner.input, runner.shared_input) = (input, confirmed.next().flatten().map(|it| it.0));
+        let end = awaited_output(&run).first().map_or(Duration::MAX, |it| it.0);
+        run.journal.retain(|it| it.at() <= end);
+        for behavior in &mut self.behaviors {
+            behavior.limit_to(&Behavior::of_service(
+                &[&run.journal],
+                behavior.service.as_deref(),
+                false,
+            ));
+        }
+        inputs.len()
+    }
+
     /// Explains why `later`, a run in which no fault was hit, has failed.
     pub(crate) fn disagreement(&self, later: &ProgramRun, options: &Options<'_>) -> Error {
         let outputs = [&self.first, later]
@@ -65,28 +138,35 @@ pub(crate) fn run_count(jobs: usize) -> usize {
     jobs.clamp(2, 3)
 }
 
+fn in_parallel<T: Send>(tasks: impl Iterator<Item = impl FnOnce() -> T + Send>) -> Vec<T> {
+    std::thread::scope(|scope| {
+        let threads = Vec::from_iter(tasks.map(|task| scope.spawn(task)));
+        let joined = threads.into_iter().map(|thread| thread.join());
+        joined.map(|it| it.unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
+    })
+}
+
 pub(crate) fn observe(
     runner: &Runner,
     options: &Options<'_>,
     jobs: usize,
 ) -> Result<Observed, Error> {
     let stop = options.interrupted;
-    let run = || runner.report(&Plan::default(), stop).0;
+    let run = || runner.report(&runner.input, &Plan::default(), stop).0;
     let is_usable = |report: &Report| usable(report, options).is_ok();
     let mut reports = Vec::new();
     if jobs > 1 {
-        reports = std::thread::scope(|scope| {
-            let threads: Vec<_> = (0..run_count(jobs)).map(|_| scope.spawn(run)).collect();
-            let joined = threads.into_iter().map(|thread| thread.join());
-            joined.map(|it| it.unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
-        });
+        reports = in_parallel((0..run_count(jobs)).map(|_| run));
     }
     let mut must_run_alone = false;
     if reports.iter().any(is_usable) {
         // Copies of a program may compete for a port or a lock, which only one of them gets. Any
         // other failure of some runs is most likely due to the load, so they are only repeated.
         let runs = reports.iter().filter_map(|report| report.program.as_ref());
-        must_run_alone = runs.flat_map(|run| &run.instances).any(|it| failure(it).is_some());
+        let mut checks =
+            runs.clone().filter_map(|run| run.output.as_ref()?.observation.check.as_ref());
+        must_run_alone = runs.flat_map(|run| &run.instances).any(|it| failure(it).is_some())
+            || checks.any(|it| !it.passed);
         reports.retain(|report| !must_run_alone && is_usable(report));
     }
     while reports.len() < run_count(1) && reports.iter().all(is_usable) && !options.is_interrupted()
@@ -122,11 +202,19 @@ pub(crate) fn observe(
         }
     }
     let behavior = |name| Behavior::of_service(&journals, name, options.workload.is_some());
-    let behaviors = match &options.services[..] {
+    let mut behaviors: Vec<Behavior> = match &options.services[..] {
         [] => vec![behavior(None)],
         services => services.iter().map(|(name, _)| behavior(Some(name.as_str()))).collect(),
     };
+    let data = data_topics(&behaviors, &baseline, first);
+    behaviors.iter_mut().for_each(|it| it.select_data(|topic| data.contains(topic)));
     Ok(Observed {
+        run_time: journals
+            .iter()
+            .filter_map(|it| it.iter().map(Entry::at).max())
+            .min()
+            .unwrap_or_default(),
+        run_count: reports.len(),
         description: describe(&behaviors, &baseline, runs[0].0),
         is_partial: runs.iter().any(|(run, _)| run.dropped_entries > 0),
         first: runs[0].0.clone(),
@@ -134,6 +222,21 @@ pub(crate) fn observe(
         baseline,
         must_run_alone,
     })
+}
+
+/// The topics that are judged, and those that a service reads as its input.
+fn data_topics(behaviors: &[Behavior], baseline: &Baseline, run: &ProgramRun) -> BTreeSet<String> {
+    let Expectation { records, topics, .. } = &baseline.expectation;
+    let mut data = BTreeSet::from_iter(records.keys().chain(topics).cloned());
+    if data.is_empty() {
+        data = written_topics(&run.journal);
+    }
+    for behavior in behaviors {
+        let read_in_group =
+            behavior.sites.iter().filter(|it| it.api == ApiKey::Fetch && it.group.is_some());
+        data.extend(read_in_group.flat_map(|it| &it.subject).chain(&behavior.inputs).cloned());
+    }
+    data
 }
 
 /// Fails with an explanation unless the program connected, did something visible and finished.

@@ -15,12 +15,9 @@ use testkit::real::ClusterBuilder;
 
 use crate::Error;
 
-/// With the runs in progress and their reruns, a search then ends within two minutes.
+/// After this time, a search without limits of the user's only tries the kinds of fault that are left.
 const DEFAULT_TIME: Duration = Duration::from_secs(90);
 const DEFAULT_COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
-/// A run mostly waits.
-const JOBS_PER_CORE: usize = 2;
-const MAX_DEFAULT_JOBS: usize = 8;
 
 /// The options of `highwater explore`.
 #[derive(Clone, Debug)]
@@ -62,11 +59,12 @@ pub struct Options<'a> {
     pub port: Option<NonZeroU16>,
     /// Number of plans to run, not counting shrinking and reruns.
     pub runs: Option<NonZeroUsize>,
-    /// The time after which no further plan starts. The default is 90 s, or no limit with `runs`.
+    /// The time after which no further plan starts. Without this and `runs`, a search tries
+    /// every kind of fault, and further faults until 90 s have passed.
     pub time: Option<Duration>,
     /// Number of findings that end the search.
     pub max_findings: Option<NonZeroUsize>,
-    /// Number of runs at a time.
+    /// Number of runs at a time. By default, it follows the machine's load.
     pub jobs: Option<NonZeroUsize>,
     /// Selects the combinations.
     pub seed: u64,
@@ -144,21 +142,16 @@ impl Options<'_> {
         self.time.or(self.runs.is_none().then_some(DEFAULT_TIME))
     }
 
-    /// Runs that share a port or an external system cannot overlap.
-    pub(crate) fn job_count(&self) -> Result<usize, Error> {
-        let shares_state = self.port.is_some()
-            || [&self.check, &self.reset, &self.workload].into_iter().any(Option::is_some);
+    /// The number of runs at a time, or `None` if only the machine limits it. Runs that share a port
+    /// or an external system cannot overlap.
+    pub(crate) fn job_count(&self) -> Result<Option<usize>, Error> {
+        let shares_state = self.port.is_some() || self.reset.is_some() || self.workload.is_some();
         match self.jobs.map(NonZeroUsize::get) {
             Some(jobs @ 2..) if self.port.is_some() => Err(Error::Input(format!(
                 "{jobs} clusters cannot share one port; omit --jobs, or omit --port and let the \
                  program read HIGHWATER_BOOTSTRAP"
             ))),
-            Some(jobs) => Ok(jobs),
-            None if shares_state => Ok(1),
-            None => {
-                let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
-                Ok((cores * JOBS_PER_CORE).min(MAX_DEFAULT_JOBS))
-            }
+            jobs => Ok(jobs.or(shares_state.then_some(1))),
         }
     }
 
@@ -262,7 +255,10 @@ mod tests {
         assert_eq!(options.replay(Path::new("f.yaml")), replay(full));
         let outline = "COMMAND --set ssl.key.password=VALUE --instances 2 --workload COMMAND";
         assert_eq!(options.replay_outline(Path::new("f.yaml")), replay(outline));
-        assert_eq!((options.program_name().as_str(), options.job_count().unwrap()), ("pay", 1));
+        assert_eq!(
+            (options.program_name().as_str(), options.job_count().unwrap()),
+            ("pay", Some(1))
+        );
     }
 
     #[test]
@@ -275,10 +271,10 @@ mod tests {
 
     #[test]
     fn runs_that_share_state_do_not_overlap() {
-        let checked = Options { check: Some("true".into()), ..options() };
-        assert_eq!(checked.job_count().unwrap(), 1);
+        let checked = Options { reset: Some("true".into()), ..options() };
+        assert_eq!(checked.job_count().unwrap(), Some(1));
         let parallel = Options { jobs: NonZeroUsize::new(3), ..checked };
-        assert_eq!(parallel.job_count().unwrap(), 3);
+        assert_eq!(parallel.job_count().unwrap(), Some(3));
         assert!(Options { port: NonZeroU16::new(9092), ..parallel }.job_count().is_err());
     }
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use scenarios::file::{OutputCheck, ProgramRun, Report, RunOptions, ScenarioFile, Verdict};
 use scenarios::internal::{Data, prepare_search};
-use scenarios::output::{End, Expectation};
+use scenarios::output::{End, Expectation, Records, ViolationKind};
 use serde_json::{Value, json};
 use testkit::real::ClusterBuilder;
 
@@ -14,7 +14,7 @@ use crate::explain::{Explanation, Recording};
 use crate::input::{Input, MAX_INLINE_BYTES};
 use crate::plan::Plan;
 use crate::search::{Failure, Trial};
-use crate::{Error, Options};
+use crate::{Category, Error, Options};
 
 /// What a finding shows of a failed run.
 #[derive(Clone, Debug)]
@@ -26,10 +26,12 @@ pub(crate) struct Evidence {
 /// Starts the runs of one search. Threads share it.
 pub(crate) struct Runner {
     pub(crate) input: Input,
+    /// The input in more waves, for a plan that has a fault for each.
+    pub(crate) shared_input: Option<Input>,
     /// The arguments of `expect-output`. They gain the expected records once those are known.
     pub(crate) expected: Value,
-    /// What is too large for a scenario file.
-    pub(crate) data: Arc<Data>,
+    /// The expected records, if they are too large for a scenario file.
+    stored_records: Records,
     cluster: ClusterBuilder,
     settings: BTreeMap<String, String>,
     options: RunOptions<'static>,
@@ -42,13 +44,17 @@ impl Runner {
         run.check.clone_from(&options.check);
         run.reset.clone_from(&options.reset);
         run.captures_output = true;
-        let (expectation, mut input) = (options.expectation()?, Input::new(options)?);
-        let mut data = Data::default();
-        data.input = std::mem::take(&mut input.stored);
+        let (expectation, input) = (options.expectation()?, Input::new(options)?);
         let cluster = options.cluster.clone().first_port(options.port.map(Into::into));
-        let (data, settings) = (Arc::new(data), options.settings.clone());
-        let mut runner =
-            Self { input, expected: Value::Null, data, cluster, settings, options: run };
+        let mut runner = Self {
+            input,
+            shared_input: None,
+            expected: Value::Null,
+            stored_records: Records::new(),
+            cluster,
+            settings: options.settings.clone(),
+            options: run,
+        };
         runner.expect(&expectation, false, options);
         Ok(runner)
     }
@@ -72,23 +78,60 @@ impl Runner {
             .extend(json!(expectation).as_object_mut().map(std::mem::take).unwrap_or_default());
         if stored {
             arguments.shift_remove("records");
-            Arc::make_mut(&mut self.data).records.clone_from(&expectation.records);
+            self.stored_records.clone_from(&expectation.records);
         }
         self.expected = arguments.into();
     }
 
+    pub(crate) fn input_of(&self, plan: &Plan) -> &Input {
+        let is_shared = plan.faults.iter().any(|it| it.wave > 0);
+        self.shared_input.as_ref().filter(|_| is_shared).unwrap_or(&self.input)
+    }
+
+    /// What is too large for a scenario file with this input.
+    pub(crate) fn data(&self, input: &Input) -> Data {
+        let mut data = Data::default();
+        (data.input, data.records) = (input.stored.clone(), self.stored_records.clone());
+        data
+    }
+
+    /// Whether the check fails without the directories of its run. Its state is then in those, where
+    /// no other run can change it.
+    pub(crate) fn has_private_check(&self, stop: Option<&AtomicBool>) -> bool {
+        let hide = r#"export HIGHWATER_RUN_DIR="$HIGHWATER_RUN_DIR/.empty"
+            export HIGHWATER_OUTPUT="$HIGHWATER_RUN_DIR"; mkdir -p "$HIGHWATER_RUN_DIR""#;
+        let mut options = self.options.clone();
+        options.check = options.check.map(|check| format!("{hide}\n{check}"));
+        let (report, _) = self.report_with(&self.input, &Plan::default(), options, stop);
+        report.program.and_then(|run| run.output?.observation.check).is_some_and(|it| !it.passed)
+    }
+
     /// Returns the report, and whether each of the plan's faults was hit.
-    pub(crate) fn report(&self, plan: &Plan, stop: Option<&AtomicBool>) -> (Report, Vec<bool>) {
-        let scenario = self.input.scenario("A run of highwater explore", plan, &self.expected);
+    pub(crate) fn report(
+        &self,
+        input: &Input,
+        plan: &Plan,
+        stop: Option<&AtomicBool>,
+    ) -> (Report, Vec<bool>) {
+        self.report_with(input, plan, self.options.clone(), stop)
+    }
+
+    fn report_with<'a>(
+        &self,
+        input: &Input,
+        plan: &Plan,
+        mut options: RunOptions<'a>,
+        stop: Option<&'a AtomicBool>,
+    ) -> (Report, Vec<bool>) {
+        let scenario = input.scenario("A run of highwater explore", plan, &self.expected);
         let mut file = match ScenarioFile::parse("plan.yaml", scenario.draft.to_yaml().as_bytes()) {
             Ok(file) => file,
             Err(mistakes) => {
                 return (Report::not_run(Verdict::Error, &mistakes.to_string()), Vec::new());
             }
         };
-        let mut options = self.options.clone();
         options.interrupted = stop;
-        prepare_search(&mut options, Arc::clone(&self.data));
+        prepare_search(&mut options, Arc::new(self.data(input)));
         file.cluster =
             self.settings.iter().fold(file.cluster, |it, (key, value)| it.set(key, value));
         let run = || file.report_real(self.cluster.clone(), &options, &mut |_| {});
@@ -109,7 +152,7 @@ impl Runner {
 
     /// Returns the result, and what a run that did not fail has not checked.
     pub(crate) fn trial(&self, plan: &Plan, stop: &AtomicBool) -> (Trial<Evidence>, Vec<String>) {
-        let (report, hits) = self.report(plan, Some(stop));
+        let (report, hits) = self.report(self.input_of(plan), plan, Some(stop));
         let mut instances = report.program.iter().flat_map(|run| &run.instances);
         if instances.any(|it| it.is_detached) {
             return (Trial::Detached(without_position(&report.reason).to_owned()), Vec::new());
@@ -119,6 +162,16 @@ impl Runner {
             return (Trial::Inconclusive(without_position(&report.reason).to_owned()), Vec::new());
         };
         let trial = match recording.explain() {
+            // A workload need not wait that long.
+            Some(it)
+                if it.kind == ViolationKind::WorkloadFailed
+                    && plan.category() == Category::Outage =>
+            {
+                return (
+                    Trial::NotHit,
+                    vec!["a long outage, since the workload failed during it".to_owned()],
+                );
+            }
             Some(explanation) => Trial::Failed(Failure {
                 kind: explanation.kind,
                 cause: explanation.cause,
@@ -148,7 +201,7 @@ fn untested(plan: &Plan, run: &ProgramRun) -> Option<&'static str> {
             && it.observation.check.is_none()
     };
     if !plan.faults.iter().all(|it| it.has_signaled(&run.journal)) {
-        Some("a crash or a freeze, since its target had already exited")
+        Some("a signal, since its target had already exited")
     } else if !plan.faults.iter().all(|it| it.has_second_instance_worked(&run.journal)) {
         Some("a second instance, since it did no work while the first one ran")
     } else {

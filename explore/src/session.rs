@@ -1,6 +1,6 @@
 //! Runs a search: observes the program, performs the runs on threads, and writes the results.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
@@ -9,15 +9,18 @@ use std::time::{Duration, Instant};
 use scenarios::output::count;
 
 use crate::behavior::Behavior;
+use crate::capacity::Capacity;
 use crate::files::{OutputDirectory, finding_file_name, finding_text};
 use crate::observe::{Observed, observe, run_count};
-use crate::plan::{Topology, single_faults};
+use crate::plan::{Fault, Topology, single_faults};
 use crate::runner::{Evidence, Runner};
 use crate::search::{Change, Limits, Search, Trial};
 use crate::{Coverage, End, Error, Finding, Options, Outcome, PlanResult, Summary};
 
 /// The longest time between two [`Event::Progress`].
 const TICK: Duration = Duration::from_millis(200);
+
+const MAX_ESTIMATED_RUNS: usize = 100_000;
 
 /// What a search reports while it runs.
 #[derive(Clone, Copy, Debug)]
@@ -47,8 +50,15 @@ pub struct Start {
     pub faults: usize,
     /// Number of runs at a time.
     pub jobs: usize,
-    /// The time after which no further plan starts.
+    /// The time after which no further plan starts. A search without limits of the user's still
+    /// tries every kind of fault.
     pub time_limit: Option<Duration>,
+    /// Number of runs at a time while the machine has idle cores and memory.
+    pub max_jobs: usize,
+    /// Number of kinds of fault: each category on each request with the application's data.
+    pub kinds: usize,
+    /// An estimate of the whole search's duration, if nothing fails.
+    pub expected_time: Duration,
 }
 
 /// How far a search has come.
@@ -76,10 +86,18 @@ pub fn run(options: &Options<'_>, listener: &mut dyn FnMut(Event<'_>)) -> Result
     let mut jobs = options.job_count()?;
     let mut runner = Runner::new(options)?;
     let directory = OutputDirectory::open(&options.out)?;
-    listener(Event::Observing(run_count(jobs)));
-    let observed = observe(&runner, options, jobs)?;
+    if jobs.is_none() && options.check.is_some() && !runner.has_private_check(options.interrupted) {
+        jobs = Some(1);
+        listener(Event::Notice(
+            "The check does not depend on HIGHWATER_RUN_DIR or HIGHWATER_OUTPUT, so only one run \
+             goes on at a time. If runs share no state, pass --jobs.",
+        ));
+    }
+    let mut capacity = Capacity::new(jobs);
+    listener(Event::Observing(run_count(*capacity.jobs.start())));
+    let mut observed = observe(&runner, options, *capacity.jobs.start())?;
     if observed.must_run_alone {
-        jobs = 1;
+        capacity.jobs = 1..=1;
         listener(Event::Notice(
             "The program failed beside other copies of itself, so only one runs at a time.",
         ));
@@ -95,6 +113,7 @@ pub fn run(options: &Options<'_>, listener: &mut dyn FnMut(Event<'_>)) -> Result
     }
     let restart = observed.behaviors.iter().any(Behavior::is_restarted);
     runner.expect(&observed.baseline.expectation, restart, options);
+    observed.run_count += observed.hold_input_back(&mut runner, options, *capacity.jobs.start());
     let topologies = Vec::from_iter(observed.behaviors.iter().map(|behavior| Topology {
         input: &runner.input,
         behavior,
@@ -113,17 +132,23 @@ pub fn run(options: &Options<'_>, listener: &mut dyn FnMut(Event<'_>)) -> Result
         let notice = format!("The findings of an earlier search are now in {}.", path.display());
         listener(Event::Notice(&notice));
     }
-    listener(Event::Started(&Start {
-        observed: observed.description.clone(),
-        faults: singles.len(),
-        jobs,
-        time_limit: options.time_limit(),
-    }));
     let limits = Limits {
         runs: options.runs.map(Into::into),
         findings: options.max_findings.map(Into::into),
         is_open_ended: options.time.is_some(),
+        further_waves: runner.shared_input.as_ref().map_or(0, |it| it.waves.len() - 1),
     };
+    let (kinds, expected_time) =
+        estimate(&singles, &observed, &mut capacity, options, began.elapsed());
+    listener(Event::Started(&Start {
+        observed: observed.description.clone(),
+        faults: singles.len(),
+        jobs: *capacity.jobs.start(),
+        time_limit: options.time_limit(),
+        max_jobs: *capacity.jobs.end(),
+        kinds,
+        expected_time,
+    }));
     let search = Search::new(singles, options.seed, limits);
     let mut session = Session {
         options,
@@ -135,8 +160,46 @@ pub fn run(options: &Options<'_>, listener: &mut dyn FnMut(Event<'_>)) -> Result
         began,
         listener,
     };
-    session.perform_runs(jobs)?;
+    session.perform_runs(&mut capacity)?;
     session.finish(&topologies)
+}
+
+/// Returns the number of kinds of fault, and the duration of a search of which `elapsed` has passed.
+fn estimate(
+    singles: &[Fault],
+    observed: &Observed,
+    capacity: &mut Capacity,
+    options: &Options<'_>,
+    elapsed: Duration,
+) -> (usize, Duration) {
+    // About half of the faults lead to a second start of the program.
+    let busy_time = capacity.busy_time() * 3 / (2 * observed.run_count as u32);
+    let (least, most) = (*capacity.jobs.start() as u32, *capacity.jobs.end() as u32);
+    let run_time = |fault: &Fault| observed.run_time + fault.effect.duration();
+    let total = |faults: &mut dyn Iterator<Item = &Fault>| {
+        let (sum, longest) =
+            faults.map(run_time).fold((elapsed, Duration::ZERO), |(sum, longest), time| {
+                (sum + busy_time.clamp(time / most, time / least), longest.max(time))
+            });
+        sum.max(elapsed + longest)
+    };
+    let mut kinds = BTreeSet::new();
+    let breadth = total(
+        &mut singles.iter().filter(|it| it.kind.as_ref().is_some_and(|kind| kinds.insert(kind))),
+    );
+    let depth = total(
+        &mut singles
+            .iter()
+            .cycle()
+            .take(options.runs.map_or(singles.len(), |it| it.get().min(MAX_ESTIMATED_RUNS))),
+    );
+    let limit = options.time_limit().map_or(Duration::MAX, |it| it + observed.run_time);
+    let time = match (options.runs, options.time) {
+        (None, None) => depth.min(limit).max(breadth),
+        (None, Some(_)) => limit,
+        (Some(_), _) => depth.min(limit),
+    };
+    (kinds.len(), time)
 }
 
 struct Session<'a> {
@@ -153,13 +216,13 @@ struct Session<'a> {
 
 impl Session<'_> {
     /// Returns when every cluster and program has stopped.
-    fn perform_runs(&mut self, jobs: usize) -> Result<(), Error> {
+    fn perform_runs(&mut self, capacity: &mut Capacity) -> Result<(), Error> {
         let (runner, cancelled) = (self.runner, &AtomicBool::new(false));
         let (sender, finished) = mpsc::channel();
         std::thread::scope(|scope| {
             let mut running = 0;
             let result = loop {
-                while running < jobs
+                while capacity.admits(running)
                     && let Some(task) = self.search.next_task()
                 {
                     running += 1;
@@ -184,7 +247,7 @@ impl Session<'_> {
                 if let Some(limit) =
                     self.options.time_limit().filter(|it| self.began.elapsed() >= *it)
                 {
-                    self.search.stop(End::Time(limit));
+                    self.search.stop(self.options.time.map_or(End::Covered(limit), End::Time));
                 }
                 if let Ok((task, (trial, omissions), time)) = received {
                     for phrase in omissions {
@@ -217,13 +280,15 @@ impl Session<'_> {
 
     fn report(&mut self, change: Change<Evidence>) -> Result<(), Error> {
         match change {
-            Change::Plan(index) => (self.listener)(Event::Plan(&self.search.results[index])),
+            Change::Plans(indexes) => indexes
+                .into_iter()
+                .for_each(|it| (self.listener)(Event::Plan(&self.search.results[it]))),
             Change::Disagreement(it) => {
                 return Err(self.observed.disagreement(&it.run, self.options));
             }
             Change::Finding(number) => {
                 if let Some(finding) = self.finding(number) {
-                    self.directory.write_finding(&finding, &self.runner.data)?;
+                    self.write(&finding)?;
                     (self.listener)(Event::Finding(&finding));
                 }
             }
@@ -231,12 +296,17 @@ impl Session<'_> {
         Ok(())
     }
 
+    fn write(&self, finding: &Finding) -> Result<(), Error> {
+        let Some((best, _)) = self.search.finding(finding.number) else { return Ok(()) };
+        self.directory.write_finding(finding, &self.runner.data(self.runner.input_of(&best.plan)))
+    }
+
     fn finding(&self, number: usize) -> Option<Finding> {
         let (best, same_cause) = self.search.finding(number)?;
         let Evidence { explanation, run } = best.failure.evidence.clone();
         let file_name = finding_file_name(number);
         let path = self.options.out.join(&file_name);
-        let Runner { input, expected, .. } = self.runner;
+        let (input, expected) = (self.runner.input_of(&best.plan), &self.runner.expected);
         let draft = input.scenario(&explanation.heading(), &best.plan, expected).draft;
         let mut finding = Finding {
             number,
@@ -265,6 +335,9 @@ impl Session<'_> {
         for phrase in topologies.iter().flat_map(Topology::not_planned) {
             phrases.extend((!phrases.contains(&phrase)).then_some(phrase));
         }
+        let attempted =
+            self.search.untried().into_iter().filter(|it| it.outcome != Outcome::NotRun);
+        phrases.extend(attempted.map(|it| format!("{} ({})", it.description, it.outcome)));
         if self.observed.is_partial {
             phrases.push("the program's first requests, which did not fit in the journal".into());
         }
@@ -277,6 +350,9 @@ impl Session<'_> {
         let (end, unreported) = self.search.finish(self.options.is_interrupted());
         unreported.into_iter().try_for_each(|number| self.report(Change::Finding(number)))?;
         let numbers = 1..=self.search.finding_count();
+        let findings = Vec::from_iter(numbers.filter_map(|number| self.finding(number)));
+        // A finding may have gained a better plan since it was reported.
+        findings.iter().try_for_each(|finding| self.write(finding))?;
         let summary = Summary {
             command: self.options.program_name(),
             file: self.options.file.as_ref().map(|file| file.origin().to_owned()),
@@ -284,20 +360,16 @@ impl Session<'_> {
             seed: self.options.seed,
             elapsed: self.began.elapsed(),
             observed: self.observed.description.clone(),
-            findings: numbers.filter_map(|number| self.finding(number)).collect(),
+            findings,
             coverage: Coverage {
                 runs: self.search.runs,
                 has_unverified_failure: self.search.has_unverified_failure(),
+                untried: self.search.untried(),
                 plans: self.search.results,
                 end,
                 not_checked,
             },
         };
-        // A finding may have gained a better plan since it was reported.
-        summary
-            .findings
-            .iter()
-            .try_for_each(|finding| self.directory.write_finding(finding, &self.runner.data))?;
         self.directory.write_report(&summary)?;
         Ok(summary)
     }

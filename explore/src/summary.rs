@@ -75,6 +75,20 @@ pub struct Coverage {
     pub end: End,
     /// What the search cannot see, one phrase each.
     pub not_checked: Vec<String>,
+    /// The kinds of fault that neither passed nor failed on a request with the application's data.
+    pub untried: Vec<Untried>,
+}
+
+/// One category of fault on one kind of request.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Untried {
+    /// Both, as in `leader failures on Produce to invoices`.
+    pub description: String,
+    /// The category.
+    pub category: Category,
+    /// Whether its plans were not run, not hit or inconclusive.
+    pub outcome: Outcome,
 }
 
 /// One plan and its result.
@@ -128,6 +142,10 @@ pub enum End {
     Interrupted,
     /// The program runs outside its process group, where no crash or freeze reaches it.
     Detached,
+    /// Every kind of fault was tried, and this default time for further ones ran out.
+    Covered(Duration),
+    /// A kind of fault was inconclusive in every attempt of a search without limits.
+    Uncovered,
 }
 
 /// The number of plans in one category with each outcome.
@@ -156,7 +174,8 @@ impl Summary {
             let findings = count(self.findings.len(), "finding");
             return format!("{findings} in {}", count(coverage.runs, "run"));
         }
-        let passed = count(coverage.count(Outcome::Passed), "run");
+        // Several faults can share a run.
+        let passed = count(coverage.count(Outcome::Passed).min(coverage.runs), "run");
         let mut text = match coverage.is_conclusive() {
             true => format!("no finding in {passed}"),
             false => format!("no verdict: {passed} passed"),
@@ -177,14 +196,42 @@ impl Coverage {
     }
 
     /// Whether the absence of findings means anything: more plans passed than were not hit, at
-    /// most one was inconclusive for every five that passed, no failure is unverified, and
-    /// signals reach the program.
+    /// most one was inconclusive for every five that passed, no failure is unverified, signals
+    /// reach the program, and a search without limits has tried every kind of fault.
     pub fn is_conclusive(&self) -> bool {
         let passed = self.count(Outcome::Passed);
         passed > self.count(Outcome::NotHit)
             && passed >= 5 * self.count(Outcome::Inconclusive)
             && !self.has_unverified_failure
-            && self.end != End::Detached
+            && !matches!(self.end, End::Detached | End::Uncovered)
+    }
+
+    /// Sentences on the share of the single faults that ran, and on the kinds that have no verdict.
+    pub fn extent(&self) -> String {
+        let singles = self.plans.iter().filter(|it| it.category != Category::Combination);
+        let (all, ran) =
+            (singles.clone().count(), singles.filter(|it| it.outcome != Outcome::NotRun).count());
+        let mut text =
+            format!("{ran} of {} ran ({}%).", count(all, "single fault"), 100 * ran / all.max(1));
+        let rows =
+            self.by_category().into_iter().filter(|row| row.category != Category::Combination);
+        let (none, some): (Vec<Row>, Vec<Row>) = rows.partition(|row| row.passed + row.failed == 0);
+        let some = some
+            .into_iter()
+            .filter(|row| self.untried.iter().any(|it| it.category == row.category));
+        for (heading, rows) in
+            [("Not tested", none), ("Tested on only some requests", some.collect())]
+        {
+            let names = rows
+                .iter()
+                .map(|row| row.category.to_string())
+                .reduce(|all, next| format!("{all}; {next}"));
+            text.extend(names.map(|names| format!(" {heading}: {names}.")));
+        }
+        if self.untried.is_empty() {
+            text += " Every kind of fault was tested on each request with the application's data.";
+        }
+        text
     }
 
     /// The outcomes of each category that has a plan.
@@ -204,7 +251,9 @@ impl Coverage {
                 not_run: count(Outcome::NotRun),
             }
         };
-        outcomes.into_iter().map(row).collect()
+        let mut rows = Vec::from_iter(outcomes.into_iter().map(row));
+        rows.sort_by_key(|row| row.category == Category::Combination);
+        rows
     }
 }
 
@@ -234,6 +283,8 @@ impl fmt::Display for End {
             Self::Runs(runs) => write!(f, "--runs {runs} was reached"),
             Self::Findings(findings) => write!(f, "--max-findings {findings} was reached"),
             Self::Detached => f.write_str("signals do not reach the program"),
+            Self::Covered(time) => write!(f, "the default {} s ran out", time.as_secs()),
+            Self::Uncovered => f.write_str("some kinds of fault gave no verdict"),
             Self::Interrupted => f.write_str("interrupted"),
         }
     }

@@ -9,3 +9,13 @@ pub use crate::output::baseline::derive_like;
 
 /// The name of the step that produces an entry of the data file's input.
 pub const STORED_INPUT: &str = "stored-input";
+/// The name of the step that waits for a part of the output.
+pub const AWAIT_OUTPUT: &str = "await-output";
+/// In a trigger's steps, this stands for the transactional id of the paused request.
+pub const PAUSED_TRANSACTION: &str = "$paused.transaction";
+
+/// When each `await-output` step of a run ended, and how many expected records there were by then.
+#[cfg(feature = "host")]
+pub fn awaited_output(run: &crate::file::ProgramRun) -> &[(std::time::Duration, usize)] {
+    &run.awaited
+}

@@ -53,6 +53,9 @@ pub(super) fn json(summary: &Summary, times: &[Duration], out: &Path) -> Value {
         coverage[key(outcome)] = summary.coverage.count(outcome).into();
     }
     coverage["not_checked"] = json!(summary.coverage.not_checked);
+    coverage["extent"] = json!(summary.coverage.extent());
+    coverage["untried"] =
+        summary.coverage.untried.iter().map(|it| it.description.clone()).collect();
     coverage["plans"] = summary.coverage.plans.iter().map(plan).collect();
     json!({
         "verdict": summary.headline(),
@@ -76,7 +79,7 @@ pub(super) fn cases(result: Result<&Summary, &anyhow::Error>) -> Vec<Case> {
     let has_verdict = !summary.findings.is_empty() || summary.coverage.is_conclusive();
     let verdict = if has_verdict { Verdict::Passed } else { Verdict::Error };
     let mut search = Case::not_run(LABEL, verdict, &summary.headline());
-    search.report.transcript = describe_coverage(&summary.coverage);
+    search.report.transcript = describe_coverage(&summary.coverage) + &summary.coverage.extent();
     let plan = |plan: &PlanResult| {
         let finding = summary.findings.iter().find(|it| Some(it.number) == plan.finding);
         let (verdict, reason) = match plan.outcome {

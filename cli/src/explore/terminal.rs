@@ -76,6 +76,7 @@ impl<'a> Terminal<'a> {
         let mut headline = summary.headline();
         headline[..1].make_ascii_uppercase();
         text += &format!("{headline} ({} s; {}).\n", summary.elapsed.as_secs(), coverage.end);
+        text += &paragraph("", &coverage.extent());
         for Finding { file_name, explanation, reproduced, reruns, .. } in &summary.findings {
             let (path, title) = (out.join(file_name), printable(&explanation.heading()));
             text += &format!("  {}  {title} (reproduced {reproduced}/{reruns})\n", path.display());
@@ -93,7 +94,7 @@ impl<'a> Terminal<'a> {
             };
         }
         let not_run = coverage.count(Outcome::NotRun);
-        if not_run > 0 && matches!(coverage.end, End::Time(_)) {
+        if not_run > 0 && matches!(coverage.end, End::Time(_) | End::Covered(_)) {
             let (left, all) = (count(not_run, "less likely fault"), coverage.plans.len());
             text += &format!("To try the remaining {left} too, pass --runs {all}.\n");
         }
@@ -102,19 +103,24 @@ impl<'a> Terminal<'a> {
 }
 
 fn describe_start(start: &Start, options: &Options<'_>) -> String {
-    let runs = options.runs.map(|runs| count(runs.get(), "run"));
-    let time = start.time_limit.map(|time| format!("{} s", time.as_secs()));
-    let limits: Vec<String> = runs.into_iter().chain(time).collect();
     let subject = if options.check_only {
         "its effects".into()
     } else {
         format!("{} delivery", options.guarantee)
     };
+    let jobs = match (start.jobs, start.max_jobs) {
+        (least, most) if least == most => least.to_string(),
+        (least, most) => format!("{least} to {most}"),
+    };
+    let time = match start.expected_time.as_secs() {
+        seconds @ ..115 => format!("{} s", seconds.max(1).next_multiple_of(5)),
+        seconds => format!("{} minutes", (seconds + 30) / 60),
+    };
     let search = format!(
-        "Checking {subject} under {} and their combinations, {} at a time, for up to {}.",
+        "Checking {subject} under {} of {} and their combinations, one of each kind first and {jobs} \
+         at a time. This should take about {time}.",
         count(start.faults, "fault"),
-        start.jobs,
-        limits.join(" or ")
+        count(start.kinds, "kind"),
     );
     paragraph("", &format!("It {}.", start.observed)) + &paragraph("", &search)
 }

@@ -240,6 +240,56 @@ fn a_program_with_heartbeats_needs_its_output_topic() {
 }
 
 #[test]
+fn a_terminated_instance_is_replaced_and_gets_the_input_that_was_kept_back() {
+    let _permit = permit::shared();
+    let sample = include_str!("../../../testdata/scenarios/waves.yaml");
+    let project = Project::new(&[("a.yaml", sample), ("clients", CLIENTS)]);
+    let service = [("--service", "a=@echo started >> log; while :; do get in g 1 | put out; done")];
+    let printed = run(&project, RUN, &service, 0);
+    assert_contains(&printed, &["wait until the command is idle", "terminate the command `a`"]);
+    assert_eq!(project.read("log"), "started\n".repeat(2));
+}
+
+#[test]
+fn no_fault_is_injected_into_a_program_that_is_behind() {
+    let _permit = permit::shared();
+    let project = project(
+        "steps:
+- produce: {topic: in, values: [a]}
+- start-command
+- await-output: 2
+- trigger: {api: Produce, topic: out, steps: [kill-command]}
+- produce: {topic: in, values: [b]}
+- expect-output: {restart: true, records: {out: [{ids: [a, b]}]}}",
+    );
+    let printed = run(&project, RUN, &[("--service", "a=@get in g 1 | put out")], 0);
+    assert_contains(&printed, &["not injected: the fault on line 9"]);
+    let project = self::project("steps: [await-output: 1]");
+    assert_contains(
+        &run(&project, RUN, &[("--service", "a=true")], 1),
+        &["no `expect-output` follows"],
+    );
+}
+
+#[test]
+fn a_search_with_a_limit_reports_what_it_left_out() {
+    let _permit = permit::heavy();
+    let project = project("");
+    let service = ("--service", "a=@echo a | put out && touch $HIGHWATER_RUN_DIR/done");
+    let search = |check| {
+        run(&project, "explore a.yaml --runs 1", &[service, ("--check", check)], 0)
+            .replace('\n', " ")
+    };
+    let printed = search("test -e $HIGHWATER_RUN_DIR/done");
+    assert_contains(
+        &printed,
+        &["This should take about", " 1 of ", "Not tested: ", "leader failures;"],
+    );
+    assert!(!printed.contains("only one run"), "{printed}");
+    assert_contains(&search("true"), &["only one run goes on at a time"]);
+}
+
+#[test]
 fn invalid_options_are_rejected_without_their_commands() {
     let project = project("");
     for (words, option, message) in [

@@ -6,7 +6,7 @@ use protocol::{ApiKey, ErrorCode};
 use scenarios::output::{
     Difference, Violation, ViolationKind, count, is_fatal_produce_error, listed,
 };
-use testkit::model::journal::{Applied, Delivery, ProgramChange};
+use testkit::model::journal::{Applied, Delivery, Event, ProgramChange};
 
 use super::history::{Attempt, Call, History, Part, event};
 use super::sources::{Source, name, offsets};
@@ -376,6 +376,18 @@ fn commit_before_output(missing: &Missing<'_, '_>) -> Option<Match> {
     }
     if let Some(last) = last.filter(|it| it.batch.partition.error.is_some()) {
         text += &format!(" The Produce to {} {}.", last.batch, last.call.outcome());
+    }
+    let mut earlier = history.recording.journal[..commit.call.position].iter().rev();
+    let last_change = earlier.find_map(|it| match it.event {
+        Event::Program { change, .. }
+            if it.sender.instance == commit.call.entry.sender.instance =>
+        {
+            Some(change)
+        }
+        _ => None,
+    });
+    if last_change == Some(ProgramChange::Stopped) {
+        text += " That commit was part of the shutdown after SIGTERM.";
     }
     evidence.extend(interruption.map(|it| it.position));
     text += &match interruption {

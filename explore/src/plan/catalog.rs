@@ -6,14 +6,18 @@
 //!
 //! The number next to a fault is its rank. Lower ranks run first.
 
+mod brokers;
+mod instances;
 mod share;
 
+use std::time::Duration;
+
 use protocol::{ApiKey, ErrorCode};
-use testkit::model::{Action, ClientFault, Target};
+use testkit::model::{Action, ClientFault};
 
 use super::Category::*;
-use super::Step::{self, Cluster, FreezeCommand, KillCommand, ThawCommand};
-use super::step::{Effect, after_response, pause};
+use super::Step::{self, Cluster, KillCommand};
+use super::step::{Effect, pause, sleep};
 use super::{Category, Fault, Topology};
 use crate::behavior::{Behavior, Site, is_for_group_coordinator, is_for_leader};
 
@@ -24,18 +28,20 @@ const MIDDLE_REQUEST_PENALTY: usize = 25;
 /// Added for each earlier site with the same API, such as another output topic.
 const FURTHER_SITE_PENALTY: usize = 8;
 
+/// Added for the topics that a framework uses for itself.
+const FRAMEWORK_PENALTY: usize = 50;
+
 const FEW_ERRORS: u64 = 3;
 /// More than the retries that clients with a limit make by default.
 const MANY_ERRORS: u64 = 12;
 /// Outlasts the default `auto.commit.interval.ms`, and short timeouts in applications.
 const STALL_MS: u64 = 6000;
-/// Outlasts a broker's session with the default timeouts.
-const FAILOVER_MS: u64 = 2500;
-const MAX_GATHERED_PARTITIONS: i32 = 8;
 /// The first Produce version whose clients know `TRANSACTION_ABORTABLE` (KIP-890).
 const ABORTABLE_PRODUCE_VERSION: i16 = 11;
 /// The first Fetch version with a leader epoch (KIP-320).
 const EPOCH_FETCH_VERSION: i16 = 9;
+/// The first OffsetFetch version that can wait for a transaction's offsets (KIP-447).
+const STABLE_OFFSET_FETCH_VERSION: i16 = 7;
 
 /// Returns every single fault for the services of a program, likeliest first.
 pub(crate) fn single_faults(services: &[Topology<'_>]) -> Vec<Fault> {
@@ -45,14 +51,17 @@ pub(crate) fn single_faults(services: &[Topology<'_>]) -> Vec<Fault> {
             it.behavior.sites.iter().enumerate().map(move |(index, site)| (*it, index, site))
         })
     };
-    let first_write = sites().position(|(.., site)| site.api == ApiKey::Produce).unwrap_or(0);
+    let first_write =
+        sites().position(|(.., site)| site.api == ApiKey::Produce && site.has_data).unwrap_or(0);
     for (position, (topology, index, site)) in sites().enumerate() {
-        let earlier =
-            topology.behavior.sites[..index].iter().filter(|it| it.api == site.api).count();
+        let is_alike = |it: &&Site| it.api == site.api && it.has_data == site.has_data;
+        let earlier = topology.behavior.sites[..index].iter().filter(is_alike).count();
+        let is_framework =
+            is_for_leader(site.api) && site.api != ApiKey::ListOffsets && !site.has_data;
         let mut catalog = Catalog {
             topology,
             site,
-            penalty: earlier * FURTHER_SITE_PENALTY,
+            penalty: earlier * FURTHER_SITE_PENALTY + usize::from(is_framework) * FRAMEWORK_PENALTY,
             partition: None,
             setup: Vec::new(),
             ranked: &mut ranked,
@@ -61,10 +70,11 @@ pub(crate) fn single_faults(services: &[Topology<'_>]) -> Vec<Fault> {
             services.iter().filter(|it| position == first_write && it.behavior.sites.is_empty());
         without_requests
             .flat_map(|it| &it.behavior.service)
-            .for_each(|name| catalog.bystander(name));
+            .for_each(|name| catalog.apart(&format!(" of {name}"), |it| it.bystander(name)));
         match site.api {
             ApiKey::Produce => catalog.produce(),
             ApiKey::Fetch => catalog.fetch(),
+            ApiKey::ListOffsets => catalog.list_offsets(),
             ApiKey::ShareFetch => catalog.share_fetch(),
             ApiKey::ShareAcknowledge => catalog.acknowledge(),
             ApiKey::OffsetCommit | ApiKey::TxnOffsetCommit => catalog.commit(),
@@ -100,7 +110,9 @@ impl Catalog<'_> {
         self.crash(0, text, pause([sleep(wait_ms), KillCommand]));
         if !site.is_transactional {
             let text = "hold @ for 6 s, then crash the program and lose that request";
-            self.crash(10, text, pause([sleep(STALL_MS), KillCommand]));
+            self.apart(" after a stall", |it| {
+                it.crash(10, text, pause([sleep(STALL_MS), KillCommand]))
+            });
         }
         self.crash_after(12);
         self.disconnect(if is_acknowledged { 18 } else { 1 });
@@ -112,7 +124,20 @@ impl Catalog<'_> {
             let errors = [ErrorCode::NotLeaderOrFollower, ErrorCode::NotEnoughReplicas];
             self.retriable(10, errors[usize::from(is_replicated)], MANY_ERRORS);
             self.retriable(16, ErrorCode::NotLeaderOrFollower, FEW_ERRORS);
-            self.fail_pipelined(if site.is_idempotent { 24 } else { 4 });
+            self.apart(" that reorder", |it| {
+                it.fail_pipelined(if site.is_idempotent { 24 } else { 4 })
+            });
+            // The Java client splits a batch that is too large, and others fail it.
+            self.fail(3, BatchError, ErrorCode::MessageTooLarge);
+            self.apart(" that no client splits", |it| {
+                it.fail(8, BatchError, ErrorCode::InvalidRecord)
+            });
+            // Clients disagree on whether these are retriable.
+            self.fail(26, BatchError, ErrorCode::CorruptMessage);
+            self.fail(28, BatchError, ErrorCode::UnknownServerError);
+            self.retriable(30, ErrorCode::UnknownTopicOrPartition, FEW_ERRORS);
+            self.retriable(32, ErrorCode::KafkaStorageError, FEW_ERRORS);
+            self.throttle(36);
         }
         if is_replicated {
             self.retriable_after(13, ErrorCode::RequestTimedOut);
@@ -123,23 +148,11 @@ impl Catalog<'_> {
         }
         self.expire_transaction(9);
         self.expire_members(15);
-        self.add_member(19);
+        self.add_member(9);
+        self.deploy(5);
+        self.outage(16);
         self.freeze(if site.is_transactional { 6 } else { 11 });
         self.fail_leader(if is_replicated { 13 } else { 1 });
-    }
-
-    /// A service that sends no request is crashed and frozen at those of another.
-    fn bystander(&mut self, service: &str) {
-        let name = || service.to_owned();
-        self.add(
-            1,
-            Crash,
-            &format!("crash {service} at @"),
-            pause([Step::KillNamed { name: name() }]),
-        );
-        let steps =
-            [Step::FreezeNamed { name: name() }, sleep(2000), Step::ThawNamed { name: name() }];
-        self.add(30, Freeze, &format!("freeze {service} for 2 s at @"), pause(steps));
     }
 
     fn fetch(&mut self) {
@@ -153,8 +166,17 @@ impl Catalog<'_> {
         self.crash_after(41);
         self.expire_members(20);
         self.add_member(35);
+        self.deploy(21);
+        self.outage(12);
+        self.retriable(43, ErrorCode::UnknownTopicOrPartition, FEW_ERRORS);
         self.freeze(37);
         self.fail_leader(27);
+    }
+
+    /// A consumer without a committed offset looks up where to start.
+    fn list_offsets(&mut self) {
+        self.lose_response(34);
+        self.retriable(34, ErrorCode::NotLeaderOrFollower, FEW_ERRORS);
     }
 
     fn commit(&mut self) {
@@ -171,7 +193,10 @@ impl Catalog<'_> {
             self.fatal(18, ErrorCode::RebalanceInProgress);
         }
         self.retriable_after(38, ErrorCode::CoordinatorNotAvailable);
+        self.fatal(36, ErrorCode::UnknownServerError);
         self.add_member(28);
+        self.deploy(base + 14);
+        self.outage(base + 24);
         self.freeze(base + 12);
         self.fail_coordinator(base + 21);
     }
@@ -187,6 +212,8 @@ impl Catalog<'_> {
         self.retriable_after(19, ErrorCode::CoordinatorNotAvailable);
         self.retriable(29, ErrorCode::ConcurrentTransactions, FEW_ERRORS);
         self.expire_members(22);
+        self.deploy(13);
+        self.outage(24);
         self.freeze(14);
         self.fail_coordinator(20);
     }
@@ -206,6 +233,12 @@ impl Catalog<'_> {
         }
         self.fatal(39, ErrorCode::GroupAuthorizationFailed);
         self.crash_after(45);
+        if self.site.api == ApiKey::OffsetFetch
+            && self.site.version >= STABLE_OFFSET_FETCH_VERSION
+            && self.topology.behavior.sends(ApiKey::TxnOffsetCommit)
+        {
+            self.retriable(35, ErrorCode::UnstableOffsetCommit, FEW_ERRORS);
+        }
         if matches!(self.site.api, ApiKey::SyncGroup | ApiKey::OffsetFetch) {
             self.expire_members(36);
         }
@@ -232,26 +265,8 @@ impl Catalog<'_> {
     }
 }
 
-fn sleep(ms: u64) -> Step {
-    Cluster(Action::Sleep(ms))
-}
-
 /// The faults themselves. One that does not apply to the program adds nothing.
 impl Catalog<'_> {
-    fn crash(&mut self, rank: usize, text: &str, effect: Effect) {
-        if self.topology.behavior.is_restarted() {
-            self.add(rank, Crash, text, effect.discarded());
-        }
-    }
-
-    fn crash_before(&mut self, rank: usize) {
-        self.crash(rank, "crash the program just before @", pause([KillCommand]));
-    }
-
-    fn crash_after(&mut self, rank: usize) {
-        self.crash(rank, "crash the program just after @", pause([KillCommand]).after());
-    }
-
     fn lose_response(&mut self, rank: usize) {
         self.add(rank, Connection, "lose the response to @", ClientFault::drop_response().count(1));
     }
@@ -276,8 +291,17 @@ impl Catalog<'_> {
     }
 
     fn fatal(&mut self, rank: usize, error: ErrorCode) {
+        self.fail(rank, FatalError, error);
+    }
+
+    fn fail(&mut self, rank: usize, category: Category, error: ErrorCode) {
         let text = format!("fail @ with {error}");
-        self.add(rank, FatalError, &text, ClientFault::error(error).count(1));
+        self.add(rank, category, &text, ClientFault::error(error).count(1));
+    }
+
+    fn throttle(&mut self, rank: usize) {
+        let fault = ClientFault::throttle(Duration::from_secs(2)).count(1);
+        self.add(rank, Connection, "throttle the client for 2 s after @", fault);
     }
 
     /// The pause lets later requests queue behind the one that fails, and so overtake its retry.
@@ -302,128 +326,6 @@ impl Catalog<'_> {
         let Some(id) = &self.site.transaction else { return };
         let action = Action::expire_transaction(id);
         self.before(rank, TransactionTimeout, "time out the transaction", action);
-    }
-
-    /// The group that the program is a member of when it sends this request.
-    fn group(&self) -> Option<String> {
-        let behavior = self.topology.behavior;
-        let named = self.site.group.as_ref().filter(|it| behavior.groups.contains(it));
-        let first = behavior.groups.first().filter(|_| !is_for_group_coordinator(self.site.api));
-        named.or(first).filter(|_| behavior.consumes()).cloned()
-    }
-
-    fn expire_members(&mut self, rank: usize) {
-        let Some(group) = self.group() else { return };
-        let action = Action::expire_members(&group);
-        self.before(rank, Rebalance, "expire the consumer's session", action);
-    }
-
-    /// The steps that start a second instance, and give it the time that the first needed in all.
-    fn second_instance(&self) -> [Step; 2] {
-        let busy_ms = self.topology.behavior.busy_time.as_millis() as u64;
-        let sleep_ms = (busy_ms * 3 / 2).next_multiple_of(1000).clamp(2000, 20_000);
-        let service = self.topology.behavior.service.as_ref();
-        let name = service.map_or("second".to_owned(), |name| format!("{name}/second"));
-        [Step::StartCommand { name }, sleep(sleep_ms)]
-    }
-
-    fn add_member(&mut self, rank: usize) {
-        if self.group().is_some() {
-            let text = "start a second instance during @";
-            self.add(rank, Rebalance, text, pause(self.second_instance()));
-        }
-    }
-
-    /// A group member becomes a zombie: it resumes after another instance has taken over its work.
-    fn freeze(&mut self, rank: usize) {
-        let Some(group) = self.group() else {
-            let steps = [FreezeCommand, sleep(2000), ThawCommand];
-            let text = "freeze the program for 2 s at @";
-            return self.add(rank + 30, Freeze, text, pause(steps));
-        };
-        let ([start, sleep], expire) = (self.second_instance(), Action::expire_members(&group));
-        let steps = [FreezeCommand, Cluster(expire), start, sleep, ThawCommand];
-        let text = "freeze the program at @ until a second instance has taken over";
-        self.add(rank, Freeze, text, pause(steps));
-    }
-
-    fn fail_coordinator(&mut self, rank: usize) {
-        self.retriable(rank + 4, ErrorCode::CoordinatorLoadInProgress, FEW_ERRORS);
-        self.retriable(rank + 12, ErrorCode::CoordinatorNotAvailable, MANY_ERRORS);
-        let Some(name) = &self.site.subject else { return };
-        let (role, moving) = if is_for_group_coordinator(self.site.api) {
-            (Target::Coordinator(name.clone()), Action::move_group_coordinator(name))
-        } else {
-            let role = Target::TransactionCoordinator(name.clone());
-            (role, Action::move_transaction_coordinator(name))
-        };
-        self.before(rank + 2, Coordinator, "kill the coordinator", Action::Kill(role.clone()));
-        let steps = [Cluster(Action::isolate(role)), sleep(FAILOVER_MS)];
-        let text = "isolate the coordinator just before @";
-        self.add(rank + 14, Coordinator, text, pause(steps));
-        if self.topology.can_move_coordinators() {
-            self.before(rank, Coordinator, "move the coordinator", moving);
-        }
-    }
-
-    /// Limits the next faults to requests that one known leader receives, and returns a partition
-    /// that it leads. If the client picks partitions at random, one broker is made to lead them all.
-    fn aim_at_leader(&mut self, topic: &str) -> i32 {
-        let partitions = self.topology.partitions_on_all_brokers(topic);
-        if let (true, Some(count @ 2..=MAX_GATHERED_PARTITIONS)) =
-            (self.site.has_unkeyed_records, partitions)
-        {
-            let to = Some(self.topology.brokers().start);
-            self.setup = (0..count).map(|it| Cluster(Action::move_leader(topic, it, to))).collect();
-            return 0;
-        }
-        let busiest = self.site.partitions.iter().rev().max_by_key(|(_, requests)| **requests);
-        *self.partition.insert(busiest.map_or(0, |(partition, _)| *partition))
-    }
-
-    /// This comes last for a site, because it narrows the filter.
-    fn fail_leader(&mut self, rank: usize) {
-        let Some(topic) = self.site.subject.as_deref() else { return };
-        let partition = self.aim_at_leader(topic);
-        let leader = Target::leader(topic, partition);
-        let replicas = self.topology.replication_factor(topic);
-        let is_replicated = replicas.is_some_and(|replicas| replicas > 1);
-        let isolate = if is_replicated && self.topology.survives_a_broker() {
-            let (topic, not_leader, timeout_ms) = (topic.to_owned(), "$old", 20_000);
-            let elected = Step::Wait { topic, partition, not_leader, timeout_ms };
-            [Step::Named { isolate: leader.clone(), r#as: "old" }, elected]
-        } else {
-            [Cluster(Action::isolate(leader.clone())), sleep(FAILOVER_MS)]
-        };
-        let text = "isolate the leader from the other brokers just before @";
-        self.add(rank, Leader, text, pause(isolate));
-        let text = "kill the leader before it responds to @";
-        self.add(rank + 9, Leader, text, pause([Cluster(Action::Kill(leader))]).after());
-        if is_replicated {
-            let action = Action::move_leader(topic, partition, None);
-            self.before(rank + 12, Leader, "move the leader", action);
-        }
-        self.lose_data(topic, partition);
-    }
-
-    /// The faults with which Kafka does not keep its promises.
-    fn lose_data(&mut self, topic: &str, partition: i32) {
-        if self.topology.unclean_elections {
-            // With gathered leaders, the request may be for any partition.
-            let gathered = (std::mem::take(&mut self.setup), self.partition.replace(partition));
-            let text = "lose the last record in an unclean election after the response to @";
-            let lose = [Action::lose_records(topic, partition, 1)];
-            self.add(5, UncleanElection, text, after_response(lose));
-            (self.setup, self.partition) = gathered;
-        }
-        if self.topology.power_loss {
-            let text = "the leader loses power after the response to @";
-            let leader = [Action::power_loss(Target::leader(topic, partition))];
-            self.add(8, PowerLoss, text, after_response(leader));
-            let all = self.topology.brokers().map(Action::power_loss);
-            let text = "all brokers lose power after the response to @";
-            self.add(5, PowerLoss, text, after_response(all));
-        }
     }
 }
 
@@ -458,6 +360,16 @@ impl Catalog<'_> {
         self.add(rank, category, &format!("{what} just before @"), pause([Cluster(action)]));
     }
 
+    /// Makes the faults that `add` adds a kind of their own, which no other in their category replaces.
+    fn apart(&mut self, suffix: &str, add: impl FnOnce(&mut Self)) {
+        let known = self.ranked.len();
+        add(self);
+        for (_, fault) in &mut self.ranked[known..] {
+            let category = fault.category.to_string();
+            fault.kind.iter_mut().for_each(|kind| kind.insert_str(category.len(), suffix));
+        }
+    }
+
     fn add(&mut self, rank: usize, category: Category, text: &str, effect: impl Into<Effect>) {
         let mut effect = effect.into();
         effect.fault = filtered(self.topology.behavior, self.site, self.partition, effect.fault);
@@ -479,9 +391,15 @@ impl Catalog<'_> {
             }
             None => self.site.requests,
         };
+        let sender = self.topology.behavior.service.as_ref().map(|name| format!(" by {name}"));
+        let kind =
+            format!("{category} on {}{}", self.site.describe(None), sender.unwrap_or_default());
         let fault = Fault {
             id: self.ranked.len(),
             category,
+            kind: self.site.has_data.then_some(kind),
+            recurs: self.site.has_data && self.site.recurs,
+            wave: 0,
             setup: self.setup.clone(),
             effect,
             requests: requests.max(1),

@@ -20,13 +20,16 @@ pub(crate) struct Combinations {
 
 /// What a fault needs for itself. Two broker failures at once can take a partition offline or make
 /// each other's steps fail, and there is only one second instance.
-fn exclusive_resource(fault: &Fault) -> Option<&'static str> {
+pub(crate) fn exclusive_resource(fault: &Fault) -> Option<&'static str> {
     match fault.category {
         Category::Leader
         | Category::Coordinator
+        | Category::Outage
         | Category::UncleanElection
         | Category::PowerLoss => Some("brokers"),
-        Category::Freeze | Category::Rebalance => Some("instances"),
+        Category::Freeze | Category::Rebalance | Category::Scaling | Category::Deployment => {
+            Some("instances")
+        }
         _ => None,
     }
 }
@@ -42,7 +45,9 @@ fn conflict(a: &Fault, b: &Fault) -> bool {
 
 impl Combinations {
     pub(crate) fn new(singles: &[Fault], seed: u64) -> Self {
-        let faults = singles.iter().filter(|fault| fault.effect.fault.skip == 0).cloned().collect();
+        // A long outage outlasts whatever another fault would add.
+        let is_drawn = |it: &&Fault| it.effect.fault.skip == 0 && it.category != Category::Outage;
+        let faults = singles.iter().filter(is_drawn).cloned().collect();
         Self { faults, rng: Xoshiro256PlusPlus::seed_from_u64(seed), drawn: BTreeSet::new() }
     }
 

@@ -17,7 +17,7 @@ use testkit::model::internal::program_calls;
 use testkit::model::journal::{Entry, Event, ProgramChange};
 
 pub(crate) use catalog::single_faults;
-pub(crate) use combinations::Combinations;
+pub(crate) use combinations::{Combinations, exclusive_resource};
 use step::{Effect, Step};
 pub(crate) use topology::Topology;
 
@@ -51,6 +51,14 @@ pub enum Category {
     PowerLoss,
     /// Several faults in one run.
     Combination,
+    /// The program gets SIGTERM, and is replaced.
+    Deployment,
+    /// A second instance joins the group, and later leaves.
+    Scaling,
+    /// An error that fails one batch, and leaves the client usable.
+    BatchError,
+    /// No broker is reachable for longer than some clients retry.
+    Outage,
 }
 
 impl fmt::Display for Category {
@@ -69,6 +77,10 @@ impl fmt::Display for Category {
             Self::UncleanElection => "unclean elections",
             Self::PowerLoss => "power loss",
             Self::Combination => "combinations",
+            Self::Deployment => "rolling deployments",
+            Self::Scaling => "instances joining, leaving",
+            Self::BatchError => "rejected batches",
+            Self::Outage => "long outages",
         })
     }
 }
@@ -79,6 +91,12 @@ pub(crate) struct Fault {
     /// Faults that differ only in `skip` have the same id.
     pub(crate) id: usize,
     pub(crate) category: Category,
+    /// What a search must try at least once, such as `leader failures on Produce to invoices`.
+    pub(crate) kind: Option<String>,
+    /// Whether its request is sent for each wave of the input, so that it can share a run.
+    pub(crate) recurs: bool,
+    /// The wave of the input before which it is injected, counted from 0.
+    pub(crate) wave: usize,
     /// The steps that prepare the cluster for it.
     pub(crate) setup: Vec<Step>,
     pub(crate) effect: Effect,
@@ -91,16 +109,23 @@ pub(crate) struct Fault {
 impl Fault {
     fn skipping(&self, skip: u64) -> Self {
         let mut fault = self.clone();
-        fault.effect.fault.skip = skip;
+        (fault.effect.fault.skip, fault.recurs) = (skip, self.recurs && skip == 0);
         fault
     }
 
-    /// Whether each instance that it crashes or freezes was running.
+    pub(crate) fn in_wave(&self, wave: usize) -> Self {
+        Self { wave, ..self.clone() }
+    }
+
+    /// Whether each instance that it crashes, replaces or freezes was running.
     pub(crate) fn has_signaled(&self, journal: &[Entry]) -> bool {
         self.effect.steps.iter().all(|step| {
             let (wanted, service) = match step {
                 Step::KillCommand => (ProgramChange::Killed, self.effect.fault.service.as_ref()),
                 Step::FreezeCommand => (ProgramChange::Frozen, self.effect.fault.service.as_ref()),
+                Step::TerminateCommand { name: None, .. } => {
+                    (ProgramChange::Stopped, self.effect.fault.service.as_ref())
+                }
                 Step::KillNamed { name } => (ProgramChange::Killed, Some(name)),
                 Step::FreezeNamed { name } => (ProgramChange::Frozen, Some(name)),
                 _ => return true,
@@ -108,7 +133,11 @@ impl Fault {
             let mut own = journal
                 .iter()
                 .filter(|it| service.is_none() || it.sender.service.as_ref() == service);
-            own.any(|it| matches!(it.event, Event::Program { change, .. } if change == wanted))
+            let mut has = |wanted| {
+                own.any(|it| matches!(it.event, Event::Program { change, .. } if change == wanted))
+            };
+            // Every service gets SIGTERM in the end, but is not started again.
+            has(wanted) && (wanted != ProgramChange::Stopped || has(ProgramChange::Started))
         })
     }
 
@@ -142,11 +171,14 @@ impl fmt::Display for Fault {
             (2, _) => format!("{number}nd"),
             _ => format!("{number}rd"),
         };
-        write!(f, "{}the {ordinal} {}", self.text.0, self.text.1)
+        write!(f, "{}the {ordinal} {}", self.text.0, self.text.1)?;
+        (self.wave > 0)
+            .then_some(self.wave + 1)
+            .map_or(Ok(()), |wave| write!(f, " (in wave {wave} of the input)"))
     }
 }
 
-/// The faults of one run, in ascending order of `skip`.
+/// The faults of one run, in ascending order of `wave` and `skip`.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Plan {
     pub(crate) faults: Vec<Fault>,

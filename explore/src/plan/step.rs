@@ -1,5 +1,7 @@
 //! The steps of a plan, and how a scenario file spells them.
 
+use std::time::Duration;
+
 use serde::Serialize;
 use serde_json::{Value, json};
 use testkit::model::action::Release;
@@ -10,6 +12,11 @@ use testkit::model::{Action, ClientFault, Target};
 pub(crate) enum Step {
     StartCommand {
         name: String,
+    },
+    TerminateCommand {
+        #[serde(skip_serializing_if = "Option::is_none")]
+        name: Option<String>,
+        replace: bool,
     },
     KillCommand,
     FreezeCommand,
@@ -61,17 +68,37 @@ pub(super) fn pause(steps: impl IntoIterator<Item = Step>) -> Effect {
     Effect { steps: Vec::from_iter(steps), ..ClientFault::pause().into() }
 }
 
+/// The step that removes a fault, and resumes what it holds.
+pub(super) fn release(name: &str) -> Step {
+    let mut release = Release::default();
+    release.name = Some(name.to_owned());
+    Step::Cluster(Action::Release(release))
+}
+
+pub(super) fn sleep(ms: u64) -> Step {
+    Step::Cluster(Action::Sleep(ms))
+}
+
 /// Performs `actions` once the client has its response, so that it has no reason to retry.
 pub(super) fn after_response(actions: impl IntoIterator<Item = Action>) -> Effect {
-    let (fault, mut release) = (ClientFault::pause().after().named("response"), Release::default());
-    release.name.clone_from(&fault.name);
-    let actions = [Action::Release(release), Action::Sleep(200)].into_iter().chain(actions);
-    Effect { fault, ..pause(actions.map(Step::Cluster)) }
+    let steps =
+        [release("response"), sleep(200)].into_iter().chain(actions.into_iter().map(Step::Cluster));
+    pause(steps).after().named("response")
 }
 
 impl Effect {
     pub(super) fn after(self) -> Self {
         Self { fault: self.fault.after(), ..self }
+    }
+
+    pub(super) fn named(self, name: &str) -> Self {
+        Self { fault: self.fault.named(name), ..self }
+    }
+
+    /// How long its steps sleep.
+    pub(crate) fn duration(&self) -> Duration {
+        let ms = |step: &Step| if let Step::Cluster(Action::Sleep(ms)) = step { *ms } else { 0 };
+        Duration::from_millis(self.steps.iter().map(ms).sum())
     }
 
     pub(super) fn discarded(self) -> Self {

@@ -109,8 +109,10 @@ fn every_plan_is_a_valid_scenario_with_its_own_description() {
         (Input::on_demand(), transactional_copier("copier-1")),
         (input(), share_copier()),
     ];
-    for (input, journal) in programs {
-        let singles = faults_with(&input, [&journal, &journal], true);
+    let programs = programs.map(|(input, journal)| (input, journal.clone(), journal));
+    let random = (input(), transactional_copier("a"), transactional_copier("b"));
+    for (input, first, second) in programs.into_iter().chain([random]) {
+        let singles = faults_with(&input, [&first, &second], true);
         let mut combinations = Combinations::new(&singles, 1);
         let combined = (0..10).map(|_| combinations.next(&BTreeSet::new()).unwrap());
         let plans = singles
@@ -139,12 +141,13 @@ fn a_recorded_journal_has_the_sites_of_the_program_and_not_of_its_input() {
         (ApiKey::InitProducerId, None, 2),
         (ApiKey::SyncGroup, Some("billing"), 2),
         (ApiKey::OffsetFetch, Some("billing"), 2),
+        (ApiKey::ListOffsets, Some("orders"), 3),
         (ApiKey::Fetch, Some("orders"), 3),
         (ApiKey::OffsetCommit, Some("billing"), 2),
         (ApiKey::Produce, Some("invoices"), 4),
     ];
     assert_eq!(Vec::from_iter(sites), expected);
-    assert!(behavior.consumes() && !behavior.has_random_names);
+    assert!(behavior.consumes() && !behavior.has_random_groups);
 }
 
 #[test]
@@ -244,6 +247,10 @@ fn a_name_that_changes_with_each_run_is_in_no_plan() {
     let steps = steps(&faults_with(&input(), [&runs[0], &runs[1]], false));
     assert!(steps.contains("EndTxn") && steps.contains("billing"));
     assert!(!steps.contains("random"), "{steps}");
+    assert!(
+        steps.contains(r#"{"expire-transaction":{"transaction":"$paused.transaction"}}"#),
+        "{steps}"
+    );
 }
 
 #[test]
@@ -331,4 +338,18 @@ fn a_second_instance_that_waits_for_the_first_has_not_taken_over() {
         ]);
         assert_eq!(fault.has_second_instance_worked(&journal), has_worked);
     }
+}
+
+#[test]
+fn a_framework_s_own_topic_comes_after_the_application_s() {
+    let mut config = produce(-1);
+    config["partitions"][0]["topic"] = "configs".into();
+    let mut behavior = Behavior::of(&[&journal(&[config, produce(-1)])]);
+    behavior.select_data(|topic| topic == "invoices");
+    let (input, behavior) = (&input(), &behavior);
+    let faults =
+        single_faults(&[Topology { input, behavior, unclean_elections: false, power_loss: false }]);
+    let is_own = |it: &Fault| it.to_string().contains("configs");
+    assert!(faults.iter().all(|it| it.kind.is_none() == is_own(it)));
+    assert!(!faults[..20].iter().any(is_own) && faults.iter().any(is_own));
 }

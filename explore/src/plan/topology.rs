@@ -71,9 +71,8 @@ impl Topology<'_> {
         let phrases = [
             (!self.behavior.is_restarted(), "crashes of the program, since it consumes nothing"),
             (
-                self.behavior.has_random_names,
-                "rebalances, zombies, timeouts and coordinator failures of a group or \
-                 transactional id that changes with each run",
+                self.behavior.has_random_groups,
+                "rebalances, zombies and coordinator failures of a group whose id changes with each run",
             ),
             (!single.is_empty(), elections.as_str()),
             (!self.unclean_elections, "unclean elections (add --unclean-elections)"),

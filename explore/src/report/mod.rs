@@ -65,6 +65,7 @@ fn facts(summary: &Summary) -> Markup {
             dt { "Guarantee" } dd { (summary.guarantee) }
             dt { "Search" }
             dd { (summary.elapsed.as_secs()) " s with seed " (summary.seed) "; " (summary.coverage.end) }
+            dt { "Coverage" } dd { (summary.coverage.extent()) }
         }
     }
 }
@@ -99,7 +100,7 @@ fn tried(coverage: &Coverage) -> Markup {
         section id="tried" {
             h2 { "What was tried" }
             p {
-                "Each plan ran on a fresh cluster. A plan that was not hit tested nothing, because "
+                "Each run had a fresh cluster. A plan that was not hit tested nothing, because "
                 "the program never sent the request that it aims at, or because it had no effect."
             }
             div.scrolls tabindex="0" role="region" aria-label="Plans by kind of fault" {
@@ -120,7 +121,7 @@ fn tried(coverage: &Coverage) -> Markup {
                 }
             }
             details {
-                summary { (count(coverage.plans.len(), "plan")) ", in the order of the search" }
+                summary { (count(coverage.plans.len(), "plan")) ", likeliest first" }
                 ol.plans { @for result in &coverage.plans { (plan(result)) } }
             }
         }

@@ -46,6 +46,7 @@ fn a_page_without_findings_reports_what_was_tried_and_escapes_it() {
             plans: vec![plan],
             end: End::Complete,
             not_checked,
+            untried: Vec::new(),
         },
     });
     assert!(page.contains("<h1 class=\"waiting\">no verdict"), "{page}");

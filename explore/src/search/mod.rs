@@ -8,6 +8,7 @@
 //!
 //! `E` is the evidence of a failed run, which this module only keeps.
 
+mod queue;
 #[cfg(test)]
 mod tests;
 
@@ -17,9 +18,10 @@ use std::time::Duration;
 
 use scenarios::output::ViolationKind;
 
+use self::queue::Queue;
 use crate::explain::Cause;
 use crate::plan::{Combinations, Fault, Plan};
-use crate::{End, Outcome, PlanResult};
+use crate::{End, Outcome, PlanResult, Untried};
 
 const RERUNS: usize = 3;
 /// A candidate that fails in this many reruns is confirmed.
@@ -58,8 +60,10 @@ pub(crate) struct Task {
     purpose: Purpose,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 enum Purpose {
+    /// The single faults with these indexes, one for each wave of the input.
+    Share(Vec<usize>),
     /// The plan with this index.
     Try(usize),
     /// That plan without one of its faults.
@@ -77,6 +81,8 @@ pub(crate) struct Limits {
     pub(crate) findings: Option<usize>,
     /// Whether combinations go on until a limit is reached.
     pub(crate) is_open_ended: bool,
+    /// The number of further single faults that can share a run with one.
+    pub(crate) further_waves: usize,
 }
 
 pub(crate) struct Candidate<E> {
@@ -158,8 +164,8 @@ impl<E> Group<E> {
 
 /// What a call has changed.
 pub(crate) enum Change<E> {
-    /// The plan with this index has its result.
-    Plan(usize),
+    /// The plans with these indexes have their result.
+    Plans(Vec<usize>),
     /// The finding with this number is new, or has a better explanation.
     Finding(usize),
     /// A run without any fault has failed, so no other failure means anything.
@@ -167,13 +173,14 @@ pub(crate) enum Change<E> {
 }
 
 pub(crate) struct Search<E> {
-    singles: Vec<Fault>,
+    singles: Queue,
     combinations: Combinations,
     limits: Limits,
     /// One for each single fault, and then one for each combination that was started.
     pub(crate) results: Vec<PlanResult>,
-    /// Number of plans that were started.
+    /// Number of plans that were started, and of the combinations among them.
     started: usize,
+    combined: usize,
     /// Number of completed runs other than controls.
     pub(crate) runs: usize,
     /// The ids of the faults that fail alone, and so would only hide the others in a combination.
@@ -202,9 +209,10 @@ impl<E> Search<E> {
         Self {
             combinations: Combinations::new(&singles, seed),
             results: singles.iter().map(|it| not_run(&Plan { faults: vec![it.clone()] })).collect(),
-            singles,
+            singles: Queue::new(singles),
             limits,
             started: 0,
+            combined: 0,
             runs: 0,
             failing: BTreeSet::new(),
             urgent: VecDeque::new(),
@@ -217,7 +225,7 @@ impl<E> Search<E> {
 
     /// Number of plans that will be run if time allows. `None` if only time limits them.
     pub(crate) fn planned(&self) -> Option<usize> {
-        let default = self.singles.len() + DEFAULT_COMBINATIONS;
+        let default = self.singles.faults.len() + DEFAULT_COMBINATIONS;
         self.limits.runs.or((!self.limits.is_open_ended).then_some(default))
     }
 
@@ -250,25 +258,42 @@ impl<E> Search<E> {
         if let Some(task) = self.urgent.pop_front() {
             return Some(task);
         }
-        if self.planned() == Some(self.started) {
-            self.stop(self.limits.runs.map_or(End::Complete, End::Runs));
+        if self.limits.runs == Some(self.started) {
+            self.stop(End::Runs(self.started));
         }
-        if self.end.is_some() {
+        let only_needed = matches!(self.end, Some(End::Covered(_)));
+        if self.end.is_some() && !only_needed {
             return None;
         }
-        let plan = match self.singles.get(self.started) {
-            Some(fault) => Plan { faults: vec![fault.clone()] },
-            None => {
-                let Some(plan) = self.combinations.next(&self.failing) else {
-                    self.stop(End::Complete);
-                    return None;
-                };
-                self.results.push(not_run(&plan));
-                plan
-            }
+        let indexes = self.singles.take(1 + self.limits.further_waves, only_needed);
+        let faults =
+            indexes.iter().zip(0..).map(|(index, wave)| self.singles.faults[*index].in_wave(wave));
+        let (plan, purpose) = match indexes[..] {
+            [] if only_needed => return None,
+            [] => (self.next_combination()?, Purpose::Try(self.results.len() - 1)),
+            [index] => (Plan { faults: faults.collect() }, Purpose::Try(index)),
+            _ => (Plan { faults: faults.collect() }, Purpose::Share(indexes)),
         };
         self.started += 1;
-        Some(Task { plan, purpose: Purpose::Try(self.started - 1) })
+        Some(Task { plan, purpose })
+    }
+
+    fn next_combination(&mut self) -> Option<Plan> {
+        let is_wanted = self.limits.runs.is_some()
+            || self.limits.is_open_ended
+            || self.combined < DEFAULT_COMBINATIONS;
+        let plan = is_wanted.then(|| self.combinations.next(&self.failing)).flatten();
+        if plan.is_none() && self.singles.is_done() {
+            self.stop(End::Complete);
+        }
+        self.results.push(not_run(plan.as_ref()?));
+        self.combined += 1;
+        plan
+    }
+
+    /// The kinds of fault that have no verdict.
+    pub(crate) fn untried(&self) -> Vec<Untried> {
+        self.singles.untried()
     }
 
     pub(crate) fn record(
@@ -292,6 +317,27 @@ impl<E> Search<E> {
             trial => trial,
         };
         match task.purpose {
+            Purpose::Share(indexes) => {
+                let outcome = matches!(trial, Trial::Passed).then_some(Outcome::Passed);
+                indexes.iter().for_each(|index| self.singles.record(*index, outcome));
+                if outcome.is_some() {
+                    indexes.iter().for_each(|it| {
+                        (self.results[*it].outcome, self.results[*it].time) =
+                            (Outcome::Passed, time)
+                    });
+                    return Some(Change::Plans(indexes));
+                }
+                // The failure may need several of the faults, or a later wave.
+                let Trial::Failed(failure) = trial else { return None };
+                let index = self.results.len();
+                self.results.push(PlanResult {
+                    outcome: Outcome::Failed,
+                    time,
+                    ..not_run(&task.plan)
+                });
+                self.shrink(Candidate::new(index, task.plan, failure));
+                Some(Change::Plans(vec![index]))
+            }
             Purpose::Try(index) => {
                 let (outcome, reason) = match trial {
                     Trial::Passed => (Outcome::Passed, String::new()),
@@ -306,7 +352,10 @@ impl<E> Search<E> {
                 };
                 let result = &mut self.results[index];
                 (result.outcome, result.reason, result.time) = (outcome, reason, time);
-                Some(Change::Plan(index))
+                if index < self.singles.faults.len() {
+                    self.singles.record(index, Some(outcome));
+                }
+                Some(Change::Plans(vec![index]))
             }
             Purpose::Shrink(index) => {
                 let mut candidate = self.shrinking.remove(&index)?;
@@ -400,7 +449,7 @@ impl<E> Search<E> {
         if group.rerunning.is_some() {
             return;
         }
-        let is_out_of_time = matches!(self.end, Some(End::Time(_)));
+        let is_out_of_time = matches!(self.end, Some(End::Time(_) | End::Covered(_)));
         let best = group.best.as_ref();
         if group.attempts == MAX_CANDIDATES || (is_out_of_time && best.is_some()) {
             group.waiting.clear();
@@ -447,10 +496,17 @@ impl<E> Search<E> {
     /// Ends the search. Returns why it ended, and the numbers of the findings that had not been
     /// reported because they reproduce rarely or their reruns were interrupted.
     pub(crate) fn finish(&mut self, is_interrupted: bool) -> (End, Vec<usize>) {
+        let is_default = self.limits.runs.is_none() && !self.limits.is_open_ended;
+        let is_uncovered = is_default
+            && self.findings.is_empty()
+            && self.untried().iter().any(|it| it.outcome != Outcome::NotHit);
         let end = match self.limits.findings {
             _ if is_interrupted => End::Interrupted,
             Some(limit) if self.has_enough_findings() => End::Findings(limit),
-            _ => self.end.unwrap_or(End::Complete),
+            _ => match self.end.unwrap_or(End::Complete) {
+                End::Complete | End::Covered(_) if is_uncovered => End::Uncovered,
+                end => end,
+            },
         };
         for candidate in std::mem::take(&mut self.shrinking).into_values() {
             self.join_group(candidate);

@@ -171,3 +171,76 @@ fn one_cause_in_two_services_is_two_findings() {
     });
     assert_eq!(search.finding_count(), 2);
 }
+
+/// Like [`search`], but its time runs out after the first run.
+fn late_search(
+    end: End,
+    limits: Limits,
+    mut program: impl FnMut(&Plan) -> Trial<()>,
+) -> (Search<()>, End) {
+    let mut search = Search::new(copier_faults(), 1, limits);
+    while let Some(task) = search.next_task() {
+        let trial = program(&task.plan);
+        search.stop(end);
+        search.record(task, trial, Duration::ZERO);
+    }
+    let (end, _) = search.finish(false);
+    (search, end)
+}
+
+#[test]
+fn only_a_limit_of_the_user_s_ends_a_search_before_every_kind_was_tried() {
+    let kinds = BTreeSet::from_iter(copier_faults().into_iter().filter_map(|it| it.kind));
+    assert!(kinds.contains("leader failures on Fetch of records from orders"), "{kinds:?}");
+    assert!(kinds.contains("coordinator failures on OffsetCommit of group billing"));
+    let default = End::Covered(Duration::ZERO);
+    let (search, end) = late_search(default, Limits::default(), |_| Trial::Passed);
+    assert_eq!((search.runs, search.untried().len(), end), (kinds.len(), 0, default));
+
+    let (explicit, limits) =
+        (End::Time(Duration::ZERO), Limits { is_open_ended: true, ..Limits::default() });
+    let (search, end) = late_search(explicit, limits, |_| Trial::Passed);
+    assert_eq!((search.runs, search.untried().len(), end), (1, kinds.len() - 1, explicit));
+}
+
+#[test]
+fn a_kind_without_a_verdict_is_tried_again_and_then_keeps_the_search_from_passing() {
+    let default = End::Covered(Duration::ZERO);
+    for (failures, untried, expected) in [(2, 0, default), (usize::MAX, 1, End::Uncovered)] {
+        let mut attempts = 0;
+        let (search, end) = late_search(default, Limits::default(), |plan| {
+            let is_target =
+                plan.faults[0].kind.as_deref() == Some("long outages on Produce to invoices");
+            attempts += usize::from(is_target);
+            if is_target && attempts <= failures {
+                Trial::Inconclusive(String::new())
+            } else {
+                Trial::Passed
+            }
+        });
+        assert_eq!((attempts, search.untried().len(), end), (3, untried, expected));
+    }
+}
+
+#[test]
+fn faults_share_a_run_and_are_separated_if_it_fails() {
+    let mut faults = copier_faults();
+    faults.iter_mut().for_each(|it| it.recurs = it.kind.is_some());
+    let (culprit, count) = (faults[1].clone(), faults.len());
+    let limits = Limits { further_waves: 2, ..Limits::default() };
+    let (mut search, mut shared) = (Search::new(faults, 1, limits), 0);
+    while let Some(task) = search.next_task() {
+        shared += task.plan.faults.iter().filter(|it| it.wave > 0).count();
+        let is_broken = has(&task.plan, &culprit);
+        let trial =
+            if is_broken { unexplained(&task.plan, ViolationKind::Lost) } else { Trial::Passed };
+        search.record(task, trial, Duration::ZERO);
+    }
+    search.finish(false);
+    assert!(shared > count / 3, "{shared} of {count}");
+    for (result, fault) in search.results.iter().zip(&search.singles.faults) {
+        let expected = if fault.id == culprit.id { Outcome::Failed } else { Outcome::Passed };
+        assert_eq!(result.outcome, expected, "{fault}");
+    }
+    assert_eq!((search.finding_count(), search.finding(1).unwrap().0.plan.faults.len()), (1, 1));
+}

@@ -8,7 +8,7 @@ use testkit::model::{Action, BackendKind};
 use testkit::sim::{SimSetup, Simulation};
 
 use super::mistake::{Mistakes, Report, quoted, suggest};
-use super::{CommandStep, EventStep, MAIN_INSTANCE, ScenarioFile, Step, StepAction};
+use super::{CommandStep, EventStep, ExpectOutput, MAIN_INSTANCE, ScenarioFile, Step, StepAction};
 
 fn with_nested(step: &Step) -> impl Iterator<Item = &Step> {
     std::iter::once(step).chain(step.nested())
@@ -55,12 +55,17 @@ impl ScenarioFile {
                 StepAction::Events(EventStep::Expect(_)) if is_kafka => {
                     ("reports no events", "simulated, real")
                 }
-                StepAction::Output(_) if is_kafka => {
+                StepAction::Output(_) | StepAction::AwaitOutput(_) if is_kafka => {
                     ("does not record a client's requests", "real")
                 }
                 StepAction::Command(_) | StepAction::Output(_) if !has_command => {
                     let help = "run the file with `--real -- COMMAND`, or skip the step with `only: [real]`";
                     report.add(step.position, "this step needs a command", help);
+                    continue;
+                }
+                StepAction::AwaitOutput(_) if self.output_after(step, backend).is_none() => {
+                    let help = "add one, whose arguments this step also uses";
+                    report.add(step.position, "no `expect-output` follows this step", help);
                     continue;
                 }
                 _ => continue,
@@ -105,6 +110,7 @@ impl ScenarioFile {
             let is_valid = match command {
                 _ if command.is_start() => running.insert(name),
                 CommandStep::Freeze(_) | CommandStep::Thaw(_) => running.contains(name),
+                CommandStep::Terminate(it) if it.replace => running.contains(name),
                 _ => running.remove(name),
             };
             if !is_valid && command.is_start() {
@@ -121,6 +127,12 @@ impl ScenarioFile {
     pub(super) fn steps_on(&self, backend: BackendKind) -> impl Iterator<Item = &Step> {
         let steps = self.steps.iter().filter(move |step| step.runs_on(backend));
         steps.flat_map(with_nested).filter(move |step| step.runs_on(backend))
+    }
+
+    /// The first `expect-output` after `step`.
+    pub(super) fn output_after(&self, step: &Step, backend: BackendKind) -> Option<&ExpectOutput> {
+        let mut later = self.steps_on(backend).skip_while(|it| !std::ptr::eq(*it, step));
+        later.find_map(|it| if let StepAction::Output(it) = &it.action { Some(it) } else { None })
     }
 
     /// Whether a step is the first to start the main instance. Otherwise it starts by itself.

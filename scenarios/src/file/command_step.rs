@@ -35,6 +35,22 @@ pub enum CommandStep {
     /// `stop-command` with a `name`.
     #[serde(skip)]
     StopNamed(String),
+    /// Sends SIGTERM to the command without waiting, and SIGKILL if it still runs after 10 seconds.
+    #[serde(rename = "terminate-command")]
+    Terminate(TerminateCommand),
+}
+
+/// Ends an instance as an orchestrator does.
+#[derive(Clone, PartialEq, Debug, Default, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct TerminateCommand {
+    /// The instance's name. The default is `main`.
+    #[serde(default)]
+    pub name: Option<String>,
+    /// Whether the instance is started again once it has exited.
+    #[serde(default)]
+    pub replace: bool,
 }
 
 /// Selects one of the command's instances.
@@ -86,6 +102,7 @@ impl CommandStep {
             Self::Start | Self::Stop => None,
             Self::StartNamed(name) | Self::StopNamed(name) => Some(name),
             Self::Wait(wait) => wait.name.as_deref(),
+            Self::Terminate(it) => it.name.as_deref(),
             Self::Kill(it) | Self::Freeze(it) | Self::Thaw(it) => it.name.as_deref(),
         }
     }

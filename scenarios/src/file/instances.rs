@@ -23,6 +23,9 @@ pub(super) const MAX_START_UP: Duration = Duration::from_secs(20);
 /// The time between SIGTERM and SIGKILL when a scenario fails or is interrupted.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The time between SIGTERM and SIGKILL that Docker allows by default.
+pub(super) const GRACE_PERIOD: Duration = Duration::from_secs(10);
+
 /// One start of the user's program.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
@@ -50,6 +53,8 @@ pub(super) struct Started {
     pub(super) is_frozen: bool,
     /// Whether a step has accounted for its exit.
     pub(super) is_awaited: bool,
+    /// After `terminate-command`: when it is to be killed, and whether it is then started again.
+    pub(super) termination: Option<(Instant, bool)>,
     /// Whether it has started up.
     is_ready: bool,
     started_at: Instant,
@@ -198,6 +203,7 @@ impl Instances {
             },
             is_frozen: false,
             is_awaited: false,
+            termination: None,
             is_ready: false,
             started_at: Instant::now(),
             idle_samples: 0,
@@ -252,6 +258,25 @@ impl Instances {
     /// Notices the instances that have exited.
     pub(super) fn reap(&mut self) -> Result<()> {
         self.all.iter_mut().try_for_each(Started::reap)
+    }
+
+    /// Kills and replaces the instances that `terminate-command` has signaled, when that is due.
+    pub(super) fn finish_terminations(&mut self) -> Result<()> {
+        for index in 0..self.all.len() {
+            let it = &mut self.all[index];
+            let has_exited = !it.is_alive();
+            if let Some((_, replaces)) =
+                it.termination.take_if(|(due, _)| has_exited || *due <= Instant::now())
+            {
+                it.kill()?;
+                it.is_awaited = true;
+                let name = it.instance.name.clone();
+                if replaces && !self.alive().any(|it| it.instance.name == name) {
+                    self.start(&name)?;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Ends the instances that have ignored SIGTERM.

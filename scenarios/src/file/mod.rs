@@ -108,7 +108,9 @@ pub(crate) use answer::checks_response;
 pub use challenge::Challenge;
 #[cfg(feature = "host")]
 pub use command::{BOOTSTRAP_VARIABLE, UserCommand};
-pub use command_step::{CommandStep, InstanceName, MAIN_INSTANCE, WaitForCommand};
+pub use command_step::{
+    CommandStep, InstanceName, MAIN_INSTANCE, TerminateCommand, WaitForCommand,
+};
 pub use draft::Draft;
 pub use events::{EventKind, EventStep, ExpectEvents};
 #[cfg(feature = "host")]
@@ -235,6 +237,8 @@ pub enum StepAction {
     StoredInput(usize),
     /// Lets the reader of a lesson act.
     Challenge(Challenge),
+    /// Waits until the user's program is idle, with this many of its expected records written.
+    AwaitOutput(usize),
 }
 
 impl ScenarioFile {
@@ -315,6 +319,11 @@ impl Step {
 
     fn command(&self) -> Option<&CommandStep> {
         if let StepAction::Command(command) = &self.action { Some(command) } else { None }
+    }
+
+    #[cfg(feature = "host")]
+    fn is_fault(&self) -> bool {
+        matches!(self.action, StepAction::Trigger(_) | StepAction::Cluster(Action::ClientFault(_)))
     }
 
     fn expects_output(&self) -> bool {

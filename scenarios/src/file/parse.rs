@@ -19,13 +19,13 @@ use super::{
     Challenge, CommandStep, EventStep, ExpectOutput, LessonStep, MAX_TERMS, Question, ScenarioFile,
     Step, StepAction, Term, Trigger, VERSION, variants,
 };
-use crate::internal::STORED_INPUT;
+use crate::internal::{AWAIT_OUTPUT, STORED_INPUT};
 
 /// The keys that a step can have besides its action.
 pub(super) const STEP_OPTIONS: [&str; 4] = ["note", "only", "variants", "as"];
 /// The steps that cannot run at a moment that a client chooses.
-const NOT_IN_TRIGGER: [&str; 5] =
-    [Trigger::NAME, ExpectOutput::NAME, Challenge::NAME, "predict", "reveal"];
+const NOT_IN_TRIGGER: [&str; 6] =
+    [Trigger::NAME, AWAIT_OUTPUT, ExpectOutput::NAME, Challenge::NAME, "predict", "reveal"];
 const SEE_DOCS: &str = "see docs/reference/actions.md for the arguments";
 
 /// Returns the valid parts of a file and the mistakes in the others. Fails if the file is not a
@@ -276,6 +276,7 @@ fn step(node: &Node, scope: &mut Scope, report: &mut Report) -> Option<Step> {
             StepAction::Trigger(Trigger { pause, discard: value["discard"] == true, steps: nested })
         }
         _ if name == STORED_INPUT => StepAction::StoredInput(value.as_u64()? as usize),
+        _ if name == AWAIT_OUTPUT => StepAction::AwaitOutput(value.as_u64()? as usize),
         _ if name == ExpectOutput::NAME => {
             StepAction::Output(output(value, key, &arguments, report)?)
         }

@@ -220,7 +220,13 @@ impl Playback {
             (StepAction::Trigger(_), _) => {
                 bail!("a trigger cannot be played step by step; use `highwater scenario run`")
             }
-            (StepAction::Command(_) | StepAction::Output(_) | StepAction::StoredInput(_), _) => {
+            (
+                StepAction::Command(_)
+                | StepAction::Output(_)
+                | StepAction::StoredInput(_)
+                | StepAction::AwaitOutput(_),
+                _,
+            ) => {
                 bail!("this step needs a command; run the file with `--real -- COMMAND`")
             }
             _ => {}

@@ -58,6 +58,7 @@ pub struct ProgramRun {
     pub instances: Vec<Instance>,
     /// The result of the last `expect-output` step that reached its comparison.
     pub output: Option<OutputCheck>,
+    pub(crate) awaited: Vec<(std::time::Duration, usize)>,
 }
 
 /// A run that has ended.

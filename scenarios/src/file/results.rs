@@ -14,6 +14,8 @@ use super::mistake::{Report, quoted, suggest};
 use super::schema::{reference, resolve};
 use super::yaml::{Kind, Node};
 use super::{EventStep, LessonStep, Step, StepAction, Trigger};
+#[cfg(feature = "host")]
+use crate::internal::PAUSED_TRANSACTION;
 
 /// The fields of an [`Outcome`] that a reference can select.
 const FIELDS: [&str; 5] = ["node", "offset", "leader_epoch", "controller_epoch", TOPIC_ID];
@@ -210,4 +212,19 @@ impl Results {
         }
         Ok(bound)
     }
+}
+
+/// Replaces [`PAUSED_TRANSACTION`] in an action. `id` is called only if the action has it.
+#[cfg(feature = "host")]
+pub(super) fn bind_paused(action: &mut Action, id: impl FnOnce() -> Option<String>) -> Result<()> {
+    let mut arguments = action.arguments();
+    let mut texts = arguments
+        .values_mut()
+        .filter_map(|it| if let Value::String(text) = it { Some(text) } else { None });
+    if let Some(text) = texts.find(|it| it.ends_with(PAUSED_TRANSACTION)) {
+        let id = id().with_context(|| format!("{PAUSED_TRANSACTION} needs a trigger that pauses a transactional request of the command"))?;
+        text.replace_range(text.len() - PAUSED_TRANSACTION.len().., &id);
+        *action = Action::from_parts(action.name(), arguments.into())?;
+    }
+    Ok(())
 }

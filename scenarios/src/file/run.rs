@@ -77,6 +77,7 @@ impl ScenarioFile {
                 dropped_entries,
                 instances: instances.results(),
                 output: state.output,
+                awaited: state.awaited,
             }
         });
         Report { faults: state.injected.client_faults, program, ..report }
@@ -209,13 +210,7 @@ impl ScenarioFile {
     /// The number of triggers and client faults that the file starts with. They are in place before
     /// the command starts by itself.
     pub(super) fn leading_faults(&self, backend: BackendKind) -> usize {
-        let is_fault = |step: &Step| {
-            matches!(
-                step.action,
-                StepAction::Trigger(_) | StepAction::Cluster(Action::ClientFault(_))
-            )
-        };
-        self.steps.iter().take_while(|step| is_fault(step) || !step.runs_on(backend)).count()
+        self.steps.iter().take_while(|step| step.is_fault() || !step.runs_on(backend)).count()
     }
 
     /// Describes the steps whose `only` excludes `backend`.

@@ -18,7 +18,7 @@ use super::{
     Challenge, CommandStep, EventStep, ExpectOutput, LessonStep, MAX_STEPS, MAX_TERMS, Trigger,
     VERSION, Variant,
 };
-use crate::internal::STORED_INPUT;
+use crate::internal::{AWAIT_OUTPUT, STORED_INPUT};
 
 /// The top-level keys that describe a scenario.
 #[derive(Default, Deserialize, ToSchema)]
@@ -127,6 +127,7 @@ fn generate() -> Value {
         "minItems": 1,
     });
     definitions.insert("Backends".into(), backends);
+    definitions.insert("AwaitOutput".into(), json!({ "type": "integer", "minimum": 0 }));
     let bugs: Vec<&str> = HistoricalBug::ALL.iter().map(|bug| bug.name()).collect();
     definitions.insert("Bug".into(), json!({ "type": "string", "enum": bugs }));
     definitions["Variant"]["properties"]["bugs"]["items"] = json!({ "$ref": "#/$defs/Bug" });
@@ -208,12 +209,17 @@ fn step() -> Value {
     let output = other(ExpectOutput::NAME, "ExpectOutput", "Checks the command's output.");
     let challenge = other(Challenge::NAME, "Challenge", Challenge::DESCRIPTION);
     let stored = other(STORED_INPUT, "StoredInput", "Produces an entry of the data file's input.");
+    let awaited = other(
+        AWAIT_OUTPUT,
+        "AwaitOutput",
+        "Waits until the command is idle, and leaves it running.",
+    );
     for mut variants in [
         json!(Action::schema()),
         json!(EventStep::schema()),
         json!(LessonStep::schema()),
         json!(CommandStep::schema()),
-        json!({ "oneOf": [trigger, output, challenge, stored] }),
+        json!({ "oneOf": [trigger, output, challenge, stored, awaited] }),
     ] {
         simplify(&mut variants);
         for variant in list(&variants["oneOf"]) {

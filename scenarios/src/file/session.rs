@@ -17,8 +17,8 @@ use super::data::Data;
 use super::injected::{FaultUse, Injected};
 use super::instances::Instances;
 use super::mistake::{excerpt, printable};
-use super::results::Results;
-use super::supervision::{self, OutputCheck};
+use super::results::{Results, bind_paused};
+use super::supervision::{self, OutputCheck, Supervised};
 use super::unawaited::Unawaited;
 use super::workload::{StartUp, Workload};
 use super::{
@@ -47,6 +47,8 @@ pub(super) struct RunState {
     pub(super) injected: Injected,
     /// The result of the last `expect-output` step.
     pub(super) output: Option<OutputCheck>,
+    /// When each `await-output` step ended, and how many expected records there were by then.
+    pub(super) awaited: Vec<(Duration, usize)>,
 }
 
 /// The state of a run between steps.
@@ -56,8 +58,12 @@ pub(super) struct Session<'s, 'r> {
     pub(super) state: &'s mut RunState,
     /// The number of triggers whose steps have run.
     pub(super) fired: usize,
-    /// The instance whose request the running trigger has paused.
-    paused: Option<String>,
+    /// The fault with which the running trigger has paused a request.
+    paused: Option<u64>,
+    /// Whether the steps since `await-output` have only injected faults and produced records.
+    is_feeding: bool,
+    /// What the `await-output` steps have left for the following steps.
+    pub(super) supervised: Option<Supervised>,
     file: &'s ScenarioFile,
     /// The command steps that have not finished, in the order in which they will.
     commands_ahead: VecDeque<CommandStep>,
@@ -91,6 +97,8 @@ impl<'s, 'r> Session<'s, 'r> {
             state,
             fired: 0,
             paused: None,
+            is_feeding: false,
+            supervised: None,
             file,
             commands_ahead: VecDeque::new(),
             outputs_ahead: outputs.count(),
@@ -160,10 +168,29 @@ impl<'s, 'r> Session<'s, 'r> {
     }
 
     fn run_step(&mut self, step: &Step) -> Result<()> {
-        self.poll()?;
+        let is_input = matches!(
+            step.action,
+            StepAction::Cluster(Action::Produce(_)) | StepAction::StoredInput(_)
+        );
+        // A trigger that the first records reach could break the cluster for the others.
+        self.is_feeding &= is_input || step.is_fault();
+        if !self.is_feeding {
+            self.poll()?;
+        } else if step.is_fault() && self.supervised.as_ref().is_some_and(|it| it.is_behind) {
+            // A restart would hide that an earlier fault has stopped the program.
+            self.runner.omissions.push(format!(
+                "not injected: the fault on line {}, because output was missing",
+                step.line()
+            ));
+            return Ok(());
+        }
         let note = step.note.as_deref().map(printable);
         let note = note.as_deref();
-        match &self.results.bind(step)? {
+        let mut action = self.results.bind(step)?;
+        if let (StepAction::Cluster(action), Some(_)) = (&mut action, self.paused) {
+            bind_paused(action, || self.paused_entry()?.request()?.transactional_id.clone())?;
+        }
+        match &action {
             StepAction::Cluster(action) => {
                 let outcome = self.act(step, action, note).map_err(|it| self.explain_pause(it))?;
                 self.checker.on_outcome(action, &outcome);
@@ -191,6 +218,13 @@ impl<'s, 'r> Session<'s, 'r> {
             StepAction::Challenge(challenge) => self.solve(challenge),
             StepAction::Command(command) => self.run_command(command, note),
             StepAction::Trigger(trigger) => self.arm(step.line(), trigger, note),
+            StepAction::AwaitOutput(records) => {
+                let expected = self.file.output_after(step, self.runner.kind());
+                let expected = expected.context("no `expect-output` follows this step")?;
+                supervision::await_output(self, expected, *records, note)?;
+                self.is_feeding = true;
+                Ok(())
+            }
             StepAction::Output(expected) => {
                 supervision::expect_output(self, expected, note)?;
                 self.outputs_ahead -= 1;
@@ -214,6 +248,12 @@ impl<'s, 'r> Session<'s, 'r> {
             Action::Sleep(ms) if polls => {
                 self.runner.step(note.unwrap_or(&action.to_string()))?;
                 self.sleep(Duration::from_millis(*ms)).map(|()| Outcome::default())
+            }
+            Action::Produce(produce) if self.is_feeding => {
+                let mut produce = produce.clone();
+                produce.timestamp =
+                    produce.timestamp.or(self.supervised.as_ref().map(|it| it.since_ms));
+                self.perform(&Action::Produce(produce), note)
             }
             Action::Produce(produce)
                 if !produce.pending
@@ -301,8 +341,7 @@ impl<'s, 'r> Session<'s, 'r> {
 
     fn fire(&mut self, FaultUse { line, id, .. }: &FaultUse, trigger: &Trigger) -> Result<()> {
         self.runner.step(&format!("the trigger on line {line} has paused a request"))?;
-        let paused = self.paused_instance(*id);
-        let outer = std::mem::replace(&mut self.paused, paused);
+        let outer = self.paused.replace(*id);
         self.run_list(&trigger.steps)?;
         self.paused = outer;
         // One of the steps may have released the request already.
@@ -332,6 +371,7 @@ impl<'s, 'r> Session<'s, 'r> {
     pub(super) fn poll(&mut self) -> Result<()> {
         self.options.check_interruption()?;
         self.state.instances.as_mut().map_or(Ok(()), Instances::reap)?;
+        self.state.instances.as_mut().map_or(Ok(()), Instances::finish_terminations)?;
         self.state.instances.iter_mut().for_each(Instances::sample);
         self.poll_workload()?;
         self.refresh_hits();

@@ -163,12 +163,20 @@ impl Expectation {
 
     /// Whether `records` include every expected one.
     pub fn is_complete(&self, records: &[Record]) -> bool {
-        let mut missing = self.copies();
-        for id in records.iter().filter_map(|record| self.identify(record).ok()) {
-            missing.entry(id).and_modify(|copies| *copies = copies.saturating_sub(1));
-        }
-        missing.values().all(|copies| *copies == 0)
+        self.found(records) == self.copies().values().sum::<usize>()
             && super::letters::missing_unlisted(self, records).is_none()
+    }
+
+    /// The number of expected records among `records`.
+    pub(crate) fn found(&self, records: &[Record]) -> usize {
+        let mut missing = self.copies();
+        let ids = records.iter().filter_map(|record| self.identify(record).ok());
+        ids.filter(|id| {
+            missing
+                .get_mut(id)
+                .is_some_and(|left| std::mem::replace(left, left.saturating_sub(1)) > 0)
+        })
+        .count()
     }
 
     /// Returns the records of each key in order, with whether that order is checked.

@@ -16,6 +16,8 @@ impl Catalog<'_> {
         self.crash_after(25);
         self.expire_members(32);
         self.add_member(22);
+        self.deploy(19);
+        self.outage(18);
         self.freeze(37);
         self.fail_leader(20);
     }
@@ -32,6 +34,7 @@ impl Catalog<'_> {
         self.retriable(18, ErrorCode::ShareSessionNotFound, 1);
         self.retriable_after(24, ErrorCode::RequestTimedOut);
         self.fatal(21, ErrorCode::GroupAuthorizationFailed);
+        self.deploy(12);
         self.freeze(27);
         self.fail_share_partition(5);
     }

@@ -4,10 +4,11 @@ use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use testkit::model::journal::Entry;
 
 use super::Session;
 use crate::file::command::{POLL_INTERVAL, describe, stopped_cleanly};
-use crate::file::instances::{Instances, label};
+use crate::file::instances::{GRACE_PERIOD, Instances, label};
 use crate::file::{CommandStep, MAIN_INSTANCE, WaitForCommand, printable, supervision};
 use crate::output::{CheckResult, count};
 
@@ -44,10 +45,12 @@ impl Session<'_, '_> {
             CommandStep::Kill(_) => "kill",
             CommandStep::Freeze(_) => "freeze",
             CommandStep::Thaw(_) => "thaw",
+            CommandStep::Terminate(_) => "terminate",
         };
         self.runner.step(note.unwrap_or(&format!("{verb} {}", label(name))))?;
         let instances = self.instances()?;
-        if matches!(step, CommandStep::Kill(_) | CommandStep::Freeze(_)) {
+        if matches!(step, CommandStep::Kill(_) | CommandStep::Freeze(_) | CommandStep::Terminate(_))
+        {
             instances.named(name)?.check_reach()?;
         }
         match step {
@@ -55,6 +58,11 @@ impl Session<'_, '_> {
             CommandStep::Stop | CommandStep::StopNamed(_) => self.stop_command(name),
             CommandStep::Wait(wait) => self.wait_for_command(name, wait),
             CommandStep::Kill(_) => instances.named(name)?.kill(),
+            CommandStep::Terminate(step) => instances.named(name).map(|it| {
+                it.termination =
+                    it.is_alive().then(|| (Instant::now() + GRACE_PERIOD, step.replace));
+                it.terminate();
+            }),
             CommandStep::Freeze(_) | CommandStep::Thaw(_) => {
                 let freezes = matches!(step, CommandStep::Freeze(_));
                 instances.named(name).map(|it| it.set_frozen(freezes))
@@ -67,7 +75,8 @@ impl Session<'_, '_> {
     fn targets(&mut self, step: &CommandStep) -> Result<Vec<String>> {
         if step.given_name().is_none() && self.is_application() {
             let all = self.instances()?.regular();
-            return Ok(self.paused.clone().map_or(all, |name| vec![name]));
+            let paused = self.paused_entry().and_then(|it| it.sender.instance);
+            return Ok(paused.map_or(all, |name| vec![name]));
         }
         // Under `expect-output` the main instance is not restarted while another one runs, so that
         // one takes its place.
@@ -160,17 +169,17 @@ impl Session<'_, '_> {
         Ok(())
     }
 
-    /// The instance that sent the request which the fault `id` has paused, if it matters.
-    pub(super) fn paused_instance(&self, id: u64) -> Option<String> {
-        let instances = self.state.instances.as_ref().filter(|_| self.is_application())?;
+    /// The request that the running trigger has paused.
+    pub(super) fn paused_entry(&self) -> Option<Entry> {
+        let (id, instances) = self.paused.zip(self.state.instances.as_ref())?;
         let (journal, start) = (instances.journal.as_ref()?, Instant::now());
         while start.elapsed() < REPORT_TIMEOUT {
             let page = journal.read(0);
             let mut entries = page.pending.into_iter().chain(page.entries);
             let hit = entries
                 .find(|it| it.request().is_some_and(|it| it.faults.iter().any(|it| it.id == id)));
-            if let Some(entry) = hit {
-                return entry.sender.instance;
+            if hit.is_some() {
+                return hit;
             }
             std::thread::sleep(POLL_INTERVAL);
         }

@@ -236,6 +236,7 @@ impl Activity {
                     self.before_death.clone_from(&self.connections);
                 }
             }
+            ProgramChange::Stopped => self.before_death.clone_from(&self.connections),
             _ => {}
         }
         self.disturb(now);

@@ -102,6 +102,9 @@ pub(super) struct Situation {
     /// Whether that failure is one that clients retry by themselves.
     pub(super) is_backing_off: bool,
     pub(super) has_unreached_fault: bool,
+    /// Whether it has written output for input that arrived after the last fault. Whatever a fault
+    /// made it repeat came before that.
+    pub(super) has_recovered: bool,
     /// Whether the program has effects outside Kafka, whose completion the logs do not show.
     pub(super) has_check: bool,
     /// Whether it was restarted, and takes its work from outside Kafka, where a lease may hold it.
@@ -179,6 +182,7 @@ impl Situation {
     fn idle_timeout(&self) -> Option<Duration> {
         use Input::{Committed, Fetched, Uncommitted, Unread};
         let own_pace = |timeout: Duration| timeout.max(2 * self.longest_pause);
+        let is_certain = self.has_recovered && !self.expects_retry && !self.has_unreached_fault;
         let timeout = match (self.output, self.input) {
             _ if self.life == Life::Starting || !self.has_worked => return None,
             _ if self.has_open_transaction => own_pace(LONG),
@@ -190,6 +194,13 @@ impl Situation {
             (Output::Incomplete, Fetched) => own_pace(LONG),
             (Output::Incomplete, _) => return None,
             (_, Unread) if self.has_check => return None,
+            (Output::Complete, input) if is_certain => {
+                if self.has_check || input == Unread {
+                    own_pace(BRIEF).min(LONG)
+                } else {
+                    SETTLED
+                }
+            }
             (_, Unread) => own_pace(LONG),
             (_, Uncommitted) if self.has_check => own_pace(LONG),
             (Output::Unknown, _) if self.is_backing_off => own_pace(LONG),
@@ -227,6 +238,7 @@ mod tests {
         expects_retry: false,
         is_backing_off: false,
         has_unreached_fault: false,
+        has_recovered: false,
         has_check: false,
         may_await_lease: false,
     };
@@ -248,6 +260,9 @@ mod tests {
             (SERVICE, 250),
             (Situation { is_broken: true, ..SERVICE }, 250),
             (uncommitted, 1500),
+            (Situation { has_recovered: true, ..uncommitted }, 250),
+            (Situation { has_recovered: true, has_check: true, ..uncommitted }, 1500),
+            (Situation { has_recovered: true, input: Input::Unread, ..SERVICE }, 1500),
             (Situation { expects_retry: true, ..SERVICE }, 3000),
             (Situation { expects_retry: true, ..uncommitted }, 6000),
             (Situation { has_unreached_fault: true, ..uncommitted }, 6000),

@@ -1,5 +1,5 @@
 //! The `expect-output` step: looks after the program as an orchestrator would until it has finished,
-//! and then compares its output with the expected records.
+//! and then compares its output with the expected records. `await-output` does only the first.
 //!
 //! | module | responsibility |
 //! |---|---|
@@ -8,12 +8,14 @@
 //! | `shares` | follows the records of share groups |
 //! | `logs` | reads the input and output topics |
 //! | `repairs` | finds what the steps have left broken |
+//! | `operator` | repairs that, and restarts instances |
 //! | `decision` | decides whether to wait, restart or finish, from a summary of all that |
 //! | `verdict` | compares the output with the expectation |
 
 mod activity;
 mod decision;
 mod logs;
+mod operator;
 mod repairs;
 mod services;
 mod shares;
@@ -23,8 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use testkit::model::Action;
-use testkit::model::action::ExpireMember;
+use testkit::model::ClientFaultAction;
 use testkit::model::journal::{Entry, Journal};
 
 use self::activity::Activity;
@@ -32,22 +33,18 @@ use self::decision::{Decision, Input, Life, NO_PROGRESS_TIMEOUT, Output, Situati
 use self::logs::Logs;
 pub(super) use self::logs::write_topics;
 use self::services::{Service, Services};
-use super::command::{POLL_INTERVAL, describe};
-use super::instances::{Instances, Started, label};
-use super::session::{Session, release};
-use super::{CommandStep, ExpectOutput};
+use super::ExpectOutput;
+use super::command::POLL_INTERVAL;
+use super::instances::{GRACE_PERIOD, Instances, Started};
+use super::session::Session;
 use crate::output::{Comparison, End, Expectation, Observation};
 
-/// How long the program experiences an outage that the steps have left.
-const OUTAGE_TIME: Duration = Duration::from_millis(1500);
-/// An outage also ends if the program does not connect, since the outage may be the reason.
-const MAX_OUTAGE_TIME: Duration = Duration::from_secs(10);
-/// The time that a new instance has to fence the transaction of a dead one.
-const FENCING_TIME: Duration = Duration::from_secs(1);
 /// The time that a program has to process a record whose lock has expired.
 const REDELIVERY_TIME: Duration = Duration::from_secs(5);
 /// The time between SIGTERM and SIGKILL if what the program does at its exit can matter, and if not.
-const STOP_TIMEOUTS: [Duration; 2] = [Duration::from_secs(10), Duration::from_secs(2)];
+const STOP_TIMEOUTS: [Duration; 2] = [GRACE_PERIOD, Duration::from_secs(2)];
+/// The longest time without progress in `await-output`, which gives no verdict.
+const AWAIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The logs are read at most and at least this often.
 const READ_INTERVALS: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(1)];
 /// Once the program has ended, the time for the logs to replicate and to end transactions.
@@ -77,6 +74,8 @@ struct Reading {
     /// Whether the output is replicated, and no transaction but an open one holds it back.
     is_settled: bool,
     is_complete: bool,
+    /// The number of expected records that are there.
+    found: usize,
     /// The offsets of the output for which `is_complete` holds.
     offsets: Option<Vec<[Option<i64>; 4]>>,
     open_transactions: Vec<String>,
@@ -84,11 +83,27 @@ struct Reading {
     orphans: Vec<String>,
 }
 
-/// One `expect-output` step in progress.
+/// What an `await-output` step leaves for the next one, or for `expect-output`.
+#[derive(Debug)]
+pub(super) struct Supervised {
+    services: Services,
+    next_entry: u64,
+    now: Duration,
+    had_outage: bool,
+    /// The Unix time at which the first such step began. Later input has it as its timestamp, so
+    /// that the program's windows do not depend on how long the faults lasted.
+    pub(super) since_ms: i64,
+    /// Whether one of them ended without the records that it waited for.
+    pub(super) is_behind: bool,
+}
+
+/// One `expect-output` or `await-output` step in progress.
 struct Supervisor<'a, 's, 'r> {
     session: &'a mut Session<'s, 'r>,
     step: &'a ExpectOutput,
     expectation: Expectation,
+    /// The number of records that `await-output` waits for.
+    awaited: Option<usize>,
     journal: Journal,
     next_entry: u64,
     services: Services,
@@ -119,38 +134,36 @@ pub(super) fn expect_output(
     note: Option<&str>,
 ) -> Result<()> {
     session.runner.step(note.unwrap_or("wait for the command's output"))?;
-    let journal = session.instances()?.journal.clone();
-    let mut expectation = step.expectation();
-    if step.stored && !step.check_only {
-        expectation.records.clone_from(&session.state.data.records);
-    }
-    let selected = if step.topics.is_empty() {
-        BTreeSet::new()
-    } else {
-        &expectation.checked_topics() | &step.dead_letters.iter().cloned().collect()
-    };
-    let mut supervisor = Supervisor {
-        services: Services::new(session.instances()?, selected),
-        journal: journal.context("this cluster does not record its clients' requests")?,
-        session,
-        step,
-        expectation,
-        next_entry: 0,
-        has_acked: false,
-        has_write_in_flight: false,
-        reading: Reading::default(),
-        now: Duration::ZERO,
-        last_tick: Instant::now(),
-        last_awaited: Duration::ZERO,
-        last_unavailable: Duration::ZERO,
-        fired: None,
-        outage_since: None,
-        had_outage: false,
-        first_hits: BTreeMap::new(),
-        has_endless_fault: false,
-    };
+    let mut supervisor = Supervisor::new(session, step, None)?;
     let observation = supervisor.run()?;
     supervisor.conclude(observation)
+}
+
+/// Supervises the program until it is idle and the faults have ended, and leaves it running.
+pub(super) fn await_output(
+    session: &mut Session<'_, '_>,
+    step: &ExpectOutput,
+    records: usize,
+    note: Option<&str>,
+) -> Result<()> {
+    session.runner.step(note.unwrap_or("wait until the command is idle"))?;
+    let now_ms = session.runner.cluster.drive(|driver| driver.wall_clock_ms());
+    let (since_ms, was_behind) =
+        session.supervised.as_ref().map_or((now_ms, false), |it| (it.since_ms, it.is_behind));
+    let mut supervisor = Supervisor::new(session, step, Some(records))?;
+    let decision = loop {
+        match supervisor.wait_for_decision()? {
+            (Decision::Restart, index, _) => supervisor.restart(index)?,
+            (decision, ..) => break decision,
+        }
+    };
+    let Supervisor { session, journal, services, next_entry, now, had_outage, reading, .. } =
+        supervisor;
+    let is_behind = was_behind || decision == Decision::Stuck || reading.found < records;
+    session.state.awaited.push((journal.now(), reading.found));
+    session.supervised =
+        Some(Supervised { services, next_entry, now, had_outage, since_ms, is_behind });
+    Ok(())
 }
 
 /// The entries of the journal, followed by those of the requests that have not completed.
@@ -160,7 +173,47 @@ pub(super) fn all_entries(journal: &Journal) -> (Vec<Entry>, u64) {
     (page.entries, page.dropped)
 }
 
-impl Supervisor<'_, '_, '_> {
+impl<'a, 's, 'r> Supervisor<'a, 's, 'r> {
+    fn new(
+        session: &'a mut Session<'s, 'r>,
+        step: &'a ExpectOutput,
+        awaited: Option<usize>,
+    ) -> Result<Self> {
+        let journal = session.instances()?.journal.clone();
+        let mut expectation = step.expectation();
+        if step.stored && !step.check_only {
+            expectation.records.clone_from(&session.state.data.records);
+        }
+        let mut selected =
+            &expectation.checked_topics() | &step.dead_letters.iter().cloned().collect();
+        selected.retain(|_| !step.topics.is_empty());
+        let (services, next_entry, now, had_outage) = match session.supervised.take() {
+            Some(it) => (it.services, it.next_entry, it.now, it.had_outage),
+            None => (Services::new(session.instances()?, selected), 0, Duration::ZERO, false),
+        };
+        Ok(Self {
+            services,
+            journal: journal.context("this cluster does not record its clients' requests")?,
+            session,
+            step,
+            expectation,
+            awaited,
+            next_entry,
+            has_acked: false,
+            has_write_in_flight: false,
+            reading: Reading::default(),
+            now,
+            last_tick: Instant::now(),
+            last_awaited: Duration::ZERO,
+            last_unavailable: Duration::ZERO,
+            fired: None,
+            outage_since: None,
+            had_outage,
+            first_hits: BTreeMap::new(),
+            has_endless_fault: false,
+        })
+    }
+
     /// Supervises the program until it has ended for good, and returns what it left.
     fn run(&mut self) -> Result<Observation> {
         loop {
@@ -302,8 +355,11 @@ impl Supervisor<'_, '_, '_> {
         let offsets = Some(logs.offsets(&expected));
         if offsets != reading.offsets {
             let records = logs.read(&expected, &self.expectation.id)?.0;
-            (reading.is_complete, reading.offsets) =
-                (self.expectation.is_complete(&records), offsets);
+            (reading.found, reading.offsets) = (self.expectation.found(&records), offsets);
+            reading.is_complete = match self.awaited {
+                Some(awaited) => reading.found >= awaited,
+                None => self.expectation.is_complete(&records),
+            };
         }
         let is_incomplete = !expected.is_empty() && !reading.is_complete;
         for Service { activity, input, .. } in &mut self.services.all {
@@ -355,10 +411,13 @@ impl Supervisor<'_, '_, '_> {
         let configs = || services.activities().flat_map(|it| shares::configs(&it.history));
         let lock_ms = configs().map(|it| it.record_lock_duration_ms).max().unwrap_or(0);
         let timeout = NO_PROGRESS_TIMEOUT.max(Duration::from_millis(lock_ms) + REDELIVERY_TIME);
+        let (faults, has_worked) = (&session.state.injected.client_faults, activity.has_worked);
+        let is_broken = self.outage_since.is_some() || self.has_endless_fault;
         Situation {
             life,
             input: service.input.unwrap_or(Input::Unread),
             output: match reading.is_complete {
+                _ if self.awaited == Some(0) => Output::Unknown,
                 _ if self.expectation.records.is_empty()
                     && self.expectation.unlisted_letters == 0 =>
                 {
@@ -375,149 +434,39 @@ impl Supervisor<'_, '_, '_> {
                 _ => it.last_progress,
             }),
             longest_pause: services.latest(|it| it.longest_pause),
-            no_progress_timeout: self.step.timeout().unwrap_or(timeout),
+            no_progress_timeout: match self.awaited {
+                Some(_) if has_worked && life == Life::Running => AWAIT_TIMEOUT,
+                _ => self.step.timeout().unwrap_or(timeout),
+            },
             has_worked: services.activities().any(|it| it.has_worked)
                 || self.has_acked
                 || configs().any(|it| it.starts_at_latest),
             may_restart: self.step.restart,
             futile_restarts: service.futile_restarts,
-            is_broken: self.outage_since.is_some() || self.has_endless_fault,
+            is_broken,
             // What a frozen instance does once it is thawed is yet to be seen.
             is_unsettled: !reading.is_settled
                 || self.has_write_in_flight
-                || instances.alive().any(|it| it.is_frozen),
+                || instances.alive().any(|it| it.is_frozen || it.termination.is_some())
+                || (is_broken && self.awaited.is_some()),
             has_open_transaction: !reading.open_transactions.is_empty(),
             expects_retry: activity.expects_retry(),
-            is_backing_off: activity.is_backing_off(),
-            has_unreached_fault: session.state.injected.client_faults.iter().any(|it| it.hits == 0),
+            is_backing_off: activity.is_backing_off()
+                || faults.iter().any(|it| it.fault.action == ClientFaultAction::Unreachable),
+            has_unreached_fault: faults.iter().any(|it| it.hits == 0),
+            has_recovered: self.awaited.is_none()
+                && session
+                    .state
+                    .awaited
+                    .last()
+                    .is_some_and(|(at, found)| *found < reading.found && services.last_hit < *at),
             may_await_lease: !activity.consumes()
                 && instances
                     .all
                     .iter()
                     .any(|it| it.instance.service == service.name && it.has_failed()),
-            has_check: session.options.check.is_some(),
+            has_check: session.options.check.is_some() && self.awaited.is_none(),
         }
-    }
-
-    /// Ends the faults that the program has had enough time to experience.
-    fn repair(&mut self) -> Result<()> {
-        if self.fired.replace(self.session.fired) != Some(self.session.fired) {
-            let is_frozen = self.session.instances()?.alive().any(|it| it.is_frozen);
-            self.outage_since =
-                (is_frozen || !self.outage_repairs()?.is_empty()).then_some(self.now);
-            self.had_outage |= self.outage_since.is_some();
-            self.services.disturb(self.now, false);
-        }
-        if let Some(since) = self.outage_since {
-            let is_alive = self.session.instances()?.alive().next().is_some();
-            let connected_at = self.services.activities().filter_map(|it| it.connected_at).max();
-            let seen = connected_at.or((!is_alive).then_some(since));
-            let due = seen.map_or(since + MAX_OUTAGE_TIME, |seen| seen.max(since) + OUTAGE_TIME);
-            if self.now >= due {
-                self.end_outage()?;
-            }
-        }
-        self.has_endless_fault = false;
-        for used in self.session.state.injected.client_faults.clone() {
-            let Some(lifetime) = repairs::lifetime(&used) else { continue };
-            if !self.session.is_active(used.id) {
-                continue;
-            } else if self.now >= *self.first_hits.entry(used.id).or_insert(self.now) + lifetime {
-                let note = format!("end the client fault of line {}", used.line);
-                self.session.perform(&release(used.id, false), Some(&note))?;
-                self.services.disturb(self.now, true);
-            } else {
-                self.has_endless_fault |= repairs::is_endless(&used);
-            }
-        }
-        Ok(())
-    }
-
-    fn outage_repairs(&mut self) -> Result<Vec<Action>> {
-        let mut ids = self.session.state.injected.network_faults.clone();
-        ids.retain(|id| self.session.is_active(*id));
-        let nodes = repairs::node_repairs(&self.session.runner.cluster.snapshot(false)?);
-        Ok(ids.into_iter().map(|id| release(id, false)).chain(nodes).collect())
-    }
-
-    fn end_outage(&mut self) -> Result<()> {
-        if self.outage_since.take().is_none() {
-            return Ok(());
-        }
-        for action in self.outage_repairs()? {
-            self.session.perform(&action, Some(&format!("repair: {action}")))?;
-        }
-        if self.session.instances()?.alive().any(|it| it.is_frozen) {
-            self.session.runner.step("repair: thaw the command")?;
-            self.session.instances()?.all.iter_mut().for_each(|it| it.set_frozen(false));
-        }
-        self.services.disturb(self.now, true);
-        Ok(())
-    }
-
-    /// Does at once what the session and transaction timeouts would do to a dead instance.
-    fn expire_orphans(&mut self, index: usize) -> Result<()> {
-        let service = &mut self.services.all[index];
-        let (life, activity) =
-            (service.life(self.session.instances()?, self.step.restart), &mut service.activity);
-        if !self.reading.is_available || (life == Life::Failed && self.step.restart) {
-            return Ok(());
-        }
-        let is_alive = matches!(life, Life::Starting | Life::Running);
-        for (group, member) in activity.orphaned_members(self.now).into_iter().filter(|_| is_alive)
-        {
-            activity.forget_members(&group, member.as_deref());
-            let mut expire = ExpireMember::default();
-            (expire.group, expire.member) = (group, member);
-            self.session.perform(&Action::ExpireMember(expire), None)?;
-        }
-        if !is_alive || activity.connected_at.is_some_and(|at| self.now >= at + FENCING_TIME) {
-            let own = self
-                .reading
-                .orphans
-                .extract_if(.., |id| activity.is_orphaned_transaction(id).is_some());
-            for id in Vec::from_iter(own) {
-                // The successor may have taken over the id since the reading.
-                if self.services.is_orphaned_transaction(&id) == Some(true) {
-                    self.expire_transaction(&id)?;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    fn expire_transaction(&mut self, id: &str) -> Result<()> {
-        self.session.perform(&Action::expire_transaction(id), None).map(drop)
-    }
-
-    fn restart(&mut self, index: usize) -> Result<()> {
-        if !self.reading.is_available {
-            // The members cannot be expired without their coordinator.
-            self.end_outage()?;
-        }
-        let (service, instances) = (&mut self.services.all[index], self.session.instances()?);
-        let (names, is_running) = (
-            service.down(instances),
-            instances.alive().any(|it| it.instance.service == service.name),
-        );
-        // Beside running instances, only the members of dead ones are expired, as orphans.
-        for group in
-            Vec::from_iter(service.activity.history.groups.keys().filter(|_| !is_running).cloned())
-        {
-            self.session.perform(&Action::expire_members(&group), None)?;
-            service.activity.forget_members(&group, None);
-        }
-        service.futile_restarts += 1;
-        for name in names {
-            let last = self.session.instances()?.latest(&name).and_then(|it| it.instance.status);
-            let note = format!(
-                "restart {}, which {}",
-                label(&name),
-                last.map(describe).unwrap_or_default()
-            );
-            self.session.run_command(&CommandStep::StartNamed(name), Some(&note))?;
-        }
-        Ok(())
     }
 
     /// Stops the instances that are running. Returns false if a trigger fired meanwhile, after which

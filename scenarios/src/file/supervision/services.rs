@@ -60,13 +60,15 @@ pub(super) struct Services {
     selected: BTreeSet<String>,
     /// The sum of [`Activity::milestones`] when the futile restarts were last reset.
     milestones: u64,
+    /// On the journal's clock, when a request that a fault hit last ended.
+    pub(super) last_hit: Duration,
 }
 
 impl Services {
     pub(super) fn new(instances: &Instances, selected: BTreeSet<String>) -> Self {
         let names = instances.command().service_names();
         let all = names.map(|name| Service { name: name.to_owned(), ..Service::default() });
-        Self { all: all.collect(), selected, milestones: 0 }
+        Self { all: all.collect(), selected, milestones: 0, last_hit: Duration::ZERO }
     }
 
     pub(super) fn activities(&self) -> impl Iterator<Item = &Activity> {
@@ -105,6 +107,8 @@ impl Services {
                 self.all.iter_mut().for_each(|it| _ = it.activity.ignored.insert(topic.clone()));
             }
         }
+        let hits = program_calls(&page.entries).filter(|it| !it.faults.is_empty());
+        self.last_hit = hits.map(Call::ended).fold(self.last_hit, Duration::max);
         for entry in &page.entries {
             let own = self.index_of(entry);
             for (index, service) in self.all.iter_mut().enumerate() {

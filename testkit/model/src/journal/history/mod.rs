@@ -8,7 +8,7 @@ mod groups;
 mod tests;
 mod transactions;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 pub use protocol::ApiKey;
@@ -38,7 +38,7 @@ impl Commit {
     }
 }
 
-/// A moment at which an instance was killed or frozen, or failed by itself.
+/// A moment at which an instance was killed, frozen or replaced, or failed by itself.
 #[derive(Clone, Copy, Debug)]
 pub struct Interruption {
     pub position: usize,
@@ -57,8 +57,8 @@ pub struct ClientHistory {
     pub groups: BTreeMap<String, Group>,
     pub shares: ShareRecords,
     pub interruptions: Vec<Interruption>,
-    /// The instances that have been sent a signal to end.
-    signaled: BTreeSet<String>,
+    /// The signal that each instance has been sent to end.
+    signaled: BTreeMap<String, Interruption>,
 }
 
 impl ClientHistory {
@@ -93,12 +93,16 @@ impl ClientHistory {
             }
         } else if let Event::Program { ref name, change } = entry.event {
             let is_involuntary = match change {
-                Exited { status } => !self.signaled.contains(name) && status != Some(0),
+                Exited { status } => !self.signaled.contains_key(name) && status != Some(0),
                 _ => matches!(change, Killed | Frozen),
             };
-            self.signaled.retain(|it| it != name || change != Started);
-            self.signaled.extend(matches!(change, Killed | Stopped).then(|| name.clone()));
             let interruption = Interruption { position, at: entry.at(), change };
+            if change == Started {
+                self.interruptions
+                    .extend(self.signaled.remove(name).filter(|it| it.change == Stopped));
+            } else if matches!(change, Killed | Stopped) {
+                self.signaled.insert(name.clone(), interruption);
+            }
             self.interruptions.extend(is_involuntary.then_some(interruption));
         }
         self.shares.add(position, entry)

@@ -1,0 +1,110 @@
+//! The single faults that take brokers away from the program: leaders, coordinators, or all of them.
+
+use protocol::ErrorCode;
+use testkit::model::{Action, ClientFault, Target};
+
+use super::{Catalog, FEW_ERRORS, MANY_ERRORS};
+use crate::behavior::is_for_group_coordinator;
+use crate::plan::Category::*;
+use crate::plan::step::Step::{self, Cluster};
+use crate::plan::step::{after_response, pause, release, sleep};
+
+/// Outlasts a broker's session with the default timeouts.
+const FAILOVER_MS: u64 = 2500;
+const MAX_GATHERED_PARTITIONS: i32 = 8;
+/// Outlasts the retries of the clients that stop retrying by default.
+const OUTAGE_MS: u64 = 25_000;
+
+impl Catalog<'_> {
+    pub(super) fn outage(&mut self, rank: usize) {
+        let unreachable = Action::ClientFault(ClientFault::unreachable().named("outage"));
+        let steps = [Cluster(unreachable), sleep(OUTAGE_MS), release("outage")];
+        let text = "make every broker unreachable for 25 s during @";
+        if self.site.has_data {
+            self.add(rank, Outage, text, pause(steps).discarded());
+        }
+    }
+
+    pub(super) fn fail_coordinator(&mut self, rank: usize) {
+        self.retriable(rank + 4, ErrorCode::CoordinatorLoadInProgress, FEW_ERRORS);
+        self.retriable(rank + 12, ErrorCode::CoordinatorNotAvailable, MANY_ERRORS);
+        let is_group = is_for_group_coordinator(self.site.api);
+        let Some(name) = (if is_group { &self.site.subject } else { &self.site.transaction })
+        else {
+            return;
+        };
+        let (role, moving) = if is_group {
+            (Target::Coordinator(name.clone()), Action::move_group_coordinator(name))
+        } else {
+            let role = Target::TransactionCoordinator(name.clone());
+            (role, Action::move_transaction_coordinator(name))
+        };
+        self.before(rank + 2, Coordinator, "kill the coordinator", Action::Kill(role.clone()));
+        let steps = [Cluster(Action::isolate(role)), sleep(FAILOVER_MS)];
+        let text = "isolate the coordinator just before @";
+        self.add(rank + 14, Coordinator, text, pause(steps));
+        if self.topology.can_move_coordinators() {
+            self.before(rank, Coordinator, "move the coordinator", moving);
+        }
+    }
+
+    /// Limits the next faults to requests that one known leader receives, and returns a partition
+    /// that it leads. If the client picks partitions at random, one broker is made to lead them all.
+    pub(super) fn aim_at_leader(&mut self, topic: &str) -> i32 {
+        let partitions = self.topology.partitions_on_all_brokers(topic);
+        if let (true, Some(count @ 2..=MAX_GATHERED_PARTITIONS)) =
+            (self.site.has_unkeyed_records, partitions)
+        {
+            let to = Some(self.topology.brokers().start);
+            self.setup = (0..count).map(|it| Cluster(Action::move_leader(topic, it, to))).collect();
+            return 0;
+        }
+        let busiest = self.site.partitions.iter().rev().max_by_key(|(_, requests)| **requests);
+        *self.partition.insert(busiest.map_or(0, |(partition, _)| *partition))
+    }
+
+    /// This comes last for a site, because it narrows the filter.
+    pub(super) fn fail_leader(&mut self, rank: usize) {
+        let Some(topic) = self.site.subject.as_deref() else { return };
+        let partition = self.aim_at_leader(topic);
+        let leader = Target::leader(topic, partition);
+        let replicas = self.topology.replication_factor(topic);
+        let is_replicated = replicas.is_some_and(|replicas| replicas > 1);
+        let isolate = if is_replicated && self.topology.survives_a_broker() {
+            let (topic, not_leader, timeout_ms) = (topic.to_owned(), "$old", 20_000);
+            let elected = Step::Wait { topic, partition, not_leader, timeout_ms };
+            [Step::Named { isolate: leader.clone(), r#as: "old" }, elected]
+        } else {
+            [Cluster(Action::isolate(leader.clone())), sleep(FAILOVER_MS)]
+        };
+        let text = "isolate the leader from the other brokers just before @";
+        self.add(rank, Leader, text, pause(isolate));
+        let text = "kill the leader before it responds to @";
+        self.add(rank + 9, Leader, text, pause([Cluster(Action::Kill(leader))]).after());
+        if is_replicated {
+            let action = Action::move_leader(topic, partition, None);
+            self.before(rank + 12, Leader, "move the leader", action);
+        }
+        self.lose_data(topic, partition);
+    }
+
+    /// The faults with which Kafka does not keep its promises.
+    fn lose_data(&mut self, topic: &str, partition: i32) {
+        if self.topology.unclean_elections {
+            // With gathered leaders, the request may be for any partition.
+            let gathered = (std::mem::take(&mut self.setup), self.partition.replace(partition));
+            let text = "lose the last record in an unclean election after the response to @";
+            let lose = [Action::lose_records(topic, partition, 1)];
+            self.add(5, UncleanElection, text, after_response(lose));
+            (self.setup, self.partition) = gathered;
+        }
+        if self.topology.power_loss {
+            let text = "the leader loses power after the response to @";
+            let leader = [Action::power_loss(Target::leader(topic, partition))];
+            self.add(8, PowerLoss, text, after_response(leader));
+            let all = self.topology.brokers().map(Action::power_loss);
+            let text = "all brokers lose power after the response to @";
+            self.add(5, PowerLoss, text, after_response(all));
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! Chooses the next single faults: first one of each kind, and then the others, likeliest first.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::plan::{Category, Fault, exclusive_resource};
+use crate::{Outcome, Untried};
+
+/// A kind whose faults are not hit or give no verdict is given up after this many runs.
+const MAX_ATTEMPTS: usize = 3;
+
+/// The attempts at one kind of fault.
+#[derive(Default)]
+struct Attempts {
+    running: usize,
+    outcomes: Vec<Outcome>,
+}
+
+impl Attempts {
+    fn has_verdict(&self) -> bool {
+        self.outcomes.iter().any(|it| matches!(it, Outcome::Passed | Outcome::Failed))
+    }
+}
+
+/// Whether one of two faults could change what the other tests, even in separate waves.
+fn interfere(a: &Fault, b: &Fault) -> bool {
+    use Category::{BatchError, Connection, FatalError, Leader, RetriableError};
+    // Order is not compared after a failure that the program has reported.
+    let hides_order = |a: &Fault, b: &Fault| {
+        matches!(
+            (a.category, b.category),
+            (FatalError | BatchError, Connection | RetriableError | Leader)
+        )
+    };
+    hides_order(a, b)
+        || hides_order(b, a)
+        || exclusive_resource(a).is_some_and(|it| exclusive_resource(b) == Some(it))
+}
+
+pub(super) struct Queue {
+    pub(super) faults: Vec<Fault>,
+    /// The indexes of the faults that have yet to run.
+    waiting: BTreeSet<usize>,
+    /// Those that have shared a run which did not pass.
+    separated: BTreeSet<usize>,
+    kinds: BTreeMap<String, Attempts>,
+}
+
+impl Queue {
+    pub(super) fn new(faults: Vec<Fault>) -> Self {
+        let kinds = faults.iter().filter_map(|it| Some((it.kind.clone()?, Attempts::default())));
+        Self {
+            waiting: (0..faults.len()).collect(),
+            separated: BTreeSet::new(),
+            kinds: kinds.collect(),
+            faults,
+        }
+    }
+
+    fn attempts(&mut self, index: usize) -> Option<&mut Attempts> {
+        self.kinds.get_mut(self.faults[index].kind.as_ref()?)
+    }
+
+    fn is_needed(&self, index: usize) -> bool {
+        let attempts = self.faults[index].kind.as_ref().map(|kind| &self.kinds[kind]);
+        attempts.is_some_and(|it| {
+            it.running == 0 && !it.has_verdict() && it.outcomes.len() < MAX_ATTEMPTS
+        })
+    }
+
+    /// Starts up to `room` faults that can share a run, and returns their indexes in the order of
+    /// their waves. With `only_needed`, each is of a kind that has no verdict yet.
+    pub(super) fn take(&mut self, room: usize, only_needed: bool) -> Vec<usize> {
+        let mut taken: Vec<usize> = Vec::new();
+        while taken.len() < room {
+            let can_share =
+                |index: &usize| self.faults[*index].recurs && !self.separated.contains(index);
+            let fitting = self.waiting.iter().copied().filter(|index| {
+                let fits = |other: &usize| !interfere(&self.faults[*other], &self.faults[*index]);
+                taken.iter().all(|other| can_share(other) && can_share(index) && fits(other))
+            });
+            let needed = fitting.clone().find(|index| self.is_needed(*index));
+            let Some(index) = needed.or(fitting.clone().next().filter(|_| !only_needed)) else {
+                break;
+            };
+            self.waiting.remove(&index);
+            self.attempts(index).into_iter().for_each(|it| it.running += 1);
+            taken.push(index);
+        }
+        // The instance that a freeze adds keeps running, and would take the later faults' requests.
+        taken.sort_by_key(|index| self.faults[*index].category == Category::Freeze);
+        taken
+    }
+
+    /// Ends the run of a fault. `None` means that it has to run again, alone.
+    pub(super) fn record(&mut self, index: usize, outcome: Option<Outcome>) {
+        if let Some(attempts) = self.attempts(index) {
+            attempts.running -= 1;
+            attempts.outcomes.extend(outcome);
+        }
+        let has_another =
+            || self.waiting.iter().any(|it| self.faults[*it].kind == self.faults[index].kind);
+        if outcome.is_none()
+            || (outcome == Some(Outcome::Inconclusive) && self.is_needed(index) && !has_another())
+        {
+            self.waiting.insert(index);
+            self.separated.insert(index);
+        }
+    }
+
+    /// Whether no fault is waiting, or can come back from a run.
+    pub(super) fn is_done(&self) -> bool {
+        self.waiting.is_empty() && self.kinds.values().all(|it| it.running == 0)
+    }
+
+    /// The kinds without a verdict, likeliest first.
+    pub(super) fn untried(&self) -> Vec<Untried> {
+        let mut seen = BTreeSet::new();
+        let untried = self.faults.iter().filter_map(|fault| {
+            let (kind, attempts) = self.kinds.get_key_value(fault.kind.as_ref()?)?;
+            let mut outcomes = [Outcome::Inconclusive, Outcome::NotHit].into_iter();
+            let outcome =
+                outcomes.find(|it| attempts.outcomes.contains(it)).unwrap_or(Outcome::NotRun);
+            (!attempts.has_verdict() && seen.insert(kind)).then(|| Untried {
+                description: kind.clone(),
+                category: fault.category,
+                outcome,
+            })
+        });
+        untried.collect()
+    }
+}

@@ -1,0 +1,144 @@
+//! Acts as an operator would: ends outages, restarts instances, and expires what dead ones have left.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use testkit::model::Action;
+use testkit::model::action::ExpireMember;
+
+use super::decision::Life;
+use super::{Supervisor, repairs};
+use crate::file::CommandStep;
+use crate::file::command::describe;
+use crate::file::instances::label;
+use crate::file::session::release;
+
+/// How long the program experiences an outage that the steps have left.
+const OUTAGE_TIME: Duration = Duration::from_millis(1500);
+/// An outage also ends if the program does not connect, since the outage may be the reason.
+const MAX_OUTAGE_TIME: Duration = Duration::from_secs(10);
+/// The time that a new instance has to fence the transaction of a dead one.
+const FENCING_TIME: Duration = Duration::from_secs(1);
+
+impl Supervisor<'_, '_, '_> {
+    /// Ends the faults that the program has had enough time to experience.
+    pub(super) fn repair(&mut self) -> Result<()> {
+        if self.fired.replace(self.session.fired) != Some(self.session.fired) {
+            let is_frozen = self.session.instances()?.alive().any(|it| it.is_frozen);
+            self.outage_since =
+                (is_frozen || !self.outage_repairs()?.is_empty()).then_some(self.now);
+            self.had_outage |= self.outage_since.is_some();
+            self.services.disturb(self.now, false);
+        }
+        if let Some(since) = self.outage_since {
+            let is_alive = self.session.instances()?.alive().next().is_some();
+            let connected_at = self.services.activities().filter_map(|it| it.connected_at).max();
+            let seen = connected_at.or((!is_alive).then_some(since));
+            let due = seen.map_or(since + MAX_OUTAGE_TIME, |seen| seen.max(since) + OUTAGE_TIME);
+            if self.now >= due {
+                self.end_outage()?;
+            }
+        }
+        self.has_endless_fault = false;
+        for used in self.session.state.injected.client_faults.clone() {
+            let Some(lifetime) = repairs::lifetime(&used) else { continue };
+            if !self.session.is_active(used.id) {
+                continue;
+            } else if self.now >= *self.first_hits.entry(used.id).or_insert(self.now) + lifetime {
+                let note = format!("end the client fault of line {}", used.line);
+                self.session.perform(&release(used.id, false), Some(&note))?;
+                self.services.disturb(self.now, true);
+            } else {
+                self.has_endless_fault |= repairs::is_endless(&used);
+            }
+        }
+        Ok(())
+    }
+
+    fn outage_repairs(&mut self) -> Result<Vec<Action>> {
+        let mut ids = self.session.state.injected.network_faults.clone();
+        ids.retain(|id| self.session.is_active(*id));
+        let nodes = repairs::node_repairs(&self.session.runner.cluster.snapshot(false)?);
+        Ok(ids.into_iter().map(|id| release(id, false)).chain(nodes).collect())
+    }
+
+    fn end_outage(&mut self) -> Result<()> {
+        if self.outage_since.take().is_none() {
+            return Ok(());
+        }
+        for action in self.outage_repairs()? {
+            self.session.perform(&action, Some(&format!("repair: {action}")))?;
+        }
+        if self.session.instances()?.alive().any(|it| it.is_frozen) {
+            self.session.runner.step("repair: thaw the command")?;
+            self.session.instances()?.all.iter_mut().for_each(|it| it.set_frozen(false));
+        }
+        self.services.disturb(self.now, true);
+        Ok(())
+    }
+
+    /// Does at once what the session and transaction timeouts would do to a dead instance.
+    pub(super) fn expire_orphans(&mut self, index: usize) -> Result<()> {
+        let service = &mut self.services.all[index];
+        let (life, activity) =
+            (service.life(self.session.instances()?, self.step.restart), &mut service.activity);
+        if !self.reading.is_available || (life == Life::Failed && self.step.restart) {
+            return Ok(());
+        }
+        let is_alive = matches!(life, Life::Starting | Life::Running);
+        for (group, member) in activity.orphaned_members(self.now).into_iter().filter(|_| is_alive)
+        {
+            activity.forget_members(&group, member.as_deref());
+            let mut expire = ExpireMember::default();
+            (expire.group, expire.member) = (group, member);
+            self.session.perform(&Action::ExpireMember(expire), None)?;
+        }
+        if !is_alive || activity.connected_at.is_some_and(|at| self.now >= at + FENCING_TIME) {
+            let own = self
+                .reading
+                .orphans
+                .extract_if(.., |id| activity.is_orphaned_transaction(id).is_some());
+            for id in Vec::from_iter(own) {
+                // The successor may have taken over the id since the reading.
+                if self.services.is_orphaned_transaction(&id) == Some(true) {
+                    self.expire_transaction(&id)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn expire_transaction(&mut self, id: &str) -> Result<()> {
+        self.session.perform(&Action::expire_transaction(id), None).map(drop)
+    }
+
+    pub(super) fn restart(&mut self, index: usize) -> Result<()> {
+        if !self.reading.is_available {
+            // The members cannot be expired without their coordinator.
+            self.end_outage()?;
+        }
+        let (service, instances) = (&mut self.services.all[index], self.session.instances()?);
+        let (names, is_running) = (
+            service.down(instances),
+            instances.alive().any(|it| it.instance.service == service.name),
+        );
+        // Beside running instances, only the members of dead ones are expired, as orphans.
+        for group in
+            Vec::from_iter(service.activity.history.groups.keys().filter(|_| !is_running).cloned())
+        {
+            self.session.perform(&Action::expire_members(&group), None)?;
+            service.activity.forget_members(&group, None);
+        }
+        service.futile_restarts += 1;
+        for name in names {
+            let last = self.session.instances()?.latest(&name).and_then(|it| it.instance.status);
+            let note = format!(
+                "restart {}, which {}",
+                label(&name),
+                last.map(describe).unwrap_or_default()
+            );
+            self.session.run_command(&CommandStep::StartNamed(name), Some(&note))?;
+        }
+        Ok(())
+    }
+}
