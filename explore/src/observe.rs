@@ -66,14 +66,15 @@ impl Observed {
         let topics = BTreeSet::from_iter(
             self.behaviors.iter().flat_map(|it| &it.inputs).filter(|it| !is_written(it)),
         );
-        if !is_service || topics.is_empty() {
+        let has_service = self.first.instances.iter().any(|it| it.was_stopped);
+        if !(has_service && self.behaviors.iter().any(Behavior::consumes)) {
             return 0;
         }
         let shares_runs =
             options.runs.is_none() && self.behaviors.iter().any(|it| it.start_time >= SLOW_START);
         let percents = WAVE_PERCENTS[..1 + usize::from(shares_runs)]
             .iter()
-            .filter(|_| options.workload.is_none());
+            .filter(|_| is_service && options.workload.is_none());
         let inputs = Vec::from_iter(percents.map_while(|it| runner.input.in_waves(&topics, it)));
         let confirm = |input: &Input| {
             let (report, _) = runner.report(input, &Plan::default(), options.interrupted);
@@ -99,6 +100,11 @@ impl Observed {
                 .push(format!("input that arrives after a fault, since {reason}"));
             return inputs.len();
         };
+        let others =
+            topics.iter().filter(|topic| input.waves.iter().all(|it| it.topic != ***topic));
+        let phrase =
+            |topic: &&String| format!("input to {} that arrives after a fault", printable(topic));
+        self.baseline.not_checked.extend(others.map(phrase));
         (runner.input, runner.shared_input) = (input, confirmed.next().flatten().map(|it| it.0));
         let end = awaited_output(&run).first().map_or(Duration::MAX, |it| it.0);
         run.journal.retain(|it| it.at() <= end);
@@ -108,6 +114,14 @@ impl Observed {
                 behavior.service.as_deref(),
                 false,
             ));
+            let late = behavior.sites.iter().filter(|it| it.has_data && !it.recurs);
+            let phrase = |it: &Site| {
+                format!(
+                    "input after a fault on {}, which is sent only in the end",
+                    it.describe(None)
+                )
+            };
+            self.baseline.not_checked.extend(late.map(phrase));
         }
         inputs.len()
     }

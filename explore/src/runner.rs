@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use scenarios::file::{OutputCheck, ProgramRun, Report, RunOptions, ScenarioFile, Verdict};
 use scenarios::internal::{Data, prepare_search};
-use scenarios::output::{End, Expectation, Records, ViolationKind};
+use scenarios::output::ViolationKind::{CheckFailed, WorkloadFailed};
+use scenarios::output::{End, Expectation, Records};
 use serde_json::{Value, json};
 use testkit::real::ClusterBuilder;
 
@@ -95,11 +96,11 @@ impl Runner {
         data
     }
 
-    /// Whether the check fails without the directories of its run. Its state is then in those, where
-    /// no other run can change it.
+    /// Whether the check fails without the directory of its run. Its state is then in there, where no
+    /// other run can change it.
     pub(crate) fn has_private_check(&self, stop: Option<&AtomicBool>) -> bool {
-        let hide = r#"export HIGHWATER_RUN_DIR="$HIGHWATER_RUN_DIR/.empty"
-            export HIGHWATER_OUTPUT="$HIGHWATER_RUN_DIR"; mkdir -p "$HIGHWATER_RUN_DIR""#;
+        let hide =
+            r#"HIGHWATER_RUN_DIR="$HIGHWATER_RUN_DIR/.empty"; mkdir -p "$HIGHWATER_RUN_DIR""#;
         let mut options = self.options.clone();
         options.check = options.check.map(|check| format!("{hide}\n{check}"));
         let (report, _) = self.report_with(&self.input, &Plan::default(), options, stop);
@@ -158,20 +159,23 @@ impl Runner {
             return (Trial::Detached(without_position(&report.reason).to_owned()), Vec::new());
         }
         let recording = report.program.as_ref().and_then(Recording::of);
-        let (Some(run), Some(recording)) = (report.program, recording) else {
+        let (Some(run), Some(mut recording)) = (report.program, recording) else {
             return (Trial::Inconclusive(without_position(&report.reason).to_owned()), Vec::new());
         };
-        let trial = match recording.explain() {
-            // A workload need not wait that long.
-            Some(it)
-                if it.kind == ViolationKind::WorkloadFailed
-                    && plan.category() == Category::Outage =>
-            {
+        // A workload need not outlast a long outage, and a check may then miss what it did not send.
+        let violations = &mut recording.comparison.violations;
+        if plan.category() == Category::Outage
+            && violations.iter().any(|it| it.kind == WorkloadFailed)
+        {
+            violations.retain(|it| !matches!(it.kind, WorkloadFailed | CheckFailed));
+            if violations.is_empty() {
                 return (
                     Trial::NotHit,
                     vec!["a long outage, since the workload failed during it".to_owned()],
                 );
             }
+        }
+        let trial = match recording.explain() {
             Some(explanation) => Trial::Failed(Failure {
                 kind: explanation.kind,
                 cause: explanation.cause,

@@ -89,8 +89,8 @@ pub fn run(options: &Options<'_>, listener: &mut dyn FnMut(Event<'_>)) -> Result
     if jobs.is_none() && options.check.is_some() && !runner.has_private_check(options.interrupted) {
         jobs = Some(1);
         listener(Event::Notice(
-            "The check does not depend on HIGHWATER_RUN_DIR or HIGHWATER_OUTPUT, so only one run \
-             goes on at a time. If runs share no state, pass --jobs.",
+            "The check does not depend on HIGHWATER_RUN_DIR, so only one run goes on at a time. If \
+             runs share no state, pass --jobs.",
         ));
     }
     let mut capacity = Capacity::new(jobs);
@@ -346,8 +346,8 @@ impl Session<'_> {
     }
 
     fn finish(mut self, topologies: &[Topology<'_>]) -> Result<Summary, Error> {
-        let not_checked = self.not_checked(topologies);
         let (end, unreported) = self.search.finish(self.options.is_interrupted());
+        let not_checked = self.not_checked(topologies);
         unreported.into_iter().try_for_each(|number| self.report(Change::Finding(number)))?;
         let numbers = 1..=self.search.finding_count();
         let findings = Vec::from_iter(numbers.filter_map(|number| self.finding(number)));
@@ -363,6 +363,7 @@ impl Session<'_> {
             findings,
             coverage: Coverage {
                 runs: self.search.runs,
+                shared: self.search.shared,
                 has_unverified_failure: self.search.has_unverified_failure(),
                 untried: self.search.untried(),
                 plans: self.search.results,

@@ -77,6 +77,8 @@ pub struct Coverage {
     pub not_checked: Vec<String>,
     /// The kinds of fault that neither passed nor failed on a request with the application's data.
     pub untried: Vec<Untried>,
+    /// Number of plans that passed in the run of another.
+    pub(crate) shared: usize,
 }
 
 /// One category of fault on one kind of request.
@@ -144,7 +146,7 @@ pub enum End {
     Detached,
     /// Every kind of fault was tried, and this default time for further ones ran out.
     Covered(Duration),
-    /// A kind of fault was inconclusive in every attempt of a search without limits.
+    /// A kind of fault got no verdict in a search without limits.
     Uncovered,
 }
 
@@ -174,8 +176,7 @@ impl Summary {
             let findings = count(self.findings.len(), "finding");
             return format!("{findings} in {}", count(coverage.runs, "run"));
         }
-        // Several faults can share a run.
-        let passed = count(coverage.count(Outcome::Passed).min(coverage.runs), "run");
+        let passed = count(coverage.count(Outcome::Passed).saturating_sub(coverage.shared), "run");
         let mut text = match coverage.is_conclusive() {
             true => format!("no finding in {passed}"),
             false => format!("no verdict: {passed} passed"),
@@ -216,6 +217,7 @@ impl Coverage {
         let rows =
             self.by_category().into_iter().filter(|row| row.category != Category::Combination);
         let (none, some): (Vec<Row>, Vec<Row>) = rows.partition(|row| row.passed + row.failed == 0);
+        let is_whole = none.is_empty() && self.untried.is_empty();
         let some = some
             .into_iter()
             .filter(|row| self.untried.iter().any(|it| it.category == row.category));
@@ -228,8 +230,8 @@ impl Coverage {
                 .reduce(|all, next| format!("{all}; {next}"));
             text.extend(names.map(|names| format!(" {heading}: {names}.")));
         }
-        if self.untried.is_empty() {
-            text += " Every kind of fault was tested on each request with the application's data.";
+        if is_whole {
+            text += " Every kind of fault that was planned has been tested.";
         }
         text
     }

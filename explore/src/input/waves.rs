@@ -13,6 +13,7 @@ use super::{Input, is_named};
 pub(crate) struct Wave {
     /// The number of expected records that the earlier input leads to, or 0 if that is unknown.
     pub(crate) awaited: usize,
+    pub(crate) topic: String,
     pub(super) steps: Vec<Value>,
 }
 
@@ -94,8 +95,10 @@ impl Input {
         }
         let first = split.steps(others.into_iter().cloned().chain(waves.remove(0)).collect());
         split.draft.script.extend(first);
-        split.waves =
-            waves.into_iter().map(|it| Wave { awaited: 0, steps: split.steps(it) }).collect();
+        split.waves = waves
+            .into_iter()
+            .map(|it| Wave { awaited: 0, topic: topic.clone(), steps: split.steps(it) })
+            .collect();
         Some(split)
     }
 }

@@ -361,11 +361,13 @@ impl Catalog<'_> {
     }
 
     /// Makes the faults that `add` adds a kind of their own, which no other in their category replaces.
+    /// They share no run either: after another fault's reported failure, order is not compared.
     fn apart(&mut self, suffix: &str, add: impl FnOnce(&mut Self)) {
         let known = self.ranked.len();
         add(self);
         for (_, fault) in &mut self.ranked[known..] {
             let category = fault.category.to_string();
+            fault.recurs = false;
             fault.kind.iter_mut().for_each(|kind| kind.insert_str(category.len(), suffix));
         }
     }
@@ -398,7 +400,8 @@ impl Catalog<'_> {
             id: self.ranked.len(),
             category,
             kind: self.site.has_data.then_some(kind),
-            recurs: self.site.has_data && self.site.recurs,
+            // The instance that a freeze adds keeps running, and would take other faults' requests.
+            recurs: self.site.has_data && self.site.recurs && category != Category::Freeze,
             wave: 0,
             setup: self.setup.clone(),
             effect,

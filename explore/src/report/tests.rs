@@ -47,6 +47,7 @@ fn a_page_without_findings_reports_what_was_tried_and_escapes_it() {
             end: End::Complete,
             not_checked,
             untried: Vec::new(),
+            shared: 0,
         },
     });
     assert!(page.contains("<h1 class=\"waiting\">no verdict"), "{page}");

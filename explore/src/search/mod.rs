@@ -183,6 +183,8 @@ pub(crate) struct Search<E> {
     combined: usize,
     /// Number of completed runs other than controls.
     pub(crate) runs: usize,
+    /// Number of plans that passed in the run of another.
+    pub(crate) shared: usize,
     /// The ids of the faults that fail alone, and so would only hide the others in a combination.
     failing: BTreeSet<usize>,
     urgent: VecDeque<Task>,
@@ -214,6 +216,7 @@ impl<E> Search<E> {
             started: 0,
             combined: 0,
             runs: 0,
+            shared: 0,
             failing: BTreeSet::new(),
             urgent: VecDeque::new(),
             shrinking: BTreeMap::new(),
@@ -293,7 +296,7 @@ impl<E> Search<E> {
 
     /// The kinds of fault that have no verdict.
     pub(crate) fn untried(&self) -> Vec<Untried> {
-        self.singles.untried()
+        self.singles.untried(&self.results)
     }
 
     pub(crate) fn record(
@@ -321,6 +324,7 @@ impl<E> Search<E> {
                 let outcome = matches!(trial, Trial::Passed).then_some(Outcome::Passed);
                 indexes.iter().for_each(|index| self.singles.record(*index, outcome));
                 if outcome.is_some() {
+                    self.shared += indexes.len() - 1;
                     indexes.iter().for_each(|it| {
                         (self.results[*it].outcome, self.results[*it].time) =
                             (Outcome::Passed, time)
@@ -496,17 +500,10 @@ impl<E> Search<E> {
     /// Ends the search. Returns why it ended, and the numbers of the findings that had not been
     /// reported because they reproduce rarely or their reruns were interrupted.
     pub(crate) fn finish(&mut self, is_interrupted: bool) -> (End, Vec<usize>) {
-        let is_default = self.limits.runs.is_none() && !self.limits.is_open_ended;
-        let is_uncovered = is_default
-            && self.findings.is_empty()
-            && self.untried().iter().any(|it| it.outcome != Outcome::NotHit);
         let end = match self.limits.findings {
             _ if is_interrupted => End::Interrupted,
             Some(limit) if self.has_enough_findings() => End::Findings(limit),
-            _ => match self.end.unwrap_or(End::Complete) {
-                End::Complete | End::Covered(_) if is_uncovered => End::Uncovered,
-                end => end,
-            },
+            _ => self.end.unwrap_or(End::Complete),
         };
         for candidate in std::mem::take(&mut self.shrinking).into_values() {
             self.join_group(candidate);
@@ -531,7 +528,15 @@ impl<E> Search<E> {
             }
             group.best = Some(best);
         }
-        (end, (reported + 1..=self.findings.len()).collect())
+        // A failure that is no finding has just become inconclusive.
+        let is_uncovered = self.limits.runs.is_none()
+            && !self.limits.is_open_ended
+            && matches!(end, End::Complete | End::Covered(_))
+            && self.untried().iter().any(|it| it.outcome != Outcome::NotHit);
+        (
+            if is_uncovered { End::Uncovered } else { end },
+            (reported + 1..=self.findings.len()).collect(),
+        )
     }
 
     /// A finding's best candidate, and the descriptions of the other plans with its cause.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::plan::{Category, Fault, exclusive_resource};
-use crate::{Outcome, Untried};
+use crate::{Outcome, PlanResult, Untried};
 
 /// A kind whose faults are not hit or give no verdict is given up after this many runs.
 const MAX_ATTEMPTS: usize = 3;
@@ -15,24 +15,18 @@ struct Attempts {
     outcomes: Vec<Outcome>,
 }
 
-impl Attempts {
-    fn has_verdict(&self) -> bool {
-        self.outcomes.iter().any(|it| matches!(it, Outcome::Passed | Outcome::Failed))
-    }
+fn has_verdict(outcomes: &[Outcome]) -> bool {
+    outcomes.iter().any(|it| matches!(it, Outcome::Passed | Outcome::Failed))
+}
+
+/// Whether it starts an instance, which would repair what an earlier fault has left broken.
+fn starts_instance(fault: &Fault) -> bool {
+    matches!(fault.category, Category::Crash | Category::Deployment | Category::Scaling)
 }
 
 /// Whether one of two faults could change what the other tests, even in separate waves.
 fn interfere(a: &Fault, b: &Fault) -> bool {
-    use Category::{BatchError, Connection, FatalError, Leader, RetriableError};
-    // Order is not compared after a failure that the program has reported.
-    let hides_order = |a: &Fault, b: &Fault| {
-        matches!(
-            (a.category, b.category),
-            (FatalError | BatchError, Connection | RetriableError | Leader)
-        )
-    };
-    hides_order(a, b)
-        || hides_order(b, a)
+    (starts_instance(a) && starts_instance(b))
         || exclusive_resource(a).is_some_and(|it| exclusive_resource(b) == Some(it))
 }
 
@@ -63,7 +57,7 @@ impl Queue {
     fn is_needed(&self, index: usize) -> bool {
         let attempts = self.faults[index].kind.as_ref().map(|kind| &self.kinds[kind]);
         attempts.is_some_and(|it| {
-            it.running == 0 && !it.has_verdict() && it.outcomes.len() < MAX_ATTEMPTS
+            it.running == 0 && !has_verdict(&it.outcomes) && it.outcomes.len() < MAX_ATTEMPTS
         })
     }
 
@@ -86,8 +80,7 @@ impl Queue {
             self.attempts(index).into_iter().for_each(|it| it.running += 1);
             taken.push(index);
         }
-        // The instance that a freeze adds keeps running, and would take the later faults' requests.
-        taken.sort_by_key(|index| self.faults[*index].category == Category::Freeze);
+        taken.sort_by_key(|index| !starts_instance(&self.faults[*index]));
         taken
     }
 
@@ -112,15 +105,17 @@ impl Queue {
         self.waiting.is_empty() && self.kinds.values().all(|it| it.running == 0)
     }
 
-    /// The kinds without a verdict, likeliest first.
-    pub(super) fn untried(&self) -> Vec<Untried> {
-        let mut seen = BTreeSet::new();
+    /// The kinds without a verdict in `results`, likeliest first.
+    pub(super) fn untried(&self, results: &[PlanResult]) -> Vec<Untried> {
+        let mut outcomes: BTreeMap<&String, Vec<Outcome>> = BTreeMap::new();
+        for (fault, result) in self.faults.iter().zip(results) {
+            fault.kind.iter().for_each(|it| outcomes.entry(it).or_default().push(result.outcome));
+        }
         let untried = self.faults.iter().filter_map(|fault| {
-            let (kind, attempts) = self.kinds.get_key_value(fault.kind.as_ref()?)?;
-            let mut outcomes = [Outcome::Inconclusive, Outcome::NotHit].into_iter();
-            let outcome =
-                outcomes.find(|it| attempts.outcomes.contains(it)).unwrap_or(Outcome::NotRun);
-            (!attempts.has_verdict() && seen.insert(kind)).then(|| Untried {
+            let (kind, outcomes) = outcomes.remove_entry(fault.kind.as_ref()?)?;
+            let mut worst = [Outcome::Inconclusive, Outcome::NotHit].into_iter();
+            let outcome = worst.find(|it| outcomes.contains(it)).unwrap_or(Outcome::NotRun);
+            (!has_verdict(&outcomes)).then(|| Untried {
                 description: kind.clone(),
                 category: fault.category,
                 outcome,

@@ -1,6 +1,7 @@
 //! Searches of imaginary programs, whose results are a function of the plan.
 
 use super::*;
+use crate::Category;
 use crate::plan::tests::copier_faults;
 
 fn fails(plan: &Plan, kind: ViolationKind, cause: Cause) -> Trial<()> {
@@ -223,6 +224,16 @@ fn a_kind_without_a_verdict_is_tried_again_and_then_keeps_the_search_from_passin
 }
 
 #[test]
+fn a_kind_whose_only_failure_does_not_reproduce_has_no_verdict() {
+    let mut is_first = true;
+    let (search, end) = search(Limits::default(), |plan| {
+        let is_target = plan.to_string().contains("unreachable") && std::mem::take(&mut is_first);
+        if is_target { unexplained(plan, ViolationKind::NoProgress) } else { Trial::Passed }
+    });
+    assert_eq!((search.finding_count(), search.untried().len(), end), (0, 1, End::Uncovered));
+}
+
+#[test]
 fn faults_share_a_run_and_are_separated_if_it_fails() {
     let mut faults = copier_faults();
     faults.iter_mut().for_each(|it| it.recurs = it.kind.is_some());
@@ -231,6 +242,7 @@ fn faults_share_a_run_and_are_separated_if_it_fails() {
     let (mut search, mut shared) = (Search::new(faults, 1, limits), 0);
     while let Some(task) = search.next_task() {
         shared += task.plan.faults.iter().filter(|it| it.wave > 0).count();
+        assert!(task.plan.faults.iter().all(|it| it.wave == 0 || it.category != Category::Crash));
         let is_broken = has(&task.plan, &culprit);
         let trial =
             if is_broken { unexplained(&task.plan, ViolationKind::Lost) } else { Trial::Passed };

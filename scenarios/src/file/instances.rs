@@ -103,6 +103,7 @@ impl Started {
     }
 
     pub(super) fn kill(&mut self) -> Result<()> {
+        self.termination = None;
         self.reap()?;
         if self.is_alive() {
             self.instance.status = Some(self.process.kill()?);
@@ -122,6 +123,7 @@ impl Started {
 
     /// Sends SIGTERM, once. A frozen instance is thawed, so that it can handle the signal.
     pub(super) fn terminate(&mut self) {
+        self.termination = None;
         if self.is_alive() && !self.instance.was_stopped {
             self.record(ProgramChange::Stopped);
             self.process.signal(Signal::TERM);

@@ -175,6 +175,9 @@ impl<'s, 'r> Session<'s, 'r> {
         // A trigger that the first records reach could break the cluster for the others.
         self.is_feeding &= is_input || step.is_fault();
         if !self.is_feeding {
+            let supervises =
+                matches!(step.action, StepAction::Output(_) | StepAction::AwaitOutput(_));
+            self.supervised.iter_mut().filter(|_| !supervises).for_each(Supervised::disturb);
             self.poll()?;
         } else if step.is_fault() && self.supervised.as_ref().is_some_and(|it| it.is_behind) {
             // A restart would hide that an earlier fault has stopped the program.

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use testkit::model::internal::{ApiKey, ClientHistory, program_calls};
+use testkit::harness::ErrorCode;
+use testkit::model::internal::{ApiKey, ClientHistory, error_named, program_calls};
 use testkit::model::journal::{Entry, ProgramChange};
 
 use super::observation::{uses_share_group, written_batches};
@@ -258,6 +259,10 @@ fn reported_failure(observation: &Observation, journal: &[Entry]) -> Option<Stri
         return Some("the program reported a failure".to_owned());
     }
     let produces = program_calls(journal).filter(|call| call.api == ApiKey::Produce);
-    let fatal = produces.flat_map(|it| &it.request.errors).find(|it| is_fatal_produce_error(it))?;
+    // Some clients retry a corrupt batch, and others fail it.
+    let may_fail = |it: &&String| {
+        is_fatal_produce_error(it) || error_named(it) == Some(ErrorCode::CorruptMessage)
+    };
+    let fatal = produces.flat_map(|it| &it.request.errors).find(may_fail)?;
     Some(format!("a Produce failed with {fatal}"))
 }

@@ -59,9 +59,9 @@ impl Session<'_, '_> {
             CommandStep::Wait(wait) => self.wait_for_command(name, wait),
             CommandStep::Kill(_) => instances.named(name)?.kill(),
             CommandStep::Terminate(step) => instances.named(name).map(|it| {
+                it.terminate();
                 it.termination =
                     it.is_alive().then(|| (Instant::now() + GRACE_PERIOD, step.replace));
-                it.terminate();
             }),
             CommandStep::Freeze(_) | CommandStep::Thaw(_) => {
                 let freezes = matches!(step, CommandStep::Freeze(_));
@@ -209,9 +209,11 @@ impl Session<'_, '_> {
             self.runner.omissions.extend((!acked.is_empty()).then_some(omission));
         }
         while let Some(name) = self.unawaited_instance() {
-            let step = match self.state.workload.result() {
-                Some(_) => CommandStep::StopNamed(name),
-                None => {
+            let was_stopped =
+                self.instances()?.latest(&name).is_some_and(|it| it.instance.was_stopped);
+            let step = match was_stopped || self.state.workload.result().is_some() {
+                true => CommandStep::StopNamed(name),
+                false => {
                     CommandStep::Wait(WaitForCommand { name: Some(name), ..Default::default() })
                 }
             };

@@ -218,6 +218,14 @@ impl Activity {
     fn on_program(&mut self, change: ProgramChange, now: Duration) {
         match change {
             ProgramChange::Started => {
+                if self
+                    .history
+                    .interruptions
+                    .last()
+                    .is_some_and(|it| it.change == ProgramChange::Stopped)
+                {
+                    self.before_death.clone_from(&self.connections);
+                }
                 if self.alive == 0 {
                     self.has_fetched = false;
                     self.positions.clear();
@@ -236,7 +244,6 @@ impl Activity {
                     self.before_death.clone_from(&self.connections);
                 }
             }
-            ProgramChange::Stopped => self.before_death.clone_from(&self.connections),
             _ => {}
         }
         self.disturb(now);

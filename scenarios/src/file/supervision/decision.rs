@@ -182,7 +182,8 @@ impl Situation {
     fn idle_timeout(&self) -> Option<Duration> {
         use Input::{Committed, Fetched, Uncommitted, Unread};
         let own_pace = |timeout: Duration| timeout.max(2 * self.longest_pause);
-        let is_certain = self.has_recovered && !self.expects_retry && !self.has_unreached_fault;
+        let is_certain = self.has_recovered
+            && !(self.expects_retry || self.has_unreached_fault || self.has_check);
         let timeout = match (self.output, self.input) {
             _ if self.life == Life::Starting || !self.has_worked => return None,
             _ if self.has_open_transaction => own_pace(LONG),
@@ -194,13 +195,8 @@ impl Situation {
             (Output::Incomplete, Fetched) => own_pace(LONG),
             (Output::Incomplete, _) => return None,
             (_, Unread) if self.has_check => return None,
-            (Output::Complete, input) if is_certain => {
-                if self.has_check || input == Unread {
-                    own_pace(BRIEF).min(LONG)
-                } else {
-                    SETTLED
-                }
-            }
+            (Output::Complete, Unread) if is_certain => own_pace(BRIEF).min(LONG),
+            (Output::Complete, _) if is_certain => SETTLED,
             (_, Unread) => own_pace(LONG),
             (_, Uncommitted) if self.has_check => own_pace(LONG),
             (Output::Unknown, _) if self.is_backing_off => own_pace(LONG),
@@ -261,7 +257,7 @@ mod tests {
             (Situation { is_broken: true, ..SERVICE }, 250),
             (uncommitted, 1500),
             (Situation { has_recovered: true, ..uncommitted }, 250),
-            (Situation { has_recovered: true, has_check: true, ..uncommitted }, 1500),
+            (Situation { has_recovered: true, has_check: true, ..uncommitted }, 15_000),
             (Situation { has_recovered: true, input: Input::Unread, ..SERVICE }, 1500),
             (Situation { expects_retry: true, ..SERVICE }, 3000),
             (Situation { expects_retry: true, ..uncommitted }, 6000),

@@ -97,6 +97,13 @@ pub(super) struct Supervised {
     pub(super) is_behind: bool,
 }
 
+impl Supervised {
+    /// Takes account of a step that may be a fault which no later input follows.
+    pub(super) fn disturb(&mut self) {
+        self.services.last_hit = Duration::MAX;
+    }
+}
+
 /// One `expect-output` or `await-output` step in progress.
 struct Supervisor<'a, 's, 'r> {
     session: &'a mut Session<'s, 'r>,

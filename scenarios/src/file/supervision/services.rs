@@ -60,7 +60,7 @@ pub(super) struct Services {
     selected: BTreeSet<String>,
     /// The sum of [`Activity::milestones`] when the futile restarts were last reset.
     milestones: u64,
-    /// On the journal's clock, when a request that a fault hit last ended.
+    /// On the journal's clock, when an instance last changed, or a request that a fault hit ended.
     pub(super) last_hit: Duration,
 }
 
@@ -107,8 +107,12 @@ impl Services {
                 self.all.iter_mut().for_each(|it| _ = it.activity.ignored.insert(topic.clone()));
             }
         }
-        let hits = program_calls(&page.entries).filter(|it| !it.faults.is_empty());
-        self.last_hit = hits.map(Call::ended).fold(self.last_hit, Duration::max);
+        let is_hit = |it: &&Entry| {
+            matches!(it.event, Event::Program { .. })
+                || it.request().is_some_and(|it| !it.faults.is_empty())
+        };
+        self.last_hit =
+            page.entries.iter().filter(is_hit).map(Entry::at).fold(self.last_hit, Duration::max);
         for entry in &page.entries {
             let own = self.index_of(entry);
             for (index, service) in self.all.iter_mut().enumerate() {
