@@ -135,9 +135,9 @@ def input_options(file: str, key: str) -> tuple[str, ...]:
 
 STAGES = {"pay": "pay.py", "ship": "ship.py"}
 PROGRAMS = [
-    Program("commit_before_flush.py", violation="lost", deep_runs=110),
+    Program("commit_before_flush.py", violation="lost", deep_runs=130),
     Program("auto_commit.py", violation="lost"),
-    Program("ignored_delivery_errors.py", file=None, violation="lost", deep_runs=40),
+    Program("ignored_delivery_errors.py", file=None, violation="lost", deep_runs=60),
     Program("acks_one.py", file=None, violation="lost"),
     Program("database_after_commit.py", violation="check-failed", has_database=True),
     Program("OffsetsOutsideTransaction.java", guarantee="exactly-once", violation="duplicated"),
@@ -145,13 +145,16 @@ PROGRAMS = [
     Program("ReorderedRetries.java", file="documents.yaml", violation="reordered"),
     Program("AcceptBeforeFlush.java", file="share.yaml", violation="lost"),
     Program("swallowed_exception.js", violation="lost"),
+    Program("commit_on_shutdown.py", violation="lost"),
+    Program("skipped_batch.py", violation="lost"),
+    Program("stopped_consumer.js", violation="no-progress"),
     Program("duplicated_retries.js", file=None, guarantee="exactly-once", violation="duplicated"),
     Program("StreamsCopier.java", guarantee="exactly-once"),
     Program("librdkafka_copier.py", guarantee="exactly-once"),
     Program("aiokafka_copier.py", guarantee="exactly-once"),
     Program("kafkajs_copier.js", guarantee="exactly-once"),
-    Program("franz_copier.go", guarantee="exactly-once", deep_runs=160),
-    Program("franz_share_copier.go", file="share.yaml", deep_runs=110),
+    Program("franz_copier.go", guarantee="exactly-once", deep_runs=175),
+    Program("franz_share_copier.go", file="share.yaml", deep_runs=140),
     Program("dead_letter_copier.py", id="/order"),
     Application("http", services={"api": "order_api.py"}, workload="post_orders.py"),
     Application(

@@ -12,6 +12,8 @@ const producer = kafka.producer({
   maxInFlightRequests: 1,
 });
 await producer.connect();
+// The first transaction fences the previous instance. That must precede reading the group's offsets.
+await (await producer.transaction()).abort();
 const consumer = await subscribe("orders");
 
 await consumer.run({
