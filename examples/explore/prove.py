@@ -119,8 +119,6 @@ class Framework(Program):
     """A quick-start copier. Its `violation`, if it has one, is due to the framework's defaults."""
 
     is_default: bool = False
-    # Further real violations, which a search finds only if it gets far enough.
-    tolerated: tuple[str, ...] = ()
 
     def is_in(self, part: str) -> bool:
         return part == "frameworks"
@@ -184,7 +182,7 @@ PROGRAMS = [
     Framework("quix-streams"),
     Framework("kafka-streams"),
     Framework("spring-kafka", violation="lost"),
-    Framework("kafka-connect", options=("--output-topic=invoices",)),
+    Framework("kafka-connect", violation="no-progress", options=("--output-topic=invoices",)),
 ]
 
 
@@ -293,8 +291,7 @@ def search_framework(workspace: Workspace, framework: Framework) -> str:
     lines = [f"{summary['coverage']['runs']} runs in {seconds:.0f} s"]
     lines += [f"{it['kind']}: {it['title']}" for it in findings] or ["no finding"]
     result = "\n    ".join(lines)
-    kinds = {finding["kind"] for finding in findings} - set(framework.tolerated)
-    if kinds != {framework.violation} - {None}:
+    if {finding["kind"] for finding in findings} != {framework.violation} - {None}:
         raise ProofError(f"expected {framework.violation or 'no finding'}, but got {result}")
     return result
 
