@@ -5,7 +5,7 @@ import { kafka, repaired } from "./common.js";
 const producer = kafka.producer();
 const consumer = kafka.consumer({
   groupId: "billing",
-  retry: { restartOnFailure: async () => false },
+  retry: { retries: 2, restartOnFailure: async () => false },
 });
 consumer.on(consumer.events.CRASH, ({ payload }) => {
   // Bug: once the client has given up on a connection, the consumer has stopped for good.
