@@ -172,8 +172,8 @@ fn estimate(
     options: &Options<'_>,
     elapsed: Duration,
 ) -> (usize, Duration) {
-    // About half of the faults lead to a second start of the program.
-    let busy_time = capacity.busy_time() * 3 / (2 * observed.run_count as u32);
+    // A run with a fault lasts longer, and often starts the program twice.
+    let busy_time = capacity.busy_time() * 5 / (2 * observed.run_count as u32);
     let (least, most) = (*capacity.jobs.start() as u32, *capacity.jobs.end() as u32);
     let run_time = |fault: &Fault| observed.run_time + fault.effect.duration();
     let total = |faults: &mut dyn Iterator<Item = &Fault>| {
