@@ -144,6 +144,7 @@ PROGRAMS = [
     Program("AcceptBeforeFlush.java", file="share.yaml", violation="lost"),
     Program("swallowed_exception.js", violation="lost"),
     Program("commit_on_shutdown.py", violation="lost"),
+    Program("commit_on_revocation.py", violation="lost"),
     Program("skipped_batch.py", violation="lost"),
     Program("stopped_consumer.js", violation="no-progress"),
     Program("duplicated_retries.js", file=None, guarantee="exactly-once", violation="duplicated"),

@@ -10,7 +10,7 @@ use testkit::model::{Action, BackendKind, ClusterSetup, Preset};
 
 use self::waves::Wave;
 use crate::plan::Plan;
-use crate::{Error, Options, input_file};
+use crate::{Category, Error, Options, input_file};
 
 const START: &str = "start-command";
 /// Larger input, or expected output, is stored beside a finding.
@@ -46,6 +46,11 @@ pub(crate) fn partition_count(topic: &CreateTopic) -> i32 {
 
 fn is_named(step: &Value, name: &str) -> bool {
     step == name || step.get(name).is_some()
+}
+
+/// Whether a step is a `produce` without options such as `only`.
+fn only_produces(step: &Value) -> bool {
+    step.as_object().is_some_and(|it| it.keys().all(|key| key == "produce" || key == "note"))
 }
 
 impl Input {
@@ -124,12 +129,9 @@ impl Input {
                 )));
             }
             // A plan adds to the file, so a large one would outgrow the limit.
-            let is_plain = step
-                .as_object()
-                .is_some_and(|it| it.keys().all(|key| key == "produce" || key == "note"));
             match &parsed.action {
                 StepAction::Cluster(Action::Produce(produce))
-                    if is_plain
+                    if only_produces(&step)
                         && !parsed.has_references()
                         && file.text().len() > MAX_INLINE_BYTES =>
                 {
@@ -191,6 +193,10 @@ impl Input {
             draft.script.push(json!({AWAIT_OUTPUT: wave.awaited}));
             inject(&mut draft.script, number);
             draft.script.extend(wave.steps.iter().cloned());
+        }
+        let mut expected = expected.clone();
+        if plan.category() == Category::Outage && expected["workload"] == true {
+            expected["workload_may_fail"] = true.into();
         }
         draft.script.push(json!({"expect-output": expected}));
         Scenario { draft, fault_steps }

@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use scenarios::file::{OutputCheck, ProgramRun, Report, RunOptions, ScenarioFile, Verdict};
 use scenarios::internal::{Data, prepare_search};
-use scenarios::output::ViolationKind::{CheckFailed, WorkloadFailed};
 use scenarios::output::{End, Expectation, Records};
 use serde_json::{Value, json};
 use testkit::real::ClusterBuilder;
@@ -15,7 +14,7 @@ use crate::explain::{Explanation, Recording};
 use crate::input::{Input, MAX_INLINE_BYTES};
 use crate::plan::Plan;
 use crate::search::{Failure, Trial};
-use crate::{Category, Error, Options};
+use crate::{Error, Options};
 
 /// What a finding shows of a failed run.
 #[derive(Clone, Debug)]
@@ -159,22 +158,9 @@ impl Runner {
             return (Trial::Detached(without_position(&report.reason).to_owned()), Vec::new());
         }
         let recording = report.program.as_ref().and_then(Recording::of);
-        let (Some(run), Some(mut recording)) = (report.program, recording) else {
+        let (Some(run), Some(recording)) = (report.program, recording) else {
             return (Trial::Inconclusive(without_position(&report.reason).to_owned()), Vec::new());
         };
-        // A workload need not outlast a long outage, and a check may then miss what it did not send.
-        let violations = &mut recording.comparison.violations;
-        if plan.category() == Category::Outage
-            && violations.iter().any(|it| it.kind == WorkloadFailed)
-        {
-            violations.retain(|it| !matches!(it.kind, WorkloadFailed | CheckFailed));
-            if violations.is_empty() {
-                return (
-                    Trial::NotHit,
-                    vec!["a long outage, since the workload failed during it".to_owned()],
-                );
-            }
-        }
         let trial = match recording.explain() {
             Some(explanation) => Trial::Failed(Failure {
                 kind: explanation.kind,
@@ -204,7 +190,10 @@ fn untested(plan: &Plan, run: &ProgramRun) -> Option<&'static str> {
             && it.observation.acked.is_empty()
             && it.observation.check.is_none()
     };
-    if !plan.faults.iter().all(|it| it.has_signaled(&run.journal)) {
+    let workload = run.output.as_ref().and_then(|it| it.observation.workload.as_ref());
+    if workload.is_some_and(|it| !it.passed) {
+        Some("a long outage, since the workload failed during it")
+    } else if !plan.faults.iter().all(|it| it.has_signaled(&run.journal)) {
         Some("a signal, since its target had already exited")
     } else if !plan.faults.iter().all(|it| it.has_second_instance_worked(&run.journal)) {
         Some("a second instance, since it did no work while the first one ran")

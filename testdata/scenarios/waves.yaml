@@ -14,6 +14,7 @@ steps:
       steps:
         - terminate-command: {replace: true}
   - start-command
+  - await-command
   - await-output: 1
   - produce: {topic: in, values: [b]}
   - expect-output: {restart: true, records: {out: [{ids: [a, b]}]}}

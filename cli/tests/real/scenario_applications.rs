@@ -304,3 +304,37 @@ fn invalid_options_are_rejected_without_their_commands() {
         assert!(printed.contains(message) && !printed.contains("hunter2"), "{printed}");
     }
 }
+
+#[test]
+fn a_workload_may_fail_only_if_the_file_allows_it() {
+    let _permit = permit::shared();
+    let workload = "@echo a | put out && echo a >> $HIGHWATER_ACKED; false";
+    let options = [("--service", "api=true"), ("--workload", workload)];
+    let step = |more| format!("steps: [expect-output: {{topics: [out], timeout_ms: 1s{more}}}]");
+    let printed = run(&project(&step(", workload_may_fail: true")), RUN, &options, 0);
+    assert_contains(&printed, &["expected 1 acknowledged", "what the workload did not send"]);
+    run(&project(&step("")), RUN, &options, 1);
+}
+
+#[test]
+fn a_step_waits_until_a_slow_instance_has_turned_to_its_group() {
+    let _permit = permit::shared();
+    let project = project("steps: [start-command, await-command, kill-command]");
+    let service = ("--service", "a=@sleep 1; touch late; get in g");
+    run(&project, RUN, &[service], 0);
+    assert_eq!(project.read("late"), "");
+    let standby = ("--service", "a=sleep 600");
+    assert_contains(&run(&project, RUN, &[standby], 0), &["kill the command"]);
+}
+
+#[test]
+fn a_trigger_can_expire_the_transaction_of_the_request_that_it_has_paused() {
+    let _permit = permit::shared();
+    let project = project(
+        "steps:
+- trigger: {api: Produce, when: after, steps: [expire-transaction: {transaction: $paused.transaction}]}
+- produce: {topic: out, values: [a], transaction: t-4711}
+- wait: {topic: out, high_watermark: 2}",
+    );
+    assert_contains(&run(&project, RUN, &[("--service", "a=true")], 0), &["transaction t-4711"]);
+}

@@ -476,15 +476,38 @@ fn failed_send(missing: &Missing<'_, '_>) -> Option<Match> {
         None => "The program did not exit with an error".to_owned(),
     };
     evidence.extend(commit.map(|commit| commit.call.position));
+    let overtaker = missing.attempts.last().and_then(|it| overtaker(history, it.batch));
+    evidence.extend(overtaker.map(|it| it.call.position));
     Some(Match {
         cause: Cause::FailedSendIgnored,
         title,
         text: format!("{failure}. {reaction}. {}", missing.total()),
-        remedy: Some(
-            "Check the result of every send; flushing does not report failures in most clients. \
-             If one fails, exit with an error before you commit its input.",
-        ),
+        remedy: Some(match overtaker {
+            Some(_) => {
+                "Check the result of every send. If the program does, the client library took the \
+                 acknowledgement of a later batch for that of this one, which is a bug in it. \
+                 max.in.flight.requests.per.connection=1 avoids that."
+            }
+            None => {
+                "Check the result of every send; flushing does not report failures in most clients. \
+                 If one fails, exit with an error before you commit its input."
+            }
+        }),
         evidence,
+    })
+}
+
+/// The later batch of an idempotent producer that a broker accepted although `failed` was to be retried.
+fn overtaker<'a>(history: &History<'a>, failed: Part<'a>) -> Option<Part<'a>> {
+    let is_retriable = !failed.partition.error.as_deref().is_some_and(is_fatal_produce_error);
+    let sequence =
+        failed.partition.sequence.filter(|_| is_retriable && !failed.partition.applied)?;
+    let producer = |it: Part<'_>| (it.call.producer_id, it.call.producer_epoch);
+    history.parts(ApiKey::Produce).find(|it| {
+        it.has_partition_of(failed)
+            && producer(*it) == producer(failed)
+            && it.partition.sequence > Some(sequence)
+            && it.is_acknowledged()
     })
 }
 

@@ -211,10 +211,14 @@ fn sent_again(
         cause: Cause::Resend,
         title: "A record is sent again as a new one",
         text: format!("{outcome}. It was sent again as a new record{how}, {result}."),
-        remedy: Some(
+        remedy: Some(if first.call.producer_epoch < second.call.producer_epoch {
+            "Do not send a record again after a timeout or an error. If the program does not, the \
+             client library did so after it reset its sequence numbers, which is a bug in it. A \
+             transaction avoids both."
+        } else {
             "Idempotence covers only the client's own retries. Do not send a record again after a \
-             timeout or an error: raise delivery.timeout.ms and wait for its result, or use a transaction.",
-        ),
+             timeout or an error: raise delivery.timeout.ms and wait for its result, or use a transaction."
+        }),
         evidence,
     }
 }

@@ -399,3 +399,21 @@ fn recorded_findings_are_explained() {
     }
     assert!(fs::read_to_string(expected).unwrap() == text, "the explanations are now:\n{text}");
 }
+
+#[test]
+fn a_remedy_names_the_client_library_where_that_may_be_at_fault() {
+    let sent = |run: Run, values, offset, (epoch, sequence): (i16, i32)| {
+        let producer = json!({"producer_id": 1, "producer_epoch": epoch});
+        run.produce(values, offset).with(producer).with_partition(json!({"sequence": sequence}))
+    };
+    let names_library =
+        |it: Recording| it.explain().unwrap().remedy.unwrap().contains("the client library");
+    for (error, expected) in [("NOT_LEADER_OR_FOLLOWER", true), ("INVALID_RECORD", false)] {
+        let failed = sent(Run::new().fetch(0), "ab", 0, (0, 0)).failing(error);
+        assert_eq!(names_library(sent(failed, "cd", 0, (0, 2)).commit(4).gives("cd")), expected);
+    }
+    for (again, expected) in [((1, 0), true), ((0, 4), false)] {
+        let lost = sent(Run::new().fetch(0), "abcd", 0, (0, 0)).without_response();
+        assert_eq!(names_library(sent(lost, "abcd", 4, again).gives("abcdabcd")), expected);
+    }
+}

@@ -118,7 +118,8 @@ pub(super) fn no_progress(history: &History<'_>, violation: &Violation) -> Match
         title: "The program does not recover",
         text,
         remedy: Some(
-            "Retry after this failure, or exit with an error so that the program is restarted.",
+            "Retry after this failure, or exit with an error so that the program is restarted. If a \
+             framework stops a task by design, watch for that and restart the task.",
         ),
         evidence,
     }

@@ -6,7 +6,7 @@ use scenarios::internal::STORED_INPUT;
 use serde_json::Value;
 use testkit::model::action::Produce;
 
-use super::{Input, is_named};
+use super::{Input, is_named, only_produces};
 
 /// Input that is written once the program is idle.
 #[derive(Clone, Debug, Default)]
@@ -35,8 +35,9 @@ impl Input {
         if let Some(index) = step[STORED_INPUT].as_u64() {
             return self.stored.get(index as usize).cloned();
         }
-        let is_plain = step.as_object()?.keys().all(|key| key == "produce" || key == "note");
-        Some(vec![serde_json::from_value(step["produce"].clone()).ok().filter(|_| is_plain)?])
+        Some(vec![
+            serde_json::from_value(step["produce"].clone()).ok().filter(|_| only_produces(step))?,
+        ])
     }
 
     /// Keeps a part of the last of `topics` back. `percents` say how much of each partition has been

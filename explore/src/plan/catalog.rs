@@ -120,6 +120,9 @@ impl Catalog<'_> {
         self.add(14, Connection, text, pause([sleep(STALL_MS)]).discarded());
         if is_acknowledged {
             self.lose_response(2);
+            if site.is_idempotent && !site.is_transactional {
+                self.apart(" before errors", |it| it.lose_response_and_fail(19));
+            }
             self.fatal(3, ErrorCode::TopicAuthorizationFailed);
             let errors = [ErrorCode::NotLeaderOrFollower, ErrorCode::NotEnoughReplicas];
             self.retriable(10, errors[usize::from(is_replicated)], MANY_ERRORS);
@@ -145,6 +148,7 @@ impl Catalog<'_> {
         }
         if site.is_transactional && site.version >= ABORTABLE_PRODUCE_VERSION {
             self.fatal(17, ErrorCode::TransactionAbortable);
+            self.fatal(33, ErrorCode::InvalidProducerIdMapping);
         }
         self.expire_transaction(9);
         self.expire_members(15);
@@ -161,8 +165,13 @@ impl Catalog<'_> {
         self.retriable(42, ErrorCode::NotLeaderOrFollower, MANY_ERRORS);
         if self.site.version >= EPOCH_FETCH_VERSION {
             self.retriable(44, ErrorCode::FencedLeaderEpoch, 1);
+            // Unlike the others, this one is retried without new metadata.
+            self.retriable(46, ErrorCode::UnknownLeaderEpoch, 1);
         }
         self.fatal(23, ErrorCode::TopicAuthorizationFailed);
+        // Some consumers retry these, and others raise them.
+        self.fatal(45, ErrorCode::CorruptMessage);
+        self.fatal(47, ErrorCode::UnknownServerError);
         self.crash_after(41);
         self.expire_members(20);
         self.add_member(35);
@@ -253,7 +262,11 @@ impl Catalog<'_> {
         }
         self.retriable(37, ErrorCode::ConcurrentTransactions, FEW_ERRORS);
         match self.site.api {
-            ApiKey::AddPartitionsToTxn => self.fatal(25, ErrorCode::TopicAuthorizationFailed),
+            ApiKey::AddPartitionsToTxn => {
+                self.fatal(25, ErrorCode::TopicAuthorizationFailed);
+                // The transactional id has expired. Clients disagree on whether that is fatal.
+                self.fatal(33, ErrorCode::InvalidProducerIdMapping);
+            }
             ApiKey::AddOffsetsToTxn => {
                 self.fatal(25, ErrorCode::GroupAuthorizationFailed);
                 self.expire_transaction(23);
@@ -269,6 +282,14 @@ impl Catalog<'_> {
 impl Catalog<'_> {
     fn lose_response(&mut self, rank: usize) {
         self.add(rank, Connection, "lose the response to @", ClientFault::drop_response().count(1));
+    }
+
+    /// As when a leader steps down. The client must keep the batch's sequence number throughout.
+    fn lose_response_and_fail(&mut self, rank: usize) {
+        let error = ErrorCode::NotLeaderOrFollower;
+        let text = format!("lose the response to @, and fail its retry with {error}");
+        let steps = [sleep(300), self.fail_next(self.site, error)];
+        self.add(rank, Connection, &text, pause(steps).after().discarded());
     }
 
     fn disconnect(&mut self, rank: usize) {

@@ -117,6 +117,11 @@ impl Fault {
         Self { wave, ..self.clone() }
     }
 
+    /// Whether they differ at most in their wave.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        self.id == other.id && self.effect == other.effect
+    }
+
     /// Whether each instance that it crashes, replaces or freezes was running.
     pub(crate) fn has_signaled(&self, journal: &[Entry]) -> bool {
         self.effect.steps.iter().all(|step| {
@@ -156,7 +161,7 @@ impl Fault {
             };
             let end = entries.find(is_end).map_or(Duration::MAX, Entry::at);
             let mut calls = program_calls(journal).filter(|it| is_second(it.entry));
-            calls.any(|it| it.started() < end && (it.group.is_some() || !it.partitions.is_empty()))
+            calls.any(|it| it.started() < end && it.is_for_group_or_partition())
         })
     }
 }

@@ -13,6 +13,9 @@ pub(crate) enum Step {
     StartCommand {
         name: String,
     },
+    AwaitCommand {
+        name: String,
+    },
     TerminateCommand {
         #[serde(skip_serializing_if = "Option::is_none")]
         name: Option<String>,

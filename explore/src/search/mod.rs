@@ -406,10 +406,16 @@ impl<E> Search<E> {
             self.shrinking.insert(candidate.origin, candidate);
             return;
         }
+        let (mut single, time) = (None, self.results[candidate.origin].time);
         if let [fault] = faults.as_slice() {
             self.failing.insert(fault.id);
+            single = self.singles.claim(fault);
         }
         let index = self.join_group(candidate);
+        if let Some(single) = single {
+            (self.results[single].outcome, self.results[single].time) = (Outcome::Failed, time);
+            self.groups[index].plans.push(single);
+        }
         self.rerun_next(index);
     }
 
@@ -543,7 +549,12 @@ impl<E> Search<E> {
     pub(crate) fn finding(&self, number: usize) -> Option<(&Candidate<E>, Vec<String>)> {
         let group = &self.groups[*self.findings.get(number.checked_sub(1)?)?];
         let best = group.best.as_ref()?;
-        let others = group.plans.iter().filter(|plan| **plan != best.origin);
+        let is_best = |plan: usize| {
+            let single = self.singles.faults.get(plan);
+            plan == best.origin
+                || matches!((&best.plan.faults[..], single), ([a], Some(b)) if a.is_same(b))
+        };
+        let others = group.plans.iter().filter(|plan| !is_best(**plan));
         Some((best, others.map(|plan| self.results[*plan].description.clone()).collect()))
     }
 }

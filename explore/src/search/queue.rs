@@ -92,12 +92,18 @@ impl Queue {
         }
         let has_another =
             || self.waiting.iter().any(|it| self.faults[*it].kind == self.faults[index].kind);
-        if outcome.is_none()
-            || (outcome == Some(Outcome::Inconclusive) && self.is_needed(index) && !has_another())
-        {
+        if outcome.is_none() || (self.is_needed(index) && !has_another()) {
             self.waiting.insert(index);
             self.separated.insert(index);
         }
+    }
+
+    /// Takes `fault`, which has failed alone after a plan was shrunk, as the run of a waiting one.
+    pub(super) fn claim(&mut self, fault: &Fault) -> Option<usize> {
+        let index = *self.waiting.iter().find(|it| self.faults[**it].is_same(fault))?;
+        self.waiting.remove(&index);
+        self.attempts(index).into_iter().for_each(|it| it.outcomes.push(Outcome::Failed));
+        Some(index)
     }
 
     /// Whether no fault is waiting, or can come back from a run.

@@ -256,3 +256,34 @@ fn faults_share_a_run_and_are_separated_if_it_fails() {
     }
     assert_eq!((search.finding_count(), search.finding(1).unwrap().0.plan.faults.len()), (1, 1));
 }
+
+#[test]
+fn a_fault_that_a_shared_run_was_shrunk_to_has_failed() {
+    let mut faults = copier_faults();
+    faults.iter_mut().for_each(|it| it.recurs = it.kind.is_some());
+    let culprit = faults[0].clone();
+    let limits = Limits { further_waves: 2, findings: Some(1), ..Limits::default() };
+    let mut search = Search::new(faults, 1, limits);
+    while !search.has_enough_findings() {
+        let task = search.next_task().unwrap();
+        let is_broken = has(&task.plan, &culprit);
+        let trial =
+            if is_broken { unexplained(&task.plan, ViolationKind::Lost) } else { Trial::Passed };
+        search.record(task, trial, Duration::ZERO);
+    }
+    search.finish(false);
+    assert_eq!((search.results[0].outcome, search.results[0].finding), (Outcome::Failed, Some(1)));
+    assert!(search.finding(1).unwrap().1.is_empty());
+}
+
+#[test]
+fn the_only_fault_of_a_kind_is_tried_again_if_it_is_not_hit() {
+    let mut attempts = 0;
+    let (search, _) = late_search(End::Covered(Duration::ZERO), Limits::default(), |plan| {
+        let is_target =
+            plan.faults[0].kind.as_deref() == Some("long outages on Produce to invoices");
+        attempts += usize::from(is_target);
+        if is_target && attempts == 1 { Trial::NotHit } else { Trial::Passed }
+    });
+    assert_eq!((attempts, search.untried().len()), (2, 0));
+}

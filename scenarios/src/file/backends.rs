@@ -109,9 +109,10 @@ impl ScenarioFile {
             let name = command.instance();
             let is_valid = match command {
                 _ if command.is_start() => running.insert(name),
-                CommandStep::Freeze(_) | CommandStep::Thaw(_) | CommandStep::Terminate(_) => {
-                    running.contains(name)
-                }
+                CommandStep::Freeze(_)
+                | CommandStep::Thaw(_)
+                | CommandStep::Terminate(_)
+                | CommandStep::Await(_) => running.contains(name),
                 _ => running.remove(name),
             };
             if !is_valid && command.is_start() {

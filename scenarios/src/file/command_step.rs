@@ -38,6 +38,9 @@ pub enum CommandStep {
     /// Sends SIGTERM to the command without waiting, and SIGKILL if it still runs after 10 seconds.
     #[serde(rename = "terminate-command")]
     Terminate(TerminateCommand),
+    /// Waits until the command has sent a request to a group or a partition, has exited, or is idle.
+    #[serde(rename = "await-command")]
+    Await(InstanceName),
 }
 
 /// Ends an instance as an orchestrator does.
@@ -103,7 +106,9 @@ impl CommandStep {
             Self::StartNamed(name) | Self::StopNamed(name) => Some(name),
             Self::Wait(wait) => wait.name.as_deref(),
             Self::Terminate(it) => it.name.as_deref(),
-            Self::Kill(it) | Self::Freeze(it) | Self::Thaw(it) => it.name.as_deref(),
+            Self::Kill(it) | Self::Freeze(it) | Self::Thaw(it) | Self::Await(it) => {
+                it.name.as_deref()
+            }
         }
     }
 

@@ -20,6 +20,8 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 const START_UP: (Duration, usize) = (Duration::from_secs(1), 3);
 /// The longest time that anything waits for that.
 pub(super) const MAX_START_UP: Duration = Duration::from_secs(20);
+/// An instance that was not computing in this many checks is waiting for something, such as a lock.
+const WAITING_SAMPLES: usize = 30;
 /// The time between SIGTERM and SIGKILL when a scenario fails or is interrupted.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -73,6 +75,10 @@ impl Started {
     /// Whether it may still be starting up. One that never stops computing is not.
     pub(super) fn is_starting(&self) -> bool {
         !self.is_ready && self.started_at.elapsed() < MAX_START_UP
+    }
+
+    pub(super) fn is_waiting(&self) -> bool {
+        self.is_frozen || self.idle_samples >= WAITING_SAMPLES
     }
 
     /// Whether it was killed, or exited with an error by itself.
@@ -160,6 +166,8 @@ pub(super) struct Instances {
     captures_output: bool,
     /// `None` on Apache Kafka.
     pub(super) journal: Option<Journal>,
+    /// Whether `terminate-command` has replaced an instance.
+    pub(super) has_replaced: bool,
     sampled_at: Instant,
 }
 
@@ -170,7 +178,14 @@ impl Instances {
         journal: Option<Journal>,
     ) -> Result<Self> {
         let launcher = Launcher::new(command, journal.as_ref())?;
-        Ok(Self { all: Vec::new(), launcher, captures_output, journal, sampled_at: Instant::now() })
+        Ok(Self {
+            all: Vec::new(),
+            launcher,
+            captures_output,
+            journal,
+            has_replaced: false,
+            sampled_at: Instant::now(),
+        })
     }
 
     pub(super) fn command(&self) -> &UserCommand {
@@ -274,6 +289,7 @@ impl Instances {
                 it.is_awaited = true;
                 let name = it.instance.name.clone();
                 if replaces && !self.alive().any(|it| it.instance.name == name) {
+                    self.has_replaced = true;
                     self.start(&name)?;
                 }
             }

@@ -30,6 +30,9 @@ pub struct ExpectOutput {
     /// Whether the run needs `--workload COMMAND`.
     #[serde(default)]
     pub workload: bool,
+    /// Whether the workload may fail, as in an outage that it need not outlast. `--check` may then fail too.
+    #[serde(default)]
+    pub workload_may_fail: bool,
     /// Whether exactly the ids that the workload acknowledges are expected, even if there are none.
     #[serde(default)]
     pub acked: bool,

@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use testkit::harness::ErrorCode;
-use testkit::model::internal::{ApiKey, ClientHistory, error_named, program_calls};
+use testkit::model::internal::{ApiKey, Call, ClientHistory, Part, program_calls};
 use testkit::model::journal::{Entry, ProgramChange};
 
 use super::observation::{uses_share_group, written_batches};
@@ -259,10 +259,23 @@ fn reported_failure(observation: &Observation, journal: &[Entry]) -> Option<Stri
         return Some("the program reported a failure".to_owned());
     }
     let produces = program_calls(journal).filter(|call| call.api == ApiKey::Produce);
+    let batches = || produces.clone().flat_map(Call::parts);
     // Some clients retry a corrupt batch, and others fail it.
-    let may_fail = |it: &&String| {
-        is_fatal_produce_error(it) || error_named(it) == Some(ErrorCode::CorruptMessage)
+    let is_given_up = |failed: &Part<'_>| {
+        !batches().any(|it| {
+            it.call.position > failed.call.position
+                && it.has_partition_of(*failed)
+                && it.call.producer_epoch == failed.call.producer_epoch
+                && (it.partition.sequence, &it.partition.records)
+                    == (failed.partition.sequence, &failed.partition.records)
+        })
     };
-    let fatal = produces.flat_map(|it| &it.request.errors).find(may_fail)?;
-    Some(format!("a Produce failed with {fatal}"))
+    let corrupt =
+        batches().filter(|it| it.error() == Some(ErrorCode::CorruptMessage)).find(is_given_up);
+    let fatal =
+        produces.clone().flat_map(|it| &it.request.errors).find(|it| is_fatal_produce_error(it));
+    Some(format!(
+        "a Produce failed with {}",
+        fatal.or(corrupt.and_then(|it| it.partition.error.as_ref()))?
+    ))
 }

@@ -387,3 +387,13 @@ fn a_large_record_is_shortened_and_keeps_its_id() {
     let verdict = expecting("a b").compare(&truncated, &[]).unwrap().to_string();
     assert!(verdict.starts_with("read 2 of more than 2 records"), "{verdict}");
 }
+
+#[test]
+fn a_corrupt_batch_excuses_the_order_only_if_the_client_gave_it_up() {
+    let batch = json!({"topic": "out", "partition": 0, "error": "CORRUPT_MESSAGE",
+        "records": [{"key": "k", "value": "a"}]});
+    let journal = [request("app", "Produce", batch), produce("app", "out", 0, "k", "a")];
+    let verdict = |journal| violations(&expecting("k=a k=b"), &output("k=b k=a"), journal);
+    assert_eq!(verdict(&journal[..1]), "");
+    assert!(verdict(&journal).contains("reordered"));
+}

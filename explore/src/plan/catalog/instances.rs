@@ -4,7 +4,7 @@ use protocol::ApiKey;
 use testkit::model::Action;
 
 use super::Catalog;
-use crate::behavior::is_for_group_coordinator;
+use crate::behavior::{Behavior, is_for_group_coordinator};
 use crate::plan::Category::*;
 use crate::plan::step::Step::{self, Cluster, FreezeCommand, KillCommand, ThawCommand};
 use crate::plan::step::{Effect, pause, release, sleep};
@@ -62,18 +62,20 @@ impl Catalog<'_> {
         service.map_or("second".to_owned(), |name| format!("{name}/second"))
     }
 
-    /// The steps that start a second instance, and give it the time that the first needed in all.
-    fn second_instance(&self) -> [Step; 2] {
-        let busy_ms = self.topology.behavior.busy_time.as_millis() as u64;
+    /// The steps that start a second instance, and give it the time that the first worked for.
+    fn second_instance(&self) -> [Step; 3] {
+        let Behavior { busy_time, start_time, .. } = self.topology.behavior;
+        let busy_ms = busy_time.saturating_sub(*start_time).as_millis() as u64;
         let sleep_ms = (busy_ms * 3 / 2).next_multiple_of(1000).clamp(2000, 20_000);
-        [Step::StartCommand { name: self.second_name() }, sleep(sleep_ms)]
+        let name = || self.second_name();
+        [Step::StartCommand { name: name() }, Step::AwaitCommand { name: name() }, sleep(sleep_ms)]
     }
 
     pub(super) fn add_member(&mut self, rank: usize) {
         if self.group().is_some() {
-            let [start, wait] = self.second_instance();
+            let [start, join, wait] = self.second_instance();
             let leave = Step::TerminateCommand { name: Some(self.second_name()), replace: false };
-            let steps = [start, wait, release("scaling"), sleep(SHARED_MS), leave];
+            let steps = [start, join, wait, release("scaling"), sleep(SHARED_MS), leave];
             let text = "start a second instance during @, and stop it later";
             self.add(rank, Scaling, text, pause(steps).named("scaling"));
         }
@@ -104,8 +106,9 @@ impl Catalog<'_> {
             let text = "freeze the program for 2 s at @";
             return self.add(rank + 30, Freeze, text, pause(steps));
         };
-        let ([start, sleep], expire) = (self.second_instance(), Action::expire_members(&group));
-        let steps = [FreezeCommand, Cluster(expire), start, sleep, ThawCommand];
+        let ([start, join, sleep], expire) =
+            (self.second_instance(), Action::expire_members(&group));
+        let steps = [FreezeCommand, Cluster(expire), start, join, sleep, ThawCommand];
         let text = "freeze the program at @ until a second instance has taken over";
         self.add(rank, Freeze, text, pause(steps));
     }

@@ -4,7 +4,8 @@ use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use testkit::model::journal::Entry;
+use testkit::model::internal::program_calls;
+use testkit::model::journal::{Entry, Event};
 
 use super::Session;
 use crate::file::command::{POLL_INTERVAL, describe, stopped_cleanly};
@@ -14,6 +15,8 @@ use crate::output::{CheckResult, count};
 
 /// The longest time for a broker to report which request a trigger has paused.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The time between two searches of the journal for an instance's request.
+const REQUEST_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Session<'_, '_> {
     pub(in crate::file) fn instances(&mut self) -> Result<&mut Instances> {
@@ -46,6 +49,7 @@ impl Session<'_, '_> {
             CommandStep::Freeze(_) => "freeze",
             CommandStep::Thaw(_) => "thaw",
             CommandStep::Terminate(_) => "terminate",
+            CommandStep::Await(_) => "wait for the first request of",
         };
         self.runner.step(note.unwrap_or(&format!("{verb} {}", label(name))))?;
         let instances = self.instances()?;
@@ -57,6 +61,7 @@ impl Session<'_, '_> {
             CommandStep::Start | CommandStep::StartNamed(_) => instances.start(name),
             CommandStep::Stop | CommandStep::StopNamed(_) => self.stop_command(name),
             CommandStep::Wait(wait) => self.wait_for_command(name, wait),
+            CommandStep::Await(_) => self.await_request(name),
             CommandStep::Kill(_) => instances.named(name)?.kill(),
             CommandStep::Terminate(step) => instances.named(name).map(|it| {
                 it.terminate();
@@ -100,6 +105,25 @@ impl Session<'_, '_> {
             self.expect_status(name, status, wait.status)?;
         }
         self.runner.report(&format!("{} {}", label(name), describe(status)), ())
+    }
+
+    /// Gives up silently on an instance that sends no request, since it may be a standby.
+    fn await_request(&mut self, name: &str) -> Result<()> {
+        let deadline = Instant::now() + self.instances()?.command().timeout;
+        let journal = self.instances()?.journal.clone();
+        let journal = journal.context("this cluster does not record its clients' requests")?;
+        loop {
+            let mut own = supervision::all_entries(&journal).0;
+            own.retain(|it| it.sender.instance.as_deref() == Some(name));
+            let start = own.iter().rposition(|it| matches!(it.event, Event::Program { .. }));
+            let has_worked =
+                program_calls(&own[start.unwrap_or(0)..]).any(|it| it.is_for_group_or_partition());
+            let it = self.instances()?.named(name)?;
+            if has_worked || !it.is_alive() || it.is_waiting() || Instant::now() >= deadline {
+                return Ok(());
+            }
+            self.sleep(REQUEST_POLL_INTERVAL)?;
+        }
     }
 
     fn stop_command(&mut self, name: &str) -> Result<()> {

@@ -46,6 +46,8 @@ pub(super) struct Activity {
     pub(super) has_seen_step: bool,
     /// Whether the last instance to end exited with 0, or was sent SIGTERM.
     pub(super) has_succeeded: bool,
+    /// Whether `terminate-command` replaces instances, which may then have no time to end a transaction.
+    pub(super) is_replaced: bool,
     /// The next offset that a fetch would read, since the program last started from nothing.
     pub(super) positions: BTreeMap<PartitionId, i64>,
     /// The offset of each group that has looked it up or committed it since then. It is 0 if the
@@ -218,12 +220,8 @@ impl Activity {
     fn on_program(&mut self, change: ProgramChange, now: Duration) {
         match change {
             ProgramChange::Started => {
-                if self
-                    .history
-                    .interruptions
-                    .last()
-                    .is_some_and(|it| it.change == ProgramChange::Stopped)
-                {
+                let last = self.history.interruptions.last();
+                if self.is_replaced && last.is_some_and(|it| it.change == ProgramChange::Stopped) {
                     self.before_death.clone_from(&self.connections);
                 }
                 if self.alive == 0 {

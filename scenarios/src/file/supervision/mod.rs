@@ -340,6 +340,8 @@ impl<'a, 's, 'r> Supervisor<'a, 's, 'r> {
     fn read_journal(&mut self) -> bool {
         let page = self.journal.read(self.next_entry);
         self.next_entry = page.next;
+        let is_replaced = self.session.state.instances.as_ref().is_some_and(|it| it.has_replaced);
+        self.services.all.iter_mut().for_each(|it| it.activity.is_replaced = is_replaced);
         self.services.observe(&page, self.now)
     }
 
@@ -458,6 +460,7 @@ impl<'a, 's, 'r> Supervisor<'a, 's, 'r> {
                 || (is_broken && self.awaited.is_some()),
             has_open_transaction: !reading.open_transactions.is_empty(),
             expects_retry: activity.expects_retry(),
+            // A refused connection leaves nothing in the journal.
             is_backing_off: activity.is_backing_off()
                 || faults.iter().any(|it| it.fault.action == ClientFaultAction::Unreachable),
             has_unreached_fault: faults.iter().any(|it| it.hits == 0),

@@ -10,6 +10,7 @@ use super::{OutputCheck, Supervisor, all_entries};
 use crate::file::command::describe;
 use crate::file::instances::label;
 use crate::file::{MAIN_INSTANCE, printable};
+use crate::output::ViolationKind::{CheckFailed, WorkloadFailed};
 use crate::output::observation::suggest_output_topics;
 use crate::output::{End, Observation, listed, skipped_share_input, written_topics};
 
@@ -43,9 +44,13 @@ impl Supervisor<'_, '_, '_> {
 
     /// Compares the observation with the expectation, and reports the result.
     pub(super) fn conclude(self, observation: Observation) -> Result<()> {
-        let Self { session, expectation, journal, services, had_outage, .. } = self;
+        let Self { session, expectation, journal, services, had_outage, step, .. } = self;
         let entries = all_entries(&journal).0;
-        let comparison = expectation.compare(&observation, &entries)?;
+        let mut comparison = expectation.compare(&observation, &entries)?;
+        if step.workload_may_fail && observation.workload.as_ref().is_some_and(|it| !it.passed) {
+            comparison.violations.retain(|it| !matches!(it.kind, WorkloadFailed | CheckFailed));
+            comparison.not_checked.push("what the workload did not send, since it failed".into());
+        }
         let is_hit = session.state.injected.client_faults.iter().any(|it| it.hits > 0);
         let all = &mut session.instances()?.all;
         all.iter_mut().for_each(|it| it.is_awaited = true);

@@ -160,3 +160,21 @@ fn traffic_in_an_ignored_topic_is_neither_activity_nor_progress() {
         }
     }
 }
+
+#[test]
+fn only_an_instance_that_is_replaced_may_exit_with_an_open_transaction() {
+    let entries = [
+        program(json!("started")),
+        on(1, json!({ "event": "connected" })),
+        on(1, json!({ "api": "Produce", "transactional_id": "a", "partitions": at(0) })),
+        program(json!("stopped")),
+        on(1, json!({ "event": "disconnected", "reason": "" })),
+        program(json!({ "exited": { "status": 0 } })),
+    ];
+    for is_replaced in [false, true] {
+        let mut activity = Activity { is_replaced, ..observed(&entries) };
+        let started = serde_json::from_value(program(json!("started"))).expect("valid");
+        activity.observe(&started, Duration::ZERO);
+        assert_eq!(activity.is_orphaned_transaction("a"), Some(is_replaced));
+    }
+}

@@ -11,7 +11,7 @@ use crate::journal::{Delivery, Entry, Partition, Request};
 pub type PartitionId = (String, i32);
 
 /// The requests of the program under test.
-pub fn program_calls(entries: &[Entry]) -> impl DoubleEndedIterator<Item = Call<'_>> {
+pub fn program_calls(entries: &[Entry]) -> impl DoubleEndedIterator<Item = Call<'_>> + Clone {
     let own = entries.iter().enumerate().filter(|(_, entry)| entry.is_from_program());
     own.filter_map(|(position, entry)| Call::at(position, entry))
 }
@@ -62,6 +62,11 @@ impl<'a> Call<'a> {
     /// Whether the client waited for a response that never came.
     pub fn is_lost(self) -> bool {
         matches!(self.delivery, Delivery::Closed | Delivery::BrokerStopped)
+    }
+
+    /// Whether it shows that its sender has turned to its work.
+    pub fn is_for_group_or_partition(self) -> bool {
+        self.group.is_some() || !self.partitions.is_empty()
     }
 
     /// Whether it only discovers the cluster. Clients repeat such requests, also after errors.
