@@ -246,7 +246,7 @@ fn a_terminated_instance_is_replaced_and_gets_the_input_that_was_kept_back() {
     let project = Project::new(&[("a.yaml", sample), ("clients", CLIENTS)]);
     let service = [("--service", "a=@echo started >> log; while :; do get in g 1 | put out; done")];
     let printed = run(&project, RUN, &service, 0);
-    assert_contains(&printed, &["wait until the command is idle", "terminate the command `a`"]);
+    assert_contains(&printed, &["terminate the command `a`", "resume the paused request"]);
     assert_eq!(project.read("log"), "started\n".repeat(2));
 }
 
