@@ -124,7 +124,8 @@ fn a_search_names_a_service_that_did_nothing_and_a_topic_that_is_missing() {
 #[test]
 fn a_workload_that_waits_for_a_service_in_a_crash_loop_has_failed() {
     let _permit = permit::shared();
-    let project = project("steps: [expect-output: {restart: true, topics: [out]}]");
+    let project =
+        project("steps: [expect-output: {restart: true, topics: [out], workload_may_fail: true}]");
     let service =
         ("--service", "api=test ! -e ran && until test -e ran; do sleep 0.5; done; false");
     let printed = run(&project, RUN, &[service, ("--workload", "touch ran; sleep 600")], 1);

@@ -355,7 +355,10 @@ impl<E> Search<E> {
                     }
                 };
                 let result = &mut self.results[index];
-                (result.outcome, result.reason, result.time) = (outcome, reason, time);
+                // A retry that tests nothing does not clear the doubt of an earlier run.
+                if (result.outcome, outcome) != (Outcome::Inconclusive, Outcome::NotHit) {
+                    (result.outcome, result.reason, result.time) = (outcome, reason, time);
+                }
                 if index < self.singles.faults.len() {
                     self.singles.record(index, Some(outcome));
                 }
@@ -406,16 +409,10 @@ impl<E> Search<E> {
             self.shrinking.insert(candidate.origin, candidate);
             return;
         }
-        let (mut single, time) = (None, self.results[candidate.origin].time);
         if let [fault] = faults.as_slice() {
             self.failing.insert(fault.id);
-            single = self.singles.claim(fault);
         }
         let index = self.join_group(candidate);
-        if let Some(single) = single {
-            (self.results[single].outcome, self.results[single].time) = (Outcome::Failed, time);
-            self.groups[index].plans.push(single);
-        }
         self.rerun_next(index);
     }
 
@@ -491,6 +488,13 @@ impl<E> Search<E> {
         };
         let is_confirmed = best.is_confirmed() && group.doubt(&best).is_none();
         let has_new_cause = old_cause != Some(best.failure.cause);
+        if let ([fault], true) = (&best.plan.faults[..], is_confirmed)
+            && let Some(single) = self.singles.claim(fault)
+        {
+            let time = self.results[best.origin].time;
+            (self.results[single].outcome, self.results[single].time) = (Outcome::Failed, time);
+            group.plans.push(single);
+        }
         group.best = Some(best);
         self.rerun_next(index);
         match self.findings.iter().position(|group| *group == index) {

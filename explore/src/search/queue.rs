@@ -26,7 +26,10 @@ fn starts_instance(fault: &Fault) -> bool {
 
 /// Whether one of two faults could change what the other tests, even in separate waves.
 fn interfere(a: &Fault, b: &Fault) -> bool {
+    // After a batch has failed for good, the order of the whole run is not compared.
+    let fails = |it: &Fault| matches!(it.category, Category::BatchError | Category::FatalError);
     (starts_instance(a) && starts_instance(b))
+        || fails(a) != fails(b)
         || exclusive_resource(a).is_some_and(|it| exclusive_resource(b) == Some(it))
 }
 

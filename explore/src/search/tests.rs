@@ -213,7 +213,9 @@ fn a_kind_without_a_verdict_is_tried_again_and_then_keeps_the_search_from_passin
             let is_target =
                 plan.faults[0].kind.as_deref() == Some("long outages on Produce to invoices");
             attempts += usize::from(is_target);
-            if is_target && attempts <= failures {
+            if is_target && attempts == 3 && failures > 3 {
+                Trial::NotHit
+            } else if is_target && attempts <= failures {
                 Trial::Inconclusive(String::new())
             } else {
                 Trial::Passed
@@ -243,6 +245,11 @@ fn faults_share_a_run_and_are_separated_if_it_fails() {
     while let Some(task) = search.next_task() {
         shared += task.plan.faults.iter().filter(|it| it.wave > 0).count();
         assert!(task.plan.faults.iter().all(|it| it.wave == 0 || it.category != Category::Crash));
+        let has_category = |category| task.plan.faults.iter().any(|it| it.category == category);
+        let is_shared = task.plan.faults.iter().any(|it| it.wave > 0);
+        assert!(
+            !(is_shared && has_category(Category::BatchError) && has_category(Category::Leader))
+        );
         let is_broken = has(&task.plan, &culprit);
         let trial =
             if is_broken { unexplained(&task.plan, ViolationKind::Lost) } else { Trial::Passed };

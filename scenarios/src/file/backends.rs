@@ -55,7 +55,11 @@ impl ScenarioFile {
                 StepAction::Events(EventStep::Expect(_)) if is_kafka => {
                     ("reports no events", "simulated, real")
                 }
-                StepAction::Output(_) | StepAction::AwaitOutput(_) if is_kafka => {
+                StepAction::Output(_)
+                | StepAction::AwaitOutput(_)
+                | StepAction::Command(CommandStep::Await(_))
+                    if is_kafka =>
+                {
                     ("does not record a client's requests", "real")
                 }
                 StepAction::Command(_) | StepAction::Output(_) if !has_command => {

@@ -43,6 +43,8 @@ pub(super) struct RunState {
     /// `None` without a command.
     pub(super) instances: Option<Instances>,
     pub(super) workload: Workload,
+    /// Whether the workload was killed, because the services made no progress.
+    pub(super) has_abandoned_workload: bool,
     pub(super) data: Arc<Data>,
     pub(super) injected: Injected,
     /// The result of the last `expect-output` step.

@@ -94,6 +94,7 @@ impl Session<'_, '_> {
     pub(super) fn abandon_workload(&mut self) -> Result<()> {
         if let Workload::Running(process) = &mut self.state.workload {
             let status = process.kill()?;
+            self.state.has_abandoned_workload = true;
             let output = process.output() + "\nit did not end, and the services made no progress";
             self.end_workload(status, output)?;
         } else if self.state.workload.is_pending() {

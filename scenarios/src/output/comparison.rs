@@ -265,7 +265,8 @@ fn reported_failure(observation: &Observation, journal: &[Entry]) -> Option<Stri
         !batches().any(|it| {
             it.call.position > failed.call.position
                 && it.has_partition_of(*failed)
-                && it.call.producer_epoch == failed.call.producer_epoch
+                && (it.call.producer_id, it.call.producer_epoch)
+                    == (failed.call.producer_id, failed.call.producer_epoch)
                 && (it.partition.sequence, &it.partition.records)
                     == (failed.partition.sequence, &failed.partition.records)
         })

@@ -47,7 +47,8 @@ impl Supervisor<'_, '_, '_> {
         let Self { session, expectation, journal, services, had_outage, step, .. } = self;
         let entries = all_entries(&journal).0;
         let mut comparison = expectation.compare(&observation, &entries)?;
-        if step.workload_may_fail && observation.workload.as_ref().is_some_and(|it| !it.passed) {
+        let is_excused = step.workload_may_fail && !session.state.has_abandoned_workload;
+        if is_excused && observation.workload.as_ref().is_some_and(|it| !it.passed) {
             comparison.violations.retain(|it| !matches!(it.kind, WorkloadFailed | CheckFailed));
             comparison.not_checked.push("what the workload did not send, since it failed".into());
         }
