@@ -2,6 +2,7 @@
 
 #[cfg(feature = "host")]
 use crate::config::BrokerConfig;
+pub use crate::core::replica_manager::tasks::{ReplicaTask, run_task};
 #[cfg(feature = "host")]
 use crate::host::{Node, NodeOptions, StartError};
 

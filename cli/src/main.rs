@@ -20,6 +20,7 @@ mod lab;
 mod lesson;
 mod log_dirs;
 mod logging;
+mod model_check;
 mod progress;
 mod run_files;
 mod scenario;
@@ -78,6 +79,8 @@ enum Command {
     Lesson(lesson::LessonCommand),
     /// Run the deterministic simulator with random faults.
     Sim(sim::SimArguments),
+    /// Search every small failure of the replication rules for the shortest way to lose a record.
+    ModelCheck(model_check::ModelCheckArguments),
     /// Print a shell completion script.
     Completions(completions::CompletionsArguments),
 }
@@ -122,6 +125,7 @@ fn run() -> anyhow::Result<ExitCode> {
         Some(Command::Scenario(command)) => scenario::run(&command),
         Some(Command::Lesson(command)) => lesson::run(&command),
         Some(Command::Sim(arguments)) => sim::run(&arguments),
+        Some(Command::ModelCheck(arguments)) => return Ok(model_check::run(&arguments)),
         Some(Command::Completions(arguments)) => completions::run(&arguments, command()),
     }?;
     Ok(ExitCode::SUCCESS)

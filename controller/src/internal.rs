@@ -2,8 +2,22 @@
 
 use protocol::UnknownTaggedField;
 use protocol::messages::BrokerRegistrationRequest;
+use protocol::types::NodeId;
 
+use crate::PartitionImage;
+pub use crate::node::timeouts::fire_on;
 use crate::stand_in::{JoinRequest, JoinResponse};
+pub use crate::state::stepping::{Timeout, fire, hash_state};
+
+/// Whether the heartbeats of `node` must describe its log of `partition` (C09).
+pub fn must_report_log(partition: &PartitionImage, node: NodeId) -> bool {
+    !partition.has_leader() && partition.replicas.contains(&node)
+}
+
+/// Whether `node` could be elected, and so must report that it found no intact log at startup (C09).
+pub fn must_report_missing(partition: &PartitionImage, node: NodeId) -> bool {
+    must_report_log(partition, node) || partition.relies_on(node)
+}
 
 /// The request that checks a broker's `join` of a ZooKeeper stand-in, without applying its settings.
 pub fn join_dry_run(join: &JoinRequest) -> BrokerRegistrationRequest {

@@ -5,6 +5,7 @@
 //! repeats them, so a new active controller needs no stored state. Changes must be additive.
 
 use std::cmp::Ordering;
+use std::hash::{Hash, Hasher};
 
 use prost::Message;
 use protocol::UnknownTaggedField;
@@ -130,6 +131,24 @@ impl LogReport {
         epochs.is_some_and(|(ours, theirs)| ours < theirs) && self.high_watermark < other.log_end
     }
 
+    /// See [`crate::internal::hash_state`].
+    pub(crate) fn hash<H: Hasher>(&self, hasher: &mut H, on_epoch: fn(&mut H, LeaderEpoch)) {
+        let Self {
+            partition: _,
+            leader_epoch: _,
+            log_end,
+            high_watermark,
+            epochs,
+            last_deleted_epoch,
+        } = self;
+        (log_end, high_watermark, epochs.len()).hash(hasher);
+        for entry in epochs {
+            entry.start_offset.hash(hasher);
+            on_epoch(hasher, LeaderEpoch(entry.epoch));
+        }
+        on_epoch(hasher, last_deleted_epoch.map_or(LeaderEpoch::NONE, LeaderEpoch));
+    }
+
     pub(crate) fn partition(&self) -> (TopicId, i32) {
         self.partition.get()
     }
@@ -153,6 +172,15 @@ impl LogReport {
         let epochs = self.last_epoch().zip(other.last_epoch());
         let by_epoch = epochs.map_or(Ordering::Equal, |(ours, theirs)| ours.cmp(&theirs));
         by_epoch.then(self.log_end.cmp(&other.log_end))
+    }
+
+    /// Whether this log is known to have all of `other`'s records that can be committed.
+    pub(crate) fn may_replace(&self, other: &LogReport) -> bool {
+        // Without an epoch to compare, only the high watermark shows that the logs agree.
+        let is_comparable = other.last_epoch().or(other.last_deleted_epoch).is_some();
+        self.compare(other).is_ge()
+            && !self.is_abandoned_branch_of(other)
+            && (is_comparable || self.high_watermark >= other.log_end)
     }
 
     /// Whether this log has a higher epoch than `leader`'s only because of records that are not

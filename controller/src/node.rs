@@ -12,6 +12,7 @@
 
 mod describe;
 mod sink;
+pub(crate) mod timeouts;
 mod unregister;
 mod voter_changes;
 
@@ -59,8 +60,7 @@ pub struct NodeConfig {
     pub snapshot_bytes: u64,
     /// Maximum number of batches between snapshots.
     pub snapshot_batches: u64,
-    /// Batches retained before a snapshot, so that slightly lagging voters can catch up from the
-    /// log.
+    /// Batches retained before a snapshot, so that a lagging voter can catch up from the log.
     pub kept_batches: u64,
     /// Endpoints of the initial voters, for DescribeQuorum and the first voters record.
     pub endpoints: Vec<ControllerEndpoint>,

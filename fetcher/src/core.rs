@@ -86,7 +86,7 @@ pub(crate) enum InFlight {
 }
 
 /// The state machine of one fetcher, identified by leader and fetcher id. It does no network I/O.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct FetcherCore {
     leader: NodeId,
     fetcher_id: u32,

@@ -12,7 +12,7 @@ use crate::core::FetcherCore;
 
 const PARTITIONS_PER_REQUEST: usize = 256;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct LogStartSweep {
     /// [`ReplicaAccess::log_start_moves`] when the last sweep began.
     moves: Option<u64>,

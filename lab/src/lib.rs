@@ -28,6 +28,8 @@ mod error;
 mod frame;
 #[cfg(feature = "host")]
 pub mod host;
+#[doc(hidden)]
+pub mod internal;
 mod live;
 mod overview;
 mod pace;

@@ -133,6 +133,7 @@
 //! Safety invariants are asserted in release builds too, so a node stops rather than acknowledge
 //! data it could lose. Invalid input from a peer never panics; it returns a [`PartitionError`].
 
+mod alter_partition;
 pub mod bugs;
 // Only this workspace is compiled by its own Clippy run, so users see no deprecation.
 #[cfg_attr(clippy, deprecated = "use the successor that this adapter calls")]

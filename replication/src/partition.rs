@@ -8,10 +8,11 @@
 
 mod admission;
 mod effects;
-mod follower;
+pub(crate) mod follower;
 mod inspection;
 mod isr_change;
 mod leader;
+pub(crate) mod stepping;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -227,6 +227,11 @@ fn records_and_coordinator_actions_run_from_a_file() -> Result<()> {
 }
 
 #[test]
+fn single_messages_and_timers_run_from_a_file() -> Result<()> {
+    run_seeds(&sample("order-of-events.yaml")?, 2)
+}
+
+#[test]
 fn group_members_share_partitions_and_resume_from_committed_offsets() -> Result<()> {
     run_seeds(&sample("group-members.yaml")?, 2)
 }

@@ -28,6 +28,23 @@ pub fn fail_writeback(
     disk.fail_writeback(path)
 }
 
+/// Lets the records of `log` below `end` survive a power loss, without the log's knowledge.
+///
+/// # Errors
+/// `end` is out of range, or a storage failure.
+pub fn write_back(
+    disk: &crate::memory::SimDisk,
+    log: &crate::Log,
+    end: protocol::Offset,
+) -> crate::Result<()> {
+    let end = log.offset_metadata(end)?;
+    for base in log.segment_base_offsets().filter(|base| *base <= end.segment_base_offset) {
+        let len = if base == end.segment_base_offset { end.position as usize } else { usize::MAX };
+        disk.write_back(&log.dir().join(crate::files::file_name(base, crate::files::LOG)), len);
+    }
+    Ok(())
+}
+
 /// Whether `error` only reports that the log is waiting for its repair.
 pub fn is_awaiting_repair(error: &crate::LogError) -> bool {
     matches!(error, crate::LogError::Storage { action: crate::log::ACCESS_INTERRUPTED, .. })

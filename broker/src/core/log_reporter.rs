@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use controller::internal::{must_report_log, must_report_missing};
 use controller::log_reports::{LogReport, PartitionKey};
 use controller::{ClusterImage, ImageDelta};
 use parking_lot::Mutex;
@@ -44,9 +45,9 @@ impl LogReporter {
         let (node, logs) = (self.replicas.node(), self.replicas.logs());
         let mut missing = Vec::new();
         for (topic, index, partition) in image.partitions() {
-            let is_candidate = !partition.has_leader() && partition.replicas.contains(&node);
-            let matters = is_candidate || partition.relies_on(node);
-            if !matters || logs.may_be_offline(partition.directory_of(node)) {
+            if !must_report_missing(partition, node)
+                || logs.may_be_offline(partition.directory_of(node))
+            {
                 continue;
             }
             let topic_partition = TopicPartition::new(topic.name.clone(), index);
@@ -92,7 +93,7 @@ impl LogReporter {
         outdated.retain(|&(topic_id, index)| {
             updates.push(((topic_id, index), None));
             let image = metadata.image.partition(topic_id, index);
-            let image = image.filter(|image| !image.has_leader() && image.replicas.contains(&node));
+            let image = image.filter(|image| must_report_log(image, node));
             let Some((image, topic)) = image.zip(metadata.image.topic_name(topic_id)) else {
                 return false;
             };

@@ -40,6 +40,7 @@ mod log_dirs;
 #[cfg(target_os = "linux")]
 mod memory;
 mod metrics;
+mod model_check;
 mod moves;
 mod node_failures;
 mod open_files;

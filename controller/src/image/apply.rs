@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use protocol::types::{BrokerEpoch, LeaderEpoch, NodeId, Offset, ProducerId, TopicId, Uuid};
 
+use super::former_elr::MIN_INSYNC_REPLICAS;
 use super::quota::QuotaEntity;
 use super::{BrokerImage, ClusterImage, ImageDelta, PartitionImage, TopicImage};
 use crate::collections::update;
@@ -11,6 +12,7 @@ use crate::config::{ConfigResource, ConfigResourceType};
 use crate::records::{
     self, BrokerChange, Kind, MetadataRecord, Partition, PartitionChange, UnregisterBroker, uuid_of,
 };
+use crate::state::ELR_FEATURE;
 use crate::voters::VoterSet;
 
 /// A record is inconsistent with the image. The log is corrupt or from another cluster.
@@ -152,6 +154,9 @@ impl ClusterImage {
         } else {
             features.insert(feature.name.clone(), level);
         }
+        if feature.name == ELR_FEATURE {
+            self.clear_former_elr(None);
+        }
         delta.features_changed = true;
         Ok(())
     }
@@ -277,7 +282,9 @@ impl ClusterImage {
             .partitions
             .get_mut(&partition)
             .ok_or(ApplyError::UnknownPartition { topic, partition })?;
+        let previous = Arc::clone(image);
         Arc::make_mut(image).apply_change(change);
+        self.update_former_elr((topic, partition), &previous);
         delta.changed_partitions.insert((topic, partition));
         Ok(())
     }
@@ -289,6 +296,7 @@ impl ClusterImage {
     ) -> Result<(), ApplyError> {
         let topic = self.topics.get(&id).cloned().ok_or(ApplyError::UnknownTopic(id))?;
         self.topics.remove_mut(&id);
+        self.clear_former_elr(Some(id));
         self.topic_ids.remove_mut(&topic.name);
         self.similar_names.remove(&topic.name);
         self.partition_count -= topic.partitions.len();
@@ -316,6 +324,11 @@ impl ClusterImage {
             .and_then(ConfigResourceType::from_code)
             .ok_or(ApplyError::UnknownResourceType(record.resource_type))?;
         let resource = ConfigResource { kind, name: record.resource_name.as_str().into() };
+        if record.key == MIN_INSYNC_REPLICAS {
+            // With a lower value, records can commit without the former ELR.
+            let is_topic = kind == ConfigResourceType::Topic;
+            self.clear_former_elr(self.topic_id(&record.resource_name).filter(|_| is_topic));
+        }
         update(&mut self.configs, &resource, |configs| {
             let configs = Arc::make_mut(configs);
             match &record.value {

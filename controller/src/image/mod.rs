@@ -11,6 +11,7 @@ mod apply;
 mod broker;
 mod delta;
 pub mod directory_id;
+pub(crate) mod former_elr;
 pub mod quota;
 mod security;
 mod similar_names;
@@ -57,6 +58,8 @@ pub struct ClusterImage {
     pub(crate) similar_names: SimilarNames,
     /// The number of partitions of all topics.
     partition_count: usize,
+    /// See [`former_elr`]. Most partitions have no entry.
+    former_elr: SharedMap<(TopicId, i32), Vec<NodeId>>,
     pub(crate) configs: SharedMap<ConfigResource, Arc<ConfigMap>>,
     pub(crate) features: Arc<BTreeMap<String, i16>>,
     pub(crate) quotas: SharedMap<QuotaEntity, QuotaValues>,
@@ -105,6 +108,7 @@ impl Default for ClusterImage {
             topic_ids: SharedMap::default(),
             similar_names: SimilarNames::default(),
             partition_count: 0,
+            former_elr: SharedMap::default(),
             configs: SharedMap::default(),
             features: Arc::default(),
             quotas: SharedMap::default(),

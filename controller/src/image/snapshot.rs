@@ -24,11 +24,12 @@ impl ClusterImage {
         for id in self.former_voters.iter() {
             records.push(FormerVoter { node_id: id.get(), registered: true }.into());
         }
+        let mut changes = Vec::new();
         for topic in self.topics.values() {
             let record = Topic { name: topic.name.to_string(), topic_id: Some(topic.id.into()) };
             records.push(record.into());
             for (index, partition) in &topic.partitions {
-                records.push(partition.to_record(topic.id, *index).into());
+                changes.extend(self.write_partition((topic.id, *index), partition, &mut records));
             }
         }
         for (resource, configs) in self.configs.iter() {
@@ -42,6 +43,7 @@ impl ClusterImage {
                 record.into()
             }));
         }
+        records.extend(changes.into_iter().map(MetadataRecord::from));
         for (entity, quotas) in self.quotas.iter() {
             let quotas = quotas.iter();
             records.extend(quotas.map(|(key, value)| entity.record(key, Some(*value)).into()));

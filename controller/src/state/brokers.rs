@@ -4,6 +4,8 @@
 //! The batch that fences a broker or starts its shutdown also removes it from every ISR that has
 //! another member (INV-I11).
 
+use std::time::Duration;
+
 use protocol::ErrorCode;
 use protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest,
@@ -154,7 +156,7 @@ impl ControllerState {
             }
         }
         self.take_dirs_offline(id, &request.offline_log_dirs);
-        self.recover_partitions(now.monotonic);
+        self.recover_partitions(now.monotonic, Duration::ZERO);
         self.sessions.set_metadata_offset(id, Offset(request.current_metadata_offset));
         if next == BrokerControlState::ShutdownNow {
             // End the session, so that the next incarnation can register immediately.
@@ -247,9 +249,13 @@ impl ControllerState {
 
     pub(super) fn fence_one_stale_broker(&mut self, now: Instant) {
         if let Some(id) = self.sessions.stalest(&self.image, now) {
-            self.sessions.remove(id);
-            self.fence(id);
+            self.expire_session(id);
         }
+    }
+
+    pub(super) fn expire_session(&mut self, id: NodeId) {
+        self.sessions.remove(id);
+        self.fence(id);
     }
 
     pub(super) fn on_unregister_broker(

@@ -11,12 +11,11 @@ use protocol::types::TopicId;
 use super::{ApiError, ControllerState};
 use crate::config::{ConfigResource, ConfigResourceType};
 use crate::image::PartitionImage;
+pub(super) use crate::image::former_elr::MIN_INSYNC_REPLICAS;
 use crate::records::{Config, NodeList, PartitionChange};
 
 /// The feature's name.
-pub(super) const ELR_FEATURE: &str = "eligible.leader.replicas.version";
-/// The config that determines when replicas enter the ELR.
-pub(super) const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
+pub(crate) const ELR_FEATURE: &str = "eligible.leader.replicas.version";
 
 impl ControllerState {
     /// Whether the ELR feature is enabled.

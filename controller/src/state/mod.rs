@@ -31,12 +31,14 @@ mod reassignment;
 mod recovery;
 mod settings;
 mod stand_in;
+pub(crate) mod stepping;
 mod topics;
 
 #[cfg(test)]
 mod tests;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use protocol::messages::{ApiVersionsResponse, RequestBody, ResponseBody};
 use protocol::types::{BrokerEpoch, LeaderEpoch, NodeId, Offset};
@@ -50,7 +52,7 @@ use crate::config::{ConfigLayers, ConfigResource};
 use crate::image::{ClusterImage, ImageDelta};
 use crate::records::{ClusterBoot, FeatureLevel, MetadataRecord};
 use crate::voters::VoterSet;
-use eligible::ELR_FEATURE;
+pub(crate) use eligible::ELR_FEATURE;
 use heartbeat::BrokerSessions;
 use mutation_quota::MutationQuotas;
 use recovery::Recoveries;
@@ -97,7 +99,7 @@ fn code_and_message(outcome: Result<(), ApiError>) -> (i16, Option<String>) {
 }
 
 /// The working state of the active controller.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct ControllerState {
     config: ControllerConfig,
     image: ClusterImage,
@@ -246,7 +248,7 @@ impl ControllerState {
             self.sessions.compensate_for_stall(now.monotonic);
         }
         self.fence_one_stale_broker(now.monotonic);
-        self.recover_partitions(now.monotonic);
+        self.recover_partitions(now.monotonic, Duration::ZERO);
         if self.config.auto_leader_rebalance && now.monotonic >= self.next_rebalance {
             self.next_rebalance = now.monotonic + self.config.leader_imbalance_check_interval;
             self.elect_preferred_leaders();

@@ -25,14 +25,14 @@ const KEY: &str = "controller_mutation_rate";
 const MAX_BUCKETS: usize = 10_000;
 
 /// Token buckets and the request being charged.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct MutationQuotas {
     buckets: BTreeMap<QuotaKey, TokenBucket>,
     current: Option<QuotaRequest>,
 }
 
 /// The current request, if its client has a quota.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct QuotaRequest {
     client: QuotaKey,
     quota: f64,

@@ -13,6 +13,7 @@
 //! Reports are not replicated. Brokers repeat them, and the timeouts restart on failover.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
 use protocol::messages::BrokerHeartbeatRequest;
@@ -21,7 +22,7 @@ use replication::time::Instant;
 
 use super::ControllerState;
 use super::partition_change::Election;
-use crate::image::PartitionImage;
+use crate::image::{ClusterImage, PartitionImage};
 use crate::log_reports::{LogReport, LogReports};
 
 /// How long an election waits for a replica that may have the most complete log. This is the
@@ -34,7 +35,7 @@ const MAX_NAMED: usize = 10;
 
 type Key = (TopicId, i32);
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Received {
     log: LogReport,
     broker_epoch: BrokerEpoch,
@@ -43,7 +44,7 @@ struct Received {
 }
 
 /// What is known about one partition's logs during one leaderless epoch.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Recovery {
     leader_epoch: LeaderEpoch,
     reports: BTreeMap<NodeId, Received>,
@@ -52,7 +53,7 @@ struct Recovery {
 }
 
 /// The state of all recoveries.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Recoveries {
     partitions: BTreeMap<Key, Recovery>,
     /// Brokers of an older version, which send no reports.
@@ -66,6 +67,23 @@ impl Recoveries {
     /// A new incarnation may run a newer version.
     pub(super) fn on_registration(&mut self, id: NodeId) {
         self.non_reporting.remove(&id);
+    }
+
+    /// See [`super::stepping::hash_state`].
+    pub(super) fn hash<H: Hasher>(
+        &self,
+        image: &ClusterImage,
+        hasher: &mut H,
+        on_epoch: fn(&mut H, LeaderEpoch),
+    ) {
+        for Recovery { reports, lost, .. } in self.partitions.values() {
+            lost.iter().for_each(|id| id.hash(hasher));
+            for (id, Received { log, broker_epoch, .. }) in reports {
+                let is_current = image.broker(*id).is_some_and(|it| it.epoch == *broker_epoch);
+                (id, is_current).hash(hasher);
+                log.hash(hasher, on_epoch);
+            }
+        }
     }
 }
 
@@ -150,8 +168,9 @@ impl ControllerState {
         Some(recovery)
     }
 
-    /// Elects leaders for the partitions whose recovery can complete.
-    pub(super) fn recover_partitions(&mut self, now: Instant) {
+    /// Elects leaders for the partitions whose recovery can complete, as if each had waited for
+    /// `skipped` longer than it has.
+    pub(super) fn recover_partitions(&mut self, now: Instant, skipped: Duration) {
         let image = &self.image;
         self.recoveries.partitions.retain(|(topic, index), recovery| {
             image
@@ -165,7 +184,7 @@ impl ControllerState {
             else {
                 continue;
             };
-            match logs.choose(now) {
+            match logs.choose(now, skipped) {
                 Some(leader) => elected.push((*key, leader, logs.absent().next().is_some())),
                 None => {
                     waiting.push(*key);
@@ -259,7 +278,8 @@ impl ControllerState {
         let recovery = self.recoveries.partitions.get(&key)?;
         let partition = self.image.partition(key.0, key.1)?;
         let is_current = recovery.leader_epoch == partition.leader_epoch;
-        is_current.then_some(Logs { state: self, partition, recovery })
+        let former_elr = self.image.former_elr(key.0, key.1);
+        is_current.then_some(Logs { state: self, partition, former_elr, recovery })
     }
 }
 
@@ -267,6 +287,7 @@ impl ControllerState {
 struct Logs<'a> {
     state: &'a ControllerState,
     partition: &'a PartitionImage,
+    former_elr: &'a [NodeId],
     recovery: &'a Recovery,
 }
 
@@ -325,18 +346,30 @@ impl Logs<'_> {
         let is_ruled_out =
             |log: &LogReport| logs.clone().any(|(_, other)| log.lacks_deleted_record_of(other));
         let last_leader = last_leader.filter(|log| !is_ruled_out(log));
-        logs.clone()
+        let logs = logs
+            .clone()
             .filter(|(_, log)| !is_ruled_out(log))
-            .filter(|(_, log)| !last_leader.is_some_and(|last| log.is_abandoned_branch_of(last)))
-            .max_by(|a, b| a.1.compare(b.1).then(rank(a.0).cmp(&rank(b.0))))
-            .map(|(id, _)| id)
+            .filter(|(_, log)| !last_leader.is_some_and(|last| log.is_abandoned_branch_of(last)));
+        let order = |a: &(NodeId, &LogReport), b: &(NodeId, &LogReport)| {
+            a.1.compare(b.1).then(rank(a.0).cmp(&rank(b.0)))
+        };
+        // Each of these has every committed record, or has lost a suffix of them. The best of them
+        // is thus complete unless they have all lost data, and only a log that contains it may win.
+        let was_complete =
+            |id: NodeId| is_intact(id) && (self.former_elr.contains(&id) || listed[..] == [id]);
+        let anchor = logs.clone().filter(|(id, _)| was_complete(*id)).max_by(order);
+        logs.filter(|(id, log)| {
+            anchor.is_none_or(|(own, anchor)| *id == own || log.may_replace(anchor))
+        })
+        .max_by(order)
+        .map(|(id, _)| id)
     }
 
     /// The replica to elect now, or `None` to keep waiting.
-    fn choose(&self, now: Instant) -> Option<NodeId> {
+    fn choose(&self, now: Instant, skipped: Duration) -> Option<NodeId> {
         let listed = &self.partition.last_known_elr;
         let reported = || listed.iter().filter_map(|id| self.current(*id));
-        let waited = now.since(reported().map(|report| report.at).min()?);
+        let waited = now.since(reported().map(|report| report.at).min()?) + skipped;
         let have_listed_reported = reported().count() == listed.len();
         if waited >= RECOVERY_TIMEOUT {
             let has_records = reported().any(|report| !report.log.is_empty());

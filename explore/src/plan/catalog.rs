@@ -193,7 +193,8 @@ impl Catalog<'_> {
         let is_plain = self.site.api == ApiKey::OffsetCommit;
         let base = if is_plain { 0 } else { 10 };
         self.crash_before(base + 1);
-        self.crash_after(base + 3);
+        // This crash skips records, whereas one before the commit repeats them.
+        self.apart(" after a commit", |it| it.crash_after(base + 3));
         self.expire_members(7);
         self.expire_transaction(21);
         self.lose_response(base + 16);
@@ -214,7 +215,7 @@ impl Catalog<'_> {
         self.crash_before(1);
         self.lose_response(3);
         self.expire_transaction(4);
-        self.crash_after(5);
+        self.apart(" after a commit", |it| it.crash_after(5));
         let text = "hold the response to @ for 6 s, then lose it";
         self.add(11, Connection, text, pause([sleep(STALL_MS)]).after().discarded());
         self.fatal(17, ErrorCode::TransactionalIdAuthorizationFailed);

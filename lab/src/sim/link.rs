@@ -59,6 +59,11 @@ pub(super) fn encode(position: &Position, file: &str) -> Result<String> {
     })
 }
 
+/// The value of `#run=` that opens the scenario `file` at its start, unless it is too large.
+pub fn scenario_link(file: &str) -> Option<String> {
+    encode(&Position::Time(0), file).ok()
+}
+
 fn pack(prefix: &str, text: &str) -> Result<String> {
     let mut encoder = ZlibEncoder::new(Vec::new(), Compression::best());
     let packed = encoder.write_all(text.as_bytes()).and_then(|()| encoder.finish());

@@ -10,7 +10,7 @@
 mod attempt;
 mod export;
 mod inspect;
-mod link;
+pub(crate) mod link;
 mod reading;
 mod run;
 mod tap;

@@ -36,6 +36,22 @@ const AcknowledgeTypeRelease AcknowledgeType = "release"
 const AcknowledgeTypeReject AcknowledgeType = "reject"
 const AcknowledgeTypeRenew AcknowledgeType = "renew"
 
+// Task: Work that a node otherwise does when a timer fires.
+type Task string
+
+const TaskExpireSession Task = "expire-session"
+const TaskRebalance Task = "rebalance"
+const TaskEndRecoveryWait Task = "end-recovery-wait"
+const TaskExpireRecovery Task = "expire-recovery"
+const TaskSuspendMaintenance Task = "suspend-maintenance"
+const TaskExpireFollowers Task = "expire-followers"
+const TaskCheckpointEpochs Task = "checkpoint-epochs"
+const TaskCheckpointLogStart Task = "checkpoint-log-start"
+const TaskCheckpointHighWatermark Task = "checkpoint-high-watermark"
+const TaskWriteBack Task = "write-back"
+const TaskDeleteRecords Task = "delete-records"
+const TaskRetention Task = "retention"
+
 // Role: The role that a replica believes it has.
 type Role string
 
@@ -1258,6 +1274,80 @@ type ReadReplica struct {
 // ActionName implements [Action].
 func (ReadReplica) ActionName() string { return "read-replica" }
 
+// Deliver: Lets the newest held message of one type pass, and keeps the `hold`.
+//
+// Waits up to 3 s for such a message, and then lets the cluster run for 10 ms. For
+// `metadata-stream`, one metadata batch passes.
+type Deliver struct {
+	// The type of message, as for `hold`.
+	Message string `json:"message"`
+
+	// Whether to deliver a request that its sender has abandoned.
+	Abandoned *bool `json:"abandoned,omitzero"`
+
+	// The number of messages or metadata batches, from 1 to 1000. The default is 1.
+	Count *int `json:"count,omitzero"`
+
+	// The sending node. The default is any.
+	From *int `json:"from,omitzero"`
+
+	// Whether the request times out as it is delivered, so that its response is lost.
+	LoseResponse *bool `json:"lose_response,omitzero"`
+
+	// Whether the held request is lost and times out, so that the sender's next one is delivered.
+	Next *bool `json:"next,omitzero"`
+
+	// The receiving node. The default is any.
+	To *int `json:"to,omitzero"`
+}
+
+// ActionName implements [Action].
+func (Deliver) ActionName() string { return "deliver" }
+
+// RunTask: Makes a node do now what it otherwise does when a timer fires.
+//
+// The cluster then runs for 10 ms, or for 150 ms after a task of the controller. These are the
+// controller's tasks:
+//
+//   - `expire-session` ends the session of `node`, and fences it.
+//   - `rebalance` elects the preferred replicas that are in sync.
+//   - `end-recovery-wait` and `expire-recovery` end the wait of a leaderless partition for the
+//     brokers that are down, and for any replica (C09).
+//
+// `suspend-maintenance` stops `node` from running checkpoints, flushes and retention by
+// itself, also after a restart. The other tasks need `node` and `topic`:
+//
+//   - `expire-followers` checks the leader's ISR as if `followers` had lagged for
+//     `replica.lag.time.max.ms`.
+//   - `checkpoint-epochs`, `checkpoint-log-start` and `checkpoint-high-watermark` write one
+//     checkpoint file.
+//   - `write-back` lets the records below `offset` survive a `power-loss`.
+//   - `delete-records` raises the leader's log start offset to its high watermark, and does
+//     not wait for the followers.
+//   - `retention` deletes the segments that breach retention.
+type RunTask struct {
+	// The work to do.
+	Task Task `json:"task"`
+
+	// The lagging followers, for `expire-followers`.
+	Followers []int `json:"followers,omitzero"`
+
+	// The broker, unless the task is `rebalance`, `end-recovery-wait` or `expire-recovery`.
+	Node *int `json:"node,omitzero"`
+
+	// The first offset that stays unsynced, for `write-back`.
+	Offset *int `json:"offset,omitzero"`
+
+	// Partition index. The default is 0.
+	Partition *int `json:"partition,omitzero"`
+
+	// The topic, for a task of one replica.
+	Topic string `json:"topic,omitzero"`
+}
+
+// ActionName implements [Action].
+func (RunTask) ActionName() string { return "run-task" }
+
 // Wait: Waits until a condition holds.
 //
 // Every argument that is set must hold. After `timeout_ms`, the action fails and reports the
@@ -1337,7 +1427,9 @@ type Wait struct {
 
 	// The values, in any order, that a `produce` action had acknowledged and that the leader no
 	// longer has at their offset. Records below the log start were deleted, not lost. A gap in a
-	// compacted log may be listed or omitted, and is reported as not checked.
+	// compacted log may be listed or omitted, and is reported as not checked. A `pending` produce
+	// counts once its acknowledgement has arrived in the simulator, and elsewhere once it has been
+	// awaited.
 	Lost []string `json:"lost,omitzero"`
 
 	// The brokers in a Metadata response, in any order.
@@ -1356,8 +1448,7 @@ type Wait struct {
 	// The replica's high watermark is at least this.
 	MinHighWatermark *int `json:"min_high_watermark,omitzero"`
 
-	// At least this many records are `lost`. A `pending` produce counts once its acknowledgement
-	// has arrived in the simulator, and elsewhere once it has been awaited.
+	// At least this many records are `lost`.
 	MinLost *int `json:"min_lost,omitzero"`
 
 	// The replica that `role`, `own_isr`, `has_log`, `leader_epoch`, the offsets and `values`
@@ -1476,7 +1567,9 @@ type Expect struct {
 
 	// The values, in any order, that a `produce` action had acknowledged and that the leader no
 	// longer has at their offset. Records below the log start were deleted, not lost. A gap in a
-	// compacted log may be listed or omitted, and is reported as not checked.
+	// compacted log may be listed or omitted, and is reported as not checked. A `pending` produce
+	// counts once its acknowledgement has arrived in the simulator, and elsewhere once it has been
+	// awaited.
 	Lost []string `json:"lost,omitzero"`
 
 	// The brokers in a Metadata response, in any order.
@@ -1495,8 +1588,7 @@ type Expect struct {
 	// The replica's high watermark is at least this.
 	MinHighWatermark *int `json:"min_high_watermark,omitzero"`
 
-	// At least this many records are `lost`. A `pending` produce counts once its acknowledgement
-	// has arrived in the simulator, and elsewhere once it has been awaited.
+	// At least this many records are `lost`.
 	MinLost *int `json:"min_lost,omitzero"`
 
 	// The replica that `role`, `own_isr`, `has_log`, `leader_epoch`, the offsets and `values`
@@ -1609,6 +1701,8 @@ func All() []Action {
 		ListOffsets{},
 		EpochEnd{},
 		ReadReplica{},
+		Deliver{},
+		RunTask{},
 		Wait{},
 		Expect{},
 		Sleep{},

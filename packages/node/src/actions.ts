@@ -15,6 +15,9 @@ export type When = "before" | "after";
 /** What a member does with a record that it has acquired. */
 export type AcknowledgeType = "accept" | "release" | "reject" | "renew";
 
+/** Work that a node otherwise does when a timer fires. */
+export type Task = "expire-session" | "rebalance" | "end-recovery-wait" | "expire-recovery" | "suspend-maintenance" | "expire-followers" | "checkpoint-epochs" | "checkpoint-log-start" | "checkpoint-high-watermark" | "write-back" | "delete-records" | "retention";
+
 /** The role that a replica believes it has. */
 export type Role = "leader" | "follower" | "offline";
 
@@ -1023,6 +1026,67 @@ export interface ReadReplica {
 }
 
 /**
+ * Lets the newest held message of one type pass, and keeps the `hold`.
+ *
+ * Waits up to 3 s for such a message, and then lets the cluster run for 10 ms. For
+ * `metadata-stream`, one metadata batch passes.
+ */
+export interface Deliver {
+  /** The type of message, as for `hold`. */
+  message: string;
+  /** Whether to deliver a request that its sender has abandoned. */
+  abandoned?: boolean;
+  /** The number of messages or metadata batches, from 1 to 1000. The default is 1. */
+  count?: number;
+  /** The sending node. The default is any. */
+  from?: number;
+  /** Whether the request times out as it is delivered, so that its response is lost. */
+  lose_response?: boolean;
+  /** Whether the held request is lost and times out, so that the sender's next one is delivered. */
+  next?: boolean;
+  /** The receiving node. The default is any. */
+  to?: number;
+}
+
+/**
+ * Makes a node do now what it otherwise does when a timer fires.
+ *
+ * The cluster then runs for 10 ms, or for 150 ms after a task of the controller. These are the
+ * controller's tasks:
+ *
+ * - `expire-session` ends the session of `node`, and fences it.
+ * - `rebalance` elects the preferred replicas that are in sync.
+ * - `end-recovery-wait` and `expire-recovery` end the wait of a leaderless partition for the
+ *   brokers that are down, and for any replica (C09).
+ *
+ * `suspend-maintenance` stops `node` from running checkpoints, flushes and retention by itself,
+ * also after a restart. The other tasks need `node` and `topic`:
+ *
+ * - `expire-followers` checks the leader's ISR as if `followers` had lagged for
+ *   `replica.lag.time.max.ms`.
+ * - `checkpoint-epochs`, `checkpoint-log-start` and `checkpoint-high-watermark` write one
+ *   checkpoint file.
+ * - `write-back` lets the records below `offset` survive a `power-loss`.
+ * - `delete-records` raises the leader's log start offset to its high watermark, and does not
+ *   wait for the followers.
+ * - `retention` deletes the segments that breach retention.
+ */
+export interface RunTask {
+  /** The work to do. */
+  task: Task;
+  /** The lagging followers, for `expire-followers`. */
+  followers?: ReadonlyArray<number>;
+  /** The broker, unless the task is `rebalance`, `end-recovery-wait` or `expire-recovery`. */
+  node?: number;
+  /** The first offset that stays unsynced, for `write-back`. */
+  offset?: number;
+  /** Partition index. The default is 0. */
+  partition?: number;
+  /** The topic, for a task of one replica. */
+  topic?: string;
+}
+
+/**
  * Waits until a condition holds.
  *
  * Every argument that is set must hold. After `timeout_ms`, the action fails and reports the
@@ -1097,7 +1161,9 @@ export interface Wait {
   /**
    * The values, in any order, that a `produce` action had acknowledged and that the leader no
    * longer has at their offset. Records below the log start were deleted, not lost. A gap in a
-   * compacted log may be listed or omitted, and is reported as not checked.
+   * compacted log may be listed or omitted, and is reported as not checked. A `pending` produce
+   * counts once its acknowledgement has arrived in the simulator, and elsewhere once it has
+   * been awaited.
    */
   lost?: ReadonlyArray<string | number | boolean>;
   /** The brokers in a Metadata response, in any order. */
@@ -1113,10 +1179,7 @@ export interface Wait {
   min_duplicated?: number;
   /** The replica's high watermark is at least this. */
   min_high_watermark?: number;
-  /**
-   * At least this many records are `lost`. A `pending` produce counts once its acknowledgement
-   * has arrived in the simulator, and elsewhere once it has been awaited.
-   */
+  /** At least this many records are `lost`. */
   min_lost?: number;
   /**
    * The replica that `role`, `own_isr`, `has_log`, `leader_epoch`, the offsets and `values`
@@ -1225,7 +1288,9 @@ export interface Expect {
   /**
    * The values, in any order, that a `produce` action had acknowledged and that the leader no
    * longer has at their offset. Records below the log start were deleted, not lost. A gap in a
-   * compacted log may be listed or omitted, and is reported as not checked.
+   * compacted log may be listed or omitted, and is reported as not checked. A `pending` produce
+   * counts once its acknowledgement has arrived in the simulator, and elsewhere once it has
+   * been awaited.
    */
   lost?: ReadonlyArray<string | number | boolean>;
   /** The brokers in a Metadata response, in any order. */
@@ -1241,10 +1306,7 @@ export interface Expect {
   min_duplicated?: number;
   /** The replica's high watermark is at least this. */
   min_high_watermark?: number;
-  /**
-   * At least this many records are `lost`. A `pending` produce counts once its acknowledgement
-   * has arrived in the simulator, and elsewhere once it has been awaited.
-   */
+  /** At least this many records are `lost`. */
   min_lost?: number;
   /**
    * The replica that `role`, `own_isr`, `has_log`, `leader_epoch`, the offsets and `values`
@@ -1403,6 +1465,10 @@ export interface Actions {
   "epoch-end": EpochEnd;
   /** Reads one replica's files, including uncommitted and aborted records. */
   "read-replica": ReadReplica;
+  /** Lets the newest held message of one type pass, and keeps the `hold`. */
+  "deliver": Deliver;
+  /** Makes a node do now what it otherwise does when a timer fires. */
+  "run-task": RunTask;
   /** Waits until a condition holds. */
   "wait": Wait;
   /** Fails unless a condition holds. */
@@ -1470,6 +1536,8 @@ export const actionNames = [
   "list-offsets",
   "epoch-end",
   "read-replica",
+  "deliver",
+  "run-task",
   "wait",
   "expect",
   "sleep",

@@ -41,6 +41,22 @@ AcknowledgeType: TypeAlias = Literal[
 ]
 """What a member does with a record that it has acquired."""
 
+Task: TypeAlias = Literal[
+    "expire-session",
+    "rebalance",
+    "end-recovery-wait",
+    "expire-recovery",
+    "suspend-maintenance",
+    "expire-followers",
+    "checkpoint-epochs",
+    "checkpoint-log-start",
+    "checkpoint-high-watermark",
+    "write-back",
+    "delete-records",
+    "retention",
+]
+"""Work that a node otherwise does when a timer fires."""
+
 Role: TypeAlias = Literal[
     "leader",
     "follower",
@@ -1194,6 +1210,75 @@ class ReadReplica(Action):
 
 
 @dataclass(frozen=True)
+class Deliver(Action):
+    """Lets the newest held message of one type pass, and keeps the `hold`.
+
+    Waits up to 3 s for such a message, and then lets the cluster run for 10 ms. For
+    `metadata-stream`, one metadata batch passes.
+    """
+
+    NAME: ClassVar[str] = "deliver"
+    message: str
+    """The type of message, as for `hold`."""
+    _: KW_ONLY
+    abandoned: bool | None = None
+    """Whether to deliver a request that its sender has abandoned."""
+    count: int | None = None
+    """The number of messages or metadata batches, from 1 to 1000. The default is 1."""
+    from_: int | None = None
+    """The sending node. The default is any."""
+    lose_response: bool | None = None
+    """Whether the request times out as it is delivered, so that its response is lost."""
+    next: bool | None = None
+    """Whether the held request is lost and times out, so that the sender's next one is
+    delivered.
+    """
+    to: int | None = None
+    """The receiving node. The default is any."""
+
+
+@dataclass(frozen=True)
+class RunTask(Action):
+    """Makes a node do now what it otherwise does when a timer fires.
+
+    The cluster then runs for 10 ms, or for 150 ms after a task of the controller. These are
+    the controller's tasks:
+
+    - `expire-session` ends the session of `node`, and fences it.
+    - `rebalance` elects the preferred replicas that are in sync.
+    - `end-recovery-wait` and `expire-recovery` end the wait of a leaderless partition for the
+      brokers that are down, and for any replica (C09).
+
+    `suspend-maintenance` stops `node` from running checkpoints, flushes and retention by
+    itself, also after a restart. The other tasks need `node` and `topic`:
+
+    - `expire-followers` checks the leader's ISR as if `followers` had lagged for
+      `replica.lag.time.max.ms`.
+    - `checkpoint-epochs`, `checkpoint-log-start` and `checkpoint-high-watermark` write one
+      checkpoint file.
+    - `write-back` lets the records below `offset` survive a `power-loss`.
+    - `delete-records` raises the leader's log start offset to its high watermark, and does
+      not wait for the followers.
+    - `retention` deletes the segments that breach retention.
+    """
+
+    NAME: ClassVar[str] = "run-task"
+    task: Task
+    """The work to do."""
+    _: KW_ONLY
+    followers: Sequence[int] | None = None
+    """The lagging followers, for `expire-followers`."""
+    node: int | None = None
+    """The broker, unless the task is `rebalance`, `end-recovery-wait` or `expire-recovery`."""
+    offset: int | None = None
+    """The first offset that stays unsynced, for `write-back`."""
+    partition: int | None = None
+    """Partition index. The default is 0."""
+    topic: str | None = None
+    """The topic, for a task of one replica."""
+
+
+@dataclass(frozen=True)
 class Wait(Action):
     """Waits until a condition holds.
 
@@ -1265,7 +1350,9 @@ class Wait(Action):
     lost: Sequence[str | int | bool] | None = None
     """The values, in any order, that a `produce` action had acknowledged and that the leader no
     longer has at their offset. Records below the log start were deleted, not lost. A gap in a
-    compacted log may be listed or omitted, and is reported as not checked.
+    compacted log may be listed or omitted, and is reported as not checked. A `pending`
+    produce counts once its acknowledgement has arrived in the simulator, and elsewhere once
+    it has been awaited.
     """
     metadata_brokers: Sequence[int] | None = None
     """The brokers in a Metadata response, in any order."""
@@ -1280,9 +1367,7 @@ class Wait(Action):
     min_high_watermark: int | None = None
     """The replica's high watermark is at least this."""
     min_lost: int | None = None
-    """At least this many records are `lost`. A `pending` produce counts once its acknowledgement
-    has arrived in the simulator, and elsewhere once it has been awaited.
-    """
+    """At least this many records are `lost`."""
     node: Target | None = None
     """The replica that `role`, `own_isr`, `has_log`, `leader_epoch`, the offsets and `values`
     refer to. The default is the leader. Without `topic`, the node whose own view
@@ -1384,7 +1469,9 @@ class Expect(Action):
     lost: Sequence[str | int | bool] | None = None
     """The values, in any order, that a `produce` action had acknowledged and that the leader no
     longer has at their offset. Records below the log start were deleted, not lost. A gap in a
-    compacted log may be listed or omitted, and is reported as not checked.
+    compacted log may be listed or omitted, and is reported as not checked. A `pending`
+    produce counts once its acknowledgement has arrived in the simulator, and elsewhere once
+    it has been awaited.
     """
     metadata_brokers: Sequence[int] | None = None
     """The brokers in a Metadata response, in any order."""
@@ -1399,9 +1486,7 @@ class Expect(Action):
     min_high_watermark: int | None = None
     """The replica's high watermark is at least this."""
     min_lost: int | None = None
-    """At least this many records are `lost`. A `pending` produce counts once its acknowledgement
-    has arrived in the simulator, and elsewhere once it has been awaited.
-    """
+    """At least this many records are `lost`."""
     node: Target | None = None
     """The replica that `role`, `own_isr`, `has_log`, `leader_epoch`, the offsets and `values`
     refer to. The default is the leader. Without `topic`, the node whose own view

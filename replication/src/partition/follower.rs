@@ -11,6 +11,12 @@ use crate::log_offset::LogOffsetMetadata;
 use crate::trace::{Event, Why};
 use protocol::{LeaderEpoch, Offset};
 
+/// Whether the replica follows the leader of `leader_epoch`, so that its fetcher may change the log
+/// (T10).
+pub fn follows(state: &PartitionState, leader_epoch: LeaderEpoch) -> bool {
+    matches!(state.role, Role::Follower) && state.leader_epoch == leader_epoch
+}
+
 impl PartitionState {
     /// Transitions to follower. Any leader epoch increase restarts the fetcher, even with the same
     /// leader, because the logs may have diverged in a skipped epoch (T07). It also wakes all

@@ -351,6 +351,16 @@ impl SimDisk {
         Ok(())
     }
 
+    /// Makes the first `len` bytes of a file durable, as the operating system does in its own time.
+    pub(crate) fn write_back(&self, path: &Path, len: usize) {
+        if let Some(Entry::File(file)) = self.state.lock().current.get(path) {
+            let mut file = file.lock();
+            if len > file.durable.len() {
+                file.durable = file.bytes.iter().copied().take(len).collect();
+            }
+        }
+    }
+
     /// Flips one bit in both the cached and the durable contents of a file, simulating bit rot.
     pub fn flip_bit(&self, path: &Path, byte: usize, bit: u8) -> io::Result<()> {
         let state = self.state.lock();

@@ -101,15 +101,16 @@ arguments! {
         pub values: Option<Vec<Text>>,
         /// The values, in any order, that a `produce` action had acknowledged and that the leader
         /// no longer has at their offset. Records below the log start were deleted, not lost.
-        /// A gap in a compacted log may be listed or omitted, and is reported as not checked.
+        /// A gap in a compacted log may be listed or omitted, and is reported as not checked. A
+        /// `pending` produce counts once its acknowledgement has arrived in the simulator, and
+        /// elsewhere once it has been awaited.
         pub lost: Option<Vec<Text>>,
         /// The values, in any order, that are in the leader's log more than once and more often
         /// than `produce` actions had them acknowledged or sent them with `acks=0`. A value that
         /// was written twice but acknowledged once thus counts, and so does one that another client
         /// wrote twice.
         pub duplicated: Option<Vec<Text>>,
-        /// At least this many records are `lost`. A `pending` produce counts once its
-        /// acknowledgement has arrived in the simulator, and elsewhere once it has been awaited.
+        /// At least this many records are `lost`.
         pub min_lost: Option<usize>,
         /// The `duplicated` values have at least this many surplus copies together. The copy of a
         /// produce that is still in flight does not count yet.

@@ -14,7 +14,7 @@ use protocol::{RequestBody, ResponseBody, Uuid};
 use replication::trace::Event;
 use storage::DynDisk;
 
-use crate::action::Plane;
+use crate::action::{Deliver, Plane, RunTask};
 use crate::journal::Journal;
 use crate::snapshot::State;
 use crate::{Action, BackendKind, ClientFault, Error, ErrorKind, MessageType, NodeId, Snapshot};
@@ -286,6 +286,16 @@ pub trait Driver {
     #[doc(hidden)]
     fn expire(&mut self, _node: NodeId, _expiry: &Expiry) -> Result<Vec<String>> {
         unsupported(self.kind(), "expiring members and transactions")
+    }
+
+    /// Performs the `deliver` action for messages of this type.
+    fn deliver(&mut self, _message: MessageType, _deliver: &Deliver) -> Result<()> {
+        unsupported(self.kind(), "delivering single messages")
+    }
+
+    /// Performs the `run-task` action.
+    fn run_task(&mut self, _task: &RunTask) -> Result<()> {
+        unsupported(self.kind(), "running periodic work on demand")
     }
 
     /// Gives a broker that is down a new client address for its next start, or with `restore` its

@@ -82,13 +82,13 @@ impl Simulation {
         let now = self.now();
         let Some(node) = self.nodes.get_mut(&id) else { return NEVER };
         let Some(process) = &mut node.running else { return NEVER };
-        let replicas = &process.broker.replicas;
-        if process.disk_jobs.is_none() && !node.sync_latency.is_zero() {
+        let (replicas, is_suspended) = (&process.broker.replicas, node.is_maintenance_suspended);
+        if process.disk_jobs.is_none() && (is_suspended || !node.sync_latency.is_zero()) {
             let workers = Workers { woken: Arc::default(), outbox: process.outbox.clone() };
             replicas.logs().set_workers(Box::new(workers.clone()));
             process.disk_jobs = Some(DiskJobs { workers, due: [now; 2], completes: [None; 2] });
         }
-        let Some(jobs) = &mut process.disk_jobs else { return NEVER };
+        let Some(jobs) = process.disk_jobs.as_mut().filter(|_| !is_suspended) else { return NEVER };
         let mut next = NEVER;
         for (at, job) in JOBS.into_iter().enumerate() {
             let woken = &jobs.workers.woken[at];

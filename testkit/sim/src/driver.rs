@@ -7,7 +7,7 @@ use anyhow::{Context, Result, bail};
 use protocol::{NodeId, RequestBody, ResponseBody, Uuid};
 use storage::DynDisk;
 use testkit_client::{CLIENT_ID, INTERNAL_CLIENT_ID};
-use testkit_model::action::Plane;
+use testkit_model::action::{Deliver, Plane, RunTask};
 use testkit_model::driver::{
     Expiry, LinkEffect, LinkFault, NodeFiles, NodeOperation, Pending, Process, Request, TraceEvent,
 };
@@ -311,6 +311,14 @@ impl Driver for SimDriver<'_> {
         let expired = process.context("it is not running")?.broker.expire(expiry);
         self.0.settle(NodeId(node), Woken { controller: false, broker: true })?;
         expired.map_err(anyhow::Error::msg)
+    }
+
+    fn deliver(&mut self, message: MessageType, deliver: &Deliver) -> Result<()> {
+        self.0.deliver_held(kind_of(message), deliver)
+    }
+
+    fn run_task(&mut self, task: &RunTask) -> Result<()> {
+        self.0.run_task(task)
     }
 
     /// Only Metadata responses show the address, since messages are routed by node id.

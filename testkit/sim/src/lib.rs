@@ -28,6 +28,7 @@
 //! | `control`, `query`, `snapshot` | actions on a cluster; queries and waits |
 //! | `disk_actions`, `volumes`, `disk_jobs` | power loss; full, wiped, restored and stalled disks |
 //! | `driver` | the primitives behind [`Simulation::perform`] |
+//! | `stepping` | one held message at a time, and timers on demand |
 //! | `network`, `disk`, `quorum_storage`, `clock`, `random` | the simulated environment |
 //! | `clients` | producers, consumers and group members |
 //! | `client_faults`, `journal` | faults in the requests of those clients; the client journal |
@@ -67,6 +68,7 @@ mod setup;
 mod share_connections;
 mod share_groups;
 mod snapshot;
+mod stepping;
 mod timer;
 mod trace_lines;
 mod violations;

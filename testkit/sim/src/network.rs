@@ -331,7 +331,8 @@ impl Network {
         self.pass(now, envelope)
     }
 
-    fn pass(&mut self, now: Instant, envelope: SimMessage) -> Delivery {
+    /// Like [`Network::route`], but no hold applies.
+    pub(super) fn pass(&mut self, now: Instant, envelope: SimMessage) -> Delivery {
         let is_local = envelope.from == envelope.to;
         if !is_local && self.blocks(&envelope) {
             return Delivery::Lost;
@@ -502,6 +503,17 @@ impl Network {
             return Vec::new();
         };
         hold.messages.into_iter().map(|envelope| self.pass(now, envelope)).collect()
+    }
+
+    /// Removes the last held message that matches, and keeps its hold.
+    pub(super) fn take_newest(
+        &mut self,
+        pattern: Pattern,
+        is_suitable: impl Fn(&SimMessage) -> bool,
+    ) -> Option<SimMessage> {
+        self.holds.values_mut().find_map(|Hold { messages, .. }| {
+            messages.remove(messages.iter().rposition(|it| pattern.matches(it) && is_suitable(it))?)
+        })
     }
 
     /// Removes a hold and drops its messages.

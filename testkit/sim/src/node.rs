@@ -150,6 +150,8 @@ pub struct SimNode {
     pub(super) syncs_seen: u64,
     /// Syncs are slow, or the node is still blocked on one that was.
     pub(super) is_stalled: bool,
+    /// Flushes and log maintenance run only on demand.
+    pub(super) is_maintenance_suspended: bool,
     /// A scheduled crash, and the number of log cleaner mutations left before it.
     pub(super) cleaner_crash: Option<(CrashKind, u64)>,
     /// Events received while frozen.
@@ -197,6 +199,7 @@ impl SimNode {
             sync_latency: Duration::ZERO,
             syncs_seen: 0,
             is_stalled: false,
+            is_maintenance_suspended: false,
             cleaner_crash: None,
             backlog: Vec::new(),
         }

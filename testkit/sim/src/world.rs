@@ -513,7 +513,7 @@ impl Simulation {
         }
     }
 
-    fn on_rpc_timeout(&mut self, id: u64) -> Result<()> {
+    pub(super) fn on_rpc_timeout(&mut self, id: u64) -> Result<()> {
         let Some(rpc) = self.rpcs.get(&id).copied() else {
             return Ok(());
         };

@@ -39,6 +39,7 @@ mod rule_coverage;
 mod share_actions;
 mod share_groups;
 mod snapshots;
+mod stepping_actions;
 mod support;
 mod trace_events;
 mod transactions;

@@ -16,7 +16,7 @@ const CRATE_LAYERS: &[&[&str]] = &[
     &["testkit"],
     &["scenarios"],
     &["lab"],
-    &["explore"],
+    &["explore", "model-check"],
     &["cli", "bench"],
 ];
 

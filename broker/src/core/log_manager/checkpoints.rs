@@ -78,7 +78,7 @@ impl LogManager {
         );
     }
 
-    pub(super) fn checkpoint_log_starts(&self, events: &mut Vec<LogEvent>) {
+    pub(crate) fn checkpoint_log_starts(&self, events: &mut Vec<LogEvent>) {
         self.write_checkpoints(
             |replica| replica.log.checkpointed_log_start(),
             |dir, offsets| dir.write_log_start_offsets(offsets),

@@ -244,7 +244,7 @@ impl LogManager {
         Ok(Maintained::Synced { has_flushed_segments })
     }
 
-    fn delete_old_segments(&self, now: Now, events: &mut Vec<LogEvent>) {
+    pub(crate) fn delete_old_segments(&self, now: Now, events: &mut Vec<LogEvent>) {
         // The files of a new partition stay locked until its whole batch is synced.
         for partition in self.online_partitions().into_iter().filter(|it| it.lock().has_role()) {
             let files = partition.lock_files();

@@ -140,8 +140,7 @@ impl<D: Disk> Replica<D> {
 
     /// Whether the replica follows the leader of `leader_epoch` (T10).
     pub(crate) fn follows(&self, leader_epoch: LeaderEpoch) -> bool {
-        let state = &self.state;
-        !state.is_leader() && !state.is_offline() && state.leader_epoch() == leader_epoch
+        replication::internal::follows(&self.state, leader_epoch)
     }
 
     /// Applies the effects that need the lock, in field order, and returns the rest.

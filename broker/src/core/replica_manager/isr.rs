@@ -7,14 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
+use protocol::messages::alter_partition_request::TopicData;
 use protocol::messages::{AlterPartitionRequest, AlterPartitionResponse};
-use protocol::{
-    ErrorCode, LeaderEpoch, NodeId, PartitionEpoch, RequestBody, ResponseBody, TopicIdPartition,
-};
-use replication::isr::{
-    AlterPartitionResponse as IsrResult, ConfirmedPartition, IsrProposal, LeaderRecoveryState,
-};
+use protocol::{ErrorCode, NodeId, RequestBody, ResponseBody, TopicIdPartition};
+use replication::internal::{alter_partition_entry, alter_partition_result};
+use replication::isr::{AlterPartitionResponse as IsrResult, IsrProposal};
 use replication::time::{Instant, Now};
 
 use super::ReplicaManager;
@@ -81,19 +78,7 @@ impl ReplicaManager {
             if topics.last().is_none_or(|topic| topic.topic_id != partition.topic_id) {
                 topics.push(TopicData { topic_id: partition.topic_id, ..TopicData::default() });
             }
-            let members = proposal.new_isr.iter().map(|member| BrokerState {
-                broker_id: member.replica.get(),
-                broker_epoch: member.broker_epoch.get(),
-                ..BrokerState::default()
-            });
-            let data = PartitionData {
-                partition_index: partition.topic_partition.partition,
-                leader_epoch: proposal.leader_epoch.get(),
-                new_isr_with_epochs: members.collect(),
-                leader_recovery_state: proposal.leader_recovery_state.wire(),
-                partition_epoch: proposal.partition_epoch.get(),
-                ..PartitionData::default()
-            };
+            let data = alter_partition_entry(partition.topic_partition.partition, proposal);
             if let Some(topic) = topics.last_mut() {
                 topic.partitions.push(data);
             }
@@ -208,21 +193,7 @@ fn partition_results(response: &AlterPartitionResponse) -> IsrResults {
     let mut results = IsrResults::new();
     for topic in &response.topics {
         for partition in &topic.partitions {
-            let error = ErrorCode::from_code(partition.error_code);
-            let result = if error == ErrorCode::None {
-                IsrResult::Success(ConfirmedPartition {
-                    leader: NodeId(partition.leader_id),
-                    leader_epoch: LeaderEpoch(partition.leader_epoch),
-                    partition_epoch: PartitionEpoch(partition.partition_epoch),
-                    isr: partition.isr.iter().copied().map(NodeId).collect(),
-                    leader_recovery_state: LeaderRecoveryState::from_wire(
-                        partition.leader_recovery_state,
-                    )
-                    .unwrap_or_default(),
-                })
-            } else {
-                IsrResult::Error(error)
-            };
+            let result = alter_partition_result(partition);
             results.insert((topic.topic_id, partition.partition_index), result);
         }
     }

@@ -29,6 +29,7 @@ mod offsets;
 mod outbox;
 mod read_error;
 mod request_trace;
+pub(crate) mod tasks;
 #[cfg(test)]
 mod tests;
 mod throttle;

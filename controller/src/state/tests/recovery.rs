@@ -322,3 +322,35 @@ fn malformed_reports_are_rejected_without_unfencing_c09() {
     assert_eq!(cluster.send(1, request).error_code, ErrorCode::InvalidRequest.code());
     assert!(!cluster.follower.is_active(NodeId(3)));
 }
+
+/// A log whose six records have been deleted, and which does not know the epoch of the last.
+const UNKNOWN_EPOCH: Log = Log(&[], 6, 6);
+
+#[test]
+fn a_last_leader_that_forgot_its_epoch_yields_only_to_a_committed_log_c09() {
+    assert_eq!(leader_with([Log(&[(0, 0)], 4, 9), SHORT, UNKNOWN_EPOCH]), 3);
+    assert_eq!(leader_with([Log(&[(0, 0)], 6, 9), SHORT, UNKNOWN_EPOCH]), 1);
+}
+
+/// With a min ISR of 2, broker 3 left the ISR first, and the last leader has lost its records.
+#[test]
+fn a_former_elr_member_beats_an_abandoned_branch_also_after_a_failover_c09() {
+    for complete in [SHORT, UNKNOWN_EPOCH] {
+        let mut cluster = Cluster::empty();
+        (1..=3).for_each(|id| cluster.join_with_dirs(id, &[dir(id, 1)]));
+        cluster.create(&[&[1, 2, 3]], &[("min.insync.replicas", "2")]);
+        [3, 1, 2].into_iter().for_each(|id| cluster.fence(id));
+        cluster.advance_ms(SESSION_MS);
+        (1..=3).for_each(|id| cluster.register_in(id, dir(id, 1), false));
+        let restored = ClusterImage::from_snapshot(&cluster.follower.to_snapshot()).unwrap();
+        assert_eq!(restored.former_elr(cluster.topic_id(), 0), [NodeId(1), NodeId(2)]);
+        assert_eq!(restored, cluster.follower);
+        cluster.fail_over();
+        for (id, log) in (1..).zip([complete, EMPTY, Log(&[(1, 0)], 0, 9)]) {
+            cluster.report(id, log, false);
+        }
+        assert_eq!(cluster.leader(), 1);
+        cluster.set_isr(&[1, 2]);
+        assert_eq!(cluster.follower.former_elr(cluster.topic_id(), 0), []);
+    }
+}

@@ -8,7 +8,7 @@
 
 use super::macros::actions;
 use super::*;
-use crate::BackendKind::{Kafka, Simulated};
+use crate::BackendKind::{Kafka, Real, Simulated};
 use crate::{ClientFault, Condition, Target};
 
 actions! {
@@ -351,6 +351,37 @@ actions! {
         /// byte position. If the log only ends in a torn or unfinished write, the outcome has the
         /// records before it and a `warning`.
         ReadReplica(ReadReplica) = "read-replica", positional(&["topic"]);
+    }
+    "The order of events" {
+        /// Lets the newest held message of one type pass, and keeps the `hold`.
+        ///
+        /// Waits up to 3 s for such a message, and then lets the cluster run for 10 ms. For
+        /// `metadata-stream`, one metadata batch passes.
+        Deliver(Deliver) = "deliver" where Deliver::validate,
+            positional(&["message"]), not_on(Real), not_on(Kafka);
+        /// Makes a node do now what it otherwise does when a timer fires.
+        ///
+        /// The cluster then runs for 10 ms, or for 150 ms after a task of the controller. These are
+        /// the controller's tasks:
+        ///
+        /// - `expire-session` ends the session of `node`, and fences it.
+        /// - `rebalance` elects the preferred replicas that are in sync.
+        /// - `end-recovery-wait` and `expire-recovery` end the wait of a leaderless partition for
+        ///   the brokers that are down, and for any replica (C09).
+        ///
+        /// `suspend-maintenance` stops `node` from running checkpoints, flushes and retention by
+        /// itself, also after a restart. The other tasks need `node` and `topic`:
+        ///
+        /// - `expire-followers` checks the leader's ISR as if `followers` had lagged for
+        ///   `replica.lag.time.max.ms`.
+        /// - `checkpoint-epochs`, `checkpoint-log-start` and `checkpoint-high-watermark` write one
+        ///   checkpoint file.
+        /// - `write-back` lets the records below `offset` survive a `power-loss`.
+        /// - `delete-records` raises the leader's log start offset to its high watermark, and does
+        ///   not wait for the followers.
+        /// - `retention` deletes the segments that breach retention.
+        RunTask(RunTask) = "run-task" where RunTask::validate,
+            positional(&["task"]), not_on(Real), not_on(Kafka);
     }
     "Conditions" {
         /// Waits until a condition holds.

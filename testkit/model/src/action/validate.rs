@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use super::coordinators::coordinator_key;
 use super::{
-    Acks, Action, Argument, CreateTopic, Cut, Intercept, LoseRecords, Plane, Produce, Release,
-    SetConfig, Shape, Slow, SlowDisk, Text,
+    Acks, Action, Argument, CreateTopic, Cut, Deliver, Intercept, LoseRecords, Plane, Produce,
+    Release, RunTask, SetConfig, Shape, Slow, SlowDisk, Task, Text,
 };
 use crate::error::{Error, ErrorKind, Result};
 use crate::text::quote;
@@ -220,6 +220,48 @@ impl Slow {
         let has_bandwidth = self.bytes_per_second != Some(0);
         require!(has_bandwidth, "bytes_per_second", "bandwidth cannot be 0; cut the link instead");
         link(&self.name, &self.from, &self.to)
+    }
+}
+
+impl Deliver {
+    pub(super) fn validate(&self) -> Result<()> {
+        let count = self.count.unwrap_or(1);
+        require!((1..=1000).contains(&count), "count", "must be from 1 to 1000, but is {count}");
+        let is_request = matches!(self.message_type()?, MessageType::Request(_));
+        let flags = [
+            ("abandoned", self.abandoned),
+            ("next", self.next),
+            ("lose_response", self.lose_response),
+        ];
+        for (name, _) in flags.into_iter().filter(|(_, is_set)| *is_set) {
+            require!(is_request, name, "applies to requests, and {} is none", self.message);
+            require!(
+                name == "abandoned" || !self.abandoned,
+                name,
+                "an abandoned request cannot time out"
+            );
+        }
+        Ok(())
+    }
+
+    pub(crate) fn message_type(&self) -> Result<MessageType> {
+        Intercept { message: self.message.clone(), ..Intercept::default() }.message_type(false)
+    }
+}
+
+impl RunTask {
+    pub(super) fn validate(&self) -> Result<()> {
+        let arguments = [
+            ("node", self.node.is_some(), self.task.needs_node()),
+            ("topic", self.topic.is_some(), self.task.needs_topic()),
+            ("followers", self.followers.is_some(), self.task == Task::ExpireFollowers),
+            ("offset", self.offset.is_some(), self.task == Task::WriteBack),
+        ];
+        for (name, is_set, is_needed) in arguments {
+            require!(is_set || !is_needed, name, "this task needs `{name}`");
+            require!(is_needed || !is_set, name, "this task takes no `{name}`");
+        }
+        Ok(())
     }
 }
 

@@ -418,9 +418,7 @@ impl Run<'_> {
         if !condition.is_on_ledger() {
             return Ok(());
         }
-        if condition.min_lost.or(condition.min_duplicated).is_some() {
-            self.note_arrived_acknowledgements();
-        }
+        self.note_arrived_acknowledgements();
         let (index, from) = (seen.partition, log_start(seen, seen.leader));
         let log_end = seen.replica(seen.leader).and_then(|replica| replica.log_end);
         self.engine.ledger().set_log_end(topic, index, log_end);

@@ -6,7 +6,7 @@ use protocol::ApiKey;
 use testkit_client::CLIENT_ID;
 
 use super::{Engine, Run, outcome};
-use crate::action::{Cut, Intercept, Release, Slow};
+use crate::action::{Cut, Deliver, Intercept, Release, Slow};
 use crate::driver::{LinkEffect, LinkFault};
 use crate::error::{Error, Result};
 use crate::text::{count, quote, suggestion};
@@ -166,6 +166,12 @@ impl Run<'_> {
             self.driver.remove_fault(*id, release.lost)?;
         }
         Ok(outcome(format!("removed {}", name_ids(&ids))))
+    }
+
+    pub(super) fn deliver(&mut self, deliver: &Deliver) -> Result<Outcome> {
+        deliver.from.iter().chain(&deliver.to).try_for_each(|it| self.process(*it).map(drop))?;
+        self.driver.deliver(deliver.message_type()?, deliver)?;
+        Ok(outcome(format!("delivered {}", count(deliver.count.unwrap_or(1) as usize, "message"))))
     }
 
     pub(super) fn heal(&mut self) -> Result<Outcome> {

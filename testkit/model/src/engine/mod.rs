@@ -292,6 +292,8 @@ impl Run<'_> {
             Action::Drop(intercept) => self.intercept(intercept, true),
             Action::ClientFault(fault) => self.client_fault(fault),
             Action::Release(release) => self.release(release),
+            Action::Deliver(deliver) => self.deliver(deliver),
+            Action::RunTask(task) => self.run_task(task),
             Action::Heal => self.heal(),
             Action::MoveLeader(change) => self.move_leader(change),
             Action::RollingRestart => self.rolling_restart(),

@@ -8,6 +8,7 @@ use testkit_client::{delete_topics_request, metadata_request};
 
 use super::state::{recovered, state_name};
 use super::{Injected, Run, outcome};
+use crate::action::{RunTask, Task};
 use crate::driver::NodeOperation;
 use crate::error::{Error, Result};
 use crate::snapshot::{Node, State};
@@ -99,6 +100,20 @@ impl Run<'_> {
             self.expect_data_loss();
         }
         Ok(())
+    }
+
+    pub(super) fn run_task(&mut self, task: &RunTask) -> Result<Outcome> {
+        let mut brokers = task.node.iter().chain(task.followers.iter().flatten());
+        brokers.try_for_each(|node| self.broker(*node).map(drop))?;
+        if let Some(topic) = &task.topic {
+            self.existing(topic, task.partition)?;
+            self.require_running("run-task", task.node.as_slice())?;
+        }
+        if matches!(task.task, Task::EndRecoveryWait | Task::ExpireRecovery) {
+            self.expect_data_loss();
+        }
+        self.driver.run_task(task)?;
+        Ok(Outcome { node: task.node, ..outcome("the task has run".to_owned()) })
     }
 
     /// Fails unless these nodes are all running.

@@ -108,6 +108,8 @@ public abstract class Action {
         "list-offsets",
         "epoch-end",
         "read-replica",
+        "deliver",
+        "run-task",
         "wait",
         "expect",
         "sleep",
@@ -160,6 +162,27 @@ public abstract class Action {
         RELEASE,
         REJECT,
         RENEW;
+
+        @Override
+        public String toString() {
+            return name().toLowerCase(java.util.Locale.ROOT).replace('_', '-');
+        }
+    }
+
+    /** Work that a node otherwise does when a timer fires. */
+    public enum Task {
+        EXPIRE_SESSION,
+        REBALANCE,
+        END_RECOVERY_WAIT,
+        EXPIRE_RECOVERY,
+        SUSPEND_MAINTENANCE,
+        EXPIRE_FOLLOWERS,
+        CHECKPOINT_EPOCHS,
+        CHECKPOINT_LOG_START,
+        CHECKPOINT_HIGH_WATERMARK,
+        WRITE_BACK,
+        DELETE_RECORDS,
+        RETENTION;
 
         @Override
         public String toString() {
@@ -2883,6 +2906,149 @@ public abstract class Action {
     }
 
     /**
+     * Lets the newest held message of one type pass, and keeps the <code>hold</code>.
+     *
+     * <p>Waits up to 3 s for such a message, and then lets the cluster run for 10 ms. For
+     * <code>metadata-stream</code>, one metadata batch passes.
+     */
+    public static final class Deliver extends Action {
+        private Deliver() {
+            super("deliver");
+        }
+
+        public Deliver(String message) {
+            this();
+            message(message);
+        }
+
+        /** The type of message, as for <code>hold</code>. */
+        public Deliver message(String message) {
+            arguments.put("message", message);
+            return this;
+        }
+
+        /** Whether to deliver a request that its sender has abandoned. */
+        public Deliver abandoned(boolean abandoned) {
+            arguments.put("abandoned", abandoned);
+            return this;
+        }
+
+        /** The number of messages or metadata batches, from 1 to 1000. The default is 1. */
+        public Deliver count(int count) {
+            arguments.put("count", count);
+            return this;
+        }
+
+        /** The sending node. The default is any. */
+        public Deliver from(int from) {
+            arguments.put("from", from);
+            return this;
+        }
+
+        /** Whether the request times out as it is delivered, so that its response is lost. */
+        public Deliver loseResponse(boolean loseResponse) {
+            arguments.put("lose_response", loseResponse);
+            return this;
+        }
+
+        /**
+         * Whether the held request is lost and times out, so that the sender's next one is
+         * delivered.
+         */
+        public Deliver next(boolean next) {
+            arguments.put("next", next);
+            return this;
+        }
+
+        /** The receiving node. The default is any. */
+        public Deliver to(int to) {
+            arguments.put("to", to);
+            return this;
+        }
+    }
+
+    /**
+     * Makes a node do now what it otherwise does when a timer fires.
+     *
+     * <p>The cluster then runs for 10 ms, or for 150 ms after a task of the controller. These
+     * are the controller's tasks:
+     *
+     * <p>- <code>expire-session</code> ends the session of <code>node</code>, and fences it.
+     *
+     * <br>- <code>rebalance</code> elects the preferred replicas that are in sync.
+     *
+     * <br>- <code>end-recovery-wait</code> and <code>expire-recovery</code> end the wait of a
+     * leaderless partition for the brokers that are down, and for any replica (C09).
+     *
+     * <p><code>suspend-maintenance</code> stops <code>node</code> from running checkpoints,
+     * flushes and retention by itself, also after a restart. The other tasks need
+     * <code>node</code> and <code>topic</code>:
+     *
+     * <p>- <code>expire-followers</code> checks the leader's ISR as if <code>followers</code>
+     * had lagged for <code>replica.lag.time.max.ms</code>.
+     *
+     * <br>- <code>checkpoint-epochs</code>, <code>checkpoint-log-start</code> and
+     * <code>checkpoint-high-watermark</code> write one checkpoint file.
+     *
+     * <br>- <code>write-back</code> lets the records below <code>offset</code> survive a
+     * <code>power-loss</code>.
+     *
+     * <br>- <code>delete-records</code> raises the leader's log start offset to its high
+     * watermark, and does not wait for the followers.
+     *
+     * <br>- <code>retention</code> deletes the segments that breach retention.
+     */
+    public static final class RunTask extends Action {
+        private RunTask() {
+            super("run-task");
+        }
+
+        public RunTask(Task task) {
+            this();
+            task(task);
+        }
+
+        /** The work to do. */
+        public RunTask task(Task task) {
+            arguments.put("task", task);
+            return this;
+        }
+
+        /** The lagging followers, for <code>expire-followers</code>. */
+        public RunTask followers(List<Integer> followers) {
+            arguments.put("followers", followers);
+            return this;
+        }
+
+        /**
+         * The broker, unless the task is <code>rebalance</code>, <code>end-recovery-wait</code>
+         * or <code>expire-recovery</code>.
+         */
+        public RunTask node(int node) {
+            arguments.put("node", node);
+            return this;
+        }
+
+        /** The first offset that stays unsynced, for <code>write-back</code>. */
+        public RunTask offset(long offset) {
+            arguments.put("offset", offset);
+            return this;
+        }
+
+        /** Partition index. The default is 0. */
+        public RunTask partition(int partition) {
+            arguments.put("partition", partition);
+            return this;
+        }
+
+        /** The topic, for a task of one replica. */
+        public RunTask topic(String topic) {
+            arguments.put("topic", topic);
+            return this;
+        }
+    }
+
+    /**
      * Waits until a condition holds.
      *
      * <p>Every argument that is set must hold. After <code>timeout_ms</code>, the action fails
@@ -3066,7 +3232,8 @@ public abstract class Action {
          * The values, in any order, that a <code>produce</code> action had acknowledged and
          * that the leader no longer has at their offset. Records below the log start were
          * deleted, not lost. A gap in a compacted log may be listed or omitted, and is reported
-         * as not checked.
+         * as not checked. A <code>pending</code> produce counts once its acknowledgement has
+         * arrived in the simulator, and elsewhere once it has been awaited.
          */
         public Wait lost(List<String> lost) {
             arguments.put("lost", lost);
@@ -3106,11 +3273,7 @@ public abstract class Action {
             return this;
         }
 
-        /**
-         * At least this many records are <code>lost</code>. A <code>pending</code> produce
-         * counts once its acknowledgement has arrived in the simulator, and elsewhere once it
-         * has been awaited.
-         */
+        /** At least this many records are <code>lost</code>. */
         public Wait minLost(long minLost) {
             arguments.put("min_lost", minLost);
             return this;
@@ -3385,7 +3548,8 @@ public abstract class Action {
          * The values, in any order, that a <code>produce</code> action had acknowledged and
          * that the leader no longer has at their offset. Records below the log start were
          * deleted, not lost. A gap in a compacted log may be listed or omitted, and is reported
-         * as not checked.
+         * as not checked. A <code>pending</code> produce counts once its acknowledgement has
+         * arrived in the simulator, and elsewhere once it has been awaited.
          */
         public Expect lost(List<String> lost) {
             arguments.put("lost", lost);
@@ -3425,11 +3589,7 @@ public abstract class Action {
             return this;
         }
 
-        /**
-         * At least this many records are <code>lost</code>. A <code>pending</code> produce
-         * counts once its acknowledgement has arrived in the simulator, and elsewhere once it
-         * has been awaited.
-         */
+        /** At least this many records are <code>lost</code>. */
         public Expect minLost(long minLost) {
             arguments.put("min_lost", minLost);
             return this;

@@ -1,0 +1,171 @@
+//! `highwater model-check`: searches every small failure of the replication rules.
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+use model_check::internal::{Counts, Limits, Property, Settings, Verdict, check};
+use testkit::model::action::Acks;
+
+use crate::bugs::BugArgument;
+use crate::progress::StatusLine;
+
+/// The exit code of a search that reached no verdict.
+const NO_VERDICT: u8 = 2;
+/// The interval between progress lines in a log.
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The arguments of `model-check`.
+#[derive(Debug, Args)]
+#[command(after_help = "Exits with 0 if the properties hold within the bounds, with 1 if one is \
+    violated, and with 2 if a limit or an error left the search without a verdict.")]
+pub struct ModelCheckArguments {
+    /// The replication factor, from 1 to 4.
+    #[arg(long, value_name = "N", default_value_t = Settings::default().replicas)]
+    replicas: u8,
+    /// `min.insync.replicas` [default: 2, or 1 with one replica]
+    #[arg(long, value_name = "N")]
+    min_isr: Option<u8>,
+    /// The producer's `acks`: 1 or all.
+    #[arg(long, default_value = "all")]
+    acks: Acks,
+    /// Allow unclean leader elections. Only durability is then checked, unless --property is set.
+    #[arg(long)]
+    unclean: bool,
+    /// Let a leaderless partition stop waiting for a replica that may have the best log.
+    #[arg(long)]
+    recovery_timeouts: bool,
+    /// The most crashes, clean stops and network partitions [default: 2]
+    #[arg(long, value_name = "N")]
+    faults: Option<u8>,
+    /// The most further crashes that may lose unsynced records [default: 1, or 0 with --faults or --wipes]
+    #[arg(long, value_name = "N")]
+    power_losses: Option<u8>,
+    /// The most further crashes that may lose the whole volume [default: 0]
+    #[arg(long, value_name = "N")]
+    wipes: Option<u8>,
+    /// The most delays of one broker's messages, besides one for each fault that a run does not use.
+    #[arg(long, value_name = "N", default_value_t = Settings::default().delays)]
+    delays: u8,
+    /// The most records that are written, from 1 to 4.
+    #[arg(long, value_name = "N", default_value_t = Settings::default().records)]
+    records: u8,
+    /// The highest leader epoch, up to 15.
+    #[arg(long, value_name = "N", default_value_t = Settings::default().epochs)]
+    epochs: u8,
+    /// The most deletions of records, by DeleteRecords or by retention.
+    #[arg(long, value_name = "N", default_value_t = Settings::default().deletions)]
+    deletions: u8,
+    /// Check only this property: durability, agreement, completeness or monotonicity (repeatable).
+    #[arg(long = "property", value_name = "NAME")]
+    properties: Vec<Property>,
+    #[command(flatten)]
+    bugs: BugArgument,
+    /// End the search after this many seconds.
+    #[arg(long, value_name = "N")]
+    seconds: Option<u64>,
+    /// End the search once it uses this much memory.
+    #[arg(long, value_name = "N", default_value_t = 4000)]
+    memory_mb: u32,
+    /// The number of threads [default: one for each core]
+    #[arg(long, value_name = "N")]
+    jobs: Option<u8>,
+    /// Write the counterexample to this scenario file.
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+    /// Print the result as JSON.
+    #[arg(long)]
+    json: bool,
+}
+
+impl ModelCheckArguments {
+    fn settings(&self) -> Result<Settings> {
+        let properties = match self.properties.is_empty() {
+            // An unclean election gives up the others by design.
+            true if self.unclean => vec![Property::Durability],
+            true => Property::ALL.to_vec(),
+            false => self.properties.clone(),
+        };
+        let (defaults, has_bound) = (Settings::default(), self.faults.or(self.wipes).is_some());
+        Ok(Settings {
+            replicas: self.replicas,
+            min_isr: self.min_isr.unwrap_or(defaults.min_isr.min(self.replicas)),
+            acks: self.acks,
+            unclean: self.unclean,
+            recovery_timeouts: self.recovery_timeouts,
+            faults: self.faults.unwrap_or(defaults.faults),
+            power_losses: self.power_losses.unwrap_or(if has_bound {
+                0
+            } else {
+                defaults.power_losses
+            }),
+            wipes: self.wipes.unwrap_or(defaults.wipes),
+            records: self.records,
+            epochs: self.epochs,
+            delays: self.delays,
+            deletions: self.deletions,
+            properties,
+            bugs: self.bugs.bugs()?,
+        })
+    }
+
+    fn limits(&self) -> Limits {
+        let cores = || std::thread::available_parallelism().map_or(1, usize::from);
+        Limits {
+            time: self.seconds.map(Duration::from_secs),
+            memory_bytes: u64::from(self.memory_mb) * 1_000_000,
+            jobs: self.jobs.map_or_else(cores, usize::from),
+        }
+    }
+}
+
+/// Runs the search. An error must not look like a violation, so it has its own exit code.
+pub fn run(arguments: &ModelCheckArguments) -> ExitCode {
+    search(arguments).unwrap_or_else(|error| {
+        eprintln!("highwater: {}", testkit::real::error_chain(&*error));
+        ExitCode::from(NO_VERDICT)
+    })
+}
+
+fn search(arguments: &ModelCheckArguments) -> Result<ExitCode> {
+    if let Some(path) = &arguments.out {
+        let parent = path.parent().filter(|it| !it.as_os_str().is_empty());
+        let is_writable = !path.is_dir() && parent.is_none_or(Path::is_dir);
+        ensure!(
+            is_writable,
+            "--out must name a file in an existing directory, not {}",
+            path.display()
+        );
+    }
+    let (mut status, mut logged) = (StatusLine::default(), Instant::now());
+    let report = check(arguments.settings()?, arguments.limits(), &mut |counts: &Counts| {
+        if logged.elapsed() >= LOG_INTERVAL {
+            status.clear();
+            eprintln!("highwater: searched {counts}");
+            logged = Instant::now();
+        }
+        status.show(&format!("Searched {counts}"));
+    })?;
+    drop(status);
+    if arguments.json {
+        println!("{}", serde_json::to_string_pretty(&report)?);
+    } else {
+        println!("{}\n{report}", report.settings);
+    }
+    let counterexample = match &report.verdict {
+        Verdict::Holds => return Ok(ExitCode::SUCCESS),
+        Verdict::Incomplete { .. } => return Ok(ExitCode::from(NO_VERDICT)),
+        Verdict::Violated { counterexample } => counterexample,
+    };
+    if let Some(path) = &arguments.out {
+        let written = std::fs::write(path, &counterexample.scenario);
+        written.with_context(|| format!("cannot write {}", path.display()))?;
+        let path = scenarios::file::shell_word(&path.to_string_lossy());
+        eprintln!(
+            "Run it with `highwater scenario run {path}`, or watch it with `highwater lab {path}`."
+        );
+    }
+    Ok(ExitCode::FAILURE)
+}

@@ -1,0 +1,3 @@
+//! Items that only Highwater's other crates use. They carry no compatibility promise.
+
+pub use crate::sim::link::scenario_link;

@@ -1,0 +1,243 @@
+//! The state of the whole cluster, and the steps that lead from one state to the next.
+//!
+//! Messages between a broker and the controller arrive at once, unless a delay or a network partition
+//! has made that broker late. Three reductions leave out orders of events that another stands for:
+//!
+//! - A broker that goes down is fenced in the same step. Until then, it could as well have been idle.
+//! - How it went down is chosen when it restarts, because nothing depends on that before.
+//! - A message whose delay can change nothing arrives at once, also for a late broker.
+
+mod steps;
+
+use std::time::Duration;
+
+use protocol::NodeId;
+use replication::{AlterPartitionResponse, Instant, IsrProposal, Now};
+
+use crate::controller::Controller;
+use crate::log::{Logs, Outage};
+use crate::messages::{Heartbeat, Metadata, Request};
+use crate::records::Records;
+use crate::replica::Replica;
+use crate::settings::{MAX_REPLICAS, Settings};
+use crate::shape::{Describe, Fingerprint, ShapeBuilder};
+use crate::shared::{Pool, Shared};
+pub(crate) use steps::Stepper;
+
+/// Time stands still. A timeout is a step of its own.
+pub(crate) const NOW: Now = Now { monotonic: Instant(Duration::from_secs(1)), wall_clock_ms: 1 };
+
+/// The settings of a search, and the parts of all its states.
+#[derive(Default)]
+pub(crate) struct Model {
+    pub(crate) settings: Settings,
+    pub(crate) logs: Logs,
+    pub(crate) heartbeats: Pool<Heartbeat>,
+    pub(crate) proposals: Pool<IsrProposal>,
+    pub(crate) requests: Pool<Request>,
+    replicas: Pool<Replica>,
+    controllers: Pool<Controller>,
+    metadata: Pool<Metadata>,
+    backlogs: Pool<Backlog>,
+    responses: Pool<AlterPartitionResponse>,
+}
+
+impl Model {
+    pub(crate) fn new(settings: Settings) -> Self {
+        Self { settings, ..Self::default() }
+    }
+
+    fn share(&self, replica: Replica) -> Shared<Replica> {
+        let log = replica.log;
+        self.replicas.share_apart(replica, |shape| shape.value(log))
+    }
+}
+
+/// The metadata batches that a broker has yet to apply.
+pub(crate) struct Backlog {
+    pub(crate) first: Shared<Metadata>,
+    rest: Option<Shared<Backlog>>,
+}
+
+impl Describe for Backlog {
+    fn describe(&self, shape: &mut ShapeBuilder) {
+        self.first.describe(shape);
+        shape.optional(self.rest.as_deref());
+    }
+}
+
+/// A broker, and its messages in flight.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) struct Node {
+    pub(crate) replica: Shared<Replica>,
+    pub(crate) backlog: Option<Shared<Backlog>>,
+    /// The last Fetch request that the broker abandoned, by going down or changing its leader.
+    pub(crate) abandoned: Option<Shared<Request>>,
+    pub(crate) response: Option<Shared<AlterPartitionResponse>>,
+}
+
+impl Node {
+    /// Whether a message to or from the controller is in flight.
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.backlog.is_some() || self.replica.proposal.is_some()
+    }
+}
+
+/// What the bounds still allow.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) struct Budget {
+    /// Network partitions cannot stand in for a power loss or a wipe, as a crash or a stop can.
+    partitions: u8,
+    power_losses: u8,
+    wipes: u8,
+    records: u8,
+    elections: u8,
+    deletions: u8,
+    /// A fault uses one of these too.
+    delays: u8,
+}
+
+impl Budget {
+    /// Whether this allows all that `other` does.
+    pub(crate) fn covers(self, other: Self) -> bool {
+        let parts = |it: Self| {
+            [
+                it.partitions,
+                it.power_losses,
+                it.wipes,
+                it.records,
+                it.elections,
+                it.deletions,
+                it.delays,
+            ]
+        };
+        parts(self).into_iter().zip(parts(other)).all(|(own, other)| own >= other)
+    }
+
+    /// Whether only the number of elections left differs.
+    #[cfg(test)]
+    pub(crate) fn is_like(self, other: Self) -> bool {
+        self == Self { elections: self.elections, ..other }
+    }
+}
+
+/// What has happened on the way to a state.
+#[derive(Clone, Copy, PartialEq, Default)]
+pub(crate) struct History {
+    pub(crate) faults: u8,
+    pub(crate) has_election: bool,
+    pub(crate) has_truncation: bool,
+    pub(crate) has_isr_change: bool,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) struct State {
+    pub(crate) controller: Shared<Controller>,
+    /// Entries beyond the replication factor repeat the first as it was at the start.
+    nodes: [Node; MAX_REPLICAS],
+    /// The records that have been below a leader's high watermark.
+    pub(crate) committed: Records,
+    pub(crate) acknowledged: Records,
+    pub(crate) left: Budget,
+    pub(crate) history: History,
+}
+
+impl State {
+    /// Identifies the state up to symmetry, without its budget and history. Files count only as far
+    /// as the bounds still let a step depend on them.
+    pub(crate) fn fingerprint(&self, settings: &Settings, parts: &mut Fingerprint) -> u64 {
+        parts.add(Some(self.controller.shape()));
+        for Node { replica, backlog, abandoned, response } in
+            &self.nodes[..settings.replicas.into()]
+        {
+            let (files, has_deletions) = (&replica.log.files, settings.deletions > 0);
+            let may_restart = !replica.is_running || self.faults_left(settings) > 0;
+            parts.add(Some(replica.shape()));
+            parts.add(backlog.map(Shared::shape));
+            parts.add(abandoned.map(Shared::shape));
+            parts.add(response.map(Shared::shape));
+            parts.add(may_restart.then_some(&files.after_restart));
+            parts.add(
+                (may_restart && self.left.power_losses > 0).then_some(&files.after_power_loss),
+            );
+            parts.add(has_deletions.then_some(&files.after_deletion));
+            parts.add((may_restart && has_deletions).then_some(&files.after_deletion_and_restart));
+        }
+        parts.add_records(self.committed);
+        parts.add_records(self.acknowledged);
+        parts.finish()
+    }
+
+    fn faults_left(&self, settings: &Settings) -> u8 {
+        self.left.delays.min(settings.all_faults() - self.history.faults)
+    }
+
+    pub(crate) fn node(&self, id: impl Into<NodeId>) -> &Node {
+        &self.nodes[id.into().get() as usize - 1]
+    }
+
+    fn node_mut(&mut self, id: impl Into<NodeId>) -> &mut Node {
+        &mut self.nodes[id.into().get() as usize - 1]
+    }
+}
+
+/// A broker's id, in one byte because the search keeps a step for each state.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Id(u8);
+
+impl From<Id> for NodeId {
+    fn from(id: Id) -> Self {
+        Self(id.0.into())
+    }
+}
+
+/// What the search chooses to happen next.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Choice {
+    pub(crate) step: Step,
+    /// The broker whose messages are delayed from this step on, until it has none in flight.
+    pub(crate) delayed: Option<Id>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Step {
+    Broker(Id, BrokerStep),
+    /// The controller elects the preferred replica.
+    Rebalance,
+    /// A recovery stops waiting for the brokers that are down.
+    EndRecoveryWait,
+    /// A recovery stops waiting for any replica.
+    ExpireRecovery,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum BrokerStep {
+    Produce,
+    /// Its Fetch or ListOffsets request reaches the leader, and the response returns.
+    Fetch,
+    /// The same, but the response is lost. This also stands for a response that is still in flight
+    /// when the follower goes down or changes its leader.
+    FetchWithoutResponse,
+    AbandonedFetch,
+    AlterPartitionRequest,
+    AlterPartitionResponse,
+    /// It applies the next metadata batch.
+    Metadata,
+    Heartbeat,
+    DeleteRecords,
+    Retention,
+    Restart(Outage),
+    /// A fault: it goes down, and is fenced.
+    Halt,
+    /// A fault: its session expires while it is running.
+    Fence,
+    /// A fault: the followers with these bits lag for too long.
+    ExpireFollowers(u8),
+}
+
+impl Step {
+    pub(crate) fn is_fault(self) -> bool {
+        use BrokerStep::{ExpireFollowers, Fence, Halt};
+        matches!(self, Self::Broker(_, Halt | Fence | ExpireFollowers(_)))
+    }
+}

@@ -1,0 +1,282 @@
+//! Describes a path through the states in plain sentences.
+
+use protocol::NodeId;
+
+use crate::cluster::{BrokerStep, Choice, Id, State, Step, Stepper};
+use crate::log::{Outage, Shutdown};
+use crate::messages::Query;
+use crate::properties::{Property, Violation};
+use crate::records::Records;
+use crate::replica::Replica;
+
+/// A step of the search, or one that it forced.
+pub(crate) struct Move {
+    pub(crate) step: Step,
+    pub(crate) is_forced: bool,
+    /// The broker whose messages are late from here on.
+    delayed: Option<Id>,
+    pub(crate) before: State,
+    pub(crate) after: State,
+}
+
+/// A path with all its states.
+pub(crate) struct Path {
+    /// Starts when the topic has been created. The steps before the search's start count as forced.
+    pub(crate) moves: Vec<Move>,
+    /// The records in the order in which they were written.
+    written: Vec<Records>,
+}
+
+fn list(ids: impl IntoIterator<Item = NodeId>) -> String {
+    let mut ids = Vec::from_iter(ids.into_iter().map(NodeId::get));
+    ids.sort_unstable();
+    format!("{ids:?}")
+}
+
+impl Path {
+    pub(crate) fn new(stepper: &mut Stepper<'_>, steps: &[Choice]) -> Self {
+        let (mut state, mut moves) = (stepper.created(), Vec::new());
+        let prelude = stepper.prelude().into_iter().map(|step| (step, true));
+        for (choice, mut is_forced) in prelude.chain(steps.iter().map(|step| (*step, false))) {
+            let mut before = state;
+            let mut observe = |step, after: &State| {
+                moves.push(Move {
+                    step,
+                    is_forced,
+                    delayed: choice.delayed,
+                    before,
+                    after: *after,
+                });
+                (before, is_forced) = (*after, true);
+            };
+            state =
+                stepper.advance(&state, choice, &mut observe).expect("the search took this step");
+        }
+        let written = moves.iter().filter_map(|Move { step, before, after, .. }| {
+            let Step::Broker(id, BrokerStep::Produce) = *step else { return None };
+            Some(before.node(id).replica.log.lacks(after.node(id).replica.log.contents.records))
+        });
+        Self { written: written.collect(), moves }
+    }
+
+    /// The values of `records`: `a` for the first that was written, and so on.
+    pub(crate) fn values(&self, records: Records) -> Vec<String> {
+        let named =
+            self.written.iter().zip('a'..).filter(|(record, _)| (**record - records).is_empty());
+        named.map(|(_, value)| value.to_string()).collect()
+    }
+
+    fn names(&self, records: Records) -> String {
+        let values = self.values(records);
+        format!("record{} {}", if values.len() == 1 { "" } else { "s" }, values.join(" and "))
+    }
+
+    /// The outage that the next restart of `id` reveals, from this position on.
+    pub(crate) fn outage_after(&self, at: usize, id: NodeId) -> Option<Outage> {
+        self.moves[at..].iter().find_map(|it| match it.step {
+            Step::Broker(other, BrokerStep::Restart(outage)) if id == other.into() => Some(outage),
+            _ => None,
+        })
+    }
+
+    /// What happens in the move at this position, and in the moves that it forces.
+    pub(crate) fn describe(&self, at: usize) -> String {
+        let Move { step, delayed, .. } = &self.moves[at];
+        let forced = self.moves[at + 1..].iter().take_while(|it| it.is_forced);
+        let moves = &self.moves[at..=at + forced.count()];
+        let mut sentences = vec![match *step {
+            Step::Broker(id, step) => self.describe_broker_step(at, id.into(), step),
+            Step::Rebalance => "The controller rebalances leadership".to_owned(),
+            Step::EndRecoveryWait => {
+                "The controller stops waiting for the brokers that are down".to_owned()
+            }
+            Step::ExpireRecovery => {
+                "The controller stops waiting, after the recovery timeout".to_owned()
+            }
+        }];
+        moves.iter().for_each(|it| self.describe_results(it, &mut sentences));
+        let end = &moves[moves.len() - 1].after;
+        if let Some(id) = delayed.map(NodeId::from).filter(|id| end.node(*id).is_waiting()) {
+            sentences.push(format!("Messages between broker {id} and the controller are now late"));
+        }
+        sentences.join(". ") + "."
+    }
+
+    fn describe_results(&self, Move { before, after, .. }: &Move, sentences: &mut Vec<String>) {
+        let (old, new) = (&before.controller.partition, &after.controller.partition);
+        if new.leader_epoch != old.leader_epoch {
+            sentences.push(match new.has_leader() {
+                true => format!(
+                    "The controller elects broker {} in epoch {}",
+                    new.leader, new.leader_epoch
+                ),
+                false => "The partition has no leader".to_owned(),
+            });
+        }
+        if (&new.isr, &new.eligible_leader_replicas) != (&old.isr, &old.eligible_leader_replicas) {
+            let has_elr = !new.eligible_leader_replicas.is_empty()
+                || !old.eligible_leader_replicas.is_empty();
+            let elr = format!(", and the ELR {}", list(new.eligible_leader_replicas.clone()));
+            sentences.push(format!(
+                "The ISR is now {}{}",
+                list(new.isr.clone()),
+                if has_elr { &elr } else { "" }
+            ));
+        }
+        for id in &new.replicas {
+            self.describe_changes(&before.node(*id).replica, &after.node(*id).replica, sentences);
+        }
+        let acknowledged = after.acknowledged - before.acknowledged;
+        if !acknowledged.is_empty() {
+            sentences.push(format!(
+                "The producer gets the acknowledgement of {}",
+                self.names(acknowledged)
+            ));
+        }
+    }
+
+    fn describe_broker_step(&self, at: usize, id: NodeId, step: BrokerStep) -> String {
+        let Move { before, after, .. } = &self.moves[at];
+        let (node, log) = (before.node(id), after.node(id).replica.log);
+        let request =
+            if step == BrokerStep::AbandonedFetch { node.abandoned } else { node.replica.request };
+        let request = request.map_or(String::new(), |it| match it.query {
+            Query::Fetch { offset, .. } => format!("offset {offset} from broker {}", it.leader),
+            Query::Latest => format!("the log end offset from broker {}", it.leader),
+            Query::Earliest => format!("the log start offset from broker {}", it.leader),
+        });
+        match step {
+            BrokerStep::Produce => {
+                let record = self.names(node.replica.log.lacks(log.contents.records));
+                format!(
+                    "A producer writes {record} to broker {id}, at offset {}",
+                    node.replica.log.contents.end
+                )
+            }
+            BrokerStep::Fetch => format!("Broker {id} fetches {request}"),
+            BrokerStep::FetchWithoutResponse => {
+                format!("Broker {id} fetches {request}, but gets no response")
+            }
+            BrokerStep::AbandonedFetch => {
+                format!("An earlier fetch of broker {id}, for {request}, arrives late")
+            }
+            BrokerStep::AlterPartitionRequest => {
+                format!("The controller receives the proposal of broker {id}")
+            }
+            BrokerStep::AlterPartitionResponse => match node.response.as_deref() {
+                Some(replication::AlterPartitionResponse::Error(error)) => {
+                    format!("Broker {id} learns that its proposal failed with {error}")
+                }
+                _ => format!("Broker {id} learns that its proposal was accepted"),
+            },
+            BrokerStep::Metadata => format!("Broker {id} applies the next metadata change"),
+            BrokerStep::Heartbeat => {
+                let reports = if node.replica.heartbeat.log.is_some() {
+                    " that describes its log"
+                } else {
+                    ""
+                };
+                let unfenced =
+                    if before.controller.is_active(id) { "" } else { ", and is unfenced" };
+                format!("Broker {id} sends a heartbeat{reports}{unfenced}")
+            }
+            BrokerStep::DeleteRecords => format!("A client sends DeleteRecords to broker {id}"),
+            BrokerStep::Retention => format!("Retention runs on broker {id}"),
+            BrokerStep::Restart(_) => {
+                let lost = log.lacks(node.replica.log.contents.records);
+                let without = if lost.is_empty() {
+                    String::new()
+                } else {
+                    format!(" without {}", self.names(lost))
+                };
+                format!(
+                    "Broker {id} restarts{without}, with high watermark {}",
+                    after.node(id).replica.high_watermark()
+                )
+            }
+            BrokerStep::Halt => {
+                let fault =
+                    match self.outage_after(at, id).map_or(Shutdown::Crash, |it| it.shutdown) {
+                        Shutdown::Crash => "crashes",
+                        Shutdown::Clean => "stops cleanly",
+                        Shutdown::PowerLoss => "loses power",
+                        Shutdown::Wipe => "crashes and loses its volume",
+                    };
+                format!("Fault: broker {id} {fault}, and is fenced")
+            }
+            BrokerStep::Fence => {
+                format!("Fault: broker {id} cannot reach the controller, and is fenced")
+            }
+            BrokerStep::ExpireFollowers(bits) => {
+                let followers = before
+                    .controller
+                    .partition
+                    .replicas
+                    .iter()
+                    .filter(|it| bits >> it.get() & 1 == 1);
+                let followers =
+                    Vec::from_iter(followers.map(|it| format!("broker {it}"))).join(" and ");
+                format!("Fault: {followers} cannot reach broker {id} for replica.lag.time.max.ms")
+            }
+        }
+    }
+
+    fn describe_changes(&self, old: &Replica, new: &Replica, sentences: &mut Vec<String>) {
+        let (id, state, start) = (new.state.node(), &new.state, new.log.contents.start);
+        let mut add = |is_true: bool, what: String| {
+            sentences.extend(is_true.then(|| format!("Broker {id} {what}")))
+        };
+        let (was_leader, epoch) = (old.state.is_leader(), state.leader_epoch());
+        add(
+            state.is_leader() && epoch != old.state.leader_epoch(),
+            format!("starts to lead in epoch {epoch}"),
+        );
+        if !old.is_running || !new.is_running {
+            return;
+        }
+        add(was_leader && !state.is_leader(), "stops leading".to_owned());
+        let (added, removed) =
+            (old.log.lacks(new.log.contents.records), new.log.lacks(old.log.contents.records));
+        add(!removed.is_empty(), format!("truncates {}", self.names(removed)));
+        add(!added.is_empty() && !was_leader, format!("copies {}", self.names(added)));
+        add(start > old.log.contents.start, format!("now starts its log at offset {start}"));
+        add(
+            new.high_watermark() > old.high_watermark(),
+            format!("raises its high watermark to {}", new.high_watermark()),
+        );
+        let proposal = |replica: &Replica| Some(replica.state.isr()?.in_flight()?.member_ids());
+        if let Some(isr) = proposal(new).filter(|isr| proposal(old).as_ref() != Some(isr)) {
+            add(true, format!("proposes the ISR {}", list(isr)));
+        }
+    }
+
+    /// What is wrong at the end of the path.
+    pub(crate) fn describe_violation(
+        &self,
+        Violation { property, broker, records }: Violation,
+    ) -> String {
+        let high_watermark = self.end().node(broker).replica.high_watermark();
+        let names = self.names(records);
+        match property {
+            Property::Durability => {
+                format!("The leader, broker {broker}, lacks the acknowledged {names}.")
+            }
+            Property::Agreement => format!(
+                "Broker {broker} has the uncommitted {names} below its high watermark, {high_watermark}."
+            ),
+            Property::Completeness => format!(
+                "Broker {broker} is in the ISR or the ELR, but lacks the committed {names}."
+            ),
+            Property::Monotonicity => {
+                let seen = records.end();
+                format!(
+                    "The leader, broker {broker}, reports the latest offset {high_watermark} to a consumer that has read up to {seen}."
+                )
+            }
+        }
+    }
+
+    pub(crate) fn end(&self) -> &State {
+        &self.moves.last().expect("a violation needs a step").after
+    }
+}

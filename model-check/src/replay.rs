@@ -1,0 +1,290 @@
+//! Takes the steps of a path in the whole simulator, and writes them down as a scenario file.
+//!
+//! The scenario holds every message whose order the search chooses, and sets every timeout out of
+//! reach. After each step, the simulator must be in the model's state.
+
+use anyhow::{Context, Result, ensure};
+use protocol::NodeId;
+use scenarios::file::{Draft, ScenarioFile, Verdict};
+use serde_json::{Value, json};
+use testkit::harness::Harness;
+use testkit::model::action::Acks;
+use testkit::model::{Action, ClusterSetup};
+use testkit::sim::{SimSetup, Simulation};
+
+use crate::cluster::{BrokerStep, State, Step};
+use crate::explain::{Move, Path};
+use crate::log::{Checkpoint, Shutdown};
+use crate::messages::Query;
+use crate::properties::{Property, Violation};
+use crate::settings::{Settings, TOPIC};
+
+const SEED: u64 = 1;
+const CONFIG: [(&str, &str); 11] = [
+    // Less than the recovery timeout, so that each of the two waits can end by itself (C09).
+    ("broker.session.timeout.ms", "240000"),
+    ("replica.lag.time.max.ms", "600000"),
+    ("replica.socket.timeout.ms", "600000"),
+    ("controller.quorum.request.timeout.ms", "600000"),
+    ("broker.heartbeat.interval.ms", "50"),
+    ("auto.leader.rebalance.enable", "false"),
+    ("controlled.shutdown.enable", "false"),
+    // A fetch returns at once, with at most one batch.
+    ("replica.fetch.min.bytes", "0"),
+    ("replica.fetch.max.bytes", "1"),
+    ("replica.fetch.backoff.ms", "1"),
+    ("max.incremental.fetch.session.cache.slots", "0"),
+];
+const PRODUCE_TIMEOUT_MS: u64 = 19_000;
+
+pub(crate) struct Replay<'a> {
+    settings: &'a Settings,
+    path: &'a Path,
+    simulation: Simulation,
+    draft: Draft,
+}
+
+impl<'a> Replay<'a> {
+    /// Replays the whole path.
+    pub(crate) fn of(settings: &'a Settings, path: &'a Path) -> Result<Self> {
+        let mut cluster =
+            CONFIG.iter().fold(ClusterSetup::default(), |it, (key, value)| it.set(key, value));
+        (cluster.brokers, cluster.controllers) = (settings.replicas.into(), Some(1));
+        let mut simulation =
+            SimSetup::of(cluster.clone(), SEED).with_bugs(&settings.bugs).start()?;
+        simulation.continue_after_violations();
+        simulation.wait_until_all_live()?;
+        let mut replay = Self { settings, path, simulation, draft: Draft::new("", cluster) };
+        replay.set_up()?;
+        for (at, Move { step, is_forced, after, .. }) in path.moves.iter().enumerate() {
+            let first = replay.draft.script.len();
+            let taken = replay.take(at).and_then(|()| replay.compare(after));
+            taken.with_context(|| {
+                format!("{step:?} differs in the simulator, after\n{}", replay.draft.to_yaml())
+            })?;
+            if !is_forced {
+                replay.draft.script[first]["note"] = path.describe(at).into();
+            }
+        }
+        Ok(replay)
+    }
+
+    /// Returns the scenario with a last step that shows `violation`, once it has failed there.
+    pub(crate) fn into_scenario(mut self, violation: Violation, title: &str) -> Result<String> {
+        let Violation { property, broker, records } = violation;
+        let (node, state) = (broker.get(), self.path.end());
+        let start = state.node(broker).replica.log.contents.start;
+        let committed = self.path.values(state.committed - state.committed.below(start));
+        let mut check = match property {
+            Property::Durability => json!({"expect": {"topic": TOPIC, "lost": []}}),
+            Property::Monotonicity => {
+                json!({"list-offsets": {"topic": TOPIC, "node": node, "at": "latest", "offset": records.end().get()}})
+            }
+            _ => json!({"expect": {"topic": TOPIC, "node": node, "values": committed}}),
+        };
+        let conclusion = self.path.describe_violation(violation);
+        check["note"] = conclusion.clone().into();
+        self.draft.script.push(check);
+        (self.draft.title, self.draft.seed) = (title.to_owned(), Some(SEED));
+        self.draft.historical_bugs.clone_from(&self.settings.bugs);
+        // The run must continue past a violated invariant, to show what follows from it.
+        let mut reasons = Vec::new();
+        for expect_violation in [false, true] {
+            self.draft.expect_violation = expect_violation;
+            let text = self.draft.to_yaml();
+            let file = ScenarioFile::parse("counterexample.yaml", text.as_bytes())?;
+            let mut harness = Harness::new(file.simulation(SEED)?);
+            let report = file.report_on(&mut harness, &Default::default(), &mut |_| ());
+            let last_line = file.steps.last().map_or(0, |step| step.line());
+            if report.verdict == Verdict::Failed
+                && report.reason.contains(&format!(":{last_line}:"))
+            {
+                return Ok(text);
+            }
+            reasons.push(format!("{:?} {}", report.verdict, report.reason));
+        }
+        anyhow::bail!("the scenario does not fail at its last step: {}", reasons.join("; "))
+    }
+
+    fn perform(&mut self, step: Value) -> Result<()> {
+        self.simulation.perform(&serde_json::from_value::<Action>(step.clone())?)?;
+        self.draft.script.push(step);
+        Ok(())
+    }
+
+    fn set_up(&mut self) -> Result<()> {
+        let hold = |message: &str| json!({"hold": {"message": message}});
+        for id in self.settings.brokers() {
+            self.perform(json!({"run-task": {"task": "suspend-maintenance", "node": id.get()}}))?;
+        }
+        self.perform(hold("Fetch"))?;
+        let replicas = [Vec::from_iter(self.settings.brokers().map(NodeId::get))];
+        let config = Value::from_iter(self.settings.topic_config());
+        self.perform(
+            json!({"create-topic": {"topic": TOPIC, "replicas": replicas, "config": config}}),
+        )?;
+        let others = [
+            "ListOffsets",
+            "AlterPartition",
+            "response:AlterPartition",
+            "heartbeat",
+            "metadata-stream",
+        ];
+        others.into_iter().try_for_each(|message| self.perform(hold(message)))
+    }
+
+    fn take(&mut self, at: usize) -> Result<()> {
+        let task = match self.path.moves[at].step {
+            Step::Broker(id, step) => return self.take_at(at, id.into(), step),
+            Step::Rebalance => "rebalance",
+            Step::EndRecoveryWait => "end-recovery-wait",
+            Step::ExpireRecovery => "expire-recovery",
+        };
+        self.perform(json!({"run-task": {"task": task}}))
+    }
+
+    fn take_at(&mut self, at: usize, id: NodeId, step: BrokerStep) -> Result<()> {
+        let Move { before, after, .. } = &self.path.moves[at];
+        let (replica, node) = (before.node(id).replica, id.get());
+        let task = |task: &str| json!({"run-task": {"task": task, "node": node, "topic": TOPIC}});
+        let with = |mut step: Value, key: &str, value: Value| {
+            step.as_object_mut().into_iter().flatten().for_each(|(_, it)| it[key] = value.clone());
+            step
+        };
+        let deliver = |message: &str| json!({"deliver": {"message": message, "from": node}});
+        let expire_session = json!({"run-task": {"task": "expire-session", "node": node}});
+        let steps = match step {
+            BrokerStep::Produce => {
+                let values = self
+                    .path
+                    .values(replica.log.lacks(after.node(id).replica.log.contents.records));
+                let produce = json!({"produce": {"topic": TOPIC, "node": node, "values": values}});
+                match self.settings.acks {
+                    Acks::All => {
+                        let pending = with(produce, "pending", true.into());
+                        vec![
+                            with(pending, "timeout_ms", PRODUCE_TIMEOUT_MS.into()),
+                            json!({"sleep": 10}),
+                        ]
+                    }
+                    acks => vec![with(produce, "acks", json!(acks))],
+                }
+            }
+            BrokerStep::Fetch => match replica.request.map(|it| it.query) {
+                Some(Query::Fetch { .. }) => vec![deliver("Fetch")],
+                _ => vec![deliver("ListOffsets")],
+            },
+            BrokerStep::FetchWithoutResponse => {
+                vec![with(deliver("Fetch"), "lose_response", true.into())]
+            }
+            BrokerStep::AbandonedFetch => vec![with(deliver("Fetch"), "abandoned", true.into())],
+            BrokerStep::AlterPartitionRequest => vec![deliver("AlterPartition")],
+            BrokerStep::AlterPartitionResponse => {
+                vec![json!({"deliver": {"message": "response:AlterPartition", "to": node}})]
+            }
+            BrokerStep::Metadata => {
+                return self.deliver_metadata(id, &after.node(id).replica.state);
+            }
+            BrokerStep::Heartbeat => vec![with(deliver("heartbeat"), "next", true.into())],
+            BrokerStep::DeleteRecords => vec![task("delete-records")],
+            BrokerStep::Retention => vec![task("retention")],
+            BrokerStep::Restart(_) => {
+                self.perform(json!({"start": node}))?;
+                self.perform(json!({"sleep": 150}))?;
+                return self.deliver_metadata(id, &after.node(id).replica.state);
+            }
+            BrokerStep::Halt => {
+                let outage = self.path.outage_after(at, id);
+                let checkpoints =
+                    outage.iter().flat_map(|it| it.checkpoints()).map(|it| match it {
+                        Checkpoint::HighWatermark => task("checkpoint-high-watermark"),
+                        Checkpoint::Epochs => task("checkpoint-epochs"),
+                        Checkpoint::LogStart => task("checkpoint-log-start"),
+                    });
+                let written_back = outage.map(|it| it.written_back).filter(|offset| *offset > 0);
+                let write_back =
+                    written_back.map(|offset| with(task("write-back"), "offset", offset.into()));
+                let action = match outage.map_or(Shutdown::Crash, |it| it.shutdown) {
+                    Shutdown::Crash => "kill",
+                    Shutdown::Clean => "stop",
+                    Shutdown::PowerLoss => "power-loss",
+                    Shutdown::Wipe => "wipe",
+                };
+                checkpoints
+                    .chain(write_back)
+                    .chain([json!({action: node}), expire_session])
+                    .collect()
+            }
+            BrokerStep::Fence => vec![expire_session],
+            BrokerStep::ExpireFollowers(bits) => {
+                let followers =
+                    self.settings.brokers().map(NodeId::get).filter(|it| bits >> it & 1 == 1);
+                vec![with(task("expire-followers"), "followers", followers.collect())]
+            }
+        };
+        steps.into_iter().try_for_each(|step| self.perform(step))
+    }
+
+    /// Delivers one batch, and then those that the model skips, until the broker has `state`'s epoch.
+    fn deliver_metadata(&mut self, id: NodeId, state: &replication::PartitionState) -> Result<()> {
+        let mut step = json!({"deliver": {"message": "metadata-stream", "to": id.get()}});
+        let action: Action = serde_json::from_value(step.clone())?;
+        for count in 1.. {
+            self.simulation.perform(&action)?;
+            if self
+                .simulation
+                .replica(id, TOPIC, 0)
+                .is_some_and(|it| it.leader_epoch >= state.leader_epoch())
+            {
+                break;
+            }
+            step["deliver"]["count"] = json!(count + 1);
+        }
+        self.draft.script.push(step);
+        Ok(())
+    }
+
+    /// Compares the controller's partition, and each replica's role, ISR, log and high watermark.
+    fn compare(&self, state: &State) -> Result<()> {
+        let mut partition = self.simulation.partition_image(TOPIC, 0).context("no topic")?.clone();
+        let expected = &state.controller.partition;
+        partition.directories.clone_from(&expected.directories);
+        ensure!(partition == *expected, "the controller has {partition:?}, the model {expected:?}");
+        for id in self.settings.brokers() {
+            let actual = self.simulation.replica(id, TOPIC, 0).map(|it| {
+                let batches = self
+                    .simulation
+                    .batches(id, TOPIC, 0)
+                    .into_iter()
+                    .filter(|batch| batch.base >= it.log_start);
+                let role = (
+                    it.leader,
+                    it.leader_epoch,
+                    it.is_leader.then_some((it.effective_isr, it.maximal_isr)),
+                );
+                let records = Vec::from_iter(batches.map(|batch| (batch.base, batch.epoch)));
+                (role, (it.log_start, it.high_watermark, it.log_end), records, it.epochs)
+            });
+            let replica = state.node(id).replica;
+            let expected = replica.is_running.then(|| {
+                let (it, log) = (&replica.state, &replica.log.contents);
+                let role = (
+                    it.leader(),
+                    it.leader_epoch(),
+                    it.isr().map(|isr| (isr.effective().clone(), isr.maximal())),
+                );
+                let epochs = Vec::from_iter(
+                    log.epochs.entries().iter().map(|it| (it.epoch, it.start_offset)),
+                );
+                (
+                    role,
+                    (log.start, replica.high_watermark(), log.end),
+                    Vec::from_iter(log.records.iter()),
+                    epochs,
+                )
+            });
+            ensure!(actual == expected, "broker {id} has {actual:?}, the model {expected:?}");
+        }
+        Ok(())
+    }
+}

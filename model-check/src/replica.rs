@@ -1,0 +1,365 @@
+//! One broker's replica: the production `PartitionState` and fetcher, and the order in which a host
+//! calls them. The `replication` and `fetcher` crates specify that order.
+
+mod follower;
+
+use fetcher::FetcherCore;
+use protocol::{BrokerEpoch, LeaderEpoch, NodeId, Offset, TopicPartition};
+use replication::internal::{expire_follower, forget_partition_epoch};
+use replication::trace::Why;
+use replication::{
+    AckStatus, AlterPartitionResponse, BrokerMetadata, BrokerStatus, Effects, FetchIsolation,
+    FetchReader, FollowerFetch, IsrProposal, PartitionError, PartitionSettings, PartitionState,
+    RoleChange,
+};
+use testkit::model::action::Acks;
+
+use crate::cluster::{Model, NOW};
+use crate::log::{Log, Operation, Outage};
+use crate::messages::{Heartbeat, Metadata, Query, ReportedLog, Request, Response};
+use crate::records::Records;
+use crate::settings::TOPIC;
+use crate::shape::{Describe, ShapeBuilder};
+use crate::shared::Shared;
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) enum Input {
+    Metadata(Shared<Metadata>),
+    Produce,
+    /// A follower's request arrives.
+    Request(Shared<Request>),
+    /// The response to the fetcher's request arrives, or the request fails.
+    Response(Option<Response>),
+    AlterPartition(Shared<AlterPartitionResponse>),
+    /// The followers with these bits have lagged for too long.
+    ExpireFollowers(u8),
+    DeleteRecords,
+    Retention,
+    Halt,
+    /// The broker recovers its log, and is told whether to report it as missing.
+    Restart(Outage, bool),
+    Unfenced,
+}
+
+/// The result of an [`Input`].
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Output {
+    pub(crate) response: Option<Response>,
+    pub(crate) acknowledged: Records,
+    pub(crate) has_truncated: bool,
+}
+
+/// The brokers in a leader's metadata.
+#[derive(Clone)]
+struct Brokers {
+    incarnation: BrokerEpoch,
+    all: Vec<BrokerStatus>,
+}
+
+impl BrokerMetadata for Brokers {
+    fn broker(&self, id: NodeId) -> Option<BrokerStatus> {
+        self.all.get(id.get() as usize - 1).copied()
+    }
+
+    fn local_epoch(&self) -> BrokerEpoch {
+        self.incarnation
+    }
+}
+
+#[derive(Clone)]
+pub(crate) struct Replica {
+    pub(crate) is_running: bool,
+    pub(crate) log: Shared<Log>,
+    pub(crate) state: PartitionState,
+    brokers: Brokers,
+    fetcher: Option<Box<FetcherCore>>,
+    /// The fetcher's request in flight.
+    pub(crate) request: Option<Shared<Request>>,
+    /// The AlterPartition in flight, as the state knows it and as a message.
+    pub(crate) proposal: Option<(IsrProposal, Shared<IsrProposal>)>,
+    next_proposal: Option<IsrProposal>,
+    /// The records whose producer waits for the ISR.
+    unacknowledged: Records,
+    pub(crate) heartbeat: Shared<Heartbeat>,
+}
+
+/// The fetcher's state shows in its request, apart from backoffs, which always elapse.
+impl Describe for Replica {
+    fn describe(&self, shape: &mut ShapeBuilder) {
+        let state = &self.state;
+        shape.value((
+            self.is_running,
+            state.leader(),
+            self.high_watermark(),
+            state.leader_epoch_start(),
+        ));
+        shape.broker_epoch(state.node(), self.brokers.incarnation);
+        shape.leader_epoch(state.leader_epoch());
+        if let Some(isr) = state.isr() {
+            shape.value(isr.effective());
+            shape.optional(isr.in_flight());
+            shape.partition_epoch(state.partition_epoch());
+        }
+        for (id, it) in state.followers() {
+            shape.value((
+                it.log_end,
+                it.log_start_offset,
+                it.last_caught_up_time,
+                it.broker_epoch.is_some(),
+            ));
+            shape.broker_epoch(id, it.broker_epoch.unwrap_or(BrokerEpoch::NONE));
+            // The previous fetch matters only to a follower that is not caught up (H09).
+            let previous = it.last_fetch_time.filter(|_| it.last_caught_up_time.is_none());
+            shape.value(previous.map(|_| it.last_fetch_leader_log_end));
+        }
+        self.log.contents.describe(shape);
+        self.brokers.all.describe(shape);
+        self.heartbeat.describe(shape);
+        shape.optional(self.request.as_deref());
+        shape.optional(self.proposal.as_ref().map(|it| &it.0));
+        shape.optional(self.next_proposal.as_ref());
+        shape.epochs(self.unacknowledged.iter());
+    }
+}
+
+impl Replica {
+    /// A replica that has opened `log`, and has no metadata yet.
+    pub(crate) fn new(
+        model: &Model,
+        id: NodeId,
+        incarnation: BrokerEpoch,
+        log: Shared<Log>,
+        high_watermark: Option<Offset>,
+    ) -> Self {
+        let settings = PartitionSettings {
+            min_insync_replicas: model.settings.min_isr.into(),
+            ..Default::default()
+        };
+        Self {
+            is_running: true,
+            log,
+            state: PartitionState::new(
+                id,
+                TopicPartition::new(TOPIC, 0),
+                settings,
+                &log.facts(),
+                high_watermark,
+            ),
+            brokers: Brokers { incarnation, all: Vec::new() },
+            fetcher: None,
+            request: None,
+            proposal: None,
+            next_proposal: None,
+            unacknowledged: Records::default(),
+            heartbeat: model.heartbeats.share(Heartbeat::default()),
+        }
+    }
+
+    pub(crate) fn high_watermark(&self) -> Offset {
+        self.state.high_watermark().offset
+    }
+
+    /// Whether the state has moved on from the AlterPartition in flight.
+    pub(crate) fn ignores_proposal(&self) -> bool {
+        self.state.isr().and_then(|isr| isr.in_flight()) != self.proposal.as_ref().map(|it| &it.0)
+    }
+
+    /// The followers whose lag can shrink the ISR or release the high watermark, one bit each.
+    pub(crate) fn lagging_followers(&self) -> u8 {
+        let Some(isr) = self.state.isr() else { return 0 };
+        let awaited = self.state.awaited_followers(&self.log.facts(), &self.brokers, NOW.monotonic);
+        let behind =
+            self.state.followers().filter(|(_, it)| it.log_end.offset != self.log.contents.end);
+        let lagging = behind.filter(|(id, _)| isr.is_maximal_member(*id) || awaited.contains(id));
+        lagging.fold(0, |bits, (id, _)| bits | 1 << id.get())
+    }
+
+    pub(crate) fn apply(&mut self, model: &Model, input: Input) -> Output {
+        let (mut output, before) = (Output::default(), self.log);
+        let (facts, now, id) = (self.log.facts(), NOW.monotonic, self.state.node());
+        match input {
+            Input::Metadata(metadata) => self.on_metadata(model, &metadata),
+            Input::Produce => output.acknowledged = self.produce(model),
+            Input::Request(request) => {
+                let response = self.serve(model, &request);
+                output.response =
+                    Some(response.unwrap_or_else(|error| Response::Error(error.code())));
+            }
+            Input::Response(response) => {
+                self.on_response(model, response);
+                output.has_truncated = !self.log.lacks(before.contents.records).is_empty();
+            }
+            Input::AlterPartition(response) => {
+                let (sent, _) = self.proposal.take().expect("a response follows its request");
+                let effects = self.state.on_alter_partition_response(
+                    &sent,
+                    &response,
+                    &facts,
+                    &self.brokers,
+                    now,
+                );
+                self.apply_effects(model, effects);
+            }
+            Input::ExpireFollowers(bits) => {
+                for follower in model.settings.brokers().filter(|it| bits >> it.get() & 1 == 1) {
+                    expire_follower(&mut self.state, follower);
+                }
+                let effects = self.state.maybe_shrink_isr(&facts, &self.brokers, now);
+                self.apply_effects(model, effects);
+            }
+            Input::DeleteRecords => {
+                if let Ok(target) = self.state.delete_records_target(Offset::NONE, &facts) {
+                    self.change_log(model, Operation::RaiseStart(target));
+                }
+            }
+            Input::Retention => self.change_log(model, Operation::Retain(self.high_watermark())),
+            Input::Halt => {
+                *self = Self::new(
+                    model,
+                    id,
+                    self.brokers.incarnation,
+                    self.log,
+                    Some(self.high_watermark()),
+                );
+                self.is_running = false;
+            }
+            Input::Restart(outage, is_log_missing) => {
+                self.change_log(model, Operation::Restart(outage, self.high_watermark()));
+                let incarnation = BrokerEpoch(self.brokers.incarnation.get() + 1);
+                *self = Self::new(
+                    model,
+                    id,
+                    incarnation,
+                    self.log,
+                    Some(self.log.checkpointed_high_watermark),
+                );
+                self.heartbeat = model.heartbeats.share(Heartbeat { log: None, is_log_missing });
+            }
+            Input::Unfenced => {
+                let log = self.heartbeat.log.clone();
+                self.heartbeat = model.heartbeats.share(Heartbeat { log, is_log_missing: false });
+            }
+        }
+        if self.proposal.is_none() {
+            self.proposal =
+                self.next_proposal.take().map(|it| (it.clone(), model.proposals.share(it)));
+        }
+        output.acknowledged = output.acknowledged | self.complete_produces();
+        forget_partition_epoch(&mut self.state);
+        output
+    }
+
+    fn change_log(&mut self, model: &Model, operation: Operation) {
+        self.log = model.logs.apply(self.log, operation);
+    }
+
+    fn apply_effects(&mut self, model: &Model, effects: Effects) {
+        if let Some(entry) = effects.assign_epoch {
+            self.change_log(model, Operation::StartEpoch(entry.epoch));
+        }
+        if let Some(start) = effects.raise_log_start {
+            self.change_log(model, Operation::RaiseStart(start));
+        }
+        self.next_proposal =
+            effects.propose.or(effects.propose_again).or(self.next_proposal.take());
+    }
+
+    fn on_metadata(&mut self, model: &Model, metadata: &Metadata) {
+        let (facts, now) = (self.log.facts(), NOW.monotonic);
+        let have_brokers_changed = self.brokers.all != metadata.brokers;
+        self.brokers.all.clone_from(&metadata.brokers);
+        let (role, effects) =
+            self.state.on_metadata_change(&metadata.partition, &facts, &self.brokers, now);
+        self.apply_effects(model, effects);
+        if have_brokers_changed {
+            let effects = self.state.maybe_increment_high_watermark(
+                &facts,
+                &self.brokers,
+                now,
+                Why::MaximalIsrHasIt,
+            );
+            self.apply_effects(model, effects);
+        }
+        if let RoleChange::Leader { newly: true, .. }
+        | RoleChange::Follower { restart_fetcher: true } = role
+        {
+            self.restart_fetcher(model);
+        }
+        let contents = &self.log.contents;
+        let log = metadata.must_report_log.then(|| ReportedLog {
+            leader_epoch: self.state.leader_epoch(),
+            epochs: contents.epochs.entries().to_vec(),
+            high_watermark: self.high_watermark(),
+            end: contents.end,
+            last_deleted_epoch: contents.last_deleted_epoch,
+        });
+        self.heartbeat = model.heartbeats.share(Heartbeat { log, ..*self.heartbeat });
+    }
+
+    /// Returns the record if it is acknowledged without waiting.
+    fn produce(&mut self, model: &Model) -> Records {
+        let waits = model.settings.acks == Acks::All;
+        if self.state.check_produce(if waits { -1 } else { 1 }).is_err() {
+            return Records::default();
+        }
+        let record = Records::one(self.log.contents.end, self.state.leader_epoch());
+        self.change_log(model, Operation::Append(self.state.leader_epoch()));
+        let effects = self.state.on_leader_append(&self.log.facts(), &self.brokers, NOW.monotonic);
+        self.apply_effects(model, effects);
+        if waits {
+            self.unacknowledged = self.unacknowledged | record;
+        }
+        record - self.unacknowledged
+    }
+
+    fn complete_produces(&mut self) -> Records {
+        let with_status = |wanted: AckStatus| -> Records {
+            let has_status = |&(offset, epoch): &(Offset, LeaderEpoch)| {
+                self.state.check_enough_replicas(epoch, offset.next()) == wanted
+            };
+            self.unacknowledged.iter().filter(has_status).collect()
+        };
+        let acknowledged = with_status(AckStatus::Acknowledged);
+        self.unacknowledged = with_status(AckStatus::Waiting);
+        acknowledged
+    }
+
+    /// Responds to a follower without delay, and with at most one record.
+    fn serve(&mut self, model: &Model, request: &Request) -> Result<Response, PartitionError> {
+        let (log, facts) = (self.log, self.log.facts());
+        let Query::Fetch { offset, last_epoch, log_start } = request.query else {
+            self.state.check_current_leader_epoch(request.leader_epoch, true)?;
+            return Ok(Response::Offset(match request.query {
+                Query::Earliest => facts.log_start,
+                _ => self.state.latest_offset(FetchIsolation::LogEnd, &facts)?,
+            }));
+        };
+        self.state.check_fetch(FetchReader::Replica(request.follower), request.leader_epoch)?;
+        let diverging = self.state.check_fetch_offset(
+            &log.contents.epochs,
+            &facts,
+            Some(last_epoch),
+            offset,
+        )?;
+        let record = log.contents.records.iter().find(|record| record.0 == offset);
+        let response = Response::Fetch {
+            diverging: diverging.map(|end| (end.epoch, end.end_offset)),
+            record_epoch: record.map(|(_, epoch)| epoch).filter(|_| diverging.is_none()),
+            high_watermark: self.high_watermark(),
+            log_start: facts.log_start,
+        };
+        if diverging.is_none() {
+            let fetch = FollowerFetch {
+                fetch_offset: offset.into(),
+                log_start_offset: log_start,
+                leader_log_end: facts.log_end.offset,
+                broker_epoch: request.broker_epoch,
+                at: NOW.monotonic,
+            };
+            let effects =
+                self.state.on_follower_fetch(request.follower, &fetch, &facts, &self.brokers)?;
+            self.apply_effects(model, effects);
+        }
+        Ok(response)
+    }
+}

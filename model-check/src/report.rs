@@ -1,0 +1,220 @@
+//! Runs a search, and states its verdict with what that covers.
+
+use std::fmt;
+use std::time::Instant;
+
+use anyhow::{Context, Result, ensure};
+use serde::Serialize;
+use testkit::model::action::Acks;
+
+use crate::cluster::{Choice, Model, Stepper};
+use crate::explain::Path;
+use crate::properties::{Property, Violation};
+use crate::replay::Replay;
+use crate::search::{Counts, End, Limit, Limits, enable_bugs, search};
+use crate::settings::Settings;
+
+/// The result of a search.
+#[derive(Clone, Debug, Serialize)]
+pub struct Report {
+    /// What was found.
+    #[serde(flatten)]
+    pub verdict: Verdict,
+    /// What was searched.
+    pub settings: Settings,
+    /// How far the search came.
+    pub counts: Counts,
+    /// Its duration, without the replay.
+    pub seconds: f64,
+}
+
+/// Whether the properties hold.
+#[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "lowercase", tag = "verdict")]
+pub enum Verdict {
+    /// They hold in every state within the bounds.
+    Holds,
+    /// One does not.
+    Violated {
+        /// The way there with the fewest faults, and among those with the fewest steps.
+        counterexample: Counterexample,
+    },
+    /// They hold in the states that were visited before a limit ended the search.
+    Incomplete {
+        /// The limit.
+        limit: Limit,
+    },
+}
+
+/// A way to violate a property, which the whole simulator has confirmed.
+#[derive(Clone, Debug, Serialize)]
+pub struct Counterexample {
+    /// The property.
+    pub property: Property,
+    /// The number of faults.
+    pub faults: u8,
+    /// What happens, in order.
+    pub steps: Vec<String>,
+    /// What is wrong after the last step.
+    pub conclusion: String,
+    /// A scenario file that takes the steps, and then fails.
+    pub scenario: String,
+}
+
+/// Searches every state within the bounds of `settings`.
+///
+/// # Errors
+/// The settings are invalid, or the simulator does not confirm a counterexample.
+pub fn check(
+    settings: Settings,
+    limits: Limits,
+    on_progress: &mut dyn FnMut(&Counts),
+) -> Result<Report> {
+    settings.validate()?;
+    ensure!(limits.jobs > 0, "--jobs must be at least 1");
+    let (model, started) = (Model::new(settings.clone()), Instant::now());
+    let (counts, end) = search(&model, limits, on_progress);
+    let seconds = started.elapsed().as_secs_f64();
+    let verdict = match end {
+        None => Verdict::Holds,
+        Some(End::Limit(limit)) => Verdict::Incomplete { limit },
+        Some(End::Violation(violation, steps)) => {
+            Verdict::Violated { counterexample: confirm(&model, violation, &steps)? }
+        }
+    };
+    Ok(Report { verdict, settings, counts, seconds })
+}
+
+fn confirm(model: &Model, violation: Violation, steps: &[Choice]) -> Result<Counterexample> {
+    let path = {
+        let _bugs = enable_bugs(model);
+        Path::new(&mut Stepper::new(model), steps)
+    };
+    let chosen = path.moves.iter().enumerate().filter(|(_, it)| !it.is_forced);
+    let steps: Vec<String> = chosen.map(|(at, _)| path.describe(at)).collect();
+    let (faults, conclusion) = (path.end().history.faults, path.describe_violation(violation));
+    let title =
+        format!("A violation of {} with {}", violation.property, count(faults.into(), "fault"));
+    let scenario =
+        Replay::of(&model.settings, &path).and_then(|it| it.into_scenario(violation, &title));
+    let scenario = scenario.with_context(|| {
+        let steps = steps.join("\n");
+        format!("the model has a defect, because the simulator does not confirm this counterexample:\n{steps}\n{conclusion}\n")
+    })?;
+    Ok(Counterexample { property: violation.property, faults, steps, conclusion, scenario })
+}
+
+/// Writes a number with thousands separators, and its noun.
+fn count(number: u64, noun: &str) -> String {
+    let plural = match number {
+        1 => "",
+        _ if noun.ends_with('s') => "es",
+        _ => "s",
+    };
+    format!("{} {noun}{plural}", grouped(number))
+}
+
+fn grouped(number: u64) -> String {
+    match number {
+        0..1000 => number.to_string(),
+        _ => format!("{},{:03}", grouped(number / 1000), number % 1000),
+    }
+}
+
+impl fmt::Display for Settings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let acks = if self.acks == Acks::All { "all" } else { "1" };
+        let elections = if self.unclean { "unclean" } else { "clean" };
+        let timeouts = if self.recovery_timeouts { "with" } else { "no" };
+        let replicas = count(self.replicas.into(), "replica");
+        let min_isr = self.min_isr;
+        writeln!(
+            f,
+            "Partition: {replicas}, min ISR {min_isr}, acks={acks}, {elections} elections, {timeouts} recovery timeouts"
+        )?;
+        let bounds = [
+            (self.faults, "fault"),
+            (self.power_losses, "power loss"),
+            (self.wipes, "wiped volume"),
+            (self.records, "record"),
+            (self.deletions, "deletion"),
+        ];
+        let bounds = bounds.map(|(number, noun)| count(number.into(), noun)).join(", ");
+        writeln!(f, "Bounds: {bounds}, leader epochs up to {}", self.epochs)?;
+        write!(f, "Late messages: one delay for each unused fault, and {} more", self.delays)?;
+        self.bugs.iter().try_for_each(|bug| write!(f, "\nBug: {}", bug.name()))
+    }
+}
+
+impl fmt::Display for Counts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{}, with up to {}",
+            count(self.states, "state"),
+            count(self.faults.into(), "fault")
+        )
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { verdict, settings, counts, seconds } = self;
+        let [elections, truncations, changes] =
+            [counts.after_election, counts.after_truncation, counts.after_isr_change].map(grouped);
+        writeln!(f, "Searched {counts}, in {seconds:.1} s")?;
+        writeln!(
+            f,
+            "  {elections} follow an election, {truncations} a truncation, and {changes} an ISR change"
+        )?;
+        if counts.reached_last_epoch {
+            writeln!(f, "  Elections beyond leader epoch {} were left out", settings.epochs)?;
+        }
+        let promises = |is_checked: bool| {
+            let all = Property::ALL
+                .into_iter()
+                .filter(move |it| settings.properties.contains(it) == is_checked);
+            all.map(|it| format!("\n  {it}: {}", it.promise())).collect::<String>()
+        };
+        match verdict {
+            Verdict::Holds => {
+                write!(f, "\nWithin these bounds, these properties hold:{}", promises(true))?
+            }
+            Verdict::Incomplete { limit } => {
+                let flag = if *limit == Limit::Time { "--seconds" } else { "--memory-mb" };
+                write!(
+                    f,
+                    "\nIncomplete: the limit of {flag} ended the search. Raise it, or lower a bound."
+                )?;
+                let Some(faults) = counts.faults.checked_sub(1) else { return Ok(()) };
+                write!(
+                    f,
+                    "\nWith up to {}, these properties hold:{}",
+                    count(faults.into(), "fault"),
+                    promises(true)
+                )?;
+            }
+            Verdict::Violated {
+                counterexample: Counterexample { property, faults, steps, conclusion, .. },
+            } => {
+                writeln!(f, "\nViolated: {} ({property})", property.promise())?;
+                writeln!(
+                    f,
+                    "It takes {}. Broker 1 leads at first, and all replicas are in sync.\n",
+                    count((*faults).into(), "fault")
+                )?;
+                (1..)
+                    .zip(steps)
+                    .try_for_each(|(number, step)| writeln!(f, "{number:>3}. {step}"))?;
+                return write!(
+                    f,
+                    "\n{conclusion}\nThe whole simulator took the same steps, with the same result."
+                );
+            }
+        }
+        match promises(false) {
+            unchecked if unchecked.is_empty() => Ok(()),
+            unchecked => write!(f, "\nNot checked:{unchecked}"),
+        }
+    }
+}
