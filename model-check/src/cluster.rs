@@ -71,7 +71,7 @@ impl Describe for Backlog {
 pub(crate) struct Node {
     pub(crate) replica: Shared<Replica>,
     pub(crate) backlog: Option<Shared<Backlog>>,
-    /// The last Fetch request that the broker abandoned, by going down or changing its leader.
+    /// A delayed Fetch request that the broker has abandoned, by going down or changing its leader.
     pub(crate) abandoned: Option<Shared<Request>>,
     pub(crate) response: Option<Shared<AlterPartitionResponse>>,
 }

@@ -177,7 +177,10 @@ impl<'a> Replay<'a> {
             BrokerStep::FetchWithoutResponse => {
                 vec![with(deliver("Fetch"), "lose_response", true.into())]
             }
-            BrokerStep::AbandonedFetch => vec![with(deliver("Fetch"), "abandoned", true.into())],
+            BrokerStep::AbandonedFetch => {
+                let leader = json!(before.node(id).abandoned.map(|it| it.leader.get()));
+                vec![with(with(deliver("Fetch"), "to", leader), "abandoned", true.into())]
+            }
             BrokerStep::AlterPartitionRequest => vec![deliver("AlterPartition")],
             BrokerStep::AlterPartitionResponse => {
                 vec![json!({"deliver": {"message": "response:AlterPartition", "to": node}})]

@@ -175,10 +175,8 @@ impl<'a> Stepper<'a> {
         while let Some(step) = next {
             let before = state;
             self.take(&mut state, step)?;
-            if let Step::Broker(id, BrokerStep::Halt | BrokerStep::Metadata) = step
-                && delayed == Some(id)
-            {
-                abandon(state.node_mut(id), &before.node(id).replica);
+            if let Step::Broker(id, BrokerStep::Halt | BrokerStep::Metadata) = step {
+                abandon(state.node_mut(id), &before.node(id).replica, delayed == Some(id));
             }
             observe(step, &state);
             next = self.ids().find_map(|id| {
@@ -483,10 +481,14 @@ fn is_fetch(request: &Request) -> bool {
     matches!(request.query, Query::Fetch { .. })
 }
 
-/// Leaves the Fetch request that `replica` had in flight in the network.
-fn abandon(node: &mut Node, replica: &Replica) {
+/// Leaves the Fetch request that `replica` had in flight in the network, if it `is_delayed`. A
+/// scenario can deliver only the last one to each leader.
+fn abandon(node: &mut Node, replica: &Replica, is_delayed: bool) {
     let is_abandoned = |it: &Shared<Request>| is_fetch(it) && node.replica.request != Some(*it);
-    node.abandoned = replica.request.filter(is_abandoned).or(node.abandoned);
+    if let Some(request) = replica.request.filter(is_abandoned) {
+        let earlier = node.abandoned.filter(|earlier| earlier.leader != request.leader);
+        node.abandoned = if is_delayed { Some(request) } else { earlier };
+    }
 }
 
 /// Whether the request's leader is down, or rejects its epoch for good.
