@@ -191,12 +191,35 @@ impl From<Id> for NodeId {
     }
 }
 
+/// A set of brokers, one bit each.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) struct Ids(u8);
+
+impl Ids {
+    pub(crate) fn with(self, id: impl Into<NodeId>) -> Self {
+        Self(self.0 | 1 << id.into().get())
+    }
+
+    pub(crate) fn contains(self, id: impl Into<NodeId>) -> bool {
+        self.with(id) == self
+    }
+
+    pub(crate) fn iter(self) -> impl Iterator<Item = NodeId> {
+        (1..=MAX_REPLICAS as i32).map(NodeId).filter(move |id| self.contains(*id))
+    }
+
+    /// The subsets that are not empty.
+    fn subsets(self) -> impl Iterator<Item = Self> {
+        (1..=self.0).filter(move |bits| bits & self.0 == *bits).map(Self)
+    }
+}
+
 /// What the search chooses to happen next.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Choice {
     pub(crate) step: Step,
-    /// The broker whose messages are delayed from this step on, until it has none in flight.
-    pub(crate) delayed: Option<Id>,
+    /// The brokers whose messages are late from this step on, until they have none in flight.
+    pub(crate) delayed: Ids,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -231,8 +254,8 @@ pub(crate) enum BrokerStep {
     Halt,
     /// A fault: its session expires while it is running.
     Fence,
-    /// A fault: the followers with these bits lag for too long.
-    ExpireFollowers(u8),
+    /// A fault: these followers lag for too long.
+    ExpireFollowers(Ids),
 }
 
 impl Step {

@@ -2,7 +2,7 @@
 
 use protocol::NodeId;
 
-use crate::cluster::{BrokerStep, Choice, Id, State, Step, Stepper};
+use crate::cluster::{BrokerStep, Choice, Ids, State, Step, Stepper};
 use crate::log::{Outage, Shutdown};
 use crate::messages::Query;
 use crate::properties::{Property, Violation};
@@ -13,8 +13,8 @@ use crate::replica::Replica;
 pub(crate) struct Move {
     pub(crate) step: Step,
     pub(crate) is_forced: bool,
-    /// The broker whose messages are late from here on.
-    delayed: Option<Id>,
+    /// The brokers whose messages are late from here on.
+    delayed: Ids,
     pub(crate) before: State,
     pub(crate) after: State,
 }
@@ -96,7 +96,7 @@ impl Path {
         }];
         moves.iter().for_each(|it| self.describe_results(it, &mut sentences));
         let end = &moves[moves.len() - 1].after;
-        if let Some(id) = delayed.map(NodeId::from).filter(|id| end.node(*id).is_waiting()) {
+        for id in delayed.iter().filter(|id| end.node(*id).is_waiting()) {
             sentences.push(format!("Messages between broker {id} and the controller are now late"));
         }
         sentences.join(". ") + "."
@@ -207,15 +207,9 @@ impl Path {
             BrokerStep::Fence => {
                 format!("Fault: broker {id} cannot reach the controller, and is fenced")
             }
-            BrokerStep::ExpireFollowers(bits) => {
-                let followers = before
-                    .controller
-                    .partition
-                    .replicas
-                    .iter()
-                    .filter(|it| bits >> it.get() & 1 == 1);
+            BrokerStep::ExpireFollowers(ids) => {
                 let followers =
-                    Vec::from_iter(followers.map(|it| format!("broker {it}"))).join(" and ");
+                    Vec::from_iter(ids.iter().map(|it| format!("broker {it}"))).join(" and ");
                 format!("Fault: {followers} cannot reach broker {id} for replica.lag.time.max.ms")
             }
         }

@@ -187,11 +187,13 @@ fn stored_records(disk: &SimDisk) -> Result<Records> {
     Ok(records)
 }
 
+type Transitions = HashMap<(Shared<Log>, Operation), Shared<Log>>;
+
 /// Every state of a log that the search has reached.
 #[derive(Default)]
 pub(crate) struct Logs {
     pool: Pool<Log>,
-    transitions: Mutex<HashMap<(Shared<Log>, Operation), Shared<Log>>>,
+    transitions: Mutex<Transitions>,
 }
 
 impl Logs {

@@ -219,9 +219,8 @@ impl<'a> Replay<'a> {
                     .collect()
             }
             BrokerStep::Fence => vec![expire_session],
-            BrokerStep::ExpireFollowers(bits) => {
-                let followers =
-                    self.settings.brokers().map(NodeId::get).filter(|it| bits >> it & 1 == 1);
+            BrokerStep::ExpireFollowers(ids) => {
+                let followers = ids.iter().map(NodeId::get);
                 vec![with(task("expire-followers"), "followers", followers.collect())]
             }
         };

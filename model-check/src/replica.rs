@@ -14,7 +14,7 @@ use replication::{
 };
 use testkit::model::action::Acks;
 
-use crate::cluster::{Model, NOW};
+use crate::cluster::{Ids, Model, NOW};
 use crate::log::{Log, Operation, Outage};
 use crate::messages::{Heartbeat, Metadata, Query, ReportedLog, Request, Response};
 use crate::records::Records;
@@ -31,8 +31,8 @@ pub(crate) enum Input {
     /// The response to the fetcher's request arrives, or the request fails.
     Response(Option<Response>),
     AlterPartition(Shared<AlterPartitionResponse>),
-    /// The followers with these bits have lagged for too long.
-    ExpireFollowers(u8),
+    /// These followers have lagged for too long.
+    ExpireFollowers(Ids),
     DeleteRecords,
     Retention,
     Halt,
@@ -164,14 +164,14 @@ impl Replica {
         self.state.isr().and_then(|isr| isr.in_flight()) != self.proposal.as_ref().map(|it| &it.0)
     }
 
-    /// The followers whose lag can shrink the ISR or release the high watermark, one bit each.
-    pub(crate) fn lagging_followers(&self) -> u8 {
-        let Some(isr) = self.state.isr() else { return 0 };
+    /// The followers whose lag can shrink the ISR or release the high watermark.
+    pub(crate) fn lagging_followers(&self) -> Ids {
+        let Some(isr) = self.state.isr() else { return Ids::default() };
         let awaited = self.state.awaited_followers(&self.log.facts(), &self.brokers, NOW.monotonic);
         let behind =
             self.state.followers().filter(|(_, it)| it.log_end.offset != self.log.contents.end);
         let lagging = behind.filter(|(id, _)| isr.is_maximal_member(*id) || awaited.contains(id));
-        lagging.fold(0, |bits, (id, _)| bits | 1 << id.get())
+        lagging.fold(Ids::default(), |ids, (id, _)| ids.with(id))
     }
 
     pub(crate) fn apply(&mut self, model: &Model, input: Input) -> Output {
@@ -200,10 +200,8 @@ impl Replica {
                 );
                 self.apply_effects(model, effects);
             }
-            Input::ExpireFollowers(bits) => {
-                for follower in model.settings.brokers().filter(|it| bits >> it.get() & 1 == 1) {
-                    expire_follower(&mut self.state, follower);
-                }
+            Input::ExpireFollowers(ids) => {
+                ids.iter().for_each(|follower| expire_follower(&mut self.state, follower));
                 let effects = self.state.maybe_shrink_isr(&facts, &self.brokers, now);
                 self.apply_effects(model, effects);
             }

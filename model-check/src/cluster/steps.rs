@@ -6,7 +6,7 @@ use protocol::{BrokerEpoch, NodeId};
 use replication::isr::AlterPartitionErrorKind;
 use replication::{AlterPartitionResponse, PartitionError};
 
-use super::{Backlog, BrokerStep, Budget, Choice, History, Id, Model, Node, State, Step};
+use super::{Backlog, BrokerStep, Budget, Choice, History, Id, Ids, Model, Node, State, Step};
 use crate::controller::{self, Controller};
 use crate::log::{Outage, Shutdown};
 use crate::messages::{Metadata, Query, Request, Response};
@@ -90,7 +90,7 @@ impl<'a> Stepper<'a> {
     pub(crate) fn prelude(&self) -> Vec<Choice> {
         self.ids()
             .skip(1)
-            .map(|id| Choice { step: Step::Broker(id, BrokerStep::Fetch), delayed: None })
+            .map(|id| Choice { step: Step::Broker(id, BrokerStep::Fetch), delayed: Ids::default() })
             .collect()
     }
 
@@ -107,9 +107,10 @@ impl<'a> Stepper<'a> {
                 add(Halt, replica.is_running);
                 if replica.is_running && state.left.partitions > 0 {
                     add(Fence, settings.recovery_timeouts || state.controller.is_active(id.into()));
-                    let lagging = replica.lagging_followers();
-                    (1..=lagging)
-                        .for_each(|bits| add(ExpireFollowers(bits), bits & lagging == bits));
+                    replica
+                        .lagging_followers()
+                        .subsets()
+                        .for_each(|ids| add(ExpireFollowers(ids), true));
                 }
                 continue;
             }
@@ -166,17 +167,17 @@ impl<'a> Stepper<'a> {
         observe: &mut impl FnMut(Step, &State),
     ) -> Option<State> {
         let is_late = |id: Id| {
-            delayed == Some(id)
+            delayed.contains(id)
                 || step == Step::Broker(id, BrokerStep::Fence)
                 || before.node(id).is_waiting()
         };
         let (mut state, mut next) = (*before, Some(step));
-        state.left.delays = state.left.delays.checked_sub(delayed.is_some().into())?;
+        state.left.delays = state.left.delays.checked_sub(delayed.0.count_ones() as u8)?;
         while let Some(step) = next {
             let before = state;
             self.take(&mut state, step)?;
             if let Step::Broker(id, BrokerStep::Halt | BrokerStep::Metadata) = step {
-                abandon(state.node_mut(id), &before.node(id).replica, delayed == Some(id));
+                abandon(state.node_mut(id), &before.node(id).replica, delayed.contains(id));
             }
             observe(step, &state);
             next = self.ids().find_map(|id| {
@@ -184,10 +185,10 @@ impl<'a> Stepper<'a> {
             });
         }
         // A delay must leave a message in flight.
-        let is_used = |id| {
+        let is_used = |id: NodeId| {
             state.node(id).is_waiting() || state.node(id).abandoned != before.node(id).abandoned
         };
-        delayed.is_none_or(is_used).then_some(state)
+        delayed.iter().all(is_used).then_some(state)
     }
 
     /// Calls `found` with each state that one fault, or else one other step, leads to.
@@ -203,28 +204,20 @@ impl<'a> Stepper<'a> {
         let mut steps = std::mem::take(&mut self.steps);
         self.candidates(before, faults, &mut steps);
         for step in steps.drain(..) {
-            let (mut choice, mut may_delay) =
-                (Choice { step, delayed: None }, [false; MAX_REPLICAS + 1]);
-            let mut observe = |taken: Step, _: &State| match taken {
-                Step::Broker(
-                    id,
-                    BrokerStep::Halt | BrokerStep::Metadata | BrokerStep::AlterPartitionRequest,
-                ) => {
-                    may_delay[usize::from(id.0)] = true;
+            use BrokerStep::{AlterPartitionRequest, Halt, Metadata};
+            let (choice, mut may_delay) =
+                (Choice { step, delayed: Ids::default() }, Ids::default());
+            let next = self.advance(before, choice, &mut |taken, _| {
+                if let Step::Broker(id, Halt | Metadata | AlterPartitionRequest) = taken {
+                    may_delay = may_delay.with(id);
                 }
-                _ => {}
-            };
-            let Some(state) = self.advance(before, choice, &mut observe).filter(|it| it != before)
-            else {
-                continue;
-            };
+            });
+            let Some(state) = next.filter(|it| it != before) else { continue };
             found(choice, state);
-            for id in self.ids().filter(|id| before.left.delays > 0 && may_delay[usize::from(id.0)])
-            {
-                choice.delayed = Some(id);
-                self.advance(before, choice, &mut |_, _| ())
-                    .into_iter()
-                    .for_each(|state| found(choice, state));
+            for choice in may_delay.subsets().map(|delayed| Choice { step, delayed }) {
+                if let Some(state) = self.advance(before, choice, &mut |_, _| ()) {
+                    found(choice, state);
+                }
             }
         }
         self.steps = steps;
@@ -338,9 +331,9 @@ impl<'a> Stepper<'a> {
                 state.left.partitions -= 1;
                 self.run_controller(state, expiry)?;
             }
-            BrokerStep::ExpireFollowers(bits) => {
+            BrokerStep::ExpireFollowers(ids) => {
                 state.left.partitions -= 1;
-                self.change_replica(state, id, Input::ExpireFollowers(bits))?;
+                self.change_replica(state, id, Input::ExpireFollowers(ids))?;
             }
         }
         Some(())
