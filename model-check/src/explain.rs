@@ -233,7 +233,7 @@ impl Path {
             (old.log.lacks(new.log.contents.records), new.log.lacks(old.log.contents.records));
         add(!removed.is_empty(), format!("truncates {}", self.names(removed)));
         add(!added.is_empty() && !was_leader, format!("copies {}", self.names(added)));
-        add(start > old.log.contents.start, format!("now starts its log at offset {start}"));
+        add(start != old.log.contents.start, format!("now starts its log at offset {start}"));
         add(
             new.high_watermark() > old.high_watermark(),
             format!("raises its high watermark to {}", new.high_watermark()),

@@ -105,6 +105,11 @@ impl<D: Disk> Log<D> {
         let end = log.log_end_offset();
         log.epoch_checkpoint.on_loaded(log.log_start_offset);
         log.epochs.trim_to(log.log_start_offset, end);
+        if log.log_start_offset == end && log.last_deleted_epoch().is_none() {
+            // The checkpoint may predate the last deleted records. A follower that fetched with
+            // its older epoch would be told to truncate them, although they are committed.
+            log.epochs.clear();
+        }
         if !log.epoch_checkpoint.is_recoverable(&log.epochs, log.recovery_point) {
             log.write_epochs_below(end)?;
         }

@@ -263,6 +263,19 @@ fn c09_a_log_whose_records_are_all_deleted_keeps_the_epoch_of_the_last_one() {
 }
 
 #[test]
+fn t12_a_log_whose_records_are_all_deleted_forgets_an_outdated_epoch() {
+    let disk = SimDisk::unordered();
+    let config = LogConfig { retention_ms: 1, ..small() };
+    let mut log = LogBuilder::new(&disk, Path::new(DIR), config).open();
+    append_records(&mut log, 2, 10, 1);
+    log.flush().expect("flushed");
+    append_records(&mut log, 2, 20, 3);
+    log.delete_old_segments(Offset(4), now(30)).expect("deleted");
+    let log = fresh(&disk.after_crash(Crash::KeepAll));
+    assert_eq!((log.log_start_offset(), log.latest_epoch()), (Offset(4), None));
+}
+
+#[test]
 fn c09_an_impossible_offset_in_the_epoch_checkpoint_is_no_deleted_record() {
     for offset in [-1, i64::MAX] {
         let disk = SimDisk::unordered();
