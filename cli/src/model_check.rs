@@ -29,7 +29,7 @@ pub struct ModelCheckArguments {
     #[arg(long, value_name = "N")]
     min_isr: Option<u8>,
     /// The producer's `acks`: 1 or all.
-    #[arg(long, default_value = "all")]
+    #[arg(long, default_value = "all", allow_negative_numbers = true)]
     acks: Acks,
     /// Allow unclean leader elections. Only durability is then checked, unless --property is set.
     #[arg(long)]
@@ -153,6 +153,11 @@ fn search(arguments: &ModelCheckArguments) -> Result<ExitCode> {
         println!("{}", serde_json::to_string_pretty(&report)?);
     } else {
         println!("{}\n{report}", report.settings);
+    }
+    if let Some(path) =
+        arguments.out.as_ref().filter(|_| !matches!(report.verdict, Verdict::Violated { .. }))
+    {
+        eprintln!("highwater: there is no counterexample, so {} was not written", path.display());
     }
     let counterexample = match &report.verdict {
         Verdict::Holds => return Ok(ExitCode::SUCCESS),

@@ -105,12 +105,13 @@ impl Path {
     fn describe_results(&self, Move { before, after, .. }: &Move, sentences: &mut Vec<String>) {
         let (old, new) = (&before.controller.partition, &after.controller.partition);
         if new.leader_epoch != old.leader_epoch {
+            let (leader, epoch) = (new.leader, new.leader_epoch);
+            let is_clean =
+                old.isr.contains(&leader) || old.eligible_leader_replicas.contains(&leader);
+            let outside = if is_clean { "" } else { ", from outside the ISR and the ELR" };
             sentences.push(match new.has_leader() {
-                true => format!(
-                    "The controller elects broker {} in epoch {}",
-                    new.leader, new.leader_epoch
-                ),
-                false => "The partition has no leader".to_owned(),
+                true => format!("The controller elects broker {leader} in epoch {epoch}{outside}"),
+                false => format!("The partition has no leader in epoch {epoch}"),
             });
         }
         if (&new.isr, &new.eligible_leader_replicas) != (&old.isr, &old.eligible_leader_replicas) {
@@ -148,10 +149,13 @@ impl Path {
         match step {
             BrokerStep::Produce => {
                 let record = self.names(node.replica.log.lacks(log.contents.records));
-                format!(
-                    "A producer writes {record} to broker {id}, at offset {}",
-                    node.replica.log.contents.end
-                )
+                let is_deposed =
+                    node.replica.state.leader_epoch() < before.controller.partition.leader_epoch;
+                let (offset, deposed) = (
+                    node.replica.log.contents.end,
+                    if is_deposed { ", which still acts as the leader" } else { "" },
+                );
+                format!("A producer writes {record} at offset {offset} to broker {id}{deposed}")
             }
             BrokerStep::Fetch => format!("Broker {id} fetches {request}"),
             BrokerStep::FetchWithoutResponse => {
@@ -182,7 +186,12 @@ impl Path {
             }
             BrokerStep::DeleteRecords => format!("A client sends DeleteRecords to broker {id}"),
             BrokerStep::Retention => format!("Retention runs on broker {id}"),
-            BrokerStep::Restart(_) => {
+            BrokerStep::Restart(outage) => {
+                let unclean = if outage.shutdown == Shutdown::Clean {
+                    ""
+                } else {
+                    " after an unclean shutdown"
+                };
                 let lost = log.lacks(node.replica.log.contents.records);
                 let without = if lost.is_empty() {
                     String::new()
@@ -190,7 +199,7 @@ impl Path {
                     format!(" without {}", self.names(lost))
                 };
                 format!(
-                    "Broker {id} restarts{without}, with high watermark {}",
+                    "Broker {id} restarts{unclean}{without}, with high watermark {}",
                     after.node(id).replica.high_watermark()
                 )
             }
@@ -250,7 +259,8 @@ impl Path {
         Violation { property, broker, records }: Violation,
     ) -> String {
         let high_watermark = self.end().node(broker).replica.high_watermark();
-        let names = self.names(records);
+        let is_in_isr = self.end().controller.partition.isr.contains(&broker);
+        let (names, set) = (self.names(records), if is_in_isr { "ISR" } else { "ELR" });
         match property {
             Property::Durability => {
                 format!("The leader, broker {broker}, lacks the acknowledged {names}.")
@@ -258,9 +268,9 @@ impl Path {
             Property::Agreement => format!(
                 "Broker {broker} has the uncommitted {names} below its high watermark, {high_watermark}."
             ),
-            Property::Completeness => format!(
-                "Broker {broker} is in the ISR or the ELR, but lacks the committed {names}."
-            ),
+            Property::Completeness => {
+                format!("Broker {broker} is in the {set}, but lacks the committed {names}.")
+            }
             Property::Monotonicity => {
                 let seen = records.end();
                 format!(

@@ -1,6 +1,6 @@
 //! Takes the steps of a path in the whole simulator, and writes them down as a scenario file.
 //!
-//! The scenario holds every message whose order the search chooses, and sets every timeout out of
+//! The scenario holds each message whose order the search chooses, and sets every timeout out of
 //! reach. After each step, the simulator must be in the model's state.
 
 use anyhow::{Context, Result, ensure};
@@ -42,6 +42,8 @@ pub(crate) struct Replay<'a> {
     path: &'a Path,
     simulation: Simulation,
     draft: Draft,
+    /// The brokers whose heartbeats are held.
+    silent: Vec<NodeId>,
 }
 
 impl<'a> Replay<'a> {
@@ -54,9 +56,11 @@ impl<'a> Replay<'a> {
             SimSetup::of(cluster.clone(), SEED).with_bugs(&settings.bugs).start()?;
         simulation.continue_after_violations();
         simulation.wait_until_all_live()?;
-        let mut replay = Self { settings, path, simulation, draft: Draft::new("", cluster) };
+        let mut replay =
+            Self { settings, path, simulation, draft: Draft::new("", cluster), silent: Vec::new() };
         replay.set_up()?;
         for (at, Move { step, is_forced, after, .. }) in path.moves.iter().enumerate() {
+            replay.hold_heartbeats(after)?;
             let first = replay.draft.script.len();
             let taken = replay.take(at).and_then(|()| replay.compare(after));
             taken.with_context(|| {
@@ -65,6 +69,7 @@ impl<'a> Replay<'a> {
             if !is_forced {
                 replay.draft.script[first]["note"] = path.describe(at).into();
             }
+            replay.release_heartbeats(after)?;
         }
         Ok(replay)
     }
@@ -123,14 +128,33 @@ impl<'a> Replay<'a> {
         self.perform(
             json!({"create-topic": {"topic": TOPIC, "replicas": replicas, "config": config}}),
         )?;
-        let others = [
-            "ListOffsets",
-            "AlterPartition",
-            "response:AlterPartition",
-            "heartbeat",
-            "metadata-stream",
-        ];
+        let others =
+            ["ListOffsets", "AlterPartition", "response:AlterPartition", "metadata-stream"];
         others.into_iter().try_for_each(|message| self.perform(hold(message)))
+    }
+
+    /// Holds the heartbeats that could change the controller in `state`. The lab shows a broker whose
+    /// heartbeats are held as unable to reach the controller, so the others pass.
+    fn hold_heartbeats(&mut self, state: &State) -> Result<()> {
+        for id in self.settings.brokers().filter(|id| awaits_heartbeat(state, *id)) {
+            if !self.silent.contains(&id) {
+                self.silent.push(id);
+                self.perform(json!({"hold": {"name": format!("heartbeats-{id}"), "message": "heartbeat", "from": id.get()}}))?;
+                self.perform(json!({"sleep": 10}))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn release_heartbeats(&mut self, state: &State) -> Result<()> {
+        let (silent, released): (Vec<_>, _) =
+            self.silent.iter().partition(|id| awaits_heartbeat(state, **id));
+        self.silent = silent;
+        for id in released {
+            self.perform(json!({"release": {"name": format!("heartbeats-{id}")}}))?;
+            self.perform(json!({"sleep": 10}))?;
+        }
+        Ok(())
     }
 
     fn take(&mut self, at: usize) -> Result<()> {
@@ -289,4 +313,10 @@ impl<'a> Replay<'a> {
         }
         Ok(())
     }
+}
+
+fn awaits_heartbeat(state: &State, id: NodeId) -> bool {
+    let controller = state.controller;
+    state.node(id).replica.is_running
+        && !(controller.is_active(id) && controller.partition.has_leader())
 }

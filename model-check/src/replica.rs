@@ -185,10 +185,7 @@ impl Replica {
                 output.response =
                     Some(response.unwrap_or_else(|error| Response::Error(error.code())));
             }
-            Input::Response(response) => {
-                self.on_response(model, response);
-                output.has_truncated = !self.log.lacks(before.contents.records).is_empty();
-            }
+            Input::Response(response) => self.on_response(model, response),
             Input::AlterPartition(response) => {
                 let (sent, _) = self.proposal.take().expect("a response follows its request");
                 let effects = self.state.on_alter_partition_response(
@@ -238,6 +235,8 @@ impl Replica {
                 self.heartbeat = model.heartbeats.share(Heartbeat { log, is_log_missing: false });
             }
         }
+        output.has_truncated = !matches!(input, Input::Restart(..))
+            && !self.log.lacks(before.contents.records).is_empty();
         if self.proposal.is_none() {
             self.proposal =
                 self.next_proposal.take().map(|it| (it.clone(), model.proposals.share(it)));

@@ -43,6 +43,8 @@ pub enum Verdict {
     Incomplete {
         /// The limit.
         limit: Limit,
+        /// Every state with up to this many faults was visited.
+        holds_up_to_faults: Option<u8>,
     },
 }
 
@@ -77,7 +79,9 @@ pub fn check(
     let seconds = started.elapsed().as_secs_f64();
     let verdict = match end {
         None => Verdict::Holds,
-        Some(End::Limit(limit)) => Verdict::Incomplete { limit },
+        Some(End::Limit(limit)) => {
+            Verdict::Incomplete { limit, holds_up_to_faults: counts.faults.checked_sub(1) }
+        }
         Some(End::Violation(violation, steps)) => {
             Verdict::Violated { counterexample: confirm(&model, violation, &steps)? }
         }
@@ -133,7 +137,7 @@ impl fmt::Display for Settings {
             "Partition: {replicas}, min ISR {min_isr}, acks={acks}, {elections} elections, {timeouts} recovery timeouts"
         )?;
         let bounds = [
-            (self.faults, "fault"),
+            (self.faults, "plain fault"),
             (self.power_losses, "power loss"),
             (self.wipes, "wiped volume"),
             (self.records, "record"),
@@ -141,7 +145,11 @@ impl fmt::Display for Settings {
         ];
         let bounds = bounds.map(|(number, noun)| count(number.into(), noun)).join(", ");
         writeln!(f, "Bounds: {bounds}, leader epochs up to {}", self.epochs)?;
-        write!(f, "Late messages: one delay for each unused fault, and {} more", self.delays)?;
+        write!(
+            f,
+            "Delays of messages: {} in a run that uses every fault, and one more for each unused fault",
+            self.delays
+        )?;
         self.bugs.iter().try_for_each(|bug| write!(f, "\nBug: {}", bug.name()))
     }
 }
@@ -165,7 +173,7 @@ impl fmt::Display for Report {
         writeln!(f, "Searched {counts}, in {seconds:.1} s")?;
         writeln!(
             f,
-            "  {elections} follow an election, {truncations} a truncation, and {changes} an ISR change"
+            "  after an election: {elections}; after a truncation: {truncations}; after an ISR change: {changes}"
         )?;
         if counts.reached_last_epoch {
             writeln!(f, "  Elections beyond leader epoch {} were left out", settings.epochs)?;
@@ -180,13 +188,13 @@ impl fmt::Display for Report {
             Verdict::Holds => {
                 write!(f, "\nWithin these bounds, these properties hold:{}", promises(true))?
             }
-            Verdict::Incomplete { limit } => {
+            Verdict::Incomplete { limit, holds_up_to_faults } => {
                 let flag = if *limit == Limit::Time { "--seconds" } else { "--memory-mb" };
                 write!(
                     f,
                     "\nIncomplete: the limit of {flag} ended the search. Raise it, or lower a bound."
                 )?;
-                let Some(faults) = counts.faults.checked_sub(1) else { return Ok(()) };
+                let Some(faults) = *holds_up_to_faults else { return Ok(()) };
                 write!(
                     f,
                     "\nWith up to {}, these properties hold:{}",
@@ -206,11 +214,14 @@ impl fmt::Display for Report {
                 (1..)
                     .zip(steps)
                     .try_for_each(|(number, step)| writeln!(f, "{number:>3}. {step}"))?;
-                return write!(
-                    f,
-                    "\n{conclusion}\nThe whole simulator took the same steps, with the same result."
-                );
+                return write!(f, "\n{conclusion}\nA replay in the simulator has confirmed this.");
             }
+        }
+        if !settings.bugs.is_empty() {
+            write!(
+                f,
+                "\nThis search did not reach the bug. The manual lists those that none can."
+            )?;
         }
         match promises(false) {
             unchecked if unchecked.is_empty() => Ok(()),

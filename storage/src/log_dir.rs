@@ -258,6 +258,7 @@ impl<D: Disk> LogDir<D> {
             let count = loaded.left_alone.len();
             tracing::warn!(dir = %self.path.display(), count, first, "skipping directories that are not live partitions");
         }
+        let mut has_lost_committed = false;
         for opened in map_in_parallel(work, options.threads, |open| Log::open(open, now)) {
             let log = opened?;
             let (partition, clean) = (log.topic_partition(), log.cleaner_offset());
@@ -265,7 +266,15 @@ impl<D: Disk> LogDir<D> {
                 // The records that replace the lost ones must not count as clean after a restart.
                 self.checkpoints.set(checkpoint::CLEANER_OFFSETS, partition, clean)?;
             }
+            if let Some(high_watermark) = loaded.high_watermarks.get_mut(partition) {
+                has_lost_committed |= *high_watermark > log.log_end_offset();
+                *high_watermark = log.log_end_offset().min(*high_watermark);
+            }
             loaded.logs.push(log.cast());
+        }
+        if has_lost_committed {
+            // The records that replace the lost ones must not count as committed either.
+            self.write_high_watermarks(&loaded.high_watermarks)?;
         }
         Ok(loaded)
     }

@@ -24,7 +24,7 @@ fn counterexample(settings: Settings) -> Option<Counterexample> {
     match search(settings).verdict {
         Verdict::Violated { counterexample } => Some(counterexample),
         Verdict::Holds => None,
-        Verdict::Incomplete { limit } => panic!("there is no {limit:?} limit"),
+        Verdict::Incomplete { limit, .. } => panic!("there is no {limit:?} limit"),
     }
 }
 
@@ -65,6 +65,15 @@ fn fewer_lossy_replicas_than_the_min_isr_lose_nothing() {
 #[test]
 fn a_deleted_record_of_an_unknown_epoch_beats_an_uncommitted_tail_c09() {
     assert_holds(Settings { records: 3, deletions: 1, ..bounded(2, 1, 2) });
+}
+
+#[test]
+fn a_checkpointed_high_watermark_does_not_outlive_a_power_loss() {
+    assert_holds(Settings {
+        power_losses: 1,
+        properties: vec![Property::Agreement],
+        ..bounded(1, 1, 2)
+    });
 }
 
 #[test]
@@ -118,10 +127,10 @@ fn the_result_does_not_depend_on_the_number_of_threads() {
 fn a_search_that_a_limit_ends_claims_only_the_fault_counts_that_it_finished() {
     let stopped = |limits| check(Settings::default(), limits, &mut |_| ()).unwrap();
     let report = stopped(Limits { time: Some(Duration::ZERO), ..LIMITS });
-    assert!(matches!(report.verdict, Verdict::Incomplete { limit: Limit::Time }));
+    assert!(matches!(report.verdict, Verdict::Incomplete { limit: Limit::Time, .. }));
     assert!(!report.to_string().contains("hold"), "{report}");
     let report = stopped(Limits { memory_bytes: 1, ..LIMITS });
-    assert!(matches!(report.verdict, Verdict::Incomplete { limit: Limit::Memory }));
+    assert!(matches!(report.verdict, Verdict::Incomplete { limit: Limit::Memory, .. }));
 }
 
 #[test]
