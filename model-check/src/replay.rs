@@ -151,7 +151,9 @@ impl<'a> Replay<'a> {
             self.silent.iter().partition(|id| awaits_heartbeat(state, **id));
         self.silent = silent;
         for id in released {
-            self.perform(json!({"release": {"name": format!("heartbeats-{id}")}}))?;
+            // The last heartbeat of a broker that has gone down would unfence it.
+            let lost = !state.node(id).replica.is_running;
+            self.perform(json!({"release": {"name": format!("heartbeats-{id}"), "lost": lost}}))?;
             self.perform(json!({"sleep": 10}))?;
         }
         Ok(())
@@ -237,9 +239,10 @@ impl<'a> Replay<'a> {
                     Shutdown::PowerLoss => "power-loss",
                     Shutdown::Wipe => "wipe",
                 };
+                // A heartbeat that is still on its way must arrive before the session expires.
                 checkpoints
                     .chain(write_back)
-                    .chain([json!({action: node}), expire_session])
+                    .chain([json!({action: node}), json!({"sleep": 10}), expire_session])
                     .collect()
             }
             BrokerStep::Fence => vec![expire_session],

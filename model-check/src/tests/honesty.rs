@@ -13,6 +13,8 @@ use crate::replay::Replay;
 use crate::search::initial;
 use crate::shape::Fingerprint;
 
+const KINDS_OF_STEP: usize = 20;
+
 fn successors(stepper: &mut Stepper<'_>, state: &State, faults: bool) -> Vec<(Choice, State)> {
     let mut found = Vec::new();
     stepper.successors(state, faults, |choice, state| found.push((choice, state)));
@@ -39,10 +41,7 @@ fn walk(stepper: &mut Stepper<'_>, rng: &mut StdRng, length: usize) -> Vec<(Choi
             next.extend(successors(stepper, &state, true));
         }
         let kinds = Vec::from_iter(BTreeSet::from_iter(next.iter().map(|it| kind(it.0.step))));
-        let is_rare =
-            |kind: &String| ["AbandonedFetch", "EndRecoveryWait"].contains(&kind.as_str());
-        let drawn = kinds.choose_weighted(rng, |kind| if is_rare(kind) { 10 } else { 1 });
-        let Ok(drawn) = drawn else { break };
+        let Some(drawn) = kinds.choose(rng) else { break };
         next.retain(|it| kind(it.0.step) == *drawn);
         path.push(*next.choose(rng).unwrap());
         state = path[path.len() - 1].1;
@@ -65,7 +64,8 @@ fn wide(variant: u8) -> Settings {
     }
 }
 
-/// `HIGHWATER_MODEL_PATHS` raises the number of paths for each of the six configurations.
+/// `HIGHWATER_MODEL_PATHS` raises the number of paths for each of the six configurations. Further
+/// paths are replayed if they have a kind of step that no earlier one had.
 #[test]
 fn sampled_paths_lead_to_the_same_states_in_the_whole_simulator() {
     let paths = std::env::var("HIGHWATER_MODEL_PATHS").map_or(15, |it| it.parse().unwrap());
@@ -73,8 +73,14 @@ fn sampled_paths_lead_to_the_same_states_in_the_whole_simulator() {
     for variant in 0..6 {
         let model = Model::new(wide(variant));
         let mut stepper = Stepper::new(&model);
-        for seed in 0..paths {
+        for seed in 0..paths + 2000 {
+            if seed >= paths && kinds.len() == KINDS_OF_STEP {
+                break;
+            }
             let steps = walk(&mut stepper, &mut StdRng::seed_from_u64(seed), 50);
+            if seed >= paths && steps.iter().all(|it| kinds.contains(&kind(it.0.step))) {
+                continue;
+            }
             let path = Path::new(&mut stepper, &Vec::from_iter(steps.iter().map(|it| it.0)));
             if let Err(error) = Replay::of(&model.settings, &path) {
                 panic!("variant {variant}, seed {seed}: {error:#}");
@@ -83,7 +89,7 @@ fn sampled_paths_lead_to_the_same_states_in_the_whole_simulator() {
             has_truncation |= path.end().history.has_truncation;
         }
     }
-    assert_eq!(kinds.len(), 20, "{kinds:?}");
+    assert_eq!(kinds.len(), KINDS_OF_STEP, "{kinds:?}");
     assert!(has_truncation);
 }
 
