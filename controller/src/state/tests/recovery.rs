@@ -350,7 +350,9 @@ fn a_former_elr_member_beats_an_abandoned_branch_also_after_a_failover_c09() {
             cluster.report(id, log, false);
         }
         assert_eq!(cluster.leader(), 1);
-        cluster.set_isr(&[1, 2]);
+        let mut recovered = cluster.proposal(&[1, 2]);
+        recovered.topics[0].partitions[0].leader_recovery_state = 0;
+        assert_eq!(cluster.alter(recovered).1.error_code, 0);
         assert_eq!(cluster.follower.former_elr(cluster.topic_id(), 0), []);
     }
 }
