@@ -36,7 +36,7 @@ pub(crate) enum Input {
     DeleteRecords,
     Retention,
     Halt,
-    /// The broker recovers its log, and is told whether to report it as missing.
+    /// The broker recovers its log. If the flag is set, its heartbeats report the log as missing.
     Restart(Outage, bool),
     Unfenced,
 }

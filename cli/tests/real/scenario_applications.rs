@@ -321,9 +321,9 @@ fn a_workload_may_fail_only_if_the_file_allows_it() {
 fn a_step_waits_until_a_slow_instance_has_turned_to_its_group() {
     let _permit = permit::shared();
     let project = project("steps: [start-command, await-command, kill-command]");
-    let service = ("--service", "a=@sleep 1; touch late; get in g");
+    let service = ("--service", "a=@sleep 1; echo ready > late; get in g");
     run(&project, RUN, &[service], 0);
-    assert_eq!(project.read("late"), "");
+    assert_eq!(project.read("late"), "ready\n");
     let standby = ("--service", "a=sleep 600");
     assert_contains(&run(&project, RUN, &[standby], 0), &["kill the command"]);
 }

@@ -112,8 +112,7 @@ fn reused_sequence(missing: &Missing<'_, '_>) -> Option<Match> {
     let earlier = missing.history.parts(ApiKey::Produce).find(|it| {
         it.call.position < call.position
             && it.has_partition_of(batch)
-            && (it.call.producer_id, it.call.producer_epoch)
-                == (call.producer_id, call.producer_epoch)
+            && it.call.has_producer_of(call)
             && (it.partition.sequence, it.partition.applied) == (Some(sequence), true)
             && it.offset() == batch.offset()
             && it.partition.records != batch.partition.records
@@ -502,10 +501,9 @@ fn overtaker<'a>(history: &History<'a>, failed: Part<'a>) -> Option<Part<'a>> {
     let is_retriable = !failed.partition.error.as_deref().is_some_and(is_fatal_produce_error);
     let sequence =
         failed.partition.sequence.filter(|_| is_retriable && !failed.partition.applied)?;
-    let producer = |it: Part<'_>| (it.call.producer_id, it.call.producer_epoch);
     history.parts(ApiKey::Produce).find(|it| {
         it.has_partition_of(failed)
-            && producer(*it) == producer(failed)
+            && it.call.has_producer_of(failed.call)
             && it.partition.sequence > Some(sequence)
             && it.is_acknowledged()
     })

@@ -94,7 +94,7 @@ fn a_counterexample_has_the_fewest_faults_and_then_the_fewest_steps() {
     assert_eq!(counterexample(Settings { acks: Acks::Leader, ..unclean }).unwrap().faults, 1);
 }
 
-/// `.ci/model-check` searches for these and the slower ones with the default bounds.
+/// `.ci/full model-check` searches for these and the slower ones with the default bounds.
 #[test]
 fn historical_bugs_violate_each_property() {
     use HistoricalBug::*;

@@ -265,18 +265,16 @@ fn reported_failure(observation: &Observation, journal: &[Entry]) -> Option<Stri
         !batches().any(|it| {
             it.call.position > failed.call.position
                 && it.has_partition_of(*failed)
-                && (it.call.producer_id, it.call.producer_epoch)
-                    == (failed.call.producer_id, failed.call.producer_epoch)
+                && it.call.has_producer_of(failed.call)
                 && (it.partition.sequence, &it.partition.records)
                     == (failed.partition.sequence, &failed.partition.records)
         })
     };
-    let corrupt =
-        batches().filter(|it| it.error() == Some(ErrorCode::CorruptMessage)).find(is_given_up);
-    let fatal =
-        produces.clone().flat_map(|it| &it.request.errors).find(|it| is_fatal_produce_error(it));
-    Some(format!(
-        "a Produce failed with {}",
-        fatal.or(corrupt.and_then(|it| it.partition.error.as_ref()))?
-    ))
+    let corrupt = || {
+        let mut corrupt = batches().filter(|it| it.error() == Some(ErrorCode::CorruptMessage));
+        corrupt.find(is_given_up)?.partition.error.as_ref()
+    };
+    let mut errors = produces.clone().flat_map(|it| &it.request.errors);
+    let error = errors.find(|it| is_fatal_produce_error(it)).or_else(corrupt)?;
+    Some(format!("a Produce failed with {error}"))
 }

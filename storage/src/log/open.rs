@@ -107,7 +107,7 @@ impl<D: Disk> Log<D> {
         log.epochs.trim_to(log.log_start_offset, end);
         if log.log_start_offset == end && log.last_deleted_epoch().is_none() {
             // The checkpoint may predate the last deleted records. A follower that fetched with
-            // its older epoch would be told to truncate them, although they are committed.
+            // its older epoch would get a diverging epoch, and truncate committed offsets.
             log.epochs.clear();
         }
         if !log.epoch_checkpoint.is_recoverable(&log.epochs, log.recovery_point) {

@@ -69,6 +69,11 @@ impl<'a> Call<'a> {
         self.group.is_some() || !self.partitions.is_empty()
     }
 
+    /// Whether both have the same producer id and epoch.
+    pub fn has_producer_of(self, other: Self) -> bool {
+        (self.producer_id, self.producer_epoch) == (other.producer_id, other.producer_epoch)
+    }
+
     /// Whether it only discovers the cluster. Clients repeat such requests, also after errors.
     pub fn is_lookup(self) -> bool {
         use ApiKey::{ApiVersions, GetTelemetrySubscriptions, Metadata};
