@@ -24,7 +24,7 @@ const JOIN_TAG: u32 = 0x5a4b;
 const REGISTRATION_TAG: u32 = 0x5a4c;
 
 /// The controller's own keys that it takes from the brokers.
-const CONTROLLER_KEYS: [&str; 11] = [
+const CONTROLLER_KEYS: [&str; 12] = [
     "allow.everyone.if.no.acl.found",
     "authorizer.class.name",
     "auto.leader.rebalance.enable",
@@ -34,6 +34,7 @@ const CONTROLLER_KEYS: [&str; 11] = [
     "delete.topic.enable",
     "leader.imbalance.check.interval.seconds",
     "num.partitions",
+    "remote.log.storage.system.enable",
     "super.users",
     "unclean.leader.election.interval.ms",
 ];

@@ -14,7 +14,7 @@ mod resource;
 mod secrets;
 mod signed_tokens;
 mod support;
-mod topic_rules;
+pub(crate) mod topic_rules;
 mod valid;
 mod value;
 
@@ -37,6 +37,7 @@ pub(crate) use secrets::redact;
 pub use secrets::{HIDDEN, Redacted, is_printable_key, is_sensitive};
 pub use signed_tokens::reject_signed_tokens;
 pub use support::{Support, check_enforceable};
+pub(crate) use topic_rules::validate_topic_change;
 pub use topic_rules::validate_topic_configs;
 pub use valid::ValidValues;
 pub use value::{ConfigType, ConfigValue, split_list};

@@ -22,7 +22,7 @@ use super::{ApiError, ControllerState, code_and_message};
 use crate::config::{
     ConfigCatalogue, ConfigError, ConfigResource, ConfigResourceType, ConfigType, split_list,
     validate_broker_changes, validate_client_metrics_configs, validate_group_configs,
-    validate_topic_configs,
+    validate_topic_change,
 };
 use crate::image::ConfigMap;
 use crate::records::Config;
@@ -258,16 +258,17 @@ impl ControllerState {
         Ok(elements.join(","))
     }
 
-    /// Validates `changes` and the resulting config, `after`.
+    /// Validates `changes`, which turn the config `before` into `after`.
     fn check_configs(
         &self,
         resource: &ConfigResource,
         changes: &Changes,
+        before: &ConfigMap,
         after: &ConfigMap,
     ) -> Result<(), ApiError> {
         let (checked, code) = match resource.kind {
             ConfigResourceType::Topic => (
-                validate_topic_configs(after, &self.config_layers().borrow()),
+                validate_topic_change(before, after, &self.config_layers().borrow()),
                 ErrorCode::InvalidConfig,
             ),
             ConfigResourceType::Group => (
@@ -302,7 +303,7 @@ impl ControllerState {
                 None => after.remove(key),
             };
         }
-        self.check_configs(resource, &changes, &after)?;
+        self.check_configs(resource, &changes, &current, &after)?;
         if let Some(value) = changes.get(MIN_INSYNC_REPLICAS) {
             self.check_min_isr_change(resource, value.as_deref())?;
         }

@@ -141,16 +141,16 @@ fn each_new_value_without_effect_warns_once_without_being_quoted() {
         (BROKER, "1", "num.replica.fetchers"),
         (BROKER, "2", "background.threads"),
         (GROUP, "g\n", "streams.session.timeout.ms"),
-        (TOPIC, "a", "local.retention.ms"),
+        (TOPIC, "a", "remote.copy.lag.ms"),
         (TOPIC, "a", "retention.ms"),
-        (TOPIC, "b", "local.retention.ms"),
+        (TOPIC, "b", "remote.copy.lag.ms"),
     ]);
     let expected = [
-        r#"local.retention.ms of topic "a" and 1 more is accepted but has no effect"#,
         r#"no.such.key of broker "1" is not known and is ignored"#,
         "num.io.threads of all brokers is accepted but has no effect",
         "num.recovery.threads.per.data.dir of broker \"1\" has no effect; set it in the properties \
          file and restart",
+        r#"remote.copy.lag.ms of topic "a" and 1 more is accepted but has no effect"#,
         r#"streams.session.timeout.ms of group "g\n" is accepted but has no effect"#,
     ];
     assert_eq!(warned, expected.map(|text| format!("dynamic configuration {text}")));
