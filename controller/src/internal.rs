@@ -5,7 +5,7 @@ use protocol::messages::BrokerRegistrationRequest;
 use protocol::types::NodeId;
 
 use crate::PartitionImage;
-pub use crate::config::topic_rules::check_local_retention;
+pub use crate::config::remote_storage::{check_local_retention, remote_dir_key};
 pub use crate::node::timeouts::fire_on;
 use crate::stand_in::{JoinRequest, JoinResponse};
 pub use crate::state::stepping::{Timeout, fire, hash_state};

@@ -1,13 +1,22 @@
 //! Cross-key validation, matching Kafka 4.4's startup checks.
 
+use std::path::Path;
+
+use controller::config::ConfigLayers;
+use controller::internal::{check_local_retention, remote_dir_key};
+
 use super::broker_config::BrokerConfig;
 use super::reader::Reader;
+
+/// The class name that selects the built-in remote store.
+const LOCAL_TIERED_STORAGE: &str = "org.apache.kafka.server.log.remote.storage.LocalTieredStorage";
 
 /// Adds errors to `reader`.
 pub(super) fn check(config: &BrokerConfig, reader: &mut Reader<'_>) {
     check_quorum(config, reader);
     check_replication(config, reader);
     check_log(config, reader);
+    check_remote_storage(config, reader);
     check_sockets(config, reader);
     check_agent(reader);
     if let Err(invalid) = security::acl::Authorizer::from_properties(&config.properties) {
@@ -106,6 +115,32 @@ fn check_log(config: &BrokerConfig, reader: &mut Reader<'_>) {
     let decides = retention.into_iter().find(|key| reader.optional_number(key).is_some());
     if let Some(key) = decides.filter(|key| reader.number(key) == 0) {
         reader.reject(key, "0", "it must be at least 1, or -1 for no limit");
+    }
+}
+
+/// A controller needs only the switch, since it never opens the remote store.
+fn check_remote_storage(config: &BrokerConfig, reader: &mut Reader<'_>) {
+    const CLASS: &str = "remote.log.storage.manager.class.name";
+    let Some(key) = remote_dir_key(&config.properties).filter(|_| config.roles.broker) else {
+        return;
+    };
+    let layers = ConfigLayers { static_broker: Some(&config.properties), ..Default::default() };
+    reader.errors.extend(check_local_retention(&layers, None, "log.").err());
+    let dir = reader.raw(&key).unwrap_or_default().trim();
+    let mut own_dirs = config.log.dirs.iter().chain([&config.log.metadata_dir]);
+    if let Some(class) = reader.text(CLASS).filter(|class| class != LOCAL_TIERED_STORAGE) {
+        let remedy = format!("use {LOCAL_TIERED_STORAGE}, with a shared directory in {key}");
+        reader.reject(CLASS, class, format!("plug-in classes cannot be loaded; {remedy}"));
+    } else if dir.is_empty() {
+        reader.conflict(format!(
+            "remote.log.storage.system.enable is true, but {key} is not set; set it to a directory \
+             that all brokers share"
+        ));
+    } else if own_dirs.any(|own| Path::new(dir).starts_with(own)) {
+        reader.conflict(format!(
+            "{key} is inside a log directory, which belongs to one broker; set it to a directory \
+             that all brokers share"
+        ));
     }
 }
 

@@ -111,7 +111,8 @@ pub(super) fn as_text(
 fn is_configuration(variable: &str) -> bool {
     CLUSTER_ID_VARIABLES.contains(&variable)
         || IMAGE_VARIABLES.contains(&variable)
-        || key_of_variable(variable).is_some_and(|key| Support::of_broker_key(&key).is_some())
+        || key_of_variable(variable)
+            .is_some_and(|key| Support::of_broker_key(&key).is_some() || key == "rsm.config.dir")
 }
 
 /// Extracts the configuration from environment variables.

@@ -442,3 +442,50 @@ fn later_layers_win_and_values_are_trimmed() {
     let set = settings(&[("c", "3")]);
     assert_eq!(merge([&file, &environment, &set]), settings(&[("a", "1"), ("b", "2"), ("c", "3")]));
 }
+
+const TIERED: (&str, &str) = ("remote.log.storage.system.enable", "true");
+const STORAGE_MANAGER: &str = "remote.log.storage.manager.class.name";
+
+#[test]
+fn the_quick_start_of_tiered_storage_warns_only_about_kafkas_plug_ins() {
+    let unused = [
+        ("remote.log.metadata.manager.impl.prefix", "rlmm.config."),
+        ("remote.log.metadata.manager.listener.name", "PLAINTEXT"),
+        ("remote.log.storage.manager.class.path", "/opt/kafka-storage-test-fixtures.jar"),
+        ("rlmm.config.remote.log.metadata.topic.replication.factor", "1"),
+    ];
+    let used = [
+        TIERED,
+        (STORAGE_MANAGER, "org.apache.kafka.server.log.remote.storage.LocalTieredStorage"),
+        ("remote.log.storage.manager.impl.prefix", "rsm.config."),
+        ("rsm.config.dir", "/var/remote"),
+        ("log.retention.check.interval.ms", "1000"),
+    ];
+    let (_, warnings) = loaded(&[&used[..], &unused].concat());
+    assert_eq!(warnings, unused.map(|(key, _)| ConfigWarning::NoEffect { key: key.to_owned() }));
+
+    let own_prefix = ("remote.log.storage.manager.impl.prefix", "tier.");
+    assert_eq!(loaded(&[TIERED, own_prefix, ("tier.dir", "/var/remote")]).1, []);
+    let (_, warnings) = loaded(&[("rsm.config.dir", "/var/remote")]);
+    assert_eq!(warnings, [ConfigWarning::NoEffect { key: "rsm.config.dir".to_owned() }]);
+}
+
+#[test]
+fn a_tiered_broker_needs_the_built_in_store_and_a_shared_directory() {
+    let (dir, s3) = (("rsm.config.dir", "/var/remote"), (STORAGE_MANAGER, "com.example.S3"));
+    for (pairs, expected) in [
+        (&[TIERED][..], "rsm.config.dir is not set"),
+        (&[TIERED, ("rsm.config.dir", " ")], "rsm.config.dir is not set"),
+        (&[TIERED, dir, ("remote.log.storage.manager.impl.prefix", "x.")], "x.dir is not set"),
+        (&[TIERED, ("rsm.config.dir", "/var/b/remote")], "inside a log directory"),
+        (&[TIERED, s3], "Invalid value com.example.S3 for configuration remote.log.storage"),
+        (&[TIERED, dir, ("log.local.retention.ms", "-1")], "must not be -1 as log.retention.ms"),
+    ] {
+        let errors = refused(pairs);
+        assert!(errors.contains(expected), "{errors}");
+    }
+    loaded(&[s3]);
+    let controller =
+        [("process.roles", "controller"), ("listeners", "CONTROLLER://127.0.0.1:9093")];
+    loaded(&[TIERED, controller[0], controller[1]]);
+}

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use controller::config::{ConfigCatalogue, ConfigError, Support, is_printable_key, is_sensitive};
+use controller::internal::remote_dir_key;
 
 use super::broker_config::BrokerConfig;
 use super::reader::{listener_prefix, without_listener_prefix};
@@ -89,7 +90,8 @@ fn about_key(config: &BrokerConfig, key: &str, value: &str) -> Option<ConfigWarn
     if super::providers::uses_key(&config.properties, key) {
         return None;
     }
-    match Support::of_broker_key(key) {
+    let is_remote_dir = || remote_dir_key(&config.properties).is_some_and(|dir| dir == key);
+    match Support::of_broker_key(key).or_else(|| is_remote_dir().then_some(Support::Fixed)) {
         Some(support) if support.is_implemented() => stray_syntax(key, value)
             .map(|what| advice(format!("is read literally, including {what}"))),
         None if !PLUGIN_PREFIXES.iter().any(|prefix| key.starts_with(prefix)) => {

@@ -7,6 +7,7 @@
 //! | broker by id | the id must be this broker's |
 //! | broker by id | the listeners must be able to load the keys and certificates |
 //! | broker by id, or cluster default | limits on resizing a thread pool from its current size |
+//! | broker by id, or cluster default | the local retention must be within the total retention |
 //!
 //! Results keep the request order. As in Kafka, a rejected broker resource gets `INVALID_REQUEST`.
 
@@ -14,8 +15,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use controller::ConfigResourceType;
-use controller::config::{ConfigCatalogue, ConfigResource, THREAD_COUNTS, check_thread_count};
+use controller::config::{ConfigCatalogue, THREAD_COUNTS, check_thread_count};
 use controller::image::ConfigMap;
+use controller::internal::check_local_retention;
 use protocol::messages::alter_configs_response::AlterConfigsResourceResponse as AlterResult;
 use protocol::messages::incremental_alter_configs_response::AlterConfigsResourceResponse as IncrementalResult;
 use protocol::messages::{
@@ -26,6 +28,7 @@ use protocol::{ErrorCode, ResponseBody};
 
 use super::forward::to_controller;
 use crate::core::reply::{Outcome, Responder};
+use crate::core::settings::broker_layers;
 use crate::core::{Broker, CallContext};
 
 const LOGGERS_UNSUPPORTED: &str =
@@ -222,30 +225,34 @@ fn validate_broker(core: &Broker, resource: &ResourceChange<'_>) -> Result<(), S
             crate::config::reject_controller_limit(core.replicas.static_configs(), op.key)?;
         }
     }
-    match resource.name.is_empty() {
-        true => Ok(()),
-        false => validate_certificates(core, resource),
-    }
+    validate_outcome(core, resource)
 }
 
-/// Rejects keys and certificates that this broker's listeners cannot use. Reads their files.
-fn validate_certificates(core: &Broker, resource: &ResourceChange<'_>) -> Result<(), String> {
-    let metadata = core.metadata();
-    let current = metadata.image.configs(&ConfigResource::broker(core.node));
+/// Rejects a local retention above the total one, and keys and certificates that this broker's
+/// listeners cannot use. Reads their files.
+fn validate_outcome(core: &Broker, resource: &ResourceChange<'_>) -> Result<(), String> {
+    let (metadata, is_default) = (core.metadata(), resource.name.is_empty());
+    let mut layers = broker_layers(&metadata.image, core.node, core.replicas.static_configs());
+    let layer = if is_default { &mut layers.dynamic_default } else { &mut layers.dynamic_broker };
+    let current = *layer;
     let mut after = current.filter(|_| !resource.replaces).cloned().unwrap_or_default();
     let mut changed: Vec<&str> = resource.ops.iter().map(|op| op.key).collect();
     for op in &resource.ops {
         match (op.operation, op.value) {
             (SET, Some(value)) => after.insert(op.key.to_owned(), value.to_owned()),
             (DELETE, _) => after.remove(op.key),
-            // Keystore configs are not lists, so the controller rejects append and subtract.
+            // These configs are not lists, so the controller rejects append and subtract.
             _ => continue,
         };
     }
     if resource.replaces {
         changed.extend(current.into_iter().flat_map(ConfigMap::keys).map(String::as_str));
     }
-    core.host.certificates.check(&after, &changed)
+    *layer = Some(&after);
+    if changed.iter().any(|key| key.starts_with("log.") && key.contains(".retention.")) {
+        check_local_retention(&layers, None, "log.").map_err(|error| error.to_string())?;
+    }
+    if is_default { Ok(()) } else { core.host.certificates.check(&after, &changed) }
 }
 
 /// Checks a thread pool resize. Non-numeric values are left to the controller's type check.

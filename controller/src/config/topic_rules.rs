@@ -1,11 +1,7 @@
 //! Validates topic configs, including constraints between keys.
 
-use super::{ConfigCatalogue, ConfigError, ConfigLayers, ConfigValue};
+use super::{ConfigCatalogue, ConfigError, ConfigLayers, remote_storage};
 use crate::image::ConfigMap;
-
-const REMOTE_STORAGE_ENABLE: &str = "remote.storage.enable";
-/// The value of `local.retention.*` that stands for `retention.*`.
-const SAME_AS_RETENTION: i64 = -2;
 
 /// Validates a topic's complete set of overrides: keys, values and cross-key constraints. Unset
 /// keys take their values from `layers`.
@@ -23,113 +19,15 @@ pub fn validate_topic_configs(
             def.validate(text)?;
         }
     }
-    let value = |key: &str| layers.topic_value(key, Some(configs));
-    let (min, max) =
-        (number(value("min.compaction.lag.ms")), number(value("max.compaction.lag.ms")));
+    let lag = |key: &str| {
+        layers.topic_value(key, Some(configs)).and_then(|value| value.as_i64()).unwrap_or_default()
+    };
+    let (min, max) = (lag("min.compaction.lag.ms"), lag("max.compaction.lag.ms"));
     if min > max {
         return Err(ConfigError::Conflict(format!(
             "conflict topic config setting min.compaction.lag.ms ({min}) > \
              max.compaction.lag.ms ({max})"
         )));
     }
-    if is_true(value(REMOTE_STORAGE_ENABLE)) { validate_tiered(configs, layers) } else { Ok(()) }
-}
-
-/// Validates a change of a topic's overrides from `before` to `after`.
-pub(crate) fn validate_topic_change(
-    before: &ConfigMap,
-    after: &ConfigMap,
-    layers: &ConfigLayers<'_>,
-) -> Result<(), ConfigError> {
-    validate_topic_configs(after, layers)?;
-    let is_set = |key, configs| is_true(layers.topic_value(key, Some(configs)));
-    let is_disabled =
-        is_set(REMOTE_STORAGE_ENABLE, before) && !is_set(REMOTE_STORAGE_ENABLE, after);
-    if is_disabled && !is_set("remote.log.delete.on.disable", after) {
-        return conflict(
-            "It is invalid to disable remote storage without deleting remote data. If you want to \
-             keep the remote data and turn to read only, please set \
-             `remote.storage.enable=true,remote.log.copy.disable=true`. If you want to disable \
-             remote storage and delete all remote data, please set \
-             `remote.storage.enable=false,remote.log.delete.on.disable=true`.",
-        );
-    }
-    Ok(())
-}
-
-/// Validates a topic with tiered storage (KIP-405). Of several errors, it returns the same as Kafka.
-fn validate_tiered(configs: &ConfigMap, layers: &ConfigLayers<'_>) -> Result<(), ConfigError> {
-    if !is_true(layers.broker_value("remote.log.storage.system.enable")) {
-        return conflict(
-            "Tiered Storage functionality is disabled in the broker. \
-             Topic cannot be configured with remote log storage.",
-        );
-    }
-    let value = |key: &str| layers.topic_value(key, Some(configs));
-    if let Some(ConfigValue::List(policies)) = value("cleanup.policy")
-        && policies.iter().any(|policy| policy != "delete")
-    {
-        return conflict(
-            "Remote log storage only supports topics with cleanup.policy=delete or cleanup.policy \
-             being an empty list.",
-        );
-    }
-    check_local_retention(layers, Some(configs), "")?;
-    let limits = ["bytes", "ms"].map(|unit| {
-        let total = number(value(&format!("retention.{unit}")));
-        let local = number(value(&format!("local.retention.{unit}")));
-        (unit, total, if local == SAME_AS_RETENTION { total } else { local })
-    });
-    for (unit, _, local) in limits {
-        let key = format!("remote.copy.lag.{unit}");
-        let lag = number(value(&key));
-        if (0..lag).contains(&local) {
-            let reason =
-                format!("Value must not exceed local.retention.{unit} (effective value: {local})");
-            return Err(ConfigError::Invalid { key, value: lag.to_string(), reason });
-        }
-    }
-    match limits.iter().find(|(_, total, local)| total != local) {
-        Some((unit, ..)) if is_true(value("remote.log.copy.disable")) => conflict(&format!(
-            "When `remote.log.copy.disable` is set to true, the `local.retention.{unit}` and \
-             `retention.{unit}` must be set to the identical value because there will be no more \
-             logs copied to the remote storage."
-        )),
-        _ => Ok(()),
-    }
-}
-
-/// Checks that the local retention of a topic, or the default one, is within its total retention.
-/// The error puts `prefix` before the topic keys' names.
-pub fn check_local_retention(
-    layers: &ConfigLayers<'_>,
-    topic: Option<&ConfigMap>,
-    prefix: &str,
-) -> Result<(), ConfigError> {
-    for unit in ["bytes", "ms"] {
-        let [total, local] = ["retention", "local.retention"]
-            .map(|name| number(layers.topic_value(&format!("{name}.{unit}"), topic)));
-        let total_key = format!("{prefix}retention.{unit}");
-        let reason = match local {
-            _ if total < 0 => continue,
-            -1 => format!("Value must not be -1 as {total_key} value is set as {total}."),
-            _ if local <= total => continue,
-            _ => format!("Value must not be more than {total_key} property value: {total}"),
-        };
-        let key = format!("{prefix}local.retention.{unit}");
-        return Err(ConfigError::Invalid { key, value: local.to_string(), reason });
-    }
-    Ok(())
-}
-
-fn is_true(value: Option<ConfigValue>) -> bool {
-    value.and_then(|value| value.as_bool()) == Some(true)
-}
-
-fn number(value: Option<ConfigValue>) -> i64 {
-    value.and_then(|value| value.as_i64()).unwrap_or_default()
-}
-
-fn conflict(message: &str) -> Result<(), ConfigError> {
-    Err(ConfigError::Conflict(message.to_owned()))
+    remote_storage::validate_topic(configs, layers)
 }

@@ -19,10 +19,11 @@ use super::duplicates::duplicates;
 use super::eligible::MIN_INSYNC_REPLICAS;
 use super::topics::invalid_name_reason;
 use super::{ApiError, ControllerState, code_and_message};
+use crate::config::remote_storage::check_disabling;
 use crate::config::{
     ConfigCatalogue, ConfigError, ConfigResource, ConfigResourceType, ConfigType, split_list,
     validate_broker_changes, validate_client_metrics_configs, validate_group_configs,
-    validate_topic_change,
+    validate_topic_configs,
 };
 use crate::image::ConfigMap;
 use crate::records::Config;
@@ -267,10 +268,12 @@ impl ControllerState {
         after: &ConfigMap,
     ) -> Result<(), ApiError> {
         let (checked, code) = match resource.kind {
-            ConfigResourceType::Topic => (
-                validate_topic_change(before, after, &self.config_layers().borrow()),
-                ErrorCode::InvalidConfig,
-            ),
+            ConfigResourceType::Topic => {
+                let layers = self.config_layers();
+                let checked = validate_topic_configs(after, &layers.borrow())
+                    .and_then(|()| check_disabling(before, after, &layers.borrow()));
+                (checked, ErrorCode::InvalidConfig)
+            }
             ConfigResourceType::Group => (
                 validate_group_configs(after, &self.config_layers().borrow()),
                 ErrorCode::InvalidConfig,

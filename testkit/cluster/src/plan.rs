@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, ensure};
 use broker::config::{BrokerConfig, merge};
 use broker::host::{TEMPORARY_DIR_KEY, cluster_id_of};
+use controller::internal::remote_dir_key;
 use protocol::Uuid;
 pub(crate) use testkit_model::FIRST_CONTROLLER_ID;
 use testkit_model::Topology;
@@ -160,6 +161,10 @@ impl Plan {
         let overrides = self.spec.node_settings.get(&node.id).into_iter().flatten();
         for (key, value) in self.spec.settings.iter().chain(overrides) {
             set(key, value);
+        }
+        if let Some(key) = remote_dir_key(&settings) {
+            let dir = self.directory.join("remote-storage");
+            settings.entry(key).or_insert_with(|| dir.display().to_string());
         }
         if let Some(listener) = &self.supervisor_listener {
             listener.configure(node, &mut settings);

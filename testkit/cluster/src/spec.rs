@@ -51,7 +51,8 @@ pub struct ClusterSpec {
     /// The first node's metrics port. With `None`, metrics ports follow the cluster's other ports.
     pub first_metrics_port: Option<u16>,
     /// A persistent directory that gets a `node<id>` subdirectory per node. With `None`, a temporary
-    /// directory is created and removed with the cluster.
+    /// directory is created and removed with the cluster. With tiered storage, its `remote-storage`
+    /// subdirectory is the default `rsm.config.dir`.
     pub data_dir: Option<PathBuf>,
     /// Log directories per node. With more than one, the metadata log gets its own directory.
     pub log_dirs: usize,
