@@ -403,6 +403,8 @@ export interface ReplicaView {
   /** Its fetch is waiting in the leader's purgatory. */
   parked: Countdown | null;
   log_start: number;
+  /** Set if it is above `log_start`. The records in between are only in the remote tier. */
+  local_log_start?: number;
   last_stable: number;
   high_watermark: number;
   log_end: number;
@@ -441,6 +443,8 @@ export interface Cell {
   tombstone?: true;
   /** Set if compaction has left a gap here in this replica. Only the simulator knows. */
   compacted?: true;
+  /** Set if this replica has it only in the remote tier. */
+  tiered?: true;
   /** The sequence number of an idempotent producer, outside a transaction. */
   sequence?: number;
 }

@@ -8,7 +8,7 @@ use testkit::real::control::ControlClient;
 
 use crate::describe::{disk_faults, fault_line, fault_warning_lines, printable};
 
-/// Faults on a node have no id, because `start`, `thaw` or `repair-disk` ends them.
+/// Faults on a node have no id, because `start`, `thaw`, `repair-disk` or `repair-tier` ends them.
 pub(super) fn run(client: &ControlClient, is_json: bool) -> Result<()> {
     let cluster = client.get("/cluster")?;
     let mut faults = cluster["faults"].as_array().cloned().unwrap_or_default();

@@ -23,7 +23,7 @@ pub(super) fn controller(snapshot: &Snapshot) -> Vec<String> {
     ]
 }
 
-/// The action that injected each of a node's disk faults, and the fault's description.
+/// The action that injected each of a node's disk and tier faults, and the fault's description.
 pub fn disk_faults(node: &Node) -> Vec<(&'static str, String)> {
     let (id, latency_ms) = (node.id, node.disk_latency_ms);
     let mut faults = Vec::new();
@@ -35,6 +35,15 @@ pub fn disk_faults(node: &Node) -> Vec<(&'static str, String)> {
     }
     if latency_ms > 0 {
         faults.push(("slow-disk", format!("node {id}: each sync is delayed by {latency_ms} ms")));
+    }
+    if node.tier_unavailable {
+        faults.push(("fail-tier", format!("node {id}: the tier is unavailable")));
+    }
+    if let Some(ms) = node.tier_latency_ms {
+        faults.push((
+            "slow-tier",
+            format!("node {id}: each access to the tier is delayed by {ms} ms"),
+        ));
     }
     faults
 }

@@ -35,27 +35,40 @@ fn node_row(snapshot: &Snapshot, node: &Node) -> Vec<String> {
 }
 
 pub(super) fn replicas(snapshot: &Snapshot) -> Vec<String> {
+    let partitions = snapshot.topics.iter().flat_map(|topic| &topic.partitions);
+    let has_tier = partitions.flat_map(|it| &it.replicas).any(|it| it.local_log_start.is_some());
     let mut rows = Vec::new();
     for topic in &snapshot.topics {
         for partition in &topic.partitions {
             let replicas = partition.replicas.iter().chain(&partition.removed_replicas);
-            rows.extend(replicas.map(|replica| replica_row(&topic.name, partition, replica)));
+            rows.extend(
+                replicas.map(|replica| replica_row(&topic.name, partition, replica, has_tier)),
+            );
         }
     }
     if rows.is_empty() {
         return vec!["no topics reported by the running nodes".to_owned()];
     }
-    table(REPLICA_COLUMNS, rows)
+    let start = if has_tier { "START LOCAL-START" } else { "START" };
+    table(&REPLICA_COLUMNS.replace("START", start), rows)
 }
 
-fn replica_row(topic: &str, partition: &Partition, replica: &Replica) -> Vec<String> {
-    let row = [
+fn replica_row(
+    topic: &str,
+    partition: &Partition,
+    replica: &Replica,
+    has_tier: bool,
+) -> Vec<String> {
+    let mut row = vec![
         json!(topic),
         json!(partition.partition),
         json!(replica.node),
         json!(replica.role),
         json!(replica.leader_epoch),
         json!(replica.log_start),
+    ];
+    row.extend(has_tier.then(|| json!(replica.local_log_start)));
+    row.extend([
         json!(replica.log_end),
         json!(replica.high_watermark),
         json!(if partition.isr.contains(&replica.node) { "in" } else { "out" }),
@@ -64,7 +77,7 @@ fn replica_row(topic: &str, partition: &Partition, replica: &Replica) -> Vec<Str
         json!(leader(partition.leader)),
         json!(partition.leader_epoch),
         json!(ids(&partition.isr)),
-    ];
+    ]);
     let mark = disagreement(partition, replica).map(|_| "!".to_owned());
     row.iter().map(cell).chain(mark).collect()
 }

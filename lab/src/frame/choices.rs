@@ -1,6 +1,6 @@
 //! Offers the actions that make sense in the current state.
 
-use testkit::model::action::{Acks, CreateTopic, Cut, Plane, Produce};
+use testkit::model::action::{Acks, CreateTopic, Cut, Plane, Produce, TierScope};
 use testkit::model::snapshot::State;
 use testkit::model::{Action, Role};
 
@@ -75,6 +75,15 @@ impl Moment<'_> {
         let is_offline = scene.is_some_and(|it| it.replica(id).role == Some(Role::Offline));
         if node.has_full_disk || node.has_failed_disk || node.disk_latency_ms > 0 || is_offline {
             menu.push(one("Repair disk", "Ends its disk faults.", Action::repair_disk(id)));
+        }
+        let mut scope = TierScope::default();
+        scope.node = Some(id.into());
+        if node.has_failed_tier || node.has_slow_tier {
+            menu.push(one("Repair tier", "Ends its tier faults.", Action::RepairTier(scope)));
+        } else if scene.is_some_and(|it| it.replica(id).local_log_start > it.replica(id).log_start)
+        {
+            let hint = "Makes the remote tier unavailable to it.";
+            menu.push(one("Fail tier", hint, Action::FailTier(scope)));
         }
         if let Some(scene) = scene.filter(|it| it.can_lead(id)) {
             let name = &scene.history.name;

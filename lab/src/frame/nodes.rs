@@ -19,6 +19,8 @@ impl Moment<'_> {
                 node.has_full_disk.then(|| "disk full".to_owned()),
                 node.has_failed_disk.then(|| "disk failed".to_owned()),
                 (node.disk_latency_ms > 0).then(|| "slow disk".to_owned()),
+                node.has_failed_tier.then(|| "tier unavailable".to_owned()),
+                node.has_slow_tier.then(|| "slow tier".to_owned()),
                 self.fenced_in_ms(node.id).map(|ms| format!("fenced in {}", duration(ms))),
             ];
             NodeView {

@@ -56,6 +56,7 @@ impl<'a> Scene<'a> {
         let offsets = window.from.max(state.log_start)..window.to.min(state.log_end);
         let cell = |offset| Cell {
             compacted: state.gaps.iter().any(|gap| gap.contains(&offset)),
+            tiered: offset < state.local_log_start,
             ..self.cell(state, offset, state.epoch_at(offset), state.high_watermark)
         };
         let fetches = arrows.iter().filter(|arrow| arrow.from == EndpointId::Node(node));
@@ -75,6 +76,7 @@ impl<'a> Scene<'a> {
             lag: self.lag(node),
             parked: fetches.filter_map(|arrow| arrow.parked).next_back(),
             log_start: state.log_start,
+            local_log_start: Some(state.local_log_start).filter(|it| *it > state.log_start),
             last_stable: self.last_stable(state),
             high_watermark: state.high_watermark,
             log_end: state.log_end,
@@ -124,6 +126,7 @@ impl<'a> Scene<'a> {
             key: keyed.and_then(|record| record.key.clone()),
             tombstone: keyed.is_some_and(|record| record.value.is_none()),
             compacted: false,
+            tiered: false,
             sequence: plain
                 .and_then(|it| Some(it.contents.as_ref()?.sequence).filter(|it| *it >= 0)),
         }

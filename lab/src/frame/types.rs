@@ -125,6 +125,8 @@ pub(super) struct ReplicaView {
     pub(super) lag: Option<Countdown>,
     pub(super) parked: Option<Countdown>,
     pub(super) log_start: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) local_log_start: Option<i64>,
     pub(super) last_stable: i64,
     pub(super) high_watermark: i64,
     pub(super) log_end: i64,
@@ -155,6 +157,8 @@ pub(super) struct Cell {
     pub(super) tombstone: bool,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) compacted: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) tiered: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) sequence: Option<i32>,
 }

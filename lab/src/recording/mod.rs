@@ -137,6 +137,8 @@ pub(crate) struct NodeState {
     pub(crate) has_full_disk: bool,
     pub(crate) has_failed_disk: bool,
     pub(crate) disk_latency_ms: u64,
+    pub(crate) has_failed_tier: bool,
+    pub(crate) has_slow_tier: bool,
 }
 
 #[derive(Clone, PartialEq, Debug)]

@@ -20,6 +20,8 @@ pub(crate) struct ReplicaState {
     pub(crate) leader: Option<i32>,
     pub(crate) leader_epoch: Option<i32>,
     pub(crate) log_start: i64,
+    /// The records from `log_start` up to here are only in the remote tier.
+    pub(crate) local_log_start: i64,
     pub(crate) log_end: i64,
     pub(crate) high_watermark: i64,
     /// The last stable offset, if it is below the high watermark.
@@ -137,6 +139,7 @@ impl ReplicaState {
         }
         self.log_end = end;
         self.log_start = self.log_start.min(end);
+        self.local_log_start = self.local_log_start.min(end);
         self.high_watermark = self.high_watermark.min(end);
         self.stable_until = self.stable_until.map(|until| until.min(end));
     }

@@ -158,6 +158,8 @@ fn node_state(node: &Node, snapshot: &Snapshot) -> NodeState {
         has_full_disk: node.disk_full,
         has_failed_disk: node.log_dirs.iter().any(|dir| dir.failed),
         disk_latency_ms: node.disk_latency_ms,
+        has_failed_tier: node.tier_unavailable,
+        has_slow_tier: node.tier_latency_ms.is_some(),
     }
 }
 
@@ -184,6 +186,7 @@ impl PartitionHistory {
                 if let Some(log_end) = reported.log_end.filter(|_| has_offsets) {
                     replica.end_log_at(log_end);
                     replica.log_start = reported.log_start.unwrap_or(0);
+                    replica.local_log_start = reported.local_log_start.unwrap_or(0);
                     replica.high_watermark = reported.high_watermark.unwrap_or(0);
                 }
                 if reported.log_end.is_some() {

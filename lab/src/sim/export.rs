@@ -176,6 +176,8 @@ fn partition_expectations(
         let files =
             files.and_then(|files| ReplicaFiles::find(&files, topic, partition.partition).ok()?);
         let log = files.and_then(|files| files.read_last(log_start, usize::MAX >> 1).ok());
+        // The files lack the records that are only in the tier.
+        let log = log.filter(|_| replica.local_log_start <= replica.log_start);
         let mut own = on().node(replica.node).log_end(log_end);
         own.high_watermark = replica.high_watermark;
         let values =

@@ -296,6 +296,7 @@ function cellView(cell, ghost) {
     isLost(cell) && "lost",
     cell.tombstone && "tombstone",
     cell.compacted && "removed by compaction",
+    cell.tiered && "only in the remote tier",
     sequence !== undefined && `sequence ${sequence}`,
     transaction,
   ]
@@ -308,6 +309,7 @@ function cellView(cell, ghost) {
       class: [
         colourOf(cell.epoch),
         ghost ? "ghost" : cell.compacted ? "compacted" : commitment || "stored",
+        cell.tiered && "tiered",
         isLost(cell) && "lost",
         cell.transaction && `transaction-${cell.transaction}`,
         value?.length === 1 && "short",
@@ -351,14 +353,18 @@ export function cargo({ records, record_count }) {
 }
 
 /**
- * Labels a replica's four offsets. Where labels would overlap, they make room for the HW label.
+ * Labels a replica's offsets. Where labels would overlap, they make room for the HW label.
  * @param {ReplicaView} replica
  * @param {Window} window
  * @param {number} width The width of a label, in cells.
  */
 function markers(replica, window, width) {
+  const local = replica.local_log_start;
   const all = [
     { offset: replica.log_start, label: "start", name: "Log start offset", id: "log-start" },
+    ...(local === undefined
+      ? []
+      : [{ offset: local, label: "local", name: "Local log start offset", id: "log-start" }]),
     {
       offset: replica.last_stable,
       label: "LSO",
@@ -446,6 +452,8 @@ export function legend({ replicas }) {
       h("li", { key: "tick" }, h("span.tick", {}, icon("check")), "acknowledged"),
     replicas.some((replica) => replica.ghosts.length > 0) &&
       h("li", { key: "ghost" }, swatch("ghost"), "truncated"),
+    replicas.some((replica) => replica.local_log_start !== undefined) &&
+      h("li", { key: "tiered" }, swatch("tiered"), "only in the tier"),
     isShown("epochs") && h("li", { key: "epoch" }, h("b", {}, "e0"), "leader epoch"),
     isShown("last-stable-offset") &&
       h("li.optional", { key: "lso" }, h("b", {}, "LSO"), "last stable offset"),

@@ -197,7 +197,8 @@ fn of_partition(question: &Question, evidence: &mut Evidence<'_>) -> Result<(Str
         Observable::LastStableOffset => ("last stable offset", number(replica.last_stable_offset)),
         Observable::Values => ("log", log()?.as_deref().map(values)),
         _ => {
-            let (log, start) = (log()?.unwrap_or_default(), replica.log_start.unwrap_or(0));
+            let log = log()?.unwrap_or_default();
+            let start = replica.local_log_start.or(replica.log_start).unwrap_or(0);
             let lost = evidence.engine.ledger().lost(topic, index, start, &log);
             ("acknowledged records missing from the log", Some(list(lost)))
         }

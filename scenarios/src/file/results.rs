@@ -23,7 +23,7 @@ const TOPIC_ID: &str = "topic_id";
 /// The arguments that hold nodes or offsets, other than by their type or suffix.
 const ARGUMENTS: &str = "node to not_leader replica replicas isr own_isr elr last_known live \
     redirect metadata_brokers before log_start log_end high_watermark aborted \
-    min_high_watermark committed";
+    min_high_watermark local_log_start min_local_log_start committed";
 const FIRST_PLACEHOLDER: usize = 101;
 pub(super) const NAME_PATTERN: &str = "[a-z][a-z0-9_]*";
 

@@ -88,6 +88,11 @@ arguments! {
         pub own_isr: Option<Vec<NodeId>>,
         /// The replica's log start offset.
         pub log_start: Option<i64>,
+        /// The replica's local log start offset. The records below it are only in the remote tier.
+        /// Without tiering, it is the log start offset.
+        pub local_log_start: Option<i64>,
+        /// The replica's local log start offset is at least this.
+        pub min_local_log_start: Option<i64>,
         /// The replica's log end offset.
         pub log_end: Option<i64>,
         /// The replica's high watermark.

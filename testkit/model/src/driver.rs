@@ -281,6 +281,17 @@ pub trait Driver {
     /// Performs an operation on a node's process or disk.
     fn operate(&mut self, node: NodeId, operation: NodeOperation) -> Result<()>;
 
+    /// Sets the latency of the remote tier for these brokers, whether it is unavailable, or both.
+    /// The fault outlasts a restart.
+    fn set_tier_fault(
+        &mut self,
+        _brokers: &[NodeId],
+        _latency: Option<Duration>,
+        _is_unavailable: Option<bool>,
+    ) -> Result<()> {
+        unsupported(self.kind(), "faults of the remote tier")
+    }
+
     /// Fires timeouts on the coordinator `node`, and returns the ids that expired. The engine
     /// retries after any error that is not an [`Error`].
     #[doc(hidden)]

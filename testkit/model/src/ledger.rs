@@ -5,6 +5,7 @@ mod program;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::ops::Range;
 
 use crate::Record;
 use audit::Audit;
@@ -24,6 +25,9 @@ pub struct Tally {
     /// Acknowledged records that are missing where compaction may have removed them. They may also
     /// have been lost, but `lost` does not include them.
     pub uncounted: usize,
+    /// Acknowledged records that are not on the replica's disk, and could not be read from the remote
+    /// tier. `lost` and `duplicated` do not cover them.
+    pub unread_in_tier: usize,
     /// The part of `acknowledged` that a program wrote, according to the client journal.
     pub from_program: usize,
     /// Distinct records that a program sent, and for which it never got an acknowledgement.
@@ -59,6 +63,7 @@ impl fmt::Display for Tally {
         write!(f, "{acknowledged} acknowledged, {lost} lost, {duplicated} duplicated")?;
         let omitted = [
             (self.uncounted, "that compaction may have removed"),
+            (self.unread_in_tier, "that could not be read from the tier"),
             (self.unacknowledged, "never acknowledged"),
             (self.uncommitted, "in transactions that did not commit"),
             (self.share_deliveries, "delivered to share consumers"),
@@ -103,6 +108,8 @@ pub struct Ledger {
     deleted: usize,
     /// The topics that are or were compacted. Their gaps outlast a change of the policy.
     compacted: BTreeSet<String>,
+    /// The topics that are or were tiered.
+    pub(crate) tiered: BTreeSet<String>,
     /// What repeated checks of a partition have established so far.
     audits: BTreeMap<(String, i32), Audit>,
     program: Program,
@@ -177,6 +184,7 @@ impl Ledger {
         self.partitions.retain(|(name, _), _| name != topic);
         self.audits.retain(|(name, _), _| name != topic);
         self.compacted.remove(topic);
+        self.tiered.remove(topic);
         self.program.forget(topic);
     }
 
@@ -207,6 +215,12 @@ impl Ledger {
         let Some(produced) = self.get(of.0, of.1) else { return 0 };
         let offsets = produced.acknowledged.iter().map(|(offset, _)| *offset);
         offsets.filter(|offset| *offset >= log_start && produced.is_gap(*offset, log)).count()
+    }
+
+    /// The number of acknowledged records at `offsets`.
+    pub(crate) fn acknowledged_at(&self, of: (&str, i32), offsets: Range<i64>) -> usize {
+        let acknowledged = self.get(of.0, of.1).into_iter().flat_map(|it| &it.acknowledged);
+        acknowledged.filter(|(offset, _)| offsets.contains(offset)).count()
     }
 
     /// The surplus copies in `log`: those of a value beyond the first, and beyond the number of

@@ -33,6 +33,8 @@ pub struct ReplicaFiles {
 #[derive(Debug, Default)]
 pub(crate) struct ReplicaRead {
     pub(crate) records: Vec<Record>,
+    /// The base offset of the first segment that was read.
+    pub(crate) base_offset: i64,
     pub(crate) damage: Option<LogDamage>,
 }
 
@@ -82,7 +84,7 @@ impl ReplicaFiles {
     }
 
     /// Reads the last `limit` data records at or after offset `from`. It skips the rest of a
-    /// segment from a torn or damaged batch on.
+    /// segment from a torn or damaged batch on, and does not read the remote tier.
     ///
     /// # Errors
     /// A file cannot be read, which can happen while the broker deletes segments.
@@ -110,6 +112,7 @@ impl ReplicaFiles {
             }
             let records = Self::last_records(&batches, from, limit - read.records.len())?;
             read.records.splice(..0, records);
+            read.base_offset = *base;
             if read.records.len() == limit || *base <= from {
                 break;
             }

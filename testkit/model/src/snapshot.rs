@@ -81,6 +81,12 @@ pub struct Node {
     /// The injected delay of each sync, or 0.
     #[serde(default)]
     pub disk_latency_ms: u64,
+    /// Whether `fail-tier` has made the remote tier unavailable to it. Omitted if not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub tier_unavailable: bool,
+    /// The injected delay of each access to the remote tier. Omitted if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tier_latency_ms: Option<u64>,
 }
 
 /// A log directory.
@@ -172,6 +178,10 @@ pub struct Replica {
     /// Log start offset.
     #[schema(required)]
     pub log_start: Option<i64>,
+    /// Local log start offset: the records below it are only in the remote tier. Omitted for a topic
+    /// without tiering.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub local_log_start: Option<i64>,
     /// Log end offset: the offset after the last record.
     #[schema(required)]
     pub log_end: Option<i64>,

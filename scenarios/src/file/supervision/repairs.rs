@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use testkit::model::action::TierScope;
 use testkit::model::snapshot::State;
 use testkit::model::{Action, ClientFaultAction, Snapshot, Target};
 
@@ -12,9 +13,12 @@ const ENDLESS_FAULT_TIME: Duration = Duration::from_secs(2);
 /// How long a client fault has to reach its `count` after its first hit.
 const COUNTED_FAULT_TIME: Duration = Duration::from_secs(15);
 
-/// The actions that bring every node and disk back.
+/// The actions that bring every node and disk back, and the remote tier.
 pub(super) fn node_repairs(snapshot: &Snapshot) -> Vec<Action> {
     let mut actions = Vec::new();
+    if snapshot.nodes.iter().any(|node| node.tier_unavailable || node.tier_latency_ms.is_some()) {
+        actions.push(Action::RepairTier(TierScope::default()));
+    }
     for node in &snapshot.nodes {
         let target = || Target::Node(node.id);
         let is_down = matches!(node.state, State::Down | State::Failed);

@@ -164,6 +164,9 @@ fn describe_replica(
     offsets: &Offsets,
 ) {
     replica.log_start = offsets.starts.get(key).copied();
+    let local_start = offsets.local_starts.get(key).copied();
+    replica.local_log_start =
+        local_start.filter(|it| replica.log_start.is_some_and(|start| *it > start));
     replica.log_end = offsets.ends.get(key).copied();
     (replica.high_watermark, replica.last_stable_offset) =
         offsets.committed.get(key).copied().unzip();

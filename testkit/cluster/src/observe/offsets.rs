@@ -13,7 +13,8 @@ const CONSUMER: i32 = -1;
 const DEBUGGING_REPLICA: i32 = -2;
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
-const LIST_OFFSETS_VERSION: i16 = 7;
+const EARLIEST_LOCAL: i64 = -4;
+const LIST_OFFSETS_VERSION: i16 = 8;
 const FETCH_VERSION: i16 = 12;
 
 /// A topic name and a partition index.
@@ -24,6 +25,7 @@ type ByPartition<T> = BTreeMap<PartitionKey, T>;
 #[derive(Default)]
 pub(super) struct Offsets {
     pub(super) starts: ByPartition<i64>,
+    pub(super) local_starts: ByPartition<i64>,
     pub(super) ends: ByPartition<i64>,
     /// The high watermark and the last stable offset.
     pub(super) committed: ByPartition<(i64, i64)>,
@@ -38,6 +40,8 @@ impl Offsets {
             return Ok(Self::default());
         }
         let led = list_offsets(client, keys, CONSUMER, EARLIEST)?;
+        // The log start comes second, so that its moving in between does not look like tiering.
+        let local_starts = list_offsets(client, keys, DEBUGGING_REPLICA, EARLIEST_LOCAL)?;
         let starts = list_offsets(client, keys, DEBUGGING_REPLICA, EARLIEST)?;
         let ends = list_offsets(client, keys, DEBUGGING_REPLICA, LATEST)?;
         // A fetch at the log end returns no data. If the log was truncated meanwhile, retry at its
@@ -48,7 +52,7 @@ impl Offsets {
         if !missed.is_empty() {
             committed.extend(fetch(client, &missed)?);
         }
-        Ok(Self { starts, ends, committed, led })
+        Ok(Self { starts, local_starts, ends, committed, led })
     }
 }
 

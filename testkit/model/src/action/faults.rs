@@ -1,4 +1,4 @@
-//! The arguments of network and disk faults.
+//! The arguments of network, disk and remote tier faults.
 
 use std::str::FromStr;
 
@@ -70,6 +70,22 @@ arguments! {
         pub node: Target,
         /// The delay of each sync, from 1 to 60000.
         pub latency_ms: u64,
+    }
+
+    /// Delays accesses to the remote tier.
+    #[derive(Default)]
+    pub struct SlowTier {
+        /// A broker's id or role. The default is all brokers.
+        pub node: Option<Target>,
+        /// The delay of each access, from 1 to 60000.
+        pub latency_ms: u64,
+    }
+
+    /// Selects the brokers whose access to the remote tier changes.
+    #[derive(Default)]
+    pub struct TierScope {
+        /// A broker's id or role. The default is all brokers.
+        pub node: Option<Target>,
     }
 
     /// Partitions the network between nodes.

@@ -83,6 +83,23 @@ actions! {
         /// An offline log directory returns at the node's next start.
         RepairDisk(Target) = "repair-disk", alias("mend-disk"), not_on(Kafka);
     }
+    "Tiered storage" {
+        /// Delays each access to the remote tier, until `repair-tier`.
+        ///
+        /// A fetch that waits for the tier for longer than `remote.fetch.max.wait.ms` returns no
+        /// records. Local reads and replication are not delayed. Like a disk fault, it lasts through
+        /// `heal` and restarts. Rejected on a cluster without `remote.log.storage.system.enable`.
+        SlowTier(SlowTier) = "slow-tier" where SlowTier::validate,
+            positional(&["node"]), not_on(Kafka);
+        /// Makes the remote tier unavailable, until `repair-tier`.
+        ///
+        /// A fetch below the local log start offset gets `UNKNOWN_SERVER_ERROR`. No segment is
+        /// copied, so the local log grows, and a follower that must start from the tier waits. The
+        /// tier's contents are kept. In other respects, it is like `slow-tier`.
+        FailTier(TierScope) = "fail-tier", positional(&["node"]), not_on(Kafka);
+        /// Ends `slow-tier` and `fail-tier`.
+        RepairTier(TierScope) = "repair-tier", positional(&["node"]), not_on(Kafka);
+    }
     "Network and client faults" {
         /// Partitions a node from all other nodes, but not from clients.
         ///
@@ -170,7 +187,7 @@ actions! {
             positional(&["name"]), switch("discard", "lost", true), not_on(Kafka);
         /// Removes all network and client faults, and delivers held messages and paused requests.
         ///
-        /// Nodes and disks are not affected.
+        /// Nodes, disks and the remote tier are not affected.
         Heal = "heal";
     }
     "Topics and partitions" {
@@ -349,7 +366,8 @@ actions! {
         /// Returns the offset, leader epoch, key, value and headers of up to 1,000,000 records.
         /// The node may be down. A damaged batch is an error that names its offset, file and
         /// byte position. If the log only ends in a torn or unfinished write, the outcome has the
-        /// records before it and a `warning`.
+        /// records before it and a `warning`. Records that are only in the remote tier are omitted,
+        /// also with a `warning`.
         ReadReplica(ReadReplica) = "read-replica", positional(&["topic"]);
     }
     "The order of events" {
@@ -388,7 +406,8 @@ actions! {
         ///
         /// Every argument that is set must hold. After `timeout_ms`, the action fails and reports
         /// the last state that it observed. `values`, `lost` and `duplicated` read logs as
-        /// `read-replica` does, unless `read_committed` is set.
+        /// `read-replica` does, unless `read_committed` is set. They fetch the records that are only
+        /// in the remote tier, and do not hold while that fails.
         Wait(Condition) = "wait" where Condition::validate,
             positional(&["topic"]), argument_not_on("fault", Kafka),
             argument_not_on("delayed_fetches", Kafka), argument_not_on("own_isr", Kafka);
@@ -407,9 +426,9 @@ actions! {
         Sleep(u64) = "sleep" where validate::sleep;
         /// Removes all faults, starts all nodes, and deletes all topics, groups and transactions.
         ///
-        /// Disks are repaired too. `set-group-config` is undone. Other dynamic configuration and
-        /// quotas remain, unless at least half of the controllers were wiped: then all nodes start
-        /// empty.
+        /// Disks and the remote tier are repaired too. `set-group-config` is undone. Other dynamic
+        /// configuration and quotas remain, unless at least half of the controllers were wiped: then
+        /// all nodes start empty.
         Reset = "reset";
     }
 }

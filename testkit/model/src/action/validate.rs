@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::coordinators::coordinator_key;
 use super::{
     Acks, Action, Argument, CreateTopic, Cut, Deliver, Intercept, LoseRecords, Plane, Produce,
-    Release, RunTask, SetConfig, Shape, Slow, SlowDisk, Task, Text,
+    Release, RunTask, SetConfig, Shape, Slow, SlowDisk, SlowTier, Task, Text,
 };
 use crate::error::{Error, ErrorKind, Result};
 use crate::text::quote;
@@ -171,6 +171,12 @@ pub(crate) fn error_code(name: &str) -> Result<ErrorCode> {
 }
 
 impl SlowDisk {
+    pub(super) fn validate(&self) -> Result<()> {
+        within("latency_ms", self.latency_ms, 1, MAX_LATENCY_MS)
+    }
+}
+
+impl SlowTier {
     pub(super) fn validate(&self) -> Result<()> {
         within("latency_ms", self.latency_ms, 1, MAX_LATENCY_MS)
     }
@@ -435,6 +441,7 @@ impl Condition {
             || self.own_isr.is_some()
             || offsets.iter().any(Option::is_some)
             || self.min_high_watermark.is_some()
+            || self.local_log_start.or(self.min_local_log_start).is_some()
             || self.values.is_some()
             || self.has_log.is_some()
             || (self.leader_epoch.is_some() && self.node.is_some())

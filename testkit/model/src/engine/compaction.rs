@@ -27,9 +27,12 @@ fn compacts(policy: &str) -> bool {
 
 impl Run<'_> {
     /// Updates the ledger after a topic has been given `config`.
-    pub(super) fn note_cleanup_policy(&self, topic: &str, config: &BTreeMap<String, Text>) {
+    pub(super) fn note_topic_config(&self, topic: &str, config: &BTreeMap<String, Text>) {
         if config.get(CLEANUP_POLICY).is_some_and(|policy| compacts(&policy.0)) {
             self.engine.ledger().mark_compacted(topic);
+        }
+        if config.get("remote.storage.enable").is_some_and(|it| it.0.eq_ignore_ascii_case("true")) {
+            self.engine.ledger().tiered.insert(topic.to_owned());
         }
     }
 

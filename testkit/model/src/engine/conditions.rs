@@ -423,6 +423,10 @@ impl Run<'_> {
         let log_end = seen.replica(seen.leader).and_then(|replica| replica.log_end);
         self.engine.ledger().set_log_end(topic, index, log_end);
         let mut findings = match serving(snapshot, seen) {
+            Ok(()) if self.is_tiered(snapshot, topic) => {
+                let log = self.read_log(seen.leader, topic, index, from)?;
+                log.map(|log| self.engine.ledger().audit_records((topic, index), from, &log))
+            }
             Ok(()) => self.audit_log(seen.leader, topic, index, from)?,
             Err(_) => Err("no leader is serving".to_owned()),
         };
@@ -563,10 +567,13 @@ fn check_reported(condition: &Condition, node: NodeId, replica: &Replica, result
         }
     }
     let epoch = condition.leader_epoch.filter(|_| condition.node.is_some());
-    let least = condition.min_high_watermark;
+    let (least, least_local) = (condition.min_high_watermark, condition.min_local_log_start);
+    let local_log_start = replica.local_log_start.or(replica.log_start);
     for (field, expected, actual) in [
         ("leader_epoch", epoch.map(i64::from), replica.leader_epoch.map(i64::from)),
         ("log_start", condition.log_start, replica.log_start),
+        ("local_log_start", condition.local_log_start, local_log_start),
+        ("min_local_log_start", least_local, local_log_start.min(least_local)),
         ("log_end", condition.log_end, replica.log_end),
         ("high_watermark", condition.high_watermark, replica.high_watermark),
         ("min_high_watermark", least, replica.high_watermark.min(least)),

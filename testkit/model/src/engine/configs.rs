@@ -22,6 +22,7 @@ const DELETE_OPERATION: i8 = 1;
 #[derive(Clone, Copy)]
 pub(super) enum Resource {
     Topic = 2,
+    Broker = 4,
     Group = 32,
 }
 
@@ -42,6 +43,7 @@ impl Resource {
             let (kind, checked) = match self {
                 Self::Topic => ("topic", check_topic_setting(key, &value.0)),
                 Self::Group => ("group", check_group_setting(key, &value.0)),
+                Self::Broker => continue,
             };
             if let Err(Rejection::Unknown(Some(near))) = checked {
                 let message = format!("unknown {kind} config {}; did you mean {near}?", quote(key));
@@ -60,7 +62,7 @@ impl Run<'_> {
         // The change can cause an election before its response arrives.
         self.on_config(config);
         let done = self.configure(Resource::Topic, topic, &format!("topic {topic}"), config)?;
-        self.note_cleanup_policy(topic, config);
+        self.note_topic_config(topic, config);
         Ok(done)
     }
 

@@ -23,12 +23,14 @@ impl Run<'_> {
             let seen = observed!(partition(&snapshot, topic, index));
             let (start, end) =
                 (log_start(seen, node), seen.replica(node).and_then(|it| it.high_watermark));
+            let local = seen.replica(node).and_then(|it| it.local_log_start);
+            let (name, start) = local.map_or(("log start", start), |it| ("local log start", it));
             if (start..end.unwrap_or(0)).contains(&offset) {
                 return Ok(Ok(seen.isr.clone()));
             }
             let state = describe(&snapshot, seen);
             Ok(Err(format!(
-                "it must be from the log start {start} to below the high watermark ({state})"
+                "it must be from the {name} {start} to below the high watermark ({state})"
             )))
         })?;
         let isr = committed.map_err(refuse)?;

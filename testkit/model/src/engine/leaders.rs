@@ -191,7 +191,9 @@ impl Run<'_> {
         let records = files.read_last(log_start(partition, partition.leader), wanted)?;
         if records.len() < wanted {
             let (wanted, actual) = (count(wanted, "record"), records.len());
-            let message = format!("cannot lose {wanted}: {topic}-{index} has only {actual}");
+            let is_tiered = partition.replicas.iter().any(|it| it.local_log_start > it.log_start);
+            let tier = if is_tiered { " in local segments" } else { "" };
+            let message = format!("cannot lose {wanted}: {topic}-{index} has only {actual}{tier}");
             return Err(Error::wrong_state(message).at("count"));
         }
         Ok(records)

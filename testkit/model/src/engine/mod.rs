@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `state` | roles, polling and administrative requests, which the others build on |
 //! | `nodes` | process and disk actions, `rolling-restart` and `reset` |
+//! | `tier` | faults of the remote tier, and the records that are only there |
 //! | `faults` | network and client faults, and their names |
 //! | `topics` | `create-topic`, `produce` and `read-replica` |
 //! | `configs` | `set-config` and `set-group-config` |
@@ -50,6 +51,7 @@ mod quorum;
 mod requests;
 mod share;
 mod state;
+mod tier;
 mod topics;
 mod transactions;
 
@@ -284,6 +286,13 @@ impl Run<'_> {
             Action::SlowDisk(slow) => {
                 let latency = Duration::from_millis(slow.latency_ms);
                 self.operate(name, &slow.node, NodeOperation::SlowDisk(latency))
+            }
+            Action::SlowTier(slow) => {
+                self.set_tier_fault(&slow.node, Some(Duration::from_millis(slow.latency_ms)), None)
+            }
+            Action::FailTier(fail) => self.set_tier_fault(&fail.node, None, Some(true)),
+            Action::RepairTier(repair) => {
+                self.set_tier_fault(&repair.node, Some(Duration::ZERO), Some(false))
             }
             Action::Isolate(node) => self.isolate(node),
             Action::Cut(cut) => self.cut(cut),

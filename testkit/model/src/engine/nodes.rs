@@ -1,6 +1,7 @@
 //! Actions on processes and disks, and the two that restart several nodes.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use broker::core::internal_topics::is_internal;
 use protocol::{ErrorCode, ResponseBody};
@@ -131,9 +132,7 @@ impl Run<'_> {
     }
 
     pub(super) fn rolling_restart(&mut self) -> Result<Outcome> {
-        let processes = self.driver.processes();
-        let brokers: Vec<NodeId> =
-            processes.iter().filter(|it| it.broker).map(|it| it.id).collect();
+        let brokers = self.brokers();
         self.require_running("rolling-restart", &brokers)?;
         let before = self.wait_for("all brokers to be live", &all_live)?;
         for node in &brokers {
@@ -241,7 +240,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Repairs all disks and leaves every node running.
+    /// Repairs all disks and the remote tier, and leaves every node running.
     fn restore_nodes(&mut self) -> Result<()> {
         for process in self.driver.processes().iter().filter(|it| it.state == State::Frozen) {
             self.driver.operate(process.id, NodeOperation::Thaw)?;
@@ -249,6 +248,10 @@ impl Run<'_> {
         // A log directory that went offline returns only with a restart.
         let mut restart: BTreeSet<NodeId> = self.engine.injected().bad_disks.clone();
         let snapshot = self.driver.snapshot(true)?;
+        if snapshot.nodes.iter().any(|it| it.tier_unavailable || it.tier_latency_ms.is_some()) {
+            let brokers = self.brokers();
+            self.driver.set_tier_fault(&brokers, Some(Duration::ZERO), Some(false))?;
+        }
         let partitions = snapshot.topics.iter().flat_map(|topic| &topic.partitions);
         let replicas = partitions.flat_map(|partition| &partition.replicas);
         restart.extend(replicas.filter(|it| it.role == Some(Role::Offline)).map(|it| it.node));

@@ -106,7 +106,7 @@ impl Run<'_> {
         self.engine.injected().uncommitted.retain(|written| written.topic != topic);
         self.engine.injected().corrupted.retain(|(name, _), _| name != topic);
         self.on_config(&create.config);
-        self.note_cleanup_policy(topic, &create.config);
+        self.note_topic_config(topic, &create.config);
         self.wait_for(&format!("the leaders of {topic}"), &|snapshot| {
             (0..partitions).try_for_each(|it| serving(snapshot, partition(snapshot, topic, it)?))
         })?;
@@ -295,11 +295,11 @@ impl Run<'_> {
         let (topic, index) = (read.topic.as_str(), read.partition);
         let node = self.resolve(&read.node.clone().unwrap_or(Target::leader(topic, index)))?;
         // The files can be read while the whole cluster is down.
-        let known = self.driver.snapshot(true)?;
-        let known = partition(&known, topic, index);
+        let snapshot = self.driver.snapshot(true)?;
+        let known = partition(&snapshot, topic, index);
         let from = known.as_ref().map_or(0, |partition| log_start(partition, node));
         let read = self.poll(self.lag() / 4, |run| run.read_checked(node, topic, index, from))?;
-        let ReplicaRead { records, damage } =
+        let ReplicaRead { records, base_offset, damage } =
             read.map_err(|state| Error::not_found(known.err().unwrap_or(state)))?;
         let warning = match damage {
             Some(LogDamage::Corrupt(damage)) => {
@@ -312,6 +312,9 @@ impl Run<'_> {
             }
             None => None,
         };
+        let omitted = (base_offset > from && self.is_tiered(&snapshot, topic))
+            .then(|| format!("the records below offset {base_offset} are not on this node's disk"));
+        let warning = omitted.into_iter().chain(warning).reduce(|all, it| format!("{all}; {it}"));
         let summary = format!("node {node} has {}", count(records.len(), "record"));
         Ok(Outcome { node: Some(node), records: Some(records), warning, ..outcome(summary) })
     }
@@ -327,7 +330,8 @@ impl Run<'_> {
         Ok(found.ok_or_else(missing)?)
     }
 
-    /// Reads a replica's records from offset `from`. Unreadable files may be a passing state.
+    /// Reads a replica's records from offset `from`, in both tiers. Unreadable files may be a passing
+    /// state.
     pub(super) fn read_log(
         &mut self,
         node: NodeId,
@@ -335,7 +339,10 @@ impl Run<'_> {
         index: i32,
         from: i64,
     ) -> Result<Observed<Vec<Record>>> {
-        Ok(self.read_checked(node, topic, index, from)?.map(|read| read.records))
+        let local = observed!(self.read_checked(node, topic, index, from)?);
+        let mut log = observed!(self.read_tier(node, (topic, index), from..local.base_offset)?);
+        log.extend(local.records);
+        Ok(Ok(log))
     }
 
     fn read_checked(
@@ -393,7 +400,19 @@ impl Run<'_> {
             let mut best: Option<(Tally, Vec<Record>)> = None;
             for node in brokers.iter().filter(|node| leader.is_none_or(|it| it == **node)) {
                 let from = known.map_or(0, |partition| log_start(partition, *node));
-                let Ok(log) = self.read_log(*node, &topic, index, from)? else { continue };
+                let Ok(local) = self.read_checked(*node, &topic, index, from)? else { continue };
+                let (mut candidate, remote) = (tally, from..local.base_offset);
+                let timeout = if leader.is_some() { self.lag() } else { Duration::ZERO };
+                let read = |run: &mut Self| run.read_tier(*node, (&topic, index), remote.clone());
+                let (from, mut log) = match self.poll(timeout, read)? {
+                    Ok(records) => (from, records),
+                    Err(_) => {
+                        candidate.unread_in_tier +=
+                            self.engine.ledger().acknowledged_at((&topic, index), remote);
+                        (local.base_offset, Vec::new())
+                    }
+                };
+                log.extend(local.records);
                 let log_end = known.and_then(|partition| partition.replica(*node)?.log_end);
                 self.engine.ledger().set_log_end(&topic, index, log_end);
                 if self.engine.ledger().gaps((&topic, index), from, &log) > 0 {
@@ -402,9 +421,8 @@ impl Run<'_> {
                 // A node that is down reports no log start, and a compacted log can start with a gap.
                 let is_compacted = self.engine.ledger().is_compacted(&topic);
                 let from = log.first().filter(|_| !is_compacted).map_or(from, |first| first.offset);
-                let mut candidate = tally;
                 self.engine.ledger().count(&mut candidate, (&topic, index), from, &log);
-                let missing = |tally: &Tally| (tally.lost, tally.uncounted);
+                let missing = |tally: &Tally| (tally.lost, tally.uncounted + tally.unread_in_tier);
                 best = best
                     .filter(|(best, _)| missing(best) <= missing(&candidate))
                     .or(Some((candidate, log)));

@@ -38,6 +38,22 @@ pub(crate) struct Findings {
 }
 
 impl Ledger {
+    /// Checks a whole log that is not compacted, and keeps nothing for the next check.
+    pub(crate) fn audit_records(
+        &self,
+        of: (&str, i32),
+        log_start: i64,
+        log: &[Record],
+    ) -> Findings {
+        Findings {
+            lost: self.lost(of.0, of.1, log_start, log),
+            duplicated: self.duplicated(of.0, of.1, log),
+            gaps: Vec::new(),
+            #[cfg(test)]
+            examined: log.len(),
+        }
+    }
+
     /// Checks a replica's log from `log_start` on. Returns `None` if it has over `max_records`.
     pub(crate) fn audit(
         &mut self,
