@@ -2,6 +2,9 @@
 
 #[cfg(feature = "host")]
 use crate::config::BrokerConfig;
+pub use crate::core::replica_manager::remote::{
+    RemoteBatches, RemoteStorageFault, read_remote, set_remote_disk, set_remote_storage_fault,
+};
 pub use crate::core::replica_manager::tasks::{ReplicaTask, run_task};
 #[cfg(feature = "host")]
 use crate::host::{Node, NodeOptions, StartError};

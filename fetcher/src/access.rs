@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use protocol::{LeaderEpoch, Offset, Records, TopicIdPartition};
 use replication::EpochEndOffset;
-use replication::internal::CopySource;
+use replication::internal::{CopySource, LocalLogStart};
 use replication::trace::{Event, Why};
 use replication::truncation::Truncation;
 
@@ -158,6 +158,19 @@ pub trait ReplicaAccess {
         self.truncate_with_reason(partition, source.leader_epoch, offset, why)
     }
 
+    /// Restarts the log at the leader's local log start, with the earlier state from the remote tier
+    /// (R04). While the tier is being read, the log is unchanged and [`Self::is_flushing`]. The
+    /// signature carries no compatibility promise.
+    #[doc(hidden)]
+    fn start_from_tier(
+        &self,
+        _partition: &TopicIdPartition,
+        _source: &CopySource,
+        _local: LocalLogStart,
+    ) -> Result<(), ReplicaError> {
+        Err(ReplicaError::Other("this replica cannot read the remote tier".to_owned()))
+    }
+
     /// Appends the records, then adopts the leader's log start offset and high watermark, capped at
     /// the local log end. Returns the resulting offsets.
     fn append_from_leader(
@@ -171,7 +184,8 @@ pub trait ReplicaAccess {
         Duration::ZERO
     }
 
-    /// Whether appended records are waiting for a flush, and must not be acknowledged yet.
+    /// Whether appended records are waiting for a flush, and must not be acknowledged yet, or the
+    /// replica is waiting for the remote tier.
     fn is_flushing(&self, _partition: &TopicIdPartition) -> bool {
         false
     }
@@ -258,6 +272,15 @@ impl<A: ReplicaAccess + ?Sized> ReplicaAccess for ByRef<'_, A> {
         source: &CopySource,
     ) -> Result<(), ReplicaError> {
         self.0.truncate_or_copy(partition, offset, why, source)
+    }
+
+    fn start_from_tier(
+        &self,
+        partition: &TopicIdPartition,
+        source: &CopySource,
+        local: LocalLogStart,
+    ) -> Result<(), ReplicaError> {
+        self.0.start_from_tier(partition, source, local)
     }
 
     fn hold(&self, partition: &TopicIdPartition) -> Duration {

@@ -1,4 +1,5 @@
-//! Withholds a partition from fetches while its log is being flushed for `flush.messages`.
+//! Withholds a partition from fetches while its log is being flushed for `flush.messages`, or while
+//! it is starting from the remote tier (R04).
 //!
 //! The next fetch offset acknowledges the appended records, so it must wait for the flush. The other
 //! partitions keep replicating, with short fetches so that this one can rejoin soon.

@@ -86,6 +86,7 @@ impl FetcherCore {
                 if let Some(state) = self.partitions.get_mut(key) {
                     state.lag = Some(lag.max(0));
                 }
+                self.await_flush(access, key, now);
                 self.resume_at(key, &log);
             }
             Ok(Step::QueryEarliest(leader_end)) => {

@@ -20,7 +20,7 @@ use protocol::{ErrorCode, LeaderEpoch, Offset, SessionId};
 use replication::EpochEndOffset;
 use replication::bugs::{self, HistoricalBug};
 use replication::fetch_session::{PartitionKey, ResponseVerdict};
-use replication::internal::CopySource;
+use replication::internal::{CopySource, LocalLogStart};
 use replication::removal;
 use replication::time::Instant;
 use replication::trace::{Event, Why};
@@ -168,7 +168,14 @@ impl FetcherCore {
                 self.queue_offset_query(key, Phase::AskingLatest)
             }
             Ok(FetchResponseStep::StopUntilMetadata) => self.on_fenced(access, key),
-            Ok(FetchResponseStep::BackOff) => self.on_retriable(access, key, outcome.error, now),
+            Ok(FetchResponseStep::BackOff) => match LocalLogStart::read(&data) {
+                Some(local) if outcome.error == ErrorCode::OffsetMovedToTieredStorage => {
+                    let source = CopySource::of(requested.leader_epoch, &data);
+                    let started = access.start_from_tier(&state.partition, &source, local);
+                    self.resume_after(access, key, started, now);
+                }
+                _ => self.on_retriable(access, key, outcome.error, now),
+            },
             Err(error) => self.on_replica_error(access, key, error, now),
         }
     }
@@ -326,8 +333,25 @@ impl FetcherCore {
             Why::FloorOfUnknownEpoch
         };
         let truncated = access.truncate_or_copy(partition, truncation.to, why, source);
-        match truncated.and_then(|()| access.log(partition)) {
-            Ok(log) => self.resume_at(key, &log),
+        self.resume_after(access, key, truncated, now);
+    }
+
+    /// Resumes fetching after a change to the log, once the replica has stopped waiting for the tier.
+    fn resume_after(
+        &mut self,
+        access: &dyn ReplicaAccess,
+        key: &PartitionKey,
+        changed: Result<(), ReplicaError>,
+        now: Instant,
+    ) {
+        let Some(state) = self.partitions.get(key) else {
+            return;
+        };
+        match changed.and_then(|()| access.log(&state.partition)) {
+            Ok(log) => {
+                self.await_flush(access, key, now);
+                self.resume_at(key, &log);
+            }
             Err(error) => self.on_replica_error(access, key, error, now),
         }
     }

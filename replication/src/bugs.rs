@@ -67,6 +67,12 @@ pub enum HistoricalBug {
     ShareStartOffsetNotStored,
     /// Sends a KIP-848 member a changed assignment in one response only, as Kafka 4.4.0 does.
     AssignmentSentOnce,
+    /// Counts the local segments that are also in the remote tier towards `retention.bytes` (R06).
+    RemoteSizeCountedTwice,
+    /// Selects remote segments by offset alone, without comparing leader epochs (R03).
+    RemoteEpochsIgnored,
+    /// Starts a follower from the remote tier without the producer state (R04).
+    RemoteProducerStateNotRestored,
 }
 
 /// The name, origin and effect of a bug.
@@ -111,6 +117,9 @@ impl HistoricalBug {
         HistoricalBug::ShareAcquiresHeldRecords,
         HistoricalBug::ShareStartOffsetNotStored,
         HistoricalBug::AssignmentSentOnce,
+        HistoricalBug::RemoteSizeCountedTwice,
+        HistoricalBug::RemoteEpochsIgnored,
+        HistoricalBug::RemoteProducerStateNotRestored,
     ];
 
     /// Finds a bug by its current or released name.
@@ -251,6 +260,21 @@ impl HistoricalBug {
                 "assignment-sent-once",
                 "Kafka 4.4.0, KIP-848",
                 "a member that misses one heartbeat response never learns its new assignment",
+            ),
+            HistoricalBug::RemoteSizeCountedTwice => description(
+                "remote-size-counted-twice",
+                "KAFKA-20732",
+                "a leader counts segments in both tiers, and deletes records within retention",
+            ),
+            HistoricalBug::RemoteEpochsIgnored => description(
+                "remote-epochs-ignored",
+                "KIP-405",
+                "a replica serves remote segments that an unclean election has abandoned",
+            ),
+            HistoricalBug::RemoteProducerStateNotRestored => description(
+                "remote-producer-state-not-restored",
+                "KIP-405",
+                "a follower that starts from the tier forgets producers and open transactions",
             ),
         }
     }

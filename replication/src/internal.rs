@@ -1,6 +1,7 @@
 //! Items that only Highwater's other crates use. They carry no compatibility promise.
 
 pub use crate::alter_partition::{alter_partition_entry, alter_partition_result};
+pub use crate::follower_report::{FollowerReport, LocalLogStart};
 pub use crate::log_copy::{CompactionReport, CopyProgress, CopySource, Reusable, unseen_replica};
 pub use crate::partition::follower::follows;
 pub use crate::partition::stepping::{expire_follower, forget_partition_epoch};

@@ -143,6 +143,7 @@ pub mod delayed_produce;
 pub mod epoch_cache;
 pub mod error;
 pub mod fetch_session;
+mod follower_report;
 pub mod high_watermark;
 #[doc(hidden)]
 pub mod internal;

@@ -12,6 +12,8 @@ pub(crate) const TIME_INDEX: &str = "timeindex";
 pub(crate) const TXN_INDEX: &str = "txnindex";
 /// A producer state snapshot.
 pub(crate) const SNAPSHOT: &str = "snapshot";
+/// Marks the first local segment of a log whose earlier records are in the remote tier.
+pub(crate) const TIERED: &str = "tiered";
 /// Suffix of a file awaiting delayed removal.
 pub(crate) const DELETED: &str = "deleted";
 /// Suffix of an incomplete file, which recovery discards.

@@ -1,8 +1,10 @@
 //! Items for the other Highwater crates, with no compatibility promise.
 
 pub use crate::log::replace::{
-    commit_copy, create_copy, flush_copy, is_copy_intact, replace_with_copy,
+    commit_copy, create_copy, flush_copy, is_copy_intact, replace_with_copy, restore_copy,
 };
+pub use crate::log::{Prefix, Retention, Upload};
+pub use crate::remote::{Copied, Coverage, Listing, RemoteLog, RemoteRecords, topic_dir};
 
 /// Marks a disk whose data is deleted when its cluster stops, so that flushes do not read it back.
 #[must_use]

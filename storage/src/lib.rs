@@ -36,6 +36,7 @@ mod offset_index;
 mod parallel;
 mod patch;
 mod recent;
+mod remote;
 mod scan;
 mod segment;
 mod segment_path;

@@ -11,6 +11,9 @@ use protocol::records::{Codec, Compression, ProduceRules, ReadLimits, TimestampT
 use replication::partition::PartitionSettings;
 use replication::quota::ThrottledReplicas;
 use storage::LogConfig;
+use storage::internal::Retention;
+
+use super::internal_topics::is_internal_in;
 
 /// A broker's static configs, from its properties file and environment.
 pub type StaticConfigs = BTreeMap<String, String>;
@@ -28,6 +31,26 @@ pub struct TopicSettings {
     pub throttled_followers: ThrottledReplicas,
     /// Batch validation rules. `now` and `produce_version` are set per request.
     pub produce: ProduceRules,
+}
+
+/// A topic's settings for tiered storage.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TierSettings {
+    /// `remote.storage.enable`.
+    pub(crate) is_enabled: bool,
+    /// Whether this broker copies new segments. Ordinary retention then leaves the log alone.
+    pub(crate) is_copying: bool,
+    /// `remote.log.delete.on.disable`.
+    pub(crate) deletes_on_disable: bool,
+    /// The limits for both tiers together.
+    pub(crate) retention: Retention,
+    pub(crate) local_retention: Retention,
+}
+
+/// Whether `remote.log.storage.system.enable` is set.
+fn is_tiering_enabled(layers: &ConfigLayers<'_>) -> bool {
+    let value = layers.broker_value("remote.log.storage.system.enable");
+    value.and_then(|value| value.as_bool()) == Some(true)
 }
 
 /// Reads a topic's configs.
@@ -51,6 +74,35 @@ impl<'a> SettingsReader<'a> {
         Self { layers, image, node, replica_lag_time_max }
     }
 
+    pub(crate) fn tier(&self, topic: &str) -> TierSettings {
+        let configs = self.image.configs(&ConfigResource::topic(topic));
+        let value = |key: &str| self.layers.topic_value(key, configs);
+        let is_set = |key: &str| value(key).and_then(|value| value.as_bool()) == Some(true);
+        let number = |key: &str| value(key).and_then(|value| value.as_i64()).unwrap_or(-1);
+        let local = |key: &str| match number(&format!("local.{key}")) {
+            -2 => number(key),
+            limit => limit,
+        };
+        let policies = value("cleanup.policy");
+        let policies = policies.as_ref().and_then(|value| value.as_list()).unwrap_or_default();
+        let total =
+            |key: &str| if policies.iter().any(|it| it == "delete") { number(key) } else { -1 };
+        let is_enabled = is_set("remote.storage.enable") && !is_internal_in(self.image, topic);
+        TierSettings {
+            is_enabled,
+            is_copying: is_enabled
+                && !is_set("remote.log.copy.disable")
+                && !policies.iter().any(|it| it == "compact")
+                && is_tiering_enabled(&self.layers),
+            deletes_on_disable: is_set("remote.log.delete.on.disable"),
+            retention: Retention { ms: total("retention.ms"), bytes: total("retention.bytes") },
+            local_retention: Retention {
+                ms: local("retention.ms"),
+                bytes: local("retention.bytes"),
+            },
+        }
+    }
+
     /// The settings of `topic`.
     pub fn topic(&self, topic: &str) -> TopicSettings {
         let configs = self.image.configs(&ConfigResource::topic(topic));
@@ -68,6 +120,9 @@ impl<'a> SettingsReader<'a> {
         let defaults = LogConfig::default();
         let max_message_bytes =
             usize::try_from(number("max.message.bytes", 1_048_588)).unwrap_or(usize::MAX);
+        let may_tier = configs.is_some_and(|own| own.contains_key("remote.storage.enable"));
+        let is_copying = may_tier && self.tier(topic).is_copying;
+        let retention = |key: &str, default| if is_copying { -1 } else { number(key, default) };
         let log = LogConfig {
             segment_bytes: u32::try_from(number("segment.bytes", 1 << 30)).unwrap_or(u32::MAX),
             segment_ms: number("segment.ms", defaults.segment_ms),
@@ -77,8 +132,8 @@ impl<'a> SettingsReader<'a> {
             index_interval_bytes: u32::try_from(number("index.interval.bytes", 4096))
                 .unwrap_or(defaults.index_interval_bytes),
             max_message_bytes,
-            retention_ms: number("retention.ms", defaults.retention_ms),
-            retention_bytes: number("retention.bytes", defaults.retention_bytes),
+            retention_ms: retention("retention.ms", defaults.retention_ms),
+            retention_bytes: retention("retention.bytes", defaults.retention_bytes),
             delete: has_policy("delete"),
             compact: has_policy("compact"),
             min_cleanable_dirty_ratio: value("min.cleanable.dirty.ratio")
@@ -171,6 +226,6 @@ fn codec(name: &str) -> Option<Codec> {
     }))
 }
 
-fn milliseconds(value: i64) -> Duration {
+pub(crate) fn milliseconds(value: i64) -> Duration {
     Duration::from_millis(u64::try_from(value).unwrap_or(0))
 }

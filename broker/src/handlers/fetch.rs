@@ -29,14 +29,14 @@ use protocol::messages::fetch_response::{
 use protocol::messages::{FetchRequest, FetchResponse};
 use protocol::{ApiKey, BrokerEpoch, ErrorCode, Message, NodeId, Records};
 use replication::fetch_session::{FetchContext, SessionRequest, TopicKey, is_paced};
-use replication::internal::CompactionReport;
+use replication::internal::FollowerReport;
 use replication::partition::{FetchIsolation, FetchReader};
 use replication::trace::RequestInfo;
 use security::acl::{Access, Operation};
 
 use crate::core::metadata_cache::MetadataCache;
 use crate::core::quotas::Meter;
-use crate::core::replica_manager::{CompactionReports, FetchParams, FetchResult, RequestTrace};
+use crate::core::replica_manager::{FetchParams, FetchResult, FollowerReports, RequestTrace};
 use crate::core::reply::{Outcome, Responder, throttled};
 use crate::core::{Broker, CallContext};
 
@@ -90,7 +90,7 @@ pub(super) fn handle(
     let on_done = Box::new(
         move |context: FetchContext,
               results: Vec<FetchResult>,
-              compaction_reports,
+              follower_reports,
               count_sent: &dyn Fn()| {
             let core = &core_for_reply;
             if let Some(meter) = &meter
@@ -104,7 +104,7 @@ pub(super) fn handle(
                 core,
                 context,
                 results,
-                &compaction_reports,
+                &follower_reports,
                 version,
                 hints_for.as_deref(),
             );
@@ -230,7 +230,7 @@ pub(super) fn build_response(
     core: &Broker,
     mut context: FetchContext,
     mut results: Vec<FetchResult>,
-    compaction_reports: &CompactionReports,
+    follower_reports: &FollowerReports,
     version: i16,
     hints_for: Option<&str>,
 ) -> FetchResponse {
@@ -242,7 +242,7 @@ pub(super) fn build_response(
             leaders.push(leader);
         }
     }
-    let responses = by_topic(results, compaction_reports, version);
+    let responses = by_topic(results, follower_reports, version);
     let metadata = core.metadata();
     FetchResponse {
         error_code: session.error_code,
@@ -257,13 +257,13 @@ pub(super) fn build_response(
 
 fn by_topic(
     results: impl IntoIterator<Item = FetchResult>,
-    compaction_reports: &CompactionReports,
+    follower_reports: &FollowerReports,
     version: i16,
 ) -> Vec<FetchableTopicResponse> {
     let mut responses: Vec<FetchableTopicResponse> = Vec::new();
     for result in results {
-        let compaction = compaction_reports.get(&result.slot);
-        push(&mut responses, result, compaction, version);
+        let report = follower_reports.get(&result.slot);
+        push(&mut responses, result, report, version);
     }
     responses
 }
@@ -279,7 +279,7 @@ fn throttle_if_over_quota(
 ) -> Option<Outcome> {
     let returned = results.iter().filter(|result| context.includes(*result)).cloned();
     let response = FetchResponse {
-        responses: by_topic(returned, &CompactionReports::new(), version),
+        responses: by_topic(returned, &FollowerReports::new(), version),
         ..Default::default()
     };
     let bytes = SIZE_PREFIX_BYTES + response.encoded_size(version).unwrap_or(0);
@@ -308,7 +308,7 @@ fn has_entries_after_zero_id(response: &FetchResponse) -> bool {
 fn push(
     responses: &mut Vec<FetchableTopicResponse>,
     result: FetchResult,
-    compaction: Option<&CompactionReport>,
+    report: Option<&FollowerReport>,
     version: i16,
 ) {
     let belongs = |topic: &FetchableTopicResponse| match &result.key.topic {
@@ -325,7 +325,7 @@ fn push(
     }
     if let Some(topic) = responses.last_mut() {
         let mut data = partition_data(result, version);
-        if let Some(report) = compaction.filter(|_| version >= FIRST_FLEXIBLE_VERSION) {
+        if let Some(report) = report.filter(|_| version >= FIRST_FLEXIBLE_VERSION) {
             report.write(&mut data);
         }
         topic.partitions.push(data);

@@ -9,6 +9,7 @@
 //! order, whereas Kafka returns them in hash order.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use protocol::messages::list_offsets_request::ListOffsetsPartition;
 use protocol::messages::list_offsets_response::{
@@ -18,24 +19,57 @@ use protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use protocol::{ErrorCode, LeaderEpoch, TopicPartition};
 use replication::partition::FetchIsolation;
 
+use super::{Responder, respond};
+use crate::core::gather::gather;
 use crate::core::replica_manager::{OffsetQuery, OffsetResult, special};
 use crate::core::{Broker, CallContext};
 
 /// The replica id of a debugging consumer, which may query any replica (F07).
 const DEBUGGING_REPLICA: i32 = -2;
 
+/// Responds once the lookups that need the remote tier have ended.
 pub(super) fn handle(
     core: &Broker,
     context: &CallContext,
     request: &ListOffsetsRequest,
-) -> ListOffsetsResponse {
-    respond_to(core, context.api_version, request)
+    reply: Responder,
+) {
+    let (version, mut remote) = (context.api_version, Vec::new());
+    let mut response = respond_locally(core, version, request, &mut remote);
+    let names: Vec<_> = remote.iter().map(|query| query.partition.clone()).collect();
+    let replies = gather(remote.len(), move |results: Vec<OffsetResult>| {
+        let results: BTreeMap<_, _> = names.into_iter().zip(results).collect();
+        for topic in response.topics.iter_mut().filter(|_| !results.is_empty()) {
+            for partition in &mut topic.partitions {
+                let index = partition.partition_index;
+                if let Some(result) = results.get(&TopicPartition::new(&*topic.name, index)) {
+                    *partition = partition_response(version, index, *result);
+                }
+            }
+        }
+        respond(reply, response);
+    });
+    let timeout = u64::try_from(request.timeout_ms).ok().filter(|ms| *ms > 0);
+    for (query, reply) in remote.into_iter().zip(replies) {
+        core.replicas.list_any_offset(query, timeout.map(Duration::from_millis), reply);
+    }
 }
 
+/// The response to a request that looks up no timestamp.
 pub(super) fn respond_to(
     core: &Broker,
     version: i16,
     request: &ListOffsetsRequest,
+) -> ListOffsetsResponse {
+    respond_locally(core, version, request, &mut Vec::new())
+}
+
+/// Adds the queries that need the remote tier to `remote`. Their results are timeouts.
+fn respond_locally(
+    core: &Broker,
+    version: i16,
+    request: &ListOffsetsRequest,
+    remote: &mut Vec<OffsetQuery>,
 ) -> ListOffsetsResponse {
     let repeated = repeated_partitions(request);
     let mut refused = BTreeSet::new();
@@ -45,7 +79,7 @@ pub(super) fn respond_to(
         let partitions = topic.partitions.iter().filter_map(|query| {
             let key = (topic.name.as_str(), query.partition_index);
             let result = if !repeated.contains(&key) {
-                look_up(core, version, request, &topic.name, query)
+                look_up(core, version, request, (&topic.name, query), remote)
             } else if refused.insert(key) {
                 OffsetResult::refused(ErrorCode::InvalidRequest)
             } else {
@@ -82,8 +116,8 @@ fn look_up(
     core: &Broker,
     version: i16,
     request: &ListOffsetsRequest,
-    topic: &str,
-    query: &ListOffsetsPartition,
+    (topic, query): (&str, &ListOffsetsPartition),
+    remote: &mut Vec<OffsetQuery>,
 ) -> OffsetResult {
     if !is_supported_timestamp(version, query.timestamp) {
         return OffsetResult::refused(ErrorCode::UnsupportedVersion);
@@ -101,7 +135,10 @@ fn look_up(
         isolation,
         from_any_replica: request.replica_id == DEBUGGING_REPLICA,
     };
-    let result = core.replicas.list_offset(&query);
+    let Some(result) = core.replicas.list_local_offset(&query) else {
+        remote.push(query);
+        return OffsetResult::refused(ErrorCode::RequestTimedOut);
+    };
     core.replicas.trace_refused_query(&query.partition, request.replica_id, result.error);
     result
 }

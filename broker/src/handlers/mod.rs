@@ -182,9 +182,7 @@ fn dispatch(core: &Arc<Broker>, context: CallContext, request: RequestBody, repl
         RequestBody::ShareAcknowledge(request) => {
             share_fetch::acknowledge(core, &context, request, reply);
         }
-        RequestBody::ListOffsets(request) => {
-            respond(reply, list_offsets::handle(core, &context, &request));
-        }
+        RequestBody::ListOffsets(request) => list_offsets::handle(core, &context, &request, reply),
         RequestBody::Metadata(request) => metadata::handle(core, &context, request, reply),
         RequestBody::ApiVersions(request) => {
             respond(reply, api_versions::handle(core, &context, &request));

@@ -45,7 +45,7 @@ whys! {
     StaleFetchAnswer = "T10", None, "the fetcher state changed while the request was in flight";
     LeaderNotReady = "T09", Some(320), "the leader has stale metadata or cannot serve the partition yet";
     LeaderOutOfReach = "T09", None, "the leader is unreachable or rejected the whole request";
-    BelowLeaderLogStart = "T11", None, "the local log ends before the leader's log start offset or removal offset";
+    BelowLeaderLogStart = "T11", None, "the log ends before the leader's local log start offset or removal offset";
     BeyondLeaderLogEnd = "T11", None, "the local log ends after the leader's log end offset";
     RecoveredFromDisk = "T12", Some(101), "recovered from disk up to the last valid batch";
     LeaderToldUs = "H01", Some(101), "the leader's high watermark, capped at the local log end offset";

@@ -17,6 +17,8 @@
 //! | `clean.rs` | the cleanable range and the segment swap |
 //! | `removal.rs` | the bound on removed tombstones and markers (T13) |
 //! | `replace.rs` | replacing the log with a new copy (T13) |
+//! | `tiered.rs` | the local log start offset, uploads and local retention (R01, R02) |
+//! | `remote_segment.rs` | reading one segment in the remote tier (R03) |
 //! | `recover_dir.rs` | leftover files and interrupted swaps |
 //! | `relocate.rs` | moving to another log directory |
 //! | `repair.rs` | file descriptor exhaustion |
@@ -34,10 +36,12 @@ mod producers;
 mod read;
 mod recover_dir;
 mod relocate;
+mod remote_segment;
 mod removal;
 mod repair;
 pub(crate) mod replace;
 mod retention;
+mod tiered;
 mod timestamps;
 mod truncate;
 
@@ -68,11 +72,13 @@ pub use open::OpenLog;
 pub use read::FetchDataInfo;
 pub(crate) use relocate::sync_parent;
 pub use relocate::{LogMove, MoveProgress};
+pub(crate) use remote_segment::RemoteSegment;
 pub use removal::AdoptedRemoval;
 pub(crate) use removal::Removal;
 pub(crate) use repair::ACCESS_INTERRUPTED;
 pub use repair::Repair;
 pub use retention::remove_partition_dir;
+pub use tiered::{Prefix, Retention, Upload};
 pub use timestamps::TimestampAndOffset;
 
 /// One partition's log.
@@ -97,6 +103,8 @@ pub struct Log<D: Disk = DynDisk> {
     /// Sorted by base offset and never empty. The last is the active segment.
     segments: Vec<Segment>,
     log_start_offset: Offset,
+    /// The offset of the `.tiered` marker, which is the first segment's base offset.
+    tiered_below: Option<Offset>,
     recovery_point: Offset,
     epochs: LeaderEpochCache,
     producers: ProducerStateManager,
@@ -146,6 +154,7 @@ impl<D: Disk> Log<D> {
             config: self.config,
             segments: self.segments,
             log_start_offset: self.log_start_offset,
+            tiered_below: self.tiered_below,
             recovery_point: self.recovery_point,
             epochs: self.epochs,
             producers: self.producers,
@@ -241,7 +250,8 @@ impl<D: Disk> Log<D> {
     /// implies it.
     pub fn checkpointed_log_start(&self) -> Option<Offset> {
         let start = self.log_start_offset;
-        (start > self.segments[0].base_offset()).then_some(start)
+        let implied = self.tiered_below.map_or(self.segments[0].base_offset(), |_| Offset::ZERO);
+        (start > implied).then_some(start)
     }
 
     /// The offset that the next record gets.

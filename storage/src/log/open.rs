@@ -16,7 +16,7 @@ use replication::time::Now;
 
 use super::epoch_checkpoint::EpochCheckpoint;
 use super::flush::PendingSync;
-use super::recover_dir::{DirContents, recover_dir};
+use super::recover_dir::recover_dir;
 use super::{Log, epoch_entries};
 use crate::batches;
 use crate::checkpoint;
@@ -50,58 +50,94 @@ pub struct OpenLog<'a, D> {
     pub clean_shutdown: bool,
 }
 
+impl<'a> OpenLog<'a, DynDisk> {
+    /// The parameters of a log that starts at `start` and has no other checkpoints.
+    pub(super) fn at(
+        disk: &'a DynDisk,
+        dir: PathBuf,
+        (topic_partition, config): (TopicPartition, LogConfig),
+        start: Offset,
+    ) -> Self {
+        OpenLog {
+            disk,
+            dir,
+            topic_partition,
+            config,
+            log_start_offset: start,
+            recovery_point: start,
+            high_watermark: start,
+            cleaner_offset: None,
+            clean_shutdown: false,
+        }
+    }
+}
+
 impl<D: Disk> Log<D> {
+    /// A log that has no segment yet.
+    pub(super) fn unloaded(open: OpenLog<'_, D>) -> Log<D> {
+        let mut producers = ProducerStateManager::new(open.config.producer_id_expiration);
+        producers.clear(Offset::ZERO);
+        Log {
+            removal: None,
+            topic_id: None,
+            epochs: LeaderEpochCache::new(),
+            disk: DynDisk::new(open.disk.clone()),
+            dir: open.dir,
+            topic_partition: open.topic_partition,
+            config: open.config,
+            segments: Vec::with_capacity(1),
+            log_start_offset: open.log_start_offset,
+            tiered_below: None,
+            recovery_point: open.recovery_point,
+            producers,
+            high_watermark: open.high_watermark,
+            snapshots: Default::default(),
+            deleted: Default::default(),
+            unflushed_since: None,
+            dir_version: 1,
+            synced_dir_version: 0,
+            was_empty: true,
+            truncations: 0,
+            cleaner_offset: open.cleaner_offset,
+            swaps: 0,
+            epoch_checkpoint: EpochCheckpoint::new(Vec::new()),
+            pending_sync: None,
+            defers_flushes: false,
+            flush_target: Offset::ZERO,
+            interrupted: false,
+            disk_type: PhantomData,
+        }
+    }
+
     /// Opens a log, recovering or creating it as needed. A new partition directory is durable only
     /// after [`crate::LogDir::sync_dir`].
     ///
     /// # Errors
     /// Returns an error on storage failure.
     pub fn open(open: OpenLog<'_, D>, now: Now) -> Result<Log<D>> {
-        let OpenLog { disk, dir, topic_partition, config, .. } = open;
-        let disk = &DynDisk::new(disk.clone());
-        let is_new = ensure_dir(disk, &dir)?;
-        let found = if is_new { DirContents::default() } else { recover_dir(disk, &dir)? };
-        let was_empty = found.snapshots.is_empty();
-        let mut producers = ProducerStateManager::new(config.producer_id_expiration);
-        producers.clear(Offset::ZERO);
-        let checkpointed_epochs =
-            if is_new { Vec::new() } else { checkpoint::read_leader_epochs(disk, &dir)? };
-        let mut log = Log {
-            removal: if is_new { None } else { super::Removal::read(disk, &dir)? },
-            topic_id: if is_new { None } else { checkpoint::read_topic_id(disk, &dir)? },
-            epochs: LeaderEpochCache::from_entries(epoch_entries(checkpointed_epochs.clone())),
-            disk: disk.clone(),
-            dir,
-            topic_partition,
-            config,
-            segments: Vec::with_capacity(found.segments.len().max(1)),
-            log_start_offset: open.log_start_offset,
-            recovery_point: if found.is_replaced { Offset(i64::MAX) } else { open.recovery_point },
-            producers,
-            high_watermark: open.high_watermark,
-            snapshots: found.snapshots.into_iter().collect(),
-            deleted: Default::default(),
-            unflushed_since: None,
-            dir_version: 1,
-            synced_dir_version: 0,
-            was_empty,
-            truncations: 0,
-            cleaner_offset: open.cleaner_offset,
-            swaps: 0,
-            epoch_checkpoint: EpochCheckpoint::new(checkpointed_epochs),
-            pending_sync: None,
-            defers_flushes: false,
-            flush_target: Offset::ZERO,
-            interrupted: false,
-            disk_type: PhantomData,
-        };
+        let clean_shutdown = open.clean_shutdown;
+        let mut log = Log::unloaded(open);
+        let disk = &log.disk.clone();
+        let is_new = ensure_dir(disk, &log.dir)?;
         if is_new {
             let start = log.log_start_offset;
             log.segments.push(Segment::create_first(disk, &log.dir, start, now.wall_clock_ms)?);
         } else {
-            log.load_segments(found.segments, open.clean_shutdown, now)?;
+            let found = recover_dir(disk, &log.dir)?;
+            let epochs = checkpoint::read_leader_epochs(disk, &log.dir)?;
+            log.epochs = LeaderEpochCache::from_entries(epoch_entries(epochs.clone()));
+            log.epoch_checkpoint = EpochCheckpoint::new(epochs);
+            log.removal = super::Removal::read(disk, &log.dir)?;
+            log.topic_id = checkpoint::read_topic_id(disk, &log.dir)?;
+            log.was_empty = found.snapshots.is_empty();
+            log.snapshots = found.snapshots.into_iter().collect();
+            if found.is_replaced {
+                log.recovery_point = Offset(i64::MAX);
+            }
+            let bases = log.load_markers(found.markers, found.segments)?;
+            log.load_segments(bases, clean_shutdown, now)?;
         }
-        log.reconcile_offsets(open.clean_shutdown, now)?;
+        log.reconcile_offsets(clean_shutdown, now)?;
         let end = log.log_end_offset();
         log.epoch_checkpoint.on_loaded(log.log_start_offset);
         log.epochs.trim_to(log.log_start_offset, end);
@@ -116,12 +152,12 @@ impl<D: Disk> Log<D> {
         log.drop_stray_snapshots()?;
         log.assert_nothing_beyond_end();
         log.reload_producers(now)?;
-        if !open.clean_shutdown && !is_new && !log.is_unused() {
+        if !clean_shutdown && !is_new && !log.is_unused() {
             // Make the deletions durable. Otherwise a later crash could restore segments and
             // snapshots whose offsets have since been reused.
             disk.sync_dir(&log.dir).at("sync", &log.dir)?;
             log.synced_dir_version = log.dir_version;
-        } else if !open.clean_shutdown || (log.is_unused() && log.topic_id.is_none()) {
+        } else if !clean_shutdown || (log.is_unused() && log.topic_id.is_none()) {
             // `partition.metadata` (I01) and the first segment must be durable before any records.
             // If only later segments survived a crash, the loss would look like retention.
             log.pending_sync = Some(PendingSync::default());
@@ -143,8 +179,10 @@ impl<D: Disk> Log<D> {
         for (segment, next) in self.segments.iter_mut().zip(bases.iter().skip(1)) {
             segment.set_next_offset(*next);
         }
-        self.log_start_offset =
-            self.log_start_offset.max(bases.first().copied().unwrap_or(Offset::ZERO));
+        let first = bases.first().copied().unwrap_or(Offset::ZERO);
+        // The epochs show how far the remote part of the log reaches back.
+        let remote_start = self.tiered_below.and(self.epochs.earliest()).map(|it| it.start_offset);
+        self.log_start_offset = self.log_start_offset.max(remote_start.unwrap_or(first).min(first));
         if !clean && !bases.is_empty() {
             // Start with the segment that contains the last flushed batch. A flush skips the active
             // segment's indexes, even if that segment rolls immediately afterwards.
@@ -235,6 +273,7 @@ impl<D: Disk> Log<D> {
             let segment = Segment::create(&self.disk, &self.dir, start, now.wall_clock_ms)?;
             self.segments.push(segment);
             self.segments.drain(..retired);
+            self.remove_marker()?;
         }
         let end = self.log_end_offset();
         self.recovery_point = if clean { end } else { self.recovery_point.min(end) };

@@ -52,10 +52,12 @@ impl<D: Disk> Log<D> {
         // Batches below the log start offset still contribute to producer state.
         let start = self.segments[0].base_offset().min(end);
         let mut found = self.newest_snapshot(end)?;
+        // A stale high watermark must not pass over the only snapshot of the deleted segments.
+        let committed = self.high_watermark.max(start);
         if let Some((offset, _)) = &found
-            && self.has_marker(self.high_watermark, *offset)?
+            && self.has_marker(committed, *offset)?
         {
-            found = self.newest_snapshot(self.high_watermark.min(end))?;
+            found = self.newest_snapshot(committed.min(end))?;
         }
         let from = producers.reload(start, found, now.wall_clock_ms);
         self.for_each_batch(from, end, |segment, position, header| {
@@ -85,7 +87,7 @@ impl<D: Disk> Log<D> {
 
     /// Calls `visit` with the segment, position and header of each batch that starts in `[from,
     /// to)`, until it returns false.
-    fn for_each_batch(
+    pub(super) fn for_each_batch(
         &self,
         from: Offset,
         to: Offset,

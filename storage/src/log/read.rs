@@ -171,7 +171,7 @@ impl<D: Disk> Log<D> {
 
     fn check_range(&self, offset: Offset) -> Result<()> {
         let log_end_offset = self.log_end_offset();
-        if offset < self.log_start_offset || offset > log_end_offset {
+        if offset < self.local_log_start_offset() || offset > log_end_offset {
             return Err(LogError::OffsetOutOfRange {
                 requested: offset,
                 log_start_offset: self.log_start_offset,

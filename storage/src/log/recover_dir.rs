@@ -32,6 +32,8 @@ pub(super) struct DirContents {
     pub(super) segments: Vec<Offset>,
     /// Producer snapshot offsets.
     pub(super) snapshots: Vec<Offset>,
+    /// The offsets of `.tiered` markers.
+    pub(super) markers: Vec<Offset>,
     /// Whether a new copy, which is durable, has just replaced the log.
     pub(super) is_replaced: bool,
 }
@@ -55,6 +57,8 @@ pub(super) fn recover_dir(disk: &DynDisk, dir: &Path) -> Result<DirContents> {
             contents.segments.push(base);
         } else if let Some(offset) = files::parse_file_name(name, files::SNAPSHOT) {
             contents.snapshots.push(offset);
+        } else if let Some(offset) = files::parse_file_name(name, files::TIERED) {
+            contents.markers.push(offset);
         } else {
             for index in [files::INDEX, files::TIME_INDEX, files::TXN_INDEX] {
                 indexes

@@ -256,7 +256,8 @@ impl<D: Disk> Log<D> {
             segment.extensions().map(move |extension| ((base, extension), base != active))
         });
         let snapshots = self.snapshots.iter().map(|offset| ((*offset, files::SNAPSHOT), true));
-        for (key, is_sealed) in of_segments.chain(snapshots) {
+        let marker = self.tiered_below.map(|offset| ((offset, files::TIERED), true));
+        for (key, is_sealed) in of_segments.chain(snapshots).chain(marker) {
             copy.files
                 .insert(key, CopiedFile { is_sealed, ..before.remove(&key).unwrap_or_default() });
         }

@@ -1,4 +1,4 @@
-//! Replaces a log with a new copy, which a follower builds in a subdirectory (T13).
+//! Replaces a log with a new copy, which a follower builds in a subdirectory (T13, R04).
 //!
 //! The subdirectory's name shows how far the replacement has come. Each step is durable before the
 //! next, and opening the log runs those that remain.
@@ -14,7 +14,7 @@ use std::path::Path;
 use protocol::{Offset, TopicPartition};
 use replication::time::Now;
 
-use super::{Log, OpenLog, remove_partition_dir};
+use super::{Log, OpenLog, Prefix, remove_partition_dir};
 use crate::checkpoint::{
     HIGH_WATERMARKS, LEADER_EPOCHS, REMOVAL_OFFSET, read_offsets, write_offsets,
 };
@@ -36,25 +36,31 @@ const INSTALLING: &str = "copy-installing";
 pub fn create_copy(
     disk: &DynDisk,
     log_dir: &Path,
-    (topic_partition, config): (TopicPartition, LogConfig),
+    of: (TopicPartition, LogConfig),
     start: Offset,
     now: Now,
 ) -> Result<Log> {
     let dir = log_dir.join(PARTIAL);
     remove_partition_dir(disk, &dir)?;
-    let open = OpenLog {
-        disk,
-        dir,
-        topic_partition,
-        config,
-        log_start_offset: start,
-        recovery_point: start,
-        high_watermark: start,
-        cleaner_offset: None,
-        clean_shutdown: false,
-    };
-    let mut copy = Log::open(open, now)?;
+    let mut copy = Log::open(OpenLog::at(disk, dir, of, start), now)?;
     copy.defer_flushes();
+    disk.sync_dir(log_dir).at("sync", log_dir)?;
+    Ok(copy)
+}
+
+/// Like [`create_copy`], for a copy that has the records from `start` to the end of `prefix` in the
+/// remote tier (R04).
+///
+/// # Errors
+/// Returns an error on storage failure.
+pub fn restore_copy(
+    disk: &DynDisk,
+    log_dir: &Path,
+    of: (TopicPartition, LogConfig),
+    (start, prefix): (Offset, &Prefix),
+    now: Now,
+) -> Result<Log> {
+    let copy = prefix.create_log(OpenLog::at(disk, log_dir.join(PARTIAL), of, start), None, now)?;
     disk.sync_dir(log_dir).at("sync", log_dir)?;
     Ok(copy)
 }

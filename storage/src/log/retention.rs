@@ -12,7 +12,7 @@ use std::sync::Arc;
 use protocol::{Offset, Uuid};
 use replication::time::{Instant, Now};
 
-use super::Log;
+use super::{Log, Retention};
 use crate::disk::Disk;
 use crate::error::{IoContext, Result};
 use crate::files;
@@ -33,7 +33,9 @@ impl<D: Disk> Log<D> {
     /// Returns an error on storage failure.
     pub fn delete_old_segments(&mut self, high_watermark: Offset, now: Now) -> Result<usize> {
         self.check_not_interrupted()?;
-        let expired = self.count_expired(high_watermark, now);
+        let limit = |value: i64| if self.config.delete { value } else { -1 };
+        let (ms, bytes) = (limit(self.config.retention_ms), limit(self.config.retention_bytes));
+        let expired = self.count_expired(Retention { ms, bytes }, high_watermark, now);
         if expired == 0 {
             return Ok(0);
         }
@@ -45,37 +47,22 @@ impl<D: Disk> Log<D> {
         self.assert_kept_uncommitted(high_watermark);
         let first = self.segments[0].base_offset();
         self.increment_log_start(first)?;
+        self.remove_marker()?;
         self.remove_snapshots(|offset| offset < first)?;
         Ok(expired)
     }
 
-    /// The number of leading segments eligible for deletion.
-    fn count_expired(&self, high_watermark: Offset, now: Now) -> usize {
-        let limits_apply = self.config.delete;
-        let limit_bytes = u64::try_from(self.config.retention_bytes).ok();
-        let mut excess_bytes =
-            limit_bytes.map_or(0, |limit| self.size_bytes().saturating_sub(limit));
-        let last = self.segments.len() - 1;
-        let mut count = 0;
-        for (at, segment) in self.segments.iter().enumerate() {
+    /// The number of leading segments eligible for deletion, among those that end at or below `limit`.
+    pub(super) fn count_expired(&self, retention: Retention, limit: Offset, now: Now) -> usize {
+        let segments = self.segments.iter().enumerate().map_while(|(at, segment)| {
             let next = self.segments.get(at + 1).map(Segment::base_offset);
-            let end = next.unwrap_or(segment.next_offset());
-            if end > high_watermark || (at == last && segment.size_bytes() == 0) {
-                break;
-            }
+            let is_kept = next.unwrap_or(segment.next_offset()) > limit
+                || (next.is_none() && segment.size_bytes() == 0);
             let below_start = next.is_some_and(|next| next <= self.log_start_offset);
-            let age_ms = now.wall_clock_ms.saturating_sub(segment.retention_timestamp_ms());
-            let too_old =
-                limits_apply && self.config.retention_ms >= 0 && age_ms > self.config.retention_ms;
-            let over_size =
-                limits_apply && excess_bytes > 0 && excess_bytes >= segment.size_bytes();
-            if !(below_start || too_old || over_size) {
-                break;
-            }
-            excess_bytes = excess_bytes.saturating_sub(segment.size_bytes());
-            count += 1;
-        }
-        count
+            (!is_kept)
+                .then(|| (segment.size_bytes(), segment.retention_timestamp_ms(), below_start))
+        });
+        retention.count_expired(segments, self.size_bytes(), now)
     }
 
     /// Drops segments from the log; their files are renamed and queued for removal.

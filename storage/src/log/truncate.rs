@@ -90,7 +90,8 @@ impl<D: Disk> Log<D> {
             return Ok(false);
         }
         if target < self.segments[0].base_offset() {
-            self.reset_to(target, None, now)?;
+            // Starting above records in the remote tier would drop them from the log.
+            self.reset_to(target.min(self.log_start_offset), None, now)?;
             return Ok(true);
         }
         self.begin_truncation();
@@ -157,6 +158,7 @@ impl<D: Disk> Log<D> {
             self.retire_segment(at, now)?;
         }
         self.remove_snapshots(|_| true)?;
+        self.remove_marker()?;
         let segment = Segment::create(&self.disk, &self.dir, start, now.wall_clock_ms)?;
         self.segments.push(segment);
         self.segments.drain(..retired);

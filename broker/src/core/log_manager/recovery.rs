@@ -193,6 +193,8 @@ impl LogManager {
             };
             let settings = settings_of(&name);
             let checkpoint = high_watermarks.get(&name).copied();
+            // Only committed records leave the local log.
+            let checkpoint = checkpoint.max(Some(log.local_log_start_offset()));
             let replica = self.new_replica(log, &id, &settings, checkpoint);
             let event = Event::LogRecovered {
                 partition: name.clone(),

@@ -25,6 +25,7 @@ use replication::internal::CopyProgress;
 use replication::isr::IsrProposal;
 use replication::partition::{Effects, FetchIsolation, LogFacts, PartitionState, Wake};
 use replication::trace::Event;
+use storage::internal::Listing;
 use storage::{Disk, DynDisk, Log, LogError};
 
 use crate::core::counts::TopicCounts;
@@ -69,6 +70,8 @@ pub struct Partition {
     files: Mutex<()>,
     /// Changed only under a [`FilesGuard`], whose holder takes the copy out to do I/O.
     copy: Mutex<Option<Box<LogCopy>>>,
+    /// The remote tier, as of the last task.
+    listing: Mutex<Option<Arc<Listing>>>,
     settings: RwLock<Arc<TopicSettings>>,
     /// Set once the log is deleted, set aside or offline. Holders must stop using the partition.
     removed: AtomicBool,
@@ -186,7 +189,7 @@ impl<D: Disk> Replica<D> {
     }
 
     fn with_position(&self, offset: LogOffsetMetadata) -> Result<LogOffsetMetadata, LogError> {
-        let range = self.log.log_start_offset()..=self.log.log_end_offset();
+        let range = self.log.local_log_start_offset()..=self.log.log_end_offset();
         if offset.is_message_only() && range.contains(&offset.offset) {
             self.log.offset_metadata(offset.offset)
         } else {
@@ -212,6 +215,7 @@ impl Partition {
             queue_entry: QueueEntry::default(),
             files: Mutex::new(()),
             copy: Mutex::default(),
+            listing: Mutex::default(),
             settings: RwLock::new(settings),
             removed: AtomicBool::new(false),
             durable: AtomicBool::new(false),
@@ -281,6 +285,15 @@ impl Partition {
     /// The new copy of the log, if one is being made. Take no other lock while holding this.
     pub(crate) fn copy(&self) -> MutexGuard<'_, Option<Box<LogCopy>>> {
         self.copy.lock()
+    }
+
+    /// The partition's directory in the remote tier, if it has been listed.
+    pub(crate) fn listing(&self) -> Option<Arc<Listing>> {
+        self.listing.lock().clone()
+    }
+
+    pub(crate) fn set_listing(&self, listing: Arc<Listing>) {
+        *self.listing.lock() = Some(listing);
     }
 
     /// The number of changes so far that could affect a fetch response.

@@ -12,7 +12,7 @@ use std::time::Duration;
 use fetcher::{LeaderData, PartitionFailure, ReplicaAccess, ReplicaError, ReplicaLog};
 use protocol::{LeaderEpoch, Offset, TopicIdPartition};
 use replication::EpochEndOffset;
-use replication::internal::CopySource;
+use replication::internal::{CopySource, LocalLogStart};
 use replication::partition::Wake;
 use replication::trace::{Event, Why};
 use replication::truncation::{FollowerLog, Truncation, decide_truncation};
@@ -214,7 +214,18 @@ impl ReplicaAccess for ReplicaManager {
         let is_incomplete = replica.log.cleaner_offset().is_some_and(|clean| offset < clean)
             || (loses_committed && replica.log.config().compact);
         let keeps_records = replica.log.segment_base_offsets().next() < Some(offset);
+        let log_start = replica.log.log_start_offset();
+        let is_tiered = log_start < offset && offset < replica.log.local_log_start_offset();
+        let previous_epoch = replica.log.epochs().epoch_at(offset - 1).filter(|_| is_tiered);
         drop(replica);
+        if let Some(previous_epoch) = previous_epoch {
+            // The records that both logs have are only in the tier, and so is their producer state.
+            let local = LocalLogStart { offset, previous_epoch };
+            if self.restore(&found, source.leader_epoch, log_start, local)? {
+                return Ok(());
+            }
+            return self.truncate(partition, source.leader_epoch, log_start, Removal::All);
+        }
         if is_incomplete && keeps_records && active_copy(&found, source.leader_epoch).is_none() {
             return self.begin_copy(&found, source);
         }
@@ -249,6 +260,19 @@ impl ReplicaAccess for ReplicaManager {
         source: &CopySource,
     ) -> Result<(), ReplicaError> {
         self.begin_copy(&self.followed(partition)?, source)
+    }
+
+    fn start_from_tier(
+        &self,
+        partition: &TopicIdPartition,
+        source: &CopySource,
+        local: LocalLogStart,
+    ) -> Result<(), ReplicaError> {
+        let found = self.followed(partition)?;
+        let is_stored =
+            self.restore(&found, source.leader_epoch, source.log_start_offset, local)?;
+        // The leader is about to raise its log start offset.
+        is_stored.then_some(()).ok_or(ReplicaError::NotNow("the remote segment is deleted".into()))
     }
 
     fn append_from_leader(
@@ -321,6 +345,7 @@ impl ReplicaAccess for ReplicaManager {
 
     fn is_flushing(&self, partition: &TopicIdPartition) -> bool {
         self.followed(partition).is_ok_and(|found| found.lock().log.is_flush_owed())
+            || self.is_restoring(partition)
     }
 
     fn log_start_moves(&self) -> Option<u64> {

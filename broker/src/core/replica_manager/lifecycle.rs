@@ -10,6 +10,7 @@ use replication::purgatory::Purgatory;
 use replication::time::Instant;
 use replication::trace::FetchCompletion;
 
+use super::remote::RemoteLogManager;
 use super::throttle::Throttles;
 use super::{ReplicaManager, ReplicaManagerConfig};
 use crate::core::counts::ReplicaCounts;
@@ -60,6 +61,7 @@ impl ReplicaManager {
         Ok(Arc::new(Self {
             isr_check: Mutex::new(Periodic::new(config.replica_lag_time_max / 2, now.monotonic)),
             throttles: Arc::new(Throttles::new(config.replication_quota_window)),
+            remote: RemoteLogManager::new(&config.static_configs, now.monotonic),
             config,
             host,
             logs,
@@ -100,7 +102,8 @@ impl ReplicaManager {
             Some(workers) if self.logs.is_scan_due(now.monotonic) => workers.wake_maintenance(),
             Some(_) => {}
         }
-        let deadlines = [expiry, proposals, assignments].into_iter().chain(disk_jobs);
+        let deadlines =
+            [expiry, proposals, assignments, self.run_remote_jobs()].into_iter().chain(disk_jobs);
         deadlines.flatten().fold(next_isr_check, Instant::min)
     }
 

@@ -25,7 +25,7 @@ use crate::core::partition::{DeferredEffects, FilesGuard, LogCopy, Partition};
 const MAX_TRANSACTION_TRUNCATIONS: usize = 16;
 
 #[derive(Debug, thiserror::Error)]
-enum CopyError {
+pub(super) enum CopyError {
     #[error(transparent)]
     Log(#[from] LogError),
     #[error(transparent)]
@@ -137,7 +137,7 @@ impl ReplicaManager {
     }
 
     /// Runs `change` without the partition lock, and replaces the log if that completes the copy.
-    fn change_copy(
+    pub(super) fn change_copy(
         &self,
         partition: &Arc<Partition>,
         leader_epoch: LeaderEpoch,
@@ -172,7 +172,7 @@ impl ReplicaManager {
     ) -> Result<(), CopyError> {
         let partition = files.partition();
         let Some(LogCopy { log, progress }) = slot.as_deref_mut() else { return Ok(()) };
-        let (start, end) = (log.log_start_offset(), log.log_end_offset());
+        let (start, end) = (log.local_log_start_offset(), log.log_end_offset());
         if !progress.is_complete(end, is_empty(&partition.lock().log)) {
             return Ok(());
         }
@@ -205,7 +205,8 @@ impl ReplicaManager {
             why: Why::FetchedFromLeader,
         }));
         let facts = replica.facts();
-        let fetched = replica.state.on_fetch_response(leader_epoch, high_watermark, start, &facts);
+        let fetched =
+            replica.state.on_fetch_response(leader_epoch, high_watermark, facts.log_start, &facts);
         *deferred = replica.apply_effects(effects.then(fetched.unwrap_or_default()))?;
         let high_watermark = replica.state.high_watermark().offset;
         replica.log.on_high_watermark(high_watermark);

@@ -46,6 +46,7 @@ impl ReplicaManager {
                 self.remove_replica(&partition, *topic_id, &mut changes, now);
             }
         }
+        self.delete_remote_topics(delta);
         if !delta.changed_configs.is_empty() {
             // Apply configs first: a role enables retention, which must use the topic's own
             // settings.
@@ -146,6 +147,7 @@ impl ReplicaManager {
             }
             self.change_role(metadata, &partition, &registration(image), changes, now);
             self.check_assignment(&partition, image);
+            self.sync_remote([&partition]);
         }
         pending_creations
     }
@@ -244,12 +246,13 @@ impl ReplicaManager {
         };
         let reader = self.settings_reader(metadata);
         let mut resolved = BTreeMap::new();
-        for partition in affected {
+        for partition in &affected {
             let topic = &partition.id().topic_partition.topic;
             let resolve = || Arc::new(reader.topic(topic));
             partition.set_settings(resolved.entry(topic.clone()).or_insert_with(resolve).clone());
-            self.reconsider_high_watermark(metadata, &partition, now);
+            self.reconsider_high_watermark(metadata, partition, now);
         }
+        self.sync_remote(&affected);
     }
 
     /// Fencing or unfencing a broker can move both the high and the low watermark.

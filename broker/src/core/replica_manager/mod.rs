@@ -28,6 +28,7 @@ mod metadata;
 mod offsets;
 mod outbox;
 mod read_error;
+pub(crate) mod remote;
 mod request_trace;
 pub(crate) mod tasks;
 #[cfg(test)]
@@ -63,7 +64,7 @@ pub use coordinator_io::{CoordinatorEffects, ProgressWatcher};
 pub use delayed::DelayedRequest;
 pub use delete_records::{DeleteRecordsOutcome, DeleteRecordsReply};
 pub(crate) use fetch::{
-    CompactionReports, DelayedShareFetch, FetchKey, SharePosition, ShareReadLimits, error_result,
+    DelayedRead, FetchKey, FollowerReports, SharePosition, ShareReadLimits, error_result,
 };
 pub use fetch::{FetchParams, FetchReply, FetchResult};
 pub use markers::{MarkerEntry, MarkersWritten};
@@ -137,6 +138,7 @@ pub struct ReplicaManager {
     ready_fetches: fetch::ReadyFetches,
     deletions: Purgatory<DelayedDeleteRecords>,
     sessions: FetchSessionCache,
+    pub(crate) remote: Option<remote::RemoteLogManager>,
     /// Progress watchers, by topic.
     progress: RwLock<Vec<(Arc<str>, Arc<Watcher>)>>,
     /// ISR changes to be proposed.

@@ -1,11 +1,16 @@
 //! Offsets by time and by epoch: ListOffsets (F07, H02) and OffsetForLeaderEpoch (E01, E02).
 
+use std::sync::{Arc, Weak};
+
 use protocol::{ErrorCode, LeaderEpoch, Offset, TopicPartition, Uuid};
 use replication::partition::FetchIsolation;
+use replication::purgatory::Trigger;
+use replication::trace::FetchCompletion;
 
-use super::ReplicaManager;
 use super::read_error::ReadError;
-use crate::core::partition::Replica;
+use super::remote::{Found, Query, ReadKey};
+use super::{DelayedRead, FetchKey, ReplicaManager};
+use crate::core::partition::{Partition, Replica};
 
 /// The special timestamps of ListOffsets.
 pub mod special {
@@ -84,20 +89,50 @@ impl ReplicaManager {
         Some(end)
     }
 
-    /// Resolves one ListOffsets query.
+    /// Resolves one ListOffsets query. A lookup that needs the remote tier times out.
     pub fn list_offset(&self, query: &OffsetQuery) -> OffsetResult {
+        self.list_local_offset(query).unwrap_or(OffsetResult::refused(ErrorCode::RequestTimedOut))
+    }
+
+    /// Like [`Self::list_offset`], but returns `None` if the lookup needs the remote tier.
+    pub(crate) fn list_local_offset(&self, query: &OffsetQuery) -> Option<OffsetResult> {
         let partition = match self.partition(&query.partition, Uuid::ZERO) {
             Ok(partition) => partition,
-            Err(missing) => return OffsetResult::refused(missing.code()),
+            Err(missing) => return Some(OffsetResult::refused(missing.code())),
         };
-        let found = find_offset(&partition.lock(), query);
+        let found = self.find_offset(&partition, query);
         found.unwrap_or_else(|error| {
             let result = OffsetResult::refused(error.code());
             if let Some(failure) = error.into_storage_failure() {
                 self.on_storage_failure(&partition, &failure);
             }
-            result
+            Some(result)
         })
+    }
+
+    /// Resolves one query in either tier. Without a `timeout`, the broker's applies.
+    pub(crate) fn list_any_offset(
+        self: &Arc<Self>,
+        query: OffsetQuery,
+        timeout: Option<std::time::Duration>,
+        reply: Box<dyn FnOnce(OffsetResult) + Send>,
+    ) {
+        let partition = self.partition(&query.partition, Uuid::ZERO);
+        let partition = match (self.list_local_offset(&query), partition) {
+            (Some(result), _) => return reply(result),
+            (None, Err(missing)) => return reply(OffsetResult::refused(missing.code())),
+            (None, Ok(partition)) => partition,
+        };
+        let timeout = timeout
+            .unwrap_or_else(|| self.remote_timeout("remote.list.offsets.request.timeout.ms"));
+        let (request, now) = self.begin_delayed_read();
+        let timestamp_ms = Some(query.timestamp).filter(|it| *it != special::MAX_TIMESTAMP);
+        let key =
+            ReadKey::new(&partition, &partition.lock(), Query::Timestamp { request, timestamp_ms });
+        self.begin_remote_read(&key, 0, timeout);
+        let keys = [FetchKey::Partition(query.partition.clone())];
+        let lookup = RemoteLookup { manager: Arc::downgrade(self), partition, query, key, reply };
+        self.delay_read(Box::new(lookup), request, &keys, now + timeout);
     }
 
     /// Resolves one OffsetForLeaderEpoch query. Only the leader serves it.
@@ -132,28 +167,93 @@ impl ReplicaManager {
     }
 }
 
-fn find_offset(replica: &Replica, query: &OffsetQuery) -> Result<OffsetResult, ReadError> {
-    replica
-        .state
-        .check_current_leader_epoch(query.current_leader_epoch, !query.from_any_replica)?;
-    let facts = replica.facts();
-    match query.timestamp {
-        special::EARLIEST | special::EARLIEST_LOCAL => {
-            let offset = facts.log_start;
-            Ok(OffsetResult {
+impl ReplicaManager {
+    fn find_offset(
+        &self,
+        partition: &Partition,
+        query: &OffsetQuery,
+    ) -> Result<Option<OffsetResult>, ReadError> {
+        let replica = &*partition.lock();
+        check_leader(replica, query)?;
+        let (log, facts) = (&replica.log, replica.facts());
+        let (start, local_start) = (facts.log_start, log.local_log_start_offset());
+        let at = |offset: Option<Offset>| {
+            Ok(Some(offset.map_or(OffsetResult::NOTHING, |offset| OffsetResult {
                 offset,
-                leader_epoch: epoch_at(replica, offset),
+                leader_epoch: log.epochs().epoch_at(offset).unwrap_or(LeaderEpoch::NONE),
                 ..OffsetResult::NOTHING
-            })
+            })))
+        };
+        let tiered = |end| partition.listing().map(|it| it.select(log.epochs(), start, end));
+        let is_tiered = || {
+            let topic = &query.partition.topic;
+            self.remote.is_some() && self.settings_reader(&self.metadata()).tier(topic).is_enabled
+        };
+        let tiered_end = || tiered(facts.log_end.offset)?.end();
+        let (found, oldest_ms) = match query.timestamp {
+            special::EARLIEST => return at(Some(start)),
+            special::EARLIEST_LOCAL => return at(Some(local_start)),
+            special::LATEST => {
+                return Ok(Some(OffsetResult {
+                    offset: replica.state.latest_offset(query.isolation, &facts)?,
+                    leader_epoch: log.latest_epoch().unwrap_or(LeaderEpoch::NONE),
+                    ..OffsetResult::NOTHING
+                }));
+            }
+            special::LATEST_TIERED | special::EARLIEST_PENDING_UPLOAD if !is_tiered() => {
+                return at(None);
+            }
+            special::LATEST_TIERED => return at(tiered_end().map(|end| end - 1)),
+            special::EARLIEST_PENDING_UPLOAD => {
+                return at(tiered_end().or((start == local_start).then_some(start)));
+            }
+            special::MAX_TIMESTAMP => {
+                let found = log.max_timestamp()?;
+                (found, found.map_or(0, |found| found.timestamp_ms))
+            }
+            time => (log.find_by_timestamp(time)?, time),
+        };
+        if start < local_start && tiered(local_start).is_none_or(|it| it.may_reach(oldest_ms)) {
+            return Ok(None);
         }
-        special::LATEST => Ok(OffsetResult {
-            offset: replica.state.latest_offset(query.isolation, &facts)?,
-            leader_epoch: replica.log.latest_epoch().unwrap_or(LeaderEpoch::NONE),
-            ..OffsetResult::NOTHING
-        }),
-        special::LATEST_TIERED | special::EARLIEST_PENDING_UPLOAD => Ok(OffsetResult::NOTHING),
-        special::MAX_TIMESTAMP => admit(replica, query, replica.log.max_timestamp()?),
-        time => admit(replica, query, replica.log.find_by_timestamp(time)?),
+        admit(replica, query, found).map(Some)
+    }
+}
+
+fn check_leader(replica: &Replica, query: &OffsetQuery) -> Result<(), ReadError> {
+    let is_leader_only = !query.from_any_replica;
+    Ok(replica.state.check_current_leader_epoch(query.current_leader_epoch, is_leader_only)?)
+}
+
+/// A lookup by timestamp that is waiting for the remote tier.
+struct RemoteLookup {
+    manager: Weak<ReplicaManager>,
+    partition: Arc<Partition>,
+    query: OffsetQuery,
+    key: ReadKey,
+    reply: Box<dyn FnOnce(OffsetResult) + Send>,
+}
+
+impl DelayedRead for RemoteLookup {
+    fn is_satisfied(&self, _trigger: Trigger<'_, FetchKey>) -> bool {
+        self.manager.upgrade().is_none_or(|it| it.is_remote_read_done(&self.key) == Some(true))
+            || self.partition.is_removed()
+            || check_leader(&self.partition.lock(), &self.query).is_err()
+    }
+
+    fn complete(self: Box<Self>, _forced: Option<FetchCompletion>) {
+        let found = self.manager.upgrade().and_then(|it| it.take_remote_read(&self.key, 0));
+        let replica = self.partition.lock();
+        let result = check_leader(&replica, &self.query).and_then(|()| match found {
+            _ if self.partition.is_removed() => {
+                Err(ReadError::Refused(ErrorCode::NotLeaderOrFollower))
+            }
+            Some(Found::Timestamp(found)) => admit(&replica, &self.query, found),
+            Some(Found::Failed(error)) => Err(ReadError::Refused(error)),
+            _ => Err(ReadError::Refused(ErrorCode::RequestTimedOut)),
+        });
+        drop(replica);
+        (self.reply)(result.unwrap_or_else(|error| OffsetResult::refused(error.code())));
     }
 }
 
@@ -177,11 +277,4 @@ fn admit(
         },
         _ => OffsetResult::NOTHING,
     })
-}
-
-/// The epoch of the record at `offset`, according to the leader epoch cache.
-fn epoch_at(replica: &Replica, offset: Offset) -> LeaderEpoch {
-    let entries = replica.log.epochs().entries();
-    let at = entries.partition_point(|entry| entry.start_offset <= offset);
-    at.checked_sub(1).map_or(LeaderEpoch::NONE, |at| entries[at].epoch)
 }

@@ -14,7 +14,7 @@ use replication::share_partition::{
 
 use super::handle::Write;
 use super::{ShareManager, SharePartitionHandle};
-use crate::core::replica_manager::{OffsetQuery, special};
+use crate::core::replica_manager::{OffsetQuery, OffsetResult, special};
 use crate::core::share_settings::OffsetReset;
 
 /// Each state with its id in the share coordinator's APIs.
@@ -99,9 +99,14 @@ impl ShareManager {
         });
     }
 
-    /// Chooses the first start offset, and stores it before any record is delivered (W03).
-    fn reset_offset(self: &Arc<Self>, handle: &Handle, stored: StoredState) {
-        let stored = match self.first_start_offset(handle) {
+    /// Stores the first start offset before any record is delivered (W03).
+    fn store_start(
+        self: &Arc<Self>,
+        handle: &Handle,
+        stored: StoredState,
+        start: Result<Offset, ErrorCode>,
+    ) {
+        let stored = match start {
             Ok(start_offset) => StoredState { start_offset, ..stored },
             Err(code) => return self.activate(handle, Err(code.into())),
         };
@@ -121,36 +126,38 @@ impl ShareManager {
         self.persister.write(handle.key().clone(), write, reply);
     }
 
-    fn first_start_offset(&self, handle: &Handle) -> Result<Offset, ErrorCode> {
-        let list_offset = |timestamp| {
-            let found = self.replicas.list_offset(&OffsetQuery {
-                partition: handle.id().topic_partition.clone(),
-                current_leader_epoch: handle.leader_epoch(),
-                timestamp,
-                isolation: FetchIsolation::HighWatermark,
-                from_any_replica: false,
-            });
-            match found.error {
+    /// Chooses the first start offset.
+    fn reset_offset(self: &Arc<Self>, handle: &Handle, stored: StoredState) {
+        let query = |timestamp| OffsetQuery {
+            partition: handle.id().topic_partition.clone(),
+            current_leader_epoch: handle.leader_epoch(),
+            timestamp,
+            isolation: FetchIsolation::HighWatermark,
+            from_any_replica: false,
+        };
+        let metadata = self.replicas.metadata();
+        let reset = self.settings.group(&metadata.image, &handle.key().group).offset_reset;
+        let timestamp = match reset {
+            OffsetReset::Earliest => special::EARLIEST,
+            OffsetReset::Latest => special::LATEST,
+            OffsetReset::ByDuration(age) => {
+                let age_ms = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
+                self.host.clock.now().wall_clock_ms.saturating_sub(age_ms).max(0)
+            }
+        };
+        // The end is listed first, so that a record that arrives in between is not skipped.
+        let latest = self.replicas.list_offset(&query(special::LATEST));
+        let reply = self.reply_to(handle, move |manager, handle, found: OffsetResult| {
+            let is_absent = found.error.is_none() && found.offset == Offset::NONE;
+            let found = if is_absent { latest } else { found };
+            let start = match found.error {
                 ErrorCode::None => Ok(found.offset),
                 ErrorCode::FencedLeaderEpoch => Err(ErrorCode::NotLeaderOrFollower),
                 error => Err(error),
-            }
-        };
-        let metadata = self.replicas.metadata();
-        match self.settings.group(&metadata.image, &handle.key().group).offset_reset {
-            OffsetReset::Earliest => list_offset(special::EARLIEST),
-            OffsetReset::Latest => list_offset(special::LATEST),
-            OffsetReset::ByDuration(age) => {
-                // The end is listed first, so that a record that arrives in between is not skipped.
-                let latest = list_offset(special::LATEST);
-                let age_ms = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
-                let since_ms = self.host.clock.now().wall_clock_ms.saturating_sub(age_ms).max(0);
-                match list_offset(since_ms)? {
-                    Offset::NONE => latest,
-                    found => Ok(found),
-                }
-            }
-        }
+            };
+            manager.store_start(handle, stored, start);
+        });
+        self.replicas.list_any_offset(query(timestamp), None, Box::new(reply));
     }
 
     pub(super) fn write_state(self: &Arc<Self>, handle: &Handle, write: Write) {

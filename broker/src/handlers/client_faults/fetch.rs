@@ -57,7 +57,7 @@ pub(super) fn handle(
     let (broker, listener) = (core.clone(), context.listener.clone());
     let on_done = move |_: FetchContext,
                         mut results: Vec<FetchResult>,
-                        compaction_reports,
+                        follower_reports,
                         count_sent: &dyn Fn()| {
         count_sent();
         for result in &mut results {
@@ -67,14 +67,7 @@ pub(super) fn handle(
         let hints_for = (version >= fetch::FIRST_LEADER_HINT_VERSION).then_some(&*listener);
         respond(
             reply,
-            fetch::build_response(
-                &broker,
-                session,
-                results,
-                &compaction_reports,
-                version,
-                hints_for,
-            ),
+            fetch::build_response(&broker, session, results, &follower_reports, version, hints_for),
         );
     };
     let (read, trace) = (sessions.new_context(read, now), fetch::trace(core, &request, context));

@@ -22,6 +22,7 @@ use super::read_pass::{FetchWait, WatchedPartition};
 use super::types::{FetchParams, InitialOffsets, OnFetched};
 use crate::core::details::{DelayedFetchView, SessionView};
 use crate::core::partition::Partition;
+use crate::core::replica_manager::remote::ReadKey;
 use crate::core::replica_manager::{ReplicaManager, RequestTrace};
 
 /// The purgatory key of a delayed fetch.
@@ -36,14 +37,17 @@ pub(crate) enum FetchKey {
 }
 
 impl FetchKey {
-    pub(super) fn all_of(wait: &FetchWait) -> Vec<FetchKey> {
-        match wait {
+    pub(super) fn all_of(fetch: &DelayedFetch) -> Vec<FetchKey> {
+        let mut keys = match &fetch.wait {
             FetchWait::Partitions(watched) => {
                 let names = watched.iter().map(|watched| &watched.read.partition.topic_partition);
                 names.cloned().map(FetchKey::Partition).collect()
             }
             FetchWait::Session(wait) => vec![FetchKey::Session(wait.session_id())],
-        }
+        };
+        let remote = fetch.awaited.iter().map(|read| read.0.topic_partition.clone());
+        keys.extend(remote.map(FetchKey::Partition));
+        keys
     }
 }
 
@@ -55,6 +59,8 @@ pub(crate) struct DelayedFetch {
     /// The reader's permissions when the request arrived.
     pub(super) access: Option<Access>,
     pub(super) wait: FetchWait,
+    /// The reads from the remote tier. They end the wait once none is left running.
+    pub(super) awaited: Vec<ReadKey>,
     pub(super) context: FetchContext,
     pub(super) reply: OnFetched,
     /// The reason found by the last evaluation of the condition.
@@ -85,8 +91,15 @@ impl DelayedFetch {
                 self.find(read).map_or(PartitionStatus::Missing, |it| self.status(&it, read))
             }),
         };
+        let completion = completion.or_else(|| self.remote_completion());
         self.completion.set(completion);
         completion.is_some()
+    }
+
+    fn remote_completion(&self) -> Option<FetchCompletion> {
+        let manager = self.awaited.first().and_then(|_| self.manager.upgrade())?;
+        let mut known = self.awaited.iter().filter_map(|read| manager.is_remote_read_done(read));
+        (known.next()? && known.all(|is_done| is_done)).then_some(FetchCompletion::EnoughBytes)
     }
 
     fn status(&self, partition: &Partition, read: &WatchedRead) -> PartitionStatus {

@@ -20,11 +20,12 @@
 //! |---|---|
 //! | `mod.rs` | reads, then responds or waits; completes a delayed fetch |
 //! | `batching.rs` | postpones a response to a follower until the ready requests have appended |
-//! | `waiting.rs` | the two kinds of operation in the purgatory: fetches and share fetches |
+//! | `waiting.rs` | the kinds of operation in the purgatory: fetches and other reads |
 //! | `delayed.rs` | a waiting fetch, checked by [`replication::delayed_fetch::try_complete`] |
 //! | `trace.rs` | the trace events of a response |
 //! | `read_pass.rs` | one pass over the partitions, within the response's size limit |
 //! | `partition_read.rs` | one partition: its records, and the follower's progress |
+//! | `remote_read.rs` | the part of that below the local log start offset |
 //! | `share_read.rs` | one partition for a share fetch: its batch headers |
 //! | `types.rs` | parameters and results |
 
@@ -32,6 +33,7 @@ mod batching;
 mod delayed;
 mod partition_read;
 mod read_pass;
+mod remote_read;
 mod share_read;
 mod trace;
 mod types;
@@ -47,6 +49,7 @@ use replication::time::Instant;
 use replication::trace::FetchCompletion;
 use security::acl::Access;
 
+use super::remote::FETCH_TIMEOUT;
 use super::{DelayedRequest, ReplicaManager, RequestTrace};
 use crate::core::partition::Partition;
 pub(super) use batching::ReadyFetches;
@@ -56,9 +59,9 @@ use read_pass::{BytesRead, ReadPass};
 pub(crate) use share_read::{SharePosition, ShareReadLimits};
 use types::InitialOffsets;
 use types::OnFetched;
-pub(crate) use types::{CompactionReports, error_result};
 pub use types::{FetchParams, FetchReply, FetchResult};
-pub(crate) use waiting::DelayedShareFetch;
+pub(crate) use types::{FollowerReports, error_result};
+pub(crate) use waiting::DelayedRead;
 pub(super) use waiting::WaitingFetch;
 
 impl ReplicaManager {
@@ -95,14 +98,19 @@ impl ReplicaManager {
         let is_batched = is_complete
             && pass.commits_and_returns_records()
             && self.ready_fetches.accepts(params.reader);
-        let compaction_reports = std::mem::take(&mut pass.compaction_reports);
+        let follower_reports = std::mem::take(&mut pass.follower_reports);
+        let awaited = std::mem::take(&mut pass.awaited);
         let (results, sent, served) = pass.finish();
         if is_complete && !is_batched {
             if let Some(trace) = trace {
                 self.trace_fetch(*trace, None, (&params, &context), (&results, &served));
             }
-            reply(context, results, compaction_reports, &|| self.count_bytes_out(&params, &sent));
+            reply(context, results, follower_reports, &|| self.count_bytes_out(&params, &sent));
             return None;
+        }
+        if !awaited.is_empty() {
+            params.max_wait = self.remote_timeout(FETCH_TIMEOUT);
+            params.min_bytes = params.min_bytes.max(1);
         }
         let deadline = now.monotonic + params.max_wait;
         if let Some(trace) = &mut trace {
@@ -114,6 +122,7 @@ impl ReplicaManager {
             params,
             access,
             wait,
+            awaited,
             context,
             reply,
             completion: Cell::new(None),
@@ -124,7 +133,7 @@ impl ReplicaManager {
             self.complete_satisfied(WaitingFetch::Fetch(fetch));
             return None;
         }
-        let keys = FetchKey::all_of(&fetch.wait);
+        let keys = FetchKey::all_of(&fetch);
         match self.park(&self.fetches, WaitingFetch::Fetch(fetch), &keys, deadline) {
             Ok(handle) => {
                 let manager = Arc::downgrade(self);
@@ -147,20 +156,20 @@ impl ReplicaManager {
         self.config.fetch_max_bytes
     }
 
-    /// The sequence number and arrival time of a new share fetch.
-    pub(crate) fn begin_share_fetch(&self) -> (u64, Instant) {
+    /// The sequence number and arrival time of a new [`DelayedRead`].
+    pub(crate) fn begin_delayed_read(&self) -> (u64, Instant) {
         (self.delayed_fetches.fetch_add(1, Ordering::Relaxed), self.now().monotonic)
     }
 
-    /// Adds a share fetch to the purgatory. It completes before this returns if it is satisfied.
-    pub(crate) fn delay_share_fetch(
+    /// Adds a read to the purgatory. It completes before this returns if it is satisfied.
+    pub(crate) fn delay_read(
         &self,
-        fetch: Box<dyn DelayedShareFetch>,
+        fetch: Box<dyn DelayedRead>,
         sequence: u64,
         keys: &[FetchKey],
         deadline: Instant,
     ) {
-        let fetch = WaitingFetch::Share { sequence, fetch };
+        let fetch = WaitingFetch::Other { sequence, fetch };
         if let Err(fetch) = self.park(&self.fetches, fetch, keys, deadline) {
             self.complete_fetch(fetch, None);
         }
@@ -193,7 +202,7 @@ impl ReplicaManager {
     pub(super) fn complete_fetch(&self, fetch: WaitingFetch, forced: Option<FetchCompletion>) {
         let fetch = match fetch {
             WaitingFetch::Fetch(fetch) => fetch,
-            WaitingFetch::Share { fetch, .. } => return fetch.complete(forced),
+            WaitingFetch::Other { fetch, .. } => return fetch.complete(forced),
         };
         let DelayedFetch {
             params,
@@ -208,14 +217,14 @@ impl ReplicaManager {
         } = fetch;
         let mut pass = ReadPass::new(self, &params, access.as_ref(), self.now(), trace.is_some());
         pass.read_again(&mut context, &wait);
-        let compaction_reports = std::mem::take(&mut pass.compaction_reports);
+        let follower_reports = std::mem::take(&mut pass.follower_reports);
         let (mut results, sent, served) = pass.finish();
         initial.restore(&mut results);
         if let Some(trace) = trace {
             let completion = forced.or(completion.get());
             self.trace_fetch(*trace, completion, (&params, &context), (&results, &served));
         }
-        reply(context, results, compaction_reports, &|| self.count_bytes_out(&params, &sent));
+        reply(context, results, follower_reports, &|| self.count_bytes_out(&params, &sent));
     }
 
     /// Records a response's bytes in the metrics and the replication throttle.

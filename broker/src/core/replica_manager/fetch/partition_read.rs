@@ -8,7 +8,7 @@ use replication::delayed_fetch::{ParkedPartition, PartitionStatus, ReadableEnd, 
 use replication::fetch_session::{
     PartitionResult, PartitionSlot, SessionPartition, Subscriber, TopicKey, WatchedRead,
 };
-use replication::internal::CompactionReport;
+use replication::internal::{CompactionReport, FollowerReport};
 use replication::partition::{FetchIsolation, FetchReader, LogFacts};
 use replication::time::Now;
 use replication::trace::{Event, Why};
@@ -19,6 +19,7 @@ use super::types::{FetchParams, FetchResult, error_result};
 use crate::core::metadata_cache::MetadataCache;
 use crate::core::partition::{DeferredEffects, Partition, Replica, Task};
 use crate::core::replica_manager::read_error::ReadError;
+use crate::core::replica_manager::remote::ReadKey;
 use crate::core::replica_manager::{LookupError, ReplicaManager};
 
 /// The inputs for reading one partition.
@@ -44,21 +45,27 @@ pub(super) struct PartitionRead {
     /// No returned record is at or above this offset. `None` if there are no records.
     pub(super) end_offset: Option<Offset>,
     /// Set if a follower receives records from below the removal offset, or has diverged from a
-    /// compacted log (T13).
-    pub(super) compaction: Option<Box<CompactionReport>>,
+    /// compacted log (T13), or must start from the remote tier (R04).
+    pub(super) report: Option<Box<FollowerReport>>,
+    /// The remote read whose records the next read will return.
+    pub(super) awaited: Option<Box<ReadKey>>,
+    /// Whether the records are from the tier. A second read would not find them.
+    pub(super) is_remote_result: bool,
     pub(super) deferred: DeferredEffects,
     pub(super) failure: Option<LogError>,
 }
 
 impl PartitionRead {
-    fn of(result: FetchResult) -> Self {
+    pub(super) fn of(result: FetchResult) -> Self {
         let deferred = DeferredEffects::default();
         Self {
             result,
             watched: None,
             at_end: false,
             end_offset: None,
-            compaction: None,
+            report: None,
+            awaited: None,
+            is_remote_result: false,
             deferred,
             failure: None,
         }
@@ -203,8 +210,11 @@ impl ReplicaManager {
             };
             let deferred = DeferredEffects { events: vec![event], ..DeferredEffects::default() };
             let is_compacted = log.config().compact || log.removal_offset() > Offset::ZERO;
-            let compaction = (is_follower && is_compacted).then(|| compaction_report(log));
-            return Ok(PartitionRead { deferred, compaction, ..PartitionRead::of(result) });
+            let report = (is_follower && is_compacted).then(|| compaction_report(log));
+            return Ok(PartitionRead { deferred, report, ..PartitionRead::of(result) });
+        }
+        if fetch.fetch_offset < replica.log.local_log_start_offset() {
+            return self.read_tiered(replica, partition, request);
         }
         let bound = replica.readable_end(params.isolation)?;
         let mut data =
@@ -236,7 +246,7 @@ impl ReplicaManager {
         let is_below_removal = end_offset.is_some()
             && is_follower
             && removal::to_report(replica.log.removal_offset(), fetch.fetch_offset).is_some();
-        let compaction = is_below_removal.then(|| compaction_report(&replica.log));
+        let report = is_below_removal.then(|| compaction_report(&replica.log));
         result.records = data.records;
         let parked = ParkedPartition {
             start: Some(data.start),
@@ -258,7 +268,7 @@ impl ReplicaManager {
             watched,
             at_end,
             end_offset,
-            compaction,
+            report,
             deferred,
             ..PartitionRead::of(result)
         })
@@ -295,7 +305,11 @@ impl ReplicaManager {
     }
 
     /// A result with the partition's offsets and no records.
-    fn offsets_result(&self, replica: &Replica, request: &ReadRequest<'_>) -> FetchResult {
+    pub(super) fn offsets_result(
+        &self,
+        replica: &Replica,
+        request: &ReadRequest<'_>,
+    ) -> FetchResult {
         let facts = replica.facts();
         FetchResult {
             high_watermark: replica.state.high_watermark().offset,
@@ -341,8 +355,9 @@ impl ReplicaManager {
     }
 }
 
-fn compaction_report(log: &storage::Log) -> Box<CompactionReport> {
-    Box::new(CompactionReport::new(log.removal_offset(), log.cleaner_offset(), log.epochs()))
+fn compaction_report(log: &storage::Log) -> Box<FollowerReport> {
+    let report = CompactionReport::new(log.removal_offset(), log.cleaner_offset(), log.epochs());
+    Box::new(FollowerReport::Compaction(report))
 }
 
 /// The limits of `read`, given that the replica is readable up to `end`.

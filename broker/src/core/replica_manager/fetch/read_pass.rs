@@ -15,9 +15,10 @@ use security::acl::{Access, Operation, ResourceType};
 use storage::LogError;
 
 use super::partition_read::ReadRequest;
-use super::types::{CompactionReports, FetchParams, FetchResult, error_result};
+use super::types::{FetchParams, FetchResult, FollowerReports, error_result};
 use crate::core::metadata_cache::MetadataCache;
 use crate::core::partition::{DeferredEffects, Partition};
+use crate::core::replica_manager::remote::ReadKey;
 use crate::core::replica_manager::{LookupError, ReplicaManager};
 
 /// With more partitions, a second pass costs more than the round trip that it may save.
@@ -67,8 +68,10 @@ pub(super) struct ReadPass<'a> {
     unknown: Vec<FetchResult>,
     watched: Vec<WatchedPartition>,
     bytes_read: BytesRead,
-    /// See [`CompactionReports`].
-    pub(super) compaction_reports: CompactionReports,
+    /// See [`FollowerReports`].
+    pub(super) follower_reports: FollowerReports,
+    /// The remote reads that the fetch has started.
+    pub(super) awaited: Vec<ReadKey>,
     /// One entry for each of `results`, if the request is traced.
     served: Option<Vec<ServedRange>>,
     total_bytes: usize,
@@ -95,7 +98,8 @@ impl<'a> ReadPass<'a> {
             unknown: Vec::new(),
             watched: Vec::new(),
             bytes_read: Vec::new(),
-            compaction_reports: CompactionReports::new(),
+            follower_reports: FollowerReports::new(),
+            awaited: Vec::new(),
             served: is_traced.then(Vec::new),
             total_bytes: 0,
             respond_now: false,
@@ -154,6 +158,10 @@ impl<'a> ReadPass<'a> {
             FetchWait::Session(wait) => (wait.skipped() > 0, wait.has_postponed()),
             FetchWait::Partitions(_) => (false, false),
         };
+        if !self.awaited.is_empty() && self.total_bytes == 0 {
+            // As in Kafka, even a fetch that asks not to wait does so for the tier.
+            return self.respond_now;
+        }
         self.respond_now
             || has_postponed
             || self.params.max_wait.is_zero()
@@ -240,9 +248,11 @@ impl<'a> ReadPass<'a> {
         }
         self.respond_now |= result.error != ErrorCode::None
             || result.diverging_epoch.is_some()
-            || result.preferred_read_replica.is_some();
+            || result.preferred_read_replica.is_some()
+            || read.is_remote_result;
+        self.awaited.extend(read.awaited.map(|key| *key));
         self.push(result, requested, read.end_offset);
-        self.compaction_reports.extend(read.compaction.map(|report| (slot, *report)));
+        self.follower_reports.extend(read.report.map(|report| (slot, *report)));
         if let Some(read) = read.watched.filter(|_| is_first) {
             self.watched.push(WatchedPartition { slot, partition: partition.clone(), read });
         }

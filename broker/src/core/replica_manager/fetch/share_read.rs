@@ -8,19 +8,24 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use protocol::records::{BatchHeader, BatchView};
+use bytes::Bytes;
+use protocol::records::{BatchHeader, BatchView, BatchViews};
 use protocol::{ErrorCode, LeaderEpoch, Offset, ProducerId, Records, TopicIdPartition};
 use replication::LogOffsetMetadata;
 use replication::partition::FetchIsolation;
 use replication::share_partition::{AcquiredRange, LogBatch, LogRead};
-use storage::{BatchSlice, LogError};
+use storage::{AbortedTransaction, BatchSlice, LogError};
 
 use crate::core::partition::{Partition, Replica};
 use crate::core::replica_manager::ReplicaManager;
 use crate::core::replica_manager::read_error::ReadError;
+use crate::core::replica_manager::remote::{FETCH_TIMEOUT, Found, Query, ReadKey};
 
 /// The most headers that one read scans, so that a long run of aborted batches cannot occupy a thread.
 const MAX_BATCHES: usize = 10_000;
+
+/// The size of a read from the remote tier, which starts before a request's limits are known.
+const REMOTE_READ_BYTES: usize = 1 << 20;
 
 /// Where a share partition reads its log.
 #[derive(Clone, Copy, Debug)]
@@ -53,7 +58,41 @@ pub(crate) struct ShareRead {
     batches: Vec<LogBatch>,
     /// The position of each of `batches` in `slice`.
     bytes: Vec<Range<usize>>,
-    slice: Option<BatchSlice>,
+    slice: Option<Slice>,
+}
+
+#[derive(Debug)]
+enum Slice {
+    Local(BatchSlice),
+    Remote(Bytes),
+}
+
+impl Slice {
+    fn scan(
+        &self,
+        mut visit: impl FnMut(&BatchHeader, Range<usize>) -> bool,
+    ) -> Result<(), LogError> {
+        let bytes = match self {
+            Slice::Local(slice) => return slice.scan(visit),
+            Slice::Remote(bytes) => bytes,
+        };
+        let mut range = 0..0;
+        for view in BatchViews::new(bytes) {
+            let view = view.map_err(|error| LogError::CorruptBatch(error.to_string()))?;
+            range = range.end..range.end + view.header().size_in_bytes();
+            if !visit(view.header(), range.clone()) {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn records(&self, range: Range<usize>) -> Records {
+        match self {
+            Slice::Local(slice) => slice.records(range),
+            Slice::Remote(bytes) => Records::Bytes(bytes.slice(range)),
+        }
+    }
 }
 
 /// The last offset of each aborted transaction, by producer and first offset.
@@ -136,7 +175,8 @@ fn is_aborted(header: &BatchHeader, aborted: &Aborted) -> bool {
 }
 
 impl ReplicaManager {
-    /// Locates the batches from `position`. Returns `None` if the first exceeds the size limit.
+    /// Locates the batches from `position`. Returns `None` if the first exceeds the size limit, or is
+    /// still being read from the remote tier.
     ///
     /// # Errors
     /// The partition's error code, if this broker no longer leads it or cannot read it.
@@ -147,7 +187,7 @@ impl ReplicaManager {
         limits: &ShareReadLimits,
     ) -> Result<Option<ShareRead>, ErrorCode> {
         self.check_share_log(partition)?;
-        let located = locate(partition.lock().untracked(), position, limits);
+        let located = self.locate(partition, position, limits);
         let scanned = located.and_then(|located| {
             let Some((mut read, aborted)) = located else { return Ok(None) };
             let new_from = position.in_flight_end.max(position.fetch_offset);
@@ -163,8 +203,8 @@ impl ReplicaManager {
         })
     }
 
-    /// The bytes at `position` that count towards `min_bytes`, or `None` if a read would fail. It has
-    /// no effects, so a delayed fetch can use it as its condition.
+    /// The bytes at `position` that count towards `min_bytes`, or `None` if a read would fail. It
+    /// acquires nothing, so a delayed fetch can use it as its condition.
     pub(crate) fn share_bytes_available(
         &self,
         partition: &Partition,
@@ -177,6 +217,10 @@ impl ReplicaManager {
         let (from, end) = readable_range(replica, position).ok()?;
         if from >= end.offset {
             return Some(0);
+        }
+        if let Some(key) = self.remote_share_read(partition, replica, from, position) {
+            let is_done = self.is_remote_read_done(&key) == Some(true);
+            return Some(if is_done { min_bytes.max(1) } else { 0 });
         }
         if min_bytes <= 1 {
             // Any batch is enough, so there is no need to look up its position.
@@ -222,42 +266,79 @@ fn readable_range(
     Ok((from, replica.readable_end(position.isolation)?))
 }
 
-/// The part of a read that needs the partition lock. The read has no batches yet.
-fn locate(
-    replica: &mut Replica,
-    position: &SharePosition,
-    limits: &ShareReadLimits,
-) -> Result<Option<(ShareRead, Aborted)>, ReadError> {
-    let (from, end) = readable_range(replica, position)?;
-    let log = &replica.log;
-    let (mut slice, mut aborted, mut readable_end) = (None, Aborted::new(), end.offset);
-    if from < end.offset {
-        let data = log.read(from, limits.max_bytes, end, limits.min_one_batch)?;
-        if data.first_batch_incomplete {
-            return Ok(None);
+impl ReplicaManager {
+    /// The remote read that serves `from`, unless the local log does. Starts it if necessary.
+    fn remote_share_read(
+        &self,
+        partition: &Partition,
+        replica: &Replica,
+        from: Offset,
+        position: &SharePosition,
+    ) -> Option<ReadKey> {
+        if from >= replica.log.local_log_start_offset() {
+            return None;
         }
-        slice = log.batch_slice(&data)?;
-        if slice.is_none() {
-            // A read omits a batch that `end` divides, but its offsets are not a gap.
-            if let Some(next) = log.batch_slice(&log.read(from, 0, log.log_end(), true)?)? {
-                next.scan(|header, _| {
-                    readable_end = readable_end.min(header.base_offset());
-                    false
-                })?;
-            }
-        } else if position.isolation == FetchIsolation::TransactionCommitted {
-            for one in log.aborted_transactions(from, data.upper_bound_offset)? {
-                aborted.insert((one.producer_id, one.first_offset), one.last_offset);
-            }
+        let committed = position.isolation == FetchIsolation::TransactionCommitted;
+        let key = ReadKey::new(partition, replica, Query::Records { offset: from, committed });
+        if self.is_remote_read_done(&key).is_none() {
+            self.begin_remote_read(&key, REMOTE_READ_BYTES, self.remote_timeout(FETCH_TIMEOUT));
         }
+        Some(key)
     }
-    let read = ShareRead {
-        fetch_offset: position.fetch_offset,
-        log_start: log.log_start_offset(),
-        readable_end,
-        batches: Vec::new(),
-        bytes: Vec::new(),
-        slice,
-    };
-    Ok(Some((read, aborted)))
+
+    /// The part of a read that needs the partition lock. The read has no batches yet.
+    fn locate(
+        &self,
+        partition: &Partition,
+        position: &SharePosition,
+        limits: &ShareReadLimits,
+    ) -> Result<Option<(ShareRead, Aborted)>, ReadError> {
+        let mut locked = partition.lock();
+        let replica = locked.untracked();
+        let (from, end) = readable_range(replica, position)?;
+        let log = &replica.log;
+        let entry = |it: &AbortedTransaction| ((it.producer_id, it.first_offset), it.last_offset);
+        let (mut slice, mut aborted, mut readable_end) = (None, Aborted::new(), end.offset);
+        let key =
+            (from < end.offset).then(|| self.remote_share_read(partition, replica, from, position));
+        if let Some(key) = key.flatten() {
+            let max_batch_bytes = if limits.min_one_batch { usize::MAX } else { limits.max_bytes };
+            let records = match self.take_remote_read(&key, max_batch_bytes) {
+                Some(Found::Records(records)) => records,
+                Some(Found::Failed(error)) => return Err(ReadError::Refused(error)),
+                _ => return Ok(None),
+            };
+            slice =
+                Some(Slice::Remote(records.bytes.slice(..records.len_within(limits.max_bytes))));
+            aborted.extend(records.aborted.iter().map(entry));
+        } else if from < end.offset {
+            let data = log.read(from, limits.max_bytes, end, limits.min_one_batch)?;
+            if data.first_batch_incomplete {
+                return Ok(None);
+            }
+            slice = log.batch_slice(&data)?.map(Slice::Local);
+            if slice.is_none() {
+                // A read omits a batch that `end` divides, but its offsets are not a gap.
+                if let Some(next) = log.batch_slice(&log.read(from, 0, log.log_end(), true)?)? {
+                    next.scan(|header, _| {
+                        readable_end = readable_end.min(header.base_offset());
+                        false
+                    })?;
+                }
+            } else if position.isolation == FetchIsolation::TransactionCommitted {
+                aborted.extend(
+                    log.aborted_transactions(from, data.upper_bound_offset)?.iter().map(entry),
+                );
+            }
+        }
+        let read = ShareRead {
+            fetch_offset: position.fetch_offset,
+            log_start: log.log_start_offset(),
+            readable_end,
+            batches: Vec::new(),
+            bytes: Vec::new(),
+            slice,
+        };
+        Ok(Some((read, aborted)))
+    }
 }

@@ -9,7 +9,7 @@ use replication::EpochEndOffset;
 use replication::fetch_session::{
     FetchContext, PartitionKey, PartitionResult, PartitionSlot, ResultFacts, SessionPartition,
 };
-use replication::internal::CompactionReport;
+use replication::internal::FollowerReport;
 use replication::partition::{FetchIsolation, FetchReader};
 use storage::AbortedTransaction;
 
@@ -96,12 +96,12 @@ impl PartitionResult for FetchResult {
 /// as sent. Call that before responding, and only if the response includes the records.
 pub type FetchReply = Box<dyn FnOnce(FetchContext, Vec<FetchResult>, &dyn Fn()) + Send>;
 
-/// What a follower must learn about the compacted logs that it may have to copy again (T13).
-pub(crate) type CompactionReports = BTreeMap<PartitionSlot, CompactionReport>;
+/// What a follower must learn about the logs that it cannot simply continue (T13, R04).
+pub(crate) type FollowerReports = BTreeMap<PartitionSlot, FollowerReport>;
 
-/// A [`FetchReply`] that also receives the compaction reports.
+/// A [`FetchReply`] that also receives the reports for a follower.
 pub(crate) type OnFetched =
-    Box<dyn FnOnce(FetchContext, Vec<FetchResult>, CompactionReports, &dyn Fn()) + Send>;
+    Box<dyn FnOnce(FetchContext, Vec<FetchResult>, FollowerReports, &dyn Fn()) + Send>;
 
 /// An error result: all offsets are -1, and records are empty, not null (F06).
 pub(crate) fn error_result(

@@ -1,5 +1,5 @@
-//! The operations in the fetch purgatory: fetches, and the share fetches of the layer above. Both wait
-//! under the same key for a change to a log, so share groups add no work to an append.
+//! The operations in the fetch purgatory: fetches, the share fetches of the layer above, and lookups in
+//! the remote tier. All wait under the same key for a change to a log, so share groups add no work to an append.
 
 use std::fmt;
 
@@ -8,8 +8,8 @@ use replication::trace::FetchCompletion;
 
 use super::delayed::{DelayedFetch, FetchKey};
 
-/// A share fetch that is waiting for records.
-pub(crate) trait DelayedShareFetch: Send {
+/// A share fetch that is waiting for records, or a lookup that is waiting for the tier.
+pub(crate) trait DelayedRead: Send {
     /// See [`DelayedOperation::is_satisfied`].
     fn is_satisfied(&self, trigger: Trigger<'_, FetchKey>) -> bool;
 
@@ -20,7 +20,7 @@ pub(crate) trait DelayedShareFetch: Send {
 
 pub(crate) enum WaitingFetch {
     Fetch(DelayedFetch),
-    Share { sequence: u64, fetch: Box<dyn DelayedShareFetch> },
+    Other { sequence: u64, fetch: Box<dyn DelayedRead> },
 }
 
 impl WaitingFetch {
@@ -28,15 +28,15 @@ impl WaitingFetch {
     pub(super) fn sequence(&self) -> u64 {
         match self {
             WaitingFetch::Fetch(fetch) => fetch.sequence,
-            WaitingFetch::Share { sequence, .. } => *sequence,
+            WaitingFetch::Other { sequence, .. } => *sequence,
         }
     }
 
-    /// The fetch, unless it is a share fetch.
+    /// The fetch, unless it is another kind of read.
     pub(crate) fn as_fetch(&self) -> Option<&DelayedFetch> {
         match self {
             WaitingFetch::Fetch(fetch) => Some(fetch),
-            WaitingFetch::Share { .. } => None,
+            WaitingFetch::Other { .. } => None,
         }
     }
 }
@@ -45,7 +45,7 @@ impl fmt::Debug for WaitingFetch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             WaitingFetch::Fetch(fetch) => fetch.fmt(f),
-            WaitingFetch::Share { .. } => f.write_str("DelayedShareFetch"),
+            WaitingFetch::Other { .. } => f.write_str("DelayedRead"),
         }
     }
 }
@@ -56,7 +56,7 @@ impl DelayedOperation for WaitingFetch {
     fn is_satisfied(&self, trigger: Trigger<'_, FetchKey>) -> bool {
         match self {
             WaitingFetch::Fetch(fetch) => fetch.is_satisfied(),
-            WaitingFetch::Share { fetch, .. } => fetch.is_satisfied(trigger),
+            WaitingFetch::Other { fetch, .. } => fetch.is_satisfied(trigger),
         }
     }
 }

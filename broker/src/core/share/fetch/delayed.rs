@@ -20,7 +20,7 @@ use replication::trace::FetchCompletion;
 use super::ShareFetches;
 use super::acquire::{AcquirePass, ShareFetchParams, ShareFetchResult, Target};
 use crate::core::ClientGone;
-use crate::core::replica_manager::{DelayedShareFetch, FetchKey};
+use crate::core::replica_manager::{DelayedRead, FetchKey};
 
 /// Receives the results of a share fetch.
 pub(crate) type OnShareFetched = Box<dyn FnOnce(Vec<ShareFetchResult>) + Send>;
@@ -55,7 +55,7 @@ impl ShareFetch {
         client: &dyn ClientGone,
         reply: OnShareFetched,
     ) {
-        let (sequence, now) = fetches.replicas.begin_share_fetch();
+        let (sequence, now) = fetches.replicas.begin_delayed_read();
         let is_gone = Arc::new(AtomicBool::new(client.is_gone()));
         let fetch = Box::new(ShareFetch {
             fetches: fetches.clone(),
@@ -130,7 +130,7 @@ impl ShareFetch {
         }
         let (fetches, sequence, deadline) = (self.fetches.clone(), self.sequence, self.deadline);
         fetches.delayed.add(1);
-        fetches.replicas.delay_share_fetch(self, sequence, &keys, deadline);
+        fetches.replicas.delay_read(self, sequence, &keys, deadline);
     }
 
     fn is_ready(&self) -> bool {
@@ -169,7 +169,7 @@ impl ShareFetch {
     }
 }
 
-impl DelayedShareFetch for ShareFetch {
+impl DelayedRead for ShareFetch {
     fn is_satisfied(&self, trigger: Trigger<'_, FetchKey>) -> bool {
         if self.is_gone.load(Ordering::SeqCst) {
             return true;

@@ -1,0 +1,64 @@
+//! Starts a follower from the remote tier (R04). Its log is replaced by an empty one that has the
+//! epochs and producer state of the records in the tier. The replacement is atomic, as for T13.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fetcher::ReplicaError;
+use protocol::{LeaderEpoch, Offset};
+use replication::internal::{CopyProgress, CopySource, LocalLogStart};
+use storage::internal::restore_copy;
+
+use super::{Found, Query, ReadKey};
+use crate::core::journal::EVENT_LOGGER;
+use crate::core::partition::{LogCopy, Partition};
+use crate::core::replica_manager::ReplicaManager;
+
+/// Only bounds the arithmetic: a follower waits for as long as the tier takes.
+const TIMEOUT: Duration = Duration::from_secs(86_400);
+
+impl ReplicaManager {
+    /// Restarts the log at `local`, with the records from `log_start` on in the tier. Until the tier has
+    /// been read this changes nothing, and the fetcher must call again once [`Self::is_restoring`] ends.
+    /// Returns false if a leader has deleted the record before `local`.
+    pub(in super::super) fn restore(
+        &self,
+        partition: &Arc<Partition>,
+        leader_epoch: LeaderEpoch,
+        log_start: Offset,
+        local: LocalLogStart,
+    ) -> Result<bool, ReplicaError> {
+        let name = &partition.id().topic_partition;
+        // With older metadata, this replica would take tiering to be off and drop the remote records.
+        if !self.settings_reader(&self.metadata()).tier(&name.topic).is_enabled {
+            return Err(ReplicaError::NotNow("the topic is not tiered here yet".to_owned()));
+        }
+        let replica = partition.lock();
+        let query = Query::Prefix(local.offset, local.previous_epoch);
+        let key = ReadKey::new(partition, &replica, query);
+        let (dir, config) = (replica.log.dir().to_owned(), replica.log.config().clone());
+        drop(replica);
+        let prefix = match self.take_remote_read(&key, 0) {
+            None => {
+                self.begin_remote_read(&key, 0, TIMEOUT);
+                return Ok(true);
+            }
+            Some(Found::Prefix(prefix)) => prefix,
+            Some(Found::DeletedBelow(_)) => return Ok(false),
+            Some(_) => return Err(ReplicaError::NotNow("cannot read the remote tier".to_owned())),
+        };
+        self.change_copy(partition, leader_epoch, |slot| {
+            *slot = None;
+            let (of, start) = ((name.clone(), config), (log_start, &prefix));
+            let log = restore_copy(self.logs.disk(), &dir, of, start, self.now())?;
+            let source = CopySource::unbounded(leader_epoch, local.offset, Offset::ZERO);
+            *slot = Some(Box::new(LogCopy { log, progress: CopyProgress::new(source) }));
+            Ok(())
+        })?;
+        tracing::info!(
+            target: EVENT_LOGGER, node = %self.config.node,
+            "{name}: starting from the remote tier at offset {} (R04)", local.offset
+        );
+        Ok(true)
+    }
+}

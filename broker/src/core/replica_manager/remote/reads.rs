@@ -1,0 +1,281 @@
+//! Reads from the remote tier. A caller asks for a result under the partition lock. If there is none
+//! yet, that queues the read, and the caller asks again once the partition's delayed fetches are woken.
+//!
+//! A result outlives the request that caused it. A fetch can therefore return its local records at once,
+//! and the next one still gets the remote records. As in Kafka, a read that takes longer than its
+//! timeout is lost.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use protocol::{ErrorCode, LeaderEpoch, Offset, TopicIdPartition};
+use replication::partition::FetchIsolation;
+use replication::time::Instant;
+use storage::TimestampAndOffset;
+use storage::internal::{Coverage, Prefix, RemoteRecords};
+
+use super::{Lane, Queues, RemoteError, RemoteLogManager};
+use crate::core::Broker;
+use crate::core::partition::{Partition, Replica};
+use crate::core::replica_manager::ReplicaManager;
+
+/// How long a result waits for its reader.
+const RESULT_LIFETIME: Duration = Duration::from_secs(60);
+/// The records that all results may hold. Beyond that, the oldest are dropped.
+const MAX_RESULT_BYTES: usize = 128 << 20;
+
+/// What to read.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Query {
+    /// The batches from an offset, up to the high watermark or, if `committed`, the last stable offset.
+    Records { offset: Offset, committed: bool },
+    /// The first record from a timestamp on, or with the largest one, in both tiers.
+    Timestamp { request: u64, timestamp_ms: Option<i64> },
+    /// The state below an offset, in a log whose record just before it is from this epoch.
+    Prefix(Offset, LeaderEpoch),
+}
+
+/// Identifies a read. The log's latest epoch keeps a result from serving another history.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct ReadKey(pub(crate) TopicIdPartition, Query, Option<LeaderEpoch>);
+
+/// The result of a [`Query`].
+#[derive(Clone, Debug)]
+pub(crate) enum Found {
+    Records(RemoteRecords),
+    Timestamp(Option<TimestampAndOffset>),
+    Prefix(Prefix),
+    /// A leader has deleted records from the tier, and the log start offset is yet to move here.
+    DeletedBelow(Offset),
+    Failed(ErrorCode),
+}
+
+/// A read that is queued, running or finished.
+pub(super) struct Read {
+    max_bytes: usize,
+    /// When the read times out or, once it has finished, when its result is dropped.
+    deadline: Instant,
+    /// The requests that have asked for it and not received it.
+    readers: usize,
+    result: Option<Found>,
+}
+
+impl ReadKey {
+    pub(crate) fn new(partition: &Partition, replica: &Replica, query: Query) -> Self {
+        Self(partition.id().clone(), query, replica.log.latest_epoch())
+    }
+}
+
+impl Read {
+    fn size_bytes(&self) -> usize {
+        if let Some(Found::Records(records)) = &self.result { records.bytes.len() } else { 0 }
+    }
+}
+
+impl Queues {
+    pub(super) fn forget_unused_results(&mut self, now: Instant) {
+        self.results.retain(|_, read| read.result.is_none() || read.deadline > now);
+        while self.results.values().map(Read::size_bytes).sum::<usize>() > MAX_RESULT_BYTES {
+            let finished = self.results.iter().filter(|(_, read)| read.result.is_some());
+            // The newest stays, however large it is.
+            match finished.clone().min_by_key(|(_, read)| read.deadline) {
+                Some((key, _)) if finished.count() > 1 => self.results.remove(&key.clone()),
+                _ => return,
+            };
+        }
+    }
+}
+
+impl ReplicaManager {
+    /// Whether the read has finished, or `None` if there is no such read.
+    pub(in super::super) fn is_remote_read_done(&self, key: &ReadKey) -> Option<bool> {
+        let Some(remote) = &self.remote else { return Some(true) };
+        remote.queues.lock().results.get(key).map(|read| read.result.is_some())
+    }
+
+    /// Whether a follower is waiting for the state with which it starts from the tier.
+    pub(in super::super) fn is_restoring(&self, id: &TopicIdPartition) -> bool {
+        let Some(remote) = &self.remote else { return false };
+        let first = ReadKey(id.clone(), Query::Prefix(Offset::ZERO, LeaderEpoch::NONE), None);
+        let queues = remote.queues.lock();
+        let mut prefixes = queues.results.range(first..).take_while(|(key, _)| key.0 == *id);
+        prefixes.any(|(_, read)| read.result.is_none())
+    }
+
+    /// Queues a read, or joins the same one. A consumer's read is skipped if too many are waiting.
+    pub(in super::super) fn begin_remote_read(
+        &self,
+        key: &ReadKey,
+        max_bytes: usize,
+        timeout: Duration,
+    ) {
+        let Some(remote) = &self.remote else { return };
+        let now = self.now().monotonic;
+        let mut queues = remote.queues.lock();
+        if let Some(read) = queues.results.get_mut(key) {
+            read.readers += 1;
+        } else if queues.reads.len() < remote.max_pending_reads
+            || !matches!(key.1, Query::Records { .. })
+        {
+            let read = Read { max_bytes, deadline: now + timeout, readers: 1, result: None };
+            queues.results.insert(key.clone(), read);
+            queues.reads.push_back((now, key.clone()));
+            drop(queues);
+            self.wake_lane(Lane::Reads);
+        }
+    }
+
+    /// The result of a read, if it has finished. Records must start with a batch of at most
+    /// `max_batch_bytes`, or else they are kept for a later request.
+    pub(in super::super) fn take_remote_read(
+        &self,
+        key: &ReadKey,
+        max_batch_bytes: usize,
+    ) -> Option<Found> {
+        let Some(remote) = &self.remote else {
+            let name = &key.0.topic_partition;
+            tracing::warn!(
+                "{name} has remote segments, but remote.log.storage.system.enable is off"
+            );
+            return Some(Found::Failed(ErrorCode::UnknownServerError));
+        };
+        let mut queues = remote.queues.lock();
+        let read = queues.results.get_mut(key)?;
+        let found = read.result.clone()?;
+        if let Found::Records(records) = &found
+            && records.len_within(0) > max_batch_bytes
+        {
+            return None;
+        }
+        read.readers -= 1;
+        if read.readers == 0 || !matches!(found, Found::Records(_)) {
+            queues.results.remove(key);
+        }
+        Some(found)
+    }
+
+    pub(super) fn run_remote_read(&self, remote: &RemoteLogManager) -> Option<Instant> {
+        let now = self.now().monotonic;
+        let mut queues = remote.queues.lock();
+        let (since, key) = queues.reads.front()?;
+        let Read { max_bytes, deadline, .. } = *queues.results.get(key)?;
+        let due = *since + queues.fault.latency;
+        if due > now {
+            return Some(due);
+        }
+        let (_, key) = queues.reads.pop_front()?;
+        if !queues.reads.is_empty() {
+            // Another thread can take the next read.
+            self.wake_lane(Lane::Reads);
+        }
+        drop(queues);
+        let ReadKey(id, query, _) = &key;
+        let partition = self.partition(&id.topic_partition, id.topic_id).ok();
+        let result = partition.as_ref().filter(|_| now <= deadline).map(|partition| {
+            let read = |()| self.read_remote(remote, partition, *query, max_bytes);
+            remote.check_available().and_then(read).unwrap_or_else(|error| {
+                tracing::warn!(partition = %id.topic_partition, %error, "a remote read failed");
+                Found::Failed(ErrorCode::UnknownServerError)
+            })
+        });
+        let now = self.now().monotonic;
+        let mut queues = remote.queues.lock();
+        match (result.filter(|_| now <= deadline), queues.results.get_mut(&key)) {
+            (result @ Some(_), Some(read)) => {
+                (read.result, read.deadline) = (result, now + RESULT_LIFETIME);
+                queues.forget_unused_results(now);
+            }
+            _ => drop(queues.results.remove(&key)),
+        }
+        drop(queues);
+        partition.inspect(|partition| self.wake_fetches(partition));
+        Some(now)
+    }
+
+    fn read_remote(
+        &self,
+        remote: &RemoteLogManager,
+        partition: &Partition,
+        query: Query,
+        max_bytes: usize,
+    ) -> Result<Found, RemoteError> {
+        // The local log is read first. Whatever it has lost by then is in the listing.
+        let replica = partition.lock();
+        let (log, facts) = (&replica.log, replica.facts());
+        let (epochs, local_start) = (log.epochs().clone(), log.local_log_start_offset());
+        match query {
+            Query::Records { offset, committed } => {
+                let isolation = match committed {
+                    true => FetchIsolation::TransactionCommitted,
+                    false => FetchIsolation::HighWatermark,
+                };
+                let bound = replica.state.last_fetchable_offset(isolation, &facts).offset;
+                let aborted = committed.then(|| log.aborted_transactions(offset, local_start));
+                drop(replica);
+                let tiered =
+                    self.list_remote(remote, partition)?.select(&epochs, offset, local_start);
+                // Any later segment can hold the marker of an aborted transaction.
+                let needed = if committed { local_start } else { offset.next().min(local_start) };
+                let aborted = aborted.transpose()?.unwrap_or_default();
+                match (tiered.coverage(needed), tiered.coverage(local_start)) {
+                    (Coverage::Complete, _) => {
+                        Ok(Found::Records(tiered.read(max_bytes, bound, aborted, self.now())?))
+                    }
+                    (_, Coverage::DeletedBelow(start)) | (Coverage::DeletedBelow(start), _) => {
+                        Ok(Found::DeletedBelow(start))
+                    }
+                    (Coverage::Missing(offset), _) => Err(RemoteError::Missing(offset)),
+                }
+            }
+            Query::Timestamp { timestamp_ms, .. } => {
+                let local = timestamp_ms
+                    .map_or_else(|| log.max_timestamp(), |it| log.find_by_timestamp(it));
+                drop(replica);
+                let listing = self.list_remote(remote, partition)?;
+                let tiered = listing.select(&epochs, facts.log_start, local_start);
+                if let Coverage::Missing(offset) = tiered.coverage(local_start) {
+                    return Err(RemoteError::Missing(offset));
+                }
+                Ok(Found::Timestamp(tiered.find_by_timestamp(timestamp_ms, local?, self.now())?))
+            }
+            Query::Prefix(offset, epoch) => {
+                drop(replica);
+                let tiered = self.list_remote(remote, partition)?.select_last(epoch, offset);
+                match (tiered.prefix(self.now())?, tiered.coverage(offset)) {
+                    (Some(prefix), _) => Ok(Found::Prefix(prefix)),
+                    (_, Coverage::DeletedBelow(start)) => Ok(Found::DeletedBelow(start)),
+                    _ => Err(RemoteError::Missing(offset - 1)),
+                }
+            }
+        }
+    }
+}
+
+/// The result of [`read_remote`].
+#[derive(Clone, Debug)]
+pub enum RemoteBatches {
+    /// Whole batches, of which the first has the offset.
+    Found(Bytes),
+    /// A leader has deleted these records, and the replica's log start offset is yet to move here.
+    DeletedBelow(Offset),
+}
+
+/// Reads the rest of a remote segment as a consumer would, but at once and despite injected faults.
+/// It stops at the replica's high watermark. The partition must be unlocked.
+///
+/// # Errors
+/// The tier lacks the records, or cannot be read.
+pub fn read_remote(
+    broker: &Broker,
+    partition: &Partition,
+    offset: Offset,
+) -> Result<RemoteBatches, String> {
+    let remote = broker.replicas.remote.as_ref().ok_or("tiered storage is not enabled")?;
+    let query = Query::Records { offset, committed: false };
+    match broker.replicas.read_remote(remote, partition, query, usize::MAX >> 1) {
+        Ok(Found::Records(records)) => Ok(RemoteBatches::Found(records.bytes)),
+        Ok(Found::DeletedBelow(start)) => Ok(RemoteBatches::DeletedBelow(start)),
+        Ok(other) => Err(format!("unexpected result {other:?}")),
+        Err(error) => Err(error.to_string()),
+    }
+}
