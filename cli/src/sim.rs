@@ -164,6 +164,10 @@ pub fn run(arguments: &SimArguments) -> Result<()> {
         files.history.is_none() || !plan.cleaning,
         "--history cannot be used with --compaction: compacted records would appear lost"
     );
+    ensure!(
+        files.history.is_none() || !plan.tiering,
+        "--history cannot be used with --tiering: deleted records would appear lost"
+    );
     let recording = Recording::default();
     let workload = match &arguments.scenario {
         Some(name) => {

@@ -59,6 +59,9 @@ pub struct PlanArguments {
     /// Use compacted topics with aggressive log cleaning.
     #[arg(long, alias = "cleaning")]
     compaction: bool,
+    /// Use tiered storage (KIP-405) in every run, with faults of the tier and deletion of records.
+    #[arg(long, conflicts_with = "compaction")]
+    tiering: bool,
     /// Assign racks and let consumers fetch from the replica in their rack.
     #[arg(long)]
     racks: bool,
@@ -117,6 +120,7 @@ impl PlanArguments {
         plan.late_ends = self.late_end_txn;
         plan.share_groups = self.share_groups;
         plan.cleaning = self.compaction;
+        plan.tiering = self.tiering;
         plan.racks = self.racks;
         plan.unclean = self.unclean;
         plan.bugs = self.bug.bugs()?;
@@ -174,7 +178,7 @@ mod tests {
             "--duration 3 --timeout 4 --faults none --patterns isolated-leader,replica-moves --pause-ms 50 --interval-ms 6",
             "--faults power-loss,holds --patterns none --partitions 3 --min-isr 2 --classic-members 1 --unclean",
             "--consumer-members 2 --transactions 4 --late-end-txn --compaction --racks --bug no-epoch-fencing",
-            "--share-groups never",
+            "--share-groups never --tiering",
         ] {
             let command = format!("highwater sim --seed 8 {options} --only-events 1,12");
             assert_eq!(plan_of(options).command(8, &[1, 12]), command);

@@ -75,7 +75,9 @@ impl Summary {
     ) -> Result<()> {
         let mut out = crate::output::Stdout;
         writeln!(out, "{}", self.line())?;
-        if let Some(line) = self.total.share_groups_summary() {
+        for line in
+            self.total.share_groups_summary().into_iter().chain(self.total.tiering_summary())
+        {
             writeln!(out, "{line}")?;
         }
         if self.lossy_runs > 0 {

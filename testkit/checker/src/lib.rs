@@ -9,6 +9,8 @@
 #[cfg_attr(clippy, deprecated = "kept for released callers")]
 mod compat;
 pub mod history;
+#[doc(hidden)]
+pub mod internal;
 pub mod invariants;
 mod json_lines;
 pub mod online;

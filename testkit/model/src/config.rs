@@ -19,8 +19,7 @@ const ENUMERATIONS: [&str; 5] = [
     "log.cleanup.policy",
     "log.message.timestamp.type",
 ];
-const RESERVED_PREFIXES: [&str; 6] =
-    ["highwater.", "ssl.", "sasl.", "remote.", "node.id", "broker.id"];
+const RESERVED_PREFIXES: [&str; 5] = ["highwater.", "ssl.", "sasl.", "node.id", "broker.id"];
 /// Upper limits for keys that contain these words, since each unit costs files or a thread.
 const COUNT_LIMITS: [(&str, i64); 3] =
     [("num.partitions", 1000), ("threads", 64), ("replica.fetchers", 64)];

@@ -297,7 +297,9 @@ impl Simulation {
     pub fn add_consumer(&mut self, partition: TopicIdPartition, settings: ConsumerSettings) -> u32 {
         let id = self.clients.len() as u32 + 1;
         let view = LeaderView::new(partition, &self.node_ids, id as usize);
-        self.clients.insert(id, Client::Consumer(SimConsumer::new(id, view, settings)));
+        let mut consumer = SimConsumer::new(id, view, settings);
+        consumer.resets_to_earliest = self.tier.is_some();
+        self.clients.insert(id, Client::Consumer(consumer));
         self.schedule(self.now(), WorldEvent::ClientTimer { client: id });
         id
     }

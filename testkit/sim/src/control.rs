@@ -31,6 +31,7 @@ impl Simulation {
         let node = self.nodes.get_mut(&id).context("no such node")?;
         ensure!(node.running.is_none(), "node {id} is already running");
         node.start(&self.setup, &self.trace)?;
+        self.connect_tier(id);
         self.install_client_faults(id);
         self.connect_journal(id);
         self.emit(id, Event::NodeStarted { started: id, why: Why::OperatorRequest });

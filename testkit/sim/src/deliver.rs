@@ -144,6 +144,9 @@ impl Simulation {
             _ => self.client_faults.client_id(from, rpc),
         };
         let connection = self.share_connections.id(rpc);
+        if let RpcRequest::Kafka { body, .. } = &request {
+            self.observe_delete_records(body);
+        }
         let Some(process) = self.process(id) else {
             return;
         };

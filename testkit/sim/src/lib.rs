@@ -27,6 +27,7 @@
 //! | `node`, `links` | one node, and the host traits its broker uses |
 //! | `control`, `query`, `snapshot` | actions on a cluster; queries and waits |
 //! | `disk_actions`, `volumes`, `disk_jobs` | power loss; full, wiped, restored and stalled disks |
+//! | `tier` | the remote tier that the nodes share |
 //! | `driver` | the primitives behind [`Simulation::perform`] |
 //! | `stepping` | one held message at a time, and timers on demand |
 //! | `network`, `disk`, `quorum_storage`, `clock`, `random` | the simulated environment |
@@ -69,6 +70,7 @@ mod share_connections;
 mod share_groups;
 mod snapshot;
 mod stepping;
+mod tier;
 mod timer;
 mod trace_lines;
 mod violations;
@@ -97,6 +99,6 @@ pub use run::{
 };
 pub use setup::SimSetup;
 pub use trace_lines::write_trace_lines;
-pub use violations::Coverage;
+pub use violations::{Coverage, TierCoverage};
 pub use volumes::Backup;
 pub use world::Simulation;

@@ -8,6 +8,7 @@
 mod metadata;
 #[cfg(test)]
 mod tests;
+mod tier;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,12 +21,14 @@ use protocol::{NodeId, Offset, TopicPartition, Uuid};
 use replication::partition::FetchIsolation;
 use replication::time::Instant;
 use replication::trace::Event;
+use testkit_checker::internal::{TierChecks, TierFacts};
 use testkit_checker::invariants::{
     BatchEntry, Checker, LogChange, RecordEntry, ReplicaFacts, TxnPart,
 };
 use testkit_client::inverted_checksum::original_checksum;
 
 use super::links::TraceEntry;
+use super::tier::SimTier;
 use super::world::Simulation;
 
 const MAX_RECORDS_BYTES: usize = 1 << 20;
@@ -35,7 +38,10 @@ const MAX_RECORDS_BYTES: usize = 1 << 20;
 struct Seen {
     /// Kept for a final observation after the broker drops the partition.
     partition: Arc<Partition>,
+    local_start: Offset,
     log_end: Offset,
+    /// The base offsets of the local segments, in a cluster with a tier.
+    segments: Vec<Offset>,
     /// Number of segment swaps by the log cleaner.
     swaps: u64,
     facts: ReplicaFacts,
@@ -72,6 +78,7 @@ impl Simulation {
     pub(super) fn observe(&mut self, id: NodeId) -> Result<()> {
         let events = self.trace.since(self.observer.events);
         self.observer.events += events.len();
+        self.observe_retention(id);
         let Some(node) = self.nodes.get_mut(&id) else {
             return Ok(());
         };
@@ -167,7 +174,7 @@ impl Simulation {
             return;
         };
         // Unreadable batches are not counted as committed.
-        let appended = read_batches(&seen.partition.lock(), seen.log_end).unwrap_or_default();
+        let appended = read_batches(&seen.partition.lock(), seen.log_end).unwrap_or_default().0;
         let log_end = appended.last().map_or(seen.log_end, |batch| batch.next);
         let high_watermark = last.high_watermark.min(log_end);
         let facts = ReplicaFacts { high_watermark, log_end, ..last };
@@ -207,12 +214,14 @@ impl Simulation {
         };
         let truncated = truncated.filter(|_| !reopened);
         if let Some(truncation) = truncated {
-            known_end = truncation.resumes_at().min(known_end).max(facts.log_start);
+            known_end = truncation.keeps_below().min(known_end).max(facts.log_start);
         }
+        let local_start = replica.log.local_log_start_offset();
         if truncated.is_none()
             && !cleaned
             && known_end == facts.log_end
-            && seen.is_some_and(|seen| !reopened && seen.facts == facts)
+            && seen
+                .is_some_and(|it| !reopened && it.facts == facts && it.local_start == local_start)
         {
             return Ok(false);
         }
@@ -222,9 +231,23 @@ impl Simulation {
             partition.id().topic_partition,
             facts.log_end
         );
-        let appended = read_batches(&replica, known_end)
+        let local_from = if self.tier.is_some() { known_end.max(local_start) } else { known_end };
+        let (mut appended, appended_bytes) = read_batches(&replica, local_from)
             .with_context(|| format!("node {id}: {}", partition.id().topic_partition))?;
+        let segments = self.tier.iter().flat_map(|_| replica.log.segment_base_offsets()).collect();
         drop(replica);
+        let unread = seen.map_or(known_end, |seen| seen.local_start.min(known_end));
+        let tier = self.read_tier(id, partition, unread.max(facts.log_start));
+        let served = tier.iter().flat_map(|tier| &tier.served);
+        appended.splice(..0, served.filter(|batch| batch.next > known_end).cloned());
+        if let Some(SimTier { coverage, .. }) = &mut self.tier
+            && facts.log_start < local_start
+        {
+            let is_emptied = truncated == Some(Truncation::Emptied);
+            coverage.follower_starts += u64::from(is_emptied);
+            let led = seen.iter().filter(|_| facts.is_leader).flat_map(|seen| &seen.segments);
+            coverage.segments += led.skip(1).filter(|end| **end <= local_start).count() as u64;
+        }
         self.observer.cleaned += new_swaps;
         let change = LogChange {
             reopened,
@@ -236,7 +259,9 @@ impl Simulation {
         };
         let seen = Seen {
             partition: partition.clone(),
+            local_start,
             log_end: facts.log_end,
+            segments,
             swaps,
             facts: facts.clone(),
         };
@@ -244,7 +269,10 @@ impl Simulation {
         if let Some(attainable) = attainable {
             self.checker.on_isr_confirmed(id, partition.id(), facts.high_watermark, attainable);
         }
-        self.checker.on_replica(id, partition.id(), facts, change);
+        match tier.map(|tier| TierFacts { appended_bytes, ..tier }) {
+            Some(tier) => self.checker.on_tiered_replica(id, partition.id(), (facts, change), tier),
+            None => self.checker.on_replica(id, partition.id(), facts, change),
+        }
         Ok(true)
     }
 
@@ -266,6 +294,7 @@ impl Simulation {
 
     /// Compares the logs of the partitions that have changed since their last comparison.
     pub(super) fn compare_logs(&mut self) -> Result<()> {
+        self.reread_tier(false);
         self.checker.check_changed_logs();
         self.confirm_by_full_check(Checker::check_logs)
     }
@@ -296,10 +325,10 @@ impl Simulation {
             let _inspection = node.disk.inspect();
             for partition in process.broker.replicas.online_partitions() {
                 let replica = partition.lock();
-                let whole = read_batches(&replica, replica.log.log_start_offset())?;
+                let start = replica.log.local_log_start_offset();
+                let (whole, _) = read_batches(&replica, start)?;
                 let seen = self.checker.batches(node.id, partition.id());
-                let from =
-                    seen.partition_point(|batch| batch.next <= replica.log.log_start_offset());
+                let from = seen.partition_point(|batch| batch.next <= start);
                 ensure!(
                     seen[from..] == whole,
                     "node {}: the log of {} differs from the incrementally observed copy",
@@ -308,6 +337,7 @@ impl Simulation {
                 );
             }
         }
+        self.reread_tier(true);
         self.checker.check_logs();
         self.fail_on_violation()
     }
@@ -316,8 +346,8 @@ impl Simulation {
 /// A log truncation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Truncation {
-    /// The log was emptied and restarts at this offset.
-    Emptied(Offset),
+    /// The log was emptied. It restarts at its log start offset, or continues the tier.
+    Emptied,
     /// The log was truncated to this offset.
     To(Offset),
 }
@@ -325,14 +355,8 @@ enum Truncation {
 impl Truncation {
     fn keeps_below(self) -> Offset {
         match self {
-            Truncation::Emptied(_) => Offset::ZERO,
+            Truncation::Emptied => Offset::ZERO,
             Truncation::To(offset) => offset,
-        }
-    }
-
-    fn resumes_at(self) -> Offset {
-        match self {
-            Truncation::Emptied(offset) | Truncation::To(offset) => offset,
         }
     }
 }
@@ -340,9 +364,7 @@ impl Truncation {
 fn truncation_of(event: &Event, name: &TopicPartition) -> Option<Truncation> {
     match event {
         Event::Truncated { partition, to, .. } if partition == name => Some(Truncation::To(*to)),
-        Event::TruncatedFully { partition, to, .. } if partition == name => {
-            Some(Truncation::Emptied(*to))
-        }
+        Event::TruncatedFully { partition, .. } if partition == name => Some(Truncation::Emptied),
         _ => None,
     }
 }
@@ -429,54 +451,61 @@ fn attainable(replica: &Replica, now: Instant) -> Option<Offset> {
     Some(attainable)
 }
 
-/// Reads a log's batches starting at `from`.
-fn read_batches(replica: &Replica, from: Offset) -> Result<Vec<BatchEntry>> {
-    let mut found = Vec::new();
+/// Reads a local log's batches starting at `from`, with their sizes.
+fn read_batches(replica: &Replica, from: Offset) -> Result<(Vec<BatchEntry>, Vec<usize>)> {
+    let (mut found, mut sizes) = (Vec::new(), Vec::new());
     let mut next = from;
     let end = replica.log.log_end();
-    let mut buffer = ReadBuffer::default();
     while next < end.offset {
         let data = replica.log.read(next, usize::MAX >> 1, end, true)?;
         let bytes: Bytes = data.records.read()?;
         ensure!(!bytes.is_empty(), "empty read at offset {next}, below log end {}", end.offset);
-        for batch in Batches::new(bytes) {
-            let batch = batch?;
-            let view = batch.view();
-            let crc = original_checksum(&view)?;
-            let header = view.header();
-            let mut records = Vec::new();
-            let mut part = match header.attributes().is_transactional() {
-                true if !view.is_control() => TxnPart::Records,
-                _ => TxnPart::None,
-            };
-            for record in view.records(&mut buffer, MAX_RECORDS_BYTES)? {
-                let record = record?;
-                if view.is_control()
-                    && let Some(marker) = EndTransactionMarker::parse(&record)?
-                {
-                    part = TxnPart::Marker { commits: marker.commit };
-                }
-                let key = record.key.filter(|_| !view.is_control());
-                records.push(RecordEntry {
-                    offset: record.offset,
-                    timestamp_ms: record.timestamp,
-                    key: key.map(Bytes::copy_from_slice),
-                    value: record.value.map(Bytes::copy_from_slice),
-                });
+        parse_batches(bytes, &mut found, &mut sizes)?;
+        next = found.last().map_or(next, |batch| batch.next);
+    }
+    Ok((found, sizes))
+}
+
+/// Appends the batches in `bytes` to `found`, and their sizes to `sizes`.
+fn parse_batches(bytes: Bytes, found: &mut Vec<BatchEntry>, sizes: &mut Vec<usize>) -> Result<()> {
+    let mut buffer = ReadBuffer::default();
+    for batch in Batches::new(bytes) {
+        let batch = batch?;
+        let view = batch.view();
+        let crc = original_checksum(&view)?;
+        let header = view.header();
+        let mut records = Vec::new();
+        let mut part = match header.attributes().is_transactional() {
+            true if !view.is_control() => TxnPart::Records,
+            _ => TxnPart::None,
+        };
+        for record in view.records(&mut buffer, MAX_RECORDS_BYTES)? {
+            let record = record?;
+            if view.is_control()
+                && let Some(marker) = EndTransactionMarker::parse(&record)?
+            {
+                part = TxnPart::Marker { commits: marker.commit };
             }
-            next = header.next_offset();
-            found.push(BatchEntry {
-                base: header.base_offset(),
-                next,
-                epoch: header.partition_leader_epoch(),
-                crc,
-                producer: (header.producer_id(), header.producer_epoch()),
-                base_sequence: header.base_sequence(),
-                delete_horizon: view.delete_horizon(),
-                part,
-                records,
+            let key = record.key.filter(|_| !view.is_control());
+            records.push(RecordEntry {
+                offset: record.offset,
+                timestamp_ms: record.timestamp,
+                key: key.map(Bytes::copy_from_slice),
+                value: record.value.map(Bytes::copy_from_slice),
             });
         }
+        sizes.push(header.size_in_bytes());
+        found.push(BatchEntry {
+            base: header.base_offset(),
+            next: header.next_offset(),
+            epoch: header.partition_leader_epoch(),
+            crc,
+            producer: (header.producer_id(), header.producer_epoch()),
+            base_sequence: header.base_sequence(),
+            delete_horizon: view.delete_horizon(),
+            part,
+            records,
+        });
     }
-    Ok(found)
+    Ok(())
 }

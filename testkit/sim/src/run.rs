@@ -19,6 +19,7 @@ mod rebalances;
 mod regressions;
 mod share_groups;
 mod shrink;
+mod tiering;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -29,6 +30,7 @@ use bytes::Bytes;
 use protocol::{NodeId, Offset};
 use replication::time::Instant;
 use testkit_checker::history::Recorder;
+use testkit_checker::internal::TierChecks;
 
 use super::clients::TransactionalProducerSettings;
 use super::links::SimTrace;
@@ -104,6 +106,8 @@ struct Run<'a> {
     has_wiped: bool,
     /// The `recovering` node was restored from a backup, so no other fault is injected.
     is_restored: bool,
+    /// The topic was created with tiered storage.
+    is_tiered: bool,
 }
 
 const TOPIC: &str = "t";
@@ -189,6 +193,7 @@ impl<'a> RandomRun<'a> {
             backups: BTreeMap::new(),
             has_wiped: false,
             is_restored: false,
+            is_tiered: false,
         };
         run.simulation.observer.awaits_unclean_election = plan.unclean;
         if let Some(recording) = recording {
@@ -206,11 +211,13 @@ impl<'a> RandomRun<'a> {
 impl Run<'_> {
     fn play(&mut self, script: &Script) -> Result<RunReport> {
         self.simulation.wait_until_all_live()?;
-        let configs: &[(&str, &str)] =
-            if self.plan.cleaning { &[("cleanup.policy", "compact")] } else { &[] };
+        let tiering = tiering::configs_of(&script.events);
+        self.is_tiered = !tiering.is_empty();
+        let mut configs = Vec::from_iter(tiering.iter().map(|(key, value)| (*key, &**value)));
+        configs.extend(self.plan.cleaning.then_some(("cleanup.policy", "compact")));
         let partitions: Vec<&[i32]> =
             REPLICAS.into_iter().cycle().take(self.partitions() as usize).collect();
-        self.simulation.create_topic(TOPIC, &partitions, configs)?;
+        self.simulation.create_topic(TOPIC, &partitions, &configs)?;
         self.set_up_share_groups(&script.events)?;
         self.set_up_rebalances(&script.events)?;
         let start = self.simulation.now();
@@ -238,7 +245,9 @@ impl Run<'_> {
         self.cancel_scheduled();
         self.simulation.heal_network();
         let nodes = self.simulation.node_ids().to_vec();
+        self.simulation.tier.iter().for_each(|tier| tier.disk.heal());
         for node in &nodes {
+            self.simulation.set_remote_storage_fault(*node, <_>::default());
             self.simulation.node(*node).clock.drift(0);
             self.simulation.node(*node).disk.set_slow(Duration::ZERO);
             self.simulation.stall_syncs(*node, Duration::ZERO);
@@ -287,6 +296,8 @@ impl Run<'_> {
             self.simulation.wait_until_healthy(timeout)?;
         }
         self.share_groups_reach_the_end(timeout)?;
+        let removed = Simulation::are_deleted_topics_removed;
+        self.simulation.run_until("deleted topics to leave the tier", timeout, removed)?;
         self.simulation.check_everything()?;
         let mut records = 0;
         for index in 0..self.partitions() {
@@ -306,7 +317,8 @@ impl Run<'_> {
             simulated: self.simulation.now().0,
             fingerprint: self.simulation.fingerprint(),
         };
-        for index in 0..self.partitions() {
+        // A final read would seem to have lost the records that a tiered run has deleted.
+        for index in (0..self.partitions()).filter(|_| !self.is_tiered) {
             self.simulation.record_final_read(TOPIC, index, false)?;
             if self.plan.transactions > 0 {
                 self.simulation.record_final_read(TOPIC, index, true)?;
@@ -353,6 +365,12 @@ impl Run<'_> {
                         !self.simulation.checker.is_removable(&partition, *offset)
                     })
                     .all(|there| read.any(|record| record == there))
+            } else if self.is_tiered {
+                let checker = &self.simulation.checker;
+                consumer.has_read(
+                    &checker.committed_values(&partition),
+                    checker.deleted_below(&partition),
+                )
             } else {
                 consumer.records() == written
             };

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use broker::config::BrokerConfig;
+use controller::internal::remote_dir_key;
 use replication::bugs::HistoricalBug;
 use testkit_checker::invariants::FaultModel;
 use testkit_client::rack_of;
@@ -13,6 +14,7 @@ use testkit_model::{BackendKind, ClusterSetup};
 use super::links::SimTrace;
 use super::network::NetworkConfig;
 use super::node::{LISTENER, log_dir};
+use super::tier::TIER_DIR;
 use super::world::Simulation;
 
 /// The periods of tasks that a real node runs continuously if they are 0. Work takes no virtual time,
@@ -140,6 +142,7 @@ impl SimSetup {
                 settings.insert(key.to_owned(), if is_continuous { "1" } else { value }.to_owned());
             }
         }
+        settings.extend(remote_dir_key(&settings).map(|key| (key, TIER_DIR.to_owned())));
         let parsed = BrokerConfig::from_settings(&settings);
         Ok(parsed.context("the cluster's configuration is invalid")?.0)
     }

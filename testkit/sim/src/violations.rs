@@ -23,6 +23,26 @@ pub struct Coverage {
     pub unchecked_writes: u64,
     /// What the share group invariants have seen.
     pub share: ShareCoverage,
+    /// What has happened in the remote tier.
+    pub tier: TierCoverage,
+}
+
+/// The use that runs have made of tiered storage.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct TierCoverage {
+    /// Runs whose cluster had a remote tier.
+    pub runs: u64,
+    /// Segments that leaders copied to the tier and then deleted locally.
+    pub segments: u64,
+    /// Fetches of a partition that were served from the tier.
+    pub reads: u64,
+    /// Those of them with `read_committed`.
+    pub read_committed_reads: u64,
+    /// Those of them by share consumers.
+    pub share_reads: u64,
+    /// Times that a follower replaced its log with one that continues the tier.
+    pub follower_starts: u64,
 }
 
 impl Coverage {
@@ -34,6 +54,25 @@ impl Coverage {
         self.allows_data_loss |= other.allows_data_loss;
         self.unchecked_writes += other.unchecked_writes;
         self.share.merge(other.share);
+        self.tier.runs += other.tier.runs;
+        self.tier.segments += other.tier.segments;
+        self.tier.reads += other.tier.reads;
+        self.tier.read_committed_reads += other.tier.read_committed_reads;
+        self.tier.share_reads += other.tier.share_reads;
+        self.tier.follower_starts += other.tier.follower_starts;
+    }
+
+    /// What a verdict covers of tiered storage, if a cluster had it.
+    pub fn tiering_summary(&self) -> Option<String> {
+        let TierCoverage { runs, segments, reads, follower_starts, .. } = self.tier;
+        let TierCoverage { read_committed_reads, share_reads, .. } = self.tier;
+        (runs > 0).then(|| {
+            format!(
+                "tiered storage in {runs} runs: {segments} segments copied and deleted locally, \
+                 {reads} remote reads ({read_committed_reads} read_committed, {share_reads} by share \
+                 consumers), {follower_starts} followers started from the tier"
+            )
+        })
     }
 
     /// What a verdict covers of share groups, if there were any.
@@ -76,6 +115,11 @@ impl Simulation {
             allows_data_loss: self.checker.model().unclean_elections,
             unchecked_writes: self.observer.unchecked_writes,
             share: self.checker.share_coverage(),
+            tier: self
+                .tier
+                .as_ref()
+                .map(|it| TierCoverage { runs: 1, ..it.coverage })
+                .unwrap_or_default(),
         }
     }
 

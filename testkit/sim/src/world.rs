@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use broker::config::BrokerConfig;
 use controller::ClusterImage;
+use controller::internal::remote_dir_key;
 use protocol::NodeId;
 use replication::time::Instant;
 use replication::trace::{self, Event, TraceSink, Why};
@@ -107,6 +108,7 @@ pub struct Simulation {
     pub(super) observer: Observer,
     pub(super) share_observer: super::share_groups::ShareObserver,
     pub(super) share_connections: super::share_connections::ShareConnections,
+    pub(super) tier: Option<super::tier::SimTier>,
     pub(super) faults: SimRandom,
     pub(super) client_faults: super::client_faults::SimClientFaults,
     pub(super) journal: Option<testkit_model::journal::Journal>,
@@ -143,6 +145,7 @@ impl Simulation {
             nodes.insert(config.node_id, SimNode::new(config, SimClock::new(time.clone())));
         }
         let node_ids: Vec<NodeId> = nodes.keys().copied().collect();
+        let has_tier = nodes.values().any(|node| remote_dir_key(&node.config.properties).is_some());
         let mut simulation = Self {
             time,
             queue: BTreeMap::new(),
@@ -164,6 +167,7 @@ impl Simulation {
             observer: Observer::default(),
             share_observer: Default::default(),
             share_connections: Default::default(),
+            tier: has_tier.then(Default::default),
             faults: random.fork(),
             client_faults: Default::default(),
             journal: None,

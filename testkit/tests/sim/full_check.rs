@@ -46,6 +46,7 @@ fn workloads() -> Vec<SimPlan> {
         with!(base(), unclean = true),
         with!(base(), faults = Faults::NONE, patterns = FaultPattern::DISK_LOSSES.to_vec()),
         with!(base(), share_groups = ShareGroups::Always),
+        with!(base(), tiering = true),
     ]
 }
 

@@ -3,7 +3,7 @@
 //! Every plan has a short default sweep and an ignored `long_sweep`. `HIGHWATER_SEEDS=from..to`
 //! overrides the seeds of both.
 
-use testkit::sim::{FaultPattern, Faults, ShareGroups, SimPlan};
+use testkit::sim::{Coverage, FaultPattern, Faults, RandomRun, ShareGroups, SimPlan, TierCoverage};
 
 use crate::support::seeds_from_env;
 
@@ -61,6 +61,38 @@ sweeps! {
     transactions_on_three_partitions(5, 50) { transactions: 3, partitions: 3 }
     share_groups(8, 300) { share_groups: ShareGroups::Always }
     share_groups_with_unclean_elections(3, 100) { share_groups: ShareGroups::Always, unclean: true }
+    tiering(6, 500) { tiering: true }
+    tiering_with_unclean_elections(4, 150) { tiering: true, unclean: true }
+    tiering_with_transactions(2, 100) { tiering: true, transactions: 2, racks: true }
+    tiering_on_three_partitions(1, 30) { tiering: true, partitions: 3 }
+}
+
+/// A run that never leaves the local logs would pass every invariant of the tier.
+#[test]
+fn tiered_runs_use_the_tier() {
+    let plan = with!(SimPlan::default(), tiering = true, share_groups = ShareGroups::Always);
+    let mut total = Coverage::default();
+    let mut missing = vec![
+        "tier is unavailable",
+        "tier takes",
+        "in the tier after",
+        "delete the records of t-0",
+        "remote.storage.enable=false",
+        "remote.log.copy.disable=true",
+        "delete topic",
+    ];
+    let is_covered = (0..40).any(|seed| {
+        let mut coverage = Coverage::default();
+        let run = RandomRun::new(plan.script(seed), &plan);
+        let report = run.play_measured(None, &mut coverage).expect("the run passes");
+        missing.retain(|event| !report.faults.iter().any(|line| line.contains(event)));
+        total.merge(coverage);
+        let TierCoverage { segments, reads, read_committed_reads, share_reads, .. } = total.tier;
+        let other_reads = reads - read_committed_reads - share_reads;
+        let counts = [segments, other_reads, read_committed_reads, share_reads];
+        missing.is_empty() && !counts.contains(&0) && total.tier.follower_starts > 0
+    });
+    assert!(is_covered, "{:?}; never injected: {missing:?}", total.tiering_summary());
 }
 
 /// Faults outside the fault model are skipped, so check that none is always skipped.

@@ -145,12 +145,12 @@ impl ClientTracker {
         self.sends.push(send);
     }
 
-    /// Checks every send of the run against the final read (INV-I15).
+    /// Checks every send of the run against the final read, which begins at `start` (INV-I15).
     pub(super) fn check_final(
         &self,
         model: FaultModel,
         partition: &TopicIdPartition,
-        records: &[(Offset, Bytes)],
+        (start, records): (Offset, &[(Offset, Bytes)]),
         is_replaced: &dyn Fn(Offset) -> bool,
         found: &mut Vec<Violation>,
     ) {
@@ -164,7 +164,7 @@ impl ClientTracker {
             found.push(violation("I15", "the final read returned an offset twice".into()));
         }
         for send in self.sends.iter().filter(|send| send.partition == *partition) {
-            check_send(model, send, &offsets, &at_offset, is_replaced, found);
+            check_send(model, send, start, &offsets, &at_offset, is_replaced, found);
         }
     }
 }
@@ -172,6 +172,7 @@ impl ClientTracker {
 fn check_send(
     model: FaultModel,
     send: &SendRecord,
+    start: Offset,
     offsets: &BTreeMap<&Bytes, Vec<Offset>>,
     at_offset: &BTreeMap<Offset, &Bytes>,
     is_replaced: &dyn Fn(Offset) -> bool,
@@ -196,7 +197,7 @@ fn check_send(
                 let is_present = at_offset.get(&offset) == Some(&value);
                 // A delayed duplicate of the record may itself have superseded it.
                 let was_cleaned = (times == 0 || send.may_repeat) && is_replaced(offset);
-                if !is_present && !was_cleaned {
+                if !is_present && !was_cleaned && offset >= start {
                     found.push(violation(
                         "I15",
                         format!(

@@ -14,7 +14,7 @@ pub(super) fn check_pairs(
     let replicas: Vec<_> = tracker.replicas().iter().collect();
     for (at, (first, one)) in replicas.iter().enumerate() {
         for (second, other) in &replicas[at + 1..] {
-            let start = one.facts.log_start.max(other.facts.log_start);
+            let start = one.start().max(other.start());
             let mut pair = [(**first, &*one.batches), (**second, &*other.batches)];
             for base in &tracker.shortened {
                 let at = pair.map(|(_, log)| log.partition_point(|batch| batch.base < *base));

@@ -30,6 +30,10 @@
 //! | INV-K4 | the whole ISR has the latest committed record of each key | `compaction` |
 //! | INV-K5 | every replica that may lead gives a `read_committed` reader the same table | `compaction` |
 //! | INV-L1 | after faults heal, leaders are elected, ISRs recover, requests complete and all records are read | the simulator |
+//! | INV-R1 | every record from the log start offset on is readable from one tier or the other | `tier` |
+//! | INV-R2 | the tier serves a replica its own history | `tier` |
+//! | INV-R3 | a tiered log's start passes only records that retention or an operator allows to be deleted | `tier` |
+//! | INV-R4 | a follower that starts from the tier has its epochs and producer state | `tier` |
 //! | INV-S1 | within a leader epoch, one share group member holds a record at a time | `share` |
 //! | INV-S2 | a record whose acceptance was confirmed is not delivered again, in leader epoch order | `share` |
 //! | INV-S3 | every committed record is accepted, or archived for a reason | `share` |
@@ -59,6 +63,7 @@ mod partition;
 mod share;
 #[cfg(test)]
 mod tests;
+pub(crate) mod tier;
 mod transactions;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -82,6 +87,7 @@ use groups::GroupTracker;
 use partition::PartitionTracker;
 use share::ShareTracker;
 pub use share::{AcknowledgeType, ShareCoverage, ShareEvent, ShareGroupFacts};
+use tier::TierChecks;
 use transactions::TransactionTracker;
 pub use transactions::{TransactionEvent, TxnName, TxnPart};
 
@@ -284,6 +290,12 @@ impl Checker {
         let tracker = self.partitions.entry(partition.clone()).or_default();
         let mut found = Vec::new();
         tracker.on_replica(node, facts, change, self.model, &mut found);
+        self.check_partition(partition, found);
+    }
+
+    /// Checks a partition whose replica has changed, and reports `found` first.
+    fn check_partition(&mut self, partition: &TopicIdPartition, mut found: Vec<Violation>) {
+        let tracker = self.partitions.entry(partition.clone()).or_default();
         let controller = self.cluster.partition(partition);
         let brokers = self.cluster.brokers();
         tracker.check(self.model, controller, brokers, &mut found);
@@ -428,9 +440,10 @@ impl Checker {
     }
 
     /// Reports `OFFSET_OUT_OF_RANGE` for a position that a consumer reached by reading. In a log
-    /// without deletion, this means that a record was lost (INV-I6; see rule H02).
+    /// without deletion, this means that a record was lost (INV-I6; see rule H02). So it does in a
+    /// tiered log, unless INV-R3 has allowed the deletion.
     pub fn on_out_of_range(&mut self, partition: &TopicIdPartition, offset: Offset) {
-        if !self.model.unclean_elections {
+        if !self.model.unclean_elections && offset >= self.deleted_below(partition) {
             let what = format!("a consumer at offset {offset} received OFFSET_OUT_OF_RANGE");
             let found = vec![Violation { invariant: "I6", what }];
             self.add(&partition.topic_partition, found);
@@ -493,8 +506,8 @@ impl Checker {
     }
 
     /// Checks a full read of the partition after all faults have healed (INV-I15). Each
-    /// acknowledged record must appear once unless compaction superseded it, and no rejected record
-    /// may appear.
+    /// acknowledged record must appear once unless compaction superseded it or INV-R3 allowed its
+    /// deletion, and no rejected record may appear.
     pub fn check_final_reading(
         &mut self,
         partition: &TopicIdPartition,
@@ -502,7 +515,9 @@ impl Checker {
     ) {
         let mut found = Vec::new();
         let replaced = |offset| self.is_removable(partition, offset);
-        self.clients.check_final(self.model, partition, records, &replaced, &mut found);
+        let start = self.deleted_below(partition);
+        let records = &records[records.iter().take_while(|(offset, _)| *offset < start).count()..];
+        self.clients.check_final(self.model, partition, (start, records), &replaced, &mut found);
         self.add(&partition.topic_partition, found);
     }
 

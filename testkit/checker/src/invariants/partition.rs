@@ -13,6 +13,7 @@ use protocol::{BrokerEpoch, LeaderEpoch, NodeId, Offset, ProducerEpoch, Producer
 
 use super::clients::ReadCheck;
 use super::compaction::Compaction;
+use super::tier::TierTracker;
 use super::transactions::{Decided, LogTransactions, TxnOutcomes};
 use super::{
     BatchEntry, BrokerFacts, FaultModel, LogChange, PartitionFacts, RecordEntry, ReplicaFacts,
@@ -24,6 +25,8 @@ use super::{
 pub(super) struct ReplicaTracker {
     pub(super) facts: ReplicaFacts,
     pub(super) batches: Vec<BatchEntry>,
+    /// The tier has lost the records below this offset to a leader's deletion.
+    deleted_below: Offset,
     matched: Offset,
     /// The highest high watermark since the log was opened, lowered only by truncation.
     highest_watermark: Offset,
@@ -36,6 +39,9 @@ pub(super) struct ReplicaTracker {
     transactions: LogTransactions,
 }
 
+/// Each producer's next sequence number, and the end of its last batch.
+type Sequences = BTreeMap<(ProducerId, ProducerEpoch), (i64, Offset)>;
+
 /// Checker state for one partition.
 #[derive(Debug, Default)]
 pub(super) struct PartitionTracker {
@@ -45,7 +51,7 @@ pub(super) struct PartitionTracker {
     replicas: BTreeMap<NodeId, ReplicaTracker>,
     /// Set once any replica reports that its log is compacted.
     compaction: Option<Compaction>,
-    sequences: BTreeMap<(ProducerId, ProducerEpoch), i64>,
+    sequences: Sequences,
     /// Sequence violations to report at the next check.
     sequence_violations: Vec<Violation>,
     /// Transaction outcomes in the committed log.
@@ -56,6 +62,7 @@ pub(super) struct PartitionTracker {
     pub(super) shortened: Vec<Offset>,
     /// Whether nothing has changed since the full logs were last compared.
     pub(super) are_logs_checked: bool,
+    pub(super) tier: TierTracker,
 }
 
 impl PartitionTracker {
@@ -124,6 +131,7 @@ impl PartitionTracker {
             self.compaction = Some(Compaction::new(&self.committed));
         }
         let replica = self.replicas.entry(node).or_insert_with(|| ReplicaTracker {
+            deleted_below: Offset::ZERO,
             matched: facts.log_start,
             highest_watermark: facts.high_watermark,
             facts: facts.clone(),
@@ -137,6 +145,7 @@ impl PartitionTracker {
             replica.batches.retain(|batch| batch.next <= end);
             replica.transactions = LogTransactions::of(&replica.batches);
             replica.matched = replica.matched.min(end);
+            replica.deleted_below = replica.deleted_below.min(end);
             replica.highest_watermark = replica.highest_watermark.min(end);
         }
         replica.highest_watermark = replica.highest_watermark.max(facts.high_watermark);
@@ -167,6 +176,15 @@ impl PartitionTracker {
             replica.facts.last_stable = stable.max(replica.facts.log_start);
         }
         replica.advance_matched(&self.committed, self.compaction.as_ref());
+    }
+
+    /// Records that a replica's log start offset is behind a leader's deletion in the tier.
+    pub(super) fn skip_deleted(&mut self, node: NodeId, below: Offset) {
+        if let Some(replica) = self.replicas.get_mut(&node) {
+            replica.deleted_below = replica.deleted_below.max(below);
+            replica.matched = replica.matched.max(below);
+            replica.advance_matched(&self.committed, self.compaction.as_ref());
+        }
     }
 
     /// Returns whether compaction may have removed the committed record at `offset`.
@@ -229,7 +247,8 @@ impl PartitionTracker {
                 .cloned()
                 .collect();
             for batch in &added {
-                check_sequence(&mut self.sequences, batch, &mut self.sequence_violations);
+                let start = self.tier.deleted_below();
+                check_sequence(&mut self.sequences, batch, start, &mut self.sequence_violations);
             }
             if let Some(compaction) = &mut self.compaction {
                 compaction.on_committed(&added);
@@ -265,7 +284,7 @@ impl PartitionTracker {
             replica::check_sources(*node, &replica.facts, found);
             replica::check_leader_watermark(*node, replica, found);
             replica::check_min_isr(*node, replica, found);
-            let lacks_batches = self.compaction.is_some() || replica.facts.log_start > Offset::ZERO;
+            let lacks_batches = self.compaction.is_some() || replica.start() > Offset::ZERO;
             replica.leader_stable = replica.transactions.check_last_stable(
                 *node,
                 &replica.facts,
@@ -496,6 +515,11 @@ fn ids<'a>(nodes: impl Iterator<Item = &'a NodeId>) -> Vec<i32> {
 }
 
 impl ReplicaTracker {
+    /// The first offset that the replica can serve.
+    pub(super) fn start(&self) -> Offset {
+        self.facts.log_start.max(self.deleted_below)
+    }
+
     /// Advances `matched` as far as the logs agree.
     fn advance_matched(&mut self, committed: &[BatchEntry], compaction: Option<&Compaction>) {
         if committed.last().is_none_or(|last| last.next <= self.matched) {
@@ -524,19 +548,21 @@ impl ReplicaTracker {
     }
 }
 
-/// Each batch continues its producer's sequence (INV-I14).
+/// Each batch continues its producer's sequence (INV-I14). A replica that started at `deleted_below`
+/// cannot know a producer whose batches are all below it.
 fn check_sequence(
-    sequences: &mut BTreeMap<(ProducerId, ProducerEpoch), i64>,
+    sequences: &mut Sequences,
     batch: &BatchEntry,
+    deleted_below: Offset,
     found: &mut Vec<Violation>,
 ) {
     // Markers, and batches that coordinators write for producers, have no sequence.
     if batch.producer.0 == ProducerId::NONE || batch.base_sequence < 0 {
         return;
     }
-    let expected = sequences.get(&batch.producer).copied().unwrap_or(0);
+    let (expected, end) = sequences.get(&batch.producer).copied().unwrap_or((0, batch.next));
     let first = i64::from(batch.base_sequence);
-    if first != expected {
+    if first != expected && end > deleted_below {
         found.push(violation(
             "I14",
             format!(
@@ -545,5 +571,5 @@ fn check_sequence(
             ),
         ));
     }
-    sequences.insert(batch.producer, first + batch.next.get() - batch.base.get());
+    sequences.insert(batch.producer, (first + batch.next.get() - batch.base.get(), batch.next));
 }

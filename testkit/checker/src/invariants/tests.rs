@@ -3,6 +3,7 @@
 mod compaction;
 mod incremental;
 mod share;
+mod tier;
 mod transactions;
 
 use std::collections::BTreeSet;

@@ -29,6 +29,7 @@ const FETCH_VERSION: i16 = 17;
 const LIST_OFFSETS_VERSION: i16 = 8;
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
 const MAX_RECORDS_BYTES: usize = 1 << 20;
 const EPOCH_END_VERSION: i16 = 4;
 /// Number of fetches sent to a preferred read replica before checking with the leader again.
@@ -69,7 +70,7 @@ enum InFlight {
     Nothing,
     Metadata,
     Fetch,
-    Latest,
+    ListOffsets,
     EpochEnd,
 }
 
@@ -102,6 +103,11 @@ pub struct SimConsumer {
     validated: LeaderEpoch,
     /// Fetch session with the most recently used broker.
     session: (NodeId, FetchSessionHandler),
+    /// After `OFFSET_OUT_OF_RANGE`, request the earliest offset instead of assuming that it is 0.
+    pub(super) resets_to_earliest: bool,
+    awaits_earliest: bool,
+    /// Number of records consumed before the last such request.
+    records_before_reset: usize,
 }
 
 impl SimConsumer {
@@ -120,6 +126,9 @@ impl SimConsumer {
             near_reads: 0,
             validated: LeaderEpoch::NONE,
             session: (NodeId::NONE, FetchSessionHandler::new()),
+            resets_to_earliest: false,
+            awaits_earliest: false,
+            records_before_reset: 0,
         }
     }
 
@@ -142,6 +151,12 @@ impl SimConsumer {
         &self.records
     }
 
+    /// Whether the consumer has read exactly `records`, apart from leading ones below `deleted_below`.
+    pub(crate) fn has_read(&self, records: &[(Offset, Bytes)], deleted_below: Offset) -> bool {
+        let skipped = records.strip_suffix(&self.records[self.records_before_reset..]);
+        skipped.is_some_and(|skipped| skipped.iter().all(|(offset, _)| *offset < deleted_below))
+    }
+
     /// Number of non-empty Fetch responses received from followers.
     pub fn near_reads(&self) -> u32 {
         self.near_reads
@@ -160,13 +175,16 @@ impl SimConsumer {
             self.in_flight = InFlight::Metadata;
             return vec![self.view.request_metadata()];
         };
+        if self.awaits_earliest {
+            return self.list_offset(leader, EARLIEST);
+        }
         if self.settings.validates && self.validated < self.view.epoch {
             return self.validate(leader);
         }
         self.fetches += 1;
         if self.settings.latest_every > 0 && self.fetches.is_multiple_of(self.settings.latest_every)
         {
-            return self.request_latest(leader);
+            return self.list_offset(leader, LATEST);
         }
         self.read_replica = self.read_replica.filter(|read_replica| read_replica.fetches > 0);
         match &mut self.read_replica {
@@ -230,14 +248,14 @@ impl SimConsumer {
         }]
     }
 
-    fn request_latest(&mut self, leader: NodeId) -> Vec<Effect> {
-        self.in_flight = InFlight::Latest;
+    fn list_offset(&mut self, leader: NodeId, timestamp: i64) -> Vec<Effect> {
+        self.in_flight = InFlight::ListOffsets;
         let partition = &self.view.partition.topic_partition;
         let request = list_offsets_request(
             &partition.topic,
             partition.partition,
             self.view.epoch.get(),
-            LATEST,
+            timestamp,
         );
         let (version, timeout) = (LIST_OFFSETS_VERSION, REQUEST_TIMEOUT);
         vec![Effect::Send { to: leader, version, body: request.into(), timeout }]
@@ -258,8 +276,8 @@ impl SimConsumer {
                     self.lost_leader()
                 }
             },
-            InFlight::Latest => match reply {
-                Some(ResponseBody::ListOffsets(response)) => self.on_latest(&response),
+            InFlight::ListOffsets => match reply {
+                Some(ResponseBody::ListOffsets(response)) => self.on_offset(&response),
                 _ => self.lost_leader(),
             },
             InFlight::EpochEnd => match reply {
@@ -276,9 +294,14 @@ impl SimConsumer {
         vec![Effect::Sleep(RETRY_BACKOFF)]
     }
 
-    fn on_latest(&mut self, response: &ListOffsetsResponse) -> Vec<Effect> {
+    fn on_offset(&mut self, response: &ListOffsetsResponse) -> Vec<Effect> {
         let result = response.topics.first().and_then(|topic| topic.partitions.first());
         match result {
+            Some(result) if result.error_code == 0 && self.awaits_earliest => {
+                (self.offset, self.awaits_earliest) = (Offset(result.offset), false);
+                self.records_before_reset = self.records.len();
+                self.on_wake()
+            }
             Some(result) if result.error_code == 0 => {
                 let latest =
                     Effect::Latest(LeaderEpoch(result.leader_epoch), Offset(result.offset));
@@ -378,6 +401,7 @@ impl SimConsumer {
                 let lost = Effect::OutOfRange(self.offset);
                 self.assignment += 1;
                 self.offset = Offset::ZERO;
+                self.awaits_earliest = self.resets_to_earliest;
                 self.last_epoch = LeaderEpoch::NONE;
                 vec![lost, Effect::Sleep(RETRY_BACKOFF)]
             }

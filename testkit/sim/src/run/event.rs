@@ -11,6 +11,7 @@ use super::disk_loss::DiskLoss;
 use super::io_faults::describe;
 use super::rebalances::RebalanceAction;
 use super::share_groups::{ShareAction, ShareRole};
+use super::tiering::TierAction;
 use crate::clients::{ConsumerSettings, ProducerConfig, TransactionalProducerSettings};
 use crate::disk::{IoFaultKind, IoOperation, OneShotFault};
 use crate::network::{MessageClass, MessageKind};
@@ -184,6 +185,8 @@ pub(crate) enum Action {
     Share(ShareAction),
     /// An event of the rebalance workload.
     Rebalance(RebalanceAction),
+    /// An event of a run with tiered storage.
+    Tier(TierAction),
 }
 
 impl Action {
@@ -232,6 +235,7 @@ impl Action {
                 | Action::When { .. }
                 | Action::BackUp
                 | Action::Rebalance(_)
+                | Action::Tier(_)
         )
     }
 }
@@ -311,6 +315,7 @@ impl fmt::Display for Action {
             Action::When { messages, then } => write!(f, "as soon as {messages} are sent: {then}"),
             Action::Share(action) => action.fmt(f),
             Action::Rebalance(action) => action.fmt(f),
+            Action::Tier(action) => action.fmt(f),
             Action::Produce { .. }
             | Action::Consume { .. }
             | Action::JoinClassic

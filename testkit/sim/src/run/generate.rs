@@ -45,7 +45,13 @@ impl SimPlan {
         let snapshots = self.faults.snapshots && random.one_in(3);
         let snapshots = snapshots.then(|| (random.between(2, 25), random.below(5)));
         let mut properties = if self.cleaning { eager_cleaner(&mut random) } else { Vec::new() };
-        let drawn = *random.choose(&[40, 40, 150, 700, 1500, 3000]).unwrap_or(&40);
+        // A tiered run needs enough records to fill segments, and pays for each of them again.
+        let intervals: &[u64] = if self.has_tiering() {
+            &[100, 200, 400, 1000]
+        } else {
+            &[40, 40, 150, 700, 1500, 3000]
+        };
+        let drawn = *random.choose(intervals).unwrap_or(&40);
         let interval = Some(self.interval).filter(|interval| !interval.is_zero());
         let mut generator = Generator {
             plan: self,
@@ -69,6 +75,7 @@ impl SimPlan {
         self.add_occasional_writes(seed, &mut events);
         self.add_share_groups(seed, &mut events, &mut properties);
         self.add_rebalances(seed, &mut events);
+        self.add_tiering(seed, &mut events, &mut properties);
         Script { seed, min_isr, latency_max, snapshots, properties, events }
     }
 

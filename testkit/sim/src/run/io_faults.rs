@@ -60,21 +60,29 @@ impl SimPlan {
             1 => Target::Follower(partition, random.below(2) as usize),
             _ => Target::Node(random.between(1, 4) as i32),
         };
-        let call = *random.choose(&CALLS).unwrap_or(&IoOperation::Write);
         let may_corrupt_disk = self.faults.bit_flips && self.faults.lossy_crashes;
-        let mut kinds = vec![IoFaultKind::Fails];
-        if call == IoOperation::Write {
-            kinds.push(IoFaultKind::IsTorn);
-        }
-        if call == IoOperation::Read || call == IoOperation::Write && may_corrupt_disk {
-            kinds.push(IoFaultKind::FlipsABit);
-        }
-        let kind = *random.choose(&kinds).unwrap_or(&IoFaultKind::Fails);
-        let after = if random.one_in(2) { random.below(3) } else { random.below(40) };
-        let logs = format!("{}/{TOPIC}-", log_dir(0).display());
-        let fault = OneShotFault::new(call, kind, after, random.next_u64(), logs);
+        let fault = draw(random, may_corrupt_disk, &format!("{}/{TOPIC}-", log_dir(0).display()));
         Action::FailIo { target, fault, lasts: Duration::from_millis(random.between(100, 3000)) }
     }
+}
+
+/// A random I/O fault. It flips bits only in the segments whose path starts with `path_prefix`.
+pub(super) fn draw(
+    random: &mut SimRandom,
+    may_corrupt_disk: bool,
+    path_prefix: &str,
+) -> OneShotFault {
+    let call = *random.choose(&CALLS).unwrap_or(&IoOperation::Write);
+    let mut kinds = vec![IoFaultKind::Fails];
+    if call == IoOperation::Write {
+        kinds.push(IoFaultKind::IsTorn);
+    }
+    if call == IoOperation::Read || call == IoOperation::Write && may_corrupt_disk {
+        kinds.push(IoFaultKind::FlipsABit);
+    }
+    let kind = *random.choose(&kinds).unwrap_or(&IoFaultKind::Fails);
+    let after = if random.one_in(2) { random.below(3) } else { random.below(40) };
+    OneShotFault::new(call, kind, after, random.next_u64(), path_prefix)
 }
 
 impl Run<'_> {

@@ -119,6 +119,7 @@ impl SimPlan {
         for (flag, is_set) in [
             ("--late-end-txn", self.late_ends),
             ("--compaction", self.cleaning),
+            ("--tiering", self.tiering),
             ("--racks", self.racks),
             ("--unclean", self.unclean),
         ] {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::Result;
 use protocol::{BrokerEpoch, NodeId, TopicPartition};
 use replication::time::Instant;
-use testkit_client::{elect_leaders_request, reassignment_request};
+use testkit_client::{delete_records_request, elect_leaders_request, reassignment_request};
 use testkit_model::action::Plane;
 
 use super::disk_loss::DiskLoss;
@@ -33,6 +33,7 @@ pub(super) enum Undo {
     RepairDisk(NodeId),
     ReplaceDisk(NodeId),
     EndCallFault(NodeId),
+    EndTierFault(NodeId),
 }
 
 /// An action waiting for its trigger message.
@@ -108,6 +109,9 @@ impl Run<'_> {
             Undo::EndHold(hold, false) => self.simulation.network.discard(hold),
             Undo::SpeedUp(slow) => self.simulation.network.speed_up(slow),
             Undo::EndCallFault(node) => self.end_call_fault(node)?,
+            Undo::EndTierFault(node) => {
+                self.simulation.set_remote_storage_fault(node, <_>::default())
+            }
             Undo::EndDrift(_)
             | Undo::EndSlowDisk(_)
             | Undo::EndStall(_)
@@ -127,7 +131,7 @@ impl Run<'_> {
         }
     }
 
-    fn node(&self, target: Target) -> Option<NodeId> {
+    pub(super) fn node(&self, target: Target) -> Option<NodeId> {
         let image = |partition| self.simulation.partition_image(TOPIC, partition);
         let found = match target {
             Target::Node(id) => Some(NodeId(id)),
@@ -245,6 +249,7 @@ impl Run<'_> {
             Action::Transact { partitions, settings } => self.transact(partitions, settings),
             Action::Renew { which, hangs, replaced } => self.renew(*which, *hangs, *replaced),
             Action::Share(action) => self.perform_share_action(action),
+            Action::Tier(action) => self.perform_tier_action(action),
             Action::Rebalance(action) => {
                 self.perform_rebalance_action(*action);
                 Ok(())
@@ -432,6 +437,17 @@ impl Run<'_> {
         self.log(format!("reassign {topic}-{partition} to {replicas:?}"));
         let request = reassignment_request(topic, partition, replicas);
         self.simulation.send_to_controller(0, request);
+    }
+
+    /// Deletes all but the last `keeps` committed records.
+    pub(super) fn delete_records(&mut self, topic: &str, index: i32, keeps: i64) {
+        let Some(leader) = self.simulation.leads(topic, index) else { return };
+        let Some(facts) = self.simulation.replica(leader, topic, index) else { return };
+        let offset = facts.high_watermark.get() - keeps;
+        if offset > facts.log_start.get() {
+            self.log(format!("delete the records of {topic}-{index} below {offset}"));
+            self.simulation.send(leader, 2, delete_records_request(topic, index, offset));
+        }
     }
 
     pub(super) fn elect(&mut self, topic: &str, partition: i32) {

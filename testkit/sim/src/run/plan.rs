@@ -124,6 +124,9 @@ pub struct SimPlan {
     pub share_groups: ShareGroups,
     /// Compact the topic and `__consumer_offsets`, with small segments and an aggressive cleaner.
     pub cleaning: bool,
+    /// Use tiered storage (KIP-405), with small segments, short local retention, consumers that start
+    /// late and faults of the tier. Some runs delete records. Ignored with `cleaning`.
+    pub tiering: bool,
     /// Assign racks and add two consumers that fetch from followers (KIP-392). One of them
     /// validates its position with OffsetForLeaderEpoch (KIP-320).
     pub racks: bool,
@@ -166,6 +169,7 @@ impl Default for SimPlan {
             transactions: 0,
             share_groups: ShareGroups::default(),
             cleaning: false,
+            tiering: false,
             racks: false,
             late_ends: false,
             bugs: Vec::new(),

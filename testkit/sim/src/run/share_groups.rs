@@ -13,14 +13,12 @@ use broker::core::internal_topics::{GROUP_TOPIC, SHARE_STATE_TOPIC};
 use protocol::NodeId;
 use protocol::messages::FindCoordinatorRequest;
 use testkit_checker::invariants::ShareGroupFacts;
-use testkit_client::delete_records_request;
 
 use super::event::{Action, Event};
 use super::{REPLICAS, Run};
 use crate::clients::{ProducerConfig, ShareConsumerConfig, TransactionalProducerSettings};
 
 pub(super) const SHARE_TOPIC: &str = "s";
-const DELETE_RECORDS_VERSION: i16 = 2;
 pub(super) const FIND_VERSION: i16 = 6;
 
 /// Which runs have share groups.
@@ -261,7 +259,7 @@ impl Run<'_> {
                 self.log(format!("share consumer {gone} {}", exit.name()));
             }
             ShareAction::DeleteRecords { partition, keeps } => {
-                self.delete_share_records(*partition, *keeps);
+                self.delete_records(SHARE_TOPIC, *partition, *keeps);
             }
             ShareAction::Reorder(role) => {
                 let Some((topic, index)) = self.partition_with(*role) else { return Ok(()) };
@@ -278,17 +276,6 @@ impl Run<'_> {
             }
         }
         Ok(())
-    }
-
-    fn delete_share_records(&mut self, index: i32, keeps: i64) {
-        let Some(leader) = self.simulation.leads(SHARE_TOPIC, index) else { return };
-        let Some(facts) = self.simulation.replica(leader, SHARE_TOPIC, index) else { return };
-        let offset = facts.high_watermark.get() - keeps;
-        if offset > facts.log_start.get() {
-            self.log(format!("delete the records of {SHARE_TOPIC}-{index} below {offset}"));
-            let request = delete_records_request(SHARE_TOPIC, index, offset);
-            self.simulation.send(leader, DELETE_RECORDS_VERSION, request);
-        }
     }
 
     /// Checks that the groups finish every record (INV-S3). Shrinking can leave one without members.

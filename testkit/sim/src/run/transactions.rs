@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use broker::core::internal_topics::TRANSACTION_TOPIC;
 use protocol::{ApiKey, NodeId};
+use testkit_checker::internal::TierChecks;
 
 use super::event::{Action, Event, MessageFilter, Target};
 use super::plan::SimPlan;
@@ -151,7 +152,8 @@ impl Run<'_> {
         let consumer = self.simulation.consumer(consumer).context("no consumer")?;
         // Compaction may remove records before the consumer reaches them.
         ensure!(
-            self.plan.cleaning || consumer.records() == committed,
+            self.plan.cleaning
+                || consumer.has_read(&committed, self.simulation.checker.deleted_below(&partition)),
             "the records read with read_committed differ from the committed records"
         );
         Ok(())

@@ -5,6 +5,7 @@ mod scripted;
 mod search;
 mod share_groups;
 mod shrinking;
+mod tiering;
 
 use anyhow::Result;
 use replication::bugs::HistoricalBug;
@@ -21,6 +22,8 @@ struct Case {
     seed: u64,
     nodes: i32,
     replicas: &'static [i32],
+    /// The topic's configuration. If it has any, the cluster has tiered storage.
+    configs: &'static [(&'static str, &'static str)],
     min_isr: usize,
     model: FaultModel,
     script: fn(&mut Simulation) -> Result<()>,
@@ -33,6 +36,7 @@ impl Case {
         seed: 11,
         nodes: 3,
         replicas: &[1, 2, 3],
+        configs: &[],
         min_isr: 1,
         model: FaultModel { unclean_elections: false, lossy_crashes: false },
         script: |_| Ok(()),
@@ -41,11 +45,13 @@ impl Case {
     fn play(&self, bugs: &[HistoricalBug]) -> Result<()> {
         let mut config = SimSetup::new(self.seed)
             .set("min.insync.replicas", self.min_isr)
+            .set("remote.log.storage.system.enable", !self.configs.is_empty())
+            .set("remote.log.manager.task.interval.ms", 100)
             .set("unclean.leader.election.enable", self.model.unclean_elections);
         config.cluster.brokers = self.nodes;
         config.model = self.model;
         config.bugs = bugs.to_vec();
-        let mut simulation = cluster_of(config, self.replicas, &[])?;
+        let mut simulation = cluster_of(config, self.replicas, self.configs)?;
         (self.script)(&mut simulation)?;
         simulation.check_everything()
     }

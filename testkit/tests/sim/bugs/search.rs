@@ -44,6 +44,12 @@ fn plan(bug: HistoricalBug) -> SimPlan {
         | HistoricalBug::ShareStartOffsetNotStored => {
             with!(base, share_groups = ShareGroups::Always)
         }
+        HistoricalBug::RemoteEpochsIgnored => {
+            with!(base, tiering = true, unclean = true, min_isr = 1)
+        }
+        HistoricalBug::RemoteSizeCountedTwice | HistoricalBug::RemoteProducerStateNotRestored => {
+            with!(base, tiering = true)
+        }
         _ => base,
     }
 }
@@ -95,6 +101,16 @@ fn random_runs_find_the_share_group_bugs() {
         HistoricalBug::ShareStartOffsetNotStored,
     ];
     search(&bugs, 0..200);
+}
+
+#[test]
+fn random_runs_find_the_tiered_storage_bugs() {
+    let bugs = [
+        HistoricalBug::RemoteSizeCountedTwice,
+        HistoricalBug::RemoteEpochsIgnored,
+        HistoricalBug::RemoteProducerStateNotRestored,
+    ];
+    search(&bugs, 0..40);
 }
 
 #[test]

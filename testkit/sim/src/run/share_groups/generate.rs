@@ -12,6 +12,7 @@ use crate::clients::{ProducerConfig, ShareConsumerConfig, TransactionalProducerS
 use crate::network::{MessageClass, MessageKind};
 use crate::random::SimRandom;
 use crate::run::event::{Action, Event, MessageFilter, Target};
+use crate::run::tiering::EAGER_TIERING;
 use crate::run::{SimPlan, TOPIC};
 
 /// Selects the seeds of [`ShareGroups::Sometimes`]. With this value, the seeds that the manual and
@@ -155,9 +156,14 @@ impl Generator<'_> {
             let reads_both = self.random.one_in(4) && self.plan.all_partitions() <= 3;
             (*name, if reads_both { vec![SHARE_TOPIC, TOPIC] } else { vec![SHARE_TOPIC] }, facts)
         }));
+        let mut topic_configs = self.topic_configs(cleanup);
+        let is_tiered = self.plan.has_tiering() && cleanup != Cleanup::Compaction;
+        if is_tiered {
+            topic_configs.extend(EAGER_TIERING.map(|(key, value)| (key, value.to_owned())));
+        }
         let setup = ShareSetup {
             partitions: self.partitions,
-            topic_configs: self.topic_configs(cleanup),
+            topic_configs,
             groups: groups.clone(),
             creates_internal_topics: !self.random.one_in(5),
         };
@@ -188,9 +194,11 @@ impl Generator<'_> {
             self.add(Duration::ZERO, ShareAction::Transact(settings));
         }
         for (group, topics, facts) in &groups {
+            // A group that starts late finds its first records in the tier.
+            let at = if is_tiered { self.millis(0, 3000) } else { Duration::ZERO };
             for _ in 0..self.random.between(2, if groups.len() == 1 { 5 } else { 3 }) {
                 let config = self.member(group, topics, facts.lock_duration);
-                self.add(Duration::ZERO, ShareAction::Join(config));
+                self.add(at, ShareAction::Join(config));
             }
         }
     }

@@ -1,0 +1,330 @@
+//! Tiered storage in random runs: the topic's settings, consumers that start late, and the faults and
+//! operations aimed at the tier. These events use a separate RNG and are numbered last.
+
+use std::fmt;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::Result;
+use broker::internal::RemoteStorageFault;
+use protocol::records::BatchBuilder;
+use protocol::{NodeId, Offset};
+use storage::Disk;
+use testkit_client::{
+    create_topic_request, delete_topics_request, produce_request, set_config_request,
+};
+use testkit_model::action::Plane;
+
+use super::event::{Action, Event, Target};
+use super::perform::Undo;
+use super::{REPLICAS, Run, SimPlan, TOPIC};
+use crate::clients::ConsumerSettings;
+use crate::disk::OneShotFault;
+use crate::random::SimRandom;
+use crate::tier::TIER_DIR;
+use crate::world::Simulation;
+
+/// A tiered topic that runs create and delete. It has no clients that could wait for it.
+const TEMPORARY_TOPIC: &str = "d";
+/// Configuration that moves every record to the tier as soon as possible.
+pub(super) const EAGER_TIERING: [(&str, &str); 2] =
+    [("remote.storage.enable", "true"), ("local.retention.ms", "1")];
+const TOPIC_RESOURCE: i8 = 2;
+
+type Configs = Vec<(&'static str, i64)>;
+
+/// An event of a run with tiered storage.
+#[derive(Clone, Debug)]
+pub(crate) enum TierAction {
+    /// The run's topic is created tiered, with this configuration.
+    SetUp(Configs),
+    /// Make the tier slow or unavailable for one node.
+    Fault { target: Target, fault: RemoteStorageFault, lasts: Duration },
+    /// Inject a one-shot I/O fault into the store.
+    FailIo(OneShotFault),
+    /// Delete all but the last `keeps` committed records.
+    DeleteRecords { partition: i32, keeps: i64 },
+    /// Change the topic's configuration.
+    Alter(Vec<(&'static str, String)>),
+    /// Create the temporary topic.
+    Create,
+    /// Send it a record.
+    Write,
+    /// Delete it.
+    Delete,
+}
+
+impl fmt::Display for TierAction {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            TierAction::SetUp(configs) => {
+                write!(f, "topic {TOPIC} is tiered")?;
+                configs.iter().try_for_each(|(key, value)| write!(f, ", {key}={value}"))
+            }
+            TierAction::Fault { target, fault, lasts } if fault.is_unavailable => {
+                write!(f, "the tier is unavailable to {target} for {lasts:?}")
+            }
+            TierAction::Fault { target, fault, lasts } => {
+                write!(f, "the tier takes {:?} per access by {target} for {lasts:?}", fault.latency)
+            }
+            TierAction::FailIo(OneShotFault { operation, kind, after, .. }) => {
+                let what = super::io_faults::describe(*kind);
+                write!(f, "arm {what} in the tier after {after} {operation:?} operations")
+            }
+            TierAction::DeleteRecords { partition, keeps } => {
+                write!(f, "delete all but {keeps} records of {TOPIC}-{partition}")
+            }
+            TierAction::Alter(configs) => {
+                write!(f, "alter topic {TOPIC}")?;
+                configs.iter().try_for_each(|(key, value)| write!(f, ", {key}={value}"))
+            }
+            TierAction::Create => write!(f, "create the tiered topic {TEMPORARY_TOPIC}"),
+            TierAction::Write => write!(f, "produce to topic {TEMPORARY_TOPIC}"),
+            TierAction::Delete => write!(f, "delete topic {TEMPORARY_TOPIC}"),
+        }
+    }
+}
+
+struct Generator<'a> {
+    plan: &'a SimPlan,
+    random: SimRandom,
+    /// The configuration that the topic is created with.
+    configs: Configs,
+    actions: Vec<(Duration, Action)>,
+}
+
+impl SimPlan {
+    /// Whether the runs have tiered storage, which excludes compaction.
+    pub(super) fn has_tiering(&self) -> bool {
+        self.tiering && !self.cleaning
+    }
+
+    pub(super) fn add_tiering(
+        &self,
+        seed: u64,
+        events: &mut Vec<Event>,
+        properties: &mut Vec<(String, String)>,
+    ) {
+        if !self.has_tiering() {
+            return;
+        }
+        let random = SimRandom::new(seed ^ 0x71e2_0405);
+        let mut generator = Generator { plan: self, random, configs: vec![], actions: vec![] };
+        let interval = generator.pick(&["150", "400", "900"]);
+        let own = [
+            ("remote.log.storage.system.enable", "true"),
+            ("remote.log.manager.task.interval.ms", interval),
+            ("log.initial.task.delay.ms", "0"),
+            ("log.retention.check.interval.ms", "500"),
+        ];
+        properties.extend(own.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        generator.set_up();
+        let mut at = Duration::ZERO;
+        loop {
+            at += generator.millis(1, self.pause.as_millis() as u64 * 5 + 2);
+            if at >= self.duration {
+                break;
+            }
+            generator.add_event(at);
+        }
+        if self.unclean && self.faults.cuts && self.faults.crashes && generator.random.one_in(2) {
+            generator.diverge();
+        }
+        Event::merge(events, generator.actions);
+    }
+}
+
+impl Generator<'_> {
+    fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[self.random.below(choices.len() as u64) as usize]
+    }
+
+    fn millis(&mut self, from: u64, to: u64) -> Duration {
+        Duration::from_millis(self.random.between(from, to))
+    }
+
+    fn add(&mut self, at: Duration, action: TierAction) {
+        self.actions.push((at, Action::Tier(action)));
+    }
+
+    fn set_up(&mut self) {
+        let (local_ms, local_bytes) = self.pick(&[(1, -2), (300, -2), (1200, -2), (-2, 600)]);
+        self.configs = vec![
+            ("segment.ms", self.random.between(200, 1200) as i64),
+            ("local.retention.ms", local_ms),
+            ("local.retention.bytes", local_bytes),
+            ("retention.ms", self.pick(&[-1, -1, -1, 2000, 5000])),
+            ("retention.bytes", self.pick(&[-1, -1, -1, 1200, 3000])),
+        ];
+        self.add(Duration::ZERO, TierAction::SetUp(self.configs.clone()));
+        let end = self.plan.duration + super::SETTLE_TIME;
+        for partition in 0..self.plan.busy_partitions() {
+            let at = self.millis(end.as_millis() as u64 / 4, end.as_millis() as u64 * 3 / 4);
+            self.consume(at, partition);
+        }
+    }
+
+    /// Starts a consumer at offset 0, which has usually left the local logs by then.
+    fn consume(&mut self, at: Duration, partition: i32) {
+        let settings = ConsumerSettings {
+            max_wait: Duration::from_millis(600),
+            interval: self.millis(50, 300),
+            latest_every: 0,
+            near: self.plan.racks.then(|| NodeId(self.random.between(1, 4) as i32)),
+            validates: self.random.one_in(2),
+            committed: self.plan.transactions > 0 || self.random.one_in(2),
+        };
+        self.actions.push((at, Action::Consume { partition, settings }));
+    }
+
+    fn add_event(&mut self, at: Duration) {
+        let faults = self.plan.faults;
+        let partition = self.random.below(self.plan.busy_partitions() as u64) as i32;
+        let (leader, lasts) = (Target::Leader(partition), self.millis(100, 4000));
+        let follower = Target::Follower(partition, self.random.below(2) as usize);
+        let target = self.pick(&[leader, follower]);
+        let slow = RemoteStorageFault { latency: self.millis(20, 1500), is_unavailable: false };
+        match self.random.below(16) {
+            0 | 1 if faults.slow_disks => {
+                self.add(at, TierAction::Fault { target, fault: slow, lasts });
+            }
+            2 | 3 if faults.broken_disks => {
+                let fault = RemoteStorageFault { is_unavailable: true, ..Default::default() };
+                self.add(at, TierAction::Fault { target, fault, lasts });
+            }
+            4..=6 if faults.single_calls => {
+                let fault = super::io_faults::draw(&mut self.random, true, TIER_DIR);
+                self.add(at, TierAction::FailIo(fault));
+            }
+            // The slow tier keeps a segment between its upload and its commit.
+            7..=9 if faults.slow_disks => {
+                let lasts = lasts + slow.latency * 3;
+                self.add(at, TierAction::Fault { target: leader, fault: slow, lasts });
+                let later = at + slow.latency + self.millis(0, 1000);
+                self.depose(later, leader);
+            }
+            10 | 11 => {
+                let keeps = self.random.below(30) as i64;
+                self.add(at, TierAction::DeleteRecords { partition, keeps });
+            }
+            12 | 13 => self.turn_off_and_on(at, lasts),
+            14 => {
+                self.add(at, TierAction::Create);
+                (1..4).for_each(|step| self.add(at + lasts * step / 8, TierAction::Write));
+                self.add(at + lasts / 2, TierAction::Delete);
+            }
+            15 if faults.stops => self.actions.push((at, Action::Stop { target, down: lasts })),
+            _ => {}
+        }
+    }
+
+    /// Ends a leadership. A frozen or isolated leader can still reach the tier.
+    fn depose(&mut self, at: Duration, target: Target) {
+        let (faults, lasts) = (self.plan.faults, self.millis(1900, 4000));
+        let action = match self.random.below(4) {
+            0 if faults.crashes => Action::Crash { target, down: self.millis(0, 3000) },
+            1 if faults.stops => Action::Stop { target, down: self.millis(0, 1000) },
+            2 if faults.freezes => Action::Freeze { target, lasts },
+            3 if faults.cuts => Action::Isolate { target, plane: Some(Plane::Control), lasts },
+            _ => return,
+        };
+        self.actions.push((at, action));
+    }
+
+    /// Stops copying or turns tiering off, and restores the configuration after `lasts`.
+    fn turn_off_and_on(&mut self, at: Duration, lasts: Duration) {
+        let off: &[(&str, &str)] = self.pick(&[
+            &[("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")],
+            &[
+                ("remote.log.copy.disable", "true"),
+                ("local.retention.ms", "-2"),
+                ("local.retention.bytes", "-2"),
+            ],
+        ]);
+        self.add(at, TierAction::Alter(off.iter().map(|(key, it)| (*key, (*it).into())).collect()));
+        self.add(at + lasts, TierAction::Alter(topic_configs(&self.configs)));
+    }
+
+    /// A leader commits and copies records alone, and then loses an unclean election.
+    fn diverge(&mut self) {
+        let (at, target) = (self.millis(0, 1000), Target::Leader(0));
+        let (lasts, down) = (self.millis(5000, 6500), self.millis(2000, 4000));
+        self.actions.push((at, Action::Isolate { target, plane: Some(Plane::Data), lasts }));
+        self.actions.push((at + lasts, Action::Crash { target, down }));
+        self.consume(at + lasts + Duration::from_millis(3500), 0);
+    }
+}
+
+/// The configuration of a topic that is being copied to the tier.
+fn topic_configs(numbers: &Configs) -> Vec<(&'static str, String)> {
+    let switches = [("remote.storage.enable", "true"), ("remote.log.copy.disable", "false")];
+    let numbers = numbers.iter().map(|(key, value)| (*key, value.to_string()));
+    numbers.chain(switches.map(|(key, value)| (key, value.to_owned()))).collect()
+}
+
+/// The tiering configuration of the run's topic. Empty unless a [`TierAction::SetUp`] is among `events`.
+pub(super) fn configs_of(events: &[Event]) -> Vec<(&'static str, String)> {
+    let configs = events.iter().find_map(|event| match &event.action {
+        Action::Tier(TierAction::SetUp(configs)) => Some(topic_configs(configs)),
+        _ => None,
+    });
+    configs.unwrap_or_default()
+}
+
+impl Run<'_> {
+    pub(super) fn perform_tier_action(&mut self, action: &TierAction) -> Result<()> {
+        let simulation = &mut self.simulation;
+        match action {
+            TierAction::SetUp(_) => {}
+            TierAction::Fault { target, fault, lasts } => {
+                let Some(node) = self.node(*target) else { return Ok(()) };
+                self.simulation.set_remote_storage_fault(node, *fault);
+                self.schedule_undo(*lasts, Undo::EndTierFault(node));
+            }
+            TierAction::FailIo(fault) => {
+                simulation.tier.iter().for_each(|tier| tier.disk.inject_fault(fault.clone()));
+            }
+            // Only a tiered log's invariants allow for deleted records.
+            TierAction::DeleteRecords { .. } | TierAction::Alter(_) if !self.is_tiered => {
+                return Ok(());
+            }
+            TierAction::DeleteRecords { partition, keeps } => {
+                self.delete_records(TOPIC, *partition, *keeps);
+                return Ok(());
+            }
+            TierAction::Alter(configs) => {
+                let mut request = set_config_request(TOPIC_RESOURCE, TOPIC, "", "");
+                let all = configs.iter().map(|(key, it)| set_config_request(0, "", key, it));
+                request.resources[0].configs =
+                    all.flat_map(|mut one| one.resources.remove(0).configs).collect();
+                simulation.send_to_controller(1, request);
+            }
+            TierAction::Create => {
+                let request = create_topic_request(TEMPORARY_TOPIC, &REPLICAS[..1], &EAGER_TIERING);
+                simulation.send_to_controller(7, request);
+            }
+            TierAction::Write => {
+                let Some(leader) = simulation.leads(TEMPORARY_TOPIC, 0) else { return Ok(()) };
+                let mut batch = BatchBuilder::new(Offset::ZERO);
+                batch.append(simulation.time.read().wall_clock_ms, None, Some(&b"d"[..]), [])?;
+                let request =
+                    produce_request(TEMPORARY_TOPIC, 0, 1, batch.build()?, Duration::ZERO);
+                simulation.send(leader, 12, request);
+            }
+            TierAction::Delete => {
+                simulation.send_to_controller(5, delete_topics_request(&[TEMPORARY_TOPIC]));
+            }
+        }
+        self.log(action.to_string());
+        Ok(())
+    }
+}
+
+impl Simulation {
+    /// Whether every directory in the store belongs to an existing topic.
+    pub(super) fn are_deleted_topics_removed(&self) -> bool {
+        let dirs = self.tier.iter().flat_map(|tier| tier.disk.list(Path::new(TIER_DIR)).ok());
+        dirs.flatten()
+            .all(|dir| self.cluster.topics().any(|it| dir.name.ends_with(&it.id.to_string())))
+    }
+}
