@@ -6,6 +6,9 @@ pub use crate::core::replica_manager::remote::{
     RemoteBatches, RemoteStorageFault, read_remote, set_remote_disk, set_remote_storage_fault,
 };
 pub use crate::core::replica_manager::tasks::{ReplicaTask, run_task};
+pub use crate::core::replica_manager::view::NodeReport;
+#[cfg(feature = "host")]
+pub use crate::host::agent::tier::{TIER_FAULTS_KEY, TierFaults};
 #[cfg(feature = "host")]
 use crate::host::{Node, NodeOptions, StartError};
 

@@ -233,7 +233,8 @@ pub enum RecordKind {
 }
 
 /// Reads up to `max` records of the local replica from offset `from`, including uncommitted ones.
-/// It stops early at anything unreadable, which a concurrent truncation can cause.
+/// It skips those that are only in the remote tier, and stops early at anything unreadable, which a
+/// concurrent truncation can cause.
 pub fn read_records(
     broker: &Broker,
     name: &TopicPartition,
@@ -258,7 +259,7 @@ impl Reader {
     fn read(&mut self, partition: &Partition) -> Option<()> {
         let (records, aborted) = {
             let log = &partition.lock().log;
-            self.next = self.next.max(log.log_start_offset());
+            self.next = self.next.max(log.local_log_start_offset());
             if self.next >= log.log_end_offset() || self.found.len() >= self.max {
                 return None;
             }

@@ -123,6 +123,7 @@ impl RunningBroker {
         if let Some(agent) = services.agent {
             super::client_faults::attach(agent, &core, listeners.resetter());
             super::agent::attach_journal(agent, &core);
+            super::agent::tier::attach_tier_faults(agent, &core);
         }
         let service = CoreService(core.clone(), health.clone());
         let server =

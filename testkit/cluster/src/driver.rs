@@ -289,6 +289,23 @@ impl Driver for ClusterDriver<'_> {
         self.with(|cluster| cluster.metrics(node)).ok()?.delayed_fetches()
     }
 
+    fn set_tier_fault(
+        &mut self,
+        brokers: &[NodeId],
+        latency: Option<Duration>,
+        is_unavailable: Option<bool>,
+    ) -> Result<()> {
+        self.with(|cluster| {
+            require_faults(cluster)?;
+            for node in brokers {
+                let fault = cluster.supervisor.tier_faults.entry(*node).or_default();
+                fault.latency = latency.unwrap_or(fault.latency);
+                fault.is_unavailable = is_unavailable.unwrap_or(fault.is_unavailable);
+            }
+            cluster.supervisor.publish_tier_faults()
+        })
+    }
+
     fn expire(&mut self, node: NodeId, expiry: &Expiry) -> Result<Vec<String>> {
         let agents =
             self.with(|it| require_faults(it).and_then(|()| it.supervisor.agents().cloned()))?;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use broker::config::{BrokerConfig, merge};
 use broker::host::cluster_id_of;
+use broker::internal::{TIER_FAULTS_KEY, TierFaults};
 use testkit_model::driver::NodeOperation;
 use tokio::runtime::Runtime;
 
@@ -140,6 +141,7 @@ pub struct Supervisor {
     agent_server: Option<AgentServer>,
     /// The sync latency of each node that has a slow disk.
     pub(crate) slow_disks: BTreeMap<NodeId, Duration>,
+    pub(crate) tier_faults: TierFaults,
 }
 
 impl Supervisor {
@@ -166,13 +168,19 @@ impl Supervisor {
             shared_runtime: None,
             agent_server: None,
             slow_disks: BTreeMap::new(),
+            tier_faults: TierFaults::new(),
         }
     }
 
     /// Gives an agent link to every node that starts from now on.
     pub(crate) fn enable_agents(&mut self) -> Result<()> {
         self.agent_server = Some(AgentServer::start()?);
-        Ok(())
+        // A node on another host may still have a fault of an earlier supervisor.
+        self.publish_tier_faults()
+    }
+
+    pub(crate) fn publish_tier_faults(&self) -> Result<()> {
+        self.agents()?.publish_all(TIER_FAULTS_KEY, &self.tier_faults)
     }
 
     /// The links to the nodes.

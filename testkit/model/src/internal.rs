@@ -5,6 +5,7 @@ pub use crate::journal::history::*;
 pub use crate::journal::senders::{
     MAIN_SERVICE, add_change, identify_senders, open_connections, sender,
 };
+pub use crate::snapshot::assemble::{assemble_reports, describe_tier_fault};
 use crate::{ClientFaultTable, CommittedRead, Driver, Engine, Error};
 use broker::core::client_faults::Verdict;
 pub use controller::config::is_sensitive;

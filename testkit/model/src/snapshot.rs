@@ -1,6 +1,6 @@
 //! A cluster's state: what each node believes, next to what the controller has decided.
 
-mod assemble;
+pub(crate) mod assemble;
 
 use std::collections::BTreeMap;
 

@@ -304,6 +304,21 @@ impl Driver for SimDriver<'_> {
         }
     }
 
+    fn set_tier_fault(
+        &mut self,
+        brokers: &[i32],
+        latency: Option<Duration>,
+        is_unavailable: Option<bool>,
+    ) -> Result<()> {
+        for node in brokers.iter().copied().map(NodeId) {
+            let mut fault = self.0.remote_storage_fault(node);
+            fault.latency = latency.unwrap_or(fault.latency);
+            fault.is_unavailable = is_unavailable.unwrap_or(fault.is_unavailable);
+            self.0.set_remote_storage_fault(node, fault);
+        }
+        Ok(())
+    }
+
     fn expire(&mut self, node: i32, expiry: &Expiry) -> Result<Vec<String>> {
         let _bugs = replication::bugs::SimulationScope::enter();
         let coordinator = self.0.node(NodeId(node));

@@ -1,7 +1,9 @@
 //! Takes a snapshot of a simulated cluster.
 
-use broker::core::view::{LocalController, NodeView};
+use broker::core::view::LocalController;
+use broker::internal::NodeReport;
 use testkit_model::Snapshot;
+use testkit_model::internal::{assemble_reports, describe_tier_fault};
 use testkit_model::snapshot::{Node, State};
 
 use super::node::SimNode;
@@ -26,11 +28,11 @@ impl Simulation {
             let view = view(node, internal)?;
             Some((node.id.get(), Ok(view)))
         });
-        Snapshot::assemble(self.nodes.values().map(describe).collect(), views.collect())
+        assemble_reports(self.nodes.values().map(|node| describe(self, node)).collect(), views)
     }
 }
 
-fn describe(node: &SimNode) -> Node {
+fn describe(simulation: &Simulation, node: &SimNode) -> Node {
     let state = match node.running() {
         None => State::Down,
         Some(_) if node.frozen => State::Frozen,
@@ -41,10 +43,11 @@ fn describe(node: &SimNode) -> Node {
     (described.broker, described.controller) = (node.is_broker(), node.is_controller());
     described.disk_full = node.quorum_storage.is_full();
     described.disk_latency_ms = node.sync_latency.as_millis() as u64;
+    describe_tier_fault(&mut described, simulation.remote_storage_fault(node.id));
     described
 }
 
-fn view(node: &SimNode, internal: bool) -> Option<NodeView> {
+fn view(node: &SimNode, internal: bool) -> Option<NodeReport> {
     let process = node.running().filter(|_| !node.frozen)?;
     let controller = LocalController {
         status: process.controller.status(),
@@ -52,5 +55,5 @@ fn view(node: &SimNode, internal: bool) -> Option<NodeView> {
         static_voters: &process.controller.quorum().config().voters,
     };
     let broker = node.is_broker().then_some(&*process.broker);
-    Some(NodeView::of(broker, node.is_controller().then_some(controller), internal))
+    Some(NodeReport::of(broker, node.is_controller().then_some(controller), internal))
 }

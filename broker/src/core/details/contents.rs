@@ -10,6 +10,7 @@ use super::{MAX_ENTRIES, MAX_RECORD_BYTES};
 use crate::core::Broker;
 use crate::core::journal::Data;
 use crate::core::partition::Partition;
+use crate::internal::{RemoteBatches, read_remote};
 
 /// A record, and what the header of its batch says about it.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -43,8 +44,8 @@ pub struct RecordContents {
     pub header_count: usize,
 }
 
-/// Reads the records that the local replica has at `offsets`, including uncommitted ones. It stops
-/// early at anything unreadable.
+/// Reads the records that the local replica has at `offsets`, including uncommitted ones and those in
+/// the remote tier. It stops early at anything unreadable.
 pub fn read_contents(
     broker: &Broker,
     name: &TopicPartition,
@@ -52,22 +53,33 @@ pub fn read_contents(
 ) -> Vec<RecordContents> {
     let mut found = Vec::new();
     if let Ok(partition) = broker.replicas.partition(name, Uuid::ZERO) {
-        let _ = read_into(&mut found, &partition, offsets);
+        let _ = read_into(&mut found, broker, &partition, offsets);
     }
     found
 }
 
 fn read_into(
     found: &mut Vec<RecordContents>,
+    broker: &Broker,
     partition: &Partition,
     mut offsets: Range<i64>,
 ) -> Option<()> {
     while !offsets.is_empty() {
-        let records = {
+        let offset = Offset(offsets.start);
+        let local = {
             let log = &partition.lock().log;
-            log.read(Offset(offsets.start), 1, log.log_end(), true).ok()?.records
+            let is_remote =
+                (log.log_start_offset()..log.local_log_start_offset()).contains(&offset);
+            (!is_remote).then(|| log.read(offset, 1, log.log_end(), true))
         };
-        let batch = Batches::new(records.read().ok()?).next()?.ok()?;
+        let bytes = match local {
+            Some(read) => read.ok()?.records.read().ok()?,
+            None => match read_remote(broker, partition, offset).ok()? {
+                RemoteBatches::Found(bytes) => bytes,
+                RemoteBatches::DeletedBelow(_) => return None,
+            },
+        };
+        let batch = Batches::new(bytes).next()?.ok()?;
         add(found, &batch.view(), &offsets)?;
         let next = batch.view().header().next_offset().get();
         offsets.start = Some(next).filter(|next| *next > offsets.start)?;

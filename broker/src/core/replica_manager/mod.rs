@@ -32,10 +32,10 @@ pub(crate) mod remote;
 mod request_trace;
 pub(crate) mod tasks;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod throttle;
 mod verification;
-mod view;
+pub(crate) mod view;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,16 +1,45 @@
 //! Reports the local replicas for a node's own view. It reads memory only.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use protocol::{TopicId, TopicPartition};
 use replication::partition::FetchIsolation;
 use replication::time::Instant;
+use serde::{Deserialize, Serialize};
 
 use super::ReplicaManager;
+use crate::core::Broker;
 use crate::core::log_manager::Slot;
 use crate::core::metadata_cache::MetadataCache;
 use crate::core::partition::{Partition, Replica};
-use crate::core::view::{Assignment, FollowerView, Leadership, Offsets, ReplicaView, sorted_ids};
+use crate::core::view::{
+    Assignment, FollowerView, Leadership, LocalController, NodeView, Offsets, ReplicaView,
+    sorted_ids,
+};
+
+/// A [`NodeView`], with what its released types have no field for.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct NodeReport {
+    /// The view. A supervisor that reads only this ignores the rest.
+    #[serde(flatten)]
+    pub view: NodeView,
+    /// The local log start offset of each tiered replica, by topic name and partition index.
+    #[serde(default)]
+    pub local_log_starts: BTreeMap<String, BTreeMap<i32, i64>>,
+}
+
+impl NodeReport {
+    /// See [`NodeView::of`].
+    pub fn of(
+        broker: Option<&Broker>,
+        controller: Option<LocalController<'_>>,
+        internal: bool,
+    ) -> NodeReport {
+        let local_log_starts = broker.map(|it| it.replicas.local_log_starts()).unwrap_or_default();
+        NodeReport { view: NodeView::of(broker, controller, internal), local_log_starts }
+    }
+}
 
 /// The inputs that all replicas of one view share.
 struct Context<'a> {
@@ -41,6 +70,22 @@ impl ReplicaManager {
             }
         }
         views
+    }
+
+    fn local_log_starts(&self) -> BTreeMap<String, BTreeMap<i32, i64>> {
+        let mut starts: BTreeMap<String, BTreeMap<i32, i64>> = BTreeMap::new();
+        if self.remote.is_none() {
+            return starts;
+        }
+        for partition in self.online_partitions() {
+            let name = &partition.id().topic_partition;
+            let start = partition.lock().log.local_log_start_offset().get();
+            starts.entry(name.topic.to_string()).or_default().insert(name.partition, start);
+        }
+        let metadata = self.metadata();
+        let settings = self.settings_reader(&metadata);
+        starts.retain(|topic, _| settings.tier(topic).is_enabled);
+        starts
     }
 }
 

@@ -1,6 +1,7 @@
 //! The node's end of the agent link: a private loopback connection to the supervisor of a test
-//! cluster, which carries the node's own view, trace events, the client journal, client faults and
-//! disk faults. It exists only if `highwater.agent.address` is set, and network faults do not affect it.
+//! cluster, which carries the node's own view, trace events, the client journal, and client, disk
+//! and tier faults. It exists only if `highwater.agent.address` is set, and network faults do not
+//! affect it.
 //!
 //! The node sends its token, and the supervisor responds with the state that it has published for
 //! the node. This happens before the node opens its disks, so a restarted node starts with its
@@ -9,6 +10,7 @@
 mod expiry;
 mod journal;
 pub mod link;
+pub(crate) mod tier;
 mod trace;
 mod view;
 

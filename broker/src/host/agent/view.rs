@@ -17,7 +17,8 @@ use crate::core::Broker;
 use crate::core::details::{
     CoordinatorView, MAX_RECORDS, PartitionDetails, RecordView, read_contents, read_records,
 };
-use crate::core::view::{LocalController, NodeView};
+use crate::core::view::LocalController;
+use crate::internal::NodeReport;
 
 /// How long to wait for a controller that is blocked on its disk, before using older metadata.
 const IMAGE_TIMEOUT: Duration = Duration::from_millis(250);
@@ -100,7 +101,7 @@ pub(in crate::host) fn serve_view(
             LocalController { status: *status, image, static_voters: &controller.static_voters }
         });
         let broker = broker.as_ref().and_then(Weak::upgrade);
-        Ok(NodeView::of(broker.as_deref(), local, internal))
+        Ok(NodeReport::of(broker.as_deref(), local, internal))
     });
 }
 

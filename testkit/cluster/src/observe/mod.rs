@@ -7,9 +7,10 @@ mod offsets;
 
 use std::time::Duration;
 
-use broker::core::view::NodeView;
 use broker::host::agent::VIEW;
+use broker::internal::NodeReport;
 use testkit_model::Snapshot;
+use testkit_model::internal::{assemble_reports, describe_tier_fault};
 use testkit_model::snapshot::{LogDir, Node, State};
 
 use crate::agent::Agents;
@@ -48,9 +49,9 @@ impl SnapshotSource {
         };
         let running = self.nodes.iter().filter(|node| node.state == State::Running);
         let running: Vec<NodeId> = running.map(|node| node.id).collect();
-        let views = agents.call_all::<NodeView>(&running, VIEW, &internal, TIMEOUT).into_iter();
+        let views = agents.call_all::<NodeReport>(&running, VIEW, &internal, TIMEOUT).into_iter();
         let views = views.map(|(node, view)| (node, view.map_err(|error| format!("{error:#}"))));
-        Snapshot::assemble(self.nodes, views.collect())
+        assemble_reports(self.nodes, views)
     }
 }
 
@@ -91,6 +92,8 @@ impl Cluster {
                 node.log_dirs.push(dir);
             }
             self.supervisor.describe_disk(&mut node);
+            let fault = self.supervisor.tier_faults.get(&layout.id);
+            describe_tier_fault(&mut node, fault.copied().unwrap_or_default());
             node
         });
         SnapshotSource { nodes: nodes.collect(), agents: self.supervisor.agents().ok().cloned() }

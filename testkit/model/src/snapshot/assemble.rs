@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use broker::core::view::{NodeView, PartitionView, QuorumView, RaftRole, ReplicaView};
+use broker::internal::{NodeReport, RemoteStorageFault};
 
 use super::{
     Follower, HighWatermarkWait, Node, Partition, Quorum, QuorumRole, Replica, Snapshot, Topic,
@@ -61,6 +62,40 @@ impl Snapshot {
             topics: topics.collect(),
         }
     }
+}
+
+/// Like [`Snapshot::assemble`], with the local log start offsets of tiered replicas.
+pub fn assemble_reports(
+    nodes: Vec<Node>,
+    reports: impl Iterator<Item = (NodeId, Result<NodeReport, String>)>,
+) -> Snapshot {
+    let (mut views, mut starts) = (Vec::new(), BTreeMap::new());
+    for (node, report) in reports {
+        let view = report.map(|NodeReport { view, local_log_starts }| {
+            starts.extend((!local_log_starts.is_empty()).then_some((node, local_log_starts)));
+            view
+        });
+        views.push((node, view));
+    }
+    let mut snapshot = Snapshot::assemble(nodes, views);
+    for Topic { name, partitions } in &mut snapshot.topics {
+        for Partition { partition, replicas, removed_replicas, .. } in partitions {
+            for replica in replicas.iter_mut().chain(removed_replicas) {
+                let local = starts.get(&replica.node).and_then(|it| it.get(name)?.get(partition));
+                // The log can change between the two parts of a report.
+                let bounds = replica.log_start.zip(replica.log_end);
+                replica.local_log_start =
+                    local.zip(bounds).map(|(local, (start, end))| start.max(*local).min(end));
+            }
+        }
+    }
+    snapshot
+}
+
+/// Adds a broker's fault of the remote tier to its description.
+pub fn describe_tier_fault(node: &mut Node, fault: RemoteStorageFault) {
+    node.tier_unavailable = fault.is_unavailable;
+    node.tier_latency_ms = Some(fault.latency.as_millis() as u64).filter(|ms| *ms > 0);
 }
 
 /// A leader's own belief is not enough: it takes a while to notice that it has lost its majority.
