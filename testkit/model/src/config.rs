@@ -24,12 +24,13 @@ const RESERVED_PREFIXES: [&str; 5] = ["highwater.", "ssl.", "sasl.", "node.id", 
 const COUNT_LIMITS: [(&str, i64); 3] =
     [("num.partitions", 1000), ("threads", 64), ("replica.fetchers", 64)];
 /// A minimal node, against which the other keys are checked for conflicts. It is never started.
-const NODE: [(&str, &str); 5] = [
+const NODE: [(&str, &str); 6] = [
     ("node.id", "1"),
     ("process.roles", "broker,controller"),
     ("listeners", "PLAINTEXT://127.0.0.1:9092,CONTROLLER://127.0.0.1:9093"),
     ("controller.listener.names", "CONTROLLER"),
     ("controller.quorum.voters", "1@127.0.0.1:9093"),
+    ("rsm.config.dir", "remote-storage"),
 ];
 
 /// The keys that only real nodes use. A final `*` matches any text.
