@@ -172,7 +172,8 @@ impl ReplicaManager {
         let ReadKey(id, query, _) = &key;
         let partition = self.partition(&id.topic_partition, id.topic_id).ok();
         let result = partition.as_ref().filter(|_| now <= deadline).map(|partition| {
-            let read = |()| self.read_remote(remote, partition, *query, max_bytes);
+            let limits = (max_bytes, FetchIsolation::HighWatermark);
+            let read = |()| self.read_remote(remote, partition, *query, limits);
             remote.check_available().and_then(read).unwrap_or_else(|error| {
                 tracing::warn!(partition = %id.topic_partition, %error, "a remote read failed");
                 Found::Failed(ErrorCode::UnknownServerError)
@@ -197,7 +198,7 @@ impl ReplicaManager {
         remote: &RemoteLogManager,
         partition: &Partition,
         query: Query,
-        max_bytes: usize,
+        (max_bytes, uncommitted): (usize, FetchIsolation),
     ) -> Result<Found, RemoteError> {
         // The local log is read first. Whatever it has lost by then is in the listing.
         let replica = partition.lock();
@@ -207,7 +208,7 @@ impl ReplicaManager {
             Query::Records { offset, committed } => {
                 let isolation = match committed {
                     true => FetchIsolation::TransactionCommitted,
-                    false => FetchIsolation::HighWatermark,
+                    false => uncommitted,
                 };
                 let bound = replica.state.last_fetchable_offset(isolation, &facts).offset;
                 let aborted = committed.then(|| log.aborted_transactions(offset, local_start));
@@ -261,7 +262,8 @@ pub enum RemoteBatches {
 }
 
 /// Reads the rest of a remote segment as a consumer would, but at once and despite injected faults.
-/// It stops at the replica's high watermark. The partition must be unlocked.
+/// It ignores the high watermark, which can be below the local log start after a restart or an election.
+/// The partition must be unlocked.
 ///
 /// # Errors
 /// The tier lacks the records, or cannot be read.
@@ -272,7 +274,8 @@ pub fn read_remote(
 ) -> Result<RemoteBatches, String> {
     let remote = broker.replicas.remote.as_ref().ok_or("tiered storage is not enabled")?;
     let query = Query::Records { offset, committed: false };
-    match broker.replicas.read_remote(remote, partition, query, usize::MAX >> 1) {
+    let limits = (usize::MAX >> 1, FetchIsolation::LogEnd);
+    match broker.replicas.read_remote(remote, partition, query, limits) {
         Ok(Found::Records(records)) => Ok(RemoteBatches::Found(records.bytes)),
         Ok(Found::DeletedBelow(start)) => Ok(RemoteBatches::DeletedBelow(start)),
         Ok(other) => Err(format!("unexpected result {other:?}")),
