@@ -310,7 +310,9 @@ impl ReplicaManager {
             };
             slice =
                 Some(Slice::Remote(records.bytes.slice(..records.len_within(limits.max_bytes))));
-            aborted.extend(records.aborted.iter().map(entry));
+            if position.isolation == FetchIsolation::TransactionCommitted {
+                aborted.extend(records.aborted.iter().map(entry));
+            }
         } else if from < end.offset {
             let data = log.read(from, limits.max_bytes, end, limits.min_one_batch)?;
             if data.first_batch_incomplete {
