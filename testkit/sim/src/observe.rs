@@ -108,6 +108,9 @@ impl Simulation {
         if let Some(name) = self.observe_replicas(id, others, &events)? {
             bail!("node {id}: {name} changed, but only the full check noticed");
         }
+        if self.tier.as_ref().is_some_and(|tier| tier.is_reread_due) {
+            self.reread_tier(false);
+        }
         Ok(())
     }
 

@@ -295,9 +295,8 @@ impl Run<'_> {
             self.simulation.run_until("all transactions to complete", timeout, ended)?;
             self.simulation.wait_until_healthy(timeout)?;
         }
+        self.tier_catches_up(timeout)?;
         self.share_groups_reach_the_end(timeout)?;
-        let removed = Simulation::are_deleted_topics_removed;
-        self.simulation.run_until("deleted topics to leave the tier", timeout, removed)?;
         self.simulation.check_everything()?;
         let mut records = 0;
         for index in 0..self.partitions() {

@@ -238,7 +238,7 @@ impl Simulation {
                         _ => RpcOutcome::Broken,
                     };
                     self.observe_share_response(rpc, &response);
-                    self.count_remote_reads(id, &response);
+                    self.observe_fetch_response(id, &response);
                     self.respond(rpc, response);
                 }
                 Action::Abandon(rpc) => self.abandon(rpc),

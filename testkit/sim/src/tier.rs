@@ -22,6 +22,8 @@ pub(super) struct SimTier {
     pub(super) metadata_offsets: BTreeMap<NodeId, Offset>,
     /// The store's sync count when it was last read in full.
     pub(super) checked_syncs: u64,
+    /// A response in this step may stem from a deletion that the checker has not seen.
+    pub(super) is_reread_due: bool,
     pub(super) coverage: TierCoverage,
 }
 

@@ -97,9 +97,8 @@ impl TierChecks for Checker {
         tracker.on_append(&replica.batches, &tier.appended_bytes);
         if tracker.was_tiered && tier.error.is_none() {
             check_served(node, replica, &tier, &mut found);
-            if tier.read_from < tier.local_log_start {
-                check_epochs(node, replica, if is_emptied { "R4" } else { "R2" }, &mut found);
-            }
+            let id = if is_emptied { "R4" } else { "R2" };
+            check_epochs(node, replica, &tier.served, id, &mut found);
             check_producers(node, replica, &tier, &mut found);
         }
         tracker.check_start(node, start_before, log, &tier, &mut found);
@@ -257,10 +256,11 @@ fn check_served(
     }
 }
 
-/// The epoch cache gives every batch its epoch, in both tiers (INV-R2, INV-R4).
+/// The epoch cache gives every remote batch its epoch (INV-R2, INV-R4).
 fn check_epochs(
     node: NodeId,
     replica: &ReplicaTracker,
+    served: &[BatchEntry],
     id: &'static str,
     found: &mut Vec<Violation>,
 ) {
@@ -269,7 +269,7 @@ fn check_epochs(
         let entry = epochs.iter().rfind(|(_, start)| *start < batch.next);
         batch.next > replica.start() && entry.is_none_or(|(epoch, _)| *epoch != batch.epoch)
     };
-    if let Some(BatchEntry { base, epoch, .. }) = replica.batches.iter().find(is_wrong) {
+    if let Some(BatchEntry { base, epoch, .. }) = served.iter().find(is_wrong) {
         let what = format!(
             "broker {node} serves offset {base} in epoch {epoch}, but has epochs {epochs:?}"
         );

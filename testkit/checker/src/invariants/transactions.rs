@@ -245,7 +245,8 @@ fn readable(
             TxnPart::Marker { .. } => false,
             TxnPart::Records => is_committed(batch),
         };
-        let own = batch.records.iter().filter(|record| is_read && record.offset >= from);
+        let own =
+            batch.records.iter().filter(|record| is_read && (from..to).contains(&record.offset));
         records.extend(own.map(super::RecordEntry::value));
     }
     records

@@ -12,7 +12,7 @@ use broker::internal::{RemoteBatches, read_remote};
 use controller::ConfigResource;
 use controller::config::ConfigLayers;
 use protocol::records::BatchView;
-use protocol::{NodeId, Offset, Records, RequestBody, ResponseBody, TopicId};
+use protocol::{ErrorCode, NodeId, Offset, Records, RequestBody, ResponseBody, TopicId};
 use protocol::{TopicIdPartition, TopicPartition};
 use testkit_checker::internal::{Retention, TierChecks, TierFacts};
 use testkit_checker::invariants::LogChange;
@@ -75,6 +75,7 @@ impl Simulation {
     /// Reads every replica's part of the tier again, if `is_forced` or the store has changed.
     pub(super) fn reread_tier(&mut self, is_forced: bool) {
         let Some(tier) = &mut self.tier else { return };
+        tier.is_reread_due = false;
         let syncs = tier.disk.syncs();
         if std::mem::replace(&mut tier.checked_syncs, syncs) == syncs && !is_forced {
             return;
@@ -134,7 +135,7 @@ impl Simulation {
     }
 
     /// Counts the partitions of a response whose first batch is below the node's local log start.
-    pub(crate) fn count_remote_reads(&mut self, id: NodeId, response: &RpcOutcome) {
+    pub(crate) fn observe_fetch_response(&mut self, id: NodeId, response: &RpcOutcome) {
         let (Some(tier), RpcOutcome::Kafka(body)) = (&mut self.tier, response) else { return };
         let is_remote = |topic: (&str, TopicId), index: i32, records: &Records| {
             let name = self.cluster.topic(topic.1).map_or(topic.0, |topic| &topic.name);
@@ -148,6 +149,7 @@ impl Simulation {
             ResponseBody::Fetch(response) => {
                 for topic in &response.responses {
                     for data in &topic.partitions {
+                        tier.is_reread_due |= data.error_code == ErrorCode::OffsetOutOfRange.code();
                         let key = (&*topic.topic, topic.topic_id);
                         if data.records.iter().any(|it| is_remote(key, data.partition_index, it)) {
                             tier.coverage.reads += 1;

@@ -5,13 +5,16 @@ use std::fmt;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use broker::internal::RemoteStorageFault;
+use controller::ConfigResource;
 use protocol::records::BatchBuilder;
-use protocol::{NodeId, Offset};
+use protocol::{NodeId, Offset, TopicPartition, Uuid};
 use storage::Disk;
+use testkit_checker::invariants::Violation;
 use testkit_client::{
-    create_topic_request, delete_topics_request, produce_request, set_config_request,
+    create_topic_request, delete_topics_request, list_offsets_request, produce_request, responses,
+    set_config_request,
 };
 use testkit_model::action::Plane;
 
@@ -30,6 +33,7 @@ const TEMPORARY_TOPIC: &str = "d";
 pub(super) const EAGER_TIERING: [(&str, &str); 2] =
     [("remote.storage.enable", "true"), ("local.retention.ms", "1")];
 const TOPIC_RESOURCE: i8 = 2;
+const LATEST_TIERED: i64 = -5;
 
 type Configs = Vec<(&'static str, i64)>;
 
@@ -148,13 +152,13 @@ impl Generator<'_> {
     }
 
     fn set_up(&mut self) {
-        let (local_ms, local_bytes) = self.pick(&[(1, -2), (300, -2), (1200, -2), (-2, 600)]);
+        let (local_ms, local_bytes) = self.pick(&[(1, -2), (300, -2), (1800, -2), (-2, 500)]);
         self.configs = vec![
             ("segment.ms", self.random.between(200, 1200) as i64),
             ("local.retention.ms", local_ms),
             ("local.retention.bytes", local_bytes),
             ("retention.ms", self.pick(&[-1, -1, -1, 2000, 5000])),
-            ("retention.bytes", self.pick(&[-1, -1, -1, 1200, 3000])),
+            ("retention.bytes", self.pick(&[-1, -1, 700, 1500])),
         ];
         self.add(Duration::ZERO, TierAction::SetUp(self.configs.clone()));
         let end = self.plan.duration + super::SETTLE_TIME;
@@ -318,11 +322,49 @@ impl Run<'_> {
         self.log(action.to_string());
         Ok(())
     }
+
+    /// Checks that deleted topics leave the tier, and that closed segments reach it (INV-L1).
+    pub(super) fn tier_catches_up(&mut self, timeout: Duration) -> Result<()> {
+        let simulation = &mut self.simulation;
+        let removed = Simulation::are_deleted_topics_removed;
+        simulation.run_until("deleted topics to leave the tier", timeout, removed)?;
+        let end = simulation.after(timeout);
+        for index in 0..self.plan.busy_partitions() {
+            while let Some(offset) = simulation.first_uncopied_offset(index)? {
+                if simulation.now() > end {
+                    let what =
+                        format!("{TOPIC}-{index}: offset {offset} is not copied to the tier");
+                    return Err(simulation.failure(Violation { invariant: "L1", what }));
+                }
+                simulation.run_for(Duration::from_millis(200))?;
+            }
+        }
+        Ok(())
+    }
 }
 
 impl Simulation {
+    /// The first offset in a closed segment that the leader should copy, according to ListOffsets.
+    fn first_uncopied_offset(&mut self, index: i32) -> Result<Option<i64>> {
+        let configs = self.cluster.configs(&ConfigResource::topic(TOPIC));
+        let is_set = |key| configs.and_then(|all| all.get(key)).is_some_and(|it| it == "true");
+        if !is_set("remote.storage.enable") || is_set("remote.log.copy.disable") {
+            return Ok(None);
+        }
+        let leader = self.wait_for_leader(TOPIC, index, None)?;
+        let request = list_offsets_request(TOPIC, index, -1, LATEST_TIERED);
+        let (_, last_copied) = responses::of_list_offsets(self.call(leader, 9, request)?)?;
+        let replicas = &self.node(leader).running().context("the leader stopped")?.broker.replicas;
+        let partition = replicas.partition(&TopicPartition::new(TOPIC, index), Uuid::ZERO).ok();
+        Ok(partition.and_then(|partition| {
+            let log = &partition.lock().log;
+            let next = log.log_start_offset().get().max(last_copied + 1);
+            log.segment_base_offsets().any(|base| base.get() > next).then_some(next)
+        }))
+    }
+
     /// Whether every directory in the store belongs to an existing topic.
-    pub(super) fn are_deleted_topics_removed(&self) -> bool {
+    fn are_deleted_topics_removed(&self) -> bool {
         let dirs = self.tier.iter().flat_map(|tier| tier.disk.list(Path::new(TIER_DIR)).ok());
         dirs.flatten()
             .all(|dir| self.cluster.topics().any(|it| dir.name.ends_with(&it.id.to_string())))
