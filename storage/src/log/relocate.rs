@@ -56,6 +56,7 @@ struct Position {
     end: Offset,
     epochs: Vec<(LeaderEpoch, Offset)>,
     removal: Option<super::Removal>,
+    tiered_below: Option<Offset>,
     /// The log's entry in each checkpoint file of its log directory.
     checkpoints: [(&'static str, Option<Offset>); 4],
 }
@@ -270,7 +271,8 @@ impl<D: Disk> Log<D> {
             (checkpoint::LOG_START_OFFSETS, self.checkpointed_log_start()),
             (checkpoint::CLEANER_OFFSETS, self.cleaner_offset),
         ];
-        copy.planned = Some(Position { end, epochs, removal: self.removal, checkpoints });
+        let (removal, tiered_below) = (self.removal, self.tiered_below);
+        copy.planned = Some(Position { end, epochs, removal, tiered_below, checkpoints });
         self.move_progress(copy)
     }
 
@@ -301,7 +303,12 @@ impl<D: Disk> Log<D> {
     pub fn switch_to(&mut self, copy: &mut LogMove) -> Result<bool> {
         self.check_not_interrupted()?;
         let is_caught_up = self.plan_move(copy).is_caught_up;
-        let is_durable = |synced: &Position| is_caught_up && synced.end >= self.recovery_point;
+        // A power loss must not keep a local deletion and lose its marker.
+        let is_durable = |synced: &Position| {
+            is_caught_up
+                && synced.end >= self.recovery_point
+                && synced.tiered_below == self.tiered_below
+        };
         let Some(synced) = copy.synced.clone().filter(is_durable) else { return Ok(false) };
         copy.copy(u64::MAX)?;
         if self.move_progress(copy).copied_bytes != self.size_bytes() {

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
 use protocol::{FileRegion, LeaderEpoch, Offset, TopicPartition};
+use replication::LeaderEpochCache;
 use replication::time::Now;
 
 use super::{Log, OpenLog, remove_partition_dir};
@@ -176,6 +177,32 @@ impl<D: Disk> Log<D> {
     pub(super) fn remove_marker(&mut self) -> Result<()> {
         let Some(offset) = self.tiered_below.take() else { return Ok(()) };
         remove_if_exists(&self.disk, &marker_path(&self.dir, offset)).map(drop)
+    }
+
+    /// Reads the epochs of the first local batches if the cache lacks them, because no remote segment
+    /// would match there. A crash can undo a deletion of records and keep that of their epochs.
+    ///
+    /// # Errors
+    /// Returns an error on storage failure.
+    #[doc(hidden)]
+    pub fn complete_epochs(&mut self) -> Result<()> {
+        let known = self.epochs.earliest().map_or(self.log_end_offset(), |it| it.start_offset);
+        if known <= self.local_log_start_offset() {
+            return Ok(());
+        }
+        self.check_not_interrupted()?;
+        let mut epochs = LeaderEpochCache::new();
+        self.for_each_batch(self.segments[0].base_offset(), known, |_, _, header| {
+            let epoch = header.partition_leader_epoch().max(LeaderEpoch(0));
+            epochs.assign(epoch, header.base_offset());
+            Ok(true)
+        })?;
+        for entry in self.epochs.entries() {
+            epochs.assign(entry.epoch, entry.start_offset);
+        }
+        epochs.truncate_from_start(self.log_start_offset);
+        self.epochs = epochs;
+        Ok(())
     }
 
     /// The prefix below `offset`, which must be in the local log and committed.

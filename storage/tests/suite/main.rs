@@ -22,4 +22,5 @@ mod recovery;
 mod removal;
 mod replacement;
 mod retention;
+mod tiered;
 mod truncation;

@@ -10,6 +10,7 @@ use storage::{DynDisk, Identity, LoadOptions, Log, LogDir, LogMove, Result};
 use crate::common::{
     append, append_records, epochs, marker, now, partition, producer_batch, read_all, small,
 };
+use crate::tiered::{copy_all, delete_local};
 
 const TOPIC_ID: Uuid = Uuid([7; 16]);
 
@@ -127,6 +128,22 @@ fn a_crash_at_any_step_leaves_one_log_with_every_promised_record() {
             return assert_eq!(read_all(&log, Offset::ZERO), kept.written);
         }
     }
+}
+
+#[test]
+fn a_moved_log_keeps_its_records_in_the_remote_tier() {
+    let (tier, disk) = (SimDisk::new(), SimDisk::new());
+    let ([_, to], mut log) = source_log(&disk);
+    let mut copy = log.begin_move(&to);
+    catch_up(&log, &mut copy).expect("copied");
+    copy_all(&tier, &mut log, 2).and_then(|()| delete_local(&tier, &disk, &mut log)).unwrap();
+    assert!(!log.switch_to(&mut copy).expect("checked"), "the copy's marker is not durable");
+    catch_up(&log, &mut copy).expect("copied again");
+    assert!(log.switch_to(&mut copy).expect("switched"));
+    copy.sync_switch().expect("synced");
+    let (_, logs) = restart(&disk.after_crash(Crash::LoseUnsynced), [true; 2]);
+    let starts = (logs[0].log_start_offset(), logs[0].local_log_start_offset());
+    assert_eq!((logs[0].dir(), starts), (Path::new("/b/t-0"), (Offset(0), Offset(43))));
 }
 
 #[test]

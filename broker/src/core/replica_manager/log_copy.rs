@@ -193,8 +193,17 @@ impl ReplicaManager {
         let (why, log_end) = (Why::BelowLeaderLogStart, LogOffsetMetadata::message_only(start));
         let emptied = LogFacts { log_start: start, log_end, first_unstable: None };
         let mut effects = replica.state.on_truncated(&emptied, why);
+        // A tiered log keeps the records below `start`, so it has only lost a tail.
+        let kept = if replica.log.log_start_offset() < start { from.min(start) } else { from };
         if !is_unused {
-            let event = Event::TruncatedFully { partition: name.clone(), from, to: start, why };
+            let partition = name.clone();
+            effects
+                .events
+                .insert(0, Event::TruncatedFully { partition, from: kept, to: start, why });
+        }
+        if kept < from {
+            let (partition, why) = (name.clone(), Why::CommonEpochEnd);
+            let event = Event::Truncated { partition, from, to: kept, complete: true, why };
             effects.events.insert(0, event);
         }
         effects.events.extend((start < end).then(|| Event::AppendedAsFollower {

@@ -230,9 +230,8 @@ impl ReplicaManager {
             if partition.is_removed() {
                 return Ok(None);
             }
-            if partition.lock().log.has_unflushed_segments() {
-                files.flush(FlushScope::Rolled)?;
-            }
+            partition.lock().untracked().log.complete_epochs()?;
+            files.flush(FlushScope::Rolled)?;
             let mut replica = partition.lock();
             if replica.state.is_offline() {
                 return Ok(None);

@@ -9,3 +9,4 @@ mod dir_failures;
 mod letter_case;
 mod slow_disk;
 mod throttle;
+pub(crate) mod tiering;

@@ -9,6 +9,7 @@ use protocol::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, TopicPartition};
 
 use super::*;
 use crate::core::partition::Partition;
+use crate::core::replica_manager::tests::tiering::{Tiered, advance};
 
 impl Fixture {
     fn log(&self) -> Arc<Partition> {
@@ -51,6 +52,35 @@ fn f09_the_region_has_only_the_batches_with_acquired_records() {
     assert_eq!(member.acknowledge(&[(4, 4, &[RELEASE])]), ErrorCode::None);
     let response = member.fetch(|request| request.max_records = 1);
     assert_eq!((acquired(&response), batches(&response)), ("0:4-4x2".into(), vec![3]));
+}
+
+#[test]
+fn records_in_the_remote_tier_are_acquired_without_the_aborted_ones() {
+    let tiered = Tiered::empty();
+    let fixture = Fixture::on(tiered.broker, 1);
+    fixture.configure("share.isolation.level", "read_committed");
+    let mut member = fixture.member("a");
+    let set = |key, value| fixture.broker.set_config(2, "t", key, value);
+    set("remote.storage.enable", "true");
+    set("local.retention.bytes", "0");
+    let log = fixture.log();
+    let mut replica = log.lock();
+    let stamp = ProducerStamp { id: ProducerId(7), epoch: ProducerEpoch(0), base_sequence: 0 };
+    let mut builder = BatchBuilder::new(Offset::ZERO).producer(stamp).transactional();
+    builder.append(NOW_MS, None, Some(b"v"), []).unwrap();
+    let (options, now) =
+        (storage::LeaderAppendOptions::CLIENT, fixture.broker.core.host.clock.now());
+    replica.log.append_as_leader(&builder.build().unwrap(), LeaderEpoch(5), options, now).unwrap();
+    drop(replica);
+    fixture.produce(0, &[2]);
+    log.lock().log.roll(now).unwrap();
+    fixture.end_transaction(7, false);
+    advance(&fixture.broker, 1_000);
+    assert_eq!(log.lock().log.local_log_start_offset(), Offset(4));
+    member.poll(|_| {});
+    assert!(member.is_waiting());
+    advance(&fixture.broker, 0);
+    assert_eq!(acquired(&member.response()), "0:1-2x1");
 }
 
 #[test]
