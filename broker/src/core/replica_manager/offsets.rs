@@ -190,6 +190,7 @@ impl ReplicaManager {
             self.remote.is_some() && self.settings_reader(&self.metadata()).tier(topic).is_enabled
         };
         let tiered_end = || tiered(facts.log_end.offset)?.end();
+        let visible = |offset| replica.state.admit_found_offset(offset, query.isolation, &facts);
         let (found, oldest_ms) = match query.timestamp {
             special::EARLIEST => return at(Some(start)),
             special::EARLIEST_LOCAL => return at(Some(local_start)),
@@ -203,9 +204,9 @@ impl ReplicaManager {
             special::LATEST_TIERED | special::EARLIEST_PENDING_UPLOAD if !is_tiered() => {
                 return at(None);
             }
-            special::LATEST_TIERED => return at(tiered_end().map(|end| end - 1)),
+            special::LATEST_TIERED => return at(visible(tiered_end().map(|end| end - 1))?),
             special::EARLIEST_PENDING_UPLOAD => {
-                return at(tiered_end().or((start == local_start).then_some(start)));
+                return at(visible(tiered_end().or((start == local_start).then_some(start)))?);
             }
             special::MAX_TIMESTAMP => {
                 let found = log.max_timestamp()?;
