@@ -26,6 +26,12 @@ fn share_group_responses_match_those_of_a_live_broker() -> Result<()> {
     compare_with_live_broker(Suite::with_share_groups()?)
 }
 
+#[test]
+#[ignore = "needs Java and Kafka"]
+fn tiered_storage_responses_match_those_of_a_live_broker() -> Result<()> {
+    compare_with_live_broker(Suite::with_tiered_storage()?)
+}
+
 fn compare_with_live_broker(suite: Suite) -> Result<()> {
     let record = should_record()?;
     ensure!(!(record && suite.is_filtered()), "a recording covers every case; unset COMPARE");

@@ -2,7 +2,8 @@
 //!
 //! The requests are in `cases/`, Kafka's recorded responses in `testdata/kafka-responses`, and the
 //! deliberate differences in `known.txt`. After changing a case, run [`recording::RECORD_COMMAND`].
-//! Share groups have their own broker, `share_cases/` and `known_with_share_groups.txt`.
+//! Share groups have their own broker, `share_cases/` and `known_with_share_groups.txt`, and so
+//! does tiered storage, with `tiered_cases/` and `known_with_tiered_storage.txt`.
 //!
 //! `COMPARE=text` compares only the sequences whose name contains `text`. Earlier sequences still
 //! run, because they leave state behind that the responses reflect.
@@ -37,6 +38,11 @@ fn responses_match_those_recorded_from_kafka() -> Result<()> {
 #[test]
 fn share_group_responses_match_those_recorded_from_kafka() -> Result<()> {
     compare_with_recording(&Suite::with_share_groups()?)
+}
+
+#[test]
+fn tiered_storage_responses_match_those_recorded_from_kafka() -> Result<()> {
+    compare_with_recording(&Suite::with_tiered_storage()?)
 }
 
 fn compare_with_recording(suite: &Suite) -> Result<()> {

@@ -19,12 +19,16 @@ const ZERO: &str = "AAAAAAAAAAAAAAAAAAAAAA";
 
 /// Maps cluster-specific strings to their placeholder names.
 #[derive(Clone, Debug, Default)]
-pub struct Normalizer(Vec<(String, String)>);
+pub struct Normalizer {
+    names: Vec<(String, String)>,
+    /// Whether message texts are left as they are.
+    pub keeps_messages: bool,
+}
 
 impl Normalizer {
     pub fn add(&mut self, text: &str, name: &str) {
-        if !text.is_empty() && !self.0.iter().any(|(known, _)| known == text) {
-            self.0.push((text.to_owned(), name.to_owned()));
+        if !text.is_empty() && !self.names.iter().any(|(known, _)| known == text) {
+            self.names.push((text.to_owned(), name.to_owned()));
         }
     }
 
@@ -50,11 +54,11 @@ impl Normalizer {
     }
 
     fn text(&self, name: &str, text: &str) -> String {
-        if FREE_TEXT.contains(&name) && !text.is_empty() {
+        if FREE_TEXT.contains(&name) && !text.is_empty() && !self.keeps_messages {
             return "<text>".into();
         }
         let mut shown = text.to_owned();
-        for (known, name) in &self.0 {
+        for (known, name) in &self.names {
             if shown.contains(known.as_str()) {
                 shown = shown.replace(known.as_str(), &format!("<{name}>"));
             }

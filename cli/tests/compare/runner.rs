@@ -257,7 +257,9 @@ impl Run<'_> {
         if call.options.hidden {
             self.last = response;
         } else {
+            self.runner.normalizer.keeps_messages = call.options.verbatim;
             self.record(label, body, response, &call.options.except);
+            self.runner.normalizer.keeps_messages = false;
         }
         Ok(())
     }

@@ -40,6 +40,15 @@ const SHARE_SETTINGS: [(&str, &str); 7] = [
     ("group.share.max.session.timeout.ms", "600000"),
 ];
 
+/// Added for tiered storage. Tasks run often, and no read times out on a slow machine.
+const TIERED_SETTINGS: [(&str, &str); 5] = [
+    ("remote.log.storage.system.enable", "true"),
+    ("remote.log.manager.task.interval.ms", "30"),
+    ("remote.fetch.max.wait.ms", "5000"),
+    ("log.retention.check.interval.ms", "30"),
+    ("log.initial.task.delay.ms", "0"),
+];
+
 type Settings = Vec<(&'static str, &'static str)>;
 
 /// One broker's outcomes, by sequence name.
@@ -87,6 +96,13 @@ impl Suite {
     /// The cases for share groups, which get their own broker. `COMPARE` does not apply to them.
     pub fn with_share_groups() -> Result<Suite> {
         Suite::with_share_settings("share_cases", include_str!("known_with_share_groups.txt"))
+    }
+
+    /// The cases for tiered storage, which get their own broker. `COMPARE` does not apply to them.
+    pub fn with_tiered_storage() -> Result<Suite> {
+        let settings = [&SETTINGS[..], &SHARE_SETTINGS, &TIERED_SETTINGS].concat();
+        let known = include_str!("known_with_tiered_storage.txt");
+        Suite::of(read_sources("tiered_cases", &settings)?, known, settings, "")
     }
 
     fn with_share_settings(directory: &str, known: &'static str) -> Result<Suite> {

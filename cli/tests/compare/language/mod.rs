@@ -23,6 +23,7 @@
 //! | `for X in LIST` | repeats the step |
 //! | `except NAME, NAME` | excludes fields from the comparison |
 //! | `hidden` | excludes the whole response |
+//! | `verbatim` | also compares the text of error messages |
 //! | `until PATH is VALUE` | retries until the response has that value |
 //! | `silent` | expects no response |
 //! | `written as N` | encodes the request in version N, whichever version the header states |
@@ -87,6 +88,7 @@ pub struct Options {
     pub except: Vec<String>,
     pub hidden: bool,
     pub silent: bool,
+    pub verbatim: bool,
     pub until: Option<(Path, Expression)>,
     pub written_as: Option<i16>,
 }

@@ -281,6 +281,7 @@ impl Parser {
                 "for" => options.loops.push(self.repeat()?),
                 "hidden" => options.hidden = true,
                 "silent" => options.silent = true,
+                "verbatim" => options.verbatim = true,
                 "except" => {
                     options.except.push(self.word()?);
                     while self.accept(",") {
