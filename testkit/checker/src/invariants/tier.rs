@@ -158,6 +158,8 @@ pub(super) struct TierTracker {
     highest_position: i64,
     /// The highest offset at which a replica's records have started.
     highest_start: Offset,
+    /// That offset on the leader of each epoch.
+    leader_starts: BTreeMap<LeaderEpoch, Offset>,
 }
 
 impl TierTracker {
@@ -203,16 +205,31 @@ impl TierTracker {
         };
         let start = replica.start();
         self.highest_start = self.highest_start.max(start);
-        if !self.was_tiered || tier.is_topic_deleted || replica.facts.compacts || start <= from {
-            return;
+        if self.was_tiered && !tier.is_topic_deleted && !replica.facts.compacts && start > from {
+            let passed = &batches[batches.partition_point(|batch| batch.next <= from)..];
+            found.extend(self.first_retained(node, passed, start, tier.wall_clock_ms));
         }
-        let passed = batches[batches.partition_point(|batch| batch.next <= from)..].iter();
-        let dropped_below = self.disabled_below.min(self.highest_local_start);
-        for batch in passed.take_while(|batch| batch.base < start) {
+        if replica.facts.is_leader {
+            self.leader_starts.insert(replica.facts.leader_epoch, start);
+        }
+    }
+
+    /// Reports the first batch below `start` that nothing allows to be deleted.
+    fn first_retained(
+        &self,
+        node: NodeId,
+        batches: &[BatchEntry],
+        start: Offset,
+        wall_clock_ms: i64,
+    ) -> Option<Violation> {
+        let allowed = self.requested_below.max(self.disabled_below.min(self.highest_local_start));
+        for batch in batches.iter().take_while(|batch| batch.base < start) {
+            // A later leader's deletion also covers the records that its history has abandoned.
+            let later_starts = self.leader_starts.range(batch.epoch..).map(|(_, start)| *start);
             let newest_ms = batch.records.iter().map(|record| record.timestamp_ms).max();
-            let age_ms = tier.wall_clock_ms.saturating_sub(newest_ms.unwrap_or(i64::MIN));
+            let age_ms = wall_clock_ms.saturating_sub(newest_ms.unwrap_or(i64::MIN));
             let later_bytes = self.position(batch).map_or(0, |end| self.highest_position - end);
-            if batch.next.min(start) > self.requested_below.max(dropped_below)
+            if batch.next.min(start) > later_starts.fold(allowed, Offset::max)
                 && self.retention_ms.is_none_or(|limit| age_ms <= limit)
                 && self.retention_bytes.is_none_or(|limit| later_bytes < limit)
             {
@@ -223,9 +240,10 @@ impl TierTracker {
                     self.retention_ms.unwrap_or(-1),
                     self.retention_bytes.unwrap_or(-1)
                 );
-                return found.push(violation("R3", what));
+                return Some(violation("R3", what));
             }
         }
+        None
     }
 }
 

@@ -93,6 +93,22 @@ fn an_operator_allows_only_the_deletion_that_was_requested() {
 }
 
 #[test]
+fn a_leaders_deletion_covers_abandoned_records_but_not_those_of_later_epochs() {
+    for (epoch, expected) in [(0, &[][..]), (2, &["R3"])] {
+        let mut checker = tiered(Retention { ms: 999, ..KEEP_ALL }, &log());
+        checker.allow_unclean_elections();
+        on_leader(&mut checker, 1, serving(&log()[1..2]));
+        let mut recent = batch(0, epoch, "other");
+        recent.records[0].timestamp_ms = 1000;
+        let adopted = ReplicaFacts { log_start: Offset(1), ..follower(1, 1) };
+        for snapshot in [(follower(0, 1), appended(&[recent])), (adopted, LogChange::default())] {
+            checker.on_tiered_replica(FOLLOWER, &partition(), snapshot, TierFacts::default());
+        }
+        assert_eq!(violated(&checker), expected);
+    }
+}
+
+#[test]
 fn a_restart_must_not_take_the_local_log_start_for_the_log_start() {
     let mut checker = tiered(KEEP_ALL, &log());
     let facts = ReplicaFacts { log_start: Offset(2), ..follower(3, 3) };
