@@ -9,7 +9,7 @@ use crate::removal;
 
 const LOCAL_LOG_START_TAG: u32 = removal::TAG + 2;
 
-/// Accompanies `OFFSET_MOVED_TO_TIERED_STORAGE` (R04). Kafka's follower asks for these values with
+/// Accompanies `OFFSET_MOVED_TO_TIERED_STORAGE` (R04). Kafka's follower requests these values with
 /// ListOffsets and OffsetForLeaderEpoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LocalLogStart {

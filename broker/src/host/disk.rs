@@ -52,7 +52,8 @@ impl DiskWorkers for RealDiskWorkers {
 /// One step of a job. Returns the deadline for the next, if there is one.
 type Job = fn(&ReplicaManager) -> Option<Instant>;
 
-/// Starts the flusher, log maintenance, the log cleaner and the remote log manager. They end when `stopped` is set.
+/// Starts the flusher, log maintenance, the log cleaner and the remote log manager. They end when
+/// `stopped` is set.
 pub(super) fn start(
     core: &Arc<Broker>,
     group: &TaskGroup,

@@ -49,7 +49,7 @@ impl<D: Disk> Log<D> {
     /// one batch, whatever its size. Empty when `offset` is at or above `upper_bound`.
     ///
     /// # Errors
-    /// [`LogError::OffsetOutOfRange`] outside `[log_start_offset, log_end_offset]`; a storage failure.
+    /// [`LogError::OffsetOutOfRange`] outside the local log; a storage failure.
     pub fn read(
         &self,
         offset: Offset,
@@ -151,7 +151,7 @@ impl<D: Disk> Log<D> {
     /// Returns the position of the batch that contains `offset`, or of the next batch.
     ///
     /// # Errors
-    /// [`LogError::OffsetOutOfRange`] outside `[log_start_offset, log_end_offset]`, or a storage
+    /// [`LogError::OffsetOutOfRange`] outside the local log, or a storage
     /// failure.
     pub fn offset_metadata(&self, offset: Offset) -> Result<LogOffsetMetadata> {
         self.check_not_interrupted()?;

@@ -1,5 +1,5 @@
 //! One segment in the remote tier: its summary, how much of it belongs to a replica's log (R03), and
-//! read-only access to its files.
+//! reads of its files.
 
 use std::io;
 use std::path::PathBuf;

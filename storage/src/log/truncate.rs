@@ -20,7 +20,8 @@ impl<D: Disk> Log<D> {
     /// Removes all records at or above `target`. Returns true if any were removed. A batch that
     /// straddles `target` is removed entirely, so the log may end below it.
     ///
-    /// If `target` is below the first segment, the log is emptied and restarts there.
+    /// If `target` is below the first segment, the log is emptied and restarts there, or at its log
+    /// start offset if that is lower.
     ///
     /// # Errors
     /// Returns an error on storage failure.

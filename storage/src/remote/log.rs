@@ -121,7 +121,7 @@ impl RemoteLog {
         &self,
         max_bytes: usize,
         bound: Offset,
-        local: Vec<AbortedTransaction>,
+        local: &[AbortedTransaction],
         now: Now,
     ) -> Result<RemoteRecords> {
         // Only a segment that was once compacted can have no record in its span.

@@ -3,6 +3,7 @@
 //! | path in a partition's directory | meaning |
 //! |---|---|
 //! | `<base>-<end>-<leader epoch>` | a segment, as copied by the leader of that epoch |
+//! | the same with `-2` | that leader's second copy, because the first is unreadable |
 //! | the same with `.tmp` | a copy that is in progress, or that a crash has interrupted |
 //! | the same with `.deleted` | a deletion that is in progress |
 //! | `<leader epoch>-<offset>.leader` | this leader may have deleted the segments below the offset (R05) |
@@ -37,9 +38,9 @@ pub fn topic_dir(root: &Path, topic: &str, id: TopicId) -> PathBuf {
 }
 
 /// A name in a partition's directory.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, Debug)]
 enum Entry {
-    Segment(Offset, Offset, LeaderEpoch),
+    Segment(Offset, Offset),
     Copying(LeaderEpoch),
     Deleting,
     Leader(LeaderEpoch, Offset),
@@ -51,11 +52,9 @@ impl Entry {
         let numbers: Vec<i64> = stem.split('-').map(|it| it.parse().ok()).collect::<Option<_>>()?;
         let epoch = |number: i64| i32::try_from(number).ok().map(LeaderEpoch);
         Some(match (suffix, &numbers[..]) {
-            ("", &[base, end, of]) if base < end => {
-                Entry::Segment(Offset(base), Offset(end), epoch(of)?)
-            }
-            (files::TEMPORARY, &[_, _, of]) => Entry::Copying(epoch(of)?),
-            (files::DELETED, &[_, _, _]) => Entry::Deleting,
+            ("", &[base, end, _, ..]) if base < end => Entry::Segment(Offset(base), Offset(end)),
+            (files::TEMPORARY, &[_, _, of, ..]) => Entry::Copying(epoch(of)?),
+            (files::DELETED, &[_, _, _, ..]) => Entry::Deleting,
             ("leader", &[of, offset]) => Entry::Leader(epoch(of)?, Offset(offset)),
             _ => return None,
         })
@@ -68,7 +67,8 @@ pub struct Listing {
     disk: DynDisk,
     dir: PathBuf,
     entries: Vec<(Entry, String)>,
-    segments: BTreeMap<Entry, Arc<RemoteSegment>>,
+    /// By name, which sorts them by base offset.
+    segments: BTreeMap<String, Arc<RemoteSegment>>,
     /// Whether `segments` lacks one of the entries.
     is_partial: bool,
 }
@@ -113,10 +113,10 @@ impl Listing {
         let entries: Vec<_> = parsed.collect();
         let (mut segments, mut is_partial) = (BTreeMap::new(), false);
         for (entry, name) in &entries {
-            let Entry::Segment(base, end, _) = *entry else { continue };
+            let Entry::Segment(base, end) = *entry else { continue };
             let load = || RemoteSegment::load(disk, dir.join(name), (base, end), now).map(Arc::new);
-            match known.and_then(|it| it.segments.get(entry)).cloned().map_or_else(load, Ok) {
-                Ok(segment) => drop(segments.insert(*entry, segment)),
+            match known.and_then(|it| it.segments.get(name)).cloned().map_or_else(load, Ok) {
+                Ok(segment) => drop(segments.insert(name.clone(), segment)),
                 Err(error) => {
                     tracing::warn!(%error, "cannot read a remote segment");
                     is_partial = true;
@@ -141,7 +141,7 @@ impl Listing {
     /// The end of the last segment of any history.
     pub fn end(&self) -> Offset {
         let ends = self.entries.iter().filter_map(|(entry, _)| match entry {
-            Entry::Segment(_, end, _) => Some(*end),
+            Entry::Segment(_, end) => Some(*end),
             _ => None,
         });
         ends.max().unwrap_or_default()
@@ -172,7 +172,7 @@ impl Listing {
                 }
                 Entry::Deleting => remove_partition_dir(disk, &path)?,
                 Entry::Copying(epoch) if epoch <= leader_epoch => self.delete(&path)?,
-                Entry::Segment(_, end, _) if end <= start => self.delete(&path)?,
+                Entry::Segment(_, end) if end <= start => self.delete(&path)?,
                 _ => {}
             }
         }
@@ -207,7 +207,9 @@ impl Listing {
     /// A storage failure, or the local segment is corrupt or gone.
     pub fn copy(&self, upload: &Upload, leader_epoch: LeaderEpoch, now: Now) -> Result<Copied> {
         let (base, end) = (upload.prefix.offset.get(), upload.end.get());
-        let path = self.dir.join(format!("{base:020}-{end:020}-{leader_epoch}"));
+        let name = format!("{base:020}-{end:020}-{leader_epoch}");
+        let is_taken = self.entries.iter().any(|(_, other)| *other == name);
+        let path = self.dir.join(if is_taken { name + "-2" } else { name });
         upload.write(&self.disk, path.with_extension(files::TEMPORARY), now)?;
         Ok(Copied { disk: self.disk.clone(), path })
     }

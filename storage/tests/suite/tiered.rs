@@ -95,7 +95,7 @@ fn read_both(tier: &SimDisk, log: &Log) -> Vec<u8> {
     while next < local_start {
         let remote = select(tier, log, next, local_start);
         assert_eq!(remote.coverage(local_start), Coverage::Complete);
-        let read = remote.read(usize::MAX, local_start, Vec::new(), now(0)).unwrap();
+        let read = remote.read(usize::MAX, local_start, &[], now(0)).unwrap();
         next = Offset(records(&read.bytes).last().unwrap().0 + 1);
         bytes.extend_from_slice(&read.bytes);
     }
@@ -173,6 +173,18 @@ fn r01_records_whose_deletion_a_crash_has_undone_are_copied_with_their_epochs() 
 }
 
 #[test]
+fn r01_a_damaged_remote_segment_is_copied_again() {
+    let (tier, disk) = (SimDisk::new(), SimDisk::new());
+    let mut log = sample(&disk);
+    let before = state(&tier, &log);
+    copy_all(&tier, &mut log, 2).unwrap();
+    tier.remove_file(&tier.files(Path::new("/tier"), ".timeindex")[0].0).unwrap();
+    assert_eq!(tiered_end(&tier, &log), Offset::ZERO);
+    copy_all(&tier, &mut log, 2).and_then(|()| delete_local(&tier, &disk, &mut log)).unwrap();
+    assert_eq!(state(&tier, &log), before);
+}
+
+#[test]
 fn r01_a_corrupt_segment_is_not_copied() {
     let (tier, disk) = (SimDisk::new(), SimDisk::new());
     let mut log = sample(&disk);
@@ -210,7 +222,7 @@ fn r03_only_the_common_part_of_an_abandoned_segment_belongs_to_the_log() {
     assert_eq!(state(&tier, &new), before);
     let aborted = |log: &Log| {
         let remote = select(&tier, log, Offset::ZERO, Offset(40));
-        remote.read(1, Offset(40), Vec::new(), now(0)).unwrap().aborted.len()
+        remote.read(1, Offset(40), &[], now(0)).unwrap().aborted.len()
     };
     assert_eq!((aborted(&old), aborted(&new)), (1, 0));
     let find = |timestamp| {

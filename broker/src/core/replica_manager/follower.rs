@@ -298,9 +298,11 @@ impl ReplicaAccess for ReplicaManager {
         let appended = self.append_locked(&mut replica, &data, &bytes);
         let done = appended.and_then(|appended| {
             let facts = replica.facts();
+            // A new leader's high watermark can be stale, but only committed records leave the local log.
+            let high_watermark = data.high_watermark.max(replica.log.local_log_start_offset());
             let effects = replica.state.on_fetch_response(
                 data.leader_epoch,
-                data.high_watermark,
+                high_watermark,
                 data.log_start_offset,
                 &facts,
             );

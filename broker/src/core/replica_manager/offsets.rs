@@ -185,10 +185,7 @@ impl ReplicaManager {
             })))
         };
         let tiered = |end| partition.listing().map(|it| it.select(log.epochs(), start, end));
-        let is_tiered = || {
-            let topic = &query.partition.topic;
-            self.remote.is_some() && self.settings_reader(&self.metadata()).tier(topic).is_enabled
-        };
+        let is_tiered = || self.tier_settings(partition).is_some_and(|it| it.is_enabled);
         let tiered_end = || tiered(facts.log_end.offset)?.end();
         let visible = |offset| replica.state.admit_found_offset(offset, query.isolation, &facts);
         let (found, oldest_ms) = match query.timestamp {

@@ -159,7 +159,7 @@ impl<'a> ReadPass<'a> {
             FetchWait::Partitions(_) => (false, false),
         };
         if !self.awaited.is_empty() && self.total_bytes == 0 {
-            // As in Kafka, even a fetch that asks not to wait does so for the tier.
+            // As in Kafka, even a fetch with a maximum wait of zero waits for the tier.
             return self.respond_now;
         }
         self.respond_now

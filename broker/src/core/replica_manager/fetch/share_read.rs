@@ -204,7 +204,7 @@ impl ReplicaManager {
     }
 
     /// The bytes at `position` that count towards `min_bytes`, or `None` if a read would fail. It
-    /// acquires nothing, so a delayed fetch can use it as its condition.
+    /// at most queues a remote read, so a delayed fetch can use it as its condition.
     pub(crate) fn share_bytes_available(
         &self,
         partition: &Partition,
@@ -306,7 +306,9 @@ impl ReplicaManager {
             let records = match self.take_remote_read(&key, max_batch_bytes) {
                 Some(Found::Records(records)) => records,
                 Some(Found::Failed(error)) => return Err(ReadError::Refused(error)),
-                _ => return Ok(None),
+                // The leader is about to raise its log start offset.
+                Some(_) => return Err(ReadError::Refused(ErrorCode::OffsetNotAvailable)),
+                None => return Ok(None),
             };
             slice =
                 Some(Slice::Remote(records.bytes.slice(..records.len_within(limits.max_bytes))));

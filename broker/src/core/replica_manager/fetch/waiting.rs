@@ -1,5 +1,6 @@
 //! The operations in the fetch purgatory: fetches, the share fetches of the layer above, and lookups in
-//! the remote tier. All wait under the same key for a change to a log, so share groups add no work to an append.
+//! the remote tier. All wait under the same key for a change to a log, so share groups add no
+//! work to an append.
 
 use std::fmt;
 

@@ -30,13 +30,12 @@ impl ReplicaManager {
     ) -> Result<bool, ReplicaError> {
         let name = &partition.id().topic_partition;
         // With older metadata, this replica would take tiering to be off and drop the remote records.
-        if !self.settings_reader(&self.metadata()).tier(&name.topic).is_enabled {
+        if !self.tier_settings(partition).is_some_and(|settings| settings.is_enabled) {
             return Err(ReplicaError::NotNow("the topic is not tiered here yet".to_owned()));
         }
         let replica = partition.lock();
         let query = Query::Prefix(local.offset, local.previous_epoch);
         let key = ReadKey::new(partition, &replica, query);
-        let (dir, config) = (replica.log.dir().to_owned(), replica.log.config().clone());
         drop(replica);
         let prefix = match self.take_remote_read(&key, 0) {
             None => {
@@ -48,9 +47,17 @@ impl ReplicaManager {
             Some(_) => return Err(ReplicaError::NotNow("cannot read the remote tier".to_owned())),
         };
         self.change_copy(partition, leader_epoch, |slot| {
-            *slot = None;
+            let replica = partition.lock();
+            let (dir, config) = (replica.log.dir().to_owned(), replica.log.config().clone());
+            // A log that was once compacted keeps its removal offset (T13).
+            let reported = slot.take().map(|copy| copy.progress.source().compaction.removal_offset);
+            let removal = reported.unwrap_or_default().max(replica.log.removal_offset());
+            drop(replica);
             let (of, start) = ((name.clone(), config), (log_start, &prefix));
-            let log = restore_copy(self.logs.disk(), &dir, of, start, self.now())?;
+            let mut log = restore_copy(self.logs.disk(), &dir, of, start, self.now())?;
+            let adopted = log.begin_adoption(leader_epoch, removal);
+            adopted.write()?;
+            log.complete_adoption(&adopted);
             let source = CopySource::unbounded(leader_epoch, local.offset, Offset::ZERO);
             *slot = Some(Box::new(LogCopy { log, progress: CopyProgress::new(source) }));
             Ok(())

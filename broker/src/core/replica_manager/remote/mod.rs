@@ -31,7 +31,7 @@ use super::ReplicaManager;
 use crate::core::Broker;
 use crate::core::log_manager::Periodic;
 use crate::core::partition::Partition;
-use crate::core::settings::{StaticConfigs, broker_layers, milliseconds};
+use crate::core::settings::{StaticConfigs, TierSettings, broker_layers, milliseconds};
 pub(super) use reads::{Found, Query, ReadKey};
 pub use reads::{RemoteBatches, read_remote};
 
@@ -167,6 +167,13 @@ impl ReplicaManager {
             Some(wake) => wake(lane),
             None => (self.host.wake_by)(self.now().monotonic),
         }
+    }
+
+    /// The topic's current settings, or `None` if the partition has been removed.
+    pub(super) fn tier_settings(&self, partition: &Partition) -> Option<TierSettings> {
+        let metadata = self.metadata();
+        let topic = metadata.image.topic_name(partition.id().topic_id)?;
+        (!partition.is_removed()).then(|| self.settings_reader(&metadata).tier(topic))
     }
 
     /// The value of a broker's dynamic timeout.

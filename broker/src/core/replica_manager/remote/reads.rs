@@ -1,5 +1,5 @@
-//! Reads from the remote tier. A caller asks for a result under the partition lock. If there is none
-//! yet, that queues the read, and the caller asks again once the partition's delayed fetches are woken.
+//! Reads from the remote tier. A caller looks for a result under the partition lock. If there is none
+//! yet, it queues the read, and looks again once the partition's delayed fetches are woken.
 //!
 //! A result outlives the request that caused it. A fetch can therefore return its local records at once,
 //! and the next one still gets the remote records. As in Kafka, a read that takes longer than its
@@ -55,7 +55,7 @@ pub(super) struct Read {
     max_bytes: usize,
     /// When the read times out or, once it has finished, when its result is dropped.
     deadline: Instant,
-    /// The requests that have asked for it and not received it.
+    /// The requests that want it and have not received it.
     readers: usize,
     result: Option<Found>,
 }
@@ -112,10 +112,16 @@ impl ReplicaManager {
         let Some(remote) = &self.remote else { return };
         let now = self.now().monotonic;
         let mut queues = remote.queues.lock();
-        if let Some(read) = queues.results.get_mut(key) {
+        let is_fetch = |key: &ReadKey| matches!(key.1, Query::Records { .. });
+        let Queues { reads, results, .. } = &mut *queues;
+        reads.retain(|(_, key)| {
+            let is_late = results.get(key).is_some_and(|read| read.deadline < now);
+            !is_late || results.remove(key).is_none()
+        });
+        if let Some(read) = results.get_mut(key) {
             read.readers += 1;
-        } else if queues.reads.len() < remote.max_pending_reads
-            || !matches!(key.1, Query::Records { .. })
+        } else if !is_fetch(key)
+            || reads.iter().filter(|(_, key)| is_fetch(key)).count() < remote.max_pending_reads
         {
             let read = Read { max_bytes, deadline: now + timeout, readers: 1, result: None };
             queues.results.insert(key.clone(), read);
@@ -213,14 +219,22 @@ impl ReplicaManager {
                 let bound = replica.state.last_fetchable_offset(isolation, &facts).offset;
                 let aborted = committed.then(|| log.aborted_transactions(offset, local_start));
                 drop(replica);
+                let aborted = aborted.transpose()?.unwrap_or_default();
+                // The last task's listing serves most reads.
+                if let Some(known) =
+                    partition.listing().map(|it| it.select(&epochs, offset, local_start))
+                    && known.coverage(local_start) == Coverage::Complete
+                    && let Ok(records) = known.read(max_bytes, bound, &aborted, self.now())
+                {
+                    return Ok(Found::Records(records));
+                }
                 let tiered =
                     self.list_remote(remote, partition)?.select(&epochs, offset, local_start);
                 // Any later segment can hold the marker of an aborted transaction.
                 let needed = if committed { local_start } else { offset.next().min(local_start) };
-                let aborted = aborted.transpose()?.unwrap_or_default();
                 match (tiered.coverage(needed), tiered.coverage(local_start)) {
                     (Coverage::Complete, _) => {
-                        Ok(Found::Records(tiered.read(max_bytes, bound, aborted, self.now())?))
+                        Ok(Found::Records(tiered.read(max_bytes, bound, &aborted, self.now())?))
                     }
                     (_, Coverage::DeletedBelow(start)) | (Coverage::DeletedBelow(start), _) => {
                         Ok(Found::DeletedBelow(start))
@@ -262,7 +276,7 @@ pub enum RemoteBatches {
 }
 
 /// Reads the rest of a remote segment as a consumer would, but at once and despite injected faults.
-/// It ignores the high watermark, which can be below the local log start after a restart or an election.
+/// It ignores the high watermark.
 /// The partition must be unlocked.
 ///
 /// # Errors

@@ -1,12 +1,11 @@
 //! The periodic work of a tiered partition. Every replica lists the tier and deletes the local segments
 //! that it finds there (R02). The leader also applies retention (R06) and copies segments (R01).
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use controller::ImageDelta;
-use protocol::Offset;
+use protocol::{LeaderEpoch, Offset};
 use replication::partition::{Effects, Wake};
 use replication::time::Instant;
 use replication::trace::{Event, Why};
@@ -17,7 +16,6 @@ use super::{Lane, RemoteError, RemoteLogManager};
 use crate::core::journal::EVENT_LOGGER;
 use crate::core::partition::{Partition, Replica};
 use crate::core::replica_manager::ReplicaManager;
-use crate::core::settings::TierSettings;
 
 pub(super) enum Task {
     Sync(Arc<Partition>),
@@ -45,18 +43,16 @@ impl ReplicaManager {
         partitions: impl IntoIterator<Item = &'a Arc<Partition>>,
     ) {
         let Some(remote) = &self.remote else { return };
-        let (metadata, mut resolved) = (self.metadata(), BTreeMap::new());
-        let reader = self.settings_reader(&metadata);
         for partition in partitions {
-            // The configs under the name of a deleted topic are not its own.
-            let Some(topic) = metadata.image.topic_name(partition.id().topic_id) else { continue };
-            let settings = *resolved.entry(topic).or_insert_with(|| reader.tier(topic));
-            if !partition.lock().has_role() {
-                continue;
-            }
+            let replica = partition.lock();
+            let (epoch, start) =
+                (replica.state.leader_epoch(), replica.log.local_log_start_offset());
+            drop(replica);
+            // Without a role, the topic's configs are unknown.
+            let settings = self.tier_settings(partition).filter(|_| epoch != LeaderEpoch::NONE);
+            let Some(settings) = settings else { continue };
             if !settings.is_enabled {
-                let local_start = partition.lock().log.local_log_start_offset();
-                self.raise_log_start(partition, local_start);
+                self.raise_log_start(partition, epoch, start);
             }
             if (settings.is_enabled || settings.deletes_on_disable)
                 && remote.queues.lock().busy.insert(partition.id().clone())
@@ -134,10 +130,7 @@ impl ReplicaManager {
     ) -> Result<Option<Copied>, RemoteError> {
         let listing = self.list_remote(remote, partition)?;
         partition.set_listing(listing.clone());
-        let metadata = self.metadata();
-        let topic = metadata.image.topic_name(partition.id().topic_id);
-        let Some(topic) = topic.filter(|_| !partition.is_removed()) else { return Ok(None) };
-        let settings = self.settings_reader(&metadata).tier(topic);
+        let Some(settings) = self.tier_settings(partition) else { return Ok(None) };
         if settings.is_copying {
             self.expire_local(partition, &listing, settings.local_retention)?;
         }
@@ -153,7 +146,8 @@ impl ReplicaManager {
             }
             return Ok(None);
         }
-        let start = self.expire_remote(partition, &listing, &settings)?;
+        let retained = self.retained_start(partition, &listing, settings.retention)?;
+        let Some(start) = self.raise_log_start(partition, epoch, retained) else { return Ok(None) };
         listing.claim_and_delete(epoch, start)?;
         let mut locked = partition.lock();
         if !settings.is_copying || locked.state.leader_epoch() != epoch {
@@ -168,37 +162,42 @@ impl ReplicaManager {
         Ok(upload.map(|upload| listing.copy(&upload, epoch, self.now())).transpose()?)
     }
 
-    /// Raises the log start offset past what retention or an earlier leader has deleted, and returns it.
-    fn expire_remote(
+    /// The first offset that neither retention nor an earlier leader deletes.
+    fn retained_start(
         &self,
         partition: &Partition,
         listing: &Listing,
-        settings: &TierSettings,
+        retention: Retention,
     ) -> Result<Offset, RemoteError> {
         let replica = partition.lock();
-        let (log, high_watermark) = (&replica.log, replica.state.high_watermark().offset);
+        let log = &replica.log;
         let tiered = listing.select(log.epochs(), log.log_start_offset(), log.log_end_offset());
         let coverage = tiered.coverage(log.local_log_start_offset());
         let untiered_bytes = tiered.untiered_bytes(log);
         drop(replica);
         let start = match coverage {
             Coverage::DeletedBelow(offset) => offset,
-            _ => tiered.retained_start(settings.retention, untiered_bytes?, self.now())?,
+            _ => tiered.retained_start(retention, untiered_bytes?, self.now())?,
         };
         if let Coverage::Missing(offset) = coverage {
             let (name, error) = (&partition.id().topic_partition, RemoteError::Missing(offset));
             tracing::error!(partition = %name, "{error}; restore it, or delete the records");
         }
-        self.raise_log_start(partition, start.min(high_watermark));
-        Ok(partition.lock().log.log_start_offset())
+        Ok(start)
     }
 
-    fn raise_log_start(&self, partition: &Partition, to: Offset) {
-        let mut replica = partition.lock();
+    /// Returns the new log start offset, unless `epoch` has ended: `to` may then be from another history.
+    fn raise_log_start(
+        &self,
+        partition: &Partition,
+        epoch: LeaderEpoch,
+        to: Offset,
+    ) -> Option<Offset> {
+        let mut replica = Some(partition.lock()).filter(|it| it.state.leader_epoch() == epoch)?;
         let from = replica.log.log_start_offset();
         let to = to.min(replica.state.high_watermark().offset);
         if to <= from {
-            return;
+            return Some(from);
         }
         let name = partition.id().topic_partition.clone();
         let deferred = replica.apply_effects(Effects {
@@ -208,10 +207,9 @@ impl ReplicaManager {
             ..Effects::default()
         });
         drop(replica);
-        match deferred {
-            Ok(deferred) => self.apply_deferred(partition, deferred),
-            Err(error) => self.on_local_error(partition, &error),
-        }
+        let deferred = deferred.inspect_err(|error| self.on_local_error(partition, error)).ok()?;
+        self.apply_deferred(partition, deferred);
+        Some(to)
     }
 
     /// Deletes the local segments that are in the tier and beyond local retention.

@@ -4,12 +4,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use controller::records::RemoveTopic;
+use fetcher::{LeaderData, ReplicaAccess};
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::{DeleteRecordsRequest, FetchRequest, ListOffsetsRequest};
 use protocol::records::{BatchViews, ProducerStamp};
-use protocol::{ErrorCode, TopicPartition, Uuid};
+use protocol::{ErrorCode, LeaderEpoch, Offset, TopicIdPartition, TopicPartition, Uuid};
 
 use crate::handlers::testing::{Inbox, NOW_MS, TestBroker, batch, produce, response_of};
 use crate::internal::{RemoteStorageFault, set_remote_storage_fault};
@@ -258,6 +259,22 @@ fn r01_a_copy_is_invisible_until_its_commit_which_may_follow_a_leader_change() {
     tiered.broker.elect(topic, 0, 2);
     tiered.advance(100);
     assert_eq!(tiered.segments().pop().unwrap(), "6-7-5");
+}
+
+#[test]
+fn a_followers_high_watermark_does_not_fall_below_its_local_log() {
+    let (tiered, topic_id) = Tiered::new();
+    tiered.broker.elect(topic_id, 0, 2);
+    let id = TopicIdPartition { topic_id, topic_partition: TopicPartition::new("t", 0) };
+    let stale = LeaderData {
+        leader_epoch: LeaderEpoch(6),
+        fetch_offset: Offset(6),
+        records: Default::default(),
+        high_watermark: Offset(2),
+        log_start_offset: Offset::ZERO,
+    };
+    let log = tiered.broker.core.replicas.append_from_leader(&id, stale).unwrap();
+    assert_eq!(log.high_watermark, Offset(6));
 }
 
 #[test]
