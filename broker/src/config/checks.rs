@@ -119,7 +119,7 @@ fn check_log(config: &BrokerConfig, reader: &mut Reader<'_>) {
 }
 
 /// A controller needs only the switch, since it never opens the remote store.
-fn check_remote_storage(config: &BrokerConfig, reader: &mut Reader<'_>) {
+pub(super) fn check_remote_storage(config: &BrokerConfig, reader: &mut Reader<'_>) {
     const CLASS: &str = "remote.log.storage.manager.class.name";
     let Some(key) = remote_dir_key(&config.properties).filter(|_| config.roles.broker) else {
         return;

@@ -10,7 +10,7 @@ use controller::{ClusterImage, ImageDelta};
 use protocol::{LeaderEpoch, NodeId, Offset};
 
 use super::reader::Reader;
-use super::tests::{combined, loaded, with};
+use super::tests::{TIERED, combined, loaded, with};
 use super::*;
 use crate::core::settings::{SettingsReader, StaticConfigs};
 
@@ -128,20 +128,27 @@ fn other_value(def: &ConfigDef) -> Option<String> {
 
 /// Whether `key`, set on a resource of this type, changes the settings of a topic's logs.
 fn changes_topic_settings(resource_type: i32, resource_name: &str, def: &ConfigDef) -> bool {
-    let record = Config {
+    let record = |resource_type, resource_name: &str, key: &str, value| Config {
         resource_type,
         resource_name: resource_name.to_owned(),
-        key: def.name.to_owned(),
-        value: other_value(def),
+        key: key.to_owned(),
+        value,
     };
-    let mut image = ClusterImage::default();
-    let records = [record.into()];
-    image.apply_batch(Offset::ZERO, LeaderEpoch(1), &records, &mut ImageDelta::default()).unwrap();
-    let statics = StaticConfigs::new();
-    let settings = |image: &ClusterImage| {
-        SettingsReader::new(image, NodeId(1), &statics, Duration::ZERO).topic("t")
+    let statics = with(&[TIERED]);
+    let settings = |records: &[Config]| {
+        let mut image = ClusterImage::default();
+        let records: Vec<_> = records.iter().cloned().map(Into::into).collect();
+        let delta = &mut ImageDelta::default();
+        image.apply_batch(Offset::ZERO, LeaderEpoch(1), &records, delta).unwrap();
+        let reader = SettingsReader::new(&image, NodeId(1), &statics, Duration::ZERO);
+        (reader.topic("t"), format!("{:?}", reader.tier("t")))
     };
-    settings(&image) != settings(&ClusterImage::default())
+    // Some keys matter only to a tiered topic, and others only to an ordinary one.
+    ["false", "true"].into_iter().any(|is_tiered| {
+        let base = record(TOPIC, "t", "remote.storage.enable", Some(is_tiered.to_owned()));
+        let changed = record(resource_type, resource_name, def.name, other_value(def));
+        settings(&[base.clone(), changed]) != settings(&[base])
+    })
 }
 
 /// The field of [`BrokerConfig`] that a number or flag is parsed into.
@@ -175,11 +182,16 @@ fn every_key_marked_as_effective_reaches_code_that_uses_it() {
     authentication::read(&mut sasl_reader, &config.listeners);
     connections::read(&mut reader, &config.properties);
     providers::declared(&mut reader);
+    let tiered = BrokerConfig { properties: with(&[TIERED]), ..config };
+    checks::check_remote_storage(&tiered, &mut reader);
     let is_named = |def: &ConfigDef| users.contains(&format!("\"{}\"", def.name));
     let is_used = |def: &ConfigDef| match field_of(def) {
         Some(field) => users.contains(&format!(".{field}")),
         // A key without a field may have an accessor of the same name.
         None if users.contains(&format!(".{}()", def.name.replace('.', "_"))) => true,
+        None if def.name == "remote.log.storage.manager.impl.prefix" => {
+            users.contains("remote_dir_key(")
+        }
         None => [&reader, &sasl_reader].iter().any(|reader| reader.read_keys().contains(def.name)),
     };
     let mut wrong = Vec::new();
@@ -202,7 +214,7 @@ fn every_key_marked_as_effective_reaches_code_that_uses_it() {
 }
 
 /// The dynamic keys outside the topic settings, by prefix, and a test that changes each at run time.
-const DYNAMIC_TESTS: [(&str, &str); 11] = [
+const DYNAMIC_TESTS: [(&str, &str); 13] = [
     (
         "group.consumer.assignment.",
         "dynamic_assignment_interval_applies_to_groups_without_their_own",
@@ -212,6 +224,8 @@ const DYNAMIC_TESTS: [(&str, &str); 11] = [
     ("log.cleaner.", "cleaner_settings_change_at_run_time"),
     ("max.connection", "dynamic_connection_limits_take_effect_and_survive_a_restart"),
     ("num.replica.fetchers", "num_replica_fetchers_changes_at_run_time"),
+    ("remote.fetch.", "remote_timeouts_change_at_run_time"),
+    ("remote.list.offsets.", "remote_timeouts_change_at_run_time"),
     ("ssl.key", "stores_are_reloaded_on_any_per_broker_config_change"),
     ("ssl.truststore.", "certificates_are_reloaded_at_run_time_and_invalid_ones_are_rejected"),
     ("transaction.partition.verification.", "verification_can_be_switched_at_run_time"),

@@ -443,7 +443,7 @@ fn later_layers_win_and_values_are_trimmed() {
     assert_eq!(merge([&file, &environment, &set]), settings(&[("a", "1"), ("b", "2"), ("c", "3")]));
 }
 
-const TIERED: (&str, &str) = ("remote.log.storage.system.enable", "true");
+pub(super) const TIERED: (&str, &str) = ("remote.log.storage.system.enable", "true");
 const STORAGE_MANAGER: &str = "remote.log.storage.manager.class.name";
 
 #[test]

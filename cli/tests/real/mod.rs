@@ -54,6 +54,8 @@ mod share_groups;
 mod share_state_topic;
 pub mod simulator;
 mod slow_disk;
+mod tiered_storage;
+mod tier_faults;
 mod tls;
 mod tools;
 mod transactions;

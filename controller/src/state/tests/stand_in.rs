@@ -83,6 +83,14 @@ fn controller_with_a_high_id_keeps_its_own_settings_until_a_broker_joins() {
 }
 
 #[test]
+fn a_broker_enables_tiered_topics() {
+    let mut cluster = stand_in();
+    send(&mut cluster, &request(Some(1), &[("remote.log.storage.system.enable", "true")]));
+    cluster.join(2);
+    cluster.create(&[&[2]], &[("remote.storage.enable", "true")]);
+}
+
+#[test]
 fn generated_ids_are_unique_and_survive_a_retry_and_a_failover() {
     let mut cluster = stand_in();
     cluster.join(1002);
