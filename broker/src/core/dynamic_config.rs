@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use controller::config::{HIDDEN, Support, is_printable_key};
+use controller::internal::remote_dir_key;
 use controller::{ClusterImage, ConfigCatalogue, ConfigResource, ConfigResourceType, ImageDelta};
 use protocol::NodeId;
 
@@ -73,7 +74,7 @@ fn warnings(
             if before.configs(resource).and_then(|old| old.get(key)) == Some(value) {
                 continue;
             }
-            let Some(problem) = problem(resource, key, statics) else { continue };
+            let Some(problem) = problem(resource, key, value, statics) else { continue };
             let key = if is_printable_key(key, value) { key.as_str() } else { HIDDEN };
             found.entry((key, problem)).or_default().push(resource);
         }
@@ -94,8 +95,14 @@ fn warnings(
 }
 
 /// Why a dynamic config does not take effect, as the end of a sentence.
-fn problem(resource: &ConfigResource, key: &str, statics: &StaticConfigs) -> Option<&'static str> {
+fn problem(
+    resource: &ConfigResource,
+    key: &str,
+    value: &str,
+    statics: &StaticConfigs,
+) -> Option<&'static str> {
     let is_per_broker = resource.kind == ConfigResourceType::Broker && !resource.name.is_empty();
+    let is_tiered = key == "remote.storage.enable" && value.trim().eq_ignore_ascii_case("true");
     let is_absent = |listener: &str| {
         let listeners = statics.get("listeners").map_or("PLAINTEXT://", String::as_str);
         let prefix = format!("{listener}://");
@@ -107,6 +114,10 @@ fn problem(resource: &ConfigResource, key: &str, statics: &StaticConfigs) -> Opt
         }
         _ if is_per_broker && key == "unclean.leader.election.enable" => {
             "applies only while that node is the active controller; set it for all brokers"
+        }
+        Some(Support::Effective) if is_tiered && remote_dir_key(statics).is_none() => {
+            "has no effect, and remote segments cannot be read; restart this broker with \
+             remote.log.storage.system.enable=true"
         }
         Some(Support::Effective) => return None,
         Some(support) if support.is_implemented() => {

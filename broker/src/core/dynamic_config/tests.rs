@@ -164,3 +164,13 @@ fn each_new_value_without_effect_warns_once_without_being_quoted() {
         assert_eq!(commit(&[(BROKER, broker, key)]).len(), count, "{key} of {broker:?}");
     }
 }
+
+#[test]
+fn a_tiered_topic_warns_on_a_broker_without_tiered_storage() {
+    let warns = |value, system: &str| {
+        let statics = [("remote.log.storage.system.enable".to_owned(), system.to_owned())].into();
+        problem(&ConfigResource::topic("t"), "remote.storage.enable", value, &statics).is_some()
+    };
+    assert!(warns("true", "false"));
+    assert!(!warns("true", "true") && !warns("false", "false"));
+}
