@@ -52,8 +52,9 @@ impl Embedded {
                 scenario = scenario.requires(&feature, &backends(|it| it.supports(action)));
             }
         }
-        let scenario =
-            scenario.requires("pausing between events", &backends(|it| file.runs_on(it)));
+        let is_real = file.runs_on(BackendKind::Real);
+        let feature = if is_real { "Highwater's nodes" } else { "pausing between events" };
+        let scenario = scenario.requires(feature, &backends(|it| file.runs_on(it)));
         Self { file, scenario }
     }
 

@@ -262,15 +262,28 @@ impl<'a> Runner<'a> {
             let (topic, partition) = (self.watched[at].topic.clone(), self.watched[at].partition);
             let simulation = self.cluster.host().simulation();
             let state = |node: &NodeId| {
-                (*node, replica_state(&snapshot, simulation, &topic, partition, *node))
+                let state = replica_state(&snapshot, simulation, &topic, partition, *node);
+                let replica =
+                    snapshot.partition(&topic, partition).and_then(|it| it.replica(*node));
+                match replica.and_then(|it| it.log_start.zip(it.local_log_start)) {
+                    Some((start, local)) if start < local => {
+                        (*node, format!("{state}\nonly in the tier [{start},{local})"))
+                    }
+                    _ => (*node, state),
+                }
             };
             let states: Vec<_> = self.columns.iter().map(state).collect();
             if states != self.watched[at].states {
                 let is_alone = self.watched.len() == 1;
                 let label = if is_alone { String::new() } else { format!("{topic}-{partition}") };
-                let cells: Vec<(NodeId, &str)> =
-                    states.iter().map(|(node, state)| (*node, state.as_str())).collect();
-                self.row("=", &label, &cells);
+                for line in 0..2 {
+                    let cells =
+                        states.iter().filter_map(|it| Some((it.0, it.1.lines().nth(line)?)));
+                    let cells: Vec<(NodeId, &str)> = cells.collect();
+                    if line == 0 || !cells.is_empty() {
+                        self.row("=", &label, &cells);
+                    }
+                }
                 self.watched[at].states = states;
                 has_changed = true;
             }

@@ -63,6 +63,11 @@ fn version_1_keeps_working() -> Result<()> {
 }
 
 #[test]
+fn the_tier_fault_sample_passes() -> Result<()> {
+    run_seeds(&sample("tier-faults.yaml")?, 2)
+}
+
+#[test]
 fn every_step_is_in_a_stored_sample_and_in_the_manual() -> Result<()> {
     let mut all = String::new();
     for text in samples()? {

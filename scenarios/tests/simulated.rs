@@ -194,6 +194,8 @@ fn historical_bugs_fail_the_scenarios_that_demonstrate_their_rules() {
         (HistoricalBug::UncoordinatedCompaction, "compaction/missed-abort"),
         (HistoricalBug::UncoordinatedCompaction, "compaction/missed-commit"),
         (HistoricalBug::UncoordinatedCompaction, "compaction/later-abort"),
+        (HistoricalBug::RemoteEpochsIgnored, "tiered-storage/diverged-segments"),
+        (HistoricalBug::RemoteProducerStateNotRestored, "tiered-storage/follower-starts-from-tier"),
     ] {
         let scenario = find(name).unwrap();
         let mut backend = Harness::new(scenario.simulation(TRANSCRIPT_SEED).unwrap());

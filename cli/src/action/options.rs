@@ -6,12 +6,14 @@ use testkit::model::action::{ActionSpec, Argument, Shape};
 
 /// Every argument is an option. A positional one is also an argument with its name in upper case.
 pub(super) fn command(spec: &'static ActionSpec) -> Command {
+    // An action whose only argument is optional is complete without it.
+    let is_complete = matches!(spec.arguments.as_slice(), [only] if !only.is_required);
     let mut command = Command::new(spec.name)
         .aliases(spec.aliases.iter().copied())
         .about(spec.summary())
         .long_about(&spec.description)
         .override_usage(format!("highwater action {} [OPTIONS]", spec.usage()))
-        .arg_required_else_help(spec.arguments.iter().any(|argument| argument.is_positional));
+        .arg_required_else_help(!is_complete && spec.arguments.iter().any(|it| it.is_positional));
     for argument in &spec.arguments {
         let name = argument.name.as_str();
         let option = value(name, argument).long(leak(name.replace('_', "-")));

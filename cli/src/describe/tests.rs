@@ -71,6 +71,21 @@ FAULTS
 }
 
 #[test]
+fn a_tiered_topic_adds_the_local_log_start() {
+    let mut cluster = split_brain(0);
+    cluster["topics"][0]["partitions"][0]["replicas"][0]["local_log_start"] = 7.into();
+    cluster["nodes"][1]["tier_unavailable"] = true.into();
+    cluster["nodes"][1]["tier_latency_ms"] = 250.into();
+    let text = render(&cluster).unwrap();
+    let table = text.lines().skip_while(|line| !line.starts_with("TOPIC")).take(3);
+    let offsets = table.map(|row| Vec::from_iter(row.split_whitespace().skip(5).take(3)).join(" "));
+    assert_eq!(Vec::from_iter(offsets), ["START LOCAL-START END", "0 7 12", "0 - 11"]);
+    let faults = "node 2: the tier is unavailable\n\
+                  node 2: each access to the tier is delayed by 250 ms\n";
+    assert!(text.contains(faults), "{text}");
+}
+
+#[test]
 fn a_lost_quorum_failures_and_min_isr_are_explained() {
     let mut cluster = split_brain(0);
     (cluster["active_controller"], cluster["stale"]) = (Value::Null, true.into());

@@ -232,6 +232,40 @@ fn nodes_replicate_without_a_supervisor_and_report_the_faults_that_ended_with_it
 }
 
 #[test]
+fn a_tier_fault_outlasts_a_nodes_host_but_not_its_supervisor() {
+    let _permit = permit::heavy();
+    let (ports, data) = (Ports::new(), tempfile::tempdir().unwrap());
+    let data = data.path();
+    let settings = [
+        "--set=remote.log.storage.system.enable=true".to_owned(),
+        "--set=remote.log.manager.task.interval.ms=50".to_owned(),
+        format!("--set=rsm.config.dir={}/tier", data.display()),
+    ];
+    let start = |id| Process::spawn(ports.node(id, data).args(&settings));
+    let mut nodes = [1, 2, 3].map(start);
+    let up = ports.ready_supervisor(data);
+    let control = ControlClient::new(&ports.address(0));
+    let perform = |action: Value| drop(control.post("/actions", &action).unwrap());
+    let config = json!({"remote.storage.enable": true, "local.retention.ms": 1});
+    perform(json!({"create-topic": {"topic": "t", "replicas": [[1]], "config": config}}));
+    perform(json!({"produce": {"topic": "t", "values": ["a"]}}));
+    perform(json!({"wait": {"topic": "t", "local_log_start": 1}}));
+
+    let mut fail = Command::new(BINARY);
+    fail.args(["action", "fail-tier"]).env("HIGHWATER_CONTROL", ports.address(0));
+    assert_eq!(text(&fail.output().unwrap().stdout), "all brokers: the tier is unavailable\n");
+    assert!(ports.run(&["describe"]).contains("node 1: the tier is unavailable"));
+    nodes[0].stop(Signal::TERM);
+    nodes[0] = start(1);
+    perform(json!({"wait": {"topic": "t", "leader": 1, "high_watermark": 1}}));
+    perform(json!({"consume": {"topic": "t", "error": "UNKNOWN_SERVER_ERROR"}}));
+
+    up.interrupt();
+    let _up = ports.ready_supervisor(data);
+    perform(json!({"wait": {"topic": "t", "values": ["a"]}}));
+}
+
+#[test]
 fn a_node_that_does_not_fit_exits_with_the_cause() {
     let _permit = permit::shared();
     let (ports, data) = (Ports::new(), tempfile::tempdir().unwrap());

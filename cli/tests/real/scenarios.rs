@@ -79,6 +79,8 @@ scenario_tests! {
     compaction_later_abort_t13_later_abort
     share_groups_leader_change
     share_groups_expired_lock
+    tiered_storage_follower_starts_from_tier
+    tiered_storage_diverged_segments
     quorum_leadership_transfer_q02
     quorum_lost_majority_q03
     quorum_pre_vote_q04

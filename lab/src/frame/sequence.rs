@@ -218,6 +218,9 @@ impl<'a> Scene<'a> {
             Event::Truncated { from, to, .. } if to < from => {
                 own(format!("Truncates {}", offsets(to.get(), from.get())), None)
             }
+            _ if matches!(recorded.what, What::Trace { starts_from_tier: true, .. }) => {
+                own("Starts from the tier".to_owned(), None)
+            }
             Event::TruncatedFully { .. } => own("Discards its log".to_owned(), None),
             Event::ReplicaOffline { .. } => own("Replica is offline".to_owned(), None),
             Event::LinkChanged { .. } => Some(Note::default()),

@@ -1,5 +1,7 @@
 //! Applies trace events to the recorded state.
 
+use std::ops::Range;
+
 use protocol::{NodeId, Offset};
 use replication::trace::{Event, Nodes, RequestInfo};
 use testkit::model::Role;
@@ -15,6 +17,7 @@ impl Recording {
     pub fn event(&mut self, at_us: u64, node: i32, event: &Event, request: Option<&RequestInfo>) {
         let (emitted_us, at_us) = (at_us, self.input(at_us));
         let partition = event.partition().and_then(|name| self.index_of(name));
+        let tier_start = partition.and_then(|index| self.partitions[index].tier_start(event));
         if let Some(index) = partition {
             let history = &mut self.partitions[index];
             if !event.is_request() {
@@ -24,7 +27,10 @@ impl Recording {
                 history.last_change_us = history.last_change_us.max(emitted_us);
             }
             history.apply_decision(at_us, event);
-            history.apply_to_replica(at_us, node, event, self.has_snapshots);
+            match &tier_start {
+                Some(tiered) => history.start_from_tier(at_us, node, tiered),
+                None => history.apply_to_replica(at_us, node, event, self.has_snapshots),
+            }
             if !self.has_snapshots {
                 self.infer_assignment(at_us, index, node, event);
             }
@@ -47,7 +53,8 @@ impl Recording {
             _ => is_major(event),
         };
         let request = request.cloned().map(Box::new);
-        let what = What::Trace { node, event: event.clone(), request };
+        let starts_from_tier = tier_start.is_some();
+        let what = What::Trace { node, event: event.clone(), request, starts_from_tier };
         self.push(Recorded { at_us, partition, is_major, what });
     }
 
@@ -213,6 +220,25 @@ impl PartitionHistory {
     }
 
     /// Applies an event that shows a change of the emitting node's replica.
+    /// The offsets that stay in the tier, if the event restarts a log among the records that a replica
+    /// has only there. The event is the same as for a log that restarts at its log start offset.
+    fn tier_start(&self, event: &Event) -> Option<Range<i64>> {
+        let Event::TruncatedFully { to, .. } = event else { return None };
+        let (to, replicas) = (offset(*to), self.replicas.values().filter_map(|it| it.last()));
+        let tiered = replicas.filter(|it| to <= it.local_log_start).map(|it| it.log_start..to);
+        tiered.max_by_key(|it| it.start).filter(|it| !it.is_empty())
+    }
+
+    fn start_from_tier(&mut self, at_us: u64, node: i32, tiered: &Range<i64>) {
+        let layout = self.layouts.values().next_back().cloned().unwrap_or_default();
+        self.update_replica(at_us, node, |replica| {
+            replica.end_log_at(tiered.end);
+            (replica.log_start, replica.local_log_start) = (tiered.start, tiered.end);
+            replica.high_watermark = tiered.end;
+            replica.copy_epochs(&layout, 0, tiered.end);
+        });
+    }
+
     fn apply_to_replica(&mut self, at_us: u64, node: i32, event: &Event, has_snapshots: bool) {
         let is_leader =
             || self.replicas.get(&node).and_then(|it| it.last()).is_some_and(|it| it.is_leader());

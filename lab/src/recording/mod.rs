@@ -110,7 +110,7 @@ pub(crate) struct Recorded {
 
 #[derive(Debug)]
 pub(crate) enum What {
-    Trace { node: i32, event: Event, request: Option<Box<RequestInfo>> },
+    Trace { node: i32, event: Event, request: Option<Box<RequestInfo>>, starts_from_tier: bool },
     Action { text: String, failed: bool },
     Gap { node: i32, dropped: u64 },
     Violation { id: String, text: String },

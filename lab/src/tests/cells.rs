@@ -57,3 +57,27 @@ fn the_compaction_comparison_shows_each_replicas_own_gaps() {
         assert!(counters["duplicated"] == 0 && counters["unchecked"].is_null(), "{counters}");
     }
 }
+
+#[test]
+fn a_follower_that_starts_from_the_tier_shows_its_records_as_tiered() {
+    let text = scenarios::source("tiered-storage/follower-starts-from-tier").unwrap();
+    let mut page = Page::open(json!({ "text": text }));
+    let events = page.finish().call("events", json!({ "count": 500 }));
+    let text = "Broker 3 starts from the remote tier, with an empty local log at offset 3";
+    page.seek(find(&events["events"], "text", text)["at_us"].as_u64().unwrap());
+    let replica = page.replica(3);
+    assert_eq!((&replica["log_start"], &replica["local_log_start"]), (&json!(0), &json!(3)));
+    assert_eq!(column(&replica["cells"], "value"), json!(["a", "b", "c"]));
+    assert_eq!(column(&replica["cells"], "tiered"), json!([true, true, true]));
+    assert_eq!(page.counters(), [3, 3, 0, 0]);
+}
+
+#[test]
+fn diverged_remote_segments_count_as_lost() {
+    let text = scenarios::source("tiered-storage/diverged-segments").unwrap();
+    let mut page = Page::open(json!({ "text": text }));
+    let cells = &page.finish().replica(4)["cells"];
+    assert_eq!(column(cells, "value"), json!(["shared", "new1", "new2"]));
+    assert_eq!(page.counters(), [6, 3, 3, 0]);
+    assert!(page.call("export", json!({}))["text"].is_string());
+}

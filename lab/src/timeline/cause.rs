@@ -11,6 +11,11 @@ const MAX_SEARCH: usize = 2000;
 /// The reason in a sentence, and the id of the rule behind it.
 pub(super) fn explain(what: &What) -> (String, Option<String>) {
     let (event, request) = match what {
+        What::Trace { starts_from_tier: true, .. } => {
+            let text = "The earlier records are in the remote tier, so it restores only their leader \
+                        epochs and producer state.";
+            return (text.to_owned(), Some("R04".to_owned()));
+        }
         What::Trace { event, request, .. } => (event, request.as_deref()),
         What::Action { failed: false, .. } => {
             return ("A user or a scenario did this.".to_owned(), None);

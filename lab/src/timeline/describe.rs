@@ -13,7 +13,18 @@ type NameOf<'a> = &'a dyn Fn(i32) -> String;
 
 pub(super) fn describe(what: &What, name_of: NameOf<'_>) -> (String, Tone) {
     let (text, tone) = match what {
-        What::Trace { node, event, request } => match event.partition() {
+        What::Trace {
+            node,
+            event: Event::TruncatedFully { to, .. },
+            starts_from_tier: true,
+            ..
+        } => (
+            format!(
+                "Broker {node} starts from the remote tier, with an empty local log at offset {to}"
+            ),
+            Tone::Info,
+        ),
+        What::Trace { node, event, request, .. } => match event.partition() {
             Some(_) => (of_request(*node, event, request.as_deref()))
                 .or_else(|| of_replica(*node, event))
                 .unwrap_or_else(|| of_assignment(&name_of(*node), event)),

@@ -243,6 +243,44 @@ type RepairDisk struct {
 // ActionName implements [Action].
 func (RepairDisk) ActionName() string { return "repair-disk" }
 
+// SlowTier: Delays each access to the remote tier, until `repair-tier`.
+//
+// A fetch that waits for the tier for longer than `remote.fetch.max.wait.ms` returns no
+// records. Local reads and replication are not delayed. Like a disk fault, it lasts through
+// `heal` and restarts. Rejected on a cluster without `remote.log.storage.system.enable`.
+type SlowTier struct {
+	// The delay of each access, from 1 to 60000.
+	LatencyMs int `json:"latency_ms"`
+
+	// A broker's id or role. The default is all brokers.
+	Node Target `json:"node,omitzero"`
+}
+
+// ActionName implements [Action].
+func (SlowTier) ActionName() string { return "slow-tier" }
+
+// FailTier: Makes the remote tier unavailable, until `repair-tier`.
+//
+// A fetch below the local log start offset gets `UNKNOWN_SERVER_ERROR`. No segment is copied,
+// so the local log grows, and a follower that must start from the tier waits. The tier's
+// contents are kept. In other respects, it is like `slow-tier`.
+type FailTier struct {
+	// A broker's id or role. The default is all brokers.
+	Node Target `json:"node,omitzero"`
+}
+
+// ActionName implements [Action].
+func (FailTier) ActionName() string { return "fail-tier" }
+
+// RepairTier: Ends `slow-tier` and `fail-tier`.
+type RepairTier struct {
+	// A broker's id or role. The default is all brokers.
+	Node Target `json:"node,omitzero"`
+}
+
+// ActionName implements [Action].
+func (RepairTier) ActionName() string { return "repair-tier" }
+
 // Isolate: Partitions a node from all other nodes, but not from clients.
 //
 // This is a `cut` of both planes in both directions.
@@ -497,7 +535,7 @@ func (Release) ActionName() string { return "release" }
 
 // Heal: Removes all network and client faults, and delivers held messages and paused requests.
 //
-// Nodes and disks are not affected.
+// Nodes, disks and the remote tier are not affected.
 type Heal struct{}
 
 // ActionName implements [Action].
@@ -1259,7 +1297,8 @@ func (EpochEnd) ActionName() string { return "epoch-end" }
 // Returns the offset, leader epoch, key, value and headers of up to 1,000,000 records. The
 // node may be down. A damaged batch is an error that names its offset, file and byte position.
 // If the log only ends in a torn or unfinished write, the outcome has the records before it
-// and a `warning`.
+// and a `warning`. Records that are only in the remote tier are omitted, also with a
+// `warning`.
 type ReadReplica struct {
 	// Topic name.
 	Topic string `json:"topic"`
@@ -1352,7 +1391,8 @@ func (RunTask) ActionName() string { return "run-task" }
 //
 // Every argument that is set must hold. After `timeout_ms`, the action fails and reports the
 // last state that it observed. `values`, `lost` and `duplicated` read logs as `read-replica`
-// does, unless `read_committed` is set.
+// does, unless `read_committed` is set. They fetch the records that are only in the remote
+// tier, and do not hold while that fails.
 type Wait struct {
 	// Microseconds, at most 999, that pass before the condition is checked. With `sleep`, this
 	// places a step at an exact moment of a simulated run.
@@ -1419,6 +1459,10 @@ type Wait struct {
 	// The unfenced brokers, in any order.
 	Live []int `json:"live,omitzero"`
 
+	// The replica's local log start offset. The records below it are only in the remote tier.
+	// Without tiering, it is the log start offset.
+	LocalLogStart *int `json:"local_log_start,omitzero"`
+
 	// The replica's log end offset.
 	LogEnd *int `json:"log_end,omitzero"`
 
@@ -1447,6 +1491,9 @@ type Wait struct {
 
 	// The replica's high watermark is at least this.
 	MinHighWatermark *int `json:"min_high_watermark,omitzero"`
+
+	// The replica's local log start offset is at least this.
+	MinLocalLogStart *int `json:"min_local_log_start,omitzero"`
 
 	// At least this many records are `lost`.
 	MinLost *int `json:"min_lost,omitzero"`
@@ -1559,6 +1606,10 @@ type Expect struct {
 	// The unfenced brokers, in any order.
 	Live []int `json:"live,omitzero"`
 
+	// The replica's local log start offset. The records below it are only in the remote tier.
+	// Without tiering, it is the log start offset.
+	LocalLogStart *int `json:"local_log_start,omitzero"`
+
 	// The replica's log end offset.
 	LogEnd *int `json:"log_end,omitzero"`
 
@@ -1587,6 +1638,9 @@ type Expect struct {
 
 	// The replica's high watermark is at least this.
 	MinHighWatermark *int `json:"min_high_watermark,omitzero"`
+
+	// The replica's local log start offset is at least this.
+	MinLocalLogStart *int `json:"min_local_log_start,omitzero"`
 
 	// At least this many records are `lost`.
 	MinLost *int `json:"min_lost,omitzero"`
@@ -1639,8 +1693,9 @@ func (Sleep) ActionName() string { return "sleep" }
 // Reset: Removes all faults, starts all nodes, and deletes all topics, groups and
 // transactions.
 //
-// Disks are repaired too. `set-group-config` is undone. Other dynamic configuration and quotas
-// remain, unless at least half of the controllers were wiped: then all nodes start empty.
+// Disks and the remote tier are repaired too. `set-group-config` is undone. Other dynamic
+// configuration and quotas remain, unless at least half of the controllers were wiped: then
+// all nodes start empty.
 type Reset struct{}
 
 // ActionName implements [Action].
@@ -1663,6 +1718,9 @@ func All() []Action {
 		SlowDisk{},
 		FullDisk{},
 		RepairDisk{},
+		SlowTier{},
+		FailTier{},
+		RepairTier{},
 		Isolate{},
 		Cut{},
 		Slow{},

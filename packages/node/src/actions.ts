@@ -189,6 +189,38 @@ export interface RepairDisk {
 }
 
 /**
+ * Delays each access to the remote tier, until `repair-tier`.
+ *
+ * A fetch that waits for the tier for longer than `remote.fetch.max.wait.ms` returns no
+ * records. Local reads and replication are not delayed. Like a disk fault, it lasts through
+ * `heal` and restarts. Rejected on a cluster without `remote.log.storage.system.enable`.
+ */
+export interface SlowTier {
+  /** The delay of each access, from 1 to 60000. */
+  latency_ms: number;
+  /** A broker's id or role. The default is all brokers. */
+  node?: Target;
+}
+
+/**
+ * Makes the remote tier unavailable, until `repair-tier`.
+ *
+ * A fetch below the local log start offset gets `UNKNOWN_SERVER_ERROR`. No segment is copied,
+ * so the local log grows, and a follower that must start from the tier waits. The tier's
+ * contents are kept. In other respects, it is like `slow-tier`.
+ */
+export interface FailTier {
+  /** A broker's id or role. The default is all brokers. */
+  node?: Target;
+}
+
+/** Ends `slow-tier` and `fail-tier`. */
+export interface RepairTier {
+  /** A broker's id or role. The default is all brokers. */
+  node?: Target;
+}
+
+/**
  * Partitions a node from all other nodes, but not from clients.
  *
  * This is a `cut` of both planes in both directions.
@@ -409,7 +441,7 @@ export interface Release {
 /**
  * Removes all network and client faults, and delivers held messages and paused requests.
  *
- * Nodes and disks are not affected.
+ * Nodes, disks and the remote tier are not affected.
  */
 export type Heal = Record<string, never>;
 
@@ -1014,7 +1046,7 @@ export interface EpochEnd {
  * Returns the offset, leader epoch, key, value and headers of up to 1,000,000 records. The node
  * may be down. A damaged batch is an error that names its offset, file and byte position. If
  * the log only ends in a torn or unfinished write, the outcome has the records before it and a
- * `warning`.
+ * `warning`. Records that are only in the remote tier are omitted, also with a `warning`.
  */
 export interface ReadReplica {
   /** Topic name. */
@@ -1091,7 +1123,8 @@ export interface RunTask {
  *
  * Every argument that is set must hold. After `timeout_ms`, the action fails and reports the
  * last state that it observed. `values`, `lost` and `duplicated` read logs as `read-replica`
- * does, unless `read_committed` is set.
+ * does, unless `read_committed` is set. They fetch the records that are only in the remote
+ * tier, and do not hold while that fails.
  */
 export interface Wait {
   /**
@@ -1154,6 +1187,11 @@ export interface Wait {
   leader_epoch?: number;
   /** The unfenced brokers, in any order. */
   live?: ReadonlyArray<number>;
+  /**
+   * The replica's local log start offset. The records below it are only in the remote tier.
+   * Without tiering, it is the log start offset.
+   */
+  local_log_start?: number;
   /** The replica's log end offset. */
   log_end?: number;
   /** The replica's log start offset. */
@@ -1179,6 +1217,8 @@ export interface Wait {
   min_duplicated?: number;
   /** The replica's high watermark is at least this. */
   min_high_watermark?: number;
+  /** The replica's local log start offset is at least this. */
+  min_local_log_start?: number;
   /** At least this many records are `lost`. */
   min_lost?: number;
   /**
@@ -1281,6 +1321,11 @@ export interface Expect {
   leader_epoch?: number;
   /** The unfenced brokers, in any order. */
   live?: ReadonlyArray<number>;
+  /**
+   * The replica's local log start offset. The records below it are only in the remote tier.
+   * Without tiering, it is the log start offset.
+   */
+  local_log_start?: number;
   /** The replica's log end offset. */
   log_end?: number;
   /** The replica's log start offset. */
@@ -1306,6 +1351,8 @@ export interface Expect {
   min_duplicated?: number;
   /** The replica's high watermark is at least this. */
   min_high_watermark?: number;
+  /** The replica's local log start offset is at least this. */
+  min_local_log_start?: number;
   /** At least this many records are `lost`. */
   min_lost?: number;
   /**
@@ -1348,8 +1395,9 @@ export interface Sleep {
 /**
  * Removes all faults, starts all nodes, and deletes all topics, groups and transactions.
  *
- * Disks are repaired too. `set-group-config` is undone. Other dynamic configuration and quotas
- * remain, unless at least half of the controllers were wiped: then all nodes start empty.
+ * Disks and the remote tier are repaired too. `set-group-config` is undone. Other dynamic
+ * configuration and quotas remain, unless at least half of the controllers were wiped: then all
+ * nodes start empty.
  */
 export type Reset = Record<string, never>;
 
@@ -1383,6 +1431,12 @@ export interface Actions {
   "full-disk": FullDisk;
   /** Repairs a node's failed, slow or full disk. */
   "repair-disk": RepairDisk;
+  /** Delays each access to the remote tier, until `repair-tier`. */
+  "slow-tier": SlowTier;
+  /** Makes the remote tier unavailable, until `repair-tier`. */
+  "fail-tier": FailTier;
+  /** Ends `slow-tier` and `fail-tier`. */
+  "repair-tier": RepairTier;
   /** Partitions a node from all other nodes, but not from clients. */
   "isolate": Isolate;
   /** Partitions the network between nodes. */
@@ -1498,6 +1552,9 @@ export const actionNames = [
   "slow-disk",
   "full-disk",
   "repair-disk",
+  "slow-tier",
+  "fail-tier",
+  "repair-tier",
   "isolate",
   "cut",
   "slow",

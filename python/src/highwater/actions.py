@@ -264,6 +264,48 @@ class RepairDisk(Action):
 
 
 @dataclass(frozen=True)
+class SlowTier(Action):
+    """Delays each access to the remote tier, until `repair-tier`.
+
+    A fetch that waits for the tier for longer than `remote.fetch.max.wait.ms` returns no
+    records. Local reads and replication are not delayed. Like a disk fault, it lasts through
+    `heal` and restarts. Rejected on a cluster without `remote.log.storage.system.enable`.
+    """
+
+    NAME: ClassVar[str] = "slow-tier"
+    latency_ms: int
+    """The delay of each access, from 1 to 60000."""
+    _: KW_ONLY
+    node: Target | None = None
+    """A broker's id or role. The default is all brokers."""
+
+
+@dataclass(frozen=True)
+class FailTier(Action):
+    """Makes the remote tier unavailable, until `repair-tier`.
+
+    A fetch below the local log start offset gets `UNKNOWN_SERVER_ERROR`. No segment is
+    copied, so the local log grows, and a follower that must start from the tier waits. The
+    tier's contents are kept. In other respects, it is like `slow-tier`.
+    """
+
+    NAME: ClassVar[str] = "fail-tier"
+    _: KW_ONLY
+    node: Target | None = None
+    """A broker's id or role. The default is all brokers."""
+
+
+@dataclass(frozen=True)
+class RepairTier(Action):
+    """Ends `slow-tier` and `fail-tier`."""
+
+    NAME: ClassVar[str] = "repair-tier"
+    _: KW_ONLY
+    node: Target | None = None
+    """A broker's id or role. The default is all brokers."""
+
+
+@dataclass(frozen=True)
 class Isolate(Action):
     """Partitions a node from all other nodes, but not from clients.
 
@@ -500,7 +542,7 @@ class Release(Action):
 class Heal(Action):
     """Removes all network and client faults, and delivers held messages and paused requests.
 
-    Nodes and disks are not affected.
+    Nodes, disks and the remote tier are not affected.
     """
 
     NAME: ClassVar[str] = "heal"
@@ -1196,7 +1238,8 @@ class ReadReplica(Action):
     Returns the offset, leader epoch, key, value and headers of up to 1,000,000 records. The
     node may be down. A damaged batch is an error that names its offset, file and byte
     position. If the log only ends in a torn or unfinished write, the outcome has the records
-    before it and a `warning`.
+    before it and a `warning`. Records that are only in the remote tier are omitted, also with
+    a `warning`.
     """
 
     NAME: ClassVar[str] = "read-replica"
@@ -1284,7 +1327,8 @@ class Wait(Action):
 
     Every argument that is set must hold. After `timeout_ms`, the action fails and reports the
     last state that it observed. `values`, `lost` and `duplicated` read logs as `read-replica`
-    does, unless `read_committed` is set.
+    does, unless `read_committed` is set. They fetch the records that are only in the remote
+    tier, and do not hold while that fails.
     """
 
     NAME: ClassVar[str] = "wait"
@@ -1343,6 +1387,10 @@ class Wait(Action):
     """The leader epoch: the controller's, or that of `node` if it is set."""
     live: Sequence[int] | None = None
     """The unfenced brokers, in any order."""
+    local_log_start: int | None = None
+    """The replica's local log start offset. The records below it are only in the remote tier.
+    Without tiering, it is the log start offset.
+    """
     log_end: int | None = None
     """The replica's log end offset."""
     log_start: int | None = None
@@ -1366,6 +1414,8 @@ class Wait(Action):
     """
     min_high_watermark: int | None = None
     """The replica's high watermark is at least this."""
+    min_local_log_start: int | None = None
+    """The replica's local log start offset is at least this."""
     min_lost: int | None = None
     """At least this many records are `lost`."""
     node: Target | None = None
@@ -1462,6 +1512,10 @@ class Expect(Action):
     """The leader epoch: the controller's, or that of `node` if it is set."""
     live: Sequence[int] | None = None
     """The unfenced brokers, in any order."""
+    local_log_start: int | None = None
+    """The replica's local log start offset. The records below it are only in the remote tier.
+    Without tiering, it is the log start offset.
+    """
     log_end: int | None = None
     """The replica's log end offset."""
     log_start: int | None = None
@@ -1485,6 +1539,8 @@ class Expect(Action):
     """
     min_high_watermark: int | None = None
     """The replica's high watermark is at least this."""
+    min_local_log_start: int | None = None
+    """The replica's local log start offset is at least this."""
     min_lost: int | None = None
     """At least this many records are `lost`."""
     node: Target | None = None
@@ -1528,9 +1584,9 @@ class Sleep(Action):
 class Reset(Action):
     """Removes all faults, starts all nodes, and deletes all topics, groups and transactions.
 
-    Disks are repaired too. `set-group-config` is undone. Other dynamic configuration and
-    quotas remain, unless at least half of the controllers were wiped: then all nodes start
-    empty.
+    Disks and the remote tier are repaired too. `set-group-config` is undone. Other dynamic
+    configuration and quotas remain, unless at least half of the controllers were wiped: then
+    all nodes start empty.
     """
 
     NAME: ClassVar[str] = "reset"

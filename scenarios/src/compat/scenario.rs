@@ -152,6 +152,9 @@ fn demands_of(file: &ScenarioFile) -> Vec<Capability> {
     }
     if !file.runs_on(BackendKind::Real) {
         demands.push(Capability::ExactMoments);
+    } else if demands.is_empty() && !file.runs_on(BackendKind::Kafka) {
+        // No capability stands for the remote tier. This is the closest one that Kafka lacks.
+        demands.push(Capability::FailDisk);
     }
     demands
 }

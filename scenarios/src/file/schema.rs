@@ -227,7 +227,9 @@ fn step() -> Value {
             let name = &variant[if is_unit { "enum" } else { "required" }][0];
             let key = name.as_str().unwrap_or_default();
             let mut arguments = variant["properties"][key].clone();
-            if is_unit || CommandStep::has_name(key) || key == ExpectOutput::NAME {
+            let arguments_of = ActionSpec::find(key).map(|spec| spec.arguments.as_slice());
+            let is_optional = matches!(arguments_of, Some([only]) if !only.is_required);
+            if is_unit || is_optional || CommandStep::has_name(key) || key == ExpectOutput::NAME {
                 bare.push(name.clone());
             }
             if is_unit && CommandStep::has_name(key) {

@@ -12,7 +12,7 @@ use crate::catalog::{Entry, script};
 use crate::embedded::yaml;
 
 /// The subjects, in the order that they are listed.
-pub(crate) const SUBJECTS: [&str; 12] = [
+pub(crate) const SUBJECTS: [&str; 13] = [
     "truncation",
     "high-watermark",
     "isr",
@@ -24,6 +24,7 @@ pub(crate) const SUBJECTS: [&str; 12] = [
     "producers",
     "compaction",
     "share-groups",
+    "tiered-storage",
     "quorum",
 ];
 
@@ -95,6 +96,8 @@ pub(crate) static ENTRIES: &[Entry] = &[
     yaml!("compaction/later-abort", "T13-later-abort"),
     yaml!("share-groups/leader-change", "share-groups/leader-change"),
     yaml!("share-groups/expired-lock", "share-groups/expired-lock"),
+    yaml!("tiered-storage/follower-starts-from-tier", "tiered-storage/follower-starts-from-tier"),
+    yaml!("tiered-storage/diverged-segments", "tiered-storage/diverged-segments"),
     script!("quorum/durable-vote", "Q01", quorum::durable_vote::scenario),
     yaml!("quorum/leadership-transfer", "Q02"),
     yaml!("quorum/lost-majority", "Q03"),

@@ -41,6 +41,7 @@ mod share_groups;
 mod snapshots;
 mod stepping_actions;
 mod support;
+mod tier_actions;
 mod trace_events;
 mod transactions;
 mod truncation;

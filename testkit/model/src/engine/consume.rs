@@ -201,8 +201,16 @@ impl Run<'_> {
         }
         let redirection = expect_position(&consume, &first)?;
         let high_watermark = first.high_watermark;
-        let mut records = self.read_to_end(&consume, node, topic_id, from, first)?;
-        let is_whole_log = consume.node.is_none() && from == 0 && !consume.read_committed;
+        let (mut records, stalled_at) = self.read_to_end(&consume, node, topic_id, from, first)?;
+        let mut warning = None;
+        if let Some(offset) = stalled_at.filter(|_| redirection.is_none()) {
+            let snapshot = self.driver.snapshot(true)?;
+            warning = self.is_tiered(&snapshot, &consume.topic).then(|| {
+                format!("the fetch at offset {offset} returned no records; the tier may be slow")
+            });
+        }
+        let is_whole_log =
+            consume.node.is_none() && from == 0 && !consume.read_committed && warning.is_none();
         if is_whole_log && redirection.is_none() && consume.replica.is_none() {
             self.observer.on_read(self.driver.now(), &consume.topic, consume.partition, &records);
         }
@@ -214,10 +222,11 @@ impl Run<'_> {
             format!("{}, high watermark {high_watermark}", count(records.len(), "record"))
         });
         let topic_id = topic_id.map(|id| id.to_string());
-        Ok(Outcome { summary, records: Some(records), topic_id, ..done })
+        Ok(Outcome { summary, records: Some(records), topic_id, warning, ..done })
     }
 
-    /// A response ends at a segment boundary or size limit, so more fetches may be needed.
+    /// A response ends at a segment boundary or size limit, so more fetches may be needed. Also returns
+    /// the offset before the end at which a fetch returned nothing, if one did.
     fn read_to_end(
         &mut self,
         consume: &Consume,
@@ -225,12 +234,12 @@ impl Run<'_> {
         topic_id: Option<Uuid>,
         mut offset: i64,
         mut data: PartitionData,
-    ) -> Result<Vec<Record>> {
+    ) -> Result<(Vec<Record>, Option<i64>)> {
         let end =
             if consume.read_committed { data.last_stable_offset } else { data.high_watermark };
         let rest = Consume { last_epoch: None, pending: false, ..consume.clone() };
         let (mut records, mut aborted) = (Vec::new(), Vec::new());
-        loop {
+        let next = loop {
             let next = decode(&data, offset, &mut records)?;
             aborted.extend(data.aborted_transactions.iter().flatten().map(|it| it.first_offset));
             if records.len() > MAX_VALUES {
@@ -238,19 +247,19 @@ impl Run<'_> {
                 return Err(Error::wrong_state(message));
             }
             if next == offset || next >= end {
-                break;
+                break next;
             }
             offset = next;
             let pending = self.send_fetch(&rest, node, topic_id, offset)?;
             data = fetch_partition(self.receive_fetch(pending)?)?;
-        }
+        };
         aborted.sort_unstable();
         aborted.dedup();
         match &consume.aborted {
             Some(expected) if *expected != aborted => {
                 Err(mismatch("aborted", &list(expected), &list(&aborted)))
             }
-            _ => Ok(records),
+            _ => Ok((records, (next < end).then_some(next))),
         }
     }
 }

@@ -70,6 +70,9 @@ public abstract class Action {
         "slow-disk",
         "full-disk",
         "repair-disk",
+        "slow-tier",
+        "fail-tier",
+        "repair-tier",
         "isolate",
         "cut",
         "slow",
@@ -668,6 +671,88 @@ public abstract class Action {
     }
 
     /**
+     * Delays each access to the remote tier, until <code>repair-tier</code>.
+     *
+     * <p>A fetch that waits for the tier for longer than <code>remote.fetch.max.wait.ms</code>
+     * returns no records. Local reads and replication are not delayed. Like a disk fault, it
+     * lasts through <code>heal</code> and restarts. Rejected on a cluster without
+     * <code>remote.log.storage.system.enable</code>.
+     */
+    public static final class SlowTier extends Action {
+        private SlowTier() {
+            super("slow-tier");
+        }
+
+        public SlowTier(long latencyMs) {
+            this();
+            latencyMs(latencyMs);
+        }
+
+        /** The delay of each access, from 1 to 60000. */
+        public SlowTier latencyMs(long latencyMs) {
+            arguments.put("latency_ms", latencyMs);
+            return this;
+        }
+
+        /** A broker's id or role. The default is all brokers. */
+        public SlowTier node(long node) {
+            arguments.put("node", node);
+            return this;
+        }
+
+        /** A broker's id or role. The default is all brokers. */
+        public SlowTier node(String node) {
+            arguments.put("node", node);
+            return this;
+        }
+    }
+
+    /**
+     * Makes the remote tier unavailable, until <code>repair-tier</code>.
+     *
+     * <p>A fetch below the local log start offset gets <code>UNKNOWN_SERVER_ERROR</code>. No
+     * segment is copied, so the local log grows, and a follower that must start from the tier
+     * waits. The tier's contents are kept. In other respects, it is like
+     * <code>slow-tier</code>.
+     */
+    public static final class FailTier extends Action {
+        public FailTier() {
+            super("fail-tier");
+        }
+
+        /** A broker's id or role. The default is all brokers. */
+        public FailTier node(long node) {
+            arguments.put("node", node);
+            return this;
+        }
+
+        /** A broker's id or role. The default is all brokers. */
+        public FailTier node(String node) {
+            arguments.put("node", node);
+            return this;
+        }
+    }
+
+    /** Ends <code>slow-tier</code> and <code>fail-tier</code>. */
+    public static final class RepairTier extends Action {
+        public RepairTier() {
+            super("repair-tier");
+        }
+
+        /** A broker's id or role. The default is all brokers. */
+        public RepairTier node(long node) {
+            arguments.put("node", node);
+            return this;
+        }
+
+        /** A broker's id or role. The default is all brokers. */
+        public RepairTier node(String node) {
+            arguments.put("node", node);
+            return this;
+        }
+    }
+
+    /**
      * Partitions a node from all other nodes, but not from clients.
      *
      * <p>This is a <code>cut</code> of both planes in both directions.
@@ -1229,7 +1314,7 @@ public abstract class Action {
     /**
      * Removes all network and client faults, and delivers held messages and paused requests.
      *
-     * <p>Nodes and disks are not affected.
+     * <p>Nodes, disks and the remote tier are not affected.
      */
     public static final class Heal extends Action {
         public Heal() {
@@ -2868,7 +2953,8 @@ public abstract class Action {
      * <p>Returns the offset, leader epoch, key, value and headers of up to 1,000,000 records.
      * The node may be down. A damaged batch is an error that names its offset, file and byte
      * position. If the log only ends in a torn or unfinished write, the outcome has the records
-     * before it and a <code>warning</code>.
+     * before it and a <code>warning</code>. Records that are only in the remote tier are
+     * omitted, also with a <code>warning</code>.
      */
     public static final class ReadReplica extends Action {
         private ReadReplica() {
@@ -3054,7 +3140,8 @@ public abstract class Action {
      * <p>Every argument that is set must hold. After <code>timeout_ms</code>, the action fails
      * and reports the last state that it observed. <code>values</code>, <code>lost</code> and
      * <code>duplicated</code> read logs as <code>read-replica</code> does, unless
-     * <code>read_committed</code> is set.
+     * <code>read_committed</code> is set. They fetch the records that are only in the remote
+     * tier, and do not hold while that fails.
      */
     public static final class Wait extends Action {
         public Wait() {
@@ -3216,6 +3303,15 @@ public abstract class Action {
             return this;
         }
 
+        /**
+         * The replica's local log start offset. The records below it are only in the remote
+         * tier. Without tiering, it is the log start offset.
+         */
+        public Wait localLogStart(long localLogStart) {
+            arguments.put("local_log_start", localLogStart);
+            return this;
+        }
+
         /** The replica's log end offset. */
         public Wait logEnd(long logEnd) {
             arguments.put("log_end", logEnd);
@@ -3270,6 +3366,12 @@ public abstract class Action {
         /** The replica's high watermark is at least this. */
         public Wait minHighWatermark(long minHighWatermark) {
             arguments.put("min_high_watermark", minHighWatermark);
+            return this;
+        }
+
+        /** The replica's local log start offset is at least this. */
+        public Wait minLocalLogStart(long minLocalLogStart) {
+            arguments.put("min_local_log_start", minLocalLogStart);
             return this;
         }
 
@@ -3532,6 +3634,15 @@ public abstract class Action {
             return this;
         }
 
+        /**
+         * The replica's local log start offset. The records below it are only in the remote
+         * tier. Without tiering, it is the log start offset.
+         */
+        public Expect localLogStart(long localLogStart) {
+            arguments.put("local_log_start", localLogStart);
+            return this;
+        }
+
         /** The replica's log end offset. */
         public Expect logEnd(long logEnd) {
             arguments.put("log_end", logEnd);
@@ -3586,6 +3697,12 @@ public abstract class Action {
         /** The replica's high watermark is at least this. */
         public Expect minHighWatermark(long minHighWatermark) {
             arguments.put("min_high_watermark", minHighWatermark);
+            return this;
+        }
+
+        /** The replica's local log start offset is at least this. */
+        public Expect minLocalLogStart(long minLocalLogStart) {
+            arguments.put("min_local_log_start", minLocalLogStart);
             return this;
         }
 
@@ -3701,9 +3818,9 @@ public abstract class Action {
     /**
      * Removes all faults, starts all nodes, and deletes all topics, groups and transactions.
      *
-     * <p>Disks are repaired too. <code>set-group-config</code> is undone. Other dynamic
-     * configuration and quotas remain, unless at least half of the controllers were wiped: then
-     * all nodes start empty.
+     * <p>Disks and the remote tier are repaired too. <code>set-group-config</code> is undone.
+     * Other dynamic configuration and quotas remain, unless at least half of the controllers
+     * were wiped: then all nodes start empty.
      */
     public static final class Reset extends Action {
         public Reset() {

@@ -1,0 +1,115 @@
+//! Faults of the remote tier, and the checks of a log that is partly in it.
+
+use serde_json::{Value, json};
+use testkit::model::ErrorKind;
+use testkit::sim::SimSetup;
+
+use crate::actions::Sim;
+
+/// The topic `t` on brokers 1 and 2, with a and b only in the tier, and c in the local log.
+fn tiered() -> Sim {
+    let mut setup = SimSetup::new(1)
+        .set("remote.log.storage.system.enable", true)
+        .set("remote.log.manager.task.interval.ms", 100);
+    setup.cluster.controllers = Some(1);
+    let mut sim = Sim(setup.start().unwrap());
+    sim.0.wait_until_all_live().unwrap();
+    let config = json!({ "remote.storage.enable": true, "local.retention.ms": 1 });
+    sim.ok(json!({ "create-topic": { "topic": "t", "replicas": [[1, 2]], "config": config } }));
+    sim.produce(&["a", "b"]);
+    for node in [1, 2] {
+        sim.ok(json!({ "wait": { "topic": "t", "node": node, "min_local_log_start": 1 } }));
+    }
+    sim.ok(json!({ "set-config": { "topic": "t", "config": { "local.retention.ms": -2 } } }));
+    sim.produce(&["c"]);
+    sim.ok(json!({ "expect": { "topic": "t", "log_start": 0, "local_log_start": 2 } }));
+    sim
+}
+
+fn tier_faults(sim: &Sim) -> Vec<(bool, Option<u64>)> {
+    let nodes = sim.0.snapshot(false).nodes;
+    nodes.iter().map(|node| (node.tier_unavailable, node.tier_latency_ms)).collect()
+}
+
+fn consume(expected: &str, value: Value) -> Value {
+    json!({ "consume": { "topic": "t", "offset": 0, expected: value } })
+}
+
+#[test]
+fn tier_faults_add_up_and_outlast_heal_and_restarts() {
+    let mut sim = tiered();
+    sim.ok(json!({ "slow-tier": { "latency_ms": 200 } }));
+    let before = sim.0.now();
+    sim.ok(consume("values", json!(["a", "b", "c"])));
+    assert!(sim.0.now().since(before).as_millis() >= 200, "virtual time");
+
+    sim.ok(json!({ "fail-tier": { "node": "leader:t" } }));
+    sim.ok(json!("heal"));
+    sim.ok(json!("rolling-restart"));
+    sim.ok(json!({ "move-leader": { "topic": "t", "to": 1 } }));
+    let (slow, none) = ((false, Some(200)), (false, None));
+    assert_eq!(tier_faults(&sim), [(true, Some(200)), slow, slow, none]);
+    sim.ok(consume("error", json!("UNKNOWN_SERVER_ERROR")));
+    sim.ok(json!({ "consume": { "topic": "t", "offset": 2, "values": ["c"] } }));
+
+    sim.ok(json!({ "repair-tier": { "node": 1 } }));
+    assert_eq!(tier_faults(&sim), [none, slow, slow, none]);
+    sim.ok(consume("values", json!(["a", "b", "c"])));
+    sim.ok(json!("reset"));
+    assert_eq!(tier_faults(&sim), [none; 4]);
+}
+
+#[test]
+fn tier_faults_need_a_broker_with_tiered_storage() {
+    let mut sim = Sim::new();
+    let remedy = "start it with remote.log.storage.system.enable=true";
+    for action in [json!("fail-tier"), json!({ "slow-tier": { "latency_ms": 1 } })] {
+        sim.fails(action, ErrorKind::WrongState, remedy);
+    }
+    sim.fails(json!({ "fail-tier": { "node": 3000 } }), ErrorKind::Invalid, "not a broker");
+    sim.fails(json!({ "slow-tier": { "latency_ms": 0 } }), ErrorKind::Invalid, "latency_ms");
+    let snapshot = json!(sim.0.snapshot(false)).to_string();
+    assert!(!snapshot.contains("tier") && !snapshot.contains("local_log_start"), "{snapshot}");
+}
+
+#[test]
+fn checks_read_the_tier_or_report_that_they_could_not() {
+    let mut sim = tiered();
+    let intact = json!({ "expect": { "topic": "t", "values": ["a", "b", "c"], "lost": [] } });
+    sim.ok(intact.clone());
+    assert_eq!(sim.tally(), "3 acknowledged, 0 lost, 0 duplicated");
+    let read = sim.ok(json!({ "read-replica": { "topic": "t" } }));
+    assert_eq!(read.records.unwrap().len(), 1);
+    assert!(read.warning.unwrap().contains("below offset 2"));
+
+    // Only a read of the tier can show that offset 0 has another value.
+    sim.0.engine().ledger().acknowledged("t", 0, 0, &["x".to_owned()]);
+    sim.ok(json!({ "expect": { "topic": "t", "lost": ["x"] } }));
+    assert_eq!(sim.tally(), "4 acknowledged, 1 lost, 0 duplicated");
+
+    sim.ok(json!({ "slow-tier": { "latency_ms": 2000 } }));
+    let short = sim.ok(consume("values", json!([])));
+    assert!(short.warning.unwrap().contains("at offset 0 returned no records"));
+
+    let unread =
+        "4 acknowledged, 0 lost, 0 duplicated; not counted: 3 that could not be read from the tier";
+    sim.ok(json!("fail-tier"));
+    let cause = "lost: expected [], actual unknown: node 1 cannot read offset 0 from the tier";
+    sim.fails(intact, ErrorKind::ExpectationFailed, cause);
+    assert_eq!(sim.tally(), unread);
+    sim.ok(json!("repair-tier"));
+    sim.ok(json!({ "kill": 1 }));
+    sim.ok(json!({ "kill": 2 }));
+    assert_eq!(sim.tally(), unread);
+}
+
+#[test]
+fn actions_on_files_refuse_records_that_are_only_in_the_tier() {
+    let mut sim = tiered();
+    let corrupt = json!({ "corrupt-records": { "topic": "t", "offset": 1 } });
+    sim.fails(corrupt, ErrorKind::WrongState, "from the local log start 2");
+    let lose = |count| json!({ "lose-records": { "topic": "t", "count": count } });
+    sim.fails(lose(2), ErrorKind::WrongState, "has only 1 in local segments");
+    sim.ok(lose(1));
+    sim.ok(json!({ "expect": { "topic": "t", "values": ["a", "b"], "lost": ["c"] } }));
+}
