@@ -90,9 +90,10 @@ impl RemoteSegment {
         common.unwrap_or(self.base)
     }
 
-    /// The epochs and producer state below `offset`.
+    /// The epochs and producer state below `offset`, or below the batch that it divides.
     pub(crate) fn prefix(&self, offset: Offset, now: Now) -> Result<Prefix> {
         let mut log = self.open(now)?;
+        let offset = log.truncation_point(offset)?;
         let mut prefix = log.prefix(offset, now)?;
         if !log.snapshots.contains(&self.base) {
             return Err(self.corrupt("the producer snapshot"));

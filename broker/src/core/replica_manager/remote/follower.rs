@@ -42,8 +42,9 @@ impl ReplicaManager {
                 self.begin_remote_read(&key, 0, TIMEOUT);
                 return Ok(true);
             }
-            Some(Found::Prefix(prefix)) => prefix,
-            Some(Found::DeletedBelow(_)) => return Ok(false),
+            Some(Found::Prefix(prefix)) if prefix.offset() == local.offset => prefix,
+            // Only a leader's log start offset can divide a batch, and that one is abandoned.
+            Some(Found::Prefix(_) | Found::DeletedBelow(_)) => return Ok(false),
             Some(_) => return Err(ReplicaError::NotNow("cannot read the remote tier".to_owned())),
         };
         self.change_copy(partition, leader_epoch, |slot| {
