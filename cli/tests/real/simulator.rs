@@ -236,6 +236,9 @@ fn malformed_histories_and_invalid_history_options_are_rejected() {
     ]);
     assert_eq!(output.status.code(), Some(1));
     assert!(text(&output.stderr).contains("cannot be used with --compaction"));
+    let path = file.to_str().expect("a path");
+    let output = highwater(&["sim", "--seed", "2", "--tiering", "--history", path]);
+    assert!(text(&output.stderr).contains("cannot be used with --tiering"));
 }
 
 #[test]

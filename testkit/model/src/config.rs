@@ -34,8 +34,8 @@ const NODE: [(&str, &str); 6] = [
 ];
 
 /// The keys that only real nodes use. A final `*` matches any text.
-const REAL_ONLY: [&str; 30] = [
-    // The simulator chooses each node's identity, addresses and directories.
+const REAL_ONLY: [&str; 31] = [
+    // The simulator chooses each node's identity, addresses and directories, and the remote store.
     "advertised.listeners",
     "broker.id",
     "controller.listener.names",
@@ -48,6 +48,7 @@ const REAL_ONLY: [&str; 30] = [
     "metadata.log.dir",
     "node.id",
     "process.roles",
+    "remote.log.storage.manager.*",
     // It has no sockets, and so no encryption or authentication.
     "connection*",
     "highwater.extra.listener.port",

@@ -27,7 +27,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use protocol::{NodeId, Offset};
+use protocol::{NodeId, Offset, TopicId};
 use replication::time::Instant;
 use testkit_checker::history::Recorder;
 use testkit_checker::internal::TierChecks;
@@ -108,6 +108,8 @@ struct Run<'a> {
     is_restored: bool,
     /// The topic was created with tiered storage.
     is_tiered: bool,
+    /// Tiered topics whose deletion was requested, with the number of process exits until then.
+    deletions: Vec<(TopicId, u32)>,
 }
 
 const TOPIC: &str = "t";
@@ -194,6 +196,7 @@ impl<'a> RandomRun<'a> {
             has_wiped: false,
             is_restored: false,
             is_tiered: false,
+            deletions: Vec::new(),
         };
         run.simulation.observer.awaits_unclean_election = plan.unclean;
         if let Some(recording) = recording {

@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use broker::internal::RemoteStorageFault;
 use controller::ConfigResource;
 use protocol::records::BatchBuilder;
-use protocol::{NodeId, Offset, TopicPartition, Uuid};
+use protocol::{NodeId, Offset, TopicId, TopicPartition, Uuid};
 use storage::Disk;
 use testkit_checker::invariants::Violation;
 use testkit_client::{
@@ -316,6 +316,10 @@ impl Run<'_> {
                 simulation.send(leader, 12, request);
             }
             TierAction::Delete => {
+                let running = simulation.nodes.values().filter_map(|node| node.running());
+                let known =
+                    running.filter_map(|it| it.broker.metadata().image.topic_id(TEMPORARY_TOPIC));
+                self.deletions.extend(known.map(|id| (id, simulation.exits())));
                 simulation.send_to_controller(5, delete_topics_request(&[TEMPORARY_TOPIC]));
             }
         }
@@ -326,7 +330,10 @@ impl Run<'_> {
     /// Checks that deleted topics leave the tier, and that closed segments reach it (INV-L1).
     pub(super) fn tier_catches_up(&mut self, timeout: Duration) -> Result<()> {
         let simulation = &mut self.simulation;
-        let removed = Simulation::are_deleted_topics_removed;
+        // A broker that exits forgets the removals that it has yet to make (R06).
+        self.deletions.retain(|(_, exits)| *exits == simulation.exits());
+        let removed =
+            |it: &Simulation| !self.deletions.iter().any(|(id, _)| it.has_remains_of(*id));
         simulation.run_until("deleted topics to leave the tier", timeout, removed)?;
         let end = simulation.after(timeout);
         for index in 0..self.plan.busy_partitions() {
@@ -363,10 +370,15 @@ impl Simulation {
         }))
     }
 
-    /// Whether every directory in the store belongs to an existing topic.
-    fn are_deleted_topics_removed(&self) -> bool {
+    /// Number of processes that have ended.
+    fn exits(&self) -> u32 {
+        self.nodes.values().map(|node| node.incarnation - u32::from(node.running.is_some())).sum()
+    }
+
+    /// Whether the store has a directory of this topic although it is deleted.
+    fn has_remains_of(&self, id: TopicId) -> bool {
         let dirs = self.tier.iter().flat_map(|tier| tier.disk.list(Path::new(TIER_DIR)).ok());
-        dirs.flatten()
-            .all(|dir| self.cluster.topics().any(|it| dir.name.ends_with(&it.id.to_string())))
+        self.cluster.topic(id).is_none()
+            && dirs.flatten().any(|dir| dir.name.ends_with(&id.to_string()))
     }
 }

@@ -45,7 +45,7 @@ fn the_tier_serves_every_batch_of_the_replica_even_after_unclean_elections() {
         (serving(&log()[..2]), &[][..]),
         (unreadable, &["R1"]),
         (serving(&log()[..1]), &["R2"]),
-        (serving(&[batch(0, 1, "m0"), batch(1, 0, "abandoned")]), &["R2"]),
+        (serving(&[batch(0, 1, "m0"), batch(1, 0, "abandoned")]), &["R2", "R2"]),
     ] {
         let mut checker = tiered(KEEP_ALL, &log());
         checker.allow_unclean_elections();
