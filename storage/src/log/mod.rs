@@ -41,7 +41,7 @@ mod removal;
 mod repair;
 pub(crate) mod replace;
 mod retention;
-mod tiered;
+pub(crate) mod tiered;
 mod timestamps;
 mod truncate;
 

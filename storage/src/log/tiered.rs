@@ -145,7 +145,6 @@ fn marker_path(dir: &Path, offset: Offset) -> PathBuf {
 
 impl<D: Disk> Log<D> {
     /// The first offset that [`Log::read`] serves. Earlier records are only in the remote tier.
-    #[doc(hidden)]
     pub fn local_log_start_offset(&self) -> Offset {
         self.log_start_offset.max(self.segments[0].base_offset())
     }
@@ -179,32 +178,6 @@ impl<D: Disk> Log<D> {
         remove_if_exists(&self.disk, &marker_path(&self.dir, offset)).map(drop)
     }
 
-    /// Reads the epochs of the first local batches if the cache lacks them, because no remote segment
-    /// would match there. A crash can undo a deletion of records and keep that of their epochs.
-    ///
-    /// # Errors
-    /// Returns an error on storage failure.
-    #[doc(hidden)]
-    pub fn complete_epochs(&mut self) -> Result<()> {
-        let known = self.epochs.earliest().map_or(self.log_end_offset(), |it| it.start_offset);
-        if known <= self.local_log_start_offset() {
-            return Ok(());
-        }
-        self.check_not_interrupted()?;
-        let mut epochs = LeaderEpochCache::new();
-        self.for_each_batch(self.segments[0].base_offset(), known, |_, _, header| {
-            let epoch = header.partition_leader_epoch().max(LeaderEpoch(0));
-            epochs.assign(epoch, header.base_offset());
-            Ok(true)
-        })?;
-        for entry in self.epochs.entries() {
-            epochs.assign(entry.epoch, entry.start_offset);
-        }
-        epochs.truncate_from_start(self.log_start_offset);
-        self.epochs = epochs;
-        Ok(())
-    }
-
     /// The prefix below `offset`, which must be in the local log and committed.
     pub(crate) fn prefix(&mut self, offset: Offset, now: Now) -> Result<Prefix> {
         // Opening the new log drops the epochs that start beyond its end.
@@ -213,71 +186,93 @@ impl<D: Disk> Log<D> {
         Ok(Prefix { offset, epochs, producer_snapshot })
     }
 
-    /// The closed segment that has `offset`, if it ends at or below the last stable offset.
-    ///
-    /// # Errors
-    /// Returns an error on storage failure.
-    #[doc(hidden)]
-    pub fn upload(&mut self, offset: Offset, stable: Offset, now: Now) -> Result<Option<Upload>> {
-        self.check_not_interrupted()?;
-        let at = self.segment_at(offset);
-        let Some(end) = self.segment_base_offsets().nth(at + 1).filter(|end| *end <= stable) else {
-            return Ok(None);
-        };
-        let prefix = self.prefix(self.segments[at].base_offset(), now)?;
-        let segment = &self.segments[at];
-        Ok(Some(Upload {
-            prefix,
-            end,
-            partition: self.topic_partition.clone(),
-            config: self.config.clone(),
-            batches: segment.slice(0, segment.size_bytes() as usize)?,
-            version: Arc::downgrade(&segment.version),
-        }))
-    }
-
-    /// The prefix to which local retention lets the log shrink, given that the tier has the records
-    /// below `tiered_end`. Rolls an expired active segment, so that it can be copied. Call
-    /// [`Prefix::write`] and then [`Log::delete_local`], with no truncation in between.
-    ///
-    /// # Errors
-    /// Returns an error on storage failure.
-    #[doc(hidden)]
-    pub fn expire_local(
-        &mut self,
-        retention: Retention,
-        (stable, tiered_end): (Offset, Offset),
-        now: Now,
-    ) -> Result<Option<Prefix>> {
-        self.check_not_interrupted()?;
-        let expired = self.count_expired(retention, stable, now);
-        // The epoch checkpoint is known to be right only below the recovery point (T12).
-        let limit = tiered_end.min(self.recovery_point);
-        let ends = self.segment_base_offsets().skip(1).take(expired);
-        let count = ends.take_while(|end| *end <= limit).count();
-        if count + 1 == expired && expired == self.segments.len() {
-            self.roll(now)?;
-        }
-        (count > 0).then(|| self.prefix(self.segments[count].base_offset(), now)).transpose()
-    }
-
-    /// Deletes the segments of a prefix that has been written, and keeps the log start offset.
-    ///
-    /// # Errors
-    /// Returns an error on storage failure.
-    #[doc(hidden)]
-    pub fn delete_local(&mut self, prefix: &Prefix, now: Now) -> Result<()> {
-        self.remove_marker()?;
-        self.tiered_below = Some(prefix.offset);
-        self.snapshots.insert(prefix.offset);
-        self.delete_segments(0..self.segment_at(prefix.offset), now)?;
-        self.remove_snapshots(|offset| offset < prefix.offset)
-    }
-
     /// The bytes of the batches from `offset` on.
     pub(crate) fn bytes_from(&self, offset: Offset) -> Result<u64> {
         let start = self.offset_metadata(offset)?;
         let later = &self.segments[self.segment_at(start.segment_base_offset)..];
         Ok(later.iter().map(|it| it.size_bytes()).sum::<u64>() - u64::from(start.position))
     }
+}
+
+/// Reads the epochs of the first local batches if the cache lacks them, because no remote segment
+/// would match there. A crash can undo a deletion of records and keep that of their epochs.
+///
+/// # Errors
+/// Returns an error on storage failure.
+pub fn complete_epochs(log: &mut Log) -> Result<()> {
+    let known = log.epochs.earliest().map_or(log.log_end_offset(), |it| it.start_offset);
+    if known <= log.local_log_start_offset() {
+        return Ok(());
+    }
+    log.check_not_interrupted()?;
+    let mut epochs = LeaderEpochCache::new();
+    log.for_each_batch(log.segments[0].base_offset(), known, |_, _, header| {
+        let epoch = header.partition_leader_epoch().max(LeaderEpoch(0));
+        epochs.assign(epoch, header.base_offset());
+        Ok(true)
+    })?;
+    for entry in log.epochs.entries() {
+        epochs.assign(entry.epoch, entry.start_offset);
+    }
+    epochs.truncate_from_start(log.log_start_offset);
+    log.epochs = epochs;
+    Ok(())
+}
+
+/// The closed segment that has `offset`, if it ends at or below the last stable offset.
+///
+/// # Errors
+/// Returns an error on storage failure.
+pub fn upload(log: &mut Log, offset: Offset, stable: Offset, now: Now) -> Result<Option<Upload>> {
+    log.check_not_interrupted()?;
+    let at = log.segment_at(offset);
+    let Some(end) = log.segment_base_offsets().nth(at + 1).filter(|end| *end <= stable) else {
+        return Ok(None);
+    };
+    let prefix = log.prefix(log.segments[at].base_offset(), now)?;
+    let segment = &log.segments[at];
+    Ok(Some(Upload {
+        prefix,
+        end,
+        partition: log.topic_partition.clone(),
+        config: log.config.clone(),
+        batches: segment.slice(0, segment.size_bytes() as usize)?,
+        version: Arc::downgrade(&segment.version),
+    }))
+}
+
+/// The prefix to which local retention lets the log shrink, given that the tier has the records
+/// below `tiered_end`. Rolls an expired active segment, so that it can be copied. Call
+/// [`Prefix::write`] and then [`delete_local`], with no truncation in between.
+///
+/// # Errors
+/// Returns an error on storage failure.
+pub fn expire_local(
+    log: &mut Log,
+    retention: Retention,
+    (stable, tiered_end): (Offset, Offset),
+    now: Now,
+) -> Result<Option<Prefix>> {
+    log.check_not_interrupted()?;
+    let expired = log.count_expired(retention, stable, now);
+    // The epoch checkpoint is known to be right only below the recovery point (T12).
+    let limit = tiered_end.min(log.recovery_point);
+    let ends = log.segment_base_offsets().skip(1).take(expired);
+    let count = ends.take_while(|end| *end <= limit).count();
+    if count + 1 == expired && expired == log.segments.len() {
+        log.roll(now)?;
+    }
+    (count > 0).then(|| log.prefix(log.segments[count].base_offset(), now)).transpose()
+}
+
+/// Deletes the segments of a prefix that has been written, and keeps the log start offset.
+///
+/// # Errors
+/// Returns an error on storage failure.
+pub fn delete_local(log: &mut Log, prefix: &Prefix, now: Now) -> Result<()> {
+    log.remove_marker()?;
+    log.tiered_below = Some(prefix.offset);
+    log.snapshots.insert(prefix.offset);
+    log.delete_segments(0..log.segment_at(prefix.offset), now)?;
+    log.remove_snapshots(|offset| offset < prefix.offset)
 }

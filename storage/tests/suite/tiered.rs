@@ -3,7 +3,9 @@
 use std::path::Path;
 
 use protocol::{LeaderEpoch, Offset, ProducerId, TopicIdPartition, Uuid};
-use storage::internal::{Coverage, Listing, RemoteLog, Retention, replace_with_copy, restore_copy};
+use storage::internal::{
+    self, Coverage, Listing, RemoteLog, Retention, replace_with_copy, restore_copy,
+};
 use storage::memory::{Crash, SimDisk};
 use storage::{Disk, DynDisk, FlushScope, LeaderAppendOptions, Log, Result};
 
@@ -73,7 +75,7 @@ pub fn copy_all(tier: &SimDisk, log: &mut Log, epoch: i32) -> Result<()> {
         let from = log.local_log_start_offset();
         let next = listing.select(log.epochs(), from, log.log_end_offset()).end_from(from);
         listing.claim_and_delete(LeaderEpoch(epoch), log.log_start_offset())?;
-        let Some(upload) = log.upload(next, log.log_end_offset(), now(2_000))? else {
+        let Some(upload) = internal::upload(log, next, log.log_end_offset(), now(2_000))? else {
             return listing.sync();
         };
         listing.copy(&upload, LeaderEpoch(epoch), now(2_000))?.commit()?;
@@ -83,9 +85,10 @@ pub fn copy_all(tier: &SimDisk, log: &mut Log, epoch: i32) -> Result<()> {
 /// Deletes every closed segment that is in the tier.
 pub fn delete_local(tier: &SimDisk, disk: &SimDisk, log: &mut Log) -> Result<()> {
     let limits = (log.segment_base_offsets().last().unwrap(), tiered_end(tier, log));
-    let prefix = log.expire_local(NOTHING, limits, now(2_000))?.expect("a copied segment");
+    let prefix =
+        internal::expire_local(log, NOTHING, limits, now(2_000))?.expect("a copied segment");
     prefix.write(&DynDisk::new(disk.clone()), log.dir())?;
-    log.delete_local(&prefix, now(2_000))
+    internal::delete_local(log, &prefix, now(2_000))
 }
 
 /// The log's bytes, from both tiers.
@@ -167,7 +170,7 @@ fn r01_records_whose_deletion_a_crash_has_undone_are_copied_with_their_epochs() 
     builder.recovery_point = log.log_end_offset().get();
     let mut log: Log = builder.open().cast();
     assert_eq!((log.log_start_offset(), epochs(&log)), (Offset::ZERO, vec![(2, 42)]));
-    log.complete_epochs().unwrap();
+    internal::complete_epochs(&mut log).unwrap();
     copy_all(&tier, &mut log, 2).and_then(|()| delete_local(&tier, &crashed, &mut log)).unwrap();
     assert_eq!(state(&tier, &log), before);
 }
@@ -263,7 +266,7 @@ fn r05_a_leader_fences_earlier_ones_and_explains_only_what_it_has_deleted() {
     let bases: Vec<Offset> = log.segment_base_offsets().collect();
     copy_all(&tier, &mut log, 2).unwrap();
     let stale = list(&tier);
-    let upload = log.upload(Offset::ZERO, bases[3], now(0)).unwrap().unwrap();
+    let upload = internal::upload(&mut log, Offset::ZERO, bases[3], now(0)).unwrap().unwrap();
     let interrupted = stale.copy(&upload, LeaderEpoch(1), now(0)).unwrap();
     list(&tier).claim_and_delete(LeaderEpoch(3), bases[1] + 1).unwrap();
     assert!(interrupted.commit().is_err(), "the new leader has removed the copy");

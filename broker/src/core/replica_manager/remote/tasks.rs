@@ -9,7 +9,10 @@ use protocol::{LeaderEpoch, Offset};
 use replication::partition::{Effects, Wake};
 use replication::time::Instant;
 use replication::trace::{Event, Why};
-use storage::internal::{Copied, Coverage, Listing, Retention, topic_dir};
+use storage::internal::{
+    Copied, Coverage, Listing, Retention, complete_epochs, delete_local, expire_local, topic_dir,
+    upload,
+};
 use storage::{FlushScope, LogError};
 
 use super::{Lane, RemoteError, RemoteLogManager};
@@ -156,7 +159,7 @@ impl ReplicaManager {
         let (stable, log) = (last_stable(&locked), &mut locked.untracked().log);
         let from = log.local_log_start_offset();
         let next = listing.select(log.epochs(), from, log.log_end_offset()).end_from(from);
-        let upload = log.upload(next, stable, self.now());
+        let upload = upload(log, next, stable, self.now());
         drop(locked);
         let upload = upload.inspect_err(|error| self.on_local_error(partition, error))?;
         Ok(upload.map(|upload| listing.copy(&upload, epoch, self.now())).transpose()?)
@@ -228,7 +231,7 @@ impl ReplicaManager {
             if partition.is_removed() {
                 return Ok(None);
             }
-            partition.lock().untracked().log.complete_epochs()?;
+            complete_epochs(&mut partition.lock().untracked().log)?;
             files.flush(FlushScope::Rolled)?;
             let mut replica = partition.lock();
             if replica.state.is_offline() {
@@ -237,13 +240,14 @@ impl ReplicaManager {
             let (stable, log) = (last_stable(&replica), &mut replica.log);
             let from = log.local_log_start_offset();
             let end = listing.select(log.epochs(), from, log.log_end_offset()).end_from(from);
-            let Some(prefix) = log.expire_local(retention, (stable, end), self.now())? else {
+            let Some(prefix) = expire_local(log, retention, (stable, end), self.now())? else {
                 return Ok(None);
             };
             let dir = log.dir().to_owned();
             drop(replica);
             prefix.write(self.logs.disk(), &dir)?;
-            partition.lock().log.delete_local(&prefix, self.now()).map(|()| Some(prefix.offset()))
+            delete_local(&mut partition.lock().log, &prefix, self.now())
+                .map(|()| Some(prefix.offset()))
         };
         if let Some(start) = delete().inspect_err(|error| self.on_local_error(partition, error))? {
             let (name, node) = (&partition.id().topic_partition, self.config.node);
