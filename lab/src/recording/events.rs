@@ -219,7 +219,6 @@ impl PartitionHistory {
         }
     }
 
-    /// Applies an event that shows a change of the emitting node's replica.
     /// The offsets that stay in the tier, if the event restarts a log among the records that a replica
     /// has only there. The event is the same as for a log that restarts at its log start offset.
     fn tier_start(&self, event: &Event) -> Option<Range<i64>> {
@@ -239,6 +238,7 @@ impl PartitionHistory {
         });
     }
 
+    /// Applies an event that shows a change of the emitting node's replica.
     fn apply_to_replica(&mut self, at_us: u64, node: i32, event: &Event, has_snapshots: bool) {
         let is_leader =
             || self.replicas.get(&node).and_then(|it| it.last()).is_some_and(|it| it.is_leader());

@@ -69,7 +69,7 @@ pub struct Listing {
     entries: Vec<(Entry, String)>,
     /// By name, which sorts them by base offset.
     segments: BTreeMap<String, Arc<RemoteSegment>>,
-    /// Whether `segments` lacks one of the entries.
+    /// Whether `segments` lacks one of the entries, and has no other copy of it.
     is_partial: bool,
 }
 
@@ -111,7 +111,7 @@ impl Listing {
         };
         let parsed = names.into_iter().filter_map(|it| Some((Entry::parse(&it.name)?, it.name)));
         let entries: Vec<_> = parsed.collect();
-        let (mut segments, mut is_partial) = (BTreeMap::new(), false);
+        let (mut segments, mut unreadable) = (BTreeMap::new(), Vec::new());
         for (entry, name) in &entries {
             let Entry::Segment(base, end) = *entry else { continue };
             let load = || RemoteSegment::load(disk, dir.join(name), (base, end), now).map(Arc::new);
@@ -119,10 +119,12 @@ impl Listing {
                 Ok(segment) => drop(segments.insert(name.clone(), segment)),
                 Err(error) => {
                     tracing::warn!(%error, "cannot read a remote segment");
-                    is_partial = true;
+                    unreadable.push((base, end));
                 }
             }
         }
+        let is_loaded = |range: &_| segments.values().any(|it| (it.base, it.end) == *range);
+        let is_partial = !unreadable.iter().all(is_loaded);
         Ok(Listing { disk: disk.clone(), dir, entries, segments, is_partial })
     }
 
