@@ -52,6 +52,29 @@ steps:
 }
 
 #[test]
+fn supervision_waits_for_the_tier_and_then_repairs_it() {
+    let _permit = permit::shared();
+    let scenario = "version: 1
+title: t
+cluster:
+  brokers: 1
+  preset: fast
+  config: {remote.log.storage.system.enable: true, remote.log.manager.task.interval.ms: 50}
+topics: {in: , out: {config: {remote.storage.enable: true, local.retention.ms: 1}}}
+steps:
+- produce: {topic: out, values: [a]}
+- produce: {topic: in, values: [b, c]}
+- wait: {topic: out, local_log_start: 1}
+- fail-tier
+- start-command
+- expect-output: {records: {out: [{ids: [a, b, c]}]}}
+";
+    let project = Project::new(&[("a.yaml", scenario), ("clients", CLIENTS)]);
+    let printed = run(&project, RUN, &[("--service", "a=@get in g | put out")], 0);
+    assert_contains(&printed, &["repair"]);
+}
+
+#[test]
 fn each_instance_has_its_own_directory() {
     let _permit = permit::shared();
     let project = project("");

@@ -184,7 +184,14 @@ fn of_partition(question: &Question, evidence: &mut Evidence<'_>) -> Result<(Str
         partition.replica(node).with_context(|| format!("broker {node} has no replica"))?;
     let mut read = ReadReplica::default();
     (read.topic, read.partition, read.node) = (topic.to_owned(), index, Some(Target::Node(node)));
-    let mut log = || (evidence.read)(&Action::ReadReplica(read.clone())).map(|it| it.records);
+    let is_tiered = partition.replicas.iter().any(|it| it.local_log_start > it.log_start);
+    let mut log = || {
+        ensure!(
+            !is_tiered,
+            "a question cannot observe the records of a log that is partly in the tier"
+        );
+        Ok((evidence.read)(&Action::ReadReplica(read.clone()))?.records)
+    };
     let number = |value: Option<i64>| value.map(|value| value.to_string());
     let (name, value) = match question.observe {
         Observable::Leader => ("leader in the view", replica.leader.map(leader)),
@@ -197,8 +204,7 @@ fn of_partition(question: &Question, evidence: &mut Evidence<'_>) -> Result<(Str
         Observable::LastStableOffset => ("last stable offset", number(replica.last_stable_offset)),
         Observable::Values => ("log", log()?.as_deref().map(values)),
         _ => {
-            let log = log()?.unwrap_or_default();
-            let start = replica.local_log_start.or(replica.log_start).unwrap_or(0);
+            let (log, start) = (log()?.unwrap_or_default(), replica.log_start.unwrap_or(0));
             let lost = evidence.engine.ledger().lost(topic, index, start, &log);
             ("acknowledged records missing from the log", Some(list(lost)))
         }

@@ -15,6 +15,7 @@ use testkit::model::{self, Role, Snapshot};
 
 use super::activity::Activity;
 use super::decision::Input;
+use super::repairs::has_tier_fault;
 use super::shares;
 use crate::output::{Identity, MAX_READ_RECORDS, Record};
 
@@ -63,11 +64,13 @@ impl<'c, 'h> Logs<'c, 'h> {
         Ok(Self { snapshot: cluster.snapshot(true)?, cluster })
     }
 
-    /// Whether every partition, including those of the coordinators, has a leader that is serving.
-    /// Only then does a read return promptly.
+    /// Whether every partition, including those of the coordinators, has a leader that is serving,
+    /// and the remote tier has no fault. Only then does a read return promptly.
     pub(super) fn is_available(&self) -> bool {
         let mut partitions = self.snapshot.topics.iter().flat_map(|topic| &topic.partitions);
-        !self.snapshot.stale && partitions.all(|partition| self.leader(partition).is_some())
+        !self.snapshot.stale
+            && !has_tier_fault(&self.snapshot)
+            && partitions.all(|partition| self.leader(partition).is_some())
     }
 
     /// A node that has exited by itself.

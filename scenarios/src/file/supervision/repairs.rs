@@ -13,10 +13,14 @@ const ENDLESS_FAULT_TIME: Duration = Duration::from_secs(2);
 /// How long a client fault has to reach its `count` after its first hit.
 const COUNTED_FAULT_TIME: Duration = Duration::from_secs(15);
 
+pub(super) fn has_tier_fault(snapshot: &Snapshot) -> bool {
+    snapshot.nodes.iter().any(|node| node.tier_unavailable || node.tier_latency_ms.is_some())
+}
+
 /// The actions that bring every node and disk back, and the remote tier.
 pub(super) fn node_repairs(snapshot: &Snapshot) -> Vec<Action> {
     let mut actions = Vec::new();
-    if snapshot.nodes.iter().any(|node| node.tier_unavailable || node.tier_latency_ms.is_some()) {
+    if has_tier_fault(snapshot) {
         actions.push(Action::RepairTier(TierScope::default()));
     }
     for node in &snapshot.nodes {

@@ -95,6 +95,14 @@ impl Run<'_> {
             if data.error_code == ErrorCode::OffsetOutOfRange.code() {
                 return Ok(Err(format!("node {node} does not have offset {next_offset}")));
             }
+            if data.error_code == ErrorCode::UnknownServerError.code() {
+                let snapshot = self.driver.snapshot(true)?;
+                if self.is_tiered(&snapshot, topic) {
+                    return Ok(Err(format!(
+                        "node {node} cannot read offset {next_offset} from the tier"
+                    )));
+                }
+            }
             observed!(check_code(node, data.error_code)?);
             let (last_stable_offset, high_watermark) =
                 *ends.get_or_insert((data.last_stable_offset, data.high_watermark));
