@@ -29,6 +29,7 @@ use storage::{DynDisk, LogError};
 
 use super::ReplicaManager;
 use crate::core::Broker;
+use crate::core::journal::EVENT_LOGGER;
 use crate::core::log_manager::Periodic;
 use crate::core::partition::Partition;
 use crate::core::settings::{StaticConfigs, TierSettings, broker_layers, milliseconds};
@@ -37,6 +38,9 @@ pub use reads::{RemoteBatches, read_remote};
 
 /// The timeout of a consumer's read.
 pub(super) const FETCH_TIMEOUT: &str = "remote.fetch.max.wait.ms";
+
+/// Clients retry a failed read at once, so failures are logged at most this often.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// An injected fault of the remote tier.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -87,6 +91,8 @@ pub(crate) struct RemoteLogManager {
 struct Queues {
     fault: RemoteStorageFault,
     round: Periodic,
+    /// When the next failure may be logged.
+    next_warning: Instant,
     tasks: VecDeque<(Instant, tasks::Task)>,
     /// The partitions that have a task queued or running.
     busy: BTreeSet<TopicIdPartition>,
@@ -120,6 +126,7 @@ impl RemoteLogManager {
         let queues = Queues {
             fault: RemoteStorageFault::default(),
             round: Periodic::new(milliseconds(number("remote.log.manager.task.interval.ms")), now),
+            next_warning: now,
             tasks: VecDeque::new(),
             busy: BTreeSet::new(),
             deleted_topics: Vec::new(),
@@ -181,6 +188,22 @@ impl ReplicaManager {
         let metadata = self.metadata();
         let layers = broker_layers(&metadata.image, self.config.node, self.static_configs());
         milliseconds(layers.broker_value(key).and_then(|it| it.as_i64()).unwrap_or_default())
+    }
+
+    fn log_remote_failure(
+        &self,
+        remote: &RemoteLogManager,
+        id: &TopicIdPartition,
+        error: &RemoteError,
+    ) {
+        let now = self.now().monotonic;
+        let mut queues = remote.queues.lock();
+        if now >= queues.next_warning {
+            queues.next_warning = now + WARNING_INTERVAL;
+            drop(queues);
+            let (name, node) = (&id.topic_partition, self.config.node);
+            tracing::warn!(target: EVENT_LOGGER, %node, "{name}: tiered storage failed: {error}");
+        }
     }
 
     fn remote_disk<'a>(&'a self, remote: &'a RemoteLogManager) -> &'a DynDisk {

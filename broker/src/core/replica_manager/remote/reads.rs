@@ -139,10 +139,7 @@ impl ReplicaManager {
         max_batch_bytes: usize,
     ) -> Option<Found> {
         let Some(remote) = &self.remote else {
-            let name = &key.0.topic_partition;
-            tracing::warn!(
-                "{name} has remote segments, but remote.log.storage.system.enable is off"
-            );
+            // The broker has warned that it has a tiered topic and no tier.
             return Some(Found::Failed(ErrorCode::UnknownServerError));
         };
         let mut queues = remote.queues.lock();
@@ -181,7 +178,7 @@ impl ReplicaManager {
             let limits = (max_bytes, FetchIsolation::HighWatermark);
             let read = |()| self.read_remote(remote, partition, *query, limits);
             remote.check_available().and_then(read).unwrap_or_else(|error| {
-                tracing::warn!(partition = %id.topic_partition, %error, "a remote read failed");
+                self.log_remote_failure(remote, id, &error);
                 Found::Failed(ErrorCode::UnknownServerError)
             })
         });

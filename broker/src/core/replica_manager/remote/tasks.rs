@@ -114,11 +114,7 @@ impl ReplicaManager {
                 (partition, next)
             }
         };
-        let name = &partition.id().topic_partition;
-        let next = next.inspect_err(|error| {
-            tracing::warn!(partition = %name, %error, "a tiering task failed and will be retried");
-        });
-        match next {
+        match next.inspect_err(|error| self.log_remote_failure(remote, partition.id(), error)) {
             Ok(Some(next)) => self.add_task(remote, next),
             _ => drop(remote.queues.lock().busy.remove(partition.id())),
         }
