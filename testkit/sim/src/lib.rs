@@ -99,6 +99,6 @@ pub use run::{
 };
 pub use setup::SimSetup;
 pub use trace_lines::write_trace_lines;
-pub use violations::{Coverage, TierCoverage};
+pub use violations::Coverage;
 pub use volumes::Backup;
 pub use world::Simulation;

@@ -24,25 +24,24 @@ pub struct Coverage {
     /// What the share group invariants have seen.
     pub share: ShareCoverage,
     /// What has happened in the remote tier.
-    pub tier: TierCoverage,
+    pub(crate) tier: TierCoverage,
 }
 
 /// The use that runs have made of tiered storage.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
-pub struct TierCoverage {
+pub(crate) struct TierCoverage {
     /// Runs whose cluster had a remote tier.
-    pub runs: u64,
+    pub(crate) runs: u64,
     /// Segments that leaders copied to the tier and then deleted locally.
-    pub segments: u64,
+    pub(crate) segments: u64,
     /// Fetches of a partition that were served from the tier.
-    pub reads: u64,
+    pub(crate) reads: u64,
     /// Those of them with `read_committed`.
-    pub read_committed_reads: u64,
+    pub(crate) read_committed_reads: u64,
     /// Those of them by share consumers.
-    pub share_reads: u64,
+    pub(crate) share_reads: u64,
     /// Times that a follower replaced its log with one that continues the tier.
-    pub follower_starts: u64,
+    pub(crate) follower_starts: u64,
 }
 
 impl Coverage {

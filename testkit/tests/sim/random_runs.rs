@@ -3,7 +3,7 @@
 //! Every plan has a short default sweep and an ignored `long_sweep`. `HIGHWATER_SEEDS=from..to`
 //! overrides the seeds of both.
 
-use testkit::sim::{Coverage, FaultPattern, Faults, RandomRun, ShareGroups, SimPlan, TierCoverage};
+use testkit::sim::{Coverage, FaultPattern, Faults, RandomRun, ShareGroups, SimPlan};
 
 use crate::support::seeds_from_env;
 
@@ -87,10 +87,12 @@ fn tiered_runs_use_the_tier() {
         let report = run.play_measured(None, &mut coverage).expect("the run passes");
         missing.retain(|event| !report.faults.iter().any(|line| line.contains(event)));
         total.merge(coverage);
-        let TierCoverage { segments, reads, read_committed_reads, share_reads, .. } = total.tier;
-        let other_reads = reads - read_committed_reads - share_reads;
-        let counts = [segments, other_reads, read_committed_reads, share_reads];
-        missing.is_empty() && !counts.contains(&0) && total.tier.follower_starts > 0
+        let summary = total.tiering_summary().expect("the cluster has a tier");
+        let counts: Vec<u64> = summary.split([' ', '(']).filter_map(|it| it.parse().ok()).collect();
+        let [_, _, reads, committed_reads, share_reads, _] = counts[..] else {
+            panic!("{summary}")
+        };
+        missing.is_empty() && !counts.contains(&0) && reads > committed_reads + share_reads
     });
     assert!(is_covered, "{:?}; never injected: {missing:?}", total.tiering_summary());
 }

@@ -62,7 +62,8 @@ pub trait TierChecks {
     /// Records the configuration that a node has read.
     fn on_retention(&mut self, node: NodeId, partition: &TopicIdPartition, retention: Retention);
 
-    /// Records that a broker has received DeleteRecords. -1 stands for the high watermark.
+    /// Records that a broker has received DeleteRecords. -1 stands for the high watermark, and an offset
+    /// above it allows nothing.
     fn on_delete_records(&mut self, partition: &TopicIdPartition, offset: Offset);
 
     /// The offset below which a tiered partition's records were deleted as INV-R3 allows.
@@ -108,7 +109,6 @@ impl TierChecks for Checker {
 
     fn on_retention(&mut self, node: NodeId, partition: &TopicIdPartition, retention: Retention) {
         let log = self.partitions.entry(partition.clone()).or_default();
-        let high_watermark = log.true_high_watermark();
         let tracker = &mut log.tier;
         let lowest =
             |known: Option<i64>, new| known.into_iter().chain((new >= 0).then_some(new)).min();
@@ -119,14 +119,17 @@ impl TierChecks for Checker {
             tracker.disabled_on.remove(&node);
         } else if tracker.was_tiered {
             tracker.disabled_on.insert(node);
-            tracker.disabled_below = high_watermark;
+            tracker.disabled_below = tracker.highest_local_start;
         }
     }
 
     fn on_delete_records(&mut self, partition: &TopicIdPartition, offset: Offset) {
         let log = self.partitions.entry(partition.clone()).or_default();
-        let offset = if offset == Offset::NONE { log.true_high_watermark() } else { offset };
-        log.tier.requested_below = log.tier.requested_below.max(offset);
+        let high_watermark = log.true_high_watermark();
+        let offset = if offset == Offset::NONE { high_watermark } else { offset };
+        if offset <= high_watermark {
+            log.tier.requested_below = log.tier.requested_below.max(offset);
+        }
     }
 
     fn deleted_below(&self, partition: &TopicIdPartition) -> Offset {
@@ -149,7 +152,7 @@ pub(super) struct TierTracker {
     retention_bytes: Option<i64>,
     /// The highest offset in a DeleteRecords request.
     requested_below: Offset,
-    /// The nodes in whose metadata tiering is turned off, and the high watermark when one last was.
+    /// The nodes in whose metadata tiering is turned off, and the highest local log start then.
     disabled_on: BTreeSet<NodeId>,
     disabled_below: Offset,
     highest_local_start: Offset,
@@ -192,11 +195,11 @@ impl TierTracker {
         found: &mut Vec<Violation>,
     ) {
         let replica = &log.replicas()[&node];
-        if !self.disabled_on.is_empty() {
-            self.disabled_below = log.true_high_watermark().max(replica.facts.high_watermark);
-        }
         if tier.local_log_start > replica.facts.log_start {
             self.highest_local_start = self.highest_local_start.max(tier.local_log_start);
+        }
+        if !self.disabled_on.is_empty() {
+            self.disabled_below = self.highest_local_start;
         }
         // A log that was opened or emptied has no batches below its start.
         let (batches, from) = match before {
@@ -222,7 +225,7 @@ impl TierTracker {
         start: Offset,
         wall_clock_ms: i64,
     ) -> Option<Violation> {
-        let allowed = self.requested_below.max(self.disabled_below.min(self.highest_local_start));
+        let allowed = self.requested_below.max(self.disabled_below);
         for batch in batches.iter().take_while(|batch| batch.base < start) {
             // A later leader's deletion also covers the records that its history has abandoned.
             let later_starts = self.leader_starts.range(batch.epoch..).map(|(_, start)| *start);

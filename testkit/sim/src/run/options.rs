@@ -119,7 +119,7 @@ impl SimPlan {
         for (flag, is_set) in [
             ("--late-end-txn", self.late_ends),
             ("--compaction", self.cleaning),
-            ("--tiering", self.tiering),
+            ("--tiering", self.has_tiering()),
             ("--racks", self.racks),
             ("--unclean", self.unclean),
         ] {

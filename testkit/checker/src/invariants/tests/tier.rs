@@ -76,6 +76,7 @@ fn the_log_start_passes_only_what_retention_allows() {
 fn an_operator_allows_only_the_deletion_that_was_requested() {
     let mut checker = tiered(KEEP_ALL, &log());
     checker.on_delete_records(&partition(), Offset(1));
+    checker.on_delete_records(&partition(), Offset(4));
     on_leader(&mut checker, 1, serving(&log()[1..2]));
     checker.on_out_of_range(&partition(), Offset(0));
     assert_eq!(violated(&checker), [""; 0]);
@@ -88,7 +89,10 @@ fn an_operator_allows_only_the_deletion_that_was_requested() {
     checker.on_retention(LEADER, &partition(), Retention { is_tiered: false, ..KEEP_ALL });
     on_leader(&mut checker, 2, serving(&[]));
     assert_eq!(violated(&checker), [""; 0]);
-    on_leader(&mut checker, 3, serving(&[]));
+    checker.on_retention(LEADER, &partition(), KEEP_ALL);
+    let last = TierFacts { local_log_start: Offset(3), ..serving(&log()[2..]) };
+    on_leader(&mut checker, 2, last.clone());
+    on_leader(&mut checker, 3, last);
     assert_eq!(violated(&checker), ["R3"]);
 }
 
