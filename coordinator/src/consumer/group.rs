@@ -127,16 +127,18 @@ impl ConsumerGroup {
         self.members.get(id)
     }
 
-    /// Sets a member's [`Member::unacknowledged`].
-    pub(super) fn set_unacknowledged(&mut self, id: &str, unacknowledged: bool) {
+    /// Gives a member the soft state of `from`.
+    pub(super) fn set_acknowledgement(&mut self, id: &str, from: Member) {
         if let Some(member) = self.members.get_mut(id) {
-            member.unacknowledged = unacknowledged;
+            (member.unacknowledged, member.reported) = (from.unacknowledged, from.reported);
         }
     }
 
     /// Discards what the members have acknowledged, which the log does not hold.
     pub(super) fn forget_acknowledgements(&mut self) {
-        self.members.values_mut().for_each(|member| member.unacknowledged = true);
+        for member in self.members.values_mut() {
+            (member.unacknowledged, member.reported) = (true, None);
+        }
     }
 
     /// The member with this instance id, and its member id.

@@ -151,6 +151,7 @@ fn join_or_update(
     let mut before = joiner.get_or_create(&mut draft)?;
     if let Some(owned) = &owned {
         before.unacknowledged = *owned != partitions_of(&before.assigned);
+        before.reported = Some(owned.clone());
     }
 
     let changed = changed(&before, request, call);
@@ -182,7 +183,7 @@ fn join_or_update(
     base::note_checked(groups, &group_id, checked);
     // If the records change the assignment, replaying them overrides this.
     if let Some(group) = groups.get_mut(&group_id).and_then(Group::as_consumer_mut) {
-        group.set_unacknowledged(&member_id, before.unacknowledged);
+        group.set_acknowledgement(&member_id, before);
     }
     if upgraded {
         base::release_classic(groups, context, &group_id);
@@ -229,12 +230,19 @@ fn response(
     let is_full_request = request.rebalance_timeout_ms != -1
         && (request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some())
         && request.topic_partitions.is_some();
-    let assigned = partitions_of(&after.assigned);
+    let mut assigned = partitions_of(&after.assigned);
     let is_changed = assigned != partitions_of(&before.assigned);
     // A request with the previous epoch was sent without knowledge of the last response, so its
     // owned partitions acknowledge nothing that the response changed.
     let may_have_missed = (before.unacknowledged || request.member_epoch != before.epoch)
         && !bugs::is_active(HistoricalBug::AssignmentSentOnce);
+    // A client that has missed a grant sees no change in its revocation, and never reports it. It may
+    // just be slow to report the grant, so the partitions cannot be released either.
+    if may_have_missed && !is_changed && after.reported.as_ref() == Some(&assigned) {
+        for (topic, partitions) in partitions_of(&after.revoking) {
+            assigned.entry(topic).or_default().extend(partitions);
+        }
+    }
     let sends_assignment =
         request.member_epoch == 0 || is_full_request || is_changed || may_have_missed;
     ConsumerGroupHeartbeatResponse {

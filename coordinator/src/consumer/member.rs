@@ -88,6 +88,9 @@ pub(crate) struct Member {
     /// Soft state: whether the client may not know `assigned`. Set by a change and by loading, and
     /// recomputed whenever the client reports its owned partitions.
     pub unacknowledged: bool,
+    /// Soft state: the client's last report of its owned partitions, which are none when it joins.
+    /// Unknown after loading.
+    pub reported: Option<Partitions>,
 }
 
 impl Default for Member {
@@ -108,6 +111,7 @@ impl Default for Member {
             assigned: Owned::new(),
             revoking: Owned::new(),
             unacknowledged: false,
+            reported: Some(Partitions::new()),
         }
     }
 }

@@ -65,6 +65,18 @@ fn a_revocation_is_repeated() {
     assert_repeated(&mut with_waiting_member(), "m1", 2, &[0, 1]);
 }
 
+/// A client that has missed the grant sees no change in the revocation, and would never report it.
+#[test]
+fn a_grant_that_is_revoked_before_it_is_reported_is_sent_again() {
+    let mut host = with_grant();
+    let subscribed_topic_names = Some(vec!["missing".to_owned()]);
+    let request = ConsumerGroupHeartbeatRequest { subscribed_topic_names, ..heartbeat("m2", 3) };
+    assert_eq!(partitions(&send(&mut host, request)), [0; 0]);
+    assert_eq!(beat(&mut host, "m2", 3, None), (3, Some(vec![2, 3])));
+    assert_eq!(beat(&mut host, "m2", 3, Some(&[2, 3])), (3, Some(vec![])));
+    assert_repeated(&mut host, "m2", 3, &[]);
+}
+
 /// Clients report nothing further if their first assignment is empty.
 #[test]
 fn joining_acknowledges_an_empty_assignment() {
