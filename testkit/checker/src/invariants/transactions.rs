@@ -239,7 +239,7 @@ fn readable(
 ) -> Vec<(Offset, Bytes)> {
     let first = log.partition_point(|batch| batch.next <= from);
     let mut records = Vec::new();
-    for batch in log[first..].iter().take_while(|batch| batch.base < to) {
+    for batch in log[first..].iter().take_while(|batch| batch.base.max(from) < to) {
         let is_read = match batch.part {
             TxnPart::None => true,
             TxnPart::Marker { .. } => false,

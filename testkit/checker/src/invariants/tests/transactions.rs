@@ -48,10 +48,14 @@ pub(super) fn ended(commits: bool) -> Checker {
 }
 
 fn read(checker: &mut Checker, records: &[(Offset, Bytes)], to: i64) {
+    read_within(checker, records, (0, to));
+}
+
+fn read_within(checker: &mut Checker, records: &[(Offset, Bytes)], (from, to): (i64, i64)) {
     let read = ReadCheck {
         consumer: (1, 0),
         high_watermark: Offset(3),
-        committed_within: Some((Offset(0), Offset(to))),
+        committed_within: Some((Offset(from), Offset(to))),
         batch_bases: &[],
         records,
     };
@@ -77,6 +81,19 @@ fn x1_read_committed_returns_exactly_the_committed_records() {
     assert_eq!(checker.violations(), []);
     checker.on_replica(LEADER, &partition(), stable(3, 3), appended(&[marker(2, true)]));
     assert_violated(&checker, "X1");
+}
+
+/// DeleteRecords can move a consumer into the middle of a batch.
+#[test]
+fn x1_an_empty_read_reports_nothing_about_the_batch_that_it_is_in() {
+    let mut checker = Checker::new(FaultModel::default());
+    let log = [BatchEntry { next: Offset(2), ..written(0, "a") }];
+    checker.on_transaction(TRANSACTION, TransactionEvent::Writes(vec![value("a")]));
+    checker.on_transaction(TRANSACTION, TransactionEvent::EndRequested { commit: true });
+    checker.on_replica(LEADER, &partition(), stable(0, 2), appended(&log));
+    read_within(&mut checker, &[], (1, 1));
+    checker.on_replica(LEADER, &partition(), stable(3, 3), appended(&[marker(2, true)]));
+    assert_eq!(checker.violations(), []);
 }
 
 #[test]
