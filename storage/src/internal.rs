@@ -3,8 +3,8 @@
 pub use crate::log::replace::{
     commit_copy, create_copy, flush_copy, is_copy_intact, replace_with_copy, restore_copy,
 };
-pub use crate::log::tiered::{complete_epochs, delete_local, expire_local, upload};
-pub use crate::log::{Prefix, Retention, Upload};
+pub use crate::log::tiered::{delete_local, expire_local, upload};
+pub use crate::log::{Prefix, Retention, Upload, complete_epochs};
 pub use crate::remote::{Copied, Coverage, Listing, RemoteLog, RemoteRecords, topic_dir};
 
 /// Marks a disk whose data is deleted when its cluster stops, so that flushes do not read it back.

@@ -68,7 +68,7 @@ pub use clean::{Cleanable, Swap};
 pub use flush::FlushScope;
 pub use flush_ticket::FlushTicket;
 pub(crate) use flush_ticket::Volume;
-pub use open::OpenLog;
+pub use open::{OpenLog, complete_epochs};
 pub use read::FetchDataInfo;
 pub(crate) use relocate::sync_parent;
 pub use relocate::{LogMove, MoveProgress};

@@ -146,6 +146,9 @@ impl<D: Disk> Log<D> {
             // its older epoch would get a diverging epoch, and truncate committed offsets.
             log.epochs.clear();
         }
+        if !log.epochs.is_empty() {
+            complete_epochs(&mut log)?;
+        }
         if !log.epoch_checkpoint.is_recoverable(&log.epochs, log.recovery_point) {
             log.write_epochs_below(end)?;
         }
@@ -294,6 +297,32 @@ impl<D: Disk> Log<D> {
                 || (bases.binary_search(&offset).is_err() && Some(offset) != newest)
         })
     }
+}
+
+/// Reads the epochs of the first local batches if the cache lacks them. A crash can undo a deletion of
+/// records and keep that of their epochs. Such records would survive a truncation (T03), and match no
+/// remote segment (R03).
+///
+/// # Errors
+/// Returns an error on storage failure.
+pub fn complete_epochs<D: Disk>(log: &mut Log<D>) -> Result<()> {
+    let known = log.epochs.earliest().map_or(log.log_end_offset(), |it| it.start_offset);
+    if known <= log.local_log_start_offset() {
+        return Ok(());
+    }
+    log.check_not_interrupted()?;
+    let mut epochs = LeaderEpochCache::new();
+    log.for_each_batch(log.segments[0].base_offset(), known, |_, _, header| {
+        let epoch = header.partition_leader_epoch().max(LeaderEpoch(0));
+        epochs.assign(epoch, header.base_offset());
+        Ok(true)
+    })?;
+    for entry in log.epochs.entries() {
+        epochs.assign(entry.epoch, entry.start_offset);
+    }
+    epochs.truncate_from_start(log.log_start_offset);
+    log.epochs = epochs;
+    Ok(())
 }
 
 /// Corrects the epoch cache wherever it disagrees with a recovered batch.

@@ -12,7 +12,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
 use protocol::{FileRegion, LeaderEpoch, Offset, TopicPartition};
-use replication::LeaderEpochCache;
 use replication::time::Now;
 
 use super::{Log, OpenLog, remove_partition_dir};
@@ -192,31 +191,6 @@ impl<D: Disk> Log<D> {
         let later = &self.segments[self.segment_at(start.segment_base_offset)..];
         Ok(later.iter().map(|it| it.size_bytes()).sum::<u64>() - u64::from(start.position))
     }
-}
-
-/// Reads the epochs of the first local batches if the cache lacks them, because no remote segment
-/// would match there. A crash can undo a deletion of records and keep that of their epochs.
-///
-/// # Errors
-/// Returns an error on storage failure.
-pub fn complete_epochs(log: &mut Log) -> Result<()> {
-    let known = log.epochs.earliest().map_or(log.log_end_offset(), |it| it.start_offset);
-    if known <= log.local_log_start_offset() {
-        return Ok(());
-    }
-    log.check_not_interrupted()?;
-    let mut epochs = LeaderEpochCache::new();
-    log.for_each_batch(log.segments[0].base_offset(), known, |_, _, header| {
-        let epoch = header.partition_leader_epoch().max(LeaderEpoch(0));
-        epochs.assign(epoch, header.base_offset());
-        Ok(true)
-    })?;
-    for entry in log.epochs.entries() {
-        epochs.assign(entry.epoch, entry.start_offset);
-    }
-    epochs.truncate_from_start(log.log_start_offset);
-    log.epochs = epochs;
-    Ok(())
 }
 
 /// The closed segment that has `offset`, if it ends at or below the last stable offset.

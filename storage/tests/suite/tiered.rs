@@ -159,7 +159,7 @@ fn r01_a_crash_during_a_copy_leaves_only_whole_segments_and_the_next_leader_fini
 }
 
 #[test]
-fn r01_records_whose_deletion_a_crash_has_undone_are_copied_with_their_epochs() {
+fn t12_records_whose_deletion_a_crash_has_undone_get_their_epochs_back() {
     let (tier, disk) = (SimDisk::new(), SimDisk::new());
     let mut log = sample(&disk);
     let before = state(&tier, &log);
@@ -169,8 +169,7 @@ fn r01_records_whose_deletion_a_crash_has_undone_are_copied_with_their_epochs() 
     let mut builder = LogBuilder::new(&crashed, Path::new(DIR), small());
     builder.recovery_point = log.log_end_offset().get();
     let mut log: Log = builder.open().cast();
-    assert_eq!((log.log_start_offset(), epochs(&log)), (Offset::ZERO, vec![(2, 42)]));
-    internal::complete_epochs(&mut log).unwrap();
+    assert_eq!((log.log_start_offset(), epochs(&log)), (Offset::ZERO, vec![(1, 0), (2, 30)]));
     copy_all(&tier, &mut log, 2).and_then(|()| delete_local(&tier, &crashed, &mut log)).unwrap();
     assert_eq!(state(&tier, &log), before);
 }
