@@ -15,6 +15,7 @@ use replication::bugs::{self, HistoricalBug};
 use super::ControllerState;
 use super::partition_change::Election;
 use crate::image::{LeaderRecoveryState, PartitionImage};
+use crate::records::PartitionChange;
 
 /// A proposed ISR member and the broker epoch that the leader saw, or -1.
 type Member = (NodeId, BrokerEpoch);
@@ -63,7 +64,14 @@ impl ControllerState {
         } else {
             requested.new_isr.iter().map(|id| (NodeId(*id), BrokerEpoch::NONE)).collect()
         };
-        let recovery = self.validate(sender, partition, requested, &members)?;
+        let recovery = self.validate(sender, partition, requested, &members);
+        if recovery == Err(ErrorCode::IneligibleReplica) {
+            // The leader will stop waiting for the replica. A copy of the request that timed out may
+            // arrive when the replica is eligible again, and the new partition epoch fences it.
+            let topic_id = Some(topic_id.into());
+            self.emit(PartitionChange { topic_id, partition: index, ..Default::default() });
+        }
+        let recovery = recovery?;
         self.elect(topic_id, index, Some(Election::Online), |builder| {
             builder.target_isr = members.iter().map(|(id, _)| *id).collect();
             builder.target_recovery = recovery;

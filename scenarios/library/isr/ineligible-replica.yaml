@@ -31,10 +31,13 @@ steps:
     note: let b2 report its new log end offset to b1
   - expect: {topic: t, node: 1, high_watermark: 3}
     note: c is not committed while b3 is proposed for the ISR
+  - hold: {name: metadata, message: metadata-stream, to: 1}
+    note: the new partition epoch would also end the proposal, so let the response arrive first
   - mark
   - release: {name: proposal}
   - wait: {topic: t, node: 1, high_watermark: 4}
   - expect-events: {node: 1, kinds: [IsrRejected], events: [ISR error INELIGIBLE_REPLICA]}
     note: the controller rejects the proposal, so b1 stops waiting for b3
+  - release: {name: metadata}
   - expect: {topic: t, isr: [1, 2]}
     note: the ISR is unchanged

@@ -225,12 +225,6 @@ fn h13_h10_and_h11_invalid_isr_changes_are_rejected_with_specific_errors() -> Re
         ),
         ("without the leader", Alter { isr: vec![(4, other)], ..right() }, (0, 42)),
         ("recovering again", Alter { recovery: 1, isr: vec![(3, own)], ..right() }, (0, 42)),
-        ("a fenced member", Alter { isr: vec![(3, own), (5, fenced)], ..right() }, (0, 107)),
-        (
-            "a member's old epoch",
-            Alter { isr: vec![(3, own), (4, other - 1)], ..right() },
-            (0, 107),
-        ),
         ("a stale sender", Alter { broker_epoch: own - 1, ..right() }, (77, 0)),
         ("an unchanged ISR", right(), (0, 0)),
     ] {
@@ -241,6 +235,13 @@ fn h13_h10_and_h11_invalid_isr_changes_are_rejected_with_specific_errors() -> Re
         after.partition_epoch, image.partition_epoch,
         "no request should change the partition"
     );
+    // Each of these rejections bumps the partition epoch, which fences a copy of the request.
+    for (member, bumps) in [((5, fenced), 0), ((4, other - 1), 1)] {
+        let partition_epoch = image.partition_epoch.get() + bumps;
+        let change = Alter { isr: vec![(3, own), member], partition_epoch, ..right() };
+        assert_eq!(alter(&mut simulation, &change)?, (0, 107), "{member:?}");
+        assert_eq!(alter(&mut simulation, &change)?, (0, 95), "a copy with {member:?}");
+    }
     Ok(())
 }
 

@@ -3,14 +3,15 @@
 use super::*;
 use crate::image::LeaderRecoveryState;
 
-/// Proposes ISR `[1, 2]` after applying `mutate`, checks that nothing changed, and returns the
-/// error.
+/// Proposes ISR `[1, 2]` after applying `mutate`, checks that the partition keeps its leader and
+/// ISR, and returns the error.
 fn rejection(cluster: &mut Cluster, mutate: impl FnOnce(&mut AlterPartitionRequest)) -> i16 {
     let mut request = cluster.proposal(&[1, 2]);
     mutate(&mut request);
-    let before = cluster.follower.offset();
+    let mut expected = cluster.state_of(0);
     let (response, partition) = cluster.alter(request);
-    assert_eq!(cluster.follower.offset(), before, "a rejected proposal changes nothing");
+    expected.2 += i32::from(partition.error_code == ErrorCode::IneligibleReplica.code());
+    assert_eq!(cluster.state_of(0), expected);
     if response.error_code != 0 { response.error_code } else { partition.error_code }
 }
 
@@ -117,12 +118,26 @@ fn replicas_that_are_fenced_shutting_down_or_unregistered_may_not_join_h10() {
     assert_eq!(cluster.alter(request.clone()).1.error_code, 107);
     // Without epochs (version 2) too.
     request.topics[0].partitions[0].new_isr = vec![1, 3];
+    request.topics[0].partitions[0].partition_epoch += 1;
     let response = cluster.send(2, request);
     assert_eq!(response.topics[0].partitions[0].error_code, 107);
     let gone = protocol::messages::UnregisterBrokerRequest { broker_id: 2, ..Default::default() };
     cluster.send(0, gone);
     assert_eq!(rejection(&mut cluster, |_| {}), 107);
     assert_eq!(cluster.partition(0).isr, [NodeId(1)]);
+}
+
+/// After the rejection, the leader commits records without waiting for broker 2.
+#[test]
+fn a_delayed_copy_of_a_rejected_proposal_is_rejected_after_unfencing_h13() {
+    let mut cluster = Cluster::with_topic();
+    cluster.fence(2);
+    let delayed = cluster.proposal(&[1, 2, 3]);
+    assert_eq!(cluster.alter(delayed.clone()).1.error_code, ErrorCode::IneligibleReplica.code());
+    cluster.unfence(2);
+    assert_eq!(cluster.alter(delayed).1.error_code, ErrorCode::InvalidUpdateVersion.code());
+    assert_eq!(cluster.state_of(0).3, [1, 3]);
+    assert_eq!(cluster.alter(cluster.proposal(&[1, 2, 3])).1.error_code, 0);
 }
 
 #[test]

@@ -122,11 +122,13 @@ fn script(runner: &mut Runner<'_>) -> Result<()> {
         let actual = runner.propose(what, &proposal)?;
         runner.assert_error("the proposal is rejected with the expected error", actual.0, error)?;
     }
-    let actual = runner.propose("an ISR of b2 and b3", &with(&|p| p.isr = vec![two, three]))?;
+    // INELIGIBLE_REPLICA has bumped the partition epoch.
+    let valid = with(&|p| (p.isr, p.partition_epoch) = (vec![two, three], p.partition_epoch + 1));
+    let actual = runner.propose("an ISR of b2 and b3", &valid)?;
     runner.assert_eq(
         "a valid proposal bumps the partition epoch",
         &(Code(actual.0), actual.1),
-        &(Code(0), good.partition_epoch + 1),
+        &(Code(0), valid.partition_epoch + 1),
     )?;
     runner.wait(partition().isr(&[1, 2, 3]))?;
     Ok(())
