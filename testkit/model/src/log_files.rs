@@ -35,6 +35,8 @@ pub(crate) struct ReplicaRead {
     pub(crate) records: Vec<Record>,
     /// The base offset of the first segment that was read.
     pub(crate) base_offset: i64,
+    /// Whether the files record that earlier segments are only in the remote tier.
+    pub(crate) is_tiered: bool,
     pub(crate) damage: Option<LogDamage>,
 }
 
@@ -94,8 +96,9 @@ impl ReplicaFiles {
 
     /// Like [`ReplicaFiles::read_last`], and also reports what it skipped.
     pub(crate) fn read_checked(&self, from: i64, limit: usize) -> Result<ReplicaRead> {
-        let mut read = ReplicaRead::default();
         let files = self.numbered_files()?;
+        let is_tiered = files.iter().any(|(_, it)| it.extension().is_some_and(|it| it == "tiered"));
+        let mut read = ReplicaRead { is_tiered, ..ReplicaRead::default() };
         let segments = files.iter().rev().filter(|(_, path)| is_segment(path));
         for (later_segments, (base, path)) in segments.enumerate() {
             let bytes = self.disk.open(path, OpenMode::Read).and_then(|file| file.read_all());

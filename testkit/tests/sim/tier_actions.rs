@@ -6,14 +6,19 @@ use testkit::sim::SimSetup;
 
 use crate::actions::Sim;
 
-/// The topic `t` on brokers 1 and 2, with a and b only in the tier, and c in the local log.
-fn tiered() -> Sim {
+fn cluster() -> Sim {
     let mut setup = SimSetup::new(1)
         .set("remote.log.storage.system.enable", true)
         .set("remote.log.manager.task.interval.ms", 100);
     setup.cluster.controllers = Some(1);
     let mut sim = Sim(setup.start().unwrap());
     sim.0.wait_until_all_live().unwrap();
+    sim
+}
+
+/// The topic `t` on brokers 1 and 2, with a and b only in the tier, and c in the local log.
+fn tiered() -> Sim {
+    let mut sim = cluster();
     let config = json!({ "remote.storage.enable": true, "local.retention.ms": 1 });
     sim.ok(json!({ "create-topic": { "topic": "t", "replicas": [[1, 2]], "config": config } }));
     sim.produce(&["a", "b"]);
@@ -101,6 +106,41 @@ fn checks_read_the_tier_or_report_that_they_could_not() {
     sim.ok(json!({ "kill": 1 }));
     sim.ok(json!({ "kill": 2 }));
     assert_eq!(sim.tally(), unread);
+}
+
+#[test]
+fn the_files_reveal_tiering_that_a_client_has_turned_on() {
+    let mut sim = cluster();
+    sim.ok(json!({ "create-topic": { "topic": "t", "replicas": [[1]] } }));
+    sim.produce(&["a", "b"]);
+    for (key, value) in [("remote.storage.enable", "true"), ("local.retention.ms", "1")] {
+        let request = testkit_client::set_config_request(2, "t", key, value);
+        sim.0.call(protocol::NodeId(1), 1, request).unwrap();
+    }
+    sim.ok(json!({ "sleep": 5000 }));
+    sim.ok(json!({ "kill": 1 }));
+    let unread =
+        "2 acknowledged, 0 lost, 0 duplicated; not counted: 2 that could not be read from the tier";
+    assert_eq!(sim.tally(), unread);
+}
+
+/// KAFKA-16105, where a broker that got a partition back could not rebuild its state from the tier.
+#[test]
+fn r04_a_reassignment_can_return_a_partition_to_its_former_broker() {
+    let mut sim = tiered();
+    sim.ok(json!({ "set-config": { "topic": "t", "config": { "local.retention.ms": 1 } } }));
+    let mut values = vec!["a", "b", "c"];
+    for (replicas, value) in [([2, 3], "d"), ([1, 3], "e"), ([2, 1], "f")] {
+        let end = values.len();
+        sim.ok(json!({ "wait": { "topic": "t", "min_local_log_start": end } }));
+        sim.ok(json!({ "reassign": { "topic": "t", "replicas": replicas } }));
+        sim.ok(json!({ "wait": { "topic": "t", "isr": replicas } }));
+        sim.ok(json!({ "move-leader": { "topic": "t", "to": replicas[0] } }));
+        sim.ok(json!({ "expect": { "topic": "t", "log_start": 0, "local_log_start": end } }));
+        sim.produce(&[value]);
+        values.push(value);
+        sim.ok(consume("values", json!(values)));
+    }
 }
 
 #[test]

@@ -299,7 +299,7 @@ impl Run<'_> {
         let known = partition(&snapshot, topic, index);
         let from = known.as_ref().map_or(0, |partition| log_start(partition, node));
         let read = self.poll(self.lag() / 4, |run| run.read_checked(node, topic, index, from))?;
-        let ReplicaRead { records, base_offset, damage } =
+        let ReplicaRead { records, base_offset, damage, .. } =
             read.map_err(|state| Error::not_found(known.err().unwrap_or(state)))?;
         let warning = match damage {
             Some(LogDamage::Corrupt(damage)) => {
@@ -353,7 +353,11 @@ impl Run<'_> {
         from: i64,
     ) -> Result<Observed<ReplicaRead>> {
         let files = self.replica_files(node, topic, index);
-        match files.and_then(|files| files.read_checked(from, MAX_RECORDS + 1)) {
+        let read = files.and_then(|files| files.read_checked(from, MAX_RECORDS + 1));
+        if read.as_ref().is_ok_and(|read| read.is_tiered) {
+            self.engine.ledger().tiered.insert(topic.to_owned());
+        }
+        match read {
             Ok(read) if read.records.len() > MAX_RECORDS => Err(too_many_records(topic, index)),
             read => Ok(read.map_err(|error| format!("{error:#}"))),
         }

@@ -55,10 +55,44 @@ fn f09_the_region_has_only_the_batches_with_acquired_records() {
 }
 
 #[test]
-fn records_in_the_remote_tier_are_acquired_without_the_aborted_ones() {
+fn records_in_the_remote_tier_are_acquired_as_the_isolation_level_allows() {
+    assert_eq!(acquired_from_the_tier("read_committed"), "0:1-2x1");
+    assert_eq!(acquired_from_the_tier("read_uncommitted"), "0:0-2x1");
+}
+
+#[test]
+fn a_start_by_duration_is_looked_up_in_the_remote_tier() {
     let tiered = Tiered::empty();
     let fixture = Fixture::on(tiered.broker, 1);
-    fixture.configure("share.isolation.level", "read_committed");
+    fixture.configure("share.auto.offset.reset", "by_duration:PT1M");
+    fixture.broker.set_config(2, "t", "remote.storage.enable", "true");
+    fixture.broker.set_config(2, "t", "local.retention.ms", "1");
+    for age_ms in [90_000, 50_000, 10_000] {
+        let batch = crate::handlers::testing::batch(&[NOW_MS - age_ms], ProducerStamp::NONE);
+        fixture.broker.call(9, produce(1, "t", &[(0, batch)]));
+    }
+    advance(&fixture.broker, 1_000);
+    assert_eq!(fixture.log().lock().log.local_log_start_offset(), Offset(3));
+    let mut member = fixture.connect("a");
+    member.poll(|request| request.topics = vec![listing(fixture.topic, &[0])]);
+    fixture.broker.core.on_tick();
+    let (_, call) = fixture.broker.peer_calls().remove(0);
+    let mut state: ReadShareGroupStateResponse =
+        coordinator_response(&call.request).try_into().unwrap();
+    state.results[0].partitions[0].start_offset = -1;
+    call.respond(state);
+    while member.is_waiting() {
+        advance(&fixture.broker, 1);
+        fixture.settle();
+    }
+    assert_eq!(acquired(&member.response()), "0:1-2x1");
+}
+
+/// Tiers an aborted record and two plain ones, and returns what a member acquires.
+fn acquired_from_the_tier(isolation_level: &str) -> String {
+    let tiered = Tiered::empty();
+    let fixture = Fixture::on(tiered.broker, 1);
+    fixture.configure("share.isolation.level", isolation_level);
     let mut member = fixture.member("a");
     let set = |key, value| fixture.broker.set_config(2, "t", key, value);
     set("remote.storage.enable", "true");
@@ -80,7 +114,7 @@ fn records_in_the_remote_tier_are_acquired_without_the_aborted_ones() {
     member.poll(|_| {});
     assert!(member.is_waiting());
     advance(&fixture.broker, 0);
-    assert_eq!(acquired(&member.response()), "0:1-2x1");
+    acquired(&member.response())
 }
 
 #[test]
