@@ -226,6 +226,9 @@ impl Node {
             {
                 tracing::error!(%error, "the controller did not stop cleanly");
             }
+            if let Some(metrics) = self.metrics.take() {
+                metrics.stop().await;
+            }
         })
     }
 }

@@ -187,6 +187,12 @@ impl Endpoint {
     pub(super) fn address(&self) -> SocketAddr {
         self.address
     }
+
+    /// Returns once the port is free, so that the node can start again at once.
+    pub(super) async fn stop(mut self) {
+        self.task.abort();
+        let _ = (&mut self.task).await;
+    }
 }
 
 impl Drop for Endpoint {

@@ -33,6 +33,10 @@ fn context() -> CallContext {
 }
 
 async fn start(log_dirs: &str, controller: &TcpListener) -> Node {
+    start_with(log_dirs, controller, "").await
+}
+
+async fn start_with(log_dirs: &str, controller: &TcpListener, more: &str) -> Node {
     let settings = properties::parse(&format!(
         "node.id=1
          process.roles=broker
@@ -40,7 +44,8 @@ async fn start(log_dirs: &str, controller: &TcpListener) -> Node {
          controller.listener.names=CONTROLLER
          controller.quorum.voters=2@{}
          controlled.shutdown.enable=false
-         log.dirs={log_dirs}",
+         log.dirs={log_dirs}
+         {more}",
         controller.local_addr().unwrap()
     ));
     let (config, _) = BrokerConfig::from_settings(&settings.unwrap()).unwrap();
@@ -83,6 +88,21 @@ async fn relative_log_dirs_are_described_and_named_by_their_absolute_paths() {
     assert_eq!(move_to(paths[1].as_ref()), ErrorCode::UnknownTopicOrPartition);
     assert_eq!(move_to(&relative.join("b")), ErrorCode::LogDirNotFound);
     node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_stopped_node_has_released_its_metrics_port() {
+    let (root, controller) =
+        (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let metrics = "highwater.metrics.listener=127.0.0.1:0";
+    let node = start_with(&root.path().display().to_string(), &controller, metrics).await;
+    let address = node.metrics_address().unwrap();
+    // On the only worker, no other task can run between the stop and the bind.
+    let restart = tokio::spawn(async move {
+        node.stop().await;
+        TcpListener::bind(address)
+    });
+    restart.await.unwrap().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
