@@ -43,6 +43,7 @@ jobs:
         with:
           go-version: stable
           cache: false
+      - uses: mamba-org/setup-micromamba@v2
       - name: Build one binary for the archive and the packages
         run: |
           source tools/release/lib.sh

@@ -1,4 +1,4 @@
-name: Static lab
+name: Static lab and manual
 
 # Deploying needs GitHub Pages enabled for the repository, with GitHub Actions as its source.
 on:
@@ -23,7 +23,9 @@ jobs:
       - uses: dtolnay/rust-toolchain@stable
         with:
           targets: wasm32-unknown-unknown
+      - uses: mamba-org/setup-micromamba@v2
       - run: lab/wasm/build-site
+      - run: tools/manual/build
       - uses: actions/upload-pages-artifact@v4
         with:
           path: target/site

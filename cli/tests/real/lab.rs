@@ -155,12 +155,20 @@ fn a_static_site_has_the_teachers_lessons_and_replaces_only_an_earlier_site() {
 fn a_class_gets_only_the_static_site_however_many_connect() {
     let dir = tempfile::tempdir().unwrap();
     let mut command = teachers_command(dir.path());
+    std::fs::create_dir_all(dir.path().join("built/manual/images")).unwrap();
+    for file in ["manual/index.html", "manual/assignments.zip", "manual/images/a.png"] {
+        std::fs::write(dir.path().join("built").join(file), file).unwrap();
+    }
+    stdout_of(teachers_command(dir.path()).arg("--site").arg(dir.path().join("out")));
+    assert!(dir.path().join("out/manual/images/a.png").is_file());
     let mut lab = Process::spawn(command.args(["--listen", "127.0.0.1", "--port", "0"]));
     let page = Page::of(&mut lab);
     let _others: Vec<_> = (0..100).map(|_| TcpStream::connect(&page.0).unwrap()).collect();
     let index = http(&page.0, "GET / HTTP/1.1\r\nHost: teacher.example\r\n\r\n").unwrap();
     assert_eq!(index.body, "built/index.html");
     assert!(page.send("GET /course.json", "", "").body.contains("Mine <b>"));
+    assert_eq!(page.send("GET /manual/", "", "").body, "manual/index.html");
+    assert_eq!(page.send("GET /manual/assignments.zip", "", "").body, "manual/assignments.zip");
     assert_eq!(page.send("GET /../private/mine.yaml", "", "").status, 404);
     assert_eq!(page.send("POST /api", "", "").status, 405);
     lab.interrupt();

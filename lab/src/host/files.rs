@@ -19,7 +19,7 @@ pub(super) fn get(path: &str) -> Option<(&'static str, Cow<'static, str>)> {
     Some((media_type, text))
 }
 
-/// The media type of a file, if it is of a kind that the page uses.
+/// The media type of a file, if it is of a kind that the page or the manual uses.
 pub(super) fn media_type(path: &str) -> Option<&'static str> {
     match path.rsplit_once('.')?.1 {
         "html" => Some("text/html; charset=utf-8"),
@@ -27,6 +27,12 @@ pub(super) fn media_type(path: &str) -> Option<&'static str> {
         "css" => Some("text/css; charset=utf-8"),
         "json" => Some("application/json"),
         "wasm" => Some("application/wasm"),
+        "txt" => Some("text/plain; charset=utf-8"),
+        "svg" => Some("image/svg+xml"),
+        "png" => Some("image/png"),
+        "gif" => Some("image/gif"),
+        "woff2" => Some("font/woff2"),
+        "zip" => Some("application/zip"),
         _ => None,
     }
 }

@@ -17,6 +17,8 @@ const DIRECTORY_VARIABLE: &str = "HIGHWATER_SITE";
 const LOCATIONS: [&str; 2] = ["share/highwater/site", "site"];
 const MODULE: &str = "lab.wasm";
 const COURSE: &str = "course.json";
+/// The directory that `tools/manual/build` adds.
+const MANUAL: &str = "manual";
 
 /// The lab with the simulator in WebAssembly, so that each browser runs its own.
 #[derive(Debug)]
@@ -35,16 +37,22 @@ impl StaticSite {
         LOCATIONS.iter().map(|location| top.join(location)).find(|it| it.join(MODULE).is_file())
     }
 
-    /// Reads the site in `directory`, and replaces its course.
+    /// Reads the site in `directory`, with its manual if it has one, and replaces its course.
     ///
     /// # Errors
     /// The directory holds no site.
     pub fn read(directory: &Path, course: &Course) -> Result<Self> {
         let unreadable = |path: &Path| format!("cannot read the static site: {}", path.display());
         let mut paths = Vec::from([MODULE, "index.html", "worker.js"].map(str::to_owned));
-        let sources = directory.join("src");
-        for entry in fs::read_dir(&sources).with_context(|| unreadable(&sources))? {
-            paths.push(format!("src/{}", entry?.file_name().to_string_lossy()));
+        let mut pending = vec!["src".to_owned()];
+        pending.extend(directory.join(MANUAL).is_dir().then(|| MANUAL.to_owned()));
+        while let Some(parent) = pending.pop() {
+            let listed = directory.join(&parent);
+            for entry in fs::read_dir(&listed).with_context(|| unreadable(&listed))? {
+                let entry = entry?;
+                let path = format!("{parent}/{}", entry.file_name().to_string_lossy());
+                if entry.file_type()?.is_dir() { &mut pending } else { &mut paths }.push(path);
+            }
         }
         ensure!(
             directory.join(COURSE).is_file(),
@@ -71,9 +79,10 @@ impl StaticSite {
             directory.display()
         );
         let unwritable = |path: &Path| format!("cannot write {}", path.display());
-        fs::create_dir_all(directory.join("src")).with_context(|| unwritable(directory))?;
         self.files.iter().try_for_each(|(path, content)| {
             let file = directory.join(path);
+            let parent = file.parent().unwrap_or(directory);
+            fs::create_dir_all(parent).with_context(|| unwritable(parent))?;
             fs::write(&file, content).with_context(|| unwritable(&file))
         })
     }
@@ -83,9 +92,14 @@ impl StaticSite {
     /// # Errors
     /// The server's thread cannot be started, or the socket has failed.
     pub fn serve(self, listener: TcpListener) -> Result<SiteServer> {
-        let typed = |(path, content): (String, Vec<u8>)| {
-            media_type(&path).map(|media_type| (path, media_type, content))
-        };
-        SiteServer::for_files(listener, self.files.into_iter().filter_map(typed))
+        let mut served = Vec::new();
+        for (path, content) in self.files {
+            let Some(media_type) = media_type(&path) else { continue };
+            if let Some(directory) = path.strip_suffix("/index.html") {
+                served.push((format!("{directory}/"), media_type, content.clone()));
+            }
+            served.push((path, media_type, content));
+        }
+        SiteServer::for_files(listener, served)
     }
 }

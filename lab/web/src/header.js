@@ -4,6 +4,7 @@
 import { togglePresenter } from "./address.js";
 import { h } from "./dom.js";
 import { chooseFile, clearLocation, exportScenario, newCluster, share } from "./files.js";
+import { manualLink } from "./manual.js";
 import { closeDialog } from "./overlays.js";
 import { resumeLesson } from "./reading.js";
 import { compare, enqueue, vary } from "./session.js";
@@ -20,7 +21,7 @@ const GLOSSARY = [
   ],
   [
     "High watermark (HW)",
-    "Records to its left are committed: every in-sync replica has them, and consumers can read them.",
+    "Records to its left are committed: every in-sync replica has them, and consumers can read them. A follower learns of it later than the leader.",
   ],
   ["ISR", "The in-sync replicas. A follower leaves when it has not caught up for too long."],
   ["ELR", "Eligible leader replicas: outside the ISR, but known to have every committed record."],
@@ -99,6 +100,7 @@ export function headerView() {
             pressed: state.presenting,
             title: "Presenter mode, with large type (Z)",
           }),
+        !shown && manualLink(),
         button("Switch between light and dark", toggleTheme, { icon: "theme", kind: "quiet bare" }),
         button("Help", showHelp, { icon: "help", kind: "quiet bare" }),
       ),
@@ -239,6 +241,7 @@ export function showHelp() {
             h("dd", {}, text),
           ]),
         ),
+        manualLink(),
       ),
     );
   update({ dialog: { title: "Help", kind: "wide", body } });

@@ -1,0 +1,21 @@
+// The link to the manual, which a static site has if it was built with one.
+
+import { find, h } from "./dom.js";
+import { update } from "./state.js";
+
+const ADDRESS = "manual/index.html";
+let isPublished = false;
+
+if (find("meta[name=lab-worker]")) {
+  fetch(ADDRESS, { method: "HEAD" }).then(
+    ({ ok }) => {
+      isPublished = ok;
+      update();
+    },
+    () => {},
+  );
+}
+
+export function manualLink() {
+  return isPublished && h("a.button.quiet", { href: ADDRESS }, "Manual");
+}

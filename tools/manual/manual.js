@@ -1,0 +1,34 @@
+// Adds a link to the lab to each page of the manual, and draws the page's Mermaid diagrams.
+/* global document, mermaid, path_to_root */
+
+document.querySelector(".right-buttons").append(
+  Object.assign(document.createElement("a"), {
+    className: "lab-link",
+    href: `${path_to_root}../index.html`,
+    textContent: "Open the lab",
+  }),
+);
+
+const diagrams = document.querySelectorAll("code.language-mermaid");
+for (const code of diagrams) {
+  const source = { className: "mermaid", textContent: code.textContent };
+  code.parentElement.replaceWith(Object.assign(document.createElement("div"), source));
+}
+// The library is large, so only a page with a diagram loads it.
+if (diagrams.length > 0) {
+  const script = document.createElement("script");
+  script.src = `${path_to_root}mermaid.js`;
+  script.onload = async () => {
+    mermaid.initialize({
+      startOnLoad: false,
+      theme: "neutral",
+      // A diagram is scaled down to the page's width, so a compact one has larger text.
+      flowchart: { rankSpacing: 30, nodeSpacing: 30 },
+      sequence: { wrap: true, mirrorActors: false },
+    });
+    await mermaid.run();
+    // The diagrams have moved the heading that the address names.
+    document.querySelector(":target")?.scrollIntoView();
+  };
+  document.head.append(script);
+}
