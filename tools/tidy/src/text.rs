@@ -21,6 +21,13 @@ fn source_files_are_documented_and_short() {
 }
 
 #[test]
+fn the_changelog_starts_with_the_workspace_version() {
+    let changelog = read("CHANGELOG.md");
+    let first = changelog.lines().find_map(|line| line.strip_prefix("## "));
+    assert_eq!(first, Some(env!("CARGO_PKG_VERSION")), "Cargo.toml and CHANGELOG.md disagree");
+}
+
+#[test]
 fn tests_do_not_skip_silently() {
     let mut problems = Vec::new();
     for (path, text) in files("", ".rs") {
