@@ -75,7 +75,8 @@ fn every_step_is_in_a_stored_sample_and_in_the_manual() -> Result<()> {
         all.push_str(&text.replace("- {", "- ").replace('\n', ":\n"));
     }
     let manual = fs::read_to_string(path("../docs/reference/actions.md"))?
-        + &fs::read_to_string(path("../docs/testing/scenarios.md"))?
+        + &fs::read_to_string(path("../docs/reference/scenario-files.md"))?
+        + &fs::read_to_string(path("../docs/reference/scenario-programs.md"))?
         + &fs::read_to_string(path("../docs/learning/teaching.md"))?;
     let schema: serde_json::Value = serde_json::from_str(&json_schema())?;
     let forms = schema["$defs"]["Step"]["oneOf"].as_array().context("no steps")?;
@@ -95,6 +96,7 @@ fn template_passes() -> Result<()> {
 #[test]
 fn examples_in_the_manual_pass() -> Result<()> {
     let page = fs::read_to_string(path("../docs/testing/scenarios.md"))?
+        + &fs::read_to_string(path("../docs/reference/scenario-files.md"))?
         + &fs::read_to_string(path("../docs/learning/teaching.md"))?;
     let blocks = page.split("```yaml\n").skip(1).filter_map(|rest| rest.split("```").next());
     let files: Vec<&str> = blocks.filter(|block| block.starts_with("version")).collect();

@@ -21,7 +21,7 @@
 //! # Ok::<(), anyhow::Error>(())
 //! ```
 //!
-//! `docs/testing/scenarios.md` describes the format. A file passes through these modules in order:
+//! `docs/reference/scenario-files.md` describes the format. A file passes through these modules:
 //!
 //! | module | responsibility |
 //! |---|---|

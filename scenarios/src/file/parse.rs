@@ -163,7 +163,7 @@ fn cluster(root: &Node, report: &mut Report) -> Option<ClusterSetup> {
     let invalid = |error: serde_json::Error| report.add(node.position, error.to_string(), SEE_DOCS);
     let cluster: ClusterSetup = serde_json::from_value(value?).map_err(invalid).ok()?;
     if let Err(conflict) = cluster.check() {
-        report.add(node.position, conflict, "see `cluster` in docs/testing/scenarios.md");
+        report.add(node.position, conflict, "see `cluster` in docs/reference/scenario-files.md");
     }
     if let Some(config) = config.filter(|_| report.count() == before && !report.is_full()) {
         for conflict in conflicts(&cluster.properties(BackendKind::Real)) {
@@ -314,7 +314,7 @@ fn output(value: Value, key: &Node, arguments: &Node, report: &mut Report) -> Op
     // The schema has checked every other argument.
     let position = arguments.get("id").unwrap_or(key).position;
     let (message, help) =
-        error.split_once("; ").unwrap_or((&error, "see docs/testing/scenarios.md"));
+        error.split_once("; ").unwrap_or((&error, "see docs/reference/scenario-programs.md"));
     report.add(position, message, help);
     None
 }
