@@ -1,0 +1,24 @@
+"""The sink's `--check`: compares the table `totals` with the topic `orders` after each run."""
+
+import json
+import os
+import sqlite3
+import sys
+from collections import Counter
+from pathlib import Path
+
+expected: Counter[str] = Counter()
+for line in Path(os.environ["HIGHWATER_OUTPUT"], "orders.jsonl").read_text().splitlines():
+    _, customer, cents = json.loads(line)["value"].split(",")
+    expected[customer] += int(cents)
+
+try:
+    database = sqlite3.connect(Path(os.environ["HIGHWATER_RUN_DIR"], "shop.db"))
+    rows = database.execute("SELECT customer, cents FROM totals").fetchall()
+except sqlite3.Error as error:
+    sys.exit(f"cannot read the totals in $HIGHWATER_RUN_DIR/shop.db: {error}")
+
+if Counter(rows) != Counter(expected.items()):
+    wrong = [row for row in rows if row not in expected.items() or rows.count(row) > 1]
+    missing = [row for row in expected.items() if row not in rows]
+    sys.exit(f"the table totals has {wrong} where it should have {missing}")

@@ -1,0 +1,35 @@
+"""The Kafka clients that the four programs share. Every error is raised, which ends the program."""
+
+import os
+from collections.abc import Iterator
+
+from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer
+
+CLUSTER = {"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]}
+
+
+def subscribe(group: str) -> Consumer:
+    """A consumer of `orders` that commits only when the program calls `commit`."""
+    config = {"group.id": group, "auto.offset.reset": "earliest", "enable.auto.commit": False}
+    consumer = Consumer({**CLUSTER, **config})
+    consumer.subscribe(["orders"])
+    return consumer
+
+
+def records(consumer: Consumer) -> Iterator[tuple[Message, str]]:
+    """Yields each record with its value, and never ends."""
+    while True:
+        if (record := consumer.poll(1)) is not None:
+            raise_on_error(record.error(), record)
+            yield record, (record.value() or b"").decode()
+
+
+def raise_on_error(error: KafkaError | None, _record: Message) -> None:
+    if error:
+        raise KafkaException(error)
+
+
+def send(producer: Producer, topic: str, key: str | bytes | None, value: str) -> None:
+    """Returns once the broker has acknowledged the record."""
+    producer.produce(topic, value, key, on_delivery=raise_on_error)
+    producer.flush()

@@ -1,0 +1,21 @@
+"""Keeps each customer's total in a SQLite database."""
+
+import os
+import sqlite3
+
+from clients import records, subscribe
+
+ADD = """INSERT INTO totals VALUES (?, ?)
+ON CONFLICT (customer) DO UPDATE SET cents = cents + excluded.cents"""
+
+database = sqlite3.connect(os.path.join(os.environ["HIGHWATER_RUN_DIR"], "shop.db"))
+database.execute("CREATE TABLE IF NOT EXISTS totals (customer TEXT PRIMARY KEY, cents INTEGER)")
+database.execute("CREATE TABLE IF NOT EXISTS processed (order_id TEXT PRIMARY KEY)")
+consumer = subscribe("sink")
+
+for record, order in records(consumer):
+    order_id, customer, cents = order.split(",")
+    with database:  # The id and the total are stored together, or not at all.
+        if database.execute("INSERT OR IGNORE INTO processed VALUES (?)", (order_id,)).rowcount:
+            database.execute(ADD, (customer, int(cents)))
+    consumer.commit(message=record, asynchronous=False)
