@@ -1,5 +1,5 @@
-// Writes docs/images/failover.gif. It advances a paused simulator by a fixed amount for each frame,
-// so the result does not depend on the machine's speed.
+// Writes docs/images/failover.gif: a record is acknowledged, then lost, and the run is rewound.
+// Each frame shows a fixed moment of one simulated run, so the machine's speed does not matter.
 
 import { join } from "node:path";
 import { chromium } from "@playwright/test";
@@ -7,82 +7,115 @@ import sharp from "sharp";
 import { LabPage } from "../tests/lab-page.js";
 import { ROOT, launchOptions, serve } from "../tests/processes.js";
 
-const FRAME_MS = 80;
-const MAX_FRAMES = 200;
-/** How long the first and the last frame stay. */
-const FIRST_MS = 600;
-const LAST_MS = 1600;
-const MAX_BYTES = 1_500_000;
+const STILL_MS = 4000;
+const REWIND_FRAMES = 8;
+const REWIND_FRAME_MS = 180;
+const MAX_BYTES = 500_000;
 
-const SCENARIO = `
+/** Each page is one still picture, and its text is the caption. */
+const LESSON = `
 version: 1
-title: A leader fails over
+title: An acknowledged record is lost
 cluster:
   controllers: 1
   config: {broker.session.timeout.ms: 2000, broker.heartbeat.interval.ms: 500}
 topics:
-  orders: {replicas: [[1, 2, 3]], config: {min.insync.replicas: 2}}
+  orders: {replicas: [[1, 2, 3]]}
 steps:
-  - produce: {topic: orders, values: [a, b]}
-  - sleep: 1000
-  - produce: {topic: orders, values: [c]}
-  - sleep: 400
-  - kill: 1
-  - wait: {topic: orders, leader: 2}
+  - hide: all
+  - show: [1, 2, 3, roles, acknowledgements, legend]
+  - produce: {topic: orders, values: [a]}
   - sleep: 600
-  - produce: {topic: orders, values: [d]}
-  - sleep: 100
+  - explain: Three brokers have record a.
+  - sleep: 400
+  - isolate: 1
+  - produce: {topic: orders, values: [b], acks: 1}
+  - sleep: 400
+  - explain: The leader is cut off, but acknowledges b (acks=1).
+  - wait: {topic: orders, leader: 2}
+  - heal
+  - wait: {topic: orders, node: 1, log_end: 1}
+  - wait: {topic: orders, isr: [1, 2, 3]}
+  - expect: {topic: orders, lost: [b]}
+  - explain: Broker 2 takes over without b. The record is lost.
 `;
-/** The film starts this long after the scenario, when the first records are committed. */
-const START_US = 900_000;
+const REWIND_CAPTION = "Rewind to any moment, and try something else.";
 
-/** Runs in the page. Opens the scenario, and pauses before any time has passed. */
-async function open({ text, start_us }) {
-  const [session, { update }] = await Promise.all([
+/** The caption takes the place of the header and the lesson's text. */
+const STYLE = `
+  .header, .lesson, .facts, .transport.wide-labels, .faults { display: none !important; }
+  #app .workspace { grid-template: "stage" minmax(0, 1fr) / minmax(0, 1fr); }
+  #app { min-height: 0; }
+  html { font-size: 16px !important; }
+  #app::before {
+    content: attr(data-caption);
+    padding: 16px 16px 2px;
+    font-size: 26px;
+    font-weight: 600;
+    text-align: center;
+  }`;
+
+/** Runs in the page. Opens each page of the lesson, and returns their times and texts. */
+async function readPages(text) {
+  const [session, { activePane }] = await Promise.all([
     import("./src/session.js"),
     import("./src/state.js"),
   ]);
-  await session.enqueue(async () => {
-    await session.open({ text });
-    update({ playing: false });
-  });
-  session.seek(session.span().start + start_us);
+  const pages = [];
+  for (let count = 1; pages.length < count;) {
+    await session.enqueue(() => session.open({ text, page: pages.length + 1 }));
+    const { run, lesson } = activePane().shown;
+    if (run.halted) throw new Error(run.halted);
+    pages.push({ at_us: run.end_us, caption: lesson.page.text });
+    count = lesson.page.count;
+  }
+  return pages;
 }
 
-/** Runs in the page. Plays one frame's time, and returns whether the scenario has steps left. */
-async function advance(elapsed_ms) {
-  const [session, { activePane }, { call }] = await Promise.all([
-    import("./src/session.js"),
-    import("./src/state.js"),
-    import("./src/transport.js"),
-  ]);
-  const pane = activePane();
-  await session.show(pane, await call("play", { ...session.cursorOf(pane), elapsed_ms }));
-  return pane.shown.run.scripted;
+/** Runs in the page. */
+async function showMoment({ at_us, caption }) {
+  document.querySelector("#app").dataset.caption = caption;
+  (await import("./src/session.js")).seek(at_us);
+}
+
+/** The still pictures, and then the way back to the first. */
+function storyboard([first, ...others]) {
+  const span_us = others.at(-1).at_us - first.at_us;
+  const rewind = Array.from({ length: REWIND_FRAMES }, (_, index) => ({
+    at_us: first.at_us + span_us * (1 - index / REWIND_FRAMES),
+    caption: REWIND_CAPTION,
+    delay: REWIND_FRAME_MS,
+  }));
+  return [
+    { ...first, delay: STILL_MS / 2 },
+    ...others.map((page) => ({ ...page, delay: STILL_MS })),
+    ...rewind.with(0, { ...rewind[0], delay: STILL_MS / 4 }),
+    { ...first, caption: REWIND_CAPTION, delay: STILL_MS / 2 },
+  ];
 }
 
 const server = await serve("lab");
 const browser = await chromium.launch(launchOptions());
 const frames = [];
+const delay = [];
 try {
-  const page = await browser.newPage({ viewport: { width: 1080, height: 720 } });
+  const viewport = { width: 900, height: 500 };
+  const page = await browser.newPage({ viewport, bypassCSP: true, reducedMotion: "reduce" });
   const lab = new LabPage(page);
   await lab.openPaused(server.url);
-  await page.evaluate(open, { text: SCENARIO, start_us: START_US });
-  await lab.idle();
-  do {
-    if (frames.length === MAX_FRAMES) throw new Error(`the scenario outlasts ${MAX_FRAMES} frames`);
-    frames.push(await page.locator(".panes").screenshot({ animations: "disabled" }));
-  } while (await page.evaluate(advance, FRAME_MS));
+  await page.addStyleTag({ content: STYLE });
+  await page.mouse.move(0, 0);
+  for (const moment of storyboard(await page.evaluate(readPages, LESSON))) {
+    await page.evaluate(showMoment, moment);
+    await lab.idle();
+    frames.push(await page.screenshot({ animations: "disabled" }));
+    delay.push(moment.delay);
+  }
 } finally {
   await browser.close();
   await server.stop();
 }
 
-const delay = frames
-  .map(() => FRAME_MS)
-  .with(0, FIRST_MS)
-  .with(-1, LAST_MS);
 const path = join(ROOT, "docs/images/failover.gif");
 const { size } = await sharp(frames, { join: { animated: true } })
   .gif({ delay, loop: 0, dither: 0 })
