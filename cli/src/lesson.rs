@@ -2,6 +2,7 @@
 
 mod picture;
 mod reader;
+mod topic;
 
 use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::path::{Path, PathBuf};
@@ -9,6 +10,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use scenarios::file::{ScenarioFile, printable};
+use scenarios::internal::TRACKS;
 use scenarios::{TRANSCRIPT_SEED, lesson};
 
 use crate::scenario::{has_yaml_extension, read_file};
@@ -17,7 +19,7 @@ use reader::Reader;
 /// Subcommands of `lesson`.
 #[derive(Debug, Subcommand)]
 pub enum LessonCommand {
-    /// List the built-in lessons and challenges.
+    /// List the built-in lessons and challenges by track, in the order in which to take them.
     List,
     /// Take a built-in lesson, or one from a file.
     Run(RunArguments),
@@ -60,9 +62,12 @@ pub fn run(command: &LessonCommand) -> Result<()> {
 
 fn list(out: &mut dyn Write) -> io::Result<()> {
     let width = lesson::list().iter().map(|it| it.name.len()).max().unwrap_or(0);
-    for (number, lesson) in (1..).zip(lesson::list()) {
-        let kind = if lesson.is_challenge() { " (challenge)" } else { "" };
-        writeln!(out, "{number:>2}  {:<width$}  {}{kind}", lesson.name, lesson.title)?;
+    for (index, track) in TRACKS.iter().enumerate() {
+        writeln!(out, "{}{}: {}", if index == 0 { "" } else { "\n" }, track.title, track.summary)?;
+        for (number, lesson) in track.lessons() {
+            let kind = if lesson.is_challenge() { " (challenge)" } else { "" };
+            writeln!(out, "{number:>2}  {:<width$}  {}{kind}", lesson.name, lesson.title)?;
+        }
     }
     Ok(())
 }

@@ -1,3 +1,4 @@
 //! Items that only Highwater's other crates use. They carry no compatibility promise.
 
+pub use crate::sim::inspect::coordinators;
 pub use crate::sim::link::scenario_link;

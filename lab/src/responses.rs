@@ -1,7 +1,8 @@
 //! The responses of `lab/web/api.d.ts` that surround a frame.
 
 use scenarios::file::MAX_FILE_BYTES;
-use scenarios::lesson::{self, Page};
+use scenarios::internal::TRACKS;
+use scenarios::lesson::Page;
 use serde::Serialize;
 use serde_json::{Value, json};
 use testkit::HistoricalBug;
@@ -100,9 +101,14 @@ pub(crate) fn lesson_entry(id: &str, title: &str, summary: &str, is_challenge: b
 pub(crate) fn hello(source: Source) -> Value {
     let simulates = source == Source::Simulator;
     let entry = |id, title, summary| json!({ "id": id, "title": title, "summary": summary });
-    let lessons = lesson::list()
-        .iter()
-        .map(|it| lesson_entry(it.name, it.title, it.summary, it.is_challenge()));
+    let lessons = TRACKS.iter().flat_map(|track| {
+        track.lessons().map(|(number, it)| {
+            let mut entry = lesson_entry(it.name, it.title, it.summary, it.is_challenge());
+            (entry["number"], entry["track"]) = (number.into(), track.title.into());
+            entry
+        })
+    });
+    let tracks = TRACKS.map(|it| json!({ "title": it.title, "summary": it.summary }));
     let comparisons = COMPARISONS.iter().map(|it| entry(it.id, it.title, it.summary));
     let bugs = HistoricalBug::ALL.iter().map(|bug| {
         let description = bug.description();
@@ -116,6 +122,7 @@ pub(crate) fn hello(source: Source) -> Value {
             "follow": source == Source::Live,
         },
         "lessons": lessons.filter(|_| simulates).collect::<Vec<_>>(),
+        "tracks": tracks,
         "comparisons": comparisons.filter(|_| simulates).collect::<Vec<_>>(),
         "bugs": bugs.filter(|_| simulates).collect::<Vec<_>>(),
         "limits": {

@@ -191,7 +191,17 @@ export interface Hello {
     /** Time passes by itself: poll `frame` without `at_us`. */
     follow: boolean;
   };
-  lessons: { id: string; title: string; summary: string; kind: "lesson" | "challenge" }[];
+  /** In teaching order. A teacher's own come first, and have no `number` or `track`. */
+  lessons: {
+    id: string;
+    title: string;
+    summary: string;
+    kind: "lesson" | "challenge";
+    number?: number;
+    /** The title of an entry of `tracks`. */
+    track?: string;
+  }[];
+  tracks: { title: string; summary: string }[];
   /** `open` without arguments opens a file that the user named. */
   opens_file?: boolean;
   comparisons: { id: string; title: string; summary: string }[];
@@ -297,6 +307,7 @@ export interface LessonPage {
   /** The panel that the text refers to. */
   panel: PanelId | "sequence" | "clients" | "overview" | null;
   reveal: {
+    question: string;
     chosen: number | null;
     answer: number;
     correct: boolean;
@@ -335,6 +346,8 @@ export interface Frame {
   violations: Violation[];
   /** Null until a topic exists. */
   partition: PartitionView | null;
+  /** Set on a lesson's page that shows the whole topic in place of `partition`. */
+  topic?: TopicView;
   partition_count: number;
   /** All nodes, sorted by id. */
   nodes: NodeView[];
@@ -480,7 +493,7 @@ export interface ClientView {
   /** The next offset that a consumer reads. */
   position: number | null;
   read_committed: boolean;
-  /** Whether it has closed its connections. Such clients come last. */
+  /** Whether it has closed its connections, and so comes last, or is a scripted member that its group has removed. */
   exited: boolean;
   /** Such as "Waiting for offset 3 to be committed (acks=all)". */
   text: string;
@@ -683,6 +696,25 @@ export interface Overview {
   notes: string[];
 }
 
+export interface TopicView {
+  name: string;
+  partition_count: number;
+  /** The first eight partitions. */
+  logs: TopicLog[];
+  overview: Overview;
+}
+
+export interface TopicLog {
+  /** The name of its row in the overview. */
+  name: string;
+  index: number;
+  replicas: NodeId[];
+  /** Whether the log has records before `records`. */
+  has_older: boolean;
+  /** The last four records of the leader, or of the longest log if there is no leader. */
+  records: { offset: number; key: string | null; value: string | null; committed: boolean }[];
+}
+
 export interface PartitionRow {
   name: string;
   internal: boolean;
@@ -775,6 +807,8 @@ export interface Bytes {
 
 /** What happened to the clients from `from_us` to `at_us`. explore's report embeds one too. */
 export interface ClientTimelines {
+  /** The Unix time from which the other times count. Only real clusters have one. */
+  origin_unix_us?: number;
   from_us: number;
   at_us: number;
   /** Those that have exited come last. */

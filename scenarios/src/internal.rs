@@ -5,6 +5,7 @@ pub use crate::file::command::user_command;
 #[cfg(feature = "host")]
 pub use crate::file::data::{Data, prepare_search};
 pub use crate::file::source::decode_text;
+pub use crate::lesson::library::{TRACKS, Track};
 pub use crate::output::baseline::derive_like;
 
 /// The name of the step that produces an entry of the data file's input.
@@ -18,4 +19,10 @@ pub const PAUSED_TRANSACTION: &str = "$paused.transaction";
 #[cfg(feature = "host")]
 pub fn awaited_output(run: &crate::file::ProgramRun) -> &[(std::time::Duration, usize)] {
     &run.awaited
+}
+
+/// The wall-clock time from which the entries of a run's journal count.
+#[cfg(feature = "host")]
+pub fn journal_origin(run: &crate::file::ProgramRun) -> Option<std::time::SystemTime> {
+    run.journal_origin
 }

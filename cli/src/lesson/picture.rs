@@ -1,6 +1,6 @@
 //! Draws the replicas of one partition as rows of text.
 
-use scenarios::file::printable;
+use scenarios::file::{Panel, printable};
 use scenarios::lesson::Page;
 use testkit::model::log_files::ReplicaFiles;
 use testkit::model::snapshot::{Partition, Replica, State};
@@ -35,6 +35,9 @@ pub(super) struct Legend(Vec<&'static str>);
 impl Legend {
     /// Explains the symbols that `page` is the first to show.
     pub(super) fn news(&mut self, page: &Page, picture: &str) -> Option<String> {
+        if page.panel == Some(Panel::Topic) {
+            return None;
+        }
         let is_whole = page.shows("epochs") && page.shows("high-watermark");
         let is_shown = |element: &str| match element {
             "#" => is_whole || picture.contains('#'),
@@ -60,19 +63,18 @@ pub(super) fn spotlight(page: &Page, picture: &str) -> Option<String> {
     (!names.is_empty()).then(|| format!("Look at {}.", names.join(", ")))
 }
 
-/// What `page` shows of partition 0 of `topic`, or else of the first topic. Empty if there is none.
+/// What `page` shows of `topic`, or else of the first topic: partition 0, unless the page has the
+/// `topic` panel. Empty if there is no topic.
 pub(super) fn picture(cluster: &mut Simulation, topic: Option<&str>, page: &Page) -> String {
     let snapshot = cluster.snapshot(false);
     let named = snapshot.topics.iter().find(|it| Some(it.name.as_str()) == topic);
     let Some(topic) = named.or(snapshot.topics.first()) else { return String::new() };
+    if page.panel == Some(Panel::Topic) {
+        return super::topic::picture(cluster, &snapshot, (&topic.name, &topic.partitions), page);
+    }
     let Some(partition) = topic.partitions.first() else { return String::new() };
-    // The files also show what a broker that is down has on its disk.
-    let mut read = |replica: &Replica| {
-        let files = ReplicaFiles::find(&cluster.driver().files(replica.node).ok()?, &topic.name, 0);
-        files.ok()??.read_last(replica.log_start.unwrap_or(0), MAX_OFFSETS as usize).ok()
-    };
     let logs: Vec<Vec<Record>> =
-        partition.replicas.iter().map(|replica| read(replica).unwrap_or_default()).collect();
+        partition.replicas.iter().map(|it| last_records(cluster, &topic.name, 0, it)).collect();
     let rows =
         || partition.replicas.iter().zip(&logs).filter(|(it, _)| page.shows(&it.node.to_string()));
     let end = rows().map(|(replica, log)| log_end(replica, log)).max().unwrap_or(0);
@@ -102,12 +104,31 @@ pub(super) fn picture(cluster: &mut Simulation, topic: Option<&str>, page: &Page
     lines.iter().map(|line| format!("  {}\n", line.trim_end())).collect()
 }
 
-fn log_end(replica: &Replica, log: &[Record]) -> i64 {
+/// Reads the files, which also show what a broker that is down has on its disk.
+pub(super) fn last_records(
+    cluster: &mut Simulation,
+    topic: &str,
+    index: i32,
+    replica: &Replica,
+) -> Vec<Record> {
+    let mut read = || {
+        let files = ReplicaFiles::find(&cluster.driver().files(replica.node).ok()?, topic, index);
+        files.ok()??.read_last(replica.log_start.unwrap_or(0), MAX_OFFSETS as usize).ok()
+    };
+    read().unwrap_or_default()
+}
+
+pub(super) fn log_end(replica: &Replica, log: &[Record]) -> i64 {
     replica.log_end.or(log.last().map(|record| record.offset + 1)).unwrap_or(0)
 }
 
 fn value(record: &Record) -> String {
-    let text = printable(record.value.as_deref().unwrap_or("null"));
+    cell_text(record.value.as_deref())
+}
+
+/// A key or value, shortened to fit a cell.
+pub(super) fn cell_text(text: Option<&str>) -> String {
+    let text = printable(text.unwrap_or("null"));
     match text.chars().count() {
         ..=VALUE_CHARS => text,
         _ => text.chars().take(VALUE_CHARS - 1).chain(['~']).collect(),
@@ -137,7 +158,7 @@ fn heading(topic: &str, partition: &Partition, page: &Page) -> String {
 }
 
 /// What the broker itself believes, which may differ from the heading.
-fn role(snapshot: &Snapshot, replica: &Replica) -> &'static str {
+pub(super) fn role(snapshot: &Snapshot, replica: &Replica) -> &'static str {
     match (snapshot.node(replica.node).map(|node| node.state), replica.role) {
         (Some(State::Frozen), _) => "frozen",
         (Some(State::Running), Some(Role::Leader)) => "leader",

@@ -7,8 +7,12 @@ use crate::support::process::{highwater, text};
 #[test]
 fn lessons_are_listed_and_run_by_number_without_input() {
     let listed = text(&highwater(&["lesson", "list"]).stdout);
-    assert_eq!(listed.lines().count(), 18, "{listed}");
-    assert!(listed.starts_with(" 1  pull-replication "), "{listed}");
+    let numbers = listed.lines().filter_map(|line| line.split_whitespace().next()?.parse().ok());
+    assert_eq!(numbers.collect::<Vec<u32>>(), Vec::from_iter((19..=21).chain(1..=18)), "{listed}");
+    assert!(
+        listed.starts_with("Basics: ") && listed.contains("\n 1  pull-replication "),
+        "{listed}"
+    );
     let output = highwater(&["lesson", "run", "1"]);
     let shown = text(&output.stdout);
     assert!(output.status.success(), "{}", text(&output.stderr));
@@ -19,6 +23,17 @@ fn lessons_are_listed_and_run_by_number_without_input() {
     let unknown = highwater(&["lesson", "run", "long-poling"]);
     assert!(!unknown.status.success());
     assert!(text(&unknown.stderr).contains("did you mean long-polling?"));
+}
+
+#[test]
+fn a_terminal_draws_the_whole_topic() {
+    let group = ["group billing: consumer B, committed offset 2", "D has no partition"];
+    let failure = ["[0: ann=c] [1: ann=e, uncommitted]", "broker 2 leader\n", "1 follower (down)"];
+    for (name, parts) in [("consumer-groups", &group[..]), ("broker-failure", &failure[..])] {
+        let shown = text(&highwater(&["lesson", "run", name, "--no-input"]).stdout);
+        assert!(parts.iter().all(|part| shown.contains(part)), "{shown}");
+        assert!(shown.lines().all(|line| line.chars().count() <= 80), "{shown}");
+    }
 }
 
 #[test]

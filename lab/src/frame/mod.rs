@@ -14,6 +14,7 @@
 //! | `explain` | the sentence that says what is happening, and why |
 //! | `choices` | node menus and suggested actions |
 //! | `overview` | all partitions and groups, which the page requests separately |
+//! | `topic` | a whole topic, for a lesson |
 //! | `panels` | messages, epoch caches, purgatories and fetch sessions |
 
 mod arrows;
@@ -30,6 +31,7 @@ mod payload;
 mod replicas;
 mod scene;
 pub(crate) mod sequence;
+mod topic;
 mod types;
 
 use crate::recording::{PartitionIndex, Recording};
@@ -38,6 +40,7 @@ use scene::{Moment, Scene};
 use types::{Counters, Explanation, ViolationView};
 
 pub(crate) use overview::{overview, partition_row};
+pub(crate) use topic::topic;
 pub(crate) use types::{Frame, PartitionSummary, Tone, View};
 
 /// Draws the frame at `at_us`, or at the nearest recorded moment. `can_act` adds the buttons.
@@ -59,6 +62,7 @@ pub(crate) fn draw(recording: &Recording, at_us: u64, view: &View, can_act: bool
         counters: Counters::default(),
         violations: violations.collect(),
         partition: None,
+        topic: None,
         partition_count: recording.partitions.iter().filter(|it| it.exists_at(at_us)).count(),
         nodes: moment.node_views(scene.as_ref(), can_act),
         quorum: moment.quorum_view(),

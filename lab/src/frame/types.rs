@@ -5,6 +5,7 @@ use testkit::model::Action;
 use testkit::model::action::Plane;
 use testkit::model::snapshot::{QuorumRole, State};
 
+use super::topic::TopicView;
 use crate::timeline::EventView;
 
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -32,6 +33,8 @@ pub(crate) struct Frame {
     pub(super) counters: Counters,
     pub(super) violations: Vec<ViolationView>,
     pub(crate) partition: Option<PartitionView>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) topic: Option<TopicView>,
     pub(super) partition_count: usize,
     pub(super) nodes: Vec<NodeView>,
     pub(super) quorum: QuorumView,

@@ -11,7 +11,7 @@ use testkit::sim::Simulation;
 const GAP_SEARCH: usize = 1000;
 
 /// The groups of each broker that would respond to a request.
-pub(super) fn coordinators(simulation: &Simulation) -> BTreeMap<i32, CoordinatorView> {
+pub fn coordinators(simulation: &Simulation) -> BTreeMap<i32, CoordinatorView> {
     let (nodes, cluster) = (simulation.node_ids(), simulation.cluster());
     let views = nodes.iter().filter(|id| cluster.broker(**id).is_some()).filter_map(|id| {
         let node = simulation.node(*id);

@@ -9,7 +9,7 @@
 
 mod attempt;
 mod export;
-mod inspect;
+pub(crate) mod inspect;
 pub(crate) mod link;
 mod reading;
 mod run;
@@ -273,6 +273,10 @@ impl Runs {
         }
         if let Some(attempt) = attempt {
             frame.restrict(&|action| attempt.challenge.allows(action));
+        }
+        if session.reading.as_ref().is_some_and(Reading::shows_topic) {
+            let partition = frame.partition.as_ref();
+            frame.topic = partition.map(|it| frame::topic(&recording, frame.at_us, &it.topic));
         }
         let view = |it: &Reading| it.view(run.attempt.as_ref(), frame.at_us, recording.end_us);
         let lesson = session.reading.as_ref().map(view);

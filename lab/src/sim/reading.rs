@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use parking_lot::Mutex;
-use scenarios::file::{Performer, ScenarioFile};
+use scenarios::file::{Panel, Performer, ScenarioFile};
 use scenarios::lesson::{Lesson, Page, PageKind};
 use testkit::model::{self, Action, Outcome};
 use testkit::sim::Simulation;
@@ -129,6 +129,11 @@ impl Reading {
         player.replaced
     }
 
+    /// Whether the page has the whole topic in place of one partition.
+    pub(super) fn shows_topic(&self) -> bool {
+        self.page.panel == Some(Panel::Topic)
+    }
+
     /// Whether the user has acted on `run` since the lesson ended.
     pub(super) fn is_left(&self, run: &Run) -> bool {
         self.is_done && run.entries.len() > self.entries
@@ -149,6 +154,8 @@ impl Reading {
         let lesson = self.lesson.lock();
         let (right, asked) = lesson.score();
         let mut page = self.page.clone();
+        // The topic is part of the frame, and opens nothing in the inspector.
+        page.panel = page.panel.filter(|_| !self.shows_topic());
         let feedback = page.reveal.iter_mut().filter_map(|reveal| reveal.feedback.as_mut());
         let definitions = page.terms.iter_mut().map(|term| &mut term.definition);
         for text in feedback.chain(definitions).chain([&mut page.text]) {

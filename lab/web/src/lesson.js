@@ -16,7 +16,6 @@ import {
 } from "./reading.js";
 import { fork } from "./session.js";
 import { activePane, state, update } from "./state.js";
-import { builtIn } from "./welcome.js";
 import { button, icon, prose } from "./widgets.js";
 
 /** @type {WeakMap<HTMLElement, string>} What each page's font size was computed for. */
@@ -50,8 +49,8 @@ export function syncLesson() {
  * further to a panel or a spotlit element that the text is about.
  */
 function uncoverBoard() {
-  const [board, stage, text] = [".pane:last-child .board", ".stage", ".lesson"].map((it) =>
-    find(it),
+  const [board, stage, text] = [".pane:last-child :is(.board, .topic)", ".stage", ".lesson"].map(
+    (it) => find(it),
   );
   if (!board || !stage || !text || getComputedStyle(text).position !== "sticky") return;
   /** @param {Element} element */
@@ -125,15 +124,15 @@ export function lessonView(lesson) {
 
 /** @param {LessonView} lesson */
 function head({ page, title, challenge }) {
-  const index = builtIn().findIndex(({ id }) => id === state.lesson?.source.lesson);
-  const kind = challenge || builtIn()[index]?.kind === "challenge" ? "Challenge" : "Lesson";
+  const entry = state.hello?.lessons.find(({ id }) => id === state.lesson?.source.lesson);
+  const kind = challenge || entry?.kind === "challenge" ? "Challenge" : "Lesson";
   return h(
     "div.lesson-head",
     {},
     h(
       "p.eyebrow",
       {},
-      index < 0 ? kind : `${kind} ${index + 1}`,
+      entry?.number ? `${kind} ${entry.number}` : kind,
       page.variant && h("span.variant", {}, ` · ${page.variant}`),
     ),
     state.presenting
@@ -249,8 +248,29 @@ function questionView(lesson) {
  * @param {LessonPage} page
  * @param {NonNullable<LessonPage["reveal"]>} reveal
  */
-function revealView({ choices, text }, { chosen, answer: right, correct, observed, feedback }) {
+function revealView({ choices, text }, reveal) {
+  const { question, chosen, answer: right, correct, observed, feedback } = reveal;
+  /**
+   * Feedback is inside the box of the choice that it is about.
+   * @param {number} index
+   * @param {string} label
+   */
+  const outcome = (index, label) =>
+    h(
+      "div.outcome",
+      { class: [index === right ? "right" : "wrong"] },
+      choiceKey(index),
+      h(
+        "div",
+        {},
+        h("span.outcome-label", {}, `${label}: `),
+        prose(choices[index], index === right ? "span.answer" : "span"),
+        index === right && h("p.observed", {}, observed[0].toUpperCase() + observed.slice(1)),
+        index === chosen && feedback && prose(feedback, "p.feedback"),
+      ),
+    );
   return [
+    h("div.asked", {}, prose(question)),
     chosen === null
       ? h("p.kicker.verdict.info", {}, icon("info"), "The answer")
       : h(
@@ -259,28 +279,8 @@ function revealView({ choices, text }, { chosen, answer: right, correct, observe
           icon(correct ? "ok" : "differs"),
           correct ? "Correct" : "Not quite",
         ),
-    !correct &&
-      chosen !== null &&
-      h(
-        "p.outcome.wrong",
-        {},
-        choiceKey(chosen),
-        h("span.hidden-label", {}, "You predicted: "),
-        prose(choices[chosen], "span"),
-      ),
-    h(
-      "p.outcome.right",
-      {},
-      choiceKey(right),
-      h("span.hidden-label", {}, "The answer: "),
-      h(
-        "span",
-        {},
-        prose(choices[right], "span.answer"),
-        h("span.observed", {}, observed.charAt(0).toUpperCase() + observed.slice(1)),
-      ),
-    ),
-    feedback && h("div.narration", {}, prose(feedback)),
+    !correct && chosen !== null && outcome(chosen, "You predicted"),
+    outcome(right, "Answer"),
     h("div.narration", {}, prose(text)),
   ];
 }

@@ -5,14 +5,15 @@
 /** @import { Pane } from "./state.js" */
 import { boardView } from "./board.js";
 import { h } from "./dom.js";
-import { emphasis, isShown } from "./elements.js";
+import { emphasis, isShown, isSteady } from "./elements.js";
 import { linksOf } from "./links.js";
 import { legend } from "./log.js";
 import { openMenu, showRule } from "./overlays.js";
 import { pickPartition } from "./picker.js";
 import { act, keepOnly, seek, span, togglePlay } from "./session.js";
 import { can, state } from "./state.js";
-import { button, grouped, icon, seconds } from "./widgets.js";
+import { topicView } from "./topic.js";
+import { brokerSet, button, grouped, icon, seconds } from "./widgets.js";
 
 /**
  * @param {Pane} pane
@@ -36,13 +37,15 @@ export function paneView(pane, index) {
         icon("info"),
         h("p.halted", { tabindex: 0 }, run.halted),
       ),
-    h(
-      "div.sheet",
-      {},
-      summary.some(Boolean) && h("div.facts", {}, ...summary),
-      boardView(pane),
-      h("div.sheet-foot", {}, faults(pane), frame.partition && legend(frame.partition)),
-    ),
+    frame.topic
+      ? h("div.sheet", {}, topicView(frame, frame.topic), h("div.sheet-foot", {}, faults(pane)))
+      : h(
+          "div.sheet",
+          { class: [isSteady() && "steady"] },
+          (summary.some(Boolean) || isSteady()) && h("div.facts", {}, ...summary),
+          boardView(pane),
+          h("div.sheet-foot", {}, faults(pane), frame.partition && legend(frame.partition)),
+        ),
   );
 }
 
@@ -173,8 +176,6 @@ function violation({ frame: { violations }, lesson }) {
 /** @param {Frame} frame */
 function facts({ partition, partition_count }) {
   if (!partition) return null;
-  /** @param {NodeId[]} nodes */
-  const list = (nodes) => nodes.toSorted((a, b) => a - b).join(", ") || "empty";
   /**
    * @param {string} element
    * @param {string} name
@@ -190,12 +191,12 @@ function facts({ partition, partition_count }) {
       h("dd", {}, value),
     );
   const { leader, leader_epoch, isr, pending_isr, elr, min_isr } = partition;
-  const proposal = pending_isr && h("span.pending", {}, ` → ${list(pending_isr)} proposed`);
+  const proposal = pending_isr && h("span.pending", {}, ` → ${brokerSet(pending_isr)} proposed`);
   const all = [
     fact("roles", "Leader", leader ?? "none", "The leader that the controller has elected"),
     fact("epochs", "Epoch", leader_epoch, "The leader epoch"),
-    fact("isr", "ISR", [list(isr), proposal], "In-sync replicas"),
-    elr.length > 0 && fact("elr", "ELR", list(elr), "Eligible leader replicas"),
+    fact("isr", "ISR", [brokerSet(isr), proposal], "In-sync replicas"),
+    elr.length > 0 && fact("elr", "ELR", brokerSet(elr), "Eligible leader replicas"),
     min_isr !== null && fact("min-isr", "Min ISR", min_isr, "min.insync.replicas"),
   ].filter(Boolean);
   if (all.length === 0 && partition_count <= 1) return null;

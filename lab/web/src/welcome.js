@@ -18,11 +18,6 @@ export function isCustom(id) {
   return id.startsWith("custom-");
 }
 
-/** The lessons and challenges that every lab has. They are numbered in this order. */
-export function builtIn() {
-  return state.hello?.lessons.filter(({ id }) => !isCustom(id)) ?? [];
-}
-
 /**
  * @param {{title: string, summary: string}} entry
  * @param {() => unknown} click
@@ -50,35 +45,31 @@ function lessonTile(entry) {
     { class: [done && "done"] },
     done
       ? [icon("check"), h("span.hidden-label", {}, "Completed")]
-      : builtIn().indexOf(entry) + 1 || icon(entry.kind === "challenge" ? "goal" : "lessons"),
+      : (entry.number ?? icon(entry.kind === "challenge" ? "goal" : "lessons")),
   );
   return tile(entry, () => openLesson(entry.id), mark);
 }
 
 /** @param {"h2" | "h3"} heading */
 function catalog(heading) {
-  /** @type {[string, string, Entry[]][]} */
+  const { lessons = [], tracks = [] } = state.hello ?? {};
   const groups = [
-    ["This course", "", state.hello?.lessons.filter(({ id }) => isCustom(id)) ?? []],
-    [
-      "Lessons",
-      "About five minutes each. You predict what happens, and the cluster shows the answer.",
-      builtIn().filter(({ kind }) => kind !== "challenge"),
-    ],
-    [
-      "Challenges",
-      "Reach a goal with a few controls. The lab checks the result.",
-      builtIn().filter(({ kind }) => kind === "challenge"),
-    ],
+    { title: "This course", summary: "", entries: lessons.filter(({ id }) => isCustom(id)) },
+    ...tracks.map((it) => ({ ...it, entries: lessons.filter(({ track }) => track === it.title) })),
   ];
   return [
+    h(
+      "p.muted",
+      {},
+      "Take the lessons in the order shown. Each lasts about five minutes: you predict what happens, and the cluster shows the answer.",
+    ),
     ...groups
-      .filter(([, , entries]) => entries.length > 0)
-      .map(([title, text, entries]) =>
+      .filter(({ entries }) => entries.length > 0)
+      .map(({ title, summary, entries }) =>
         h(
           "div.catalog",
           { key: title },
-          h("div.catalog-head", {}, h(heading, {}, title), h("p.muted", {}, text)),
+          h("div.catalog-head", {}, h(heading, {}, title), h("p.muted", {}, summary)),
           h("div.tiles", {}, entries.map(lessonTile)),
         ),
       ),
@@ -117,7 +108,7 @@ function illustration() {
 }
 
 export function welcomeView() {
-  const [first] = builtIn();
+  const first = state.hello?.lessons.find(({ id }) => !isCustom(id));
   return h(
     "main.welcome",
     { "aria-busy": state.commands > 0 },
@@ -137,7 +128,10 @@ export function welcomeView() {
           "div.hero-actions",
           {},
           first &&
-            button("Start lesson 1", () => openLesson(first.id), { kind: "primary", icon: "play" }),
+            button("Start with the basics", () => openLesson(first.id), {
+              kind: "primary",
+              icon: "play",
+            }),
           button("Free play", newCluster, { title: "A running cluster with every control" }),
         ),
       ),

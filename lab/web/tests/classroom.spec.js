@@ -46,13 +46,13 @@ async function turn(lab, key, page) {
   await expect(lab.lesson).toHaveAttribute("data-page", page);
 }
 
-test("the first screen offers lesson 1 beside free play", async ({ lab, page, simulator }) => {
+test("the first screen offers the basics beside free play", async ({ lab, page, simulator }) => {
   const heading = page.getByRole("heading", { name: /Kafka replication/ });
   await page.goto(simulator);
   await expect(heading).toBeInViewport();
   await expect(page.getByRole("heading", { name: "Challenges" })).toBeVisible();
-  await lab.click("Start lesson 1");
-  await expect(lab.lesson.locator(".eyebrow")).toHaveText("Lesson 1");
+  await lab.click("Start with the basics");
+  await expect(lab.lesson.locator(".eyebrow")).toHaveText("Lesson 19");
   for (const name of ["Compare", "Export", "Fork", "Internals"])
     await expect(lab.button(name)).toHaveCount(0);
 
@@ -179,7 +179,10 @@ test("every line break in a lesson starts a paragraph", async ({ lab, simulator 
   await texts(".narration p").toHaveText(["Who leads?", "Think first."]);
   await lab.press("a");
   await turn(lab, "PageDown", "3 reveal");
-  await texts(".narration p").toHaveText(["It is down.", "It cannot lead.", /next replica/]);
+  await texts(".asked p").toHaveText(["Who leads?", "Think first."]);
+  await texts(".outcome.wrong").toContainText("You predicted: Broker 1");
+  await texts(".outcome.wrong .feedback").toHaveText(["It is down.", "It cannot lead."]);
+  await texts(".narration p").toHaveText([/next replica/]);
 });
 
 test("a teacher's lesson is shared with its text and page", async ({
@@ -195,7 +198,7 @@ test("a teacher's lesson is shared with its text and page", async ({
     // Browsers give no clipboard API to a page from another computer over plain HTTP.
     await page.addInitScript(() => delete Navigator.prototype.clipboard);
     await page.goto(server.url);
-    await expect(page.locator(".tile-number").nth(1)).toHaveText("1");
+    await expect(page.locator(".tile-number").nth(1)).toHaveText("19");
     await page.locator(".tile", { hasText: "Own quiz" }).click();
     await lab.lessonPage();
     await turn(lab, "PageDown", "2 question");

@@ -10,20 +10,23 @@ const FILES = readdirSync(DIRECTORY)
   .filter((name) => name.endsWith(".yaml"))
   .sort();
 
-for (const [index, file] of FILES.entries()) {
+for (const file of FILES) {
   test(`lesson ${file}`, async ({ lab, simulator }) => {
     await lab.goto(simulator);
     await lab.click("Lessons");
     const tiles = lab.dialog.locator(".tile");
     await expect(tiles).toHaveCount(FILES.length);
-    await tiles.nth(index).click();
+    const text = readFileSync(join(DIRECTORY, file), "utf8");
+    const title = text.match(/^title: "?(.*?)"?$/m)[1];
+    const tile = tiles.filter({ has: lab.page.getByText(title, { exact: true }) });
+    await expect(tile.locator(".tile-number")).toHaveText(String(parseInt(file)));
+    await tile.click();
 
     const { asked } = await lab.completeLesson(() => lab.expectToFit());
-    const text = readFileSync(join(DIRECTORY, file), "utf8");
     expect(asked).toBe(text.match(/^\s+(- )?predict:/gm)?.length ?? 0);
     await lab.click("Lessons");
     // Reading a challenge does not complete it.
-    const completed = tiles.nth(index).filter({ hasText: "Completed" });
+    const completed = tile.filter({ hasText: "Completed" });
     await expect(completed).toHaveCount(/^\s+(- )?challenge:/m.test(text) ? 0 : 1);
   });
 }
@@ -56,9 +59,7 @@ test("a student can experiment in the middle of a lesson, and return to it", asy
   lab,
   simulator,
 }) => {
-  await lab.goto(simulator);
-  await lab.click("Lessons");
-  await lab.dialog.locator(".tile").first().click();
+  await lab.openLesson(simulator, "pull-replication");
   await lab.lessonPage();
   const text = await lab.lesson.textContent();
   await lab.fault(1, "Crash");

@@ -67,6 +67,12 @@ impl Checker {
                 choices[choice].text
             );
         }
+        // Without braces, a set of one broker reads as a count.
+        let is_set = matches!(question.observe, Observable::Isr | Observable::Elr);
+        let observed = match is_set && value != NOTHING {
+            true => format!("{name}: {{{value}}}"),
+            false => observed,
+        };
         Ok(Answer { choice, observed })
     }
 }
@@ -211,5 +217,6 @@ fn of_partition(question: &Question, evidence: &mut Evidence<'_>) -> Result<(Str
     };
     let value =
         value.with_context(|| format!("broker {node} reports no {name}; is it running?"))?;
-    Ok((format!("{name} of broker {node}"), value))
+    let suffix = if index == 0 { String::new() } else { format!(" for partition {index}") };
+    Ok((format!("{name} of broker {node}{suffix}"), value))
 }

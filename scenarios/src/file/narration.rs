@@ -58,7 +58,7 @@ pub enum LessonStep {
     Spotlight(Vec<String>),
 }
 
-/// A panel of the lab.
+/// A panel of the lab. `topic` replaces the picture of one partition with the whole topic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
@@ -72,6 +72,7 @@ pub enum Panel {
     Sequence,
     Clients,
     Overview,
+    Topic,
 }
 
 /// A multiple-choice question about one value of the run.

@@ -1,5 +1,7 @@
 //! The built-in lessons, which are the files in `scenarios/lessons`.
 
+use std::ops::RangeInclusive;
+
 use anyhow::{Result, anyhow};
 use testkit::model::did_you_mean;
 
@@ -67,9 +69,49 @@ const LESSONS: &[BuiltIn] = lessons! {
         "Create a duplicate by repeating only a write that has failed.";
     "18" "pick-the-leader", "Rig an election",
         "Make the controller skip the broker that is next in line.";
+    "19" "keys-and-partitions", "Keys, partitions and order",
+        "How a topic spreads its records over partitions, and which of them stay in order.";
+    "20" "consumer-groups", "A group divides the work",
+        "How consumers share a topic's partitions, and take over from one that fails.";
+    "21" "broker-failure", "A broker fails",
+        "What one crash does to the partitions that the broker leads, follows or does not have.";
 };
 
-/// Returns the built-in lessons in teaching order.
+/// Lessons on one subject.
+#[derive(Debug)]
+pub struct Track {
+    /// The heading in a listing.
+    pub title: &'static str,
+    /// One or two sentences on the subject.
+    pub summary: &'static str,
+    numbers: RangeInclusive<usize>,
+}
+
+/// The tracks in teaching order. A lesson's number is permanent, so it does not show that order.
+pub const TRACKS: [Track; 5] = [
+    Track { title: "Basics", summary: "Start here if Kafka is new to you.", numbers: 19..=21 },
+    Track { title: "Replication", summary: "How one partition is copied.", numbers: 1..=6 },
+    Track { title: "Failover", summary: "What survives a change of leader.", numbers: 7..=11 },
+    Track {
+        title: "Delivery guarantees",
+        summary: "Which records an application sees, and how often.",
+        numbers: 12..=15,
+    },
+    Track {
+        title: "Challenges",
+        summary: "Reach a goal with a few controls. The lab checks the result.",
+        numbers: 16..=18,
+    },
+];
+
+impl Track {
+    /// Its lessons with their numbers, in teaching order.
+    pub fn lessons(&self) -> impl Iterator<Item = (usize, &'static BuiltIn)> {
+        self.numbers.clone().map(|number| (number, &LESSONS[number - 1]))
+    }
+}
+
+/// Returns the built-in lessons in the order of their numbers.
 pub fn list() -> &'static [BuiltIn] {
     LESSONS
 }

@@ -18,7 +18,7 @@
 //! The terminal and the lab only display the pages. `docs/learning/teaching.md` describes the
 //! format.
 
-mod library;
+pub(crate) mod library;
 mod visibility;
 
 use anyhow::{Context, Result, ensure};
@@ -92,6 +92,8 @@ impl Page {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[non_exhaustive]
 pub struct Reveal {
+    /// The question, with one line per paragraph.
+    pub question: String,
     /// The reader's choice, unless the question was skipped.
     pub chosen: Option<usize>,
     /// The choice that the run made true.
@@ -315,7 +317,8 @@ impl Lesson {
             let feedback = chosen.and_then(|at| question.choices[at].feedback.clone());
             self.score = (self.score.0 + usize::from(correct), self.score.1 + 1);
             (page.kind, page.choices) = (PageKind::Reveal, choices(&question));
-            page.reveal = Some(Reveal { chosen, answer, correct, observed, feedback });
+            let question = question.question;
+            page.reveal = Some(Reveal { question, chosen, answer, correct, observed, feedback });
         }
         page
     }

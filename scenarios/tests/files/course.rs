@@ -1,7 +1,10 @@
-//! The order in which the built-in lessons introduce the elements of the picture.
+//! The order of the built-in lessons, and in which they introduce the elements of the picture.
 
 use anyhow::Result;
+use scenarios::internal::TRACKS;
 use scenarios::lesson;
+use testkit::client::internal::partition_of_key;
+use testkit::model::Action;
 
 use super::lessons::read;
 
@@ -19,6 +22,29 @@ const INTRODUCED: [(&str, usize); 11] = [
     ("elr", 11),
     ("last-stable-offset", 12),
 ];
+
+#[test]
+fn every_lesson_is_in_one_track() {
+    let mut numbers = Vec::from_iter(TRACKS.iter().flat_map(|it| it.lessons()).map(|it| it.0));
+    numbers.sort_unstable();
+    assert_eq!(numbers, Vec::from_iter(1..=lesson::list().len()));
+}
+
+/// `produce` does not hash keys, so the files name the partitions.
+#[test]
+fn the_basics_send_each_key_where_the_java_client_would() -> Result<()> {
+    for (_, built_in) in TRACKS[0].lessons() {
+        let (file, mut checked) = (lesson::find(built_in.name)?, 0);
+        for action in file.actions() {
+            let Action::Produce(produce) = action else { continue };
+            let key = &produce.key.as_ref().expect("a key").0;
+            assert_eq!(produce.partition as usize, partition_of_key(key.as_bytes(), 3), "{key}");
+            checked += 1;
+        }
+        assert!(checked > 0, "{}", built_in.name);
+    }
+    Ok(())
+}
 
 #[test]
 fn the_course_starts_with_one_producer_and_one_broker() -> Result<()> {
