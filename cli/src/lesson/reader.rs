@@ -4,7 +4,7 @@ use std::io::{BufRead, Read, Write};
 
 use anyhow::Result;
 use scenarios::file::{Challenge, ScenarioFile, printable};
-use scenarios::lesson::{Lesson, Page, PageKind};
+use scenarios::lesson::{Lesson, Page, PageKind, Reveal};
 
 use super::picture::{Legend, picture, spotlight};
 
@@ -111,20 +111,7 @@ impl Reader<'_> {
         }
         captions.iter().try_for_each(|caption| self.paragraph("  ", caption))?;
         if let Some(reveal) = &page.reveal {
-            let verdict = match reveal.chosen {
-                Some(_) if reveal.correct => "Right. ",
-                Some(_) => "Not quite. ",
-                None => "",
-            };
-            let (answer, text) = (letter(reveal.answer), &page.choices[reveal.answer]);
-            writeln!(self.out)?;
-            self.paragraph("", &format!("{verdict}The answer is {answer}) {text}"))?;
-            self.paragraph("", &format!("(In this run, {})", reveal.observed))?;
-            if let Some(feedback) = &reveal.feedback {
-                let (first, rest) = feedback.split_once('\n').unwrap_or((feedback, ""));
-                self.paragraph("", first)?;
-                self.paragraphs(rest)?;
-            }
+            self.reveal(reveal, &page.choices)?;
         }
         self.paragraphs(&page.text)?;
         if !page.terms.is_empty() {
@@ -142,6 +129,21 @@ impl Reader<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Prints feedback directly after the choice that it is about.
+    fn reveal(&mut self, reveal: &Reveal, choices: &[String]) -> Result<()> {
+        let choice = |index: usize| format!("{}) {}", letter(index), choices[index]);
+        let feedback = reveal.feedback.as_deref().unwrap_or_default();
+        self.paragraphs(&format!("Question: {}", reveal.question))?;
+        if let Some(wrong) = reveal.chosen.filter(|_| !reveal.correct) {
+            self.paragraphs(&format!("Not quite. You predicted {}", choice(wrong)))?;
+            feedback.lines().try_for_each(|line| self.paragraph("    ", line))?;
+        }
+        let verdict = if reveal.correct { "Right. " } else { "" };
+        self.paragraphs(&format!("{verdict}The answer is {}", choice(reveal.answer)))?;
+        self.paragraph("", &format!("(In this run, {})", reveal.observed))?;
+        self.paragraphs(if reveal.correct { feedback } else { "" })
     }
 
     /// Prints each line of `text` as a paragraph, after a blank line.
@@ -238,8 +240,10 @@ steps:
     fn a_terminal_pauses_on_every_page_and_repeats_an_invalid_prompt() -> Result<()> {
         let text = take("\nc\nb\n", true)?;
         assert_eq!(text.matches("[A to B, Enter to skip, q to quit]").count(), 2, "{text}");
-        assert!(text.contains("Not quite. The answer is A) One"), "{text}");
-        assert!(text.contains("It follows.") && text.contains("0 of 1 correctly"), "{text}");
+        let reveal = "Question: Who leads?\n\nNot quite. You predicted B) Two\n    It follows.\n\n\
+                      The answer is A) One";
+        assert!(text.contains(reveal), "{text}");
+        assert!(text.contains("0 of 1 correctly"), "{text}");
         for stop in ["q\n", ""] {
             assert!(!take(stop, true)?.contains("Who leads?"));
         }
@@ -294,7 +298,8 @@ steps:
             LESSON.replace("It follows.", r#""One.\nTwo.""#).replace(" position", r"\nmore");
         let text =
             take_file(&lesson.replace("The first replica.", r#""Three.\nFour.""#), "b\n", false)?;
-        assert!(text.contains("\nOne.\n\nTwo.\n\nThree.\n\nFour.\n"), "{text}");
+        assert!(text.contains("\n    One.\n    Two.\n"), "{text}");
+        assert!(text.contains("\nThree.\n\nFour.\n"), "{text}");
         assert!(text.contains("\n    more\n"), "{text}");
         Ok(())
     }

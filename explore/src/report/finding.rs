@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 use scenarios::file::{Instance, printable};
+use scenarios::internal::journal_origin;
 use scenarios::output::{Difference, Violation, ViolationKind, count, listed};
 
 use super::views;
@@ -49,7 +50,7 @@ pub(super) fn render(finding: &Finding) -> Markup {
             }
             @for violation in violations { (differences(violation)) }
             h3 { "What happened to the clients" }
-            (views::clients(&run.journal, &explanation.evidence, run.dropped_entries))
+            (views::clients(&run.journal, &explanation.evidence, run.dropped_entries, journal_origin(run)))
             h3 { "Partitions and groups at the end" }
             (views::overview(&run.journal))
             h3 { "The program's output" }

@@ -18,7 +18,7 @@ fn request(api: &str, errors: &[&str]) -> Value {
 
 fn timeline_of(entries: Vec<Value>, evidence: &[usize]) -> String {
     let journal: Vec<Entry> = serde_json::from_value(entries.into()).unwrap();
-    views::clients(&journal, evidence, 3).into_string()
+    views::clients(&journal, evidence, 3, None).into_string()
 }
 
 #[test]

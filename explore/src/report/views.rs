@@ -1,12 +1,19 @@
 //! The data of the lab's views, which the page's scripts draw: clients, partitions and groups.
 
+use std::time::{SystemTime, UNIX_EPOCH};
+
 use maud::{Markup, html};
 use serde_json::{Value, json};
 use testkit::model::journal::timeline::Timelines;
 use testkit::model::journal::{Entry, Event};
 
-/// `evidence` lists positions in `journal`.
-pub(super) fn clients(journal: &[Entry], evidence: &[usize], dropped_entries: u64) -> Markup {
+/// `evidence` lists positions in `journal`, whose times count from `origin`.
+pub(super) fn clients(
+    journal: &[Entry],
+    evidence: &[usize],
+    dropped_entries: u64,
+    origin: Option<SystemTime>,
+) -> Markup {
     let mut timelines = Timelines::default();
     for (position, entry) in journal.iter().enumerate() {
         let is_runner = matches!(entry.event, Event::Program { .. } | Event::Step { .. });
@@ -21,7 +28,11 @@ pub(super) fn clients(journal: &[Entry], evidence: &[usize], dropped_entries: u6
     if dropped_entries > 0 {
         view.omissions.push(format!("The journal has lost {dropped_entries} of its entries."));
     }
-    placeholder("clients", &json!(view))
+    let mut view = json!(view);
+    if let Some(since_epoch) = origin.and_then(|it| it.duration_since(UNIX_EPOCH).ok()) {
+        view["origin_unix_us"] = json!(since_epoch.as_micros() as u64);
+    }
+    placeholder("clients", &view)
 }
 
 pub(super) fn overview(journal: &[Entry]) -> Markup {

@@ -229,6 +229,7 @@ impl Follower {
         // The journal shows which of these responses reached their clients.
         self.journal.lock().update(&self.cluster, &self.recording, self.is_shown());
         let mut recording = self.recording.lock();
+        recording.origin_unix_us = Some(origin_us);
         for (node, event) in events {
             let at_us = event.at_us.saturating_sub(origin_us);
             if let Some(poll) = poll.take_if(|poll| poll.at_us < at_us) {

@@ -68,6 +68,8 @@ pub struct Recording {
     /// The earliest moment that can be shown, once there is one.
     start_us: Option<u64>,
     pub(crate) end_us: u64,
+    /// The Unix time of the clock's zero. Only a live cluster has one.
+    pub(crate) origin_unix_us: Option<u64>,
     /// The time of the last input.
     written_us: u64,
     pub(crate) events: VecDeque<Recorded>,

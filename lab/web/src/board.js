@@ -7,7 +7,7 @@
 /** @import { Pane } from "./state.js" */
 import { produceAction } from "./controls.js";
 import { find, h } from "./dom.js";
-import { emphasis, isAllowed, isShown } from "./elements.js";
+import { emphasis, isAllowed, isShown, isSteady, showsMessages } from "./elements.js";
 import { fitBoard } from "./fit.js";
 import { QUORUM_ROW, linkLabels, linksOf, rowOf } from "./links.js";
 import { logView, position, ruler, watermark } from "./log.js";
@@ -25,7 +25,8 @@ export function boardView(pane) {
   const { frame } = pane.shown;
   const { partition } = frame;
   const links = linksOf(frame);
-  const replicas = partition?.replicas.filter((replica) => isShown(replica.node)) ?? [];
+  const slots = partition?.replicas.filter(({ node }) => isSteady() || isShown(node)) ?? [];
+  const replicas = slots.filter(({ node }) => isShown(node));
   const producers = frame.clients.filter((client) => client.kind === "producer");
   return h(
     "div.board-scroll",
@@ -34,8 +35,8 @@ export function boardView(pane) {
       "div.board",
       {
         class: [
-          replicas.length === 1 && producers.length <= 1 && "solo",
-          !["messages", "producer", "consumer"].some(isShown) && "logs-only",
+          slots.length === 1 && producers.length <= 1 && "solo",
+          !showsMessages() && !(isSteady() && state.lesson?.hadMessages) && "logs-only",
           state.playing && "playing",
         ],
       },
@@ -46,10 +47,17 @@ export function boardView(pane) {
             clientRows(pane, partition, "producer", links),
             h(
               "div.logs",
-              { style: { "--replicas": replicas.length } },
+              {
+                style: {
+                  "--replicas": slots.length,
+                  "--last-slot": slots.findLastIndex(({ node }) => isShown(node)),
+                },
+              },
               h("div.heading", {}, ruler(pane, partition)),
               replicas.length > 0 && watermark(partition),
-              replicas.map((replica) => replicaRow(pane, partition, replica, links)),
+              replicas.map((replica) =>
+                replicaRow(pane, partition, replica, links, slots.indexOf(replica)),
+              ),
             ),
             clientRows(pane, partition, "consumer", links),
           ]
@@ -168,8 +176,9 @@ function membership({ in_isr, in_elr, lag }) {
  * @param {PartitionView} partition
  * @param {ReplicaView} replica
  * @param {Link[]} links
+ * @param {number} slot Its position among the brokers.
  */
-function replicaRow(pane, partition, replica, links) {
+function replicaRow(pane, partition, replica, links, slot) {
   const { nodes, explanation } = pane.shown.frame;
   const node = nodes.find(({ id }) => id === replica.node);
   const label = node?.label ?? `Broker ${replica.node}`;
@@ -184,9 +193,7 @@ function replicaRow(pane, partition, replica, links) {
     "div.row.replica",
     {
       key: replica.node,
-      style: {
-        "--row": partition.replicas.filter(({ node: id }) => isShown(id)).indexOf(replica) + 2,
-      },
+      style: { "--row": slot + 2 },
       class: [replica.stale && "stale", node?.state],
       role: "group",
       "aria-label": label,
@@ -237,7 +244,7 @@ function replicaRow(pane, partition, replica, links) {
  * @param {Link[]} links
  */
 function clientRows(pane, partition, kind, links) {
-  if (!isShown(kind)) return null;
+  if (!isShown(kind)) return h("div.spare", { key: kind, class: [`for-${kind}`] });
   const clients = pane.shown.frame.clients.filter((client) => client.kind === kind);
   const folded = clients.length > CLIENT_ROWS ? clients.slice(0, CLIENT_ROWS - 1) : clients;
   const shown = state.allClients ? clients : folded;
@@ -339,7 +346,7 @@ function quorumRow(pane, links) {
     );
   };
   const others = nodes.filter((node) => !node.controller && !hasRow(node) && isShown(node.id));
-  if (!isShown("controller") && others.length === 0) return null;
+  if (!isShown("controller") && others.length === 0) return h("div.spare");
   const controllers = nodes.filter((node) => node.controller);
   return h(
     "div.row.quorum",

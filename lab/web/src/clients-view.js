@@ -70,14 +70,35 @@ export function clientTimelines(view, options) {
       options.controls,
       axis(view, scale),
       clients.map((client) => lane(client, view.marks, scale, client === selected, options.select)),
+      view.origin_unix_us !== undefined && clockNote(view.origin_unix_us),
       notes,
     ),
     h(
       "div.ct-history",
       { role: "group", "aria-label": "What happened", tabindex: 0 },
-      h("ol.ct-list", {}, rows(selected ? [selected] : clients, view.marks, options.seek)),
+      h("ol.ct-list", {}, rows(selected ? [selected] : clients, view, options.seek)),
     ),
   );
+}
+
+/** @param {number} origin_us */
+function clockNote(origin_us) {
+  const start = new Date(origin_us / 1000).toLocaleString("en-GB", {
+    dateStyle: "medium",
+    timeStyle: "long",
+  });
+  return h("p.ct-zone.muted", {}, `Clock times are in your time zone. 0 s is ${start}.`);
+}
+
+/**
+ * The time of day, as an application's log has it.
+ * @param {number} unix_us
+ */
+function wallClock(unix_us) {
+  const date = new Date(unix_us / 1000);
+  const datetime = date.toISOString();
+  const text = date.toTimeString().slice(0, 8) + datetime.slice(-5, -1);
+  return h("time.ct-clock", { datetime, title: datetime }, text);
 }
 
 /** @param {number} share */
@@ -189,10 +210,10 @@ function labelOf(client) {
 /**
  * The items of `clients` and the marks, in order of time.
  * @param {ClientTimeline[]} clients
- * @param {ClusterMark[]} marks
+ * @param {ClientTimelines} view
  * @param {Options["seek"]} seek
  */
-function rows(clients, marks, seek) {
+function rows(clients, { marks, origin_unix_us }, seek) {
   /** The shortest name that sets a client apart. @param {ClientTimeline} client */
   const who = (client) => {
     const namesakes = clients.filter(({ name }) => name === client.name);
@@ -215,9 +236,14 @@ function rows(clients, marks, seek) {
       return h(
         "li.ct-row",
         { key: `${name} ${kind} ${from_us}`, class: [tone, evidence && "ct-evidence"] },
-        seek
-          ? h("button.ct-time", { type: "button", title: "Go there", on: { click } }, time)
-          : h("span.ct-time", {}, time),
+        h(
+          "div.ct-when",
+          {},
+          seek
+            ? h("button.ct-time", { type: "button", title: "Go there", on: { click } }, time)
+            : h("span.ct-time", {}, time),
+          origin_unix_us !== undefined && wallClock(origin_unix_us + from_us),
+        ),
         icon(ICONS[kind]),
         h(
           "p",

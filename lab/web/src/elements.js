@@ -1,7 +1,7 @@
 // What the lesson's current page hides, spotlights and allows. Outside a lesson, everything shows.
 
 /** @import { Tab } from "./state.js" */
-import { activePane } from "./state.js";
+import { activePane, state } from "./state.js";
 
 /** The page that is being read. A finished lesson has none. */
 function currentPage() {
@@ -27,6 +27,20 @@ export function emphasis(...names) {
   const spotlight = currentPage()?.spotlight ?? [];
   if (spotlight.length === 0) return null;
   return names.some((name) => spotlight.includes(String(name))) ? "spotlit" : "dimmed";
+}
+
+/**
+ * Whether hidden elements keep their room, so that the others stay in place from page to page.
+ * A panel, a second run or a phone leaves none to spare.
+ */
+export function isSteady() {
+  const { lesson } = activePane().shown;
+  return lesson !== null && state.panes.length === 1 && !state.inspector && innerWidth >= 640;
+}
+
+/** Whether anything is shown in the open space beside the brokers. */
+export function showsMessages() {
+  return ["messages", "producer", "consumer"].some(isShown);
 }
 
 export function isQuestion() {

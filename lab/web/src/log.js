@@ -19,6 +19,9 @@ const LABEL_WIDTH = 2.1;
 /** The number of characters of a value that a record in a message shows. */
 const CARGO_CHARS = 8;
 
+/** A replica learns of a commit late, so its own high watermark cannot show that there was none. */
+const ABOVE_WATERMARK = "not known here to be committed";
+
 const TRANSACTIONS = {
   open: ["open", "in an open transaction"],
   committed: ["txn", "in a committed transaction"],
@@ -291,7 +294,7 @@ function cellView(cell, ghost) {
   const description = [
     `Offset ${cell.offset}${content === null || isMarker ? "" : `: ${content}`}`,
     epoch !== null && `leader epoch ${epoch}`,
-    ghost ? "truncated" : commitment,
+    ghost ? "truncated" : commitment && (cell.committed ? "committed" : ABOVE_WATERMARK),
     acknowledged && "acknowledged",
     isLost(cell) && "lost",
     cell.tombstone && "tombstone",
@@ -446,7 +449,7 @@ export function legend({ replicas }) {
   const entries = [
     isShown("high-watermark") && [
       h("li", { key: "committed" }, swatch("committed"), "committed"),
-      h("li", { key: "uncommitted" }, swatch("uncommitted"), "uncommitted"),
+      h("li", { key: "uncommitted" }, swatch("uncommitted"), ABOVE_WATERMARK),
     ],
     isShown("acknowledgements") &&
       h("li", { key: "tick" }, h("span.tick", {}, icon("check")), "acknowledged"),

@@ -4,6 +4,7 @@
 /** @import { GroupRow, Overview, PartitionRow } from "../api.js" */
 /** @import { Child } from "./dom.js" */
 import { h, render, valueOf } from "./dom.js";
+import { brokerSet } from "./widgets.js";
 
 /**
  * What the reader has chosen to see.
@@ -157,7 +158,7 @@ function summaryView(rows) {
 
 /** @param {PartitionRow} row */
 function isrView({ isr }) {
-  return isr ? h("span.overview-isr", {}, isr.join(", ") || faint("empty")) : unknown();
+  return isr ? h("span.overview-isr", {}, isr.length > 0 ? brokerSet(isr) : faint("empty")) : unknown();
 }
 
 /** @param {PartitionRow} row */

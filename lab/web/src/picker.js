@@ -39,7 +39,7 @@ export function pickPartition() {
         h(
           "span.muted",
           {},
-          `leader ${partition.leader ?? "none"} · ISR ${partition.isr.length} of ${partition.replicas.length}`,
+          `leader ${partition.leader ?? "none"} · ${partition.isr.length} of ${partition.replicas.length} in sync`,
         ),
         badge(partition.health, partition.tone, partition.tone),
       ],

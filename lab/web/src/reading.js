@@ -3,7 +3,7 @@
 /** @import { LessonView } from "../api.js" */
 /** @import { Reading } from "./state.js" */
 import { writeAddress } from "./address.js";
-import { allowsPanel } from "./elements.js";
+import { allowsPanel, showsMessages } from "./elements.js";
 import { cursorOf, enqueue, inspect, show, showLesson, toEnd, viewOf } from "./session.js";
 import { activePane, preference, state, update } from "./state.js";
 import { call } from "./transport.js";
@@ -127,6 +127,7 @@ export function syncReading() {
   if (!lesson || !reading) return;
   const number = pageNumber(lesson);
   reading.run = run.id;
+  reading.hadMessages ||= showsMessages();
   if (lesson.ready) reading.reached = number;
   for (const [question, choice] of reading.choices.slice(0, lesson.score.asked).entries())
     if (choice !== null) reading.settled.add(question);

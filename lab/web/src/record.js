@@ -56,7 +56,7 @@ function statusOf(cell, isTruncated) {
         ? "In the log"
         : cell.committed
           ? "Committed"
-          : "Not committed";
+          : "Not known here to be committed";
   const receipts = [cell.acknowledged && "acknowledged", cell.lost && "lost"];
   return [own, ...(isShown("acknowledgements") ? receipts : [])].filter(Boolean).join(", ");
 }

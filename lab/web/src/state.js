@@ -24,6 +24,7 @@
  * @property {number} [reached] The last page whose moment the cursor reached.
  * @property {Tab | null} [panel] The panel that the page opened, which the next page closes.
  * @property {boolean} [showsHint]
+ * @property {boolean} [hadMessages] Whether a page has shown clients or messages.
  */
 
 /** @typedef {PanelId | "events" | "sequence" | "clients" | "overview"} Tab */

@@ -152,6 +152,14 @@ export function prose(text, selector = "p") {
     .map((paragraph) => h(selector, {}, spans(paragraph)));
 }
 
+/**
+ * Broker ids in braces, so that a single id does not read as a count.
+ * @param {number[]} ids
+ */
+export function brokerSet(ids) {
+  return ids.length > 0 ? `{${ids.toSorted((a, b) => a - b).join(", ")}}` : "empty";
+}
+
 /** @param {number} us */
 export function seconds(us) {
   return `${(us / 1e6).toFixed(3)} s`;

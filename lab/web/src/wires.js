@@ -192,7 +192,10 @@ function placeLabels(board, wires, room) {
     const wire = wires.find(({ link }) => link.key === element.dataset.link);
     return wire ? [{ element, wire }] : [];
   });
+  // The diagram lists every message, and the board beside it has no room to repeat them.
+  const isBare = state.inspector === "sequence" && board.matches("[data-stacked]:not(.solo)");
   const layout = JSON.stringify([
+    isBare,
     room,
     wires.map(({ curve }) => curve),
     labels.map(({ element, wire }) => [wire.link.rank, element.textContent, element.className]),
@@ -211,8 +214,8 @@ function placeLabels(board, wires, room) {
       place(element, wire, paths.get(wire) ?? [], space, sizes),
     );
   };
-  let placed = placeAll(["full"]);
-  if (placed.some(({ isClear }) => !isClear)) placed = placeAll(["brief", "main"]);
+  let placed = placeAll(isBare ? [] : ["full"]);
+  if (!isBare && placed.some(({ isClear }) => !isClear)) placed = placeAll(["brief", "main"]);
   const tethers = placed.flatMap(({ tether }) => tether ?? []);
   labelled.set(board, { layout, tethers });
   return tethers;

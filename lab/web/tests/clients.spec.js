@@ -70,7 +70,16 @@ test("the time of a run of writes goes to its start", async ({ lab, page, simula
   expect(parseFloat(await page.locator(".clock").textContent())).toBeCloseTo(shown, 1);
 });
 
+/** Checks that the list's first line has a wall-clock time between `since` and now. */
+async function expectClockTime(page, since) {
+  const clock = history(page).locator("time").first();
+  const at = new Date(await clock.getAttribute("datetime"));
+  expect(at >= since && at <= new Date(), at.toISOString()).toBe(true);
+  await expect(clock).toContainText(at.toTimeString().slice(0, 8));
+}
+
 test("a live producer whose leader is down is stalled, not acknowledged", async ({ lab, page }) => {
+  const since = new Date();
   // The controller does not notice the crash during the test.
   const cluster = await serve("up", "--lab", "--set", "broker.session.timeout.ms=600000");
   const options = ["-X", "transactional.id=pay", "-X", "client.id=payer"];
@@ -101,6 +110,7 @@ test("a live producer whose leader is down is stalled, not acknowledged", async 
     const lane = page.getByRole("group", { name: "payer, producer with transactional id pay" });
     await expect(lane).toContainText(/\d stall.*Stalled for .*: .*(stopped|no response)/);
     await expect(history(page)).toContainText(/Wrote.*Crash broker/);
+    await expectClockTime(page, since);
   } finally {
     clearInterval(timer);
     kcat.kill("SIGKILL");
@@ -125,7 +135,7 @@ test("an offline trace says what it does not know", async ({ lab, page }, info) 
 
 test("explore's report draws the same views from one file", async ({ lab, context }, info) => {
   const { page } = lab;
-  const out = info.outputPath("findings");
+  const [out, since] = [info.outputPath("findings"), new Date()];
   const script = `echo a | kcat -P -b "$KAFKA_BOOTSTRAP_SERVERS" -t out -X 'client.id=${MARKUP}'`;
   const options = "--guarantee exactly-once --max-findings 1 --runs 10 --jobs 1".split(" ");
   const search = highwater("explore", ...options, "--out", out, "--", "sh", "-c", script);
@@ -137,6 +147,7 @@ test("explore's report draws the same views from one file", async ({ lab, contex
   const lane = page.getByRole("group", { name: `${MARKUP}, producer` });
   await expect(lane).toContainText(/1 retry.*duplicate/);
   await expect(history(page).locator(".ct-evidence").first()).toContainText("Produce");
+  await expectClockTime(page, since);
   await lane.getByRole("button").click();
   await expect(lane.getByRole("button")).toHaveAttribute("aria-pressed", "true");
   await expect(page.locator("[data-view=overview]").getByText("out-0")).toBeVisible();

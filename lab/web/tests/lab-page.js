@@ -106,7 +106,7 @@ export class LabPage {
   /** Takes the suggested action, and steps to where the high watermark waits for broker 3. */
   async stall() {
     await this.click("Cut off broker 3 and produce");
-    await this.stepUntil(this.record(2, /^Offset 3: m3.*uncommitted/));
+    await this.stepUntil(this.record(2, /^Offset 3: m3.*not known here to be committed/));
     await this.stepUntil(this.sentence.filter({ hasText: "waiting for broker 3" }));
   }
 

@@ -60,7 +60,7 @@ export async function walkPages(lab, visit, { sizes = SIZES, pages } = {}) {
   }
 }
 
-/** Describes each overflow, clipped text and overlapping message label. */
+/** Describes each overflow, clipped text, overlapping message label and small presented text. */
 export function defects(page, { scrolls }) {
   return page.evaluate(findDefects, scrolls);
 }
@@ -68,6 +68,7 @@ export function defects(page, { scrolls }) {
 /** Runs in the page. */
 function findDefects(mayScroll) {
   const SLACK = 1.5;
+  const LEAST_PRESENTED_PX = 14;
   const found = new Set();
   const root = document.documentElement;
   const nameOf = (element) => [element.localName, ...element.classList].join(".");
@@ -106,6 +107,9 @@ function findDefects(mayScroll) {
   }
 
   for (const { quote, parent, lines } of texts) {
+    const size = parseFloat(getComputedStyle(parent).fontSize) * parent.currentCSSZoom;
+    if ("presenter" in root.dataset && size < LEAST_PRESENTED_PX - 0.1)
+      found.add(`${nameOf(parent)} has ${size.toFixed(1)} px type`);
     const leaves = (box, start, end) =>
       lines.some((line) => line[start] < box[start] - SLACK || line[end] > box[end] + SLACK);
     // Text that a scroller hides can still be reached, so that direction is not checked further.
@@ -132,7 +136,7 @@ function findDefects(mayScroll) {
   const onBoard = texts.filter(({ parent }) => parent.closest(".board"));
   for (const [index, one] of onBoard.entries()) {
     for (const other of onBoard.slice(index + 1)) {
-      const labels = [one, other].map(({ parent }) => parent.closest(".message"));
+      const labels = [one, other].map(({ parent }) => parent.closest(".message, .transaction"));
       if (labels[0] !== labels[1] && one.lines.some((a) => other.lines.some((b) => overlap(a, b))))
         found.add(`${one.quote} overlaps ${other.quote}`);
     }

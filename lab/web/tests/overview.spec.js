@@ -37,7 +37,7 @@ test("the overview filters many partitions, and a click shows one", async ({
   await expect(table.getByRole("rowheader")).toHaveCount(41);
   await page.getByLabel("Filter partitions and groups").fill("B-");
   await expect(table.getByRole("rowheader")).toHaveText(["b-0"]);
-  await expect(row(page, "Partitions", "b-0")).toHaveText(["1", "1, 2", "2", "2: 0", "healthy"]);
+  await expect(row(page, "Partitions", "b-0")).toHaveText(["1", "{1, 2}", "2", "2: 0", "healthy"]);
   await lab.click("b-0", table);
   await expect(lab.record(2, /^Offset 1: y/)).toBeVisible();
 });
@@ -78,7 +78,7 @@ test("a trace has an overview at the cursor, and says what it lacks", async ({
   await page.keyboard.press("Escape");
   await lab.inspect("Overview");
   const cells = row(page, "Partitions", "orders-0");
-  await expect(cells).toHaveText(["2", "1, 2, 3", "2", "1: 0 3: 0", "healthy"]);
+  await expect(cells).toHaveText(["2", "{1, 2, 3}", "2", "1: 0 3: 0", "healthy"]);
   await expect(page.getByText("Groups are unknown")).toBeVisible();
   await page.keyboard.press("Home");
   await expect(cells.first()).toHaveText("1");

@@ -147,7 +147,7 @@ test("a run can be replayed with other acks", async ({ lab, simulator }) => {
   await lab.stall();
   await lab.click("Compare");
   await lab.click("acks=1");
-  await lab.stepUntil(lab.record(1, /^Offset 3.*uncommitted, acknowledged/, lab.run("B")));
+  await lab.stepUntil(lab.record(1, /^Offset 3.*to be committed, acknowledged/, lab.run("B")));
   await expect(lab.counter("acknowledged", lab.run("A"))).toHaveText("3");
 });
 

@@ -59,6 +59,7 @@ pub struct ProgramRun {
     /// The result of the last `expect-output` step that reached its comparison.
     pub output: Option<OutputCheck>,
     pub(crate) awaited: Vec<(std::time::Duration, usize)>,
+    pub(crate) journal_origin: Option<std::time::SystemTime>,
 }
 
 /// A run that has ended.

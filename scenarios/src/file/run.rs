@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::SystemTime;
 
 use anyhow::{Result, ensure};
 use testkit::harness::{Harness, Host};
@@ -72,7 +73,9 @@ impl ScenarioFile {
         let program = state.instances.map(|instances| {
             let (journal, dropped_entries) =
                 instances.journal.as_ref().map(all_entries).unwrap_or_default();
+            let age = instances.journal.as_ref().map(|journal| journal.now());
             ProgramRun {
+                journal_origin: age.and_then(|age| SystemTime::now().checked_sub(age)),
                 journal,
                 dropped_entries,
                 instances: instances.results(),

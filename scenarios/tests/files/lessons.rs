@@ -96,7 +96,7 @@ fn pages_define_each_term_where_it_is_first_used() -> Result<()> {
     assert_eq!(pages[2].steps, ["stop 3"]);
     let reveal = pages[2].reveal.as_ref().context("no reveal")?;
     assert_eq!((reveal.chosen, reveal.answer, reveal.correct), (Some(0), 1, false));
-    assert_eq!(reveal.observed, "ISR: 1, 2");
+    assert_eq!(reveal.observed, "ISR: {1, 2}");
     assert_eq!(reveal.feedback.as_deref(), Some("It leaves before it stops."));
     Ok(())
 }
