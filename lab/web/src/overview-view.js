@@ -158,7 +158,9 @@ function summaryView(rows) {
 
 /** @param {PartitionRow} row */
 function isrView({ isr }) {
-  return isr ? h("span.overview-isr", {}, isr.length > 0 ? brokerSet(isr) : faint("empty")) : unknown();
+  return isr
+    ? h("span.overview-isr", {}, isr.length > 0 ? brokerSet(isr) : faint("empty"))
+    : unknown();
 }
 
 /** @param {PartitionRow} row */
