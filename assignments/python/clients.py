@@ -5,7 +5,11 @@ from collections.abc import Iterator
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer
 
-CLUSTER = {"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]}
+CLUSTER = {
+    "bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"],
+    # After an outage, the default "rebootstrap" can stall `send_offsets_to_transaction`.
+    "metadata.recovery.strategy": "none",
+}
 
 
 def subscribe(group: str) -> Consumer:
