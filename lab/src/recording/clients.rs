@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::TopicPartition;
 use replication::trace::{Event, RequestInfo};
+use testkit::model::internal::add_follower_outage;
 use testkit::model::journal::timeline::{self, Role, Timelines};
 use testkit::model::journal::{Applied, Cursor, Delivery, Entry, Journal, Partition, Request};
 use testkit::model::snapshot::State;
@@ -149,6 +150,16 @@ impl Recording {
             } else if self.clients.outages.insert(node.id, node.state).is_none() {
                 let what = if node.state == State::Frozen { "froze" } else { "stopped" };
                 self.clients.timelines.add_outage(self.written_us, node.id, what);
+                let followed = self.partitions.iter().filter_map(|partition| {
+                    let (name, decided) = (&partition.name, partition.decided.last()?);
+                    let follows = decided.isr.contains(&node.id) && decided.leader != Some(node.id);
+                    follows.then(|| (name.topic.to_string(), name.partition))
+                });
+                add_follower_outage(
+                    &mut self.clients.timelines,
+                    node.id,
+                    &Vec::from_iter(followed),
+                );
             }
         }
     }

@@ -5,8 +5,9 @@ use protocol::NodeId;
 use replication::trace::{Event, RequestInfo, Why};
 use serde_json::{Value, json};
 use testkit::model::journal::{Journal, Request};
+use testkit::model::snapshot::State;
 
-use super::sources::{Calls, lossy_simulation, record_trace, show};
+use super::sources::{Calls, lossy_simulation, record_trace, show, simulate};
 use super::{Page, column, find, items};
 use crate::Recording;
 
@@ -123,7 +124,35 @@ fn a_producer_in_a_trace_stalls_when_its_broker_crashes() {
     );
     recording.advance(2_000_010);
     let page = show(recording, &Calls::default());
-    assert_eq!(page.frame()["clients"][0]["text"], "Stalled for 2.0 s: broker 1 stopped");
+    assert_eq!(
+        page.frame()["clients"][0]["text"],
+        "Stalled for 2.0 s: broker 1 stopped (affects t-0)"
+    );
+}
+
+#[test]
+fn a_consumers_stall_names_the_partitions_that_the_stopped_broker_follows() {
+    let text =
+        "{version: 1, title: t, topics: {t: {replicas: [[3, 1], [1, 3], [1, 2]]}}, steps: [heal]}";
+    let (mut snapshot, mut recording) = (simulate(text).snapshot(false), Recording::default());
+    recording.follow_journal(Journal::new(Default::default));
+    recording.snapshot(0, &snapshot);
+    let fetch = |recording: &mut Recording, at_us: u64, node: i32, partition: i32| {
+        let entry = json!({ "event": "request", "api": "Fetch", "at_us": at_us, "client_id": "app",
+            "node": node, "connection": node, "partitions": [{ "topic": "t", "partition": partition }] });
+        recording.clients.timelines.add(&serde_json::from_value(entry).unwrap());
+    };
+    for (node, partition) in [(3, 0), (1, 1), (1, 2)] {
+        fetch(&mut recording, 0, node, partition);
+    }
+    snapshot.nodes.iter_mut().find(|node| node.id == 3).unwrap().state = State::Down;
+    recording.snapshot(10, &snapshot);
+    recording.read_journal();
+    fetch(&mut recording, 500_000, 1, 1);
+    recording.advance(2_000_010);
+    let view = show(recording, &Calls::default()).call("clients", json!({}));
+    let stalled = "Stalled for 2.0 s: broker 3 stopped (affects t-0, t-1)";
+    assert_eq!(view["clients"][0]["status"]["text"], stalled);
 }
 
 #[test]

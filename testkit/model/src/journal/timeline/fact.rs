@@ -1,11 +1,15 @@
 //! One thing that happened to a client, and how repetitions of it are folded.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
+use crate::journal::history::PartitionId;
+
 /// A shorter wait is not a stall.
 pub(super) const STALL_US: u64 = 1_000_000;
+/// A stall names this many partitions.
+pub(super) const MAX_AFFECTED: usize = 6;
 
 /// What happened.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
@@ -106,6 +110,8 @@ pub(super) struct Fact {
     pub(super) text: String,
     /// When a stall's cause became known. Of stalls that overlap, the first cause is kept.
     pub(super) cause_us: u64,
+    /// The first partitions that a stall holds up: at most one more than [`MAX_AFFECTED`].
+    pub(super) affected: BTreeSet<PartitionId>,
     /// Set for routine work: the sentence for several such facts, with `{}` for the `amount`.
     pub(super) summary: Option<String>,
     /// The number of folded facts.
@@ -130,6 +136,7 @@ impl Fact {
             at_us,
             text,
             cause_us,
+            affected: BTreeSet::new(),
             summary,
             repeats,
             amount,
@@ -143,9 +150,15 @@ impl Fact {
         Self { summary: Some(summary), ..Self::new(kind, at_us, text) }
     }
 
+    /// Adds to the partitions that a stall holds up.
+    pub(super) fn affect(&mut self, partitions: &BTreeSet<PartitionId>) {
+        self.affected = self.affected.union(partitions).take(MAX_AFFECTED + 1).cloned().collect();
+    }
+
     /// Extends a stall by one that overlaps it.
     pub(super) fn merge_stall(&mut self, other: &Self) {
         (self.from_us, self.at_us) = (self.from_us.min(other.from_us), self.at_us.max(other.at_us));
+        self.affect(&other.affected);
         if other.cause_us < self.cause_us {
             self.cause_us = other.cause_us;
             self.text.clone_from(&other.text);

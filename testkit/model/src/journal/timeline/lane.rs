@@ -83,8 +83,8 @@ pub(super) struct Lane {
     /// The wait for any progress since a failure or an outage.
     pub(super) trouble: Option<Wait>,
     pub(super) partitions: PartitionWaits,
-    /// The wait for the oldest request that has not ended.
-    pub(super) pending: Option<Wait>,
+    /// The waits for the requests that have not ended.
+    pub(super) pending: Vec<Wait>,
     /// When a retry last overtook a request. The client no longer waits for older ones.
     overtook_us: u64,
     is_scripted: bool,
@@ -113,9 +113,8 @@ impl Lane {
 
     pub(super) fn on_pending(&mut self, request: Call<'_>) {
         let since_us = request.entry.at_us.saturating_sub(request.latency_us);
-        let is_oldest = self.pending.as_ref().is_none_or(|wait| since_us < wait.since_us);
-        if is_oldest && since_us >= self.overtook_us && !self.has_exited() {
-            self.pending = Some(Wait::for_response(request));
+        if since_us >= self.overtook_us && !self.has_exited() {
+            self.pending.push(Wait::for_response(request));
         }
     }
 
@@ -176,7 +175,7 @@ impl Lane {
 
     pub(super) fn on_gap(&mut self, at_us: u64) {
         self.end_waits(at_us);
-        (self.pending, self.in_transaction) = (None, false);
+        (self.pending, self.in_transaction) = (Vec::new(), false);
         self.connections.clear();
         self.brokers.clear();
         (self.batches, self.held) = Default::default();
@@ -306,7 +305,8 @@ impl Lane {
         };
         let retry = retry.map(|when| format!("Sent {records} to {name} again, {when}"));
         if attempt.overtook_us.is_some() && self.trouble.is_none() {
-            (self.overtook_us, self.trouble) = (at_us, self.pending.take());
+            let oldest = self.pending.drain(..).min_by_key(|wait| wait.since_us);
+            (self.overtook_us, self.trouble) = (at_us, oldest);
         }
         let earlier = earlier.filter(|_| retry.is_some() || batch.sequence.is_some());
         facts.extend(retry.map(|text| Fact::new(Kind::Retry, at_us, text)));

@@ -36,7 +36,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 pub use self::fact::{Kind, Tone};
 use self::lane::{Identity, Lane, name_of};
 pub use self::view::{Client, Item, Mark, MarkKind, Role, State, Status, View};
-use super::history::{Call, TransactionState::Open, Transactions};
+use super::history::{Call, PartitionId, TransactionState::Open, Transactions};
 use super::{Delivery, Entry, Event, has_failed};
 use crate::NodeId;
 use crate::text::quote;
@@ -83,7 +83,7 @@ impl Timelines {
 
     /// Replaces the requests that have not ended.
     pub fn set_pending(&mut self, pending: &[Entry]) {
-        self.lanes.iter_mut().for_each(|lane| lane.pending = None);
+        self.lanes.iter_mut().for_each(|lane| lane.pending.clear());
         pending.iter().for_each(|entry| self.add_pending(entry));
     }
 
@@ -91,6 +91,10 @@ impl Timelines {
     /// only connections that close.
     pub fn add_outage(&mut self, at_us: u64, node: NodeId, what: &str) {
         self.lanes.iter_mut().for_each(|lane| lane.on_outage(at_us, node, what));
+    }
+
+    pub(crate) fn add_follower_outage(&mut self, node: NodeId, followed: &[PartitionId]) {
+        self.lanes.iter_mut().for_each(|lane| lane.partitions.on_follower_outage(node, followed));
     }
 
     /// Records that a frozen broker runs again. The journal does not show the empty polls that it

@@ -118,13 +118,13 @@ fn an_abandoned_request_that_ends_late_is_no_stall() {
 fn a_producer_is_stalled_from_an_outage_until_its_next_write() {
     let write = |at_ms, node: i32| produce(at_ms, Some(0), false, json!({"node": node}));
     let mut timelines = timelines(&[write(0, 1), closed(100, "the broker stopped")]);
-    let stalled = "Stalled for 3.0 s: broker 1 stopped";
+    let stalled = "Stalled for 3.0 s: broker 1 stopped (affects t-0)";
     assert_eq!(client(&timelines, 3100).status.text, stalled);
     timelines.add(&write(4100, 2));
     assert_eq!(client(&timelines, 3100).status.text, stalled, "the past does not change");
     let recovered = client(&timelines, 4200);
     assert_eq!((recovered.status.tone, totals(&recovered)), (Tone::Ok, vec!["1 stall"]));
-    assert_eq!(texts(&recovered)[2], "Stalled for 4.0 s: broker 1 stopped");
+    assert_eq!(texts(&recovered)[2], "Stalled for 4.0 s: broker 1 stopped (affects t-0)");
 
     timelines.add_outage(60_000_000, 2, "is frozen");
     assert_eq!(client(&timelines, 64_100).status.text, "Idle for 60 s");
@@ -158,6 +158,30 @@ fn work_on_another_partition_does_not_end_a_stall() {
 }
 
 #[test]
+fn a_stall_names_the_partitions_whose_writes_wait_for_the_stopped_follower() {
+    let write = |at_ms: u64, index: i32, mut fields: Value| {
+        fields["partitions"] = json!([{"topic": "t", "partition": index}]);
+        request(at_ms, "Produce", fields)
+    };
+    let pending = |at_ms, index| write(at_ms, index, json!({"delivery": "pending"}));
+    let mut timelines = with_one_leader_down("Produce");
+    timelines.set_pending(&[pending(300, 1), pending(400, 2), pending(3090, 3)]);
+    let stalled = "Stalled for 3.0 s: broker 3 stopped (affects t-0, t-1, t-2)";
+    assert_eq!(client(&timelines, 3100).status.text, stalled);
+
+    timelines.set_pending(&Vec::from_iter((1..9).map(|index| pending(300, index))));
+    let text = client(&timelines, 3100).status.text;
+    assert!(text.ends_with("t-4, t-5 and more)"), "{text}");
+
+    timelines.set_pending(&[]);
+    timelines.add(&write(4100, 1, json!({"latency_us": 3_800_000})));
+    timelines.add(&on_partition("Produce", 4100, 0, 1));
+    let ended = client(&timelines, 5000);
+    let stalled = "Stalled for 4.0 s: broker 3 stopped (affects t-0, t-1)";
+    assert!(texts(&ended).contains(&stalled), "{ended:?}");
+}
+
+#[test]
 fn a_partition_error_is_a_stall_while_the_client_can_retry() {
     for (api, error, state) in [
         ("Fetch", "NOT_LEADER_OR_FOLLOWER", State::Stalled),
@@ -181,7 +205,7 @@ fn a_producer_that_retries_a_partition_stays_stalled_and_keeps_the_stall_when_it
         timelines.add(&request(at_ms, "Produce", failed.clone()));
         timelines.add(&on_partition("Produce", at_ms + 1, 1, 1));
     }
-    let stalled = "Stalled for 2 min: Produce to t-0 failed with NOT_ENOUGH_REPLICAS (affects t-0)";
+    let stalled = "Stalled for 2 min: Produce to t-0 failed with NOT_ENOUGH_REPLICAS";
     assert_eq!(client(&timelines, 130_500).status.text, stalled);
     timelines.add(&closed(131_000, "closed by the client"));
     assert_eq!(totals(&client(&timelines, 140_000)), ["14 errors", "1 stall"]);
@@ -235,8 +259,8 @@ fn a_thaw_ends_the_stall_of_a_consumer_whose_empty_polls_are_folded() {
 fn overlapping_stalls_keep_the_first_cause() {
     // Broker 1 is healthy, but its write waits for follower 3, which stops at 2 s.
     for (sent_ms, cause) in [
-        (2100, "broker 3 stopped"),
-        (1990, "broker 3 stopped"),
+        (2100, "broker 3 stopped (affects t-0)"),
+        (1990, "broker 3 stopped (affects t-0)"),
         (500, "waiting for broker 1 to respond to Produce to t-0"),
     ] {
         let mut timelines = timelines(&[produce(0, Some(0), false, json!({"node": 3}))]);

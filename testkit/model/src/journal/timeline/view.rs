@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use super::Timelines;
-use super::fact::{Fact, Kind, STALL_US, Tone, fold};
+use super::fact::{Fact, Kind, MAX_AFFECTED, STALL_US, Tone, fold};
 use super::lane::Lane;
 use super::sentences::duration;
 use crate::text::{count, quote};
@@ -223,8 +223,7 @@ impl Lane {
     /// The stall that is in progress at `at_us`, whether or not it has ended since.
     fn stall_at(&self, at_us: u64) -> Option<Fact> {
         let ended = self.facts_until(at_us).1.iter().filter(|fact| fact.kind == Kind::Stall);
-        let open =
-            [&self.trouble, &self.pending].into_iter().flatten().chain(self.partitions.open());
+        let open = self.trouble.iter().chain(&self.pending).chain(self.partitions.open());
         let ended = ended.filter(|it| it.from_us <= at_us).map(|it| Fact { at_us, ..it.clone() });
         let mut stalls = ended.chain(open.map(|wait| wait.stall_until(at_us)));
         let mut stall = stalls.next()?;
@@ -322,11 +321,23 @@ impl Lane {
 fn sentence(fact: &Fact) -> String {
     match &fact.summary {
         _ if fact.kind == Kind::Stall => {
-            format!("Stalled for {}: {}", duration(fact.at_us - fact.from_us), fact.text)
+            let time = duration(fact.at_us - fact.from_us);
+            format!("Stalled for {time}: {}{}", fact.text, affected(fact))
         }
         _ if fact.repeats == 1 => fact.text.clone(),
         Some(summary) => summary.replacen("{}", &fact.amount.to_string(), 1),
         None => format!("{} ({} times)", fact.text, fact.repeats),
+    }
+}
+
+/// " (affects t-0, t-1)", unless the stall's cause names its only partition.
+fn affected(stall: &Fact) -> String {
+    let names = stall.affected.iter().map(|(topic, index)| format!("{}-{index}", quote(topic)));
+    let names = Vec::from_iter(names.take(MAX_AFFECTED)).join(", ");
+    match stall.affected.len() {
+        0 | 1 if stall.text.contains(&names) => String::new(),
+        all if all <= MAX_AFFECTED => format!(" (affects {names})"),
+        _ => format!(" (affects {names} and more)"),
     }
 }
 

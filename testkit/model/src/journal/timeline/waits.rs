@@ -1,6 +1,6 @@
 //! What a client is waiting for. A wait that lasts is a stall.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::{ApiKey, ErrorCode};
 
@@ -8,8 +8,7 @@ use super::fact::{Fact, Kind, STALL_US};
 use super::sentences;
 use crate::NodeId;
 use crate::journal::Delivery;
-use crate::journal::history::Call;
-use crate::text::quote;
+use crate::journal::history::{Call, Part, PartitionId};
 
 /// The most partitions, connections or failed batches of one client that are remembered.
 pub(super) const MAX_TRACKED: usize = 1000;
@@ -27,11 +26,13 @@ pub(super) struct Wait {
     cause_us: u64,
     /// Whether only a fetch ends it. Heartbeats go on while a consumer's leader is down.
     pub(super) needs_fetch: bool,
+    /// The partitions that it holds up, where they are known.
+    affected: BTreeSet<PartitionId>,
 }
 
 impl Wait {
     pub(super) fn new(since_us: u64, cause: String, needs_fetch: bool) -> Self {
-        Self { since_us, cause, cause_us: since_us, needs_fetch }
+        Self { since_us, cause, cause_us: since_us, needs_fetch, affected: BTreeSet::new() }
     }
 
     /// The wait for a response. Its broker may be healthy and waiting for another, so a failure or
@@ -43,11 +44,18 @@ impl Wait {
             request.broker(),
             sentences::subject(request)
         );
-        Self { since_us, cause, cause_us: since_us.saturating_add(STALL_US), needs_fetch: false }
+        let written = request.parts().filter(|_| request.api == ApiKey::Produce);
+        let (cause_us, affected) =
+            (since_us.saturating_add(STALL_US), written.map(Part::id).collect());
+        Self { since_us, cause, cause_us, needs_fetch: false, affected }
     }
 
     pub(super) fn stall_until(&self, at_us: u64) -> Fact {
-        let stall = Fact::new(Kind::Stall, at_us, self.cause.clone());
+        let mut stall = Fact::new(Kind::Stall, at_us, self.cause.clone());
+        // A healthy partition also has a request in flight during another's stall.
+        if at_us.saturating_sub(self.since_us) >= STALL_US {
+            stall.affect(&self.affected);
+        }
         Fact { from_us: self.since_us, cause_us: self.cause_us, ..stall }
     }
 
@@ -68,9 +76,11 @@ struct Used {
 }
 
 impl Used {
-    fn begin_wait(&mut self, (topic, index): &(String, i32), since_us: u64, cause: &str) {
-        let cause = || format!("{cause} (affects {}-{index})", quote(topic));
-        self.wait.get_or_insert_with(|| Wait::new(since_us, cause(), self.is_fetched));
+    fn begin_wait(&mut self, id: &PartitionId, since_us: u64, cause: &str) {
+        self.wait.get_or_insert_with(|| Wait {
+            affected: BTreeSet::from([id.clone()]),
+            ..Wait::new(since_us, cause.to_owned(), self.is_fetched)
+        });
     }
 }
 
@@ -89,6 +99,17 @@ impl PartitionWaits {
             if used.is_fetched || at_us.saturating_sub(used.used_us) <= RECENT_US {
                 used.begin_wait(key, at_us, cause);
             }
+        }
+    }
+
+    /// Adds the fetched partitions among `followed` to a wait for `node`. Their fetches succeed, but
+    /// their high watermarks stand still while `node` is in the ISR.
+    pub(super) fn on_follower_outage(&mut self, node: NodeId, followed: &[PartitionId]) {
+        let is_fetched = |id: &&PartitionId| self.0.get(*id).is_some_and(|used| used.is_fetched);
+        let affected: Vec<_> = followed.iter().filter(is_fetched).cloned().collect();
+        let mut led = self.0.values_mut().filter(|used| used.node == Some(node));
+        if let Some(wait) = led.find_map(|used| used.wait.as_mut()) {
+            wait.affected.extend(affected);
         }
     }
 
