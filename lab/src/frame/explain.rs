@@ -244,9 +244,9 @@ impl Scene<'_> {
             return Some(self.replicating(leader, &awaited));
         }
         let blamed = if troubled.is_empty() { &awaited } else { &troubled };
-        let left = blamed.iter().filter_map(|node| self.lag(*node)).map(|it| it.remaining_ms).max();
-        let can_shrink = !self.moment.cluster.lacks_quorum && !self.moment.misses_controller(id);
-        let until = left.filter(|_| can_shrink).map_or(String::new(), |ms| {
+        let left =
+            blamed.iter().try_fold(0, |ms, node| Some(self.lag(*node)?.remaining_ms.max(ms)));
+        let until = left.map_or(String::new(), |ms| {
             format!(
                 ", which {} the ISR in {}",
                 plural(blamed.len(), "leaves", "leave"),

@@ -97,9 +97,28 @@ impl<'a> Moment<'a> {
 
     /// Whether a broker's heartbeats cannot reach the active controller.
     pub(super) fn misses_controller(self, node: i32) -> bool {
-        let heartbeat = MessageType::Request(ApiKey::BrokerHeartbeat);
+        self.is_blocked(node, ApiKey::BrokerHeartbeat)
+    }
+
+    /// Whether a leader's proposal of a new ISR would be applied.
+    fn can_change_isr(self, leader: i32) -> bool {
+        !self.cluster.lacks_quorum && !self.is_blocked(leader, ApiKey::AlterPartition)
+    }
+
+    /// Whether a link's only fault is latency, and two fetches over it take less than `limit_us`.
+    fn catches_up_within(self, ends: (i32, i32), limit_us: u64) -> bool {
+        let latencies = self.effects(ends, Plane::Data).map(|effect| match effect {
+            LinkEffect::Slow { latency, bytes_per_second: None } => Some(latency.as_micros()),
+            _ => None,
+        });
+        latencies.sum::<Option<u128>>().is_some_and(|us| us > 0 && 2 * us < limit_us.into())
+    }
+
+    /// Whether a broker's requests of one API cannot reach the active controller.
+    fn is_blocked(self, node: i32, api: ApiKey) -> bool {
+        let request = MessageType::Request(api);
         let is_held = |fault: &LinkFault| {
-            [LinkEffect::Hold(heartbeat), LinkEffect::Drop(heartbeat)].contains(&fault.effect)
+            [LinkEffect::Hold(request), LinkEffect::Drop(request)].contains(&fault.effect)
                 && fault.from.is_none_or(|id| id == node)
         };
         self.cluster.controller.is_some_and(|active| self.is_cut(node, active, Plane::Control))
@@ -221,15 +240,18 @@ impl<'a> Scene<'a> {
     }
 
     /// The time until a follower that holds back the high watermark leaves the ISR: through the
-    /// leader's lag check, or earlier if the controller fences it.
+    /// leader's lag check, or earlier if the controller fences it. `None` if neither will happen.
     pub(super) fn lag(&self, node: i32) -> Option<Countdown> {
         let (id, leader) = self.leader().filter(|(id, _)| self.moment.is_running(*id))?;
         let is_stuck = self.trouble(node).is_some()
             || (leader.high_watermark < leader.log_end && self.is_overdue(leader));
-        let (since_us, ends_us) = leader.follower(node)?.lag_us?;
+        let (since_us, check_us) = leader.follower(node)?.lag_us?;
         let at_us = self.moment.at_us;
         let fenced_us = self.moment.fenced_in_ms(node).map(|ms| at_us + ms * 1000);
-        let ends_us = fenced_us.map_or(ends_us, |fenced_us| fenced_us.min(ends_us));
+        let catches_up = self.moment.is_running(node)
+            && self.moment.catches_up_within((node, id), check_us.saturating_sub(since_us));
+        let check_us = (self.moment.can_change_isr(id) && !catches_up).then_some(check_us);
+        let ends_us = check_us.into_iter().chain(fenced_us).min()?;
         (is_stuck && id != node && self.decided.isr.contains(&node))
             .then(|| Countdown::between(since_us, ends_us, at_us))
     }

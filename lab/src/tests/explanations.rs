@@ -48,6 +48,26 @@ fn a_frozen_follower_leaves_when_it_is_fenced() {
 }
 
 #[test]
+fn only_a_follower_that_will_leave_the_isr_has_a_countdown() {
+    let cut = json!({ "cut": { "from": 3, "to": 1, "plane": "data" } });
+    let hold = json!({ "hold": { "message": "AlterPartition", "from": 1 } });
+    let slow = json!({ "slow": { "from": 3, "to": 1, "both_ways": true, "latency_ms": 500 } });
+    for (faults, leaves) in [
+        (json!([{ "isolate": 1 }]), false),
+        (json!([hold, cut]), false),
+        (json!([slow]), false),
+        (json!([cut]), true),
+        (json!([hold, { "kill": 3 }]), true),
+    ] {
+        let mut page = Page::default_run();
+        page.act(faults.clone()).produce("a", "1").pass_ms(400);
+        assert_eq!(page.replica(3)["lag"].is_object(), leaves, "{faults}");
+        assert_eq!(page.sentence().contains("the ISR in"), leaves, "{}", page.sentence());
+        assert_eq!(page.pass_ms(12_000).replica(3)["in_isr"], !leaves, "{faults}");
+    }
+}
+
+#[test]
 fn too_few_replicas_reject_writes_and_stop_the_high_watermark() {
     let mut page = Page::default_run();
     page.act(json!([{ "stop": 2 }, { "stop": 3 }])).pass_ms(5000);
