@@ -536,7 +536,7 @@ export interface Arrow {
 /** A record in a message. In a produce request, it has no offset or epoch yet. */
 export interface ArrowRecord {
   offset: number | null;
-  /** As in `Cell`. */
+  /** As in `Cell`. From the log of a compacted topic, it is `key=value`. */
   value: string | null;
   epoch: number | null;
   /** Set if the record is a transaction marker. */

@@ -90,9 +90,11 @@ steps:
       Usually it would have b back within milliseconds. But until then it is in the ISR without every
       committed record, which violates an invariant.
   - variants: [new]
+    show: epochs
+  - variants: [new]
     explain: >
-      The same crash, and the same slow fetch. No leader has reported a difference, so broker 3 keeps
-      b, although b is above its high watermark.
+      The same crash, and the same slow fetch, which names the last epoch. No leader has reported a
+      difference, so broker 3 keeps b, although b is above its high watermark.
 
   - variants: [old]
     predict:

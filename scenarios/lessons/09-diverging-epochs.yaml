@@ -84,10 +84,16 @@ steps:
   - panel: none
 
   - show: log-end
+  - hold: {name: first, message: Fetch, from: 1, to: 2}
+    note: hold broker 1's first request
+  - start: 1
+    note: broker 1 restarts
+  - wait: {fault: first, hits: 1}
+  - spotlight: [1, messages]
   - predict:
       question: >
-        Broker 1 restarts, and fetches from offset 5. What is its log end offset just after the first
-        response?
+        Broker 1 restarts. Its Fetch request names offset 5, and the epoch of its last record, 0. What
+        is its log end offset just after the response?
       observe: log_end
       node: 1
       choices:
@@ -100,8 +106,8 @@ steps:
           feedback: That would happen if the request had only an offset.
   - hold: {name: response, message: "response:Fetch", to: 1}
     note: prepare to pause after one response
-  - start: 1
-    note: broker 1 restarts
+  - release: {name: first}
+    note: deliver the request
   - wait: {fault: response, hits: 1}
   - hold: {name: next, message: Fetch, from: 1, to: 2}
     note: hold broker 1's second request
@@ -110,14 +116,14 @@ steps:
   - wait: {fault: next, hits: 1}
   - spotlight: [1, messages]
   - reveal: >
-      The request also named the epoch of broker 1's last record: 0. The leader's epoch 0 ends before
-      offset 5, so it reported that instead of records. Broker 1 truncated exactly what differed.
+      The leader's epoch 0 ends at 3, not 5, so it reported that instead of records. Broker 1 truncated
+      exactly what differed.
 
   - hide: 3
   - panel: sequence
   - explain: >
-      The response that names where an epoch ends is called a diverging epoch. One round trip was enough
-      here. After several quick failovers, it can take more.
+      The request names the last epoch, and the response says where it ends: the diverging epoch. One
+      round trip was enough here. After several quick failovers, it can take more.
   - panel: none
   - show: 3
 

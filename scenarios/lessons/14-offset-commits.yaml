@@ -8,6 +8,7 @@ terms:
   committed offset: The position that a group has saved in Kafka. It is unrelated to the high watermark.
   coordinator: The broker that tracks a group's members and stores its offsets.
   rebalance: A new assignment of the partitions, after a member has joined or left.
+  auto-commit: The client commits by itself. The setting is enable.auto.commit.
   generation: A counter that increases with every rebalance.
 cluster:
   brokers: 1
@@ -44,7 +45,7 @@ steps:
   - expect: {topic: orders, group: billing, committed: 2}
   - reveal: >
       The committed offset is a saved position: the place to resume. It belongs to the group, so it
-      outlives A.
+      outlives A. Our consumers commit explicitly. By default, a client does so on a timer.
 
   - sleep: 2100
   - join-group: {topic: orders, group: billing, consumer: B}
@@ -77,7 +78,7 @@ steps:
   - panel: overview
   - explain: >
       A has read c and d, and charged for them. Its position is 4, but the committed offset is still 2.
-      At this moment, just before its next commit, A stops dead.
+      At this moment, just before its next commit, A freezes.
 
   - panel: none
   - show: messages
@@ -90,8 +91,8 @@ steps:
     note: the producer writes e
   - predict:
       question: >
-        Without heartbeats, A's session times out, which takes 45 seconds by default. A rebalance
-        gives the partition to B, and order e arrives. Where does B start to read?
+        A sends no heartbeats, so the coordinator removes it, by default after 45 seconds. A
+        rebalance gives the partition to B, and order e arrives. Where does B start to read?
       observe: records
       choices:
         - text: At record a
@@ -113,7 +114,7 @@ steps:
     note: B commits offset 5
   - predict:
       question: >
-        B has committed 5. But A was only frozen, in a long pause. It wakes up, knows nothing of the
+        B has committed 5. But A was only in a long pause. It wakes up, knows nothing of the
         rebalance, and commits its position, 4. What does the coordinator do?
       observe: error
       choices:
@@ -136,3 +137,11 @@ steps:
       a crash then skips records instead.
 
       So commit after processing, and make it harmless to process a record twice.
+
+  - panel: none
+  - explain: >
+      The default, auto-commit, saves the position every 5 seconds, so a crash can repeat that much work.
+
+      It can also skip records that you have received but not finished. The Java client commits during
+      a later poll, so finish them before you poll again. In librdkafka, a background thread commits
+      at any moment.

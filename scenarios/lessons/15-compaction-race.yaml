@@ -30,13 +30,13 @@ topics:
 steps:
   - hide: all
   - show: [1, 2, 3, offsets, roles]
-  - produce: {topic: users, key: x, values: [1]}
-    note: a producer sets key x to 1
+  - produce: {topic: users, key: x, values: [a]}
+    note: a producer sets key x to a
   - sleep: 500
   - variants: [kafka]
     explain: >
-      This topic is a table of users: each record sets a key to a value. Only a key's latest value
-      matters, so compaction removes the older ones. Each broker compacts its own log.
+      This topic is a table of users: each record sets a key to a value, here x to a. Only a key's
+      latest value matters, so compaction removes the older ones. Each broker compacts its own log.
 
   - stop: 3
     note: broker 3 shuts down
@@ -56,19 +56,19 @@ steps:
         x. At which offset do their logs end?
       observe: log_end
       choices:
-        - text: "2: the rest moves down"
+        - text: "At 2: the rest moves down"
           value: 2
           feedback: That would invalidate every consumer's position.
-        - {text: "3: the rest stays in place", value: 3, correct: true}
-  - produce: {topic: users, key: y, values: [2]}
-    note: the producer sets key y to 2
-  - wait: {topic: users, node: 1, values: ["", 2]}
+        - {text: "At 3: the rest stays in place", value: 3, correct: true}
+  - produce: {topic: users, key: y, values: [b]}
+    note: the producer sets key y to b
+  - wait: {topic: users, node: 1, values: ["", b]}
     note: brokers 1 and 2 compact their logs
-  - wait: {topic: users, node: 2, values: ["", 2]}
+  - wait: {topic: users, node: 2, values: ["", b]}
   - variants: [kafka]
     reveal: >
       Offsets never change, so compaction leaves a gap. The tombstone stays for now: readers that have
-      seen x=1 still have to learn of the deletion.
+      seen x=a still have to learn of the deletion.
 
   - variants: [kafka]
     predict:
@@ -77,16 +77,16 @@ steps:
         That time passes, but broker 3 has not seen this one. What does the leader's next compaction do?
       observe: values
       choices:
-        - {text: It removes the tombstone, value: "2, 3", correct: true}
+        - {text: It removes the tombstone, value: "b, c", correct: true}
         - text: It waits for broker 3
-          value: ", 2, 3"
+          value: ", b, c"
           feedback: Kafka's compaction does not consider what a replica that is down has seen.
   - sleep: 2500
-  - produce: {topic: users, key: z, values: [3]}
-    note: the producer sets key z to 3
-  - wait: {topic: users, node: 1, values: [2, 3]}
+  - produce: {topic: users, key: z, values: [c]}
+    note: the producer sets key z to c
+  - wait: {topic: users, node: 1, values: [b, c]}
     note: brokers 1 and 2 compact again
-  - wait: {topic: users, node: 2, values: [2, 3]}
+  - wait: {topic: users, node: 2, values: [b, c]}
   - variants: [kafka]
     reveal: >
       Brokers 1 and 2 now have no trace of x. This is the race: between a replica's return and the
@@ -105,12 +105,12 @@ steps:
       node: 3
       choices:
         - text: No record at all
-          value: 2, 3
+          value: b, c
           feedback: Nothing in the leader's log shows that x was deleted.
         - text: The tombstone
-          value: ", 2, 3"
+          value: ", b, c"
           feedback: No replica has the tombstone any more.
-        - {text: The old value, value: "1, 2, 3", correct: true}
+        - {text: The old value, value: "a, b, c", correct: true}
   - variants: [highwater]
     predict:
       question: >
@@ -119,12 +119,12 @@ steps:
       observe: values
       node: 3
       choices:
-        - {text: No record at all, value: "2, 3", correct: true}
+        - {text: No record at all, value: "b, c", correct: true}
         - text: The tombstone
-          value: ", 2, 3"
+          value: ", b, c"
           feedback: No replica has the tombstone any more, so it cannot be copied.
         - text: The old value
-          value: 1, 2, 3
+          value: a, b, c
           feedback: That was the result under Kafka's rule.
   - start: 3
     note: broker 3 restarts
@@ -145,19 +145,23 @@ steps:
   - move-leader: {topic: users, to: 3}
     note: broker 3 becomes the leader
   - wait: {topic: users, node: 3, high_watermark: 4}
+  - sleep: 2500
+  - hide: 2
+  - show: messages
+  - spotlight: [consumer, 3]
   - variants: [kafka]
-    consume: {topic: users, key: x, values: [1]}
-    note: a new consumer reads the log, and finds x=1
+    poll: {topic: users, values: [a, b]}
+    note: a new consumer starts at offset 0, and finds x=a
   - variants: [kafka]
     explain: >
-      Now broker 3 leads, as it might after any rolling restart, and new consumers find the deleted user
-      again. Apache Kafka 4.4.0 behaves like this. To prevent it, keep delete.retention.ms above your
-      longest outage.
+      Now broker 3 leads, as it might after any rolling restart, and a new consumer reads x=a: the
+      deleted user is back. Apache Kafka 4.4.0 behaves like this. To prevent it, keep
+      delete.retention.ms above your longest outage.
   - variants: [highwater]
-    consume: {topic: users, key: x, values: []}
-    note: a new consumer reads the log, and finds no x
+    poll: {topic: users, values: [b]}
+    note: a new consumer starts at offset 0, and the first record is y=b
   - variants: [highwater]
     explain: >
-      Compare broker 3 in the two runs. With Kafka's rule, whether x exists depends on who leads. With
-      Highwater's, it stays deleted. Transaction markers expire like tombstones, and the same rule
-      protects them.
+      Compare the first record that the consumer gets in the two runs. With Kafka's rule, whether x
+      exists depends on who leads. With Highwater's, it stays deleted. Transaction markers expire like
+      tombstones, and the same rule protects them.

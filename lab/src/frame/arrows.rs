@@ -206,7 +206,7 @@ impl<'a> Scene<'a> {
             let produces = produces.map(|it| {
                 let from = Endpoint::Client(Client::producer(it.client_id.as_deref()));
                 let records = Some(it.required_offset - it.base_offset);
-                let part = Part::ProduceRequest { acks: Some(it.acks), records };
+                let part = Part::ProduceRequest { acks: Some(it.acks), records, sequence: None };
                 (from, Api::Produce, part, it.base_offset, (it.waited_ms, it.remaining_ms))
             });
             for (from, api, part, offset, (waited_ms, remaining_ms)) in fetches.chain(produces) {

@@ -40,7 +40,8 @@ impl Scene<'_> {
         clients.sort_by(|a, b| a.0.cmp(&b.0));
         let views = clients.iter().map(|(client, state)| self.client_view(client, state, arrows));
         let mut views: Vec<ClientView> = views.chain(self.groups()).collect();
-        views.sort_by_key(|view| view.exited);
+        // A scripted client keeps its row, because it can act again.
+        views.sort_by_key(|view| view.exited && !self.moment.recording.sees_messages);
         views
     }
 
@@ -74,8 +75,9 @@ impl Scene<'_> {
             }
         };
         let kind = if client.is_consumer { "consumer" } else { "producer" };
-        let label = label_of(client);
         let (text, tone, exited) = self.present_status(client, state, (text, tone));
+        let is_removed = self.is_removed(client);
+        let label = label_of(client) + if is_removed { " (removed)" } else { "" };
         let (node, position, read_committed) = (state.node, state.position, client.reads_committed);
         ClientView {
             id,
@@ -84,11 +86,19 @@ impl Scene<'_> {
             node,
             position,
             read_committed,
-            exited,
+            exited: exited || is_removed,
             text,
             tone,
             parked: parked.first().copied(),
         }
+    }
+
+    /// Whether a scripted consumer has lost its membership. It has no connection that could close.
+    fn is_removed(&self, client: &Client) -> bool {
+        let (recording, at_us) = (self.moment.recording, self.moment.at_us);
+        recording.sees_messages
+            && client.is_consumer
+            && recording.groups.has_removed(&client.name, at_us)
     }
 
     /// Corrects the last response of a program's client, which does not show that it has since

@@ -1,7 +1,7 @@
 //! Describes a message in a few words, and field by field.
 
 use super::types::{ArrowState, Tone};
-use crate::recording::messages::{Api, Fetched, Message, Part};
+use crate::recording::messages::{Api, Endpoint, Fetched, Message, Part};
 use crate::text::{acks_name, capitalized, count, error_name, offsets, set};
 
 pub(super) fn api_name(api: Api) -> &'static str {
@@ -28,17 +28,38 @@ fn error_of(part: &Part) -> Option<i16> {
     Some(code).filter(|code| *code != 0)
 }
 
+/// How many partitions a fetch of the lab's own consumer lists, if that is all there is to see.
+fn listed_partitions(message: &Message, part: Option<&Part>) -> Option<usize> {
+    let (fetch, is_response) = (message.fetch?, message.is_response);
+    let reader = if is_response { &message.to } else { &message.from };
+    let listed = if is_response { fetch.returned_partitions } else { fetch.listed_partitions };
+    let has_records = matches!(part, Some(Part::FetchResponse(Fetched { records: Some(_), .. })));
+    let is_own = matches!(reader, Endpoint::Client(client) if client.is_own());
+    (is_own && listed != 1 && !has_records).then_some(listed)
+}
+
 pub(super) fn label(message: &Message, part: Option<&Part>) -> String {
     if let Some(failure) = message.failure.or(part.and_then(error_of).map(error_name)) {
         return failure.to_owned();
     }
+    if let Some(listed) = listed_partitions(message, part) {
+        let kind = if message.is_response { "Response" } else { "Fetch" };
+        return format!("{kind} lists {}", count(listed as i64, "partition"));
+    }
     match part {
-        Some(Part::ProduceRequest { acks: Some(acks), .. }) => {
-            format!("Produce, {}", acks_name(*acks))
+        Some(Part::ProduceRequest { acks: Some(acks), sequence, .. }) => {
+            let sequence = sequence.map_or(String::new(), |it| format!(" #{it}"));
+            format!("Produce{sequence}, {}", acks_name(*acks))
         }
         Some(Part::ProduceResponse { acks: Some(0), .. }) => "No response (acks=0)".to_owned(),
         Some(Part::ProduceResponse { written: Some((from, end)), .. }) => {
             format!("Ack {}", offsets(*from, *end))
+        }
+        // The epoch matters while the follower's last record is from an earlier leader.
+        Some(Part::FetchRequest { offset, last_epoch: Some(last @ 0..), leader_epoch })
+            if *leader_epoch != Some(*last) =>
+        {
+            format!("Fetch from offset {offset}, last epoch {last}")
         }
         Some(Part::FetchRequest { offset, .. }) => format!("Fetch from offset {offset}"),
         Some(Part::FetchResponse(fetched)) => {
@@ -53,7 +74,10 @@ pub(super) fn label(message: &Message, part: Option<&Part>) -> String {
         Some(Part::AlterPartition { isr, .. }) => format!("ISR {} confirmed", set(isr)),
         Some(Part::JoinRequest) => "Join the group".to_owned(),
         Some(Part::JoinResponse { generation, .. }) => format!("Joined generation {generation}"),
-        Some(Part::OffsetCommit { offset, error: None, .. }) => format!("Commit offset {offset}"),
+        Some(Part::OffsetCommit { offset, error: None, generation }) => match generation {
+            0.. => format!("Commit offset {offset}, generation {generation}"),
+            _ => format!("Commit offset {offset}"),
+        },
         Some(Part::OffsetCommit { offset, .. }) => format!("Offset {offset} saved"),
         _ => match (message.api, message.is_response) {
             (Api::Fetch, false) => "Fetch, same offset",
@@ -89,9 +113,10 @@ pub(super) fn fields(message: &Message, part: Option<&Part>) -> Vec<(&'static st
     let range = |range: Option<(i64, i64)>| range.map(|(from, end)| offsets(from, end));
     add("error", message.failure.or(part.and_then(error_of).map(error_name)).map(String::from));
     match part {
-        Some(Part::ProduceRequest { acks, records }) => {
+        Some(Part::ProduceRequest { acks, records, sequence }) => {
             add("acks", acks.map(|acks| acks_name(acks).trim_start_matches("acks=").to_owned()));
             add("records", number(*records));
+            add("sequence", number(sequence.map(i64::from)));
         }
         Some(Part::ProduceResponse { written, .. }) => add("records", range(*written)),
         Some(Part::FetchRequest { offset, last_epoch, leader_epoch }) => {

@@ -5,6 +5,7 @@ use broker::core::details::RecordKind;
 use super::scene::Scene;
 use super::types::ArrowRecord;
 use crate::recording::messages::{Endpoint, Fetched, Message, Part, Produced, SHOWN_RECORDS};
+use crate::recording::replica::ReplicaState;
 
 impl Scene<'_> {
     /// The first of a message's records for this partition, and the number of all of them.
@@ -12,7 +13,12 @@ impl Scene<'_> {
         match message.part(self.index) {
             Some(&Part::FetchResponse(Fetched { records: Some((from, end)), .. })) => {
                 let logged = |offset| self.logged(&message.from, message.sent_us, offset);
-                ((from..end).take(SHOWN_RECORDS).map(logged).collect(), end - from)
+                let log = self.log_of(&message.from, message.sent_us);
+                let gaps = || log.iter().flat_map(|log| log.gaps.iter());
+                let missing: i64 =
+                    gaps().map(|it| (it.end.min(end) - it.start.max(from)).max(0)).sum();
+                let kept = (from..end).filter(|offset| !gaps().any(|gap| gap.contains(offset)));
+                (kept.take(SHOWN_RECORDS).map(logged).collect(), end - from - missing)
             }
             Some(&Part::ProduceRequest { records: Some(count), .. }) => {
                 let record = |position| ArrowRecord {
@@ -34,15 +40,23 @@ impl Scene<'_> {
         }
     }
 
+    fn log_of(&self, broker: &Endpoint, at_us: u64) -> Option<&ReplicaState> {
+        self.history.replicas.get(&broker.node()?)?.at(at_us)
+    }
+
     /// The record that a broker had at `at_us`. It may have truncated it since.
     fn logged(&self, broker: &Endpoint, at_us: u64, offset: i64) -> ArrowRecord {
-        let log = broker.node().and_then(|node| self.history.replicas.get(&node)?.at(at_us));
-        let epoch = log.and_then(|log| log.epoch_at(offset));
+        let epoch = self.log_of(broker, at_us).and_then(|log| log.epoch_at(offset));
         let key = epoch.map(|epoch| (self.decided.generation, offset, epoch));
         let record = key.and_then(|key| self.history.records.get(&key));
         ArrowRecord {
             offset: Some(offset),
-            value: record.and_then(|record| record.value.clone()),
+            value: record.and_then(|record| match &record.key {
+                Some(key) if self.compacts() => {
+                    Some(format!("{key}={}", record.value.as_deref().unwrap_or("∅")))
+                }
+                _ => record.value.clone(),
+            }),
             epoch,
             marker: record.and_then(|record| match record.kind {
                 RecordKind::Commit => Some("commit"),

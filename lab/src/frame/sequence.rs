@@ -260,12 +260,21 @@ impl<'a> Scene<'a> {
             let is_listed = (is_key || self.is_open(message))
                 && self.at(message.sent_us).is_some_and(|then| then.concerns(message));
             // Followers pull, so records must not seem to arrive unrequested.
-            if is_listed
-                && message.is_response
-                && let Some(&(request, None)) = latest.get(&(to, from, api))
-                && request.ended_us == Some(message.sent_us)
-            {
-                entries.push(Entry::Message { message: request, count: 1 });
+            if is_listed && message.is_response {
+                let is_request = |it: &&Message| {
+                    (&it.from, &it.to, it.api, it.ended_us)
+                        == (to, from, api, Some(message.sent_us))
+                };
+                let request = match latest.get(&(to, from, api)) {
+                    Some(&(request, entry)) => {
+                        Some(request).filter(|it| entry.is_none() && is_request(it))
+                    }
+                    // It was sent before the searched time, perhaps before the timeline starts.
+                    None => {
+                        recording.messages.range(..first).rev().take(MAX_SEARCH).find(is_request)
+                    }
+                };
+                entries.extend(request.map(|message| Entry::Message { message, count: 1 }));
             }
             latest.insert((from, to, api), (message, is_listed.then_some(entries.len())));
             entries.extend(is_listed.then_some(Entry::Message { message, count: 1 }));

@@ -86,6 +86,18 @@ impl Groups {
         membership.is_some_and(|membership| !membership.members.is_empty())
     }
 
+    /// Whether a group has had a member with this `client.id`, and has none at `at_us`.
+    pub(crate) fn has_removed(&self, client_id: &str, at_us: u64) -> bool {
+        self.by_id.values().any(|GroupHistory { membership, .. }| {
+            let is_member = |at_us| {
+                let known = membership.at(at_us).and_then(Option::as_ref);
+                known.is_some_and(|it| it.members.iter().any(|it| it.client_id == client_id))
+            };
+            let mut earlier = membership.change_times_us().take_while(|it| *it < at_us);
+            !is_member(at_us) && earlier.any(is_member)
+        })
+    }
+
     /// Returns whether groups were left out. Those without members are the first to be.
     fn update(&mut self, at_us: u64, shards: &BTreeMap<i32, (i32, &ShardView)>) -> bool {
         let groups = shards.values().flat_map(|(node, shard)| {

@@ -51,7 +51,7 @@ pub(crate) enum Api {
 /// What a message says about one partition. A source leaves out what it does not know.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum Part {
-    ProduceRequest { acks: Option<i16>, records: Option<i64> },
+    ProduceRequest { acks: Option<i16>, records: Option<i64>, sequence: Option<i32> },
     ProduceResponse { error: i16, acks: Option<i16>, written: Option<(i64, i64)> },
     FetchRequest { offset: i64, last_epoch: Option<i32>, leader_epoch: Option<i32> },
     FetchResponse(Fetched),
@@ -320,8 +320,8 @@ fn exchange(
     let fetch = info.and_then(|info| info.fetch);
     let reader = |id: i32| Endpoint::reader(id, name, fetch.is_some_and(|it| it.read_committed));
     let produce = |acks, error, written: Option<(i64, i64)>| {
-        let request_part =
-            Part::ProduceRequest { acks, records: written.map(|(from, end)| end - from) };
+        let records = written.map(|(from, end)| end - from);
+        let request_part = Part::ProduceRequest { acks, records, sequence: None };
         let response_part = Part::ProduceResponse { error, acks, written };
         (Endpoint::Client(Client::producer(name)), Api::Produce, Some(request_part), response_part)
     };

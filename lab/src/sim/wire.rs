@@ -30,6 +30,12 @@ fn offsets_of(records: Option<&Records>) -> Option<(i64, i64)> {
     ranges.reduce(|first, last| (first.0, last.1))
 }
 
+/// The first sequence number in a produce request's batch, if its producer is idempotent.
+fn sequence_of(records: Option<&Records>) -> Option<i32> {
+    let Some(Records::Bytes(bytes)) = records else { return None };
+    Some(BatchViews::new(bytes).next()?.ok()?.base_sequence()).filter(|it| *it >= 0)
+}
+
 /// The values in a produce request's batch.
 fn values_of(records: Option<&Records>) -> Option<Produced> {
     let Some(Records::Bytes(bytes)) = records else { return None };
@@ -96,7 +102,9 @@ impl Decoder<'_> {
                     for data in &topic.partition_data {
                         let records =
                             offsets_of(data.records.as_ref()).map(|(from, end)| end - from);
-                        let part = Part::ProduceRequest { acks: Some(produce.acks), records };
+                        let (acks, sequence) =
+                            (Some(produce.acks), sequence_of(data.records.as_ref()));
+                        let part = Part::ProduceRequest { acks, records, sequence };
                         let known = message.parts.len();
                         self.add(&mut message, (&topic.name, topic.topic_id), data.index, part);
                         let index = message.parts.get(known).map(|(index, ..)| *index);
@@ -188,7 +196,7 @@ impl Decoder<'_> {
             RpcOutcome::Kafka(ResponseBody::Produce(produce)) => {
                 let results = produce.responses.iter().flat_map(|it| &it.partition_responses);
                 for (result, (index, part, _)) in results.zip(&request.parts) {
-                    let Part::ProduceRequest { acks, records } = *part else { continue };
+                    let Part::ProduceRequest { acks, records, .. } = *part else { continue };
                     let (error, from) = (result.error_code, result.base_offset);
                     let written = records.filter(|_| error == 0).map(|count| (from, from + count));
                     message.parts.push((

@@ -35,24 +35,68 @@ fn only_an_idempotent_producers_records_have_sequence_numbers() {
 fn each_member_has_its_own_position_beside_the_committed_offset() {
     let page = last_page("offset-commits");
     let client = |label: &str| find(&page.frame()["clients"], "label", label);
-    let positions = ["A", "B", "Group billing"].map(|label| &client(label)["position"]);
+    let positions = ["A (removed)", "B", "Group billing"].map(|label| &client(label)["position"]);
     assert_eq!(json!(positions), json!([4, 5, 5]));
     let rejection = find(&page.frame()["arrows"], "label", "UNKNOWN_MEMBER_ID");
-    assert_eq!((&rejection["to"], &rejection["api"]), (&client("A")["id"], &json!("OffsetCommit")));
+    assert_eq!(rejection["to"], client("A (removed)")["id"]);
+    assert_eq!(rejection["api"], "OffsetCommit");
+    find(&page.frame()["arrows"], "label", "Commit offset 4, generation 2");
+}
+
+fn lesson_page(lesson: &str, number: usize) -> Page {
+    let mut page = Page::open(json!({ "lesson": lesson, "page": number }));
+    page.go("frame", json!({ "at_us": null }));
+    page
+}
+
+#[test]
+fn an_expired_member_looks_dead_in_its_row_and_sends_no_heartbeat() {
+    let consumers = |page: &Page, key| {
+        let all = items(&page.frame()["clients"]).iter();
+        Value::from_iter(all.filter(|it| it["kind"] == "consumer").map(|it| it[key].clone()))
+    };
+    let alive = lesson_page("offset-commits", 6);
+    assert_eq!(consumers(&alive, "label"), json!(["A", "B", "Group billing"]));
+    let mut page = lesson_page("offset-commits", 7);
+    assert_eq!(consumers(&page, "label"), json!(["A (removed)", "B", "Group billing"]));
+    assert_eq!(consumers(&page, "exited"), json!([true, false, false]));
+    let timelines = page.call("clients", json!({})).to_string();
+    assert!(timelines.contains("generation 3") && !timelines.contains("Heartbeat"), "{timelines}");
+
+    let join = json!({ "join-group": { "topic": "orders", "group": "billing", "consumer": "A" } });
+    page.act(json!([join])).pass_ms(1000);
+    assert_eq!(consumers(&page, "exited"), json!([false, false, false]));
+}
+
+#[test]
+fn a_label_has_the_field_that_its_lesson_is_about() {
+    for (lesson, number, label) in [
+        ("fetch-sessions", 3, "Response lists 6 partitions"),
+        ("fetch-sessions", 6, "Fetch lists 0 partitions"),
+        ("diverging-epochs", 9, "Fetch from offset 5, last epoch 0"),
+        ("idempotence", 8, "Produce #1, acks=all"),
+    ] {
+        find(&lesson_page(lesson, number).frame()["arrows"], "label", label);
+    }
+    let page = lesson_page("compaction-race", 9);
+    let consumer = find(&page.frame()["clients"], "kind", "consumer");
+    let response = find(&page.frame()["arrows"], "to", consumer["id"].clone());
+    assert_eq!(column(&response["records"], "value"), json!(["x=a", "y=b"]));
+    assert_eq!(response["record_count"], 2);
 }
 
 #[test]
 fn the_compaction_comparison_shows_each_replicas_own_gaps() {
     let mut page = Page::default_run();
     let runs = page.call("compare", json!({ "id": "compaction" }));
-    for (side, returned) in [("left", "x=1 - y=2 z=3"), ("right", "- - y=2 z=3")] {
+    for (side, returned) in [("left", "x=a - y=b z=c"), ("right", "- - y=b z=c")] {
         page.shown = runs[side].clone();
         while page.replica(1)["log_end"].as_i64() < Some(2) {
             page.pass_ms(100);
         }
-        assert_eq!(table(&page, 1), "x=1 x=deleted", "{side}");
+        assert_eq!(table(&page, 1), "x=a x=deleted", "{side}");
         page.finish();
-        assert_eq!([table(&page, 1), table(&page, 3)], ["- - y=2 z=3", returned], "{side}");
+        assert_eq!([table(&page, 1), table(&page, 3)], ["- - y=b z=c", returned], "{side}");
         let counters = &page.frame()["counters"];
         assert!(counters["duplicated"] == 0 && counters["unchecked"].is_null(), "{counters}");
     }

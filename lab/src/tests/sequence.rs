@@ -144,3 +144,11 @@ fn the_rows_are_a_bounded_window_around_the_cursor() {
     assert_eq!((reached, times_us.len(), &sequence["earlier"]), (80, 100, &json!(true)));
     assert_eq!(page.seek(times[0]).sequence()["earlier"], false);
 }
+
+#[test]
+fn a_fetch_from_before_the_timeline_starts_is_listed_with_its_response() {
+    let mut page = Page::open(json!({ "lesson": "follower-high-watermark", "page": 7 }));
+    let summaries = Vec::from_iter(page.rows_after(0).iter().map(summary));
+    let first = summaries.iter().find(|it| it.starts_with("2 1:") || it.starts_with("1 2:"));
+    assert_eq!(first.unwrap(), "2 1: Fetch request");
+}

@@ -237,6 +237,7 @@ export function linkEmphasis({ elements: [own] }) {
 export function wording({ label }) {
   let text = label;
   if (!isShown("high-watermark")) text = text.replace(/, HW \d+$/, "");
+  if (!isShown("epochs")) text = text.replace(/, last epoch \d+$/, "");
   if (!isShown("epochs")) text = text.replace(/^Diverged: .* (\d+)$/, "Logs differ from offset $1");
   if (isShown("acknowledgements")) return text;
   const stored = isShown("offsets") ? "Stored at $1" : "Stored";

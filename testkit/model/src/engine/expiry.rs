@@ -37,6 +37,7 @@ impl Run<'_> {
             // Until the removal is committed, the next coordinator could load the members again.
             Ok(run.offsets_on(node, group)?.map(|_| Some(node)))
         })?;
+        expired.iter().for_each(|id| self.engine.injected().consumers.expire(id));
         let summary = match expired.len() {
             0 if is_filtered => format!("group {} has no such member", quote(group)),
             0 => format!("group {} has no member", quote(group)),

@@ -35,8 +35,10 @@ pub(super) struct Member {
     pub(super) topic: String,
     pub(super) group: String,
     pub(super) partitions: Vec<i32>,
-    id: String,
+    pub(super) id: String,
     generation: i32,
+    /// Whether `expire-member` has silenced it. It takes no part in a rebalance until it joins.
+    pub(super) is_expired: bool,
 }
 
 impl Member {
@@ -146,7 +148,7 @@ impl Run<'_> {
             joining.id = response.member_id;
         }
         let mut sent = vec![(self.send_as(&joining, node, 5, joining.join_request())?, joining)];
-        for member in others {
+        for member in others.into_iter().filter(|member| !member.is_expired) {
             let error = self.wait_until("the rebalance to start", REQUEST_TIMEOUT, |run| {
                 let error = run.heartbeat(&member, node)?;
                 Ok(if error.is_none() { Err("the group is stable".to_owned()) } else { Ok(error) })
@@ -158,7 +160,10 @@ impl Run<'_> {
         let joined = sent.into_iter().map(|(pending, member)| {
             let response = self.response_to::<JoinGroupRequest>(pending)?;
             succeeded(ApiKey::JoinGroup, &member, response.error_code)?;
-            Ok((Member { generation: response.generation_id, ..member }, response))
+            Ok((
+                Member { generation: response.generation_id, is_expired: false, ..member },
+                response,
+            ))
         });
         joined.collect()
     }

@@ -87,6 +87,12 @@ impl Consumers {
         members.filter(|member| member.group == group).cloned().collect()
     }
 
+    /// Notes that the coordinator has removed the member with this id.
+    pub(super) fn expire(&mut self, id: &str) {
+        let members = self.known.values_mut().filter_map(|consumer| consumer.member.as_mut());
+        members.for_each(|member| member.is_expired |= member.id == id);
+    }
+
     /// Restarts a consumer at the committed offsets of the partitions that a rebalance gave it.
     pub(super) fn assign(&mut self, member: Member, committed: &Offsets) {
         let offset = |index: &i32| Some((*index, *committed.get(&(member.topic.clone(), *index))?));
