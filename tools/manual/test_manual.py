@@ -10,8 +10,8 @@ from book_source import Book
 from check_links import broken_links
 
 REPOSITORY = {
-    "docs/README.md": "# Manual\n\n## Guides\n\n- [One](guides/one.md): the first\n",
-    "docs/guides/one.md": "# The first guide\n",
+    "docs/README.md": "# Manual\n\n## Guides\n\n- [One](learning/lab.md): the first\n",
+    "docs/learning/lab.md": "# The first guide\n",
     "README.md": "# Project\n[manual](docs/README.md)\n",
     "assignments/sink/sink.py": "print('<b>')\n",
     "assignments/solutions/sink.py": "the solution\n",
@@ -39,14 +39,14 @@ class ManualTest(unittest.TestCase):
         page = (
             "[a](../../assignments) [b](../../README.md#project)\n[c]: http://127.0.0.1:9070/#x\n"
         )
-        out = self.build({"docs/guides/one.md": f"# One\n{code}{page}"})
+        out = self.build({"docs/learning/lab.md": f"# One\n{code}{page}"})
         self.assertEqual(
-            (out / "guides/one.md").read_text(),
+            (out / "learning/lab.md").read_text(),
             f"# One\n{code}[a](../repository/assignments.html) "
             "[b](../repository/index.md#project)\n[c]: ../../index.html#x\n",
         )
         self.assertIn("[manual](../index.md)", (out / "repository/index.md").read_text())
-        self.assertIn("# Guides\n\n- [One](guides/one.md)\n", (out / "SUMMARY.md").read_text())
+        self.assertIn("# Guides\n\n- [One](learning/lab.md)\n", (out / "SUMMARY.md").read_text())
         [starter] = (out / "repository/assignments").rglob("*.html")
         self.assertIn("&lt;b&gt;", starter.read_text())
         with zipfile.ZipFile(out / "assignments.zip") as archive:
@@ -55,11 +55,11 @@ class ManualTest(unittest.TestCase):
     def test_a_link_to_a_solution_or_an_untracked_file_is_an_error(self) -> None:
         for name in ["solutions", "solutions/sink.py", "sink/../solutions", "grades.csv"]:
             with self.assertRaisesRegex(SystemExit, "untracked or a solution"):
-                self.build({"docs/guides/one.md": f"[a](../../assignments/{name})"})
+                self.build({"docs/learning/lab.md": f"[a](../../assignments/{name})"})
 
     def test_an_unlisted_page_is_an_error(self) -> None:
-        with self.assertRaisesRegex(SystemExit, "does not list docs/two.md"):
-            self.build({"docs/two.md": "# Two\n"})
+        with self.assertRaisesRegex(SystemExit, "does not list docs/getting-started.md"):
+            self.build({"docs/getting-started.md": "# Two\n"})
 
     def test_broken_links_are_found(self) -> None:
         good = ["b.html#x", "#own", "https://example.org", "../index.html#lesson=isr"]
