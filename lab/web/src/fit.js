@@ -52,7 +52,7 @@ export function fitBoard(board, pane) {
   const width = find(".log", board)?.offsetWidth;
   if (!width || !window) return;
   const usual = width > 30 * rem ? MIN_WIDE_CELL : MIN_CELL;
-  const least = pane.shown.lesson ? MIN_LESSON_CELL : usual;
+  const least = pane.shown.lesson || pane.pinned ? MIN_LESSON_CELL : usual;
   const columns = clamp(Math.floor(width / (least * rem) - 0.1), 2, 200);
   const needed = Math.min(window.last - window.from + 1, columns);
   // A short log has large cells, and room for a note after its end.
