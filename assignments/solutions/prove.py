@@ -61,7 +61,7 @@ def wrong_output() -> None:
     expect(1, wrong + "10 records lost", "./check", "producer", "--", "sh", "-c", hard_coded)
     expect(1, wrong + ".*no such table", "./check", "sink", "--", "python/run", "worker")
     no_commit = "cd python && grep -v commit worker.py | python3"
-    expect(1, wrong + ".*committed", "./check", "worker", "--", "sh", "-c", no_commit)
+    expect(1, wrong + "lag of group worker", "./check", "worker", "--", "sh", "-c", no_commit)
 
 
 def excuse() -> None:
