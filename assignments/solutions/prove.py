@@ -26,6 +26,14 @@ REASONS = {
     "sink": r"should have .* twice\..* FAIL: .*\(check-failed\)",
     "copier": r"FAIL: .*\(offsets-outside-transaction\)",
 }
+# A producer that sets the key, but alternates between the partitions.
+SPREAD = """
+import os, sys, confluent_kafka
+producer = confluent_kafka.Producer({"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]})
+for index, order in enumerate(sys.stdin.read().splitlines()):
+    producer.produce("orders", order, order.split(",")[1], partition=index % 2)
+producer.flush()
+"""
 
 
 def expect(status: int, pattern: str, *command: str | Path) -> str:
@@ -60,6 +68,9 @@ def wrong_output() -> None:
     hard_coded = f"python/run producer <{directory}/orders.txt"
     expect(1, wrong + "10 records lost", "./check", "producer", "--", "sh", "-c", hard_coded)
     expect(1, wrong + ".*no such table", "./check", "sink", "--", "python/run", "worker")
+    expect(1, wrong + ".*several partitions", "./check", "producer", "--", "python3", "-c", SPREAD)
+    error_exit = "python/run producer; exit 3"
+    expect(1, wrong + ".*status 3", "./check", "producer", "--", "sh", "-c", error_exit)
     no_commit = "cd python && grep -v commit worker.py | python3"
     expect(1, wrong + "lag of group worker", "./check", "worker", "--", "sh", "-c", no_commit)
 
