@@ -164,7 +164,7 @@ export type Change = { acks: Acks } | { bug: string; on: boolean };
 export type Acks = "0" | "1" | "all";
 
 /**
- * An action as in a scenario file (docs/testing/scenarios.md), for example `"heal"`, `{kill: 1}`,
+ * An action as in a scenario file (docs/reference/actions.md), for example `"heal"`, `{kill: 1}`,
  * `{cut: {from: 1, to: 3}}`, `{consume: {topic, partition}}`,
  * `{produce: {topic, partition, acks: "all", values: ["a"]}}` or
  * `{"set-config": {topic, config: {"min.insync.replicas": 2}}}`.

@@ -161,6 +161,9 @@ fn a_class_gets_only_the_static_site_however_many_connect() {
     }
     stdout_of(teachers_command(dir.path()).arg("--site").arg(dir.path().join("out")));
     assert!(dir.path().join("out/manual/images/a.png").is_file());
+    std::fs::remove_file(dir.path().join("out/manual/assignments.zip")).unwrap();
+    let own = teachers_command(dir.path()).arg("--site").arg(dir.path().join("out")).output();
+    assert!(text(&own.unwrap().stderr).contains("manual is not an earlier manual"));
     let mut lab = Process::spawn(command.args(["--listen", "127.0.0.1", "--port", "0"]));
     let page = Page::of(&mut lab);
     let _others: Vec<_> = (0..100).map(|_| TcpStream::connect(&page.0).unwrap()).collect();

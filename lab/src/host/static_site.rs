@@ -78,6 +78,13 @@ impl StaticSite {
             "{} is not empty and holds no earlier site; choose a new directory",
             directory.display()
         );
+        // Every manual that Highwater builds has this file.
+        let (manual, mark) = (directory.join(MANUAL), format!("{MANUAL}/assignments.zip"));
+        ensure!(
+            !self.files.contains_key(&mark) || !manual.exists() || directory.join(mark).is_file(),
+            "{} is not an earlier manual; move it, or choose another directory",
+            manual.display()
+        );
         let unwritable = |path: &Path| format!("cannot write {}", path.display());
         self.files.iter().try_for_each(|(path, content)| {
             let file = directory.join(path);
