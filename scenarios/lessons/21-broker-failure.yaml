@@ -46,8 +46,8 @@ steps:
 
   - predict:
       question: >
-        Next, it writes e to partition 2, and allows one second. That partition's leader, broker 3, is
-        healthy. What happens?
+        Next, it writes e to partition 2, with a one-second timeout. That partition's leader, broker 3,
+        is healthy. What happens?
       observe: error
       choices:
         - {text: The write waits and times out, value: REQUEST_TIMED_OUT, correct: true}
@@ -58,14 +58,14 @@ steps:
     note: the producer writes e with the key ann
   - spotlight: 1
   - reveal: >
-      A record is committed once the follower has it too. Until then, the producer gets no
-      acknowledgement, and consumers cannot read it. So a crash also stalls the partitions that the
-      broker only follows.
+      Consumers cannot read a record until the follower has it too. The record is then called
+      committed, which is unrelated to committing an offset. This producer also waits for that
+      (`acks=all`). So a crash stalls the partitions that the broker only follows.
 
   - predict:
       question: >
-        A part of Kafka called the controller watches the brokers. It gives up on a silent one after 4
-        seconds here, and 9 by default. Who leads partition 0 then?
+        A part of Kafka called the controller watches the brokers. It declares a silent one dead after
+        4 seconds here, and 9 by default. Who leads partition 0 then?
       observe: leader
       choices:
         - text: Nobody, until broker 1 returns
@@ -76,11 +76,11 @@ steps:
           feedback: It has none of the partition's records.
         - {text: "Broker 2, the follower", value: 2, correct: true}
   - wait: {topic: orders, not_leader: 1}
-    note: the controller gives up on broker 1
+    note: the controller declares broker 1 dead
   - wait: {topic: orders, partition: 2, high_watermark: 2}
   - spotlight: 2
   - reveal: |
-      The controller made the follower the leader. Partition 2 has also stopped waiting for broker 1.
+      The controller made the follower the leader. Broker 1 no longer counts as in sync, so partition 2 has stopped waiting for it.
       Record e is committed after all: a write that timed out may still be stored.
 
   - predict:

@@ -1,4 +1,4 @@
-// The link to the manual, which a static site has if it was built with one.
+// The links to the manual, which a static site has if it was built with one.
 
 import { find, h } from "./dom.js";
 import { update } from "./state.js";
@@ -14,6 +14,11 @@ if (find("meta[name=lab-worker]")) {
     },
     () => {},
   );
+}
+
+export function assignmentsLink() {
+  const href = "manual/assignments/index.html";
+  return isPublished && h("a.button", { href }, "Programming assignments");
 }
 
 export function manualLink() {

@@ -4,6 +4,7 @@
 /** @import { Child } from "./dom.js" */
 import { h } from "./dom.js";
 import { chooseFile, newCluster, openLesson } from "./files.js";
+import { assignmentsLink } from "./manual.js";
 import { isCompleted } from "./reading.js";
 import { state, update } from "./state.js";
 import { button, icon, prose } from "./widgets.js";
@@ -73,7 +74,12 @@ function catalog(heading) {
           h("div.tiles", {}, entries.map(lessonTile)),
         ),
       ),
-    h("div.dialog-actions", {}, button("Open your own lesson", chooseFile, { icon: "open" })),
+    h(
+      "div.dialog-actions",
+      {},
+      assignmentsLink(),
+      button("Open your own lesson", chooseFile, { icon: "open" }),
+    ),
   ];
 }
 

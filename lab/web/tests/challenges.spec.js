@@ -25,6 +25,12 @@ test("an isolated leader loses a write that it acknowledged with acks=1", async 
   const solved = await openChallenge(lab, simulator, "lose-a-record");
   await lab.fault(1, "Isolate");
   await lab.produce("safe", "all");
+  await lab.stepUntil(lab.broker(1).getByText("fenced in"));
+  const gap = async () => {
+    const [first, second] = await Promise.all([1, 2].map((id) => lab.broker(id).boundingBox()));
+    return second.y - first.y - first.height;
+  };
+  await expect.poll(gap, "the leader's badges have room").toBeGreaterThanOrEqual(0);
   await lab.stepUntil(leader(lab, 2));
   await expect(solved).toHaveCount(0);
 

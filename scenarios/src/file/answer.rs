@@ -163,9 +163,9 @@ fn of_response(observe: Observable, response: Option<&Outcome>) -> Result<(Strin
         }
         Observable::WaitedMs => ("milliseconds waited", fetch?.waited_ms.to_string()),
         Observable::RequestedPartitions => {
-            ("partitions in the request", fetch?.requested_partitions.to_string())
+            ("number of partitions requested", fetch?.requested_partitions.to_string())
         }
-        _ => ("partitions in the response", fetch?.returned_partitions.to_string()),
+        _ => ("number of partitions returned", fetch?.returned_partitions.to_string()),
     };
     Ok((name.to_owned(), value))
 }
