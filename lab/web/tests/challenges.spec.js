@@ -27,7 +27,8 @@ test("an isolated leader loses a write that it acknowledged with acks=1", async 
   await lab.produce("safe", "all");
   await lab.stepUntil(lab.broker(1).getByText("fenced in"));
   const gap = async () => {
-    const [first, second] = await Promise.all([1, 2].map((id) => lab.broker(id).boundingBox()));
+    const box = (id) => lab.broker(id).locator(".broker").boundingBox();
+    const [first, second] = [await box(1), await box(2)];
     return second.y - first.y - first.height;
   };
   await expect.poll(gap, "the leader's badges have room").toBeGreaterThanOrEqual(0);
