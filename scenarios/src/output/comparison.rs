@@ -172,17 +172,25 @@ impl Expectation {
         let unordered = uses_share_group(journal).then(|| "a share group keeps none".to_owned());
         let has_order = self.sequences().any(|(ids, is_ordered)| is_ordered && ids.len() > 1);
         match unordered.filter(|_| has_order).or_else(|| reported_failure(observation, journal)) {
-            None => comparison.add(ViolationKind::Reordered, self.reordered(&expected, &found), ""),
+            None => self.compare_order(&expected, &found, &mut comparison),
             Some(reason) => comparison.not_checked.push(format!("order, since {reason}")),
         }
         comparison.violations.sort_by_key(|violation| violation.kind);
         Ok(comparison)
     }
 
-    /// Finds one inverted pair for each key. A repeated id has no single position, and is skipped.
-    fn reordered(&self, expected: &BTreeMap<RecordId, usize>, found: &Copies) -> Vec<Difference> {
-        let mut pairs = Vec::new();
+    /// Adds one inverted pair for each key, and says which records have no order to compare.
+    fn compare_order(
+        &self,
+        expected: &BTreeMap<RecordId, usize>,
+        found: &Copies,
+        comparison: &mut Comparison,
+    ) {
+        let (mut pairs, mut skipped) = (Vec::new(), BTreeSet::new());
         for (ids, _) in self.sequences().filter(|(_, is_ordered)| *is_ordered) {
+            if ids.iter().any(|id| (2..ids.len()).contains(&expected[id])) {
+                skipped.insert("whose ids are not unique");
+            }
             let present: Vec<Difference> = ids
                 .into_iter()
                 .filter(|id| expected[id] == 1 && !found[id].is_empty())
@@ -190,10 +198,17 @@ impl Expectation {
                 .collect();
             let partitions: BTreeSet<i32> =
                 present.iter().flat_map(|it| &it.found).map(|(partition, _)| *partition).collect();
+            if partitions.len() > 1 && present.len() > 1 {
+                skipped.insert("that the program spread over several partitions");
+                continue;
+            }
             let inverted = present.windows(2).find(|pair| pair[1].found[0] < pair[0].found[0]);
-            pairs.extend(inverted.filter(|_| partitions.len() == 1).into_iter().flatten().cloned());
+            pairs.extend(inverted.into_iter().flatten().cloned());
         }
-        pairs
+        comparison.add(ViolationKind::Reordered, pairs, "");
+        comparison
+            .not_checked
+            .extend(skipped.iter().map(|it| format!("the order of records {it}")));
     }
 
     /// What no run with this expectation and this journal can show.

@@ -73,6 +73,19 @@ fn outputs_are_compared_as_multisets_in_the_order_of_each_key() {
 }
 
 #[test]
+fn the_verdict_names_the_keys_whose_order_was_not_compared() {
+    for (expected, found, reason) in [
+        ("k=a k=b", "k=a k=b", None),
+        ("k=a k=b", "1:k=a 0:k=b", Some("that the program spread over several partitions")),
+        ("k=a k=b k=a", "k=b k=a k=a", Some("whose ids are not unique")),
+    ] {
+        let phrases = expecting(expected).compare(&output(found), &[]).unwrap().not_checked;
+        let phrase = phrases.into_iter().find(|it| it.contains("order"));
+        assert_eq!(phrase, reason.map(|it| format!("the order of records {it}")), "{found}");
+    }
+}
+
+#[test]
 fn at_least_once_checks_the_order_of_first_copies_and_names_what_it_allows() {
     let expectation = Expectation { guarantee: Guarantee::AtLeastOnce, ..expecting("k=a k=b") };
     let comparison = expectation.compare(&output("k=a k=b k=a k=b"), &[]).unwrap();
