@@ -120,11 +120,7 @@ impl Lab {
                     recording.read_journal();
                 }
                 let at_us = request.at_us().unwrap_or(u64::MAX);
-                let mut view = json!(clients::view(&recording, at_us, request.span_us));
-                if let Some(origin_us) = recording.origin_unix_us {
-                    view["origin_unix_us"] = json!(origin_us);
-                }
-                to_json(&view)
+                to_json(&clients::view(&recording, at_us, request.span_us))
             }
             (Op::Overview, _) => {
                 let (recording, at_us) = (self.recording(request.run()?)?, request.at_us());

@@ -27,6 +27,7 @@ pub(crate) fn view(recording: &Recording, at_us: u64, span_us: Option<u64>) -> V
         marks.extend(fault_marks(recording, at_us, &marks));
     }
     let mut view = clients.timelines.view(from_us, at_us, marks);
+    view.origin_unix_us = recording.origin_unix_us;
     for client in view.clients.iter_mut().filter(|_| clients.is_paused(at_us)) {
         let status = &mut client.status;
         (status.state, status.tone) = (State::Idle, Tone::Info);

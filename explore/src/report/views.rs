@@ -28,11 +28,9 @@ pub(super) fn clients(
     if dropped_entries > 0 {
         view.omissions.push(format!("The journal has lost {dropped_entries} of its entries."));
     }
-    let mut view = json!(view);
-    if let Some(since_epoch) = origin.and_then(|it| it.duration_since(UNIX_EPOCH).ok()) {
-        view["origin_unix_us"] = json!(since_epoch.as_micros() as u64);
-    }
-    placeholder("clients", &view)
+    let since_epoch = origin.and_then(|it| it.duration_since(UNIX_EPOCH).ok());
+    view.origin_unix_us = since_epoch.map(|it| it.as_micros() as u64);
+    placeholder("clients", &json!(view))
 }
 
 pub(super) fn overview(journal: &[Entry]) -> Markup {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::TopicPartition;
 use replication::trace::{Event, RequestInfo};
-use testkit::model::internal::add_follower_outage;
+use testkit::model::internal::set_follower_outage;
 use testkit::model::journal::timeline::{self, Role, Timelines};
 use testkit::model::journal::{Applied, Cursor, Delivery, Entry, Journal, Partition, Request};
 use testkit::model::snapshot::State;
@@ -142,27 +142,38 @@ impl Recording {
 
     /// Reports the nodes that have just stopped, frozen or thawed to the timelines.
     pub(super) fn note_outages(&mut self) {
+        let had_outages = !self.clients.outages.is_empty();
         for node in self.cluster.last().iter().flat_map(|cluster| &cluster.nodes) {
             if node.state == State::Running {
                 if self.clients.outages.remove(&node.id) == Some(State::Frozen) {
                     self.clients.timelines.add_thaw(self.written_us, node.id);
                 }
             } else if self.clients.outages.insert(node.id, node.state).is_none() {
-                let what = if node.state == State::Frozen { "froze" } else { "stopped" };
-                self.clients.timelines.add_outage(self.written_us, node.id, what);
-                let followed = self.partitions.iter().filter_map(|partition| {
-                    let (name, decided) = (&partition.name, partition.decided.last()?);
-                    let follows = decided.isr.contains(&node.id) && decided.leader != Some(node.id);
-                    follows.then(|| (name.topic.to_string(), name.partition))
-                });
-                add_follower_outage(
-                    &mut self.clients.timelines,
-                    node.id,
-                    &Vec::from_iter(followed),
-                );
+                self.clients.timelines.add_outage(self.written_us, node.id, verb(node.state));
             }
         }
+        if had_outages || !self.clients.outages.is_empty() {
+            (0..self.partitions.len()).for_each(|index| self.note_follower_outage(index));
+        }
     }
+
+    /// Reports to the timelines whether a partition's high watermark waits for a node's outage.
+    pub(super) fn note_follower_outage(&mut self, index: usize) {
+        let (PartitionHistory { name, decided, .. }, clients) =
+            (&self.partitions[index], &mut self.clients);
+        let cause = decided.last().and_then(|decided| {
+            let leader = decided.leader?;
+            let mut followers = decided.isr.iter().filter(|node| **node != leader);
+            let (node, state) = followers.find_map(|node| clients.outages.get_key_value(node))?;
+            Some(format!("broker {node} {}", verb(*state)))
+        });
+        let id = (name.topic.to_string(), name.partition);
+        set_follower_outage(&mut clients.timelines, self.written_us, &id, cause.as_deref());
+    }
+}
+
+fn verb(outage: State) -> &'static str {
+    if outage == State::Frozen { "froze" } else { "stopped" }
 }
 
 /// The part of a client's Produce or Fetch request that an event reports.

@@ -34,6 +34,9 @@ impl Recording {
             if !self.has_snapshots {
                 self.infer_assignment(at_us, index, node, event);
             }
+            if !event.is_traffic() {
+                self.note_follower_outage(index);
+            }
             if !self.sees_messages && !self.clients.take_unreceived(node, event) {
                 if self.has_snapshots {
                     self.partitions[index].apply_fetch(at_us, node, event, request);

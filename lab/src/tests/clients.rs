@@ -130,8 +130,9 @@ fn a_producer_in_a_trace_stalls_when_its_broker_crashes() {
     );
 }
 
-#[test]
-fn a_consumers_stall_names_the_partitions_that_the_stopped_broker_follows() {
+/// A consumer of `fetched`, as pairs of a broker and a partition. Broker 3, which leads t-0 and
+/// follows t-1, stops at once. It leaves the ISR of t-1 after 3 seconds.
+fn with_broker_3_down(fetched: &[(i32, i32)]) -> Page {
     let text =
         "{version: 1, title: t, topics: {t: {replicas: [[3, 1], [1, 3], [1, 2]]}}, steps: [heal]}";
     let (mut snapshot, mut recording) = (simulate(text).snapshot(false), Recording::default());
@@ -142,17 +143,37 @@ fn a_consumers_stall_names_the_partitions_that_the_stopped_broker_follows() {
             "node": node, "connection": node, "partitions": [{ "topic": "t", "partition": partition }] });
         recording.clients.timelines.add(&serde_json::from_value(entry).unwrap());
     };
-    for (node, partition) in [(3, 0), (1, 1), (1, 2)] {
-        fetch(&mut recording, 0, node, partition);
+    for (node, partition) in fetched {
+        fetch(&mut recording, 0, *node, *partition);
     }
     snapshot.nodes.iter_mut().find(|node| node.id == 3).unwrap().state = State::Down;
     recording.snapshot(10, &snapshot);
     recording.read_journal();
-    fetch(&mut recording, 500_000, 1, 1);
-    recording.advance(2_000_010);
-    let view = show(recording, &Calls::default()).call("clients", json!({}));
-    let stalled = "Stalled for 2.0 s: broker 3 stopped (affects t-0, t-1)";
-    assert_eq!(view["clients"][0]["status"]["text"], stalled);
+    let (node, partition) = fetched[fetched.len() - 1];
+    fetch(&mut recording, 500_000, node, partition);
+    snapshot.topics[0].partitions[1].isr = vec![1];
+    recording.snapshot(3_000_010, &snapshot);
+    recording.read_journal();
+    recording.advance(9_000_000);
+    show(recording, &Calls::default())
+}
+
+#[test]
+fn a_consumer_is_stalled_while_a_stopped_follower_is_in_the_isr() {
+    let client = |fetched: &[(i32, i32)], at_us: u64| {
+        with_broker_3_down(fetched).call("clients", json!({ "at_us": at_us }))["clients"][0].take()
+    };
+    for (fetched, status) in [
+        (&[(3, 0), (1, 2), (1, 1)][..], "Stalled for 2.0 s: broker 3 stopped (affects t-0, t-1)"),
+        (&[(1, 2), (1, 1)], "Stalled for 2.0 s: broker 3 stopped (affects t-1)"),
+        (&[(1, 2)], "Nothing has happened yet"),
+    ] {
+        assert_eq!(client(fetched, 2_000_010)["status"]["text"], status);
+    }
+    let recovered = client(&[(1, 1)], 9_000_000);
+    assert_eq!(recovered["status"]["text"], "Working again");
+    let stall = "Stalled for 3.0 s: broker 3 stopped (affects t-1)";
+    assert_eq!(column(&recovered["items"], "text"), json!([stall]));
 }
 
 #[test]

@@ -7,7 +7,7 @@ pub use crate::journal::senders::{
 };
 use crate::journal::timeline::Timelines;
 pub use crate::snapshot::assemble::{assemble_reports, describe_tier_fault};
-use crate::{ClientFaultTable, CommittedRead, Driver, Engine, Error, NodeId};
+use crate::{ClientFaultTable, CommittedRead, Driver, Engine, Error};
 use broker::core::client_faults::Verdict;
 pub use controller::config::is_sensitive;
 
@@ -16,9 +16,14 @@ pub fn decide(table: &ClientFaultTable, id: u64, sender: &Sender) -> Verdict {
     table.decide_for(id, sender)
 }
 
-/// Follows [`Timelines::add_outage`] with the partitions of which `node` is an in-sync follower.
-pub fn add_follower_outage(timelines: &mut Timelines, node: NodeId, followed: &[PartitionId]) {
-    timelines.add_follower_outage(node, followed);
+/// Records whether a follower in the ISR of `id` is stopped or frozen, which stalls its consumers.
+pub fn set_follower_outage(
+    lanes: &mut Timelines,
+    at_us: u64,
+    id: &PartitionId,
+    cause: Option<&str>,
+) {
+    lanes.set_follower_outage(at_us, id, cause);
 }
 
 /// Like [`Engine::read_committed`], but reads only what one Fetch returns: a few megabytes.

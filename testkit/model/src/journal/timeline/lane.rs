@@ -10,7 +10,7 @@ use super::share;
 use super::view::Role;
 use super::waits::{MAX_TRACKED, PartitionWaits, RECENT_US, Wait};
 use crate::NodeId;
-use crate::journal::history::{Batch, BatchState, Batches, Call, Part};
+use crate::journal::history::{Batch, BatchState, Batches, Call, Part, PartitionId};
 use crate::journal::{Delivery, Entry, ProgramChange, Request, ShareRecords, has_failed};
 use crate::text::quote;
 
@@ -130,6 +130,13 @@ impl Lane {
             let cause = format!("broker {node} {what}");
             self.partitions.on_outage(at_us, node, &cause);
             self.begin_trouble(at_us, cause, needs_fetch);
+        }
+    }
+
+    pub(super) fn on_high_watermark(&mut self, at_us: u64, id: &PartitionId, cause: Option<&str>) {
+        let cause = cause.filter(|_| !self.is_scripted);
+        if let Some(stall) = self.partitions.on_high_watermark(at_us, id, cause) {
+            self.push(stall);
         }
     }
 

@@ -93,8 +93,13 @@ impl Timelines {
         self.lanes.iter_mut().for_each(|lane| lane.on_outage(at_us, node, what));
     }
 
-    pub(crate) fn add_follower_outage(&mut self, node: NodeId, followed: &[PartitionId]) {
-        self.lanes.iter_mut().for_each(|lane| lane.partitions.on_follower_outage(node, followed));
+    pub(crate) fn set_follower_outage(
+        &mut self,
+        at_us: u64,
+        id: &PartitionId,
+        cause: Option<&str>,
+    ) {
+        self.lanes.iter_mut().for_each(|lane| lane.on_high_watermark(at_us, id, cause));
     }
 
     /// Records that a frozen broker runs again. The journal does not show the empty polls that it

@@ -33,6 +33,9 @@ pub struct View {
     pub marks: Vec<Mark>,
     /// What the timelines do not cover, one sentence each.
     pub omissions: Vec<String>,
+    /// The wall-clock time from which the other times count, if there is one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub origin_unix_us: Option<u64>,
 }
 
 /// What a client does.
@@ -183,7 +186,7 @@ impl Timelines {
         if omitted_marks + self.dropped_marks > 0 {
             omissions.push("The oldest events of the cluster are left out.".to_owned());
         }
-        View { from_us, at_us, clients, marks, omissions }
+        View { from_us, at_us, clients, marks, omissions, origin_unix_us: None }
     }
 
     /// The status of the clients with this `client.id` and role; of several, the most urgent.

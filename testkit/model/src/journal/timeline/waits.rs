@@ -35,6 +35,11 @@ impl Wait {
         Self { since_us, cause, cause_us: since_us, needs_fetch, affected: BTreeSet::new() }
     }
 
+    fn for_partition(id: &PartitionId, since_us: u64, cause: &str, needs_fetch: bool) -> Self {
+        let affected = BTreeSet::from([id.clone()]);
+        Self { affected, ..Self::new(since_us, cause.to_owned(), needs_fetch) }
+    }
+
     /// The wait for a response. Its broker may be healthy and waiting for another, so a failure or
     /// an outage before the wait is long enough to be a stall takes precedence as the cause.
     pub(super) fn for_response(request: Call<'_>) -> Self {
@@ -73,14 +78,13 @@ struct Used {
     used_us: u64,
     is_fetched: bool,
     wait: Option<Wait>,
+    /// The wait for the high watermark, during which fetches succeed but find nothing new.
+    high_watermark_wait: Option<Wait>,
 }
 
 impl Used {
     fn begin_wait(&mut self, id: &PartitionId, since_us: u64, cause: &str) {
-        self.wait.get_or_insert_with(|| Wait {
-            affected: BTreeSet::from([id.clone()]),
-            ..Wait::new(since_us, cause.to_owned(), self.is_fetched)
-        });
+        self.wait.get_or_insert_with(|| Wait::for_partition(id, since_us, cause, self.is_fetched));
     }
 }
 
@@ -91,7 +95,7 @@ pub(super) struct PartitionWaits(BTreeMap<(String, i32), Used>);
 
 impl PartitionWaits {
     pub(super) fn open(&self) -> impl Iterator<Item = &Wait> {
-        self.0.values().filter_map(|used| used.wait.as_ref())
+        self.0.values().flat_map(|used| used.wait.iter().chain(&used.high_watermark_wait))
     }
 
     pub(super) fn on_outage(&mut self, at_us: u64, node: NodeId, cause: &str) {
@@ -102,15 +106,17 @@ impl PartitionWaits {
         }
     }
 
-    /// Adds the fetched partitions among `followed` to a wait for `node`. Their fetches succeed, but
-    /// their high watermarks stand still while `node` is in the ISR.
-    pub(super) fn on_follower_outage(&mut self, node: NodeId, followed: &[PartitionId]) {
-        let is_fetched = |id: &&PartitionId| self.0.get(*id).is_some_and(|used| used.is_fetched);
-        let affected: Vec<_> = followed.iter().filter(is_fetched).cloned().collect();
-        let mut led = self.0.values_mut().filter(|used| used.node == Some(node));
-        if let Some(wait) = led.find_map(|used| used.wait.as_mut()) {
-            wait.affected.extend(affected);
-        }
+    /// `cause` is why the high watermark of `id` stands still, if it does.
+    pub(super) fn on_high_watermark(
+        &mut self,
+        at_us: u64,
+        id: &PartitionId,
+        cause: Option<&str>,
+    ) -> Option<Fact> {
+        let wait = &mut self.0.get_mut(id).filter(|used| used.is_fetched)?.high_watermark_wait;
+        let Some(cause) = cause else { return wait.take()?.end(at_us) };
+        wait.get_or_insert_with(|| Wait::for_partition(id, at_us, cause, true));
+        None
     }
 
     /// Ends the waits of the fetch session on `node`, whose responses list only what changed.
@@ -178,8 +184,9 @@ impl PartitionWaits {
         let mut stalls = Vec::new();
         self.0.retain(|(topic, index), used| {
             let is_kept = kept(topic, *index);
-            let wait = used.wait.take_if(|wait| !is_kept && wait.needs_fetch);
-            stalls.extend(wait.and_then(|wait| wait.end(at_us)));
+            let waits = used.wait.iter().chain(&used.high_watermark_wait);
+            let ended = waits.filter(|wait| !is_kept && wait.needs_fetch);
+            stalls.extend(ended.filter_map(|wait| wait.end(at_us)));
             is_kept
         });
         stalls
