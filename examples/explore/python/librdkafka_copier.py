@@ -3,7 +3,9 @@
 from common import BOOTSTRAP, is_record, subscribe
 from confluent_kafka import OFFSET_BEGINNING, KafkaException, Producer, TopicPartition
 
-producer = Producer({"bootstrap.servers": BOOTSTRAP, "transactional.id": "billing"})
+# After an outage, the default "rebootstrap" can stall `send_offsets_to_transaction`.
+config = {"bootstrap.servers": BOOTSTRAP, "metadata.recovery.strategy": "none"}
+producer = Producer({**config, "transactional.id": "billing"})
 producer.init_transactions()
 consumer = subscribe("orders")
 
