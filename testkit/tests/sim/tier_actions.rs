@@ -9,7 +9,8 @@ use crate::actions::Sim;
 fn cluster() -> Sim {
     let mut setup = SimSetup::new(1)
         .set("remote.log.storage.system.enable", true)
-        .set("remote.log.manager.task.interval.ms", 100);
+        .set("remote.log.manager.task.interval.ms", 100)
+        .set("log.cleaner.backoff.ms", 300);
     setup.cluster.controllers = Some(1);
     let mut sim = Sim(setup.start().unwrap());
     sim.0.wait_until_all_live().unwrap();
@@ -152,4 +153,30 @@ fn actions_on_files_refuse_records_that_are_only_in_the_tier() {
     sim.fails(lose(2), ErrorKind::WrongState, "has only 1 in local segments");
     sim.ok(lose(1));
     sim.ok(json!({ "expect": { "topic": "t", "values": ["a", "b"], "lost": ["c"] } }));
+}
+
+#[test]
+fn r04_a_replica_that_missed_a_tombstone_starts_from_the_tier_without_the_deleted_key() {
+    let mut sim = cluster();
+    let config = json!({ "cleanup.policy": "compact", "delete.retention.ms": 1000,
+        "segment.ms": 200, "min.cleanable.dirty.ratio": 0 });
+    sim.ok(json!({ "create-topic": { "topic": "t", "replicas": [[1, 2, 3]], "config": config } }));
+    sim.ok(json!({ "produce": { "topic": "t", "key": "k", "values": ["deleted"] } }));
+    sim.ok(json!({ "stop": 3 }));
+    sim.ok(json!({ "produce": { "topic": "t", "key": "k", "tombstone": true } }));
+    sim.ok(json!({ "produce": { "topic": "t", "key": "j", "values": ["kept"] } }));
+    let end = sim.ok(json!({ "compact": { "topic": "t", "offset": 1 } })).offset.unwrap() + 1;
+    let tiered = json!({ "remote.storage.enable": true, "local.retention.ms": 1 });
+    for config in [json!({ "cleanup.policy": "delete" }), tiered] {
+        sim.ok(json!({ "set-config": { "topic": "t", "config": config } }));
+    }
+    sim.ok(json!({ "wait": { "topic": "t", "min_local_log_start": end } }));
+
+    sim.ok(json!({ "start": 3 }));
+    sim.ok(json!({ "wait": { "topic": "t", "isr": [1, 2, 3] } }));
+    sim.ok(json!({ "move-leader": { "topic": "t", "to": 3 } }));
+    sim.ok(json!({ "expect": { "topic": "t", "log_start": 0, "local_log_start": end } }));
+    for (key, values) in [("k", json!([])), ("j", json!(["kept"]))] {
+        sim.ok(json!({ "consume": { "topic": "t", "key": key, "values": values } }));
+    }
 }
