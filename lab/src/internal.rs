@@ -1,4 +1,5 @@
 //! Items that only Highwater's other crates use. They carry no compatibility promise.
 
+pub use crate::frame::topic::{MAX_PARTITIONS, MAX_RECORDS};
 pub use crate::sim::inspect::coordinators;
 pub use crate::sim::link::scenario_link;

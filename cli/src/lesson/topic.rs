@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use broker::core::details::{GroupView, MemberView};
+use lab::internal::{MAX_PARTITIONS, MAX_RECORDS};
 use scenarios::file::printable;
 use scenarios::lesson::Page;
 use testkit::model::Snapshot;
@@ -10,9 +11,6 @@ use testkit::model::snapshot::{Partition, Replica};
 use testkit::sim::Simulation;
 
 use super::picture::{cell_text, last_records, log_end, role};
-
-const MAX_PARTITIONS: usize = 8;
-const MAX_RECORDS: usize = 4;
 
 /// What `page` shows of the topic `name`.
 pub(super) fn picture(

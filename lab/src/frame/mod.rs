@@ -31,7 +31,7 @@ mod payload;
 mod replicas;
 mod scene;
 pub(crate) mod sequence;
-mod topic;
+pub(crate) mod topic;
 mod types;
 
 use crate::recording::{PartitionIndex, Recording};

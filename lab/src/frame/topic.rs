@@ -7,8 +7,10 @@ use super::scene::{Moment, Scene};
 use crate::overview::Overview;
 use crate::recording::Recording;
 
-const MAX_PARTITIONS: usize = 8;
-const MAX_RECORDS: i64 = 4;
+/// The partitions that a picture of a topic shows.
+pub const MAX_PARTITIONS: usize = 8;
+/// The records that it shows of each.
+pub const MAX_RECORDS: usize = 4;
 
 #[derive(Debug, Serialize)]
 pub(crate) struct TopicView {
@@ -54,7 +56,7 @@ fn log(scene: &Scene) -> Option<Log> {
     let (name, decided) = (&scene.history.name, scene.decided);
     let replicas = scene.replicas.iter();
     let (_, log) = replicas.max_by_key(|(node, it)| (decided.leader == Some(*node), it.log_end))?;
-    let from = (log.log_end - MAX_RECORDS).max(log.log_start);
+    let from = (log.log_end - MAX_RECORDS as i64).max(log.log_start);
     let records = scene.records(log, from, log.log_end).map(|(offset, _, record)| KeyedRecord {
         offset,
         key: record.key.clone(),
