@@ -1,6 +1,7 @@
 //! The clients' timelines, with the cluster's faults and elections and what the source lacks.
 
 use replication::trace::Event;
+use testkit::model::internal::set_origin;
 use testkit::model::journal::timeline::{Mark, MarkKind, State, Tone, View};
 
 use crate::actions::is_client_request;
@@ -27,7 +28,7 @@ pub(crate) fn view(recording: &Recording, at_us: u64, span_us: Option<u64>) -> V
         marks.extend(fault_marks(recording, at_us, &marks));
     }
     let mut view = clients.timelines.view(from_us, at_us, marks);
-    view.origin_unix_us = recording.origin_unix_us;
+    set_origin(&mut view, recording.origin_unix_us);
     for client in view.clients.iter_mut().filter(|_| clients.is_paused(at_us)) {
         let status = &mut client.status;
         (status.state, status.tone) = (State::Idle, Tone::Info);

@@ -4,6 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use maud::{Markup, html};
 use serde_json::{Value, json};
+use testkit::model::internal::set_origin;
 use testkit::model::journal::timeline::Timelines;
 use testkit::model::journal::{Entry, Event};
 
@@ -29,7 +30,7 @@ pub(super) fn clients(
         view.omissions.push(format!("The journal has lost {dropped_entries} of its entries."));
     }
     let since_epoch = origin.and_then(|it| it.duration_since(UNIX_EPOCH).ok());
-    view.origin_unix_us = since_epoch.map(|it| it.as_micros() as u64);
+    set_origin(&mut view, since_epoch.map(|it| it.as_micros() as u64));
     placeholder("clients", &json!(view))
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::TopicPartition;
 use replication::trace::{Event, RequestInfo};
-use testkit::model::internal::set_follower_outage;
+use testkit::model::internal::{LeaderState, PartitionId, set_leaders};
 use testkit::model::journal::timeline::{self, Role, Timelines};
 use testkit::model::journal::{Applied, Cursor, Delivery, Entry, Journal, Partition, Request};
 use testkit::model::snapshot::State;
@@ -31,6 +31,7 @@ pub(crate) struct Clients {
     pub(crate) pause: Option<(u64, Option<u64>)>,
     /// The nodes that are known not to run.
     outages: BTreeMap<i32, State>,
+    has_had_outage: bool,
     /// The broker, partition and offset of writes whose client had left before the response.
     unreceived: BTreeSet<(i32, TopicPartition, i64)>,
 }
@@ -64,6 +65,11 @@ impl Clients {
     /// Whether the journal may have been off at `at_us`.
     pub(crate) fn is_paused(&self, at_us: u64) -> bool {
         self.pause.is_some_and(|(from, until)| (from..until.unwrap_or(u64::MAX)).contains(&at_us))
+    }
+
+    /// Whether only events can show that a high watermark has begun or ceased to stall a consumer.
+    pub(super) fn may_be_held(&self) -> bool {
+        !self.has_journal && self.has_had_outage
     }
 
     fn note_unreceived(&mut self, entry: &Entry) {
@@ -142,7 +148,6 @@ impl Recording {
 
     /// Reports the nodes that have just stopped, frozen or thawed to the timelines.
     pub(super) fn note_outages(&mut self) {
-        let had_outages = !self.clients.outages.is_empty();
         for node in self.cluster.last().iter().flat_map(|cluster| &cluster.nodes) {
             if node.state == State::Running {
                 if self.clients.outages.remove(&node.id) == Some(State::Frozen) {
@@ -150,25 +155,28 @@ impl Recording {
                 }
             } else if self.clients.outages.insert(node.id, node.state).is_none() {
                 self.clients.timelines.add_outage(self.written_us, node.id, verb(node.state));
+                self.clients.has_had_outage = true;
             }
         }
-        if had_outages || !self.clients.outages.is_empty() {
-            (0..self.partitions.len()).for_each(|index| self.note_follower_outage(index));
+        if self.clients.has_had_outage {
+            self.note_leaders();
         }
     }
 
-    /// Reports to the timelines whether a partition's high watermark waits for a node's outage.
-    pub(super) fn note_follower_outage(&mut self, index: usize) {
-        let (PartitionHistory { name, decided, .. }, clients) =
-            (&self.partitions[index], &mut self.clients);
-        let cause = decided.last().and_then(|decided| {
-            let leader = decided.leader?;
-            let mut followers = decided.isr.iter().filter(|node| **node != leader);
-            let (node, state) = followers.find_map(|node| clients.outages.get_key_value(node))?;
-            Some(format!("broker {node} {}", verb(*state)))
-        });
-        let id = (name.topic.to_string(), name.partition);
-        set_follower_outage(&mut clients.timelines, self.written_us, &id, cause.as_deref());
+    /// Reports the leaders' high watermarks, and the outages that hold them, to the timelines.
+    pub(super) fn note_leaders(&mut self) {
+        let Clients { timelines, outages, .. } = &mut self.clients;
+        let leaders = |(topic, index): &PartitionId| {
+            let index = self.names.get(&TopicPartition::new(topic.as_str(), *index))?;
+            let partition = &self.partitions[*index];
+            let decided = partition.decided.last()?;
+            let leader = decided.leader.filter(|node| !outages.contains_key(node))?;
+            let log = partition.replicas.get(&leader)?.last()?;
+            let outage = decided.isr.iter().find_map(|node| outages.get_key_value(node));
+            let outage = outage.map(|(node, state)| format!("broker {node} {}", verb(*state)));
+            Some(LeaderState::new(log.high_watermark, log.log_end, outage))
+        };
+        set_leaders(timelines, self.written_us, &leaders);
     }
 }
 

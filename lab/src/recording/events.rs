@@ -34,8 +34,10 @@ impl Recording {
             if !self.has_snapshots {
                 self.infer_assignment(at_us, index, node, event);
             }
-            if !event.is_traffic() {
-                self.note_follower_outage(index);
+            let is_change =
+                !event.is_traffic() || matches!(event, Event::HighWatermarkMoved { .. });
+            if is_change && self.clients.may_be_held() {
+                self.note_leaders();
             }
             if !self.sees_messages && !self.clients.take_unreceived(node, event) {
                 if self.has_snapshots {

@@ -4,6 +4,7 @@ use broker::core::journal::Report;
 use protocol::NodeId;
 use replication::trace::{Event, RequestInfo, Why};
 use serde_json::{Value, json};
+use testkit::model::Snapshot;
 use testkit::model::journal::{Journal, Request};
 use testkit::model::snapshot::State;
 
@@ -130,50 +131,74 @@ fn a_producer_in_a_trace_stalls_when_its_broker_crashes() {
     );
 }
 
-/// A consumer of `fetched`, as pairs of a broker and a partition. Broker 3, which leads t-0 and
-/// follows t-1, stops at once. It leaves the ISR of t-1 after 3 seconds.
-fn with_broker_3_down(fetched: &[(i32, i32)]) -> Page {
+/// The timeline at `at_us` of a consumer that fetches each broker, partition and offset in `fetched`.
+/// Broker 3 leads t-0 and follows t-1, whose high watermark is 5. It stops at once, and `change`
+/// happens 3 seconds later. At 6 seconds, the high watermark has advanced.
+fn with_broker_3_down(fetched: &[(i32, i32, i64)], change: fn(&mut Snapshot), at_us: u64) -> Value {
     let text =
         "{version: 1, title: t, topics: {t: {replicas: [[3, 1], [1, 3], [1, 2]]}}, steps: [heal]}";
     let (mut snapshot, mut recording) = (simulate(text).snapshot(false), Recording::default());
     recording.follow_journal(Journal::new(Default::default));
+    set_log(&mut snapshot, 5, 5);
     recording.snapshot(0, &snapshot);
-    let fetch = |recording: &mut Recording, at_us: u64, node: i32, partition: i32| {
-        let entry = json!({ "event": "request", "api": "Fetch", "at_us": at_us, "client_id": "app",
-            "node": node, "connection": node, "partitions": [{ "topic": "t", "partition": partition }] });
+    for (node, partition, offset) in fetched {
+        let partitions = json!([{ "topic": "t", "partition": partition, "offset": offset }]);
+        let entry = json!({ "event": "request", "api": "Fetch", "at_us": 0, "client_id": "app",
+            "node": node, "connection": node, "partitions": partitions });
         recording.clients.timelines.add(&serde_json::from_value(entry).unwrap());
-    };
-    for (node, partition) in fetched {
-        fetch(&mut recording, 0, *node, *partition);
     }
-    snapshot.nodes.iter_mut().find(|node| node.id == 3).unwrap().state = State::Down;
-    recording.snapshot(10, &snapshot);
-    recording.read_journal();
-    let (node, partition) = fetched[fetched.len() - 1];
-    fetch(&mut recording, 500_000, node, partition);
-    snapshot.topics[0].partitions[1].isr = vec![1];
-    recording.snapshot(3_000_010, &snapshot);
-    recording.read_journal();
+    let stop = |snapshot: &mut Snapshot| snapshot.nodes[2].state = State::Down;
+    let advance = |snapshot: &mut Snapshot| set_log(snapshot, 6, 6);
+    for (at_us, change) in [(10, stop as fn(&mut _)), (3_000_010, change), (6_000_010, advance)] {
+        change(&mut snapshot);
+        recording.snapshot(at_us, &snapshot);
+        recording.read_journal();
+    }
     recording.advance(9_000_000);
-    show(recording, &Calls::default())
+    show(recording, &Calls::default()).call("clients", json!({ "at_us": at_us }))["clients"][0]
+        .take()
+}
+
+/// Sets the offsets of the leader of t-1.
+fn set_log(snapshot: &mut Snapshot, high_watermark: i64, log_end: i64) {
+    let leader = &mut snapshot.topics[0].partitions[1].replicas[0];
+    (leader.high_watermark, leader.log_end) = (Some(high_watermark), Some(log_end));
 }
 
 #[test]
-fn a_consumer_is_stalled_while_a_stopped_follower_is_in_the_isr() {
-    let client = |fetched: &[(i32, i32)], at_us: u64| {
-        with_broker_3_down(fetched).call("clients", json!({ "at_us": at_us }))["clients"][0].take()
-    };
+fn a_stopped_follower_stalls_the_consumers_at_the_high_watermark() {
     for (fetched, status) in [
-        (&[(3, 0), (1, 2), (1, 1)][..], "Stalled for 2.0 s: broker 3 stopped (affects t-0, t-1)"),
-        (&[(1, 2), (1, 1)], "Stalled for 2.0 s: broker 3 stopped (affects t-1)"),
-        (&[(1, 2)], "Nothing has happened yet"),
+        (&[(3, 0, 0), (1, 1, 5), (1, 2, 0)][..], "broker 3 stopped (affects t-0, t-1)"),
+        (&[(1, 1, 5), (1, 2, 0)], "broker 3 stopped (affects t-1)"),
     ] {
-        assert_eq!(client(fetched, 2_000_010)["status"]["text"], status);
+        let client = with_broker_3_down(fetched, |_| {}, 2_000_010);
+        assert_eq!(client["status"]["text"], format!("Stalled for 2.0 s: {status}"));
     }
-    let recovered = client(&[(1, 1)], 9_000_000);
-    assert_eq!(recovered["status"]["text"], "Working again");
-    let stall = "Stalled for 3.0 s: broker 3 stopped (affects t-1)";
-    assert_eq!(column(&recovered["items"], "text"), json!([stall]));
+    for unaffected in [(1, 2, 0), (1, 1, 4)] {
+        let client = with_broker_3_down(&[unaffected], |_| {}, 2_000_010);
+        assert_eq!(client["status"]["state"], "idle", "{unaffected:?}");
+    }
+}
+
+#[test]
+fn a_consumers_stall_outlasts_a_followers_outage_while_records_are_uncommitted() {
+    fn shrink(snapshot: &mut Snapshot) {
+        snapshot.topics[0].partitions[1].isr = vec![1];
+    }
+    fn shrink_below_min_isr(snapshot: &mut Snapshot) {
+        shrink(snapshot);
+        set_log(snapshot, 5, 6);
+    }
+    fn restart(snapshot: &mut Snapshot) {
+        snapshot.nodes[2].state = State::Running;
+        set_log(snapshot, 5, 6);
+    }
+    for (change, seconds) in [(shrink as fn(&mut _), 3), (shrink_below_min_isr, 6), (restart, 6)] {
+        let client = with_broker_3_down(&[(1, 1, 5)], change, 9_000_000);
+        let stall = format!("Stalled for {seconds}.0 s: broker 3 stopped (affects t-1)");
+        assert_eq!(column(&client["items"], "text"), json!([stall]));
+        assert_eq!(client["status"]["text"], "Working again");
+    }
 }
 
 #[test]

@@ -5,7 +5,8 @@ pub use crate::journal::history::*;
 pub use crate::journal::senders::{
     MAIN_SERVICE, add_change, identify_senders, open_connections, sender,
 };
-use crate::journal::timeline::Timelines;
+pub use crate::journal::timeline::waits::{LeaderState, Leaders};
+use crate::journal::timeline::{Timelines, View};
 pub use crate::snapshot::assemble::{assemble_reports, describe_tier_fault};
 use crate::{ClientFaultTable, CommittedRead, Driver, Engine, Error};
 use broker::core::client_faults::Verdict;
@@ -16,14 +17,14 @@ pub fn decide(table: &ClientFaultTable, id: u64, sender: &Sender) -> Verdict {
     table.decide_for(id, sender)
 }
 
-/// Records whether a follower in the ISR of `id` is stopped or frozen, which stalls its consumers.
-pub fn set_follower_outage(
-    lanes: &mut Timelines,
-    at_us: u64,
-    id: &PartitionId,
-    cause: Option<&str>,
-) {
-    lanes.set_follower_outage(at_us, id, cause);
+/// Begins and ends the stalls of consumers that wait for a high watermark.
+pub fn set_leaders(timelines: &mut Timelines, at_us: u64, leaders: Leaders<'_>) {
+    timelines.set_leaders(at_us, leaders);
+}
+
+/// Gives a view the wall-clock time from which its times count.
+pub fn set_origin(view: &mut View, unix_us: Option<u64>) {
+    view.origin_unix_us = unix_us;
 }
 
 /// Like [`Engine::read_committed`], but reads only what one Fetch returns: a few megabytes.

@@ -8,9 +8,9 @@ use super::fact::{Fact, Kind, STALL_US, fold};
 use super::sentences::{self, group, name, offsets, records};
 use super::share;
 use super::view::Role;
-use super::waits::{MAX_TRACKED, PartitionWaits, RECENT_US, Wait};
+use super::waits::{Leaders, MAX_TRACKED, PartitionWaits, RECENT_US, Wait};
 use crate::NodeId;
-use crate::journal::history::{Batch, BatchState, Batches, Call, Part, PartitionId};
+use crate::journal::history::{Batch, BatchState, Batches, Call, Part};
 use crate::journal::{Delivery, Entry, ProgramChange, Request, ShareRecords, has_failed};
 use crate::text::quote;
 
@@ -133,10 +133,9 @@ impl Lane {
         }
     }
 
-    pub(super) fn on_high_watermark(&mut self, at_us: u64, id: &PartitionId, cause: Option<&str>) {
-        let cause = cause.filter(|_| !self.is_scripted);
-        if let Some(stall) = self.partitions.on_high_watermark(at_us, id, cause) {
-            self.push(stall);
+    pub(super) fn on_leaders(&mut self, at_us: u64, leaders: Leaders<'_>) {
+        if !self.is_scripted {
+            self.partitions.on_leaders(at_us, leaders).into_iter().for_each(|it| self.push(it));
         }
     }
 

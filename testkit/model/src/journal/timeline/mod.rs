@@ -29,14 +29,15 @@ mod share;
 #[cfg(test)]
 mod tests;
 mod view;
-mod waits;
+pub(crate) mod waits;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 pub use self::fact::{Kind, Tone};
 use self::lane::{Identity, Lane, name_of};
 pub use self::view::{Client, Item, Mark, MarkKind, Role, State, Status, View};
-use super::history::{Call, PartitionId, TransactionState::Open, Transactions};
+use self::waits::Leaders;
+use super::history::{Call, TransactionState::Open, Transactions};
 use super::{Delivery, Entry, Event, has_failed};
 use crate::NodeId;
 use crate::text::quote;
@@ -93,13 +94,8 @@ impl Timelines {
         self.lanes.iter_mut().for_each(|lane| lane.on_outage(at_us, node, what));
     }
 
-    pub(crate) fn set_follower_outage(
-        &mut self,
-        at_us: u64,
-        id: &PartitionId,
-        cause: Option<&str>,
-    ) {
-        self.lanes.iter_mut().for_each(|lane| lane.on_high_watermark(at_us, id, cause));
+    pub(crate) fn set_leaders(&mut self, at_us: u64, leaders: Leaders<'_>) {
+        self.lanes.iter_mut().for_each(|lane| lane.on_leaders(at_us, leaders));
     }
 
     /// Records that a frozen broker runs again. The journal does not show the empty polls that it

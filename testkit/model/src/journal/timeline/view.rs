@@ -35,7 +35,7 @@ pub struct View {
     pub omissions: Vec<String>,
     /// The wall-clock time from which the other times count, if there is one.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub origin_unix_us: Option<u64>,
+    pub(crate) origin_unix_us: Option<u64>,
 }
 
 /// What a client does.

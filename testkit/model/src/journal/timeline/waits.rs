@@ -78,11 +78,35 @@ struct Used {
     used_us: u64,
     is_fetched: bool,
     wait: Option<Wait>,
-    /// The wait for the high watermark, during which fetches succeed but find nothing new.
-    high_watermark_wait: Option<Wait>,
+    fetch_offset: Option<i64>,
+    /// The high watermark at which its fetches find nothing new, and the wait for that to advance.
+    held_at: Option<(i64, Wait)>,
 }
 
+/// What a partition's leader has, which a consumer's own requests do not show.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct LeaderState {
+    high_watermark: i64,
+    log_end: i64,
+    outage: Option<String>,
+}
+
+impl LeaderState {
+    /// `outage` describes a follower in the ISR that is stopped or frozen.
+    pub fn new(high_watermark: i64, log_end: i64, outage: Option<String>) -> Self {
+        Self { high_watermark, log_end, outage }
+    }
+}
+
+/// Looks up the state of a partition's leader.
+pub type Leaders<'a> = &'a dyn Fn(&PartitionId) -> Option<LeaderState>;
+
 impl Used {
+    fn waits(&self) -> impl Iterator<Item = &Wait> {
+        self.wait.iter().chain(self.held_at.as_ref().map(|(_, wait)| wait))
+    }
+
     fn begin_wait(&mut self, id: &PartitionId, since_us: u64, cause: &str) {
         self.wait.get_or_insert_with(|| Wait::for_partition(id, since_us, cause, self.is_fetched));
     }
@@ -95,7 +119,7 @@ pub(super) struct PartitionWaits(BTreeMap<(String, i32), Used>);
 
 impl PartitionWaits {
     pub(super) fn open(&self) -> impl Iterator<Item = &Wait> {
-        self.0.values().flat_map(|used| used.wait.iter().chain(&used.high_watermark_wait))
+        self.0.values().flat_map(Used::waits)
     }
 
     pub(super) fn on_outage(&mut self, at_us: u64, node: NodeId, cause: &str) {
@@ -106,17 +130,24 @@ impl PartitionWaits {
         }
     }
 
-    /// `cause` is why the high watermark of `id` stands still, if it does.
-    pub(super) fn on_high_watermark(
-        &mut self,
-        at_us: u64,
-        id: &PartitionId,
-        cause: Option<&str>,
-    ) -> Option<Fact> {
-        let wait = &mut self.0.get_mut(id).filter(|used| used.is_fetched)?.high_watermark_wait;
-        let Some(cause) = cause else { return wait.take()?.end(at_us) };
-        wait.get_or_insert_with(|| Wait::for_partition(id, at_us, cause, true));
-        None
+    /// A follower's outage stalls a consumer that has reached the high watermark. The stall
+    /// outlasts the outage for as long as uncommitted records stay behind that same high watermark.
+    pub(super) fn on_leaders(&mut self, at_us: u64, leaders: Leaders<'_>) -> Vec<Fact> {
+        let mut stalls = Vec::new();
+        for (id, used) in self.0.iter_mut().filter(|(_, used)| used.is_fetched) {
+            let leader = leaders(id).filter(|it| used.fetch_offset >= Some(it.high_watermark));
+            let is_held = |offset: i64| {
+                let same = leader.as_ref().filter(|it| it.high_watermark == offset);
+                same.is_some_and(|it| it.outage.is_some() || it.log_end > offset)
+            };
+            let ended = used.held_at.take_if(|(offset, _)| !is_held(*offset));
+            stalls.extend(ended.and_then(|(_, wait)| wait.end(at_us)));
+            if let Some(LeaderState { high_watermark, outage: Some(cause), .. }) = leader {
+                let begin = || (high_watermark, Wait::for_partition(id, at_us, &cause, true));
+                used.held_at.get_or_insert_with(begin);
+            }
+        }
+        stalls
     }
 
     /// Ends the waits of the fetch session on `node`, whose responses list only what changed.
@@ -162,6 +193,7 @@ impl PartitionWaits {
             } else {
                 continue;
             }
+            used.fetch_offset = part.partition.offset.or(used.fetch_offset);
             let has_moved = part.error() == Some(ErrorCode::NotLeaderOrFollower);
             (used.node, used.used_us, used.is_fetched) =
                 (request.entry.node.filter(|_| !has_moved), at_us, is_fetch);
@@ -184,8 +216,7 @@ impl PartitionWaits {
         let mut stalls = Vec::new();
         self.0.retain(|(topic, index), used| {
             let is_kept = kept(topic, *index);
-            let waits = used.wait.iter().chain(&used.high_watermark_wait);
-            let ended = waits.filter(|wait| !is_kept && wait.needs_fetch);
+            let ended = used.waits().filter(|wait| !is_kept && wait.needs_fetch);
             stalls.extend(ended.filter_map(|wait| wait.end(at_us)));
             is_kept
         });
