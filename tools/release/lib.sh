@@ -8,7 +8,7 @@ fail() {
     exit 1
 }
 
-# Sets $binary to the absolute path of HIGHWATER_BINARY, or else of a new release build.
+# Sets $binary to the absolute path of HIGHWATER_BINARY, or else of a new distribution build.
 find_or_build_binary() {
     binary=${HIGHWATER_BINARY:-}
     if [ -n "$binary" ]; then
@@ -18,8 +18,8 @@ find_or_build_binary() {
         "$root/docker/prebuild" >&2
         binary=$root/target/docker/highwater
     else
-        (cd "$root" && cargo build --release --locked >&2)
-        binary=${CARGO_TARGET_DIR:-$root/target}/release/highwater
+        (cd "$root" && cargo build --profile distribution --locked >&2)
+        binary=${CARGO_TARGET_DIR:-$root/target}/distribution/highwater
     fi
     [[ $binary == /* ]] || binary=$PWD/$binary
 }
