@@ -270,14 +270,13 @@ impl ControllerState {
         let (checked, code) = match resource.kind {
             ConfigResourceType::Topic => {
                 let layers = self.config_layers();
-                let checked = validate_topic_configs(after, &layers.borrow())
-                    .and_then(|()| check_disabling(before, after, &layers.borrow()));
+                let checked = validate_topic_configs(after, &layers)
+                    .and_then(|()| check_disabling(before, after, &layers));
                 (checked, ErrorCode::InvalidConfig)
             }
-            ConfigResourceType::Group => (
-                validate_group_configs(after, &self.config_layers().borrow()),
-                ErrorCode::InvalidConfig,
-            ),
+            ConfigResourceType::Group => {
+                (validate_group_configs(after, &self.config_layers()), ErrorCode::InvalidConfig)
+            }
             ConfigResourceType::ClientMetrics => {
                 let checked = validate_client_metrics_configs(after);
                 let is_invalid = matches!(checked, Err(ConfigError::Invalid { .. }));

@@ -136,7 +136,7 @@ impl ControllerState {
     fn topic_value(&self, topic: TopicId, key: &str) -> Option<ConfigValue> {
         let name = self.image.topic_name(topic)?;
         let own = self.image.configs(&ConfigResource::topic(Arc::clone(name)));
-        self.config_layers().borrow().topic_value(key, own)
+        self.config_layers().topic_value(key, own)
     }
 
     pub(super) fn on_elect_leaders(

@@ -358,28 +358,11 @@ impl ControllerState {
     }
 
     /// The broker-level layers that topic configs fall back to.
-    fn config_layers(&self) -> Layers {
-        Layers {
-            broker: self.image.configs.get(&ConfigResource::broker(self.config.node_id)).cloned(),
-            default: self.image.configs.get(&ConfigResource::default_broker()).cloned(),
-            properties: self.config.properties.clone(),
-        }
-    }
-}
-
-/// Owned config layers, which do not borrow the state.
-struct Layers {
-    broker: Option<Arc<crate::image::ConfigMap>>,
-    default: Option<Arc<crate::image::ConfigMap>>,
-    properties: std::collections::BTreeMap<String, String>,
-}
-
-impl Layers {
-    fn borrow(&self) -> ConfigLayers<'_> {
+    fn config_layers(&self) -> ConfigLayers<'_> {
         ConfigLayers {
-            dynamic_broker: self.broker.as_deref(),
-            dynamic_default: self.default.as_deref(),
-            static_broker: Some(&self.properties),
+            dynamic_broker: self.image.configs(&ConfigResource::broker(self.config.node_id)),
+            dynamic_default: self.image.configs(&ConfigResource::default_broker()),
+            static_broker: Some(&self.config.properties),
         }
     }
 }

@@ -194,7 +194,7 @@ impl ControllerState {
                 format!("Null value not supported for topic configs: {keys}"),
             ));
         }
-        validate_topic_configs(&configs, &self.config_layers().borrow())
+        validate_topic_configs(&configs, &self.config_layers())
             .map_err(|error| ApiError::new(ErrorCode::InvalidConfig, error.to_string()))?;
         Ok(configs)
     }
@@ -364,7 +364,6 @@ impl ControllerState {
 
     fn effective_configs(&self, own: &ConfigMap) -> Vec<CreatableTopicConfigs> {
         let layers = self.config_layers();
-        let layers = layers.borrow();
         let shown = ConfigCatalogue::topic()
             .iter()
             .filter(|def| !def.internal || own.contains_key(def.name));

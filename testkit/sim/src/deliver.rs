@@ -40,7 +40,11 @@ impl Simulation {
         }
         if is_current && node.busy_until > self.time.now() {
             let until = node.busy_until;
-            self.schedule(until, WorldEvent::Node { node: id, life, event });
+            let later = match event {
+                NodeEvent::Message(it) => WorldEvent::Node { node: id, life, envelope: it.into() },
+                NodeEvent::Timer => WorldEvent::NodeTimer { node: id, life },
+            };
+            self.schedule(until, later);
             return Ok(());
         }
         let woken = match event {

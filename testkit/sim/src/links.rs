@@ -4,7 +4,7 @@
 //! into the broker, because a fetcher change must take effect before any stale response is applied
 //! (T10).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -52,16 +52,18 @@ pub(super) enum Action {
 /// A broker's pending outputs, in order.
 #[derive(Clone, Default)]
 pub(super) struct Outbox {
-    actions: Arc<Mutex<Vec<Action>>>,
+    actions: Arc<Mutex<VecDeque<Action>>>,
 }
 
 impl Outbox {
     pub(super) fn push(&self, action: Action) {
-        self.actions.lock().push(action);
+        self.actions.lock().push_back(action);
     }
 
-    pub(super) fn take(&self) -> Vec<Action> {
-        std::mem::take(&mut *self.actions.lock())
+    /// Removes the actions that are pending now, one at a time, and keeps their buffer.
+    pub(super) fn take(&self) -> impl Iterator<Item = Action> + use<> {
+        let (actions, count) = (Arc::clone(&self.actions), self.actions.lock().len());
+        (0..count).map_while(move |_| actions.lock().pop_front())
     }
 }
 

@@ -193,9 +193,9 @@ impl Simulation {
         let Some(process) = self.process(id) else {
             return false;
         };
-        let actions = process.outbox.take();
-        let busy = !actions.is_empty();
-        for action in actions {
+        let mut busy = false;
+        for action in process.outbox.take() {
+            busy = true;
             match action {
                 Action::WakeBy(at) => {
                     if let Some(process) = self.process(id) {

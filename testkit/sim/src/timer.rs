@@ -6,7 +6,7 @@ use protocol::NodeId;
 use replication::time::Instant;
 
 use super::node::RunningNode;
-use super::world::{NodeEvent, Simulation, WorldEvent};
+use super::world::{Simulation, WorldEvent};
 
 impl RunningNode {
     /// The broker's next deadline in the absence of input.
@@ -39,6 +39,6 @@ impl Simulation {
         }
         process.timer = Some(next);
         let life = process.life;
-        self.schedule(next, WorldEvent::Node { node: id, life, event: NodeEvent::Timer });
+        self.schedule(next, WorldEvent::NodeTimer { node: id, life });
     }
 }

@@ -43,12 +43,15 @@ pub enum NodeEvent {
     Timer,
 }
 
+/// Messages are boxed because they are large, and the queue moves its values.
 #[derive(Clone, Debug)]
 pub(super) enum WorldEvent {
-    /// An input to one incarnation of a node.
-    Node { node: NodeId, life: u32, event: NodeEvent },
+    /// A message arrives at one incarnation of a node.
+    Node { node: NodeId, life: u32, envelope: Box<SimMessage> },
+    /// The timer of one incarnation of a node fires.
+    NodeTimer { node: NodeId, life: u32 },
     /// A message arrives at a client.
-    Client { client: u32, payload: MessageBody },
+    Client { client: u32, payload: Box<MessageBody> },
     /// A client wakes up.
     ClientTimer { client: u32 },
     /// An RPC's timeout expires.
@@ -82,9 +85,7 @@ pub struct Simulation {
     #[allow(deprecated)]
     pub(super) released: crate::compat::SettingsCache,
     pub(super) time: VirtualTime,
-    /// Events are boxed because they are as large as the largest message, and the map moves its
-    /// values.
-    queue: BTreeMap<(Instant, u64), Box<WorldEvent>>,
+    queue: BTreeMap<(Instant, u64), WorldEvent>,
     sequence: u64,
     pub(super) nodes: BTreeMap<NodeId, SimNode>,
     pub(super) node_ids: Vec<NodeId>,
@@ -263,7 +264,7 @@ impl Simulation {
 
     pub(super) fn schedule(&mut self, at: Instant, event: WorldEvent) {
         self.sequence += 1;
-        self.queue.insert((at.max(self.now()), self.sequence), Box::new(event));
+        self.queue.insert((at.max(self.now()), self.sequence), event);
     }
 
     /// Emits a trace event on behalf of a node's host.
@@ -293,9 +294,14 @@ impl Simulation {
             bail!("message storm at {:?} with {event:?}; {}", at.0, self.describe());
         }
         self.mix_in(&event);
-        match *event {
-            WorldEvent::Node { node, life, event } => self.on_node_event(node, life, event)?,
-            WorldEvent::Client { client, payload } => self.on_client_message(client, payload),
+        match event {
+            WorldEvent::Node { node, life, envelope } => {
+                self.on_node_event(node, life, NodeEvent::Message(*envelope))?;
+            }
+            WorldEvent::NodeTimer { node, life } => {
+                self.on_node_event(node, life, NodeEvent::Timer)?;
+            }
+            WorldEvent::Client { client, payload } => self.on_client_message(client, *payload),
             WorldEvent::ClientTimer { client } => self.wake_client(client),
             WorldEvent::RpcTimeout(rpc) => self.on_rpc_timeout(rpc)?,
         }
@@ -344,9 +350,9 @@ impl Simulation {
         };
         mix(self.time.now().0.as_micros() as u64);
         match event {
-            WorldEvent::Node { node, life, event } => {
+            WorldEvent::Node { node, life, .. } | WorldEvent::NodeTimer { node, life } => {
                 mix(u64::from(node.get().unsigned_abs()) << 8 | u64::from(*life));
-                if let NodeEvent::Message(envelope) = event {
+                if let WorldEvent::Node { envelope, .. } = event {
                     mix(kind_word(envelope));
                 }
             }
@@ -445,9 +451,11 @@ impl Simulation {
         let event = match envelope.to {
             Address::Node(node) => {
                 let life = self.nodes.get(&node).map_or(0, |node| node.incarnation);
-                WorldEvent::Node { node, life, event: NodeEvent::Message(envelope) }
+                WorldEvent::Node { node, life, envelope: Box::new(envelope) }
             }
-            Address::Client(client) => WorldEvent::Client { client, payload: envelope.payload },
+            Address::Client(client) => {
+                WorldEvent::Client { client, payload: Box::new(envelope.payload) }
+            }
         };
         self.schedule(at, event);
     }
