@@ -9,6 +9,9 @@ ARG BINARY=build
 ARG BASE=debian:bookworm-slim
 
 FROM rust:1-slim-bookworm AS build
+# --build-arg PGO=yes adds profile-guided optimization, which compiles everything twice.
+ARG PGO=no
+RUN [ "$PGO" != yes ] || rustup component add llvm-tools
 WORKDIR /source
 COPY . .
 RUN docker/prebuild /out

@@ -15,7 +15,7 @@ jobs:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15]
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 60
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@v5
         with:
@@ -28,6 +28,7 @@ jobs:
           [ "$GITHUB_REF_NAME" = "v$version" ] || fail "the tag must be v$version, as in Cargo.toml"
       - uses: dtolnay/rust-toolchain@stable
         with:
+          components: llvm-tools
           targets: wasm32-unknown-unknown
       - uses: actions/setup-python@v6
         with:
@@ -47,7 +48,7 @@ jobs:
       - name: Build one binary for the archive and the packages
         run: |
           source tools/release/lib.sh
-          find_or_build_binary
+          PGO=yes find_or_build_binary
           echo "HIGHWATER_BINARY=$binary" >>"$GITHUB_ENV"
       - run: tools/release/test
       - run: tools/release/packages

@@ -19,7 +19,7 @@ jobs:
           - { runner: ubuntu-24.04, arch: amd64 }
           - { runner: ubuntu-24.04-arm, arch: arm64 }
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 60
+    timeout-minutes: 120
     env:
       ARCH: ${{ matrix.arch }}
     steps:
@@ -29,7 +29,7 @@ jobs:
       - name: Build both targets from one compilation
         run: |
           for target in minimal compatible; do
-            docker build --target "$target" --tag "highwater:$target" \
+            docker build --build-arg PGO=yes --target "$target" --tag "highwater:$target" \
               --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" .
           done
       - name: Check that they run

@@ -13,13 +13,10 @@ find_or_build_binary() {
     binary=${HIGHWATER_BINARY:-}
     if [ -n "$binary" ]; then
         [ -f "$binary" ] || fail "HIGHWATER_BINARY is not a file: $binary"
-    elif [ "$(uname -s)" = Linux ]; then
-        # The static binary of the images, so that it runs on any distribution.
+    else
+        # On Linux it is the static binary of the images, so that it runs on any distribution.
         "$root/docker/prebuild" >&2
         binary=$root/target/docker/highwater
-    else
-        (cd "$root" && cargo build --profile distribution --locked >&2)
-        binary=${CARGO_TARGET_DIR:-$root/target}/distribution/highwater
     fi
     [[ $binary == /* ]] || binary=$PWD/$binary
 }
