@@ -26,7 +26,7 @@ PROGRAMS = {
 
 
 class PrebuildTest(unittest.TestCase):
-    def setUp(self):
+    def setUp(self) -> None:
         self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
         for name, text in PROGRAMS.items():
             path = self.root / name
@@ -38,7 +38,7 @@ class PrebuildTest(unittest.TestCase):
         shutil.copy(Path(__file__).parents[2] / "docker/prebuild", self.root / "docker")
         (self.root / "source").write_text("first")
 
-    def prebuild(self, status=0, **variables):
+    def prebuild(self, status: int = 0, **variables: str) -> tuple[list[str], str]:
         """Returns the steps and the messages."""
         steps = self.root / "steps"
         steps.write_text("")
@@ -52,10 +52,10 @@ class PrebuildTest(unittest.TestCase):
         self.assertEqual(done.returncode, status, done.stderr)
         return steps.read_text().split(), done.stderr
 
-    def packaged(self):
+    def packaged(self) -> str:
         return (self.root / "target/docker/highwater").read_text().strip()
 
-    def test_the_profile_is_kept_until_the_binary_or_the_training_changes(self):
+    def test_the_profile_is_kept_until_the_binary_or_the_training_changes(self) -> None:
         self.assertEqual(self.prebuild()[0], ["instrument", "train", "optimize"])
         self.assertEqual(self.packaged(), "optimize first")
         self.assertEqual(self.prebuild()[0], ["instrument", "optimize"])
@@ -64,20 +64,20 @@ class PrebuildTest(unittest.TestCase):
                 file.write("# changed")
             self.assertIn("train", self.prebuild()[0], changed)
 
-    def test_a_failed_training_is_repeated_and_packages_nothing(self):
+    def test_a_failed_training_is_repeated_and_packages_nothing(self) -> None:
         self.prebuild()
         (self.root / "source").write_text("second")
         (self.root / "broken").touch()
         for _ in range(2):
-            self.assertEqual(self.prebuild(status=1)[0], ["instrument", "train"])
+            self.assertEqual(self.prebuild(1)[0], ["instrument", "train"])
         self.assertEqual(self.packaged(), "optimize first")
 
-    def test_a_build_without_a_profile_says_why_and_fails_if_one_is_required(self):
-        def check(reason, **variables):
-            steps, messages = self.prebuild(**variables)
+    def test_a_build_without_a_profile_says_why_and_fails_if_one_is_required(self) -> None:
+        def check(reason: str, **variables: str) -> None:
+            steps, messages = self.prebuild(0, **variables)
             self.assertEqual((steps, self.packaged()), (["plain"], "plain first"))
             self.assertIn(reason, messages)
-            steps, messages = self.prebuild(status=1, PGO="yes", **variables)
+            steps, messages = self.prebuild(1, PGO="yes", **variables)
             self.assertEqual(steps, [])
             self.assertIn(reason, messages)
 
@@ -86,6 +86,6 @@ class PrebuildTest(unittest.TestCase):
         (self.root / "sysroot/bin/llvm-profdata").unlink()
         check("rustup component add llvm-tools")
 
-    def test_pgo_is_yes_or_no(self):
+    def test_pgo_is_yes_or_no(self) -> None:
         self.assertEqual(self.prebuild(PGO="no")[0], ["plain"])
-        self.assertIn("PGO must be yes or no, not '1'", self.prebuild(status=1, PGO="1")[1])
+        self.assertIn("PGO must be yes or no, not '1'", self.prebuild(1, PGO="1")[1])
