@@ -1,5 +1,6 @@
 //! Faults of the remote tier, and the checks of a log that is partly in it.
 
+use protocol::{NodeId, Offset, TopicPartition, Uuid};
 use serde_json::{Value, json};
 use testkit::model::ErrorKind;
 use testkit::sim::SimSetup;
@@ -179,4 +180,8 @@ fn r04_a_replica_that_missed_a_tombstone_starts_from_the_tier_without_the_delete
     for (key, values) in [("k", json!([])), ("j", json!(["kept"]))] {
         sim.ok(json!({ "consume": { "topic": "t", "key": key, "values": values } }));
     }
+    // Whoever copies this log later must learn that it lacks a tombstone (T13).
+    let replicas = &sim.0.node(NodeId(3)).running().unwrap().broker.replicas;
+    let partition = replicas.partition(&TopicPartition::new("t", 0), Uuid::ZERO).unwrap();
+    assert!(partition.lock().log.removal_offset() > Offset(1));
 }
