@@ -180,8 +180,14 @@ fn r04_a_replica_that_missed_a_tombstone_starts_from_the_tier_without_the_delete
     for (key, values) in [("k", json!([])), ("j", json!(["kept"]))] {
         sim.ok(json!({ "consume": { "topic": "t", "key": key, "values": values } }));
     }
-    // Whoever copies this log later must learn that it lacks a tombstone (T13).
-    let replicas = &sim.0.node(NodeId(3)).running().unwrap().broker.replicas;
+
+    // A replica that removed the tombstone itself keeps its removal offset in a log from the tier.
+    sim.ok(json!({ "stop": 2 }));
+    let last = sim.ok(json!({ "produce": { "topic": "t", "values": ["new"] } })).offset.unwrap();
+    sim.ok(json!({ "wait": { "topic": "t", "min_local_log_start": last + 1 } }));
+    sim.ok(json!({ "start": 2 }));
+    sim.ok(json!({ "wait": { "topic": "t", "isr": [1, 2, 3] } }));
+    let replicas = &sim.0.node(NodeId(2)).running().unwrap().broker.replicas;
     let partition = replicas.partition(&TopicPartition::new("t", 0), Uuid::ZERO).unwrap();
-    assert!(partition.lock().log.removal_offset() > Offset(1));
+    assert_eq!(partition.lock().log.removal_offset(), Offset(2));
 }
