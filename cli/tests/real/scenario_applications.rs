@@ -163,7 +163,9 @@ fn a_workload_that_waits_for_a_service_in_a_crash_loop_has_failed() {
 fn a_program_that_signals_do_not_reach_gets_no_verdict() {
     let _permit = permit::heavy();
     let project = project("steps: [produce: {topic: in, values: [a, b]}]");
-    let service = "a=setsid -w sh -c '@get in g | put out'";
+    // It ends with its parent. Otherwise it would write to the next cluster that gets these ports.
+    let service = "a=setsid -w sh -c '{ while kill -0 $PPID; do sleep 0.05; done; kill -9 0; } \
+        >/dev/null 2>&1 & @get in g | put out'";
     let printed = run(&project, "explore a.yaml --jobs 1 --runs 5", &[("--service", service)], 2);
     assert_contains(&printed, &["cannot be crashed", "No verdict", "signals do not reach"]);
 }
