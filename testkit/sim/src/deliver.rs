@@ -1,6 +1,7 @@
 //! Delivers events to a node: requests go to the broker or controller, responses to the component
 //! waiting for them. `settle.rs` runs the resulting work.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -22,6 +23,11 @@ use super::world::{NodeEvent, Purpose, Rpc, Simulation, WorldEvent};
 
 /// Maximum time a controller delays a metadata read that has no new records.
 pub(super) const READ_WAIT: Duration = Duration::from_millis(300);
+
+thread_local! {
+    /// One for each thread, so that parallel runs share no reference count.
+    static LISTENER_NAME: Arc<str> = LISTENER.into();
+}
 
 impl Simulation {
     /// A node's process, if it is running.
@@ -143,10 +149,10 @@ impl Simulation {
     pub(super) fn on_request(&mut self, id: NodeId, from: Address, rpc: u64, request: RpcRequest) {
         let now = self.nodes[&id].clock.read();
         let is_broker = self.nodes[&id].is_broker();
-        let client_id = match from {
+        let client_id = matches!(request, RpcRequest::Kafka { .. }).then(|| match from {
             Address::Node(_) if self.journal.is_some() => INTERNAL_CLIENT_ID.to_owned(),
             _ => self.client_faults.client_id(from, rpc),
-        };
+        });
         let connection = self.share_connections.id(rpc);
         if let RpcRequest::Kafka { body, .. } = &request {
             self.observe_delete_records(body);
@@ -167,8 +173,8 @@ impl Simulation {
                 }
                 let context = CallContext {
                     api_version: version,
-                    client_id: Some(client_id),
-                    listener: LISTENER.into(),
+                    client_id,
+                    listener: LISTENER_NAME.with(Arc::clone),
                     peer: "127.0.0.1".into(),
                     request_bytes: 0,
                     meter: None,

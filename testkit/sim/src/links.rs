@@ -60,8 +60,8 @@ impl Outbox {
         self.actions.lock().push_back(action);
     }
 
-    /// Removes the actions that are pending now, one at a time, and keeps their buffer.
-    pub(super) fn take(&self) -> impl Iterator<Item = Action> + use<> {
+    /// The actions that are pending now. Each stays until it is yielded, and their buffer is kept.
+    pub(super) fn pop_each(&self) -> impl Iterator<Item = Action> + use<> {
         let (actions, count) = (Arc::clone(&self.actions), self.actions.lock().len());
         (0..count).map_while(move |_| actions.lock().pop_front())
     }

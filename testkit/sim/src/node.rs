@@ -371,6 +371,6 @@ pub(super) fn raft_envelope(from: NodeId, to: NodeId, message: Bytes) -> SimMess
 impl Drop for RunningNode {
     fn drop(&mut self) {
         self.broker.drop_pending_requests();
-        self.outbox.take().for_each(drop);
+        self.outbox.pop_each().for_each(drop);
     }
 }

@@ -260,13 +260,14 @@ impl Simulation {
             wall_clock_ms: self.observer.clocks.get(&id).copied().unwrap_or(i64::MAX),
             is_last_word: false,
         };
+        let old = self.observer.seen.get_mut(&key).map(|seen| &mut seen.facts);
         let seen = Seen {
             partition: partition.clone(),
             local_start,
             log_end: facts.log_end,
             segments,
             swaps,
-            facts: facts.clone(),
+            facts: old.map_or_else(|| facts.clone(), |old| clone_reusing(&facts, old)),
         };
         self.observer.seen.insert(key, seen);
         if let Some(attainable) = attainable {
@@ -433,6 +434,20 @@ pub(super) fn facts_of(replica: &Replica) -> ReplicaFacts {
     }
 }
 
+/// Clones `facts`, but takes the collections that have not changed out of `old`.
+fn clone_reusing(facts: &ReplicaFacts, old: &mut ReplicaFacts) -> ReplicaFacts {
+    fn reuse<T: Clone + Default + PartialEq>(new: &T, old: &mut T) -> T {
+        if new == old { std::mem::take(old) } else { new.clone() }
+    }
+    ReplicaFacts {
+        effective_isr: reuse(&facts.effective_isr, &mut old.effective_isr),
+        maximal_isr: reuse(&facts.maximal_isr, &mut old.maximal_isr),
+        epochs: reuse(&facts.epochs, &mut old.epochs),
+        sources: reuse(&facts.sources, &mut old.sources),
+        ..*facts
+    }
+}
+
 /// The high watermark that the leader's view of its ISR allows. Returns `None` below
 /// `min.insync.replicas`, or if a caught-up replica outside the ISR may still hold it back.
 fn attainable(replica: &Replica, now: Instant) -> Option<Offset> {
@@ -443,9 +458,9 @@ fn attainable(replica: &Replica, now: Instant) -> Option<Offset> {
         return None;
     }
     let limit = state.settings().replica_lag_time_max;
-    let mut attainable = log_end;
+    let (maximal, mut attainable) = (isr.maximal(), log_end);
     for (id, follower) in state.followers() {
-        if isr.maximal().contains(&id) {
+        if maximal.contains(&id) {
             attainable = attainable.min(follower.log_end.offset);
         } else if follower.is_caught_up(log_end, now, limit) {
             return None;
@@ -472,7 +487,12 @@ fn read_batches(replica: &Replica, from: Offset) -> Result<(Vec<BatchEntry>, Vec
 /// Appends the batches in `bytes` to `found`, and their sizes to `sizes`.
 fn parse_batches(bytes: Bytes, found: &mut Vec<BatchEntry>, sizes: &mut Vec<usize>) -> Result<()> {
     let mut buffer = ReadBuffer::default();
-    for batch in Batches::new(bytes) {
+    // Only the records of a compressed batch lie elsewhere.
+    let share = |part: &[u8]| match bytes.as_ptr_range().contains(&part.as_ptr()) {
+        true => bytes.slice_ref(part),
+        false => Bytes::copy_from_slice(part),
+    };
+    for batch in Batches::new(bytes.clone()) {
         let batch = batch?;
         let view = batch.view();
         let crc = original_checksum(&view)?;
@@ -493,8 +513,8 @@ fn parse_batches(bytes: Bytes, found: &mut Vec<BatchEntry>, sizes: &mut Vec<usiz
             records.push(RecordEntry {
                 offset: record.offset,
                 timestamp_ms: record.timestamp,
-                key: key.map(Bytes::copy_from_slice),
-                value: record.value.map(Bytes::copy_from_slice),
+                key: key.map(share),
+                value: record.value.map(share),
             });
         }
         sizes.push(header.size_in_bytes());

@@ -194,7 +194,7 @@ impl Simulation {
             return false;
         };
         let mut busy = false;
-        for action in process.outbox.take() {
+        for action in process.outbox.pop_each() {
             busy = true;
             match action {
                 Action::WakeBy(at) => {

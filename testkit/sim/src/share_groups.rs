@@ -2,10 +2,13 @@
 //! the state of their leaders and coordinators.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use broker::core::internal_topics::{GROUP_TOPIC, SHARE_STATE_TOPIC, partition_of};
+use broker::core::share::SharePartitionView;
 use controller::LeaderRecoveryState;
 use coordinator::share_state::{SharePartitionKey, StateSummary};
 use protocol::{LeaderEpoch, NodeId, Offset, RequestBody, ResponseBody, TopicId, TopicIdPartition};
@@ -22,16 +25,16 @@ const CONFIG_TIMEOUT: Duration = Duration::from_secs(10);
 const FINAL_EPOCH: i32 = -1;
 
 /// An observation, with its group and partition.
-type Observation = (String, TopicIdPartition, ShareEvent);
+type Observation = (Arc<str>, TopicIdPartition, ShareEvent);
 
 /// State carried between observations. It is empty in a run without share groups.
 #[derive(Debug, Default)]
 pub(super) struct ShareObserver {
     /// The partitions of each checked group.
-    groups: BTreeMap<String, Vec<TopicIdPartition>>,
+    groups: BTreeMap<Arc<str>, Vec<TopicIdPartition>>,
     /// This step's responses. They are checked once the step's changes to the logs are known.
     responses: Vec<Observation>,
-    leaders: BTreeMap<NodeId, Vec<Observation>>,
+    leaders: BTreeMap<NodeId, Vec<SharePartitionView>>,
     coordinators: BTreeMap<NodeId, Vec<(SharePartitionKey, StateSummary)>>,
     /// The partitions whose unclean leader is recovering, with the leader.
     recovering: BTreeSet<(TopicId, i32, NodeId)>,
@@ -48,6 +51,21 @@ fn by_offset<'a>(
     offsets
         .filter_map(|(at, code)| Some((Offset(at), AcknowledgeType::from_code(*code)?)))
         .collect()
+}
+
+/// The in-flight offsets that will not be delivered again.
+fn finished(view: &SharePartitionView) -> impl Iterator<Item = Range<i64>> {
+    let ranges = view.in_flight.iter();
+    ranges
+        .filter(|it| matches!(it.state, RecordState::Acknowledged | RecordState::Archived))
+        .map(|it| it.first_offset.get()..it.last_offset.get() + 1)
+}
+
+/// Whether both views give the same [`ShareEvent::Leader`] for the same share partition.
+fn is_unchanged(old: &SharePartitionView, new: &SharePartitionView) -> bool {
+    (&old.group, &old.partition) == (&new.group, &new.partition)
+        && (old.leader_epoch, old.start_offset) == (new.leader_epoch, new.start_offset)
+        && finished(old).eq(finished(new))
 }
 
 /// The entries of a message's topics that are about `$id`.
@@ -109,7 +127,7 @@ impl Simulation {
         for partition in &partitions {
             self.checker.watch_share_partition(group, partition, facts);
         }
-        self.share_observer.groups.insert(group.to_owned(), partitions);
+        self.share_observer.groups.insert(group.into(), partitions);
         Ok(())
     }
 
@@ -145,7 +163,7 @@ impl Simulation {
         observe: impl Fn(&str, &TopicIdPartition) -> Option<ShareEvent>,
     ) -> Vec<Observation> {
         let groups = self.share_observer.groups.iter();
-        let groups = groups.filter(|(name, _)| group.is_none_or(|group| group == *name));
+        let groups = groups.filter(|(name, _)| group.is_none_or(|group| group == &***name));
         let all = groups.flat_map(|(group, ids)| ids.iter().map(move |id| (group, id)));
         all.filter_map(|(group, id)| Some((group.clone(), id.clone(), observe(group, id)?)))
             .collect()
@@ -230,21 +248,18 @@ impl Simulation {
         }
         let mut events = std::mem::take(&mut self.share_observer.responses);
         if let Some(broker) = self.nodes[&node].running().map(|process| process.broker.clone()) {
-            let leaders = Vec::from_iter(broker.shares.views().into_iter().map(|view| {
-                let finished = view.in_flight.iter().filter(|range| {
-                    matches!(range.state, RecordState::Acknowledged | RecordState::Archived)
-                });
-                let finished = finished.map(|it| it.first_offset.get()..it.last_offset.get() + 1);
+            let views = broker.shares.views();
+            let known = self.share_observer.leaders.entry(node).or_default();
+            let changed = views.iter().filter(|it| !known.iter().any(|old| is_unchanged(old, it)));
+            events.extend(changed.map(|view| {
                 let event = ShareEvent::Leader {
                     leader_epoch: view.leader_epoch,
                     start_offset: view.start_offset,
-                    finished: finished.collect(),
+                    finished: finished(view).collect(),
                 };
-                (view.group.to_string(), view.partition, event)
+                (view.group.clone(), view.partition.clone(), event)
             }));
-            let known = self.share_observer.leaders.entry(node).or_default();
-            events.extend(leaders.iter().filter(|it| !known.contains(it)).cloned());
-            *known = leaders;
+            *known = views;
             let states = broker.share_states();
             let known = self.share_observer.coordinators.remove(&node).unwrap_or_default();
             let changed = states.iter().filter(|it| !known.contains(it));
@@ -269,7 +284,7 @@ impl Simulation {
             self.replica(node, SHARE_STATE_TOPIC, index)?.leader_epoch;
         let (leader_epoch, start_offset) = (state.leader_epoch, state.start_offset);
         let event = ShareEvent::Stored { coordinator_epoch, leader_epoch, start_offset };
-        Some((key.group.to_string(), id.clone(), event))
+        Some((key.group.clone(), id.clone(), event))
     }
 
     /// Reports each new unclean election to the share partitions that it affects.
