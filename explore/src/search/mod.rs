@@ -458,7 +458,8 @@ impl<E> Search<E> {
         }
         let is_out_of_time = matches!(self.end, Some(End::Time(_) | End::Covered(_)));
         let best = group.best.as_ref();
-        if group.attempts == MAX_CANDIDATES || (is_out_of_time && best.is_some()) {
+        let has_finding = best.is_some_and(Candidate::is_credible);
+        if group.attempts == MAX_CANDIDATES || (is_out_of_time && has_finding) {
             group.waiting.clear();
         }
         group

@@ -236,6 +236,18 @@ fn a_kind_whose_only_failure_does_not_reproduce_has_no_verdict() {
 }
 
 #[test]
+fn after_the_time_limit_a_silence_that_does_not_reproduce_hides_no_other() {
+    let mut is_first = true;
+    let (search, _) = late_search(End::Covered(Duration::ZERO), Limits::default(), |plan| {
+        let stalls = std::mem::take(&mut is_first) || plan.to_string().contains("unreachable");
+        if stalls { unexplained(plan, ViolationKind::NoProgress) } else { Trial::Passed }
+    });
+    assert_eq!(search.finding_count(), 1);
+    let (best, _) = search.finding(1).unwrap();
+    assert!(best.plan.to_string().contains("unreachable") && best.reproduced == RERUNS);
+}
+
+#[test]
 fn faults_share_a_run_and_are_separated_if_it_fails() {
     let mut faults = copier_faults();
     faults.iter_mut().for_each(|it| it.recurs = it.kind.is_some());
