@@ -156,14 +156,17 @@ fn actions_on_files_refuse_records_that_are_only_in_the_tier() {
     sim.ok(json!({ "expect": { "topic": "t", "values": ["a", "b"], "lost": ["c"] } }));
 }
 
-#[test]
-fn r04_a_replica_that_missed_a_tombstone_starts_from_the_tier_without_the_deleted_key() {
+/// The topic `t` on brokers 1 to 3, all in the tier. The brokers in `stopped` have a value of the key
+/// k, and missed its tombstone, which has since been removed. Also returns the log end offset.
+fn tiered_after_compaction(stopped: &[i32]) -> (Sim, i64) {
     let mut sim = cluster();
     let config = json!({ "cleanup.policy": "compact", "delete.retention.ms": 1000,
-        "segment.ms": 200, "min.cleanable.dirty.ratio": 0 });
+        "segment.ms": 200, "min.cleanable.dirty.ratio": 0, "min.insync.replicas": 1 });
     sim.ok(json!({ "create-topic": { "topic": "t", "replicas": [[1, 2, 3]], "config": config } }));
     sim.ok(json!({ "produce": { "topic": "t", "key": "k", "values": ["deleted"] } }));
-    sim.ok(json!({ "stop": 3 }));
+    for node in stopped {
+        sim.ok(json!({ "stop": node }));
+    }
     sim.ok(json!({ "produce": { "topic": "t", "key": "k", "tombstone": true } }));
     sim.ok(json!({ "produce": { "topic": "t", "key": "j", "values": ["kept"] } }));
     let end = sim.ok(json!({ "compact": { "topic": "t", "offset": 1 } })).offset.unwrap() + 1;
@@ -172,22 +175,37 @@ fn r04_a_replica_that_missed_a_tombstone_starts_from_the_tier_without_the_delete
         sim.ok(json!({ "set-config": { "topic": "t", "config": config } }));
     }
     sim.ok(json!({ "wait": { "topic": "t", "min_local_log_start": end } }));
+    (sim, end)
+}
 
-    sim.ok(json!({ "start": 3 }));
-    sim.ok(json!({ "wait": { "topic": "t", "isr": [1, 2, 3] } }));
-    sim.ok(json!({ "move-leader": { "topic": "t", "to": 3 } }));
-    sim.ok(json!({ "expect": { "topic": "t", "log_start": 0, "local_log_start": end } }));
-    for (key, values) in [("k", json!([])), ("j", json!(["kept"]))] {
-        sim.ok(json!({ "consume": { "topic": "t", "key": key, "values": values } }));
+/// Broker 3 starts from the leader that removed the tombstone, and broker 2 from broker 3.
+#[test]
+fn r04_a_replica_that_missed_a_tombstone_starts_from_the_tier_without_the_deleted_key() {
+    let (mut sim, end) = tiered_after_compaction(&[2, 3]);
+    for (node, isr) in [(3, json!([1, 3])), (2, json!([1, 2, 3]))] {
+        sim.ok(json!({ "start": node }));
+        sim.ok(json!({ "wait": { "topic": "t", "isr": isr } }));
+        sim.ok(json!({ "move-leader": { "topic": "t", "to": node } }));
+        sim.ok(json!({ "expect": { "topic": "t", "log_start": 0, "local_log_start": end } }));
+        for (key, values) in [("k", json!([])), ("j", json!(["kept"]))] {
+            sim.ok(json!({ "consume": { "topic": "t", "key": key, "values": values } }));
+        }
     }
+}
 
-    // A replica that removed the tombstone itself keeps its removal offset in a log from the tier.
+#[test]
+fn r04_a_replica_that_starts_from_the_tier_keeps_its_removal_offset() {
+    let (mut sim, _) = tiered_after_compaction(&[]);
+    let removal_offset = |sim: &Sim| {
+        let replicas = &sim.0.node(NodeId(2)).running().unwrap().broker.replicas;
+        let partition = replicas.partition(&TopicPartition::new("t", 0), Uuid::ZERO).unwrap();
+        partition.lock().log.removal_offset()
+    };
+    assert_eq!(removal_offset(&sim), Offset(2));
     sim.ok(json!({ "stop": 2 }));
     let last = sim.ok(json!({ "produce": { "topic": "t", "values": ["new"] } })).offset.unwrap();
     sim.ok(json!({ "wait": { "topic": "t", "min_local_log_start": last + 1 } }));
     sim.ok(json!({ "start": 2 }));
     sim.ok(json!({ "wait": { "topic": "t", "isr": [1, 2, 3] } }));
-    let replicas = &sim.0.node(NodeId(2)).running().unwrap().broker.replicas;
-    let partition = replicas.partition(&TopicPartition::new("t", 0), Uuid::ZERO).unwrap();
-    assert_eq!(partition.lock().log.removal_offset(), Offset(2));
+    assert_eq!(removal_offset(&sim), Offset(2));
 }
