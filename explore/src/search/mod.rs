@@ -107,23 +107,27 @@ impl<E> Candidate<E> {
         self.reproduced >= CONFIRMING_RERUNS
     }
 
-    /// Wrong output is a fact even if it is rare, whereas silence may be a slow machine.
     fn is_credible(&self) -> bool {
+        self.reproduced >= self.reruns_to_be_credible()
+    }
+
+    /// Wrong output is a fact even if it is rare, whereas silence may be a slow machine.
+    fn reruns_to_be_credible(&self) -> usize {
         match self.failure.kind {
-            ViolationKind::NoProgress => self.is_confirmed(),
+            ViolationKind::NoProgress => CONFIRMING_RERUNS,
             ViolationKind::Lost | ViolationKind::OpenTransaction | ViolationKind::CheckFailed => {
-                self.reproduced > 0 || !self.failure.assumes_idle
+                usize::from(self.failure.assumes_idle)
             }
             // A test suite may be flaky by itself.
-            ViolationKind::WorkloadFailed => self.reproduced > 0,
-            _ => true,
+            ViolationKind::WorkloadFailed => 1,
+            _ => 0,
         }
     }
 
     /// Greater is better, if it were to fail in `reproduced` reruns.
     fn merit(&self, reproduced: usize) -> impl Ord + use<E> {
-        let is_known = self.failure.cause.is_known();
-        (reproduced >= CONFIRMING_RERUNS, is_known, reproduced, Reverse(self.plan.faults.len()))
+        let trust = (reproduced >= CONFIRMING_RERUNS, reproduced >= self.reruns_to_be_credible());
+        (trust, self.failure.cause.is_known(), reproduced, Reverse(self.plan.faults.len()))
     }
 }
 

@@ -247,6 +247,54 @@ fn after_the_time_limit_a_silence_that_does_not_reproduce_hides_no_other() {
     assert!(best.plan.to_string().contains("unreachable") && best.reproduced == RERUNS);
 }
 
+/// Starts `count` plans at once, and ends the time. `program` gets a plan's number and its number of
+/// earlier runs. Returns the search, and how many of the plans were rerun.
+fn parallel_search(
+    count: usize,
+    program: impl Fn(&Plan, usize, usize) -> Trial<()>,
+) -> (Search<()>, usize) {
+    let mut search = Search::new(copier_faults(), 1, Limits::default());
+    let mut tasks: VecDeque<_> = (0..count).map(|_| search.next_task().unwrap()).collect();
+    let plans: Vec<_> = tasks.iter().map(|task| task.plan.to_string()).collect();
+    let mut runs = vec![0; count];
+    search.stop(End::Time(Duration::ZERO));
+    while let Some(task) = tasks.pop_front().or_else(|| search.next_task()) {
+        let number = plans.iter().position(|plan| *plan == task.plan.to_string());
+        let trial = number.map_or(Trial::Passed, |number| {
+            runs[number] += 1;
+            program(&task.plan, number, runs[number] - 1)
+        });
+        search.record(task, trial, Duration::ZERO);
+    }
+    search.finish(false);
+    (search, runs.iter().filter(|runs| **runs > 1).count())
+}
+
+#[test]
+fn after_the_time_limit_waiting_failures_are_rerun_until_one_is_credible() {
+    for (credible, findings, rerun) in [(0, 1, 1), (2, 1, 3), (MAX_CANDIDATES, 0, MAX_CANDIDATES)] {
+        let (search, actual) = parallel_search(MAX_CANDIDATES + 1, |plan, number, earlier| {
+            let stalls = earlier < CONFIRMING_RERUNS + usize::from(number == credible);
+            if stalls { unexplained(plan, ViolationKind::NoProgress) } else { Trial::Passed }
+        });
+        assert_eq!((search.finding_count(), actual), (findings, rerun), "{credible}");
+    }
+}
+
+#[test]
+fn a_credible_failure_is_preferred_to_one_that_only_has_a_known_cause() {
+    let (search, _) = parallel_search(2, |plan, number, earlier| {
+        let cause = [Cause::CommitBeforeOutput, Cause::Unexplained(ViolationKind::Lost)][number];
+        match fails(plan, ViolationKind::Lost, cause) {
+            Trial::Failed(it) if earlier <= number => {
+                Trial::Failed(Failure { assumes_idle: true, ..it })
+            }
+            _ => Trial::Passed,
+        }
+    });
+    assert_eq!(search.finding(1).map(|(best, _)| best.reproduced), Some(1));
+}
+
 #[test]
 fn faults_share_a_run_and_are_separated_if_it_fails() {
     let mut faults = copier_faults();
