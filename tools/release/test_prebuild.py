@@ -38,12 +38,12 @@ class PrebuildTest(unittest.TestCase):
         shutil.copy(Path(__file__).parents[2] / "docker/prebuild", self.root / "docker")
         (self.root / "source").write_text("first")
 
-    def prebuild(self, status: int = 0, **variables: str) -> tuple[list[str], str]:
+    def prebuild(self, status: int = 0, *args: str, **variables: str) -> tuple[list[str], str]:
         """Returns the steps and the messages."""
         steps = self.root / "steps"
         steps.write_text("")
         done = subprocess.run(
-            [self.root / "docker/prebuild"],
+            [self.root / "docker/prebuild", *args],
             env={"PATH": f"{self.root}/bin:{os.environ['PATH']}", **variables},
             capture_output=True,
             text=True,
@@ -81,7 +81,7 @@ class PrebuildTest(unittest.TestCase):
             self.assertEqual(steps, [])
             self.assertIn(reason, messages)
 
-        check("RUSTFLAGS", RUSTFLAGS="")
+        check("unset RUSTFLAGS", RUSTFLAGS="")
         check("PROFILE is release", PROFILE="release")
         (self.root / "sysroot/bin/llvm-profdata").unlink()
         check("rustup component add llvm-tools")
@@ -89,3 +89,9 @@ class PrebuildTest(unittest.TestCase):
     def test_pgo_is_yes_or_no(self) -> None:
         self.assertEqual(self.prebuild(PGO="no")[0], ["plain"])
         self.assertIn("PGO must be yes or no, not '1'", self.prebuild(1, PGO="1")[1])
+
+    def test_an_option_or_a_second_argument_builds_nothing(self) -> None:
+        for args in [["--help"], ["one", "two"]]:
+            steps, messages = self.prebuild(1, *args)
+            self.assertEqual(steps, [])
+            self.assertIn("usage:", messages)
