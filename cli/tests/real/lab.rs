@@ -206,14 +206,14 @@ fn up_lab_follows_a_users_client_and_acts_on_the_cluster() {
         let cells = items(&frame["partition"]["replicas"]).iter().map(|it| &it["cells"][0]);
         cells.filter(|it| it["value"] == "<img src=x>" && it["acknowledged"] == true).count() == 3
     });
+    assert!(items(&frame["clients"]).iter().any(|client| client["kind"] == "producer"), "{frame}");
     // An arrow lasts two seconds, so on a slow machine only an earlier frame has it.
     let mut times = (0..=frame["at_us"].as_u64().unwrap()).rev().step_by(1_000_000);
-    let shows_producer = times.any(|at_us| {
+    let has_arrow = times.any(|at_us| {
         let frame = page.call(json!({ "op": "frame", "run": run, "at_us": at_us }))["frame"].take();
-        items(&frame["clients"]).iter().any(|client| client["kind"] == "producer")
-            && items(&frame["arrows"]).iter().any(|arrow| arrow["api"] == "Produce")
+        items(&frame["arrows"]).iter().any(|arrow| arrow["api"] == "Produce")
     });
-    assert!(shows_producer, "{frame}");
+    assert!(has_arrow, "{frame}");
     act(json!({ "consume": { "topic": "t" } }));
     page.frame(run, "the consumer's position and a parked follower", |frame| {
         items(&frame["clients"]).iter().any(|client| client["position"] == 1)

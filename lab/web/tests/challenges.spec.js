@@ -66,7 +66,7 @@ test("a broker outside the ISR is passed over in an election", async ({ lab, sim
   await pause(lab);
 
   await lab.fault(2, "Crash");
-  await lab.stepUntil(lab.page.getByRole("definition").filter({ hasText: "{1, 3, 4}" }));
+  await lab.stepUntil(lab.broker(2).filter({ hasText: "Not in ISR" }));
   await lab.fault(1, "Crash");
   await lab.stepUntil(leader(lab, 3));
   await expect(solved).toHaveCount(0);
