@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
 use controller::gate::Gate;
-use protocol::{FileRegion, Part};
+use protocol::{FileRegion, Part, parts_len};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::net::SendAncillaryBuffer;
@@ -104,6 +104,8 @@ pub(super) fn send_parts_blocking(
     sent: &mut Sent,
     is_running: impl Fn() -> bool,
 ) -> Result<(), SendError> {
+    let is_long = parts_len(&parts) > MAX_SENDFILE_BYTES;
+    let _cork = is_long.then(|| Cork::new(stream.as_fd()));
     let mut queue = Queue::new(parts)?;
     let mut stalled = Duration::ZERO;
     let mut sent_before = sent.bytes;
@@ -127,6 +129,24 @@ pub(super) fn send_parts_blocking(
         }
     }
     Ok(())
+}
+
+/// Makes a socket send only full segments until this is dropped. Otherwise every `sendfile` call
+/// ends with a short one. Only long responses, which mostly get a thread, repay `TCP_CORK`.
+struct Cork<'a>(BorrowedFd<'a>);
+
+impl<'a> Cork<'a> {
+    fn new(socket: BorrowedFd<'a>) -> Cork<'a> {
+        // The next write reports any error of the socket.
+        let _ = platform::current().set_cork(socket, true);
+        Cork(socket)
+    }
+}
+
+impl Drop for Cork<'_> {
+    fn drop(&mut self) {
+        let _ = platform::current().set_cork(self.0, false);
+    }
 }
 
 /// Acts like a blocking write with `timeout`, but waits outside the system call, where a freeze or
@@ -377,13 +397,38 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn slow_but_steady_reader_does_not_block_shutdown() {
-        let slice = Duration::from_millis(200);
+    fn connected_pair() -> (std::net::TcpStream, std::net::TcpStream) {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = listener.local_addr().expect("an address");
         let stream = std::net::TcpStream::connect(address).expect("connected");
-        let (mut reader, _) = listener.accept().expect("accepted");
+        (stream, listener.accept().expect("accepted").0)
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn socket_is_corked_only_during_a_long_response() {
+        let (stream, mut reader) = connected_pair();
+        std::thread::spawn(move || io::copy(&mut reader, &mut io::sink()));
+        let is_corked = || rustix::net::sockopt::tcp_cork(&stream).expect("the option");
+        let is_native = platform::current().has_sendfile();
+        for (bytes, expected) in [(1000, false), (4 * MAX_SENDFILE_BYTES, is_native)] {
+            let while_sending = OnceCell::new();
+            let is_running = || {
+                while_sending.get_or_init(is_corked);
+                true
+            };
+            let parts = vec![Part::Bytes(vec![0; bytes].into())];
+            let limits = (Duration::MAX, Duration::MAX);
+            send_parts_blocking(&stream, parts, limits, None, &mut Sent::default(), is_running)
+                .expect("sent");
+            assert_eq!((while_sending.get(), is_corked()), (Some(&expected), false), "{bytes}");
+        }
+    }
+
+    #[test]
+    fn slow_but_steady_reader_does_not_block_shutdown() {
+        let slice = Duration::from_millis(200);
+        let (stream, mut reader) = connected_pair();
         std::thread::spawn(move || {
             while reader.read(&mut [0; 1 << 16]).is_ok_and(|read| read > 0) {
                 std::thread::sleep(Duration::from_millis(2));

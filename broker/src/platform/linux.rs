@@ -1,5 +1,5 @@
-//! The Linux implementation: `sendfile`, `MSG_MORE`, receive timestamps, kernel TLS, `/proc` and
-//! `malloc_trim`.
+//! The Linux implementation: `sendfile`, `MSG_MORE`, `TCP_CORK`, receive timestamps, kernel TLS,
+//! `/proc` and `malloc_trim`.
 
 use std::fs::{self, File};
 use std::io::{self, IoSliceMut};
@@ -38,6 +38,10 @@ impl Platform for Linux {
 
     fn send_flags(&self, more: bool) -> SendFlags {
         if more { SendFlags::NOSIGNAL | SendFlags::MORE } else { SendFlags::NOSIGNAL }
+    }
+
+    fn set_cork(&self, socket: BorrowedFd<'_>, is_corked: bool) -> io::Result<()> {
+        Ok(rustix::net::sockopt::set_tcp_cork(socket, is_corked)?)
     }
 
     fn has_receive_timestamps(&self) -> bool {

@@ -37,6 +37,11 @@ pub(crate) trait Platform: Sync {
     /// Flags for `sendmsg`. `more` means that the rest of the response follows immediately.
     fn send_flags(&self, more: bool) -> SendFlags;
 
+    /// Delays TCP segments that are not full, until this is cleared. The default does nothing.
+    fn set_cork(&self, _socket: BorrowedFd<'_>, _is_corked: bool) -> io::Result<()> {
+        Ok(())
+    }
+
     /// Whether [`Platform::receive`] can return timestamps.
     fn has_receive_timestamps(&self) -> bool;
 
