@@ -1,7 +1,9 @@
 //! Definitions of all config keys: type, default, valid values and update scope.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::OnceLock;
+
+use foldhash::fast::FixedState;
 
 use super::{ConfigError, ConfigType, ConfigValue, Support, ValidValues, secrets};
 use crate::collections::insert_all;
@@ -119,7 +121,9 @@ impl ConfigDef {
 /// The keys of one kind of resource.
 #[derive(Debug)]
 pub struct ConfigCatalogue {
-    defs: BTreeMap<&'static str, (ConfigDef, Support)>,
+    /// Sorted by name.
+    defs: Vec<(ConfigDef, Support)>,
+    positions: HashMap<&'static str, usize, FixedState>,
 }
 
 impl ConfigCatalogue {
@@ -149,17 +153,17 @@ impl ConfigCatalogue {
 
     /// The definition of one key.
     pub fn get(&self, name: &str) -> Option<&ConfigDef> {
-        self.defs.get(name).map(|(def, _)| def)
+        self.positions.get(name).map(|at| &self.defs[*at].0)
     }
 
     /// What setting one key does.
     pub fn support(&self, name: &str) -> Option<Support> {
-        self.defs.get(name).map(|(_, support)| *support)
+        self.positions.get(name).map(|at| self.defs[*at].1)
     }
 
     /// Every key, by name.
     pub fn iter(&self) -> impl Iterator<Item = &ConfigDef> {
-        self.defs.values().map(|(def, _)| def)
+        self.defs.iter().map(|(def, _)| def)
     }
 
     /// Panics on a malformed line. The tables are compiled in and covered by a test.
@@ -169,7 +173,9 @@ impl ConfigCatalogue {
             let row = read_line(line).unwrap_or_else(|| panic!("malformed config line: {line}"));
             (row.0.name, row)
         });
-        ConfigCatalogue { defs: insert_all(defs) }
+        let defs: BTreeMap<_, _> = insert_all(defs);
+        let positions = defs.keys().copied().zip(0..).collect();
+        ConfigCatalogue { defs: defs.into_values().collect(), positions }
     }
 }
 

@@ -2,6 +2,7 @@
 //! per-broker dynamic config, cluster-wide dynamic default, static broker config, built-in default.
 //! An unset topic or group key falls back to its broker keys in each lower layer.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -116,16 +117,40 @@ impl<'a> ConfigLayers<'a> {
     /// The parsed effective value of a broker key.
     pub fn broker_value(&self, key: &str) -> Option<ConfigValue> {
         let def = ConfigCatalogue::broker().get(key)?;
-        let effective = self.broker_config(def).value;
-        effective.and_then(|text| def.kind.parse(def.name, &text).ok()).or(def.default_value())
+        self.parsed(def, None, &[Fallback { key: def.name, factor: 1 }])
     }
 
     /// The parsed effective value of a topic key, or its default if the stored value does not
     /// parse.
     pub fn topic_value(&self, key: &str, topic: Option<&ConfigMap>) -> Option<ConfigValue> {
         let def = ConfigCatalogue::topic().get(key)?;
-        let effective = self.topic_config(def, topic).value;
-        effective.and_then(|text| def.kind.parse(def.name, &text).ok()).or(def.default_value())
+        self.parsed(def, topic, &def.fallbacks)
+    }
+
+    fn parsed(
+        &self,
+        def: &ConfigDef,
+        own: Option<&ConfigMap>,
+        fallbacks: &[Fallback],
+    ) -> Option<ConfigValue> {
+        let value = def.kind.parse(def.name, &self.text(def, own, fallbacks)?);
+        value.ok().or_else(|| def.default_value())
+    }
+
+    /// The value with the highest precedence, in the key's own unit.
+    fn text(
+        self,
+        def: &ConfigDef,
+        own: Option<&'a ConfigMap>,
+        fallbacks: &[Fallback],
+    ) -> Option<Cow<'a, str>> {
+        let inherited = |fallback: &Fallback| {
+            self.values(fallback.key).next().map(|(text, _)| converted(text, fallback.factor))
+        };
+        own.and_then(|own| own.get(def.name))
+            .map(Cow::from)
+            .or_else(|| fallbacks.iter().find_map(inherited))
+            .or_else(|| def.default_text().map(Cow::from))
     }
 
     fn effective(
@@ -135,54 +160,31 @@ impl<'a> ConfigLayers<'a> {
         own_source: ConfigSource,
         fallbacks: &[Fallback],
     ) -> EffectiveConfig {
-        let mut value = None;
-        let mut synonyms = Vec::new();
-        if let Some(text) = own.and_then(|own| own.get(def.name)) {
-            value = Some(text.clone());
-            synonyms.push(ConfigSynonym {
-                name: def.name,
-                value: Some(text.clone()),
-                source: own_source,
-            });
-        }
-        for fallback in fallbacks {
-            self.collect(fallback, &mut value, &mut synonyms);
+        let synonym =
+            |name, text: &str, source| ConfigSynonym { name, value: Some(text.to_owned()), source };
+        let set = own.and_then(|own| own.get(def.name));
+        let mut synonyms = Vec::from_iter(set.map(|text| synonym(def.name, text, own_source)));
+        for &Fallback { key, .. } in fallbacks {
+            synonyms.extend(self.values(key).map(|(text, source)| synonym(key, text, source)));
         }
         let source = synonyms.first().map_or(ConfigSource::Default, |synonym| synonym.source);
-        let value = value.or_else(|| def.default_text().map(str::to_owned));
+        let value = self.text(def, own, fallbacks).map(Cow::into_owned);
         EffectiveConfig { name: def.name, value, source, synonyms }
     }
 
-    /// Appends each layer's value for one broker key, in precedence order.
-    fn collect(
-        &self,
-        fallback: &Fallback,
-        value: &mut Option<String>,
-        synonyms: &mut Vec<ConfigSynonym>,
-    ) {
-        let Some(def) = ConfigCatalogue::broker().get(fallback.key) else {
-            return;
-        };
+    /// Each layer's value for one broker key, in precedence order.
+    fn values(self, key: &'static str) -> impl Iterator<Item = (&'a str, ConfigSource)> {
         let layers = [
             (self.dynamic_broker, ConfigSource::DynamicBroker),
             (self.dynamic_default, ConfigSource::DynamicDefaultBroker),
             (self.static_broker, ConfigSource::StaticBroker),
         ];
-        for (layer, source) in layers {
-            let Some(text) = layer.and_then(|layer| layer.get(def.name)) else {
-                continue;
-            };
-            value.get_or_insert_with(|| converted(text, fallback.factor));
-            synonyms.push(ConfigSynonym { name: def.name, value: Some(text.clone()), source });
-        }
-        if let Some(text) = def.default_text() {
-            value.get_or_insert_with(|| converted(text, fallback.factor));
-            synonyms.push(ConfigSynonym {
-                name: def.name,
-                value: Some(text.to_owned()),
-                source: ConfigSource::Default,
-            });
-        }
+        ConfigCatalogue::broker().get(key).into_iter().flat_map(move |def| {
+            layers
+                .into_iter()
+                .filter_map(move |(layer, source)| Some((layer?.get(key)?.as_str(), source)))
+                .chain(def.default_text().map(|text| (text, ConfigSource::Default)))
+        })
     }
 }
 
@@ -200,9 +202,27 @@ fn canonical(def: &ConfigDef, text: &str) -> String {
 }
 
 /// Multiplies a numeric value by `factor`. Other text is returned unchanged.
-fn converted(text: &str, factor: i64) -> String {
+fn converted(text: &str, factor: i64) -> Cow<'_, str> {
     match text.trim().parse::<i64>() {
-        Ok(number) if factor != 1 => number.saturating_mul(factor).to_string(),
-        _ => text.to_owned(),
+        Ok(number) if factor != 1 => number.saturating_mul(factor).to_string().into(),
+        _ => text.into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn resolving_a_number_allocates_nothing() {
+        let properties = BTreeMap::from([("min.insync.replicas".to_owned(), "2".to_owned())]);
+        let layers = ConfigLayers { static_broker: Some(&properties), ..Default::default() };
+        let resolve = || {
+            let value = layers.topic_value("min.insync.replicas", None);
+            assert_eq!(value.and_then(|value| value.as_i64()), Some(2));
+        };
+        // The first call loads the catalogues.
+        resolve();
+        assert_eq!(allocation_counter::measure(resolve).count_total, 0);
     }
 }

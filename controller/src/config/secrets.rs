@@ -25,16 +25,15 @@ pub fn is_sensitive(key: &str) -> bool {
 /// Whether text that should be public contains a secret: a private key in place of a path, or a
 /// password setting that a stray backslash joined to the previous line.
 fn holds_secret(text: &str) -> bool {
-    let lower = text.to_ascii_lowercase();
-    let is_assigned = |name: &&str| {
-        let mut rests = lower.match_indices(*name).map(|(at, _)| &lower[at + name.len()..]);
-        rests.any(|rest| rest.trim_start().starts_with('='))
+    let is_secret_name = |before_equals: &str| {
+        let lower = before_equals.trim_end().to_ascii_lowercase();
+        SECRET_NAMES.iter().any(|name| lower.ends_with(name))
     };
     // These prefixes are the base64 of an ASN.1 sequence and of a PEM header.
     let is_encoded_key = text.len() >= MIN_KEY_CHARS
         && ["MI", "MH", "MC", "LS0tLS1"].iter().any(|prefix| text.trim_start().starts_with(prefix))
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+/= \r\n".contains(&byte));
-    text.contains("PRIVATE KEY") || is_encoded_key || SECRET_NAMES.iter().any(is_assigned)
+    text.contains("PRIVATE KEY") || is_encoded_key || text.rsplit('=').skip(1).any(is_secret_name)
 }
 
 /// The value of a key that is not sensitive, unless a secret has strayed into it.
