@@ -75,7 +75,8 @@ impl FetcherCore {
         response: FetchResponse,
         now: Instant,
     ) {
-        let mut partitions = Vec::new();
+        let count = response.responses.iter().map(|topic| topic.partitions.len()).sum();
+        let mut partitions = Vec::with_capacity(count);
         for topic in response.responses {
             for data in topic.partitions {
                 partitions.push((PartitionKey::by_id(topic.topic_id, data.partition_index), data));

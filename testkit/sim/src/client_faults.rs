@@ -192,7 +192,7 @@ impl Simulation {
         Some(*until).filter(|until| *until > self.now())
     }
 
-    pub(super) fn deliver_after_mute(&mut self, rpc: u64, envelope: SimMessage) {
+    pub(super) fn deliver_after_mute(&mut self, rpc: u64, envelope: Box<SimMessage>) {
         if let Some(until) = self.muted_until(rpc) {
             self.schedule_delivery(Delivery::Arrives(until, envelope));
         }

@@ -47,7 +47,7 @@ impl Simulation {
         if is_current && node.busy_until > self.time.now() {
             let until = node.busy_until;
             let later = match event {
-                NodeEvent::Message(it) => WorldEvent::Node { node: id, life, envelope: it.into() },
+                NodeEvent::Message(envelope) => WorldEvent::Node { node: id, life, envelope },
                 NodeEvent::Timer => WorldEvent::NodeTimer { node: id, life },
             };
             self.schedule(until, later);
@@ -71,7 +71,7 @@ impl Simulation {
                 let is_running = self.nodes[&id].running.is_some();
                 let any_incarnation = matches!(envelope.payload, MessageBody::Raft(_));
                 if !is_running || (!is_current && !any_incarnation) {
-                    self.refuse(envelope);
+                    self.refuse(&envelope);
                     return Ok(());
                 }
                 let woken = Woken::by(&envelope.payload);
@@ -83,13 +83,13 @@ impl Simulation {
     }
 
     /// Resets the connection of a request whose target process is gone.
-    fn refuse(&mut self, envelope: SimMessage) {
+    fn refuse(&mut self, envelope: &SimMessage) {
         if let MessageBody::Request(rpc, _) = envelope.payload {
             self.respond(rpc, RpcOutcome::Broken);
         }
     }
 
-    fn on_message(&mut self, id: NodeId, envelope: SimMessage) -> Result<()> {
+    fn on_message(&mut self, id: NodeId, envelope: Box<SimMessage>) -> Result<()> {
         match envelope.payload {
             MessageBody::Raft(bytes) => {
                 let now = self.nodes[&id].clock.read();

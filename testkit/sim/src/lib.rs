@@ -21,7 +21,7 @@
 //!
 //! | module | responsibility |
 //! |---|---|
-//! | `world` | event queue, stepping and RPC tracking |
+//! | `world`, `event_queue` | stepping, RPC tracking and the pending events |
 //! | `deliver`, `settle`, `timer` | deliver an event to a node and run the resulting work |
 //! | `setup` | the description of a simulation, and each node's configuration |
 //! | `node`, `links` | one node, and the host traits its broker uses |
@@ -53,6 +53,7 @@ pub mod disk;
 mod disk_actions;
 mod disk_jobs;
 mod driver;
+mod event_queue;
 mod journal;
 mod links;
 mod network;

@@ -282,7 +282,7 @@ pub struct NetworkConfig {
 #[derive(Debug)]
 pub(crate) enum Delivery {
     /// The message arrives at this time.
-    Arrives(Instant, SimMessage),
+    Arrives(Instant, Box<SimMessage>),
     /// The message is dropped.
     Lost,
     /// The message is held until released.
@@ -300,7 +300,7 @@ pub struct Network {
     watches: BTreeMap<HoldId, Watch>,
     next_hold: u32,
     /// Arrival time of the last Raft message on each link, which later ones must not overtake.
-    last: BTreeMap<(Address, Address, bool), Instant>,
+    last: BTreeMap<(Address, Address), Instant>,
 }
 
 impl Network {
@@ -319,20 +319,20 @@ impl Network {
     }
 
     /// Decides whether and when a message sent at `now` arrives.
-    pub(crate) fn route(&mut self, now: Instant, envelope: SimMessage) -> Delivery {
+    pub(crate) fn route(&mut self, now: Instant, envelope: Box<SimMessage>) -> Delivery {
         for watch in self.watches.values_mut() {
             watch.seen |= watch.pattern.matches(&envelope);
         }
         let held = self.holds.values_mut().find(|hold| hold.takes(&envelope));
         if let Some(hold) = held {
-            hold.messages.push_back(envelope);
+            hold.messages.push_back(*envelope);
             return Delivery::Held;
         }
         self.pass(now, envelope)
     }
 
     /// Like [`Network::route`], but no hold applies.
-    pub(super) fn pass(&mut self, now: Instant, envelope: SimMessage) -> Delivery {
+    pub(super) fn pass(&mut self, now: Instant, envelope: Box<SimMessage>) -> Delivery {
         let is_local = envelope.from == envelope.to;
         if !is_local && self.blocks(&envelope) {
             return Delivery::Lost;
@@ -360,16 +360,12 @@ impl Network {
                 };
             }
         }
-        let link = (envelope.from, envelope.to, envelope.kind.is_control());
-        let earliest = self.last.get(&link).copied().unwrap_or(Instant::ZERO);
+        let mut at = now + latency;
         // Each RPC has its own connection. Only Raft messages share an ordered stream.
-        let at = if envelope.kind == MessageKind::Raft {
-            (now + latency).max(earliest + Duration::from_micros(1))
-        } else {
-            now + latency
-        };
         if envelope.kind == MessageKind::Raft {
-            self.last.insert(link, at);
+            let last = self.last.entry((envelope.from, envelope.to)).or_insert(Instant::ZERO);
+            at = at.max(*last + Duration::from_micros(1));
+            *last = at;
         }
         Delivery::Arrives(at, envelope)
     }
@@ -502,7 +498,7 @@ impl Network {
         let Some(hold) = self.holds.remove(&id) else {
             return Vec::new();
         };
-        hold.messages.into_iter().map(|envelope| self.pass(now, envelope)).collect()
+        hold.messages.into_iter().map(|envelope| self.pass(now, envelope.into())).collect()
     }
 
     /// Removes the last held message that matches, and keeps its hold.

@@ -261,7 +261,7 @@ impl Simulation {
             }));
             *known = views;
             let states = broker.share_states();
-            let known = self.share_observer.coordinators.remove(&node).unwrap_or_default();
+            let known = self.share_observer.coordinators.get(&node).map_or(&[][..], Vec::as_slice);
             let changed = states.iter().filter(|it| !known.contains(it));
             events.extend(changed.filter_map(|(key, state)| self.stored_event(node, key, state)));
             self.share_observer.coordinators.insert(node, states);

@@ -48,7 +48,7 @@ impl Simulation {
             if deliver.lose_response {
                 self.time_out(&message)?;
             }
-            let delivery = self.network.pass(self.now(), message);
+            let delivery = self.network.pass(self.now(), message.into());
             self.schedule_delivery(delivery);
             self.run_for(SETTLE)?;
             if !is_empty {

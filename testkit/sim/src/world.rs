@@ -18,6 +18,7 @@ use testkit_checker::invariants::{Checker, Violation};
 
 use super::clients::{Client, RAW_CLIENT};
 use super::clock::{SimClock, VirtualTime};
+use super::event_queue::EventQueue;
 use super::links::{SimTrace, TraceEntry};
 use super::network::{
     Address, Delivery, MessageBody, MessageKind, Network, RpcOutcome, RpcRequest, SimMessage,
@@ -38,12 +39,12 @@ const LOGS_EVERY: u64 = 500;
 #[derive(Clone, Debug)]
 pub enum NodeEvent {
     /// A message arrives.
-    Message(SimMessage),
+    Message(Box<SimMessage>),
     /// The node's timer fires.
     Timer,
 }
 
-/// Messages are boxed because they are large, and the queue moves its values.
+/// Messages are large, so they are boxed when they are sent, and only the box moves.
 #[derive(Clone, Debug)]
 pub(super) enum WorldEvent {
     /// A message arrives at one incarnation of a node.
@@ -51,7 +52,7 @@ pub(super) enum WorldEvent {
     /// The timer of one incarnation of a node fires.
     NodeTimer { node: NodeId, life: u32 },
     /// A message arrives at a client.
-    Client { client: u32, payload: Box<MessageBody> },
+    Client { client: u32, envelope: Box<SimMessage> },
     /// A client wakes up.
     ClientTimer { client: u32 },
     /// An RPC's timeout expires.
@@ -85,8 +86,7 @@ pub struct Simulation {
     #[allow(deprecated)]
     pub(super) released: crate::compat::SettingsCache,
     pub(super) time: VirtualTime,
-    queue: BTreeMap<(Instant, u64), WorldEvent>,
-    sequence: u64,
+    queue: EventQueue<WorldEvent>,
     pub(super) nodes: BTreeMap<NodeId, SimNode>,
     pub(super) node_ids: Vec<NodeId>,
     /// The network, for fault injection.
@@ -149,8 +149,7 @@ impl Simulation {
         let has_tier = nodes.values().any(|node| remote_dir_key(&node.config.properties).is_some());
         let mut simulation = Self {
             time,
-            queue: BTreeMap::new(),
-            sequence: 0,
+            queue: EventQueue::new(),
             nodes,
             node_ids: node_ids.clone(),
             network,
@@ -263,8 +262,7 @@ impl Simulation {
     }
 
     pub(super) fn schedule(&mut self, at: Instant, event: WorldEvent) {
-        self.sequence += 1;
-        self.queue.insert((at.max(self.now()), self.sequence), event);
+        self.queue.push(at.max(self.now()), event);
     }
 
     /// Emits a trace event on behalf of a node's host.
@@ -283,7 +281,7 @@ impl Simulation {
     /// If an invariant is violated or a node fails.
     pub fn step(&mut self) -> Result<bool> {
         let _bugs = replication::bugs::SimulationScope::enter();
-        let Some(((at, _), event)) = self.queue.pop_first() else {
+        let Some((at, event)) = self.queue.pop() else {
             return Ok(false);
         };
         let same_second = at.0.as_secs() == self.now().0.as_secs();
@@ -296,12 +294,14 @@ impl Simulation {
         self.mix_in(&event);
         match event {
             WorldEvent::Node { node, life, envelope } => {
-                self.on_node_event(node, life, NodeEvent::Message(*envelope))?;
+                self.on_node_event(node, life, NodeEvent::Message(envelope))?;
             }
             WorldEvent::NodeTimer { node, life } => {
                 self.on_node_event(node, life, NodeEvent::Timer)?;
             }
-            WorldEvent::Client { client, payload } => self.on_client_message(client, *payload),
+            WorldEvent::Client { client, envelope } => {
+                self.on_client_message(client, envelope.payload)
+            }
             WorldEvent::ClientTimer { client } => self.wake_client(client),
             WorldEvent::RpcTimeout(rpc) => self.on_rpc_timeout(rpc)?,
         }
@@ -369,7 +369,7 @@ impl Simulation {
     /// See [`Simulation::step`].
     pub fn run_for(&mut self, duration: Duration) -> Result<()> {
         let end = self.now() + duration;
-        while self.queue.first_key_value().is_some_and(|((at, _), _)| *at <= end) {
+        while self.queue.next_at().is_some_and(|at| at <= end) {
             self.step()?;
         }
         self.time.advance_to(end);
@@ -385,7 +385,7 @@ impl Simulation {
         end: Instant,
         mut enough: impl FnMut(&Simulation) -> bool,
     ) -> Result<bool> {
-        while self.queue.first_key_value().is_some_and(|((at, _), _)| *at <= end) {
+        while self.queue.next_at().is_some_and(|at| at <= end) {
             self.step()?;
             if enough(self) {
                 return Ok(true);
@@ -422,8 +422,7 @@ impl Simulation {
             if reached(self) {
                 return Ok(());
             }
-            let next = self.queue.first_key_value().map(|((at, _), _)| *at);
-            if next.is_none_or(|at| at > end) {
+            if self.queue.next_at().is_none_or(|at| at > end) {
                 return Err(self.failure(Violation {
                     invariant: "L1",
                     what: format!(
@@ -439,7 +438,7 @@ impl Simulation {
     /// Sends a message at the current time.
     pub(super) fn transmit(&mut self, envelope: SimMessage) {
         self.probe_send(&envelope);
-        let delivery = self.network.route(self.now(), envelope);
+        let delivery = self.network.route(self.now(), Box::new(envelope));
         self.schedule_delivery(delivery);
     }
 
@@ -451,11 +450,9 @@ impl Simulation {
         let event = match envelope.to {
             Address::Node(node) => {
                 let life = self.nodes.get(&node).map_or(0, |node| node.incarnation);
-                WorldEvent::Node { node, life, envelope: Box::new(envelope) }
+                WorldEvent::Node { node, life, envelope }
             }
-            Address::Client(client) => {
-                WorldEvent::Client { client, payload: Box::new(envelope.payload) }
-            }
+            Address::Client(client) => WorldEvent::Client { client, envelope },
         };
         self.schedule(at, event);
     }
@@ -540,7 +537,7 @@ impl Simulation {
         match from {
             Address::Node(node) => {
                 let envelope = SimMessage { from: to, to: from, kind: MessageKind::Close, payload };
-                self.on_node_event(node, rpc.from_incarnation, NodeEvent::Message(envelope))
+                self.on_node_event(node, rpc.from_incarnation, NodeEvent::Message(envelope.into()))
             }
             Address::Client(client) => {
                 self.on_client_message(client, payload);

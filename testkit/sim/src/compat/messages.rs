@@ -137,7 +137,7 @@ pub enum Delivery {
 
 fn released_delivery(delivery: network::Delivery) -> Delivery {
     match delivery {
-        network::Delivery::Arrives(at, message) => Delivery::Arrives(at, message.into()),
+        network::Delivery::Arrives(at, message) => Delivery::Arrives(at, (*message).into()),
         network::Delivery::Lost => Delivery::Lost,
         network::Delivery::Held => Delivery::Held,
     }
@@ -185,7 +185,7 @@ impl Simulation {
 #[doc(hidden)]
 impl Network {
     pub fn send(&mut self, now: Instant, envelope: Envelope) -> Delivery {
-        released_delivery(self.route(now, envelope.into()))
+        released_delivery(self.route(now, Box::new(envelope.into())))
     }
 
     pub fn release(&mut self, now: Instant, id: HoldId) -> Vec<Delivery> {
