@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-/// Prints the hardware and the command line of this run.
+/// Prints the hardware, the command line and the variables that select the binary and file system.
 pub fn print() {
     let cores = std::thread::available_parallelism().map_or(0, usize::from);
     let model = line_of("/proc/cpuinfo", "model name").unwrap_or_else(|| "unknown CPU".into());
@@ -22,6 +22,11 @@ pub fn print() {
         memory_kb as f64 / 1024.0 / 1024.0
     );
     println!("command: {}", command.trim_end());
+    for name in ["HIGHWATER_BIN", "TMPDIR"] {
+        if let Some(value) = std::env::var_os(name) {
+            println!("{name}: {}", value.display());
+        }
+    }
 }
 
 /// The load averages over one, five and fifteen minutes.

@@ -1,4 +1,4 @@
-//! `bench compare` rejects unusable options before it starts a cluster.
+//! `bench` rejects unusable options before it starts a cluster, and says how to repeat a run.
 
 #![cfg(target_os = "linux")]
 
@@ -33,4 +33,12 @@ fn invalid_options_are_named() {
         let error = error_of(&flags.split(' ').chain(["--allow-debug"]).collect::<Vec<_>>());
         assert!(error.contains(expected), "{flags}: {error}");
     }
+}
+
+#[test]
+fn the_report_names_the_variables_that_select_what_is_measured() {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_bench"));
+    command.arg("purgatory").env("HIGHWATER_BIN", "other/highwater").env_remove("TMPDIR");
+    let report = String::from_utf8(command.output().unwrap().stdout).unwrap();
+    assert!(report.ends_with(" purgatory\nHIGHWATER_BIN: other/highwater\n"), "{report}");
 }
