@@ -37,6 +37,9 @@ def describe() -> dict[str, dict[str, list[Any]]]:
     """Maps each public name to the parameters of a function, or to the facts about anything else."""
     items: dict[str, dict[str, list[Any]]] = {}
     for name, value in public_names().items():
+        if inspect.isfunction(value):
+            items[name] = {"parameters": parameters(value)}
+            continue
         if not inspect.isclass(value):
             items[name] = {"facts": [f"includes {each!r}" for each in alternatives(value)]}
             continue

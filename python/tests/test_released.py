@@ -10,7 +10,11 @@ from released_api import describe
 
 RELEASED = {
     pin: json.loads((Path(__file__).parents[2] / "testdata/released" / pin).read_text())
-    for pin in ("c7d1598/python-api.json", "98c5ad4c/packages/python.json")
+    for pin in (
+        "c7d1598/python-api.json",
+        "98c5ad4c/packages/python.json",
+        "56e54265/packages/python.json",
+    )
 }
 CURRENT = describe()
 

@@ -8,7 +8,7 @@ import { expect, test } from "vitest";
 
 const CURRENT = resolve("node_modules/highwater-testkit/lib/index.d.ts");
 /** Programs read these types, and construct the others. */
-const RESULTS = ["Outcome", "StoredRecord"];
+const RESULTS = ["Outcome", "Snapshot", "StoredRecord"];
 
 /** The exports and members of `releasedFile` that a program could not use as before. */
 function incompatibilities(releasedFile: string): string[] {
@@ -86,7 +86,7 @@ function incompatibilities(releasedFile: string): string[] {
   });
 }
 
-test.for(["98c5ad4c"])("programs written for %s still compile", (release) => {
+test.for(["98c5ad4c", "56e54265"])("programs written for %s still compile", (release) => {
   const file = join(process.env.HIGHWATER_RELEASED!, release, "packages/node/index.d.ts");
   expect(incompatibilities(file)).toEqual([]);
 });
