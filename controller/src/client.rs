@@ -2,11 +2,13 @@
 //! leader and retries across leader changes.
 //!
 //! Delivery is at least once: a request is resent if its connection fails. Broker requests tolerate
-//! retries because they carry a broker epoch, partition epoch, incarnation id or name (Q07).
+//! retries because they carry a broker epoch, partition epoch or incarnation id (Q07). Administrative
+//! requests carry an id, by which the controller recognizes a retry.
 
 mod routing;
 mod stream;
 
+use std::hash::{BuildHasher, RandomState};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,12 +19,14 @@ use protocol::messages::{Request, RequestBody, ResponseBody, WrongApi};
 use protocol::types::{NodeId, Offset};
 use protocol::{DecodeError, EncodeError, ErrorCode};
 use tokio::time::Instant;
+use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
 
-use crate::rpc::MAX_GRPC_MESSAGE_BYTES;
+use crate::node::receipts::{RequestId, needs_request_id};
 pub use crate::rpc::proto::CallContext;
 use crate::rpc::proto::control_client::ControlClient;
 use crate::rpc::proto::{CallRequest, CallResponse};
+use crate::rpc::{MAX_GRPC_MESSAGE_BYTES, REQUEST_ID_HEADER};
 use routing::{Router, Target};
 
 pub use stream::{MetadataStream, MetadataUpdate};
@@ -195,7 +199,8 @@ impl ControllerClient {
             body: body.to_bytes(api_version)?,
             context: Some(context.clone()),
         };
-        let bytes = self.call_bytes(request, timeout).await?;
+        let id = needs_request_id(api_key).then(random_id);
+        let bytes = self.call_bytes(id, request, timeout).await?;
         Ok(ResponseBody::from_bytes(api_key, api_version, bytes)?)
     }
 
@@ -208,21 +213,23 @@ impl ControllerClient {
     #[inline(never)]
     fn call_bytes(
         &self,
+        id: Option<RequestId>,
         request: CallRequest,
         timeout: Duration,
     ) -> Pin<Box<dyn Future<Output = Result<Bytes, CallError>> + Send + '_>> {
-        Box::pin(self.call_with_retries(request, timeout))
+        Box::pin(self.call_with_retries(id, request, timeout))
     }
 
     async fn call_with_retries(
         &self,
+        id: Option<RequestId>,
         request: CallRequest,
         timeout: Duration,
     ) -> Result<Bytes, CallError> {
         let deadline = Instant::now() + timeout;
         let mut backoff = self.shared.config.backoff;
-        // Retrying a large request that is still being handled would repeat the work, and report
-        // the topics that it created as already existing.
+        let header = id.and_then(|id| AsciiMetadataValue::try_from(id.0.to_string()).ok());
+        // A large request takes longer to send and to handle, and so would each retry.
         let scale = u32::try_from(1 + request.body.len() / BYTES_PER_ATTEMPT_TIMEOUT);
         let longest = self.shared.config.attempt_timeout.saturating_mul(scale.unwrap_or(u32::MAX));
         loop {
@@ -231,6 +238,9 @@ impl ControllerClient {
             let target = self.shared.router.lock().target();
             let mut timed = tonic::Request::new(request.clone());
             timed.set_timeout(attempt);
+            if let Some(header) = &header {
+                timed.metadata_mut().insert(REQUEST_ID_HEADER, header.clone());
+            }
             let call = async {
                 let mut client = self.shared.client(&target);
                 client.call(timed).await
@@ -266,6 +276,12 @@ impl ControllerClient {
     pub fn metadata_stream(&self, from: Offset) -> MetadataStream {
         MetadataStream::start(self.shared.clone(), from)
     }
+}
+
+/// Draws an id from the keys of the standard hasher, which the operating system has seeded.
+fn random_id() -> RequestId {
+    let hasher = RandomState::new();
+    RequestId(u128::from(hasher.hash_one(0)) << 64 | u128::from(hasher.hash_one(1)))
 }
 
 impl Shared {

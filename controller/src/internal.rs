@@ -6,8 +6,12 @@ use protocol::types::NodeId;
 
 use crate::PartitionImage;
 pub use crate::config::remote_storage::{check_local_retention, remote_dir_key};
+pub use crate::node::receipts::{RequestId, needs_request_id, on_attempt};
 pub use crate::node::timeouts::fire_on;
+#[cfg(feature = "host")]
+pub use crate::rpc::clock::RunningClock;
 use crate::stand_in::{JoinRequest, JoinResponse};
+pub use crate::state::settings::compensates_for_stalls;
 pub use crate::state::stepping::{Timeout, fire, hash_state};
 
 /// Whether the heartbeats of `node` must describe its log of `partition` (C09).

@@ -47,6 +47,7 @@ pub mod quorum;
 pub mod records;
 #[cfg(feature = "host")]
 pub mod rpc;
+mod stalls;
 #[doc(hidden)]
 pub mod stand_in;
 pub mod state;

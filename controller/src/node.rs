@@ -11,7 +11,9 @@
 //! simulator drives it directly.
 
 mod describe;
+pub(crate) mod receipts;
 mod sink;
+mod snapshots;
 pub(crate) mod timeouts;
 mod unregister;
 mod voter_changes;
@@ -28,16 +30,15 @@ use security::scram::{ScramCredential, ScramMechanism};
 
 use crate::image::{ApplyError, ClusterImage, ImageDelta};
 use crate::quorum::{
-    Committed, LogEntry, QuorumConfig, QuorumError, QuorumNode, QuorumRole, QuorumSnapshot,
-    QuorumStorage,
+    Committed, LogEntry, QuorumConfig, QuorumError, QuorumNode, QuorumRole, QuorumStorage,
 };
 use crate::records::{
-    MetadataRecord, MetadataSnapshot, RecordDecodeError, UserScramCredential, decode_batch,
-    encode_batch,
+    MetadataRecord, RecordDecodeError, UserScramCredential, decode_batch, encode_batch,
 };
 use crate::state::{ControllerConfig, ControllerState, RequestContext, is_served};
 use crate::voters::VoterEndpoint;
 use crate::{error_responses, events};
+use receipts::{Attempt, Receipt, Receipts};
 use voter_changes::Joining;
 
 pub use sink::{CallOutcome, EffectSink, MetadataRead, NodeStatus, ReplyToken};
@@ -139,6 +140,7 @@ pub struct ControllerNode<S: QuorumStorage> {
     quorum: QuorumNode<S>,
     config: NodeConfig,
     committed: ClusterImage,
+    receipts: Receipts,
     /// The working state and its epoch, while this controller is active.
     active: Option<(ControllerState, i32)>,
     /// Last offset included in the working state.
@@ -165,14 +167,13 @@ impl<S: QuorumStorage> ControllerNode<S> {
         let snapshot = storage.snapshot()?;
         let mut quorum = QuorumNode::new(config.quorum.clone(), storage, now)?;
         quorum.infer_commit_from_proposals()?;
-        let committed = match &snapshot {
-            Some(snapshot) => image_of(snapshot)?,
-            None => ClusterImage::default(),
-        };
+        let (committed, receipts) =
+            snapshot.as_ref().map(snapshots::restore).transpose()?.unwrap_or_default();
         Ok(Self {
             quorum,
             config,
             committed,
+            receipts,
             active: None,
             working_index: 0,
             pending: VecDeque::new(),
@@ -240,12 +241,22 @@ impl<S: QuorumStorage> ControllerNode<S> {
         token: ReplyToken,
         now: Now,
     ) {
+        self.handle(Attempt { id: None, api_version, token }, context, body, now);
+    }
+
+    fn handle(&mut self, attempt: Attempt, context: &RequestContext, body: &RequestBody, now: Now) {
+        let Attempt { api_version, token, .. } = attempt;
         if !self.is_active() || !self.quorum.can_propose() || !self.quorum.has_lease(now) {
             self.replies.push((token, self.not_controller()));
             return;
         }
         if self.pending.len() >= MAX_PENDING {
             self.replies.push((token, CallOutcome::Failed(ErrorCode::RequestTimedOut)));
+            return;
+        }
+        // This precedes authorization, because the first attempt may have revoked its own permission.
+        if let Some(response) = self.earlier_response(attempt, body) {
+            self.park(token, response, false);
             return;
         }
         if self.state().is_some_and(|state| !state.admits(context, body.api_key(), now)) {
@@ -259,11 +270,11 @@ impl<S: QuorumStorage> ControllerNode<S> {
             return;
         }
         if matches!(body.api_key(), ApiKey::AddRaftVoter | ApiKey::RemoveRaftVoter) {
-            self.on_voter_change(body, token, now);
+            self.on_voter_change(body, attempt, now);
             return;
         }
         if let RequestBody::UnregisterController(request) = body {
-            self.on_unregister_controller(NodeId(request.controller_id), token, now);
+            self.on_unregister_controller(NodeId(request.controller_id), attempt, now);
             return;
         }
         if !is_served(body.api_key()) {
@@ -277,7 +288,7 @@ impl<S: QuorumStorage> ControllerNode<S> {
             Some(_) => events::of_response(state.image(), body, &decision.response),
             None => Vec::new(),
         };
-        match self.propose(&decision.records, now) {
+        match self.propose_with(attempt.receipt(&decision.response), &decision.records, now) {
             Ok(()) => {
                 self.park(token, decision.response, !decision.records.is_empty());
                 self.pending.back_mut().expect("the response is pending").events = events;
@@ -289,10 +300,19 @@ impl<S: QuorumStorage> ControllerNode<S> {
     /// Proposes records already applied to the working state. On failure that state no longer
     /// matches the log and is discarded.
     fn propose(&mut self, records: &[MetadataRecord], now: Now) -> Result<(), ErrorCode> {
+        self.propose_with(None, records, now)
+    }
+
+    fn propose_with(
+        &mut self,
+        receipt: Option<Receipt>,
+        records: &[MetadataRecord],
+        now: Now,
+    ) -> Result<(), ErrorCode> {
         if records.is_empty() {
             return Ok(());
         }
-        match self.quorum.propose(encode_batch(records), now) {
+        match self.quorum.propose(self.receipts.attach(receipt, encode_batch(records)), now) {
             Ok(index) => {
                 let decided = self.active.as_ref().map(|(state, _)| state.image().offset());
                 let decided = decided.map(Offset::get);
@@ -373,8 +393,9 @@ impl<S: QuorumStorage> ControllerNode<S> {
         sink: &mut dyn EffectSink,
     ) -> Result<(), NodeError> {
         let offset = entry.index;
-        let records =
-            decode_batch(&entry.data).map_err(|source| NodeError::Decode { offset, source })?;
+        let malformed = |source| NodeError::Decode { offset, source };
+        let records = decode_batch(&entry.data).map_err(malformed)?;
+        self.receipts.on_committed(&entry.data).map_err(malformed)?;
         let (at, epoch) = (Offset(offset as i64), LeaderEpoch(entry.term as i32));
         let before = sink.wants_events().then(|| self.committed.clone());
         let mut delta = ImageDelta::default();
@@ -401,19 +422,6 @@ impl<S: QuorumStorage> ControllerNode<S> {
             }
             self.release(offset, now);
         }
-        Ok(())
-    }
-
-    fn apply_snapshot(
-        &mut self,
-        snapshot: &QuorumSnapshot,
-        sink: &mut dyn EffectSink,
-    ) -> Result<(), NodeError> {
-        // Only followers receive snapshots, and the outcome of pending proposals is unknown.
-        self.fail_pending();
-        self.committed = image_of(snapshot)?;
-        self.since_snapshot = (0, 0);
-        sink.replaced(&self.committed);
         Ok(())
     }
 
@@ -483,22 +491,11 @@ impl<S: QuorumStorage> ControllerNode<S> {
             now,
         );
         self.working_index = status.committed;
+        self.receipts.on_activation();
         self.active = Some((state, status.epoch));
         tracing::info!(epoch = status.epoch, offset = status.committed, "controller is active");
         let _ = self.propose(&records, now);
         true
-    }
-
-    fn maybe_snapshot(&mut self) -> Result<(), NodeError> {
-        let (bytes, batches) = self.since_snapshot;
-        if bytes < self.config.snapshot_bytes && batches < self.config.snapshot_batches {
-            return Ok(());
-        }
-        self.since_snapshot = (0, 0);
-        let index = self.committed.offset().get() as u64;
-        let data = self.committed.to_snapshot().to_bytes();
-        tracing::info!(offset = index, bytes = data.len(), "writing metadata snapshot");
-        Ok(self.quorum.create_snapshot(index, data, self.config.kept_batches)?)
     }
 
     /// Reads committed metadata starting at `from`. Returns a snapshot if the reader is new or
@@ -590,11 +587,4 @@ pub fn is_handled_by_node(api_key: ApiKey) -> bool {
             | ApiKey::RemoveRaftVoter
             | ApiKey::UnregisterController
     )
-}
-
-fn image_of(snapshot: &QuorumSnapshot) -> Result<ClusterImage, NodeError> {
-    let offset = snapshot.index;
-    let decoded = MetadataSnapshot::from_bytes(&snapshot.data)
-        .map_err(|source| NodeError::Decode { offset, source })?;
-    ClusterImage::from_snapshot(&decoded).map_err(|source| NodeError::Apply { offset, source })
 }

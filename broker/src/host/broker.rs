@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use controller::client::ControllerClient;
+use controller::internal::{RunningClock, compensates_for_stalls};
 use controller::rpc::{ControllerHost, MonotonicClock};
 use controller::tasks::TaskGroup;
 use fetcher::host::{ConnectionConfig, run_blocking};
@@ -32,7 +33,7 @@ use super::service::CoreService;
 use super::{batching, disk, drive};
 use crate::config::{BrokerConfig, ListenerAddress};
 use crate::core::Broker;
-use crate::core::host::Host;
+use crate::core::host::{Clock, Host};
 use crate::core::log_manager::OpenReplicas;
 use crate::metrics::Observer;
 use crate::network::{BoundListeners, ListenError, NetworkServer};
@@ -94,8 +95,14 @@ impl RunningBroker {
         let (change_sender, changes) = mpsc::unbounded_channel();
         let wake = wake_up.clone();
         let peers = RealPeers::new(config.node_id, security.inter_broker_dialer());
+        let compensates = compensates_for_stalls(&config.properties);
+        let system_clock: Arc<dyn Clock> = Arc::new(RealClock(clock));
         let host = Host {
-            clock: Arc::new(RealClock(clock)),
+            clock: if compensates {
+                Arc::new(RunningClock::new(clock))
+            } else {
+                system_clock.clone()
+            },
             peers: Arc::new(RealPeerLink(peers.clone())),
             controller: Arc::new(RealControllerLink::new(client.clone())),
             fetchers: Arc::new(RealFetcherLink(change_sender)),
@@ -104,6 +111,7 @@ impl RunningBroker {
             wake_by: Arc::new(move |at| wake.by(at)),
         };
         let core = run_blocking(|| open_core(config, &options.cluster_id, host, &listeners, dirs))?;
+        core.journal.set_clock(system_clock);
         core.lifecycle.set_registration_fields(services.registration_fields.to_vec());
         let (weak, listener) = (Arc::downgrade(&core), config.listeners.inter_broker_name.clone());
         peers.set_endpoints(Box::new(move |node| {
@@ -140,7 +148,7 @@ impl RunningBroker {
             group.spawn("the timer task", ticking),
             group.spawn("the heartbeat task", heartbeats),
         ]);
-        let tasks = vec![
+        let mut tasks = vec![
             group.spawn("follower fetch batching", batching::start(&core)),
             group.spawn("the wait log", health.log_waits(core.clone())),
             group.spawn(
@@ -161,6 +169,9 @@ impl RunningBroker {
                 ),
             ),
         ];
+        if compensates {
+            tasks.push(group.spawn("the clock task", drive::read_clock(core.host.clock.clone())));
+        }
         Ok(Self {
             core,
             addresses,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use controller::client::{ControllerClient, MetadataUpdate};
+use controller::internal::RunningClock;
 use controller::tasks::TaskGroup;
 use controller::{ClusterImage, ImageDelta};
 use fetcher::host::run_blocking;
@@ -17,6 +18,7 @@ use super::links::WakeUp;
 use super::observability::Observability;
 use super::security::NodeSecurity;
 use crate::core::Broker;
+use crate::core::host::Clock;
 
 /// Minimum interval between lifecycle polls, used while a controller response is outstanding.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -86,6 +88,14 @@ pub(super) async fn send_heartbeats(core: Arc<Broker>, mut stopped: watch::Recei
             () = tokio::time::sleep(next.since(now.monotonic).max(MIN_POLL_INTERVAL)) => {}
             _ = stopped.changed() => {}
         }
+    }
+}
+
+/// Keeps a [`RunningClock`] advancing while the broker is idle.
+pub(super) async fn read_clock(clock: Arc<dyn Clock>) {
+    loop {
+        clock.now();
+        tokio::time::sleep(RunningClock::READ_INTERVAL).await;
     }
 }
 

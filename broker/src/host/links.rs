@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use controller::client::{CallContext, CallError as ClientError, ControllerClient};
+use controller::internal::RunningClock;
 use controller::rpc::MonotonicClock;
 use controller::tasks::TaskGroup;
 use protocol::RequestBody;
@@ -19,6 +20,12 @@ pub(super) struct RealClock(pub(super) MonotonicClock);
 impl Clock for RealClock {
     fn now(&self) -> Now {
         self.0.now()
+    }
+}
+
+impl Clock for RunningClock {
+    fn now(&self) -> Now {
+        RunningClock::now(self)
     }
 }
 

@@ -151,8 +151,10 @@ fn add_broker(
     families::network::add(page, observer);
     families::requests::add(page, observer, &mut state.requests, now);
     families::topics::add(page, core.replicas.counts(), &mut state.bytes, now, started);
-    let partitions = families::partitions::snapshot_all(core, now);
-    families::replicas::add(page, core, &partitions, &sources.trace, now);
+    // With stall compensation, the core's clock is behind the node's.
+    let core_now = core.host.clock.now().monotonic;
+    let partitions = families::partitions::snapshot_all(core, core_now);
+    families::replicas::add(page, core, &partitions, &sources.trace, core_now);
     families::replicas::add_syncs(page, &mut state.syncs, now);
     families::partitions::add(page, &partitions);
     families::fetchers::add(page, &(broker.fetchers)(), &mut state.fetches, now, started);

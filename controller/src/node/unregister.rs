@@ -9,12 +9,12 @@ use protocol::messages::UnregisterControllerResponse;
 use protocol::types::NodeId;
 use replication::time::Now;
 
-use super::{CallOutcome, ControllerNode, ReplyToken};
+use super::{Attempt, CallOutcome, ControllerNode};
 use crate::quorum::QuorumStorage;
 use crate::records::FormerVoter;
 
 impl<S: QuorumStorage> ControllerNode<S> {
-    pub(super) fn on_unregister_controller(&mut self, id: NodeId, token: ReplyToken, now: Now) {
+    pub(super) fn on_unregister_controller(&mut self, id: NodeId, attempt: Attempt, now: Now) {
         let Some((state, _)) = &mut self.active else { return };
         let is_learner = state.image().voters().learner().is_some_and(|it| it.node_id == id);
         let mut records = Vec::new();
@@ -36,8 +36,9 @@ impl<S: QuorumStorage> ControllerNode<S> {
             error_message,
             ..Default::default()
         };
-        match self.propose(&records, now) {
-            Ok(()) => self.park(token, response.into(), !records.is_empty()),
+        let (token, response) = (attempt.token, response.into());
+        match self.propose_with(attempt.receipt(&response), &records, now) {
+            Ok(()) => self.park(token, response, !records.is_empty()),
             Err(error) => self.replies.push((token, CallOutcome::Failed(error))),
         }
     }

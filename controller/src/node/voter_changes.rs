@@ -18,7 +18,7 @@ use protocol::types::{NodeId, Uuid};
 use replication::time::{Instant, Now};
 use std::time::Duration;
 
-use super::{ControllerNode, ReplyToken};
+use super::{Attempt, ControllerNode, Receipt, ReplyToken};
 use crate::quorum::QuorumStorage;
 use crate::voters::{Voter, VoterEndpoint, VoterSet};
 
@@ -46,16 +46,18 @@ pub(super) struct Joining {
 
 impl<S: QuorumStorage> ControllerNode<S> {
     /// Handles a voter change. The response is sent once the change takes effect.
-    pub(super) fn on_voter_change(&mut self, body: &RequestBody, token: ReplyToken, now: Now) {
+    pub(super) fn on_voter_change(&mut self, body: &RequestBody, attempt: Attempt, now: Now) {
+        let (token, receipt) =
+            (attempt.token, attempt.receipt(&voter_change_response(body, Ok(()))));
         let outcome = match body {
-            RequestBody::AddRaftVoter(request) => match self.add_voter(request, now) {
+            RequestBody::AddRaftVoter(request) => match self.add_voter(request, receipt, now) {
                 Ok(joining) => {
                     joining.waiting.push(token);
                     return;
                 }
                 Err(rejection) => Err(rejection),
             },
-            RequestBody::RemoveRaftVoter(request) => self.remove_voter(request, now),
+            RequestBody::RemoveRaftVoter(request) => self.remove_voter(request, receipt, now),
             _ => Err((ErrorCode::UnsupportedVersion, "not a voter change request".to_owned())),
         };
         if !self.is_active() {
@@ -71,6 +73,7 @@ impl<S: QuorumStorage> ControllerNode<S> {
     fn add_voter(
         &mut self,
         request: &AddRaftVoterRequest,
+        receipt: Option<Receipt>,
         now: Now,
     ) -> Result<&mut Joining, Rejection> {
         self.check_cluster(request.cluster_id.as_deref())?;
@@ -91,7 +94,7 @@ impl<S: QuorumStorage> ControllerNode<S> {
             let id = learner.node_id;
             let with = set.with_learner(learner);
             let with = with.map_err(|code| (code, format!("node {id} is already a voter")))?;
-            self.propose_voters(&with, now)?;
+            self.propose_voters(&with, receipt, now)?;
             self.joining = None;
         }
         let joining = Joining { deadline, round: None, waiting: Vec::new() };
@@ -103,6 +106,7 @@ impl<S: QuorumStorage> ControllerNode<S> {
     fn remove_voter(
         &mut self,
         request: &RemoveRaftVoterRequest,
+        receipt: Option<Receipt>,
         now: Now,
     ) -> Result<(), Rejection> {
         self.check_cluster(request.cluster_id.as_deref())?;
@@ -115,7 +119,7 @@ impl<S: QuorumStorage> ControllerNode<S> {
             );
             (code, text)
         })?;
-        self.propose_voters(&without, now)
+        self.propose_voters(&without, receipt, now)
     }
 
     /// Validates the voter to add. It must have the listener that the other voters use, which is
@@ -179,12 +183,17 @@ impl<S: QuorumStorage> ControllerNode<S> {
         Err((ErrorCode::RequestTimedOut, text))
     }
 
-    fn propose_voters(&mut self, set: &VoterSet, now: Now) -> Result<(), Rejection> {
+    fn propose_voters(
+        &mut self,
+        set: &VoterSet,
+        receipt: Option<Receipt>,
+        now: Now,
+    ) -> Result<(), Rejection> {
         let Some((state, _)) = &mut self.active else {
             return Err((ErrorCode::NotController, "not the leader".to_owned()));
         };
         let records = state.decide_voters(set);
-        self.propose(&records, now)
+        self.propose_with(receipt, &records, now)
             .map_err(|code| (code, "failed to propose the voter change".to_owned()))
     }
 
@@ -195,7 +204,7 @@ impl<S: QuorumStorage> ControllerNode<S> {
         }
         let Ok(decided) = self.changeable_voters() else {
             if let Some(first) = self.initial_voters() {
-                let _ = self.propose_voters(&first, now);
+                let _ = self.propose_voters(&first, None, now);
             }
             return;
         };
@@ -224,7 +233,7 @@ impl<S: QuorumStorage> ControllerNode<S> {
     /// Ends a voter addition by proposing `set`. Waiting requests get `code` once it commits.
     fn end_joining(&mut self, set: &VoterSet, code: ErrorCode, now: Now) {
         let waiting = self.joining.take().map(|joining| joining.waiting).unwrap_or_default();
-        let proposed = self.propose_voters(set, now);
+        let proposed = self.propose_voters(set, None, now);
         for token in waiting {
             if proposed.is_err() {
                 let reply = self.not_controller();

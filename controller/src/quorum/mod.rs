@@ -30,6 +30,7 @@ pub(crate) use file::static_voters::{
 };
 #[cfg(feature = "host")]
 pub use file::{FileQuorumStorage, static_voters::stored_voters, write_hook::WriteHook};
+pub(crate) use node::MAX_PROPOSAL_BYTES;
 pub use node::{
     CatchUp, Committed, ProposeError, QuorumNode, QuorumRole, QuorumStatus, QuorumUpdate,
     QuorumWait, VoterProgress,

@@ -40,7 +40,7 @@ use recovery::Standing;
 pub use waiting::QuorumWait;
 
 /// Maximum proposal size. The caller must split anything larger.
-const MAX_PROPOSAL_BYTES: usize = 16 * 1024 * 1024;
+pub(crate) const MAX_PROPOSAL_BYTES: usize = 16 * 1024 * 1024;
 /// Maximum missed ticks to replay. After a pause, the node must process its queued messages before
 /// concluding that the leader is gone.
 const MAX_CATCH_UP_TICKS: u128 = 2;

@@ -1,8 +1,11 @@
 //! The real host's source of time.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use parking_lot::Mutex;
 use replication::time::{Instant, Now};
+
+use crate::stalls::{MAX_READ_INTERVAL, RunningTime};
 
 /// Reads the system's monotonic and wall clocks.
 #[derive(Clone, Copy, Debug)]
@@ -23,5 +26,28 @@ impl MonotonicClock {
             monotonic: Instant(self.start.elapsed()),
             wall_clock_ms: i64::try_from(wall_clock.as_millis()).unwrap_or(i64::MAX),
         }
+    }
+}
+
+/// A [`MonotonicClock`] with stall compensation, for use by several threads.
+#[derive(Debug)]
+pub struct RunningClock {
+    system: MonotonicClock,
+    time: Mutex<RunningTime>,
+}
+
+impl RunningClock {
+    /// How often the owner must read the clock, so that idle time does not look like a stall.
+    pub const READ_INTERVAL: Duration = MAX_READ_INTERVAL.checked_div(2).unwrap();
+
+    /// Creates a clock that agrees with `system` until the first stall.
+    pub fn new(system: MonotonicClock) -> Self {
+        Self { system, time: Mutex::new(RunningTime::new(system.now().monotonic)) }
+    }
+
+    /// Reads the running time and the wall clock.
+    pub fn now(&self) -> Now {
+        let now = self.system.now();
+        Now { monotonic: self.time.lock().read(now.monotonic), ..now }
     }
 }

@@ -22,6 +22,7 @@ use super::tls::ControlSecurity;
 use super::{WaitLog, server};
 use crate::gate::Gate;
 use crate::image::ClusterImage;
+use crate::node::receipts::{RequestId, on_attempt};
 use crate::node::{
     CallOutcome, ControllerNode, MetadataRead, NodeConfig, NodeError, NodeStatus, ReplyToken,
 };
@@ -114,6 +115,7 @@ pub(crate) enum Input {
     /// A peer has connected, and advertises this address.
     Address(NodeId, String),
     Call {
+        id: Option<RequestId>,
         context: RequestContext,
         api_version: i16,
         body: Box<RequestBody>,
@@ -179,8 +181,19 @@ impl ControllerHandle {
         api_version: i16,
         body: RequestBody,
     ) -> Result<CallOutcome, CallFailure> {
+        self.attempt(None, context, api_version, body).await
+    }
+
+    /// Like [`Self::request`], for one attempt at the request `id`.
+    pub(super) async fn attempt(
+        &self,
+        id: Option<RequestId>,
+        context: RequestContext,
+        api_version: i16,
+        body: RequestBody,
+    ) -> Result<CallOutcome, CallFailure> {
         let (reply, receiver) = oneshot::channel();
-        self.send(Input::Call { context, api_version, body: Box::new(body), reply })?;
+        self.send(Input::Call { id, context, api_version, body: Box::new(body), reply })?;
         receiver.await.map_err(|_| CallFailure::Stopped)
     }
 
@@ -528,11 +541,11 @@ impl Thread {
             }
             // The caller has given up, and its retry may already be queued behind this.
             Input::Call { reply, .. } if reply.is_closed() => {}
-            Input::Call { context, api_version, body, reply } => {
+            Input::Call { id, context, api_version, body, reply } => {
                 self.next_token += 1;
                 self.effects.waiting.insert(self.next_token, reply);
                 let token = ReplyToken(self.next_token);
-                self.node.on_request(&context, api_version, &body, token, now);
+                on_attempt(&mut self.node, id, &context, api_version, &body, token, now);
             }
             Input::Read { from, max_bytes, observer, reply } => {
                 self.node.on_observer(observer, from, now);

@@ -7,7 +7,7 @@
 mod admission;
 mod authorization;
 mod caller;
-mod clock;
+pub(crate) mod clock;
 mod dial;
 mod discovery;
 mod effects;
@@ -39,6 +39,8 @@ pub mod proto {
     pub use crate::control_proto::*;
 }
 
+/// The header of a call that holds its request id, in decimal. Older controllers ignore it.
+pub(crate) const REQUEST_ID_HEADER: &str = "highwater-request-id";
 /// Maximum payload per stream frame. Larger messages and snapshots are split.
 pub(crate) const FRAME_PAYLOAD_BYTES: usize = 1024 * 1024;
 /// Maximum size of a reassembled Raft message. Bounds snapshots and the memory a peer can consume.

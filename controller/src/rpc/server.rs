@@ -24,7 +24,9 @@ use super::proto::{
 };
 use super::{
     FRAME_PAYLOAD_BYTES, MAX_GRPC_MESSAGE_BYTES, MAX_RAFT_MESSAGE_BYTES, METADATA_STATUS_INTERVAL,
+    REQUEST_ID_HEADER,
 };
+use crate::node::receipts::RequestId;
 use crate::node::{CallOutcome, MetadataRead, NodeStatus};
 use crate::quorum::list_voters;
 use crate::state::RequestContext;
@@ -152,6 +154,8 @@ impl Control for Service {
 
     async fn call(&self, request: Request<CallRequest>) -> Result<Response<CallResponse>, Status> {
         let caller = CallerCheck::new(self.handle.policy.as_ref(), &request, "a controller call");
+        let id = request.metadata().get(REQUEST_ID_HEADER);
+        let id = id.and_then(|header| header.to_str().ok()?.parse().ok()).map(RequestId);
         let request = request.into_inner();
         if request.cluster_id.is_empty() && request.api_key == ApiKey::DescribeCluster as i32 {
             // A node without a cluster id is asking for it (see `discovery.rs`).
@@ -176,7 +180,7 @@ impl Control for Service {
             }
         };
         let context = request_context(request.context.unwrap_or_default());
-        let reply = self.handle.request(context, version, body).await;
+        let reply = self.handle.attempt(id, context, version, body).await;
         Ok(Response::new(self.call_response(version, reply)))
     }
 

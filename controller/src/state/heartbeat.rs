@@ -10,9 +10,6 @@ use replication::time::Instant;
 use crate::collections::insert_all;
 use crate::image::ClusterImage;
 
-/// The longest interval at which a controller is ticked. A longer gap means that it was stalled.
-const MAX_TICK_INTERVAL: Duration = Duration::from_millis(100);
-
 #[derive(Clone, Debug)]
 struct BrokerSession {
     epoch: BrokerEpoch,
@@ -28,8 +25,6 @@ struct BrokerSession {
 pub(super) struct BrokerSessions {
     session_timeout: Duration,
     by_broker: BTreeMap<NodeId, BrokerSession>,
-    /// The time of the previous call of [`BrokerSessions::compensate_for_stall`].
-    last_tick: Instant,
 }
 
 impl BrokerSessions {
@@ -44,18 +39,7 @@ impl BrokerSessions {
             };
             (broker.id, session)
         });
-        BrokerSessions { session_timeout, by_broker: insert_all(unfenced), last_tick: now }
-    }
-
-    /// Extends every session by the time for which this tick is overdue. A controller that was
-    /// suspended, starved of CPU or blocked on its disk could not receive heartbeats, so their
-    /// absence is no evidence against a broker. Each tick still counts, so sessions always expire.
-    pub fn compensate_for_stall(&mut self, now: Instant) {
-        let stall = now.since(self.last_tick).saturating_sub(MAX_TICK_INTERVAL);
-        self.last_tick = now;
-        for session in self.by_broker.values_mut() {
-            session.last = (session.last + stall).min(now);
-        }
+        BrokerSessions { session_timeout, by_broker: insert_all(unfenced) }
     }
 
     /// Renews a session on registration or heartbeat, even a late one (C01).

@@ -29,7 +29,7 @@ mod partition_change;
 mod producer_ids;
 mod reassignment;
 mod recovery;
-mod settings;
+pub(crate) mod settings;
 mod stand_in;
 pub(crate) mod stepping;
 mod topics;
@@ -51,11 +51,13 @@ use security::acl::{Access, Authorizer};
 use crate::config::{ConfigLayers, ConfigResource};
 use crate::image::{ClusterImage, ImageDelta};
 use crate::records::{ClusterBoot, FeatureLevel, MetadataRecord};
+use crate::stalls::RunningTime;
 use crate::voters::VoterSet;
 pub(crate) use eligible::ELR_FEATURE;
 use heartbeat::BrokerSessions;
 use mutation_quota::MutationQuotas;
 use recovery::Recoveries;
+use settings::compensates_for_stalls;
 
 pub use settings::{
     ControllerConfig, FeatureSupport, METADATA_VERSION, METADATA_VERSION_MIN, RequestContext,
@@ -108,7 +110,8 @@ pub struct ControllerState {
     /// The batch being built. Its records are already applied to `image`.
     batch: Vec<MetadataRecord>,
     sessions: BrokerSessions,
-    compensates_for_stalls: bool,
+    /// `None` without stall compensation.
+    running_time: Option<RunningTime>,
     recoveries: Recoveries,
     rng: StdRng,
     next_rebalance: Instant,
@@ -171,7 +174,8 @@ impl ControllerState {
             next_offset: committed.offset().next(),
             next_rebalance: now.monotonic + config.leader_imbalance_check_interval,
             next_unclean_check: now.monotonic + config.unclean_election_interval,
-            compensates_for_stalls: config.compensates_for_stalls(),
+            running_time: compensates_for_stalls(&config.properties)
+                .then(|| RunningTime::new(now.monotonic)),
             authorizer: Authorizer::configured(&config.properties),
             access: None,
             image: committed,
@@ -202,6 +206,7 @@ impl ControllerState {
         now: Now,
     ) -> Decision {
         use RequestBody as Body;
+        let now = Now { monotonic: self.without_stalls(now.monotonic), ..now };
         self.begin_mutations(context, api_version, request, now.monotonic);
         self.access = self.access_of(context, request.api_key(), now);
         let mut response: ResponseBody = match request {
@@ -244,9 +249,7 @@ impl ControllerState {
     /// Runs periodic work: fences at most one expired broker (C01), completes recoveries (C09),
     /// rebalances to preferred leaders and runs unclean elections where enabled (C05).
     pub fn on_tick(&mut self, now: Now) -> Vec<MetadataRecord> {
-        if self.compensates_for_stalls {
-            self.sessions.compensate_for_stall(now.monotonic);
-        }
+        let now = Now { monotonic: self.without_stalls(now.monotonic), ..now };
         self.fence_one_stale_broker(now.monotonic);
         self.recover_partitions(now.monotonic, Duration::ZERO);
         if self.config.auto_leader_rebalance && now.monotonic >= self.next_rebalance {
@@ -287,6 +290,11 @@ impl ControllerState {
     /// The quorum epoch in which this state is active.
     pub fn epoch(&self) -> LeaderEpoch {
         self.epoch
+    }
+
+    /// Converts the host's time to the time of all timers in this state.
+    fn without_stalls(&mut self, now: Instant) -> Instant {
+        self.running_time.as_mut().map_or(now, |time| time.read(now))
     }
 
     fn boot(&mut self) {

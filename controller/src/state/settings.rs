@@ -103,17 +103,17 @@ impl ControllerConfig {
         })
     }
 
-    /// Whether broker sessions are extended by the time for which the controller was stalled.
-    pub(super) fn compensates_for_stalls(&self) -> bool {
-        let value = value_of(&self.properties, "highwater.controller.stall.compensation.enable");
-        value.is_ok_and(|value| value.as_bool() == Some(true))
-    }
-
     /// Kafka's defaults.
     pub fn new(cluster_id: &str, node_id: NodeId, seed: u64) -> Self {
         Self::from_properties(cluster_id, node_id, seed, &BTreeMap::new())
             .unwrap_or_else(|error| panic!("invalid default in the config catalogue: {error}"))
     }
+}
+
+/// Whether a node with these properties leaves its own stalls out of its timers.
+pub fn compensates_for_stalls(properties: &BTreeMap<String, String>) -> bool {
+    let value = value_of(properties, "highwater.controller.stall.compensation.enable");
+    value.is_ok_and(|value| value.as_bool() == Some(true))
 }
 
 fn missing(key: &str) -> ConfigError {

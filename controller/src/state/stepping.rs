@@ -24,6 +24,7 @@ pub enum Timeout {
 
 /// Acts as if `timeout` expired now, and returns the resulting batch.
 pub fn fire(state: &mut ControllerState, timeout: Timeout, now: Instant) -> Vec<MetadataRecord> {
+    let now = state.without_stalls(now);
     match timeout {
         Timeout::Session(id) => state.expire_session(id),
         Timeout::Rebalance => state.elect_preferred_leaders(),
@@ -41,6 +42,7 @@ pub fn hash_state<H: Hasher>(
     hasher: &mut H,
     on_epoch: fn(&mut H, LeaderEpoch),
 ) {
+    let now = state.running_time.map_or(now, |mut time| time.read(now));
     let image = &state.image;
     for broker in image.brokers() {
         let has_session = state.sessions.has_valid_session(broker.id, broker.epoch, now);

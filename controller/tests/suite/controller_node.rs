@@ -1,6 +1,8 @@
 //! Three controllers on one thread. Replies wait for commit (Q07), and a new leader starts from the
 //! committed image (Q01).
 
+mod retries;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 

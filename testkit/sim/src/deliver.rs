@@ -8,6 +8,7 @@ use anyhow::Result;
 use broker::core::CallContext;
 use broker::core::client_faults::INTERNAL_CLIENT_ID;
 use broker::core::host::CallError;
+use controller::internal::on_attempt;
 use controller::node::{CallOutcome, MetadataRead, ReplyToken};
 use controller::records::{MetadataSnapshot, decode_batch};
 use controller::state::RequestContext;
@@ -154,6 +155,7 @@ impl Simulation {
             _ => self.client_faults.client_id(from, rpc),
         });
         let connection = self.share_connections.id(rpc);
+        let request_id = self.request_ids.remove(&rpc);
         if let RpcRequest::Kafka { body, .. } = &request {
             self.observe_delete_records(body);
         }
@@ -205,7 +207,8 @@ impl Simulation {
                     context.client_id = client.client_id;
                 }
                 process.serving.insert(rpc, (from, rpc));
-                process.controller.on_request(&context, version, &body, ReplyToken(rpc), now);
+                let (controller, token) = (&mut process.controller, ReplyToken(rpc));
+                on_attempt(controller, request_id, &context, version, &body, token, now);
             }
             RpcRequest::Read { from: offset } => {
                 let read = ParkedRead { rpc, from: offset, until: now.monotonic + READ_WAIT };

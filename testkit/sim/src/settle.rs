@@ -10,6 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use broker::core::host::CallError;
 use broker::core::reply::Outcome;
+use controller::internal::{RequestId, needs_request_id};
 use controller::node::MetadataRead;
 use fetcher::FetcherRequest;
 use fetcher::request::{FETCH_VERSION, LIST_OFFSETS_VERSION};
@@ -317,10 +318,16 @@ impl Simulation {
                 version: pending.version,
                 body: pending.request.clone(),
             };
-            sent.push((call, process.route.target(), request));
+            let needs_id = needs_request_id(pending.request.api_key());
+            sent.push((call, process.route.target(), request, needs_id));
         }
-        for (call, target, request) in sent {
-            self.send_rpc(Address::Node(id), target, request, Purpose::Call(call), timeout);
+        let process_id = (id.get() as u128) << 32 | u128::from(self.nodes[&id].incarnation);
+        for (call, target, request, needs_id) in sent {
+            let rpc =
+                self.send_rpc(Address::Node(id), target, request, Purpose::Call(call), timeout);
+            if needs_id {
+                self.request_ids.insert(rpc, RequestId(process_id << 64 | u128::from(call)));
+            }
         }
         busy
     }

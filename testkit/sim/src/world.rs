@@ -93,6 +93,8 @@ pub struct Simulation {
     pub network: Network,
     pub(super) rpcs: BTreeMap<u64, Rpc>,
     pub(super) next_rpc: u64,
+    /// The request ids of undelivered controller calls, which can outlive their entry in `rpcs`.
+    pub(super) request_ids: BTreeMap<u64, controller::internal::RequestId>,
     pub(super) clients: BTreeMap<u32, Client>,
     /// The client history, if one is being recorded.
     pub(super) history: Option<Recorder>,
@@ -154,6 +156,7 @@ impl Simulation {
             node_ids: node_ids.clone(),
             network,
             rpcs: BTreeMap::new(),
+            request_ids: BTreeMap::new(),
             next_rpc: 1,
             clients: BTreeMap::new(),
             history: None,

@@ -133,6 +133,7 @@ impl Observation {
             let client_id = client_id.map(clipped);
             sink.report(Report::Received { id: *id, connection, client_id, request }, None);
         }
+        let clock = link.clock.get().cloned().unwrap_or(clock);
         let (arrived, summary) = (clock.now().monotonic, Mutex::new(summary));
         Self(Some(Arc::new(Shared { journal, clock, arrived, summary })))
     }

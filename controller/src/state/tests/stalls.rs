@@ -56,3 +56,11 @@ fn a_session_that_starts_after_the_stall_is_not_extended() {
     cluster.tick();
     assert_eq!(millis_until_fenced(&mut cluster, 50), 1000);
 }
+
+#[test]
+fn a_stall_does_not_let_another_process_take_over_a_session() {
+    let mut cluster = cluster(true);
+    cluster.advance_ms(5000);
+    let error = ErrorCode::from_code(cluster.register(1, 99).error_code);
+    assert_eq!(error, ErrorCode::DuplicateBrokerRegistration);
+}
