@@ -14,7 +14,7 @@ use storage::checkpoint::read_meta_properties;
 use testkit_client::{address_of, describe_quorum_request};
 
 use crate::cluster::{Cluster, Target, only};
-use crate::error::{check_with, code_of, transient};
+use crate::error::{check_with, transient};
 use crate::format::{controller_endpoint, read_config};
 use crate::invocation::Context;
 use crate::settings::AdminOptions;
@@ -196,8 +196,7 @@ impl Quorum {
     }
 }
 
-/// Retries `attempt`, which adds or removes `voter`. An attempt that timed out may have made the
-/// change, so that the next one is rejected. That counts as success if the voters have changed.
+/// Retries `attempt`, which adds or removes `voter`.
 fn change_voters(
     cluster: &mut Cluster,
     voter: (i32, Uuid),
@@ -209,13 +208,7 @@ fn change_voters(
         Ok(voters.iter().any(|it| (it.replica_id, it.replica_directory_id) == voter) == is_added)
     };
     let rejection = if is_added { ErrorCode::DuplicateVoter } else { ErrorCode::VoterNotFound };
-    let was_done = cluster.retry(is_done)?;
-    cluster.retry(|cluster| match attempt(cluster) {
-        Err(error) if code_of(&error) == Some(rejection) && !was_done && is_done(cluster)? => {
-            Ok(())
-        }
-        result => result,
-    })
+    cluster.retry_change(rejection, is_done, attempt)
 }
 
 fn add(options: &Options, is_dry: bool, cluster: &mut Cluster, out: &mut dyn Write) -> Result<()> {

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use protocol::messages::{ApiVersionsRequest, MetadataRequest, MetadataResponse};
-use protocol::{Request, RequestBody, ResponseBody};
+use protocol::{ErrorCode, Request, RequestBody, ResponseBody};
 use testkit_client::{
     Bootstrap, CoordinatorType, address_of, describe_quorum_request, find_coordinator_request,
     metadata_request,
@@ -18,7 +18,7 @@ use testkit_client::{
 
 use self::connections::Connections;
 use self::leaders::NewestLeaders;
-use crate::error::{check_with, is_retriable, transient};
+use crate::error::{check_with, code_of, is_retriable, transient};
 use crate::invocation::Context;
 use crate::settings::{Properties, ZOOKEEPER_KEY, bootstrap_addresses, bootstrap_from_environment};
 use crate::table::printable;
@@ -123,6 +123,36 @@ impl Cluster {
         let mut value = None;
         self.repeat(&mut |cluster| attempt(cluster).map(|result| value = Some(result)))?;
         value.context("no attempt was made")
+    }
+
+    /// Retries `attempt`, whose change the broker refuses to make twice. An attempt without a response
+    /// may have made it, so that the next one fails with `rejection`. That counts as success if
+    /// `is_done` has become true in the meantime.
+    pub(crate) fn retry_change(
+        &mut self,
+        rejection: ErrorCode,
+        is_done: impl Fn(&mut Cluster) -> Result<bool>,
+        mut attempt: impl FnMut(&mut Cluster) -> Result<()>,
+    ) -> Result<()> {
+        let (mut was_done, mut attempts) = (None, 0);
+        self.retry(|cluster| {
+            if was_done.is_none() {
+                was_done = Some(is_done(cluster)?);
+            }
+            attempts += 1;
+            match attempt(cluster) {
+                Err(error)
+                    if code_of(&error) == Some(rejection)
+                        && attempts > 1
+                        && was_done == Some(false) =>
+                {
+                    // The metadata of the brokers may not have the change yet.
+                    let _ = cluster.poll_brokers();
+                    if is_done(cluster)? { Ok(()) } else { Err(error) }
+                }
+                result => result,
+            }
+        })
     }
 
     fn repeat(&mut self, attempt: &mut dyn FnMut(&mut Cluster) -> Result<()>) -> Result<()> {

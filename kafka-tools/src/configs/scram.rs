@@ -29,10 +29,8 @@ pub(super) fn describe(
     user: Option<&str>,
     out: &mut dyn Write,
 ) -> Result<()> {
-    let users = user.map(|name| vec![UserName { name: name.to_owned(), ..Default::default() }]);
-    let request = DescribeUserScramCredentialsRequest { users, ..Default::default() };
     let mut results = cluster.retry(|cluster| {
-        let response = cluster.send(Target::Any, request.clone())?;
+        let response = cluster.send(Target::Any, describe_request(user))?;
         check_with(response.error_code, &response.error_message)?;
         Ok(response.results)
     })?;
@@ -79,11 +77,23 @@ pub(super) fn alter(cluster: &mut Cluster, user: &str, changes: &Changes) -> Res
         requests.push(request);
     }
     requests.iter().try_for_each(|request| {
-        cluster.retry(|cluster| {
+        let attempt = |cluster: &mut Cluster| {
             let results = cluster.send(Target::Any, request.clone())?.results;
             Ok(results.iter().try_for_each(|one| check_with(one.error_code, &one.error_message))?)
-        })
+        };
+        let Some(deletion) = request.deletions.first() else { return cluster.retry(attempt) };
+        let is_done = |cluster: &mut Cluster| {
+            let results = cluster.send(Target::Any, describe_request(Some(user)))?.results;
+            let mut credentials = results.iter().flat_map(|result| &result.credential_infos);
+            Ok(credentials.all(|info| info.mechanism != deletion.mechanism))
+        };
+        cluster.retry_change(ErrorCode::ResourceNotFound, is_done, attempt)
     })
+}
+
+fn describe_request(user: Option<&str>) -> DescribeUserScramCredentialsRequest {
+    let users = user.map(|name| vec![UserName { name: name.to_owned(), ..Default::default() }]);
+    DescribeUserScramCredentialsRequest { users, ..Default::default() }
 }
 
 /// Parses `[iterations=N,]password=TEXT`.

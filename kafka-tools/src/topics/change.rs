@@ -10,11 +10,11 @@ use protocol::messages::create_partitions_request::{
 };
 use protocol::messages::metadata_response::MetadataResponseTopic;
 use protocol::messages::{CreatePartitionsRequest, DeleteTopicsRequest};
-use testkit_client::create_topic_request;
+use testkit_client::{create_topic_request, metadata_request};
 
 use super::Options;
 use crate::cluster::{Cluster, Target, only};
-use crate::error::{check_with, transient};
+use crate::error::{check_with, code_of, transient};
 
 /// How long too few brokers are taken for a cluster that is still starting. Kafka's tool needs no
 /// such wait, because its JVM starts no faster than the brokers.
@@ -45,14 +45,14 @@ pub(super) fn create(options: &Options, cluster: &mut Cluster, out: &mut dyn Wri
     let (started, grace) = (Instant::now(), BROKER_GRACE.min(cluster.timeout / 2));
     let mut first_response = None;
     let timeout = cluster.timeout;
-    let is_new = cluster.retry(|cluster| {
+    let exists = |cluster: &mut Cluster| Ok(partition_count(cluster, name)?.is_some());
+    let created = cluster.retry_change(ErrorCode::TopicAlreadyExists, exists, |cluster| {
         let result = only(cluster.send(Target::Any, request.clone())?.topics)?;
         let Err(error) = check_with(result.error_code, &result.error_message) else {
-            return Ok(true);
+            return Ok(());
         };
         let waited = first_response.get_or_insert_with(Instant::now).elapsed();
         match error.code {
-            ErrorCode::TopicAlreadyExists if options.if_not_exists => Ok(false),
             ErrorCode::InvalidReplicationFactor
                 if waited < grace && started.elapsed() < timeout =>
             {
@@ -60,7 +60,15 @@ pub(super) fn create(options: &Options, cluster: &mut Cluster, out: &mut dyn Wri
             }
             _ => Err(error.into()),
         }
-    })?;
+    });
+    let is_new = match created {
+        Err(error)
+            if options.if_not_exists && code_of(&error) == Some(ErrorCode::TopicAlreadyExists) =>
+        {
+            false
+        }
+        created => created.map(|()| true)?,
+    };
     cluster.await_propagation();
     if is_new {
         writeln!(out, "Created topic {name}.")?;
@@ -88,17 +96,28 @@ pub(super) fn add_partitions(
             ..Default::default()
         }
     });
-    let request = CreatePartitionsRequest {
-        topics: topics.collect(),
-        timeout_ms: cluster.timeout_ms(),
-        ..Default::default()
-    };
-    cluster.retry(|cluster| {
-        let results = cluster.send(Target::Any, request.clone())?.results;
-        Ok(results.iter().try_for_each(|one| check_with(one.error_code, &one.error_message))?)
-    })?;
+    // One request for each topic, so that each rejection can be traced to a retry or not.
+    let results = topics.map(|topic| {
+        let (name, count) = (topic.name.clone(), usize::try_from(topic.count).unwrap_or(0));
+        let is_done = |cluster: &mut Cluster| Ok(partition_count(cluster, &name)? >= Some(count));
+        let timeout_ms = cluster.timeout_ms();
+        let request =
+            CreatePartitionsRequest { topics: vec![topic], timeout_ms, ..Default::default() };
+        cluster.retry_change(ErrorCode::InvalidPartitions, is_done, |cluster| {
+            let result = only(cluster.send(Target::Any, request.clone())?.results)?;
+            Ok(check_with(result.error_code, &result.error_message)?)
+        })
+    });
+    // As with Kafka's tool, a rejection does not keep the other topics from changing.
+    results.collect::<Vec<_>>().into_iter().try_for_each(|result| result)?;
     cluster.await_propagation();
     Ok(())
+}
+
+/// `None` unless the topic exists and the principal may describe it.
+fn partition_count(cluster: &mut Cluster, name: &str) -> Result<Option<usize>> {
+    let topic = only(cluster.send(Target::Any, metadata_request(Some(&[name])))?.topics)?;
+    Ok((topic.error_code == ErrorCode::None.code()).then_some(topic.partitions.len()))
 }
 
 pub(super) fn delete(cluster: &mut Cluster, topic_names: Vec<String>) -> Result<()> {
