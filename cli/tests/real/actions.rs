@@ -12,11 +12,11 @@ use protocol::{Offset, ProducerEpoch, ProducerId};
 use serde_json::{Value, json};
 use testkit::client::{Client, epoch_end_request};
 use testkit::model::action::{Acks, CreateTopic, Produce};
-use testkit::model::{Action, Condition, ErrorKind, Preset, Target};
+use testkit::model::{Action, Condition, ErrorKind, Target};
 
 use super::control_api::{JSON, Up, http, up_with};
 use crate::support::process::Process;
-use crate::support::{BINARY, TIMEOUT, cluster, permit, retry};
+use crate::support::{BINARY, Presets, TIMEOUT, cluster, load, permit, retry};
 
 /// A compressed batch of an idempotent producer.
 fn idempotent_batch(base_sequence: i32, values: &[&str]) -> bytes::Bytes {
@@ -34,7 +34,7 @@ fn idempotent_batch(base_sequence: i32, values: &[&str]) -> bytes::Bytes {
 fn lose_records_truncates_inside_a_batch_and_reset_forgets_topics_and_groups() -> anyhow::Result<()>
 {
     let _permit = permit::shared();
-    let mut cluster = cluster().preset(Preset::Fast).with_faults(true).start()?;
+    let mut cluster = cluster().fast().with_faults(true).start()?;
     let topic = CreateTopic::new("t").replicas(&[&[1, 2, 3]]).config("min.insync.replicas", 2);
     cluster.perform(&topic.clone().into())?;
     let written =
@@ -107,7 +107,7 @@ fn post(up: &Up, path: &str, body: Value) -> (u16, Value) {
 #[test]
 fn every_action_works_over_http_and_on_the_command_line() {
     let _permit = permit::shared();
-    let up = up_with(&["--preset", "fast"]);
+    let up = up_with(&load::fast_options());
     let run = |line: &str| up.stdout(&line.split(' ').collect::<Vec<_>>());
     run("action create-topic t --replicas 1,2,3 --config min.insync.replicas=2");
     run("action set-config t retention.ms=600000");
@@ -166,7 +166,7 @@ fn every_action_works_over_http_and_on_the_command_line() {
 #[test]
 fn action_takes_faults_lists_them_and_reports_what_it_waits_for() {
     let _permit = permit::shared();
-    let up = up_with(&["--preset", "fast"]);
+    let up = up_with(&load::fast_options());
     let run = |line: &str| up.stdout(&line.split(' ').collect::<Vec<_>>());
     let json = |line: &str| serde_json::from_str::<Value>(&run(line)).expect("JSON");
     assert_eq!((run("fault list"), json("fault list --json")), ("no faults\n".into(), json!([])));

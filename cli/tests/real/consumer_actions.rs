@@ -6,16 +6,16 @@ use anyhow::Result;
 use protocol::ErrorCode;
 use testkit::client::group::{GroupClient, RawMember};
 use testkit::model::action::{NewRecord, Payload, Produce, Transaction};
-use testkit::model::{Action, Condition, Preset};
+use testkit::model::{Action, Condition};
 
 use crate::support::clients::kcat;
 use crate::support::process::{Process, stdout_of};
-use crate::support::{TIMEOUT, cluster, permit};
+use crate::support::{Presets, TIMEOUT, cluster, permit};
 
 #[test]
 fn members_transactions_and_offsets_expire_on_a_coordinator_that_has_moved() -> Result<()> {
     let _permit = permit::shared();
-    let mut cluster = cluster().preset(Preset::Fast).with_faults(true).start()?;
+    let mut cluster = cluster().fast().with_faults(true).start()?;
     cluster.perform(&Action::create_topic("t", &[&[1, 2, 3]], &[]))?;
     let mut produce = Produce::new("t", &["a"]);
     produce.transaction = Some("tx".into());

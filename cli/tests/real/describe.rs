@@ -6,13 +6,13 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use testkit::client::{Client, batch_of, create_topic_request};
-use testkit::model::{Action, Preset, Role, Snapshot};
+use testkit::model::{Action, Role, Snapshot};
 use testkit::real::control::ControlClient;
 use testkit::real::{Encryption, KafkaCluster};
 
 use crate::support::model::EitherCluster;
 use crate::support::process::{Process, stdout_of};
-use crate::support::{BINARY, TIMEOUT, cluster, kafka, permit, retry};
+use crate::support::{BINARY, Presets, TIMEOUT, cluster, kafka, load, permit, retry};
 
 fn write(client: &mut Client, acks: i16) -> Result<()> {
     let response = client.produce("t", 0, acks, batch_of(&[b"record"])?, TIMEOUT)?;
@@ -24,7 +24,7 @@ fn write(client: &mut Client, acks: i16) -> Result<()> {
 fn describe_shows_an_isolated_leader_and_a_lost_quorum() -> Result<()> {
     let _permit = permit::shared();
     let mut up = Command::new(BINARY);
-    up.args("up --processes --preset fast --port 0 --control 0 --json".split(' '));
+    up.args("up --processes --port 0 --control 0 --json".split(' ')).args(load::fast_options());
     let mut up = Process::spawn(&mut up);
     up.wait_for_output("\"bootstrap\"");
     let ready: Value = serde_json::from_str(&up.stdout())?;
@@ -137,7 +137,7 @@ fn live_kafka_snapshots_come_from_the_kafka_protocol() -> Result<()> {
 #[test]
 fn a_wiped_controller_is_not_credited_with_its_brokers_metadata() -> Result<()> {
     let _permit = permit::shared();
-    let builder = cluster().brokers(1).preset(Preset::Fast).in_one_process().with_faults(true);
+    let builder = cluster().brokers(1).fast().in_one_process().with_faults(true);
     let mut cluster = builder.start()?;
     cluster.perform(&Action::create_topic("t", &[&[1]], &[]))?;
     cluster.perform(&Action::wipe(3000))?;

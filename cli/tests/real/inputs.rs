@@ -11,7 +11,7 @@ use testkit::real::free_port_range;
 use super::control_api::up_with;
 use crate::support::process::{Process, highwater, text};
 use crate::support::secured::{Secured, Setup};
-use crate::support::{BINARY, cluster, permit};
+use crate::support::{BINARY, cluster, load, permit};
 
 /// Returns the exit status, and standard output followed by standard error.
 fn run(arguments: &[&str]) -> (i32, String) {
@@ -154,7 +154,7 @@ fn a_suggestion_fits_what_was_written() {
 #[test]
 fn an_action_prints_everything_that_it_removed() {
     let _permit = permit::shared();
-    let up = up_with(&["--preset", "fast"]);
+    let up = up_with(&load::fast_options());
     let run = |line: &str| up.stdout(&line.split(' ').collect::<Vec<_>>());
     run("fault cut 1 2 --name x --both-ways");
     let removed = run("fault release x");
@@ -353,9 +353,10 @@ fn records_that_compaction_removed_are_not_counted_as_lost() {
 #[test]
 fn a_run_on_real_nodes_that_loses_records_reports_what_it_did_not_check() {
     let _permit = permit::shared();
-    let file = "{version: 1, title: t, cluster: {preset: fast},
+    let file = "{version: 1, title: t, cluster: CLUSTER,
         topics: {t: {replicas: [[1]], config: {cleanup.policy: compact}}},
         steps: [produce: {topic: t, key: k, values: [a]}, power-loss: 1, start: 1, wait: {topic: t, leader: 1}]}";
+    let file = &file.replace("CLUSTER", &load::fast_yaml(3));
     for file in [file, &file.replace("compact", "delete")] {
         assert_prints(run_on(file, "scenario run FILE --real"), 0, "not checked: the durability");
     }

@@ -11,7 +11,7 @@ use testkit::metrics::{HttpResponse, http};
 
 use crate::support::process::{Process, highwater, stdout_of, text};
 use crate::support::topics::{connect_to_leader, produce};
-use crate::support::{BINARY, TIMEOUT, permit, retry};
+use crate::support::{BINARY, TIMEOUT, load, permit, retry};
 
 const SCENARIO: &str = "version: 1
 title: Mine <b>
@@ -180,7 +180,7 @@ fn a_class_gets_only_the_static_site_however_many_connect() {
 #[test]
 fn up_lab_follows_a_users_client_and_acts_on_the_cluster() {
     let _permit = permit::shared();
-    let mut up = Process::up(&["--lab", "--port", "0", "--preset", "fast"]);
+    let mut up = Process::up(&[&["--lab", "--port", "0"], &load::fast_options()[..]].concat());
     let page = Page::of(&mut up);
     let stdout = up.stdout();
     let bootstrap = stdout.lines().next().unwrap().strip_prefix("ready bootstrap=").unwrap();

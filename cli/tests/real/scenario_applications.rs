@@ -3,19 +3,21 @@
 use super::scenario_files::{Project, assert_contains};
 use crate::support::certificates::Certificates;
 use crate::support::process::text;
-use crate::support::{BINARY, permit};
+use crate::support::{BINARY, load, permit};
 
 const RUN: &str = "scenario run a.yaml --real";
 /// `put TOPIC` writes its standard input, and `get TOPIC GROUP` reads and commits two records.
+/// A program that has a buffer may have read them all already, so `wait_ms` lets it give up early.
 const CLIENTS: &str = r#"
 put() { "$HIGHWATER" produce --bootstrap-server "$KAFKA_BOOTSTRAP_SERVERS" --topic "$@"; }
 get() { "$HIGHWATER" consume --bootstrap-server "$KAFKA_BOOTSTRAP_SERVERS" --topic $1 --group $2 \
-    --from-beginning --max-messages ${3:-2} --timeout-ms 3000; }
+    --from-beginning --max-messages ${3:-2} --timeout-ms ${4:-60000}; }
+wait_ms() { if [ -e buffer ]; then echo 3000; else echo 60000; fi; }
 "#;
 
 fn project(rest: &str) -> Project {
-    let head =
-        "version: 1\ntitle: t\ncluster: {brokers: 1, preset: fast}\ntopics: {in: , mid: , out: }";
+    let cluster = load::fast_yaml(1);
+    let head = format!("version: 1\ntitle: t\ncluster: {cluster}\ntopics: {{in: , mid: , out: }}");
     Project::new(&[("a.yaml", &format!("{head}\n{rest}\n")), ("clients", CLIENTS)])
 }
 
@@ -44,7 +46,8 @@ steps:
 - expect-output: {restart: true, records: {mid: [{ids: [a, b]}], out: [{ids: [a, b]}]}}",
     );
     let pay = ("--service", "pay=@echo started >> pay.log; get in pay | put mid; sleep 600");
-    let ship = "ship=@cd $HIGHWATER_INSTANCE_DIR; get mid ship >> buffer; put out < buffer";
+    let ship = "ship=@cd $HIGHWATER_INSTANCE_DIR; get mid ship 2 $(wait_ms) >> buffer; \
+        put out < buffer";
     let printed = run(&project, RUN, &[pay, ("--service", ship)], 0);
     assert_contains(&printed, &["kill the command `ship`", "restart the command `ship`"]);
     assert_eq!(project.read("pay.log"), "started\n");
@@ -140,7 +143,7 @@ fn a_search_names_a_service_that_did_nothing_and_a_topic_that_is_missing() {
     let services = [("--service", "pay=@echo a | put out"), ("--service", "ship=true")];
     let printed = run(&project, search, &services, 0);
     assert_contains(&printed, &["- the service ship, which exited without connecting"]);
-    let printed = run(&project, search, &[("--service", "pay=@get inn g; true")], 2);
+    let printed = run(&project, search, &[("--service", "pay=@get inn g 2 3000; true")], 2);
     assert_contains(&printed, &["Its last failed request: Metadata inn: UNKNOWN_TOPIC"]);
 }
 
@@ -178,7 +181,8 @@ fn large_input_is_stored_beside_a_finding_that_names_its_service() {
     std::fs::write(project.0.path().join("in.csv"), format!("k,v\n{rows}")).expect("a file");
     let copier = |redirect| {
         format!(
-            "copier=@cd $HIGHWATER_INSTANCE_DIR; get in g 3000 {redirect} buffer; put out < buffer"
+            "copier=@cd $HIGHWATER_INSTANCE_DIR; get in g 3000 $(wait_ms) {redirect} buffer; \
+             put out < buffer"
         )
     };
     let search = "explore a.yaml --input in=in.csv --input-key k --jobs 2 --max-findings 1 --json";
@@ -218,7 +222,7 @@ fn the_stored_sample_of_a_data_file_keeps_working() {
         ("a.data.json", include_str!("../../../testdata/scenarios/application.data.json")),
         ("clients", CLIENTS),
     ]);
-    let copier = "copier=@get in g >> buffer; put out < buffer && date | put dead";
+    let copier = "copier=@get in g 2 $(wait_ms) >> buffer; put out < buffer && date | put dead";
     let printed = run(&project, RUN, &[("--service", copier)], 0);
     assert_contains(&printed, &["restart the command `copier`", "read 3 records, expected 2"]);
 }

@@ -3,16 +3,19 @@
 use rustix::process::Signal;
 
 use super::scenario_files::{Project, assert_contains};
-use crate::support::permit;
 use crate::support::process::Process;
+use crate::support::{load, permit};
 
 const RUN: &str = "scenario run a.yaml --real";
 const PRODUCE: &str = r#""$0" produce --bootstrap-server {bootstrap} --topic out"#;
+/// After a restart, which leaves a buffer, there may be nothing left to wait for.
 const CONSUME: &str = r#""$0" consume --bootstrap-server "$KAFKA_BOOTSTRAP_SERVERS" --topic in \
-    --group g --from-beginning --max-messages 2 --timeout-ms 2000"#;
+    --group g --from-beginning --max-messages 2 \
+    --timeout-ms $(if [ -e buffer ]; then echo 2000; else echo 60000; fi)"#;
 
 fn project(steps: &str) -> Project {
-    let head = "version: 1\ntitle: t\ncluster: {brokers: 1, preset: fast}\ntopics: {in: , out: }";
+    let cluster = load::fast_yaml(1);
+    let head = format!("version: 1\ntitle: t\ncluster: {cluster}\ntopics: {{in: , out: }}");
     Project::new(&[("a.yaml", &format!("{head}\nsteps:\n{steps}\n"))])
 }
 

@@ -7,10 +7,10 @@ use protocol::ErrorCode;
 use protocol::messages::update_features_request::FeatureUpdateKey;
 use protocol::messages::{ShareGroupDescribeRequest, UpdateFeaturesRequest};
 use serde_json::{Value, json};
-use testkit::model::{Action, Preset};
+use testkit::model::Action;
 use testkit::real::{Cluster, ClusterSpec, RunMode};
 
-use crate::support::{cluster, permit, retry, wait_for, workspace_root};
+use crate::support::{Presets, cluster, permit, retry, wait_for, workspace_root};
 
 const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
@@ -90,7 +90,7 @@ fn released_data_serves_share_groups_only_at_share_version_1() -> Result<()> {
 #[test]
 fn metrics_follow_a_share_consumer() -> Result<()> {
     let _permit = permit::shared();
-    let builder = cluster().brokers(1).preset(Preset::Fast).with_metrics(true);
+    let builder = cluster().brokers(1).fast().with_metrics(true);
     // Fencing the broker on a busy machine would change the counters.
     let builder = builder.set("broker.session.timeout.ms", 9000);
     // The state topic follows this factor.

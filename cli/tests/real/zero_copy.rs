@@ -11,14 +11,14 @@ use protocol::messages::share_fetch_request::{FetchPartition, FetchTopic};
 use protocol::messages::{AlterShareGroupOffsetsRequest, ShareFetchRequest};
 use protocol::records::BatchViews;
 use testkit::client::group::GroupClient;
-use testkit::model::{Action, Preset};
+use testkit::model::Action;
 use testkit::real::Cluster;
 
 use crate::support::certificates::Certificates;
 use crate::support::clients::kcat;
 use crate::support::process::{Process, stdout_of};
 use crate::support::topics::produce;
-use crate::support::{cluster, permit, retry, wait_for};
+use crate::support::{Presets, cluster, permit, retry, wait_for};
 
 const TOPIC: &str = "heavy";
 const BATCHES: usize = 64;
@@ -142,7 +142,7 @@ fn create_share_group(cluster: &Cluster, group: &str) {
 fn f09_a_share_fetch_reads_only_headers_and_sends_only_what_it_acquires() -> Result<()> {
     const MAX_RECORDS: usize = 4;
     let _permit = permit::shared();
-    let nodes = cluster().brokers(1).preset(Preset::Fast).set("broker.session.timeout.ms", 9000);
+    let nodes = cluster().brokers(1).fast().set("broker.session.timeout.ms", 9000);
     let mut cluster = nodes.set("offsets.topic.replication.factor", 1).start()?;
     cluster.perform(&Action::create_topic(TOPIC, &[&[1]], &[]))?;
     write(&cluster);

@@ -3,6 +3,7 @@
 pub mod certificates;
 pub mod clients;
 pub mod kafka;
+pub mod load;
 pub mod model;
 pub mod permit;
 pub mod process;
@@ -14,6 +15,8 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use testkit::real::{Cluster, ClusterBuilder};
+
+pub use load::{Presets, SESSION_TIMEOUT};
 
 /// The binary under test.
 pub const BINARY: &str = env!("CARGO_BIN_EXE_highwater");
@@ -34,38 +37,6 @@ pub fn env_var(name: &str) -> Option<String> {
 /// Three child processes with default settings.
 pub fn cluster() -> ClusterBuilder {
     Cluster::builder().binary(BINARY).timeout(TIMEOUT)
-}
-
-/// The `broker.session.timeout.ms` of [`Presets::fast_failover`].
-pub const SESSION_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// Sets of timeouts that are short, but do not expire merely because the machine is busy.
-pub trait Presets {
-    /// Replaces a dead broker or controller within seconds.
-    fn fast_failover(self) -> Self;
-    /// Rebalances consumer groups and expires their members within seconds.
-    fn fast_groups(self) -> Self;
-}
-
-impl Presets for ClusterBuilder {
-    fn fast_failover(self) -> Self {
-        self.set("broker.session.timeout.ms", SESSION_TIMEOUT.as_millis())
-            .set("broker.heartbeat.interval.ms", 300)
-            .set("controller.quorum.election.timeout.ms", 500)
-            .set("controller.quorum.fetch.timeout.ms", 1000)
-            .set("replica.fetch.backoff.ms", 100)
-    }
-
-    fn fast_groups(self) -> Self {
-        self.set("default.replication.factor", 3)
-            .set("offsets.topic.num.partitions", 6)
-            .set("group.initial.rebalance.delay.ms", 200)
-            .set("group.min.session.timeout.ms", 1000)
-            .set("group.consumer.min.session.timeout.ms", 1000)
-            .set("group.consumer.session.timeout.ms", 10_000)
-            .set("group.consumer.min.heartbeat.interval.ms", 100)
-            .set("group.consumer.heartbeat.interval.ms", 500)
-    }
 }
 
 /// Retries `attempt` until it succeeds. Panics with its last error after [`TIMEOUT`].

@@ -11,14 +11,15 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 const CLUSTERS_PER_CORE: usize = 3;
 
-static CAPACITY: LazyLock<usize> =
-    LazyLock::new(|| match super::env_var("HIGHWATER_TEST_CLUSTERS") {
+static CAPACITY: LazyLock<usize> = LazyLock::new(|| {
+    match std::env::var("HIGHWATER_TEST_CLUSTERS").ok().filter(|value| !value.is_empty()) {
         Some(value) => match value.parse::<NonZeroUsize>() {
             Ok(capacity) => capacity.get(),
             Err(_) => panic!("HIGHWATER_TEST_CLUSTERS must be a positive integer, not {value:?}"),
         },
         None => CLUSTERS_PER_CORE * std::thread::available_parallelism().map_or(1, usize::from),
-    });
+    }
+});
 
 /// Tokio's semaphore is fair, so light tests cannot starve a heavy one.
 static SLOTS: LazyLock<Semaphore> = LazyLock::new(|| Semaphore::new(*CAPACITY));

@@ -12,7 +12,7 @@ use testkit::real::free_port_range;
 use crate::real::control_api::Up;
 use crate::support::certificates::Certificates;
 use crate::support::process::Process;
-use crate::support::{TIMEOUT, permit};
+use crate::support::{TIMEOUT, load, permit};
 
 const JAAS: &str = r#"listener.name.plaintext.plain.sasl.jaas.config=PlainLoginModule required user_alice="hush";"#;
 const AUTHORIZER: &str =
@@ -20,7 +20,8 @@ const AUTHORIZER: &str =
 
 fn start(protocol: &str, options: &[&str], settings: &[&str]) -> Up {
     let map = format!("listener.security.protocol.map=PLAINTEXT:{protocol},CONTROLLER:PLAINTEXT");
-    let mut arguments = vec!["--brokers", "2", "--preset", "fast", "--check", "--set", &map];
+    let mut arguments = vec!["--brokers", "2", "--check", "--set", &map];
+    arguments.extend(load::fast_options());
     arguments.extend(options);
     arguments.extend(settings.iter().flat_map(|setting| ["--set", setting]));
     let port = free_port_range(22).unwrap();
