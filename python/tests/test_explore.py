@@ -6,7 +6,7 @@ import signal
 from pathlib import Path
 
 import pytest
-from highwater import HighwaterError, explore
+from highwater import Cluster, HighwaterError, explore
 from highwater._binary import find_binary
 
 PRODUCE = 'echo a | "$0" produce --bootstrap-server {bootstrap} --topic out --sync'
@@ -84,3 +84,29 @@ def test_a_cancelled_test_stops_the_program():
     with pytest.raises(ProcessLookupError):
         os.kill(int(Path("pid").read_text()), 0)
     assert not Path("finished").exists()
+
+
+def test_numbers_are_arguments_and_other_types_are_named():
+    binary = mock_binary('echo "$@" > words; echo {}')
+    explore(["--runs", 2, 0.5, b"bytes", Path("path")], binary=binary)
+    assert Path("words").read_text().endswith(" --runs 2 0.5 bytes path\n")
+    for start in (explore, lambda args, **options: Cluster(args=args, **options)):
+        for args, options, expected in [
+            (["--runs", None], {}, "args[1] must be a string, number or path, not NoneType"),
+            ([["s3cret"]], {}, "args[0] must be a string, number or path, not list"),
+            (["s3cret\0"], {}, "args[0] contains a NUL character"),
+            (7, {}, "args must be a list, not int"),
+            (b"--runs", {}, "args must be a list, not bytes"),
+            ({"--runs": 2}, {}, "args must be a list, not dict"),
+            ([], {"binary": 7}, "binary must be a string or path, not int"),
+        ]:
+            with pytest.raises(HighwaterError) as raised:
+                start(args, **options)
+            assert str(raised.value) == expected
+
+
+@pytest.mark.highwater(brokers=1)
+def test_the_fixture_does_not_hide_the_package(highwater):
+    highwater.explore([], binary=mock_binary("echo {}"))
+    with pytest.raises(highwater.ControlError):
+        highwater.Control(highwater.control).perform(highwater.actions.Kill(9))

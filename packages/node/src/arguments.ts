@@ -41,20 +41,33 @@ export function checkNoMore(method: string, surplus: unknown[]): void {
   }
 }
 
+/** An object with a text form of its own, such as a URL, is accepted. */
+function textOf(name: string, expected: string, value: unknown): string {
+  if (typeof value === "string") return value;
+  const text = typeof value === "function" ? undefined : value?.toString?.();
+  if (text !== undefined && !text.startsWith("[object ")) return text;
+  throw wrongType(name, expected, value);
+}
+
+/** Converts each argument of a command to text. */
+export function argumentList(args: Iterable<unknown>): string[] {
+  if (typeof args !== "object" || !args?.[Symbol.iterator])
+    throw wrongType("args", "an array", args);
+  return Array.from(args, (value, index) => {
+    const text = textOf(`args[${index}]`, "a string or number", value);
+    if (text.includes("\0")) throw new HighwaterError(`args[${index}] contains a NUL character`);
+    return text;
+  });
+}
+
 /** Converts each value to text. */
 export function configText(config: Readonly<Config> | undefined): Record<string, string> {
   if (config && !isRecord(config)) throw wrongType("config", "an object", config);
-  function text(key: string, value: unknown): string {
-    if (typeof value === "string") return value;
-    // An object with a text form of its own, such as a URL, is accepted.
-    const text = typeof value === "function" ? undefined : value?.toString?.();
-    if (text !== undefined && !text.startsWith("[object ")) return text;
-    throw wrongType(`config ${key}`, "a string, number, boolean or array of those", value);
-  }
+  const expected = "a string, number, boolean or array of those";
   return Object.fromEntries(
     Object.entries(config ?? {}).map(([key, value]) => {
       const items = Array.isArray(value) ? value : [value];
-      return [key, items.map((item) => text(key, item)).join(",")];
+      return [key, items.map((item) => textOf(`config ${key}`, expected, item)).join(",")];
     }),
   );
 }

@@ -1,7 +1,7 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 // A cluster that belongs to a test.
 
-import { type Config, checkOptions, configText, wrongType } from "./arguments";
+import { type Config, argumentList, checkOptions, configText } from "./arguments";
 import { findBinary } from "./binary";
 import { Control } from "./control";
 import { HighwaterError } from "./errors";
@@ -45,9 +45,8 @@ export class Cluster extends Control {
   /** Starts a cluster on free ports, and resolves when it is ready. */
   static async start(options: ClusterOptions = {}): Promise<Cluster> {
     checkOptions("Cluster.start", options, OPTIONS);
-    const { brokers = 3, preset = "fast", args = [] } = options;
-    if (typeof args !== "object" || !args?.[Symbol.iterator])
-      throw wrongType("args", "an array", args);
+    const { brokers = 3, preset = "fast" } = options;
+    const args = argumentList(options.args ?? []);
     const config = configText(options.config);
     const command = ["up", "--port=0", "--control=0", "--json", "--while-stdin"];
     command.push(`--brokers=${brokers}`, ...args, ...(preset ? [`--preset=${preset}`] : []));

@@ -5,7 +5,7 @@ import { spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { rmSync } from "node:fs";
 import { resolve } from "node:path";
-import { checkOptions, wrongType } from "./arguments";
+import { argumentList, checkOptions } from "./arguments";
 import { findBinary } from "./binary";
 import { HighwaterError } from "./errors";
 
@@ -29,7 +29,7 @@ export interface ExploreOptions {
  */
 export async function explore(args: readonly string[], options?: ExploreOptions): Promise<void> {
   checkOptions("explore", options, ["binary", "signal"]);
-  if (!Array.isArray(args)) throw wrongType("args", "an array", args);
+  args = argumentList(args);
   const out = resolve("findings", randomBytes(4).toString("hex"));
   const hasOut = args.find((it) => /^--($|out$|out=)/.test(it))?.startsWith("--out");
   const command = ["explore", "--json", ...(hasOut ? [] : [`--out=${out}`]), ...args];

@@ -5,7 +5,7 @@ import { existsSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSy
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { inspect } from "node:util";
-import { HighwaterError, explore } from "highwater-testkit";
+import { Cluster, HighwaterError, explore } from "highwater-testkit";
 import { beforeEach, expect, test, vi } from "vitest";
 
 const COMMAND = resolve("node_modules/.bin/highwater");
@@ -86,4 +86,18 @@ test("a cancelled test stops the program", async () => {
   expect(await failure(search, Error)).toBe("timed out");
   expect(() => process.kill(pid, 0)).toThrow("ESRCH");
   expect(existsSync("finished")).toBe(false);
+});
+
+test("numbers are arguments, and other types are named", async () => {
+  writeFileSync("mock", '#!/bin/sh\necho "$@" > words; echo {}', { mode: 0o755 });
+  await explore(["--runs", 2 as never], { binary: "./mock" });
+  expect(readFileSync("words", "utf8")).toMatch(/ --runs 2\n$/);
+  for (const [args, expected] of [
+    [["--runs", undefined], "args[1] must be a string or number, not undefined"],
+    [[{ password: "s3cret" }], "args[0] must be a string or number, not object"],
+    [["s3cret\0"], "args[0] contains a NUL character"],
+  ] as [never, string][]) {
+    expect(await failure(explore(args, { binary: "./mock" }))).toBe(expected);
+    expect(await failure(Cluster.start({ args, binary: "./mock" }).then())).toBe(expected);
+  }
 });

@@ -10,6 +10,8 @@ from ._http import HighwaterError
 
 def find_binary(binary: str | os.PathLike[str] | None) -> str:
     """Returns `binary`, HIGHWATER_BIN, the wheel's binary or the one on PATH, in that order."""
+    if binary and not isinstance(binary, str | os.PathLike):
+        raise HighwaterError(f"binary must be a string or path, not {type(binary).__name__}")
     name = os.fspath(binary or os.environ.get("HIGHWATER_BIN") or _bundled() or "highwater")
     found = shutil.which(name)
     if found is None:

@@ -5,11 +5,10 @@ import os
 import selectors
 import subprocess
 import tempfile
-from collections.abc import Sequence
 from typing import Any
 
 from ._binary import find_binary
-from ._config import Config, config_text, warn
+from ._config import Arguments, Config, argument_list, config_text, warn
 from ._control import Control
 from ._http import TOKEN_FILE_VARIABLE, TOKEN_VARIABLE, HighwaterError, resolve_token
 
@@ -40,14 +39,12 @@ class Cluster(Control):
         *,
         preset: str | None = "fast",
         config: Config | None = None,
-        args: Sequence[str] = (),
+        args: Arguments = (),
         binary: str | os.PathLike[str] | None = None,
         token: str | None = None,
     ) -> None:
-        if args and isinstance(args, str):
-            raise HighwaterError('args must be a list, such as ["--processes"], not str')
         command = [find_binary(binary), "up", "--port=0", "--control=0", "--json"]
-        command += ["--while-stdin", f"--brokers={brokers}", *args]
+        command += ["--while-stdin", f"--brokers={brokers}", *argument_list(args or ())]
         command += [f"--preset={preset}"] if preset else []
         command += [f"--set={key}={value}" for key, value in config_text(config).items()]
         environment = dict(os.environ)

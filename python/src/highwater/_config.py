@@ -1,13 +1,15 @@
-"""Configuration values as Kafka writes them, and the cluster's warnings about them."""
+"""Configuration values and arguments as text, and the cluster's warnings about them."""
 
 import json
+import os
 import warnings
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import TypeAlias
 
 from ._http import HighwaterError
 
 Config: TypeAlias = Mapping[str, str | int | float | bool | Sequence[str | int]]
+Arguments: TypeAlias = Sequence[str | int | float | os.PathLike[str]]
 
 
 class HighwaterWarning(UserWarning):
@@ -36,6 +38,23 @@ def _text(key: str, value: object) -> str:
         f"config {key} must be a string, number, boolean or list of those, "
         f"not {type(value).__name__}"
     )
+
+
+def argument_list(args: Arguments) -> list[str]:
+    """Converts each argument of a command to text. No error quotes one, as it may be a secret."""
+    if isinstance(args, str | bytes | Mapping) or not isinstance(args, Iterable):
+        raise HighwaterError(f"args must be a list, not {type(args).__name__}")
+    return [_argument(f"args[{index}]", value) for index, value in enumerate(args)]
+
+
+def _argument(name: str, value: object) -> str:
+    if isinstance(value, int | float):
+        return json.dumps(value)
+    if not isinstance(value, str | bytes | os.PathLike):
+        raise HighwaterError(f"{name} must be a string, number or path, not {type(value).__name__}")
+    if "\0" in (text := os.fsdecode(value)):
+        raise HighwaterError(f"{name} contains a NUL character")
+    return text
 
 
 def warn(message: str) -> None:

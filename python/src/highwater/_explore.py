@@ -6,11 +6,11 @@ import re
 import secrets
 import shutil
 import subprocess
-from collections.abc import Sequence
 from itertools import takewhile
 from typing import Any
 
 from ._binary import find_binary
+from ._config import Arguments, argument_list
 from ._http import HighwaterError
 
 # A usage error quotes the offending argument. Unless that is an option, it may hold a password.
@@ -20,18 +20,14 @@ _QUOTED_VALUE = re.compile(
 _SHOWN_PLANS = 5
 
 
-def explore(
-    args: Sequence[str | os.PathLike[str]], *, binary: str | os.PathLike[str] | None = None
-) -> None:
+def explore(args: Arguments, *, binary: str | os.PathLike[str] | None = None) -> None:
     """Runs `highwater explore` with `args`, and raises AssertionError with its findings.
 
     A search without a verdict raises HighwaterError. Unless `args` has `--out`, a search that does
     not pass leaves its files in a new directory under `findings`. `binary` is as for `Cluster`.
     """
     __tracebackhide__ = True  # pytest would print the arguments.
-    if isinstance(args, str):
-        raise HighwaterError('args must be a list, such as ["--", "./app"], not str')
-    words = [os.fspath(each) for each in args]
+    words = argument_list(args)
     out = os.path.abspath(f"findings/{secrets.token_hex(4)}")
     if all(word.split("=")[0] != "--out" for word in takewhile(lambda it: it != "--", words)):
         words.insert(0, f"--out={out}")

@@ -5,6 +5,8 @@ from collections.abc import Iterator
 
 import pytest
 
+import highwater as package
+
 from . import Cluster, HighwaterError
 
 # A node collects events for 100 ms before it logs them.
@@ -25,6 +27,8 @@ def highwater(request: pytest.FixtureRequest) -> Iterator[Cluster]:
         cluster = Cluster(*marker.args, **marker.kwargs) if marker else Cluster()
     except HighwaterError as error:
         raise pytest.fail.Exception(str(error), pytrace=False) from None
+    # In a test that takes this fixture, its name hides the package's.
+    vars(cluster).update({name: getattr(package, name) for name in package.__all__})
     failures = request.session.testsfailed
     with cluster:
         yield cluster
