@@ -36,7 +36,7 @@ func (c *Cluster) ProduceWith(options action.Produce) (int, error) {
 	return outcome.Offset, err
 }
 
-// ReadReplica reads the log of one replica, by default the leader, including uncommitted records.
+// ReadReplica reads the files of one replica, by default the leader, and with Tier the remote tier.
 func (c *Cluster) ReadReplica(options action.ReadReplica) ([]Record, error) {
 	outcome, err := c.Perform(options)
 	return outcome.Records, err
@@ -46,10 +46,10 @@ func (c *Cluster) ReadReplica(options action.ReadReplica) ([]Record, error) {
 // whole topic.
 func (c *Cluster) Values(topic string) ([]string, error) { return c.PartitionValues(topic, 0) }
 
-// PartitionValues returns the values in the leader's log, including uncommitted ones. A tombstone is
-// the empty string; [Cluster.ReadReplica] distinguishes the two.
+// PartitionValues returns the values in the leader's log, including uncommitted and tiered ones. A
+// tombstone is the empty string; [Cluster.ReadReplica] distinguishes the two.
 func (c *Cluster) PartitionValues(topic string, partition int) ([]string, error) {
-	records, err := c.ReadReplica(action.ReadReplica{Topic: topic, Partition: &partition})
+	records, err := c.ReadReplica(action.ReadReplica{Topic: topic, Partition: &partition, Tier: action.Ptr(true)})
 	values := make([]string, len(records))
 	for i, record := range records {
 		if record.Value != nil {
@@ -103,6 +103,7 @@ func (c *Cluster) PartitionLeader(topic string, partition int) (int, error) {
 
 func (c *Cluster) leaders(topic string) ([]struct{ Leader int }, error) {
 	var snapshot struct {
+		Stale  bool
 		Topics []struct {
 			Name       string
 			Partitions []struct{ Leader int }
@@ -116,7 +117,14 @@ func (c *Cluster) leaders(topic string) ([]struct{ Leader int }, error) {
 			return known.Partitions, nil
 		}
 	}
-	return nil, fmt.Errorf("the cluster has no topic %q", topic)
+	// Only an active controller can show that a topic does not exist.
+	if !snapshot.Stale {
+		return nil, fmt.Errorf("the cluster has no topic %q", topic)
+	}
+	if err := c.Wait(action.Wait{Controller: "any"}); err != nil {
+		return nil, err
+	}
+	return c.leaders(topic)
 }
 
 // Wait waits until a condition holds. After TimeoutMs, the error reports the last observed state.

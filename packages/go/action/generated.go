@@ -100,7 +100,9 @@ func (Stop) ActionName() string { return "stop" }
 
 // Start: Starts a node that is down.
 //
-// Returns immediately. Rejected if all of the node's log directories have failed.
+// Returns when the node has opened its logs and ports, which is before it has rejoined the
+// cluster. Fails with the cause if the node exits first, and is rejected if all of its log
+// directories have failed. On Apache Kafka, it returns when the JVM has been launched.
 type Start struct {
 	// A node id or role.
 	Node Target `json:"node"`
@@ -1297,8 +1299,8 @@ func (EpochEnd) ActionName() string { return "epoch-end" }
 // Returns the offset, leader epoch, key, value and headers of up to 1,000,000 records. The
 // node may be down. A damaged batch is an error that names its offset, file and byte position.
 // If the log only ends in a torn or unfinished write, the outcome has the records before it
-// and a `warning`. Records that are only in the remote tier are omitted, also with a
-// `warning`.
+// and a `warning`. Without `tier`, records that are only in the remote tier are omitted, also
+// with a `warning`.
 type ReadReplica struct {
 	// Topic name.
 	Topic string `json:"topic"`
@@ -1308,6 +1310,9 @@ type ReadReplica struct {
 
 	// Partition index. The default is 0.
 	Partition *int `json:"partition,omitzero"`
+
+	// Whether to fetch the records that are only in the remote tier too, or fail.
+	Tier *bool `json:"tier,omitzero"`
 }
 
 // ActionName implements [Action].

@@ -63,7 +63,9 @@ export interface Stop {
 /**
  * Starts a node that is down.
  *
- * Returns immediately. Rejected if all of the node's log directories have failed.
+ * Returns when the node has opened its logs and ports, which is before it has rejoined the
+ * cluster. Fails with the cause if the node exits first, and is rejected if all of its log
+ * directories have failed. On Apache Kafka, it returns when the JVM has been launched.
  */
 export interface Start {
   /** A node id or role. */
@@ -1046,7 +1048,8 @@ export interface EpochEnd {
  * Returns the offset, leader epoch, key, value and headers of up to 1,000,000 records. The node
  * may be down. A damaged batch is an error that names its offset, file and byte position. If
  * the log only ends in a torn or unfinished write, the outcome has the records before it and a
- * `warning`. Records that are only in the remote tier are omitted, also with a `warning`.
+ * `warning`. Without `tier`, records that are only in the remote tier are omitted, also with a
+ * `warning`.
  */
 export interface ReadReplica {
   /** Topic name. */
@@ -1055,6 +1058,8 @@ export interface ReadReplica {
   node?: Target;
   /** Partition index. The default is 0. */
   partition?: number;
+  /** Whether to fetch the records that are only in the remote tier too, or fail. */
+  tier?: boolean;
 }
 
 /**

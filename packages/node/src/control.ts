@@ -116,7 +116,7 @@ export class Control {
     return (await this.perform({ produce: { ...(options as object), topic, values } })).offset!;
   }
 
-  /** Reads the log of one replica, by default the leader, including uncommitted records. */
+  /** Reads the files of one replica, by default the leader, but not the remote tier. */
   async readReplica(
     topic: string,
     partition = 0,
@@ -126,13 +126,16 @@ export class Control {
     return (await this.perform({ "read-replica": { ...options, topic, partition } })).records ?? [];
   }
 
-  /** The values of `readReplica`, so of one partition. `allValues` reads the whole topic. */
+  /** One partition's values, including uncommitted and tiered ones. See `allValues`. */
   async values(
     topic: string,
     partition = 0,
     options?: { node?: Target },
   ): Promise<(string | null)[]> {
-    return (await this.readReplica(topic, partition, options)).map((record) => record.value);
+    checkOptions("values", options, ["node"]);
+    const read = { ...options, topic, partition, tier: true };
+    const { records = [] } = await this.perform({ "read-replica": read });
+    return records.map((record) => record.value);
   }
 
   /** The `values` of every partition, ordered by partition and then by offset. */
@@ -160,8 +163,12 @@ export class Control {
 
   async #partitions(topic: string): Promise<{ leader: number }[]> {
     if (typeof topic !== "string") throw wrongType("the topic", "a string", topic);
-    const { topics } = await this.snapshot({ internal: topic.startsWith("__") });
-    return topics.find(({ name }) => name === topic)?.partitions ?? [];
+    const { topics, stale } = await this.snapshot({ internal: topic.startsWith("__") });
+    const found = topics.find(({ name }) => name === topic);
+    // Only an active controller can show that a topic does not exist.
+    if (found || !stale) return found?.partitions ?? [];
+    await this.wait({ controller: "any" });
+    return this.#partitions(topic);
   }
 
   /**

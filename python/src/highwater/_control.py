@@ -127,14 +127,15 @@ class Control:
     def read_replica(
         self, topic: str, partition: int = 0, *, node: Node | None = None
     ) -> list[Record]:
-        """Reads the log of one replica, by default the leader, including uncommitted records."""
+        """Reads the files of one replica, by default the leader, but not the remote tier."""
         return _records(self._perform("read-replica", topic=topic, partition=partition, node=node))
 
     def values(
         self, topic: str, partition: int = 0, *, node: Node | None = None
     ) -> list[str | None]:
-        """The values of `read_replica`, so of one partition. `all_values` reads the whole topic."""
-        return [record.value for record in self.read_replica(topic, partition, node=node)]
+        """One partition's values, including uncommitted and tiered ones. See `all_values`."""
+        read = self._perform("read-replica", topic=topic, partition=partition, node=node, tier=True)
+        return [record.value for record in _records(read)]
 
     def all_values(self, topic: str) -> list[str | None]:
         """The `values` of every partition, ordered by partition and then by offset."""
@@ -156,8 +157,15 @@ class Control:
         return leader if leader >= 0 else None
 
     def _partitions(self, topic: str) -> list[dict[str, Any]]:
-        topics = self.snapshot(internal=str(topic).startswith("__"))["topics"]
-        return next((known["partitions"] for known in topics if known["name"] == topic), [])
+        while True:
+            snapshot = self.snapshot(internal=str(topic).startswith("__"))
+            for known in snapshot["topics"]:
+                if known["name"] == topic:
+                    return list(known["partitions"])
+            # Only an active controller can show that a topic does not exist.
+            if not snapshot.get("stale"):
+                return []
+            self.wait(controller="any")
 
     def wait(self, topic: str | None = None, **condition: object) -> None:
         """Waits for a condition such as `leader=2`, `isr=[1, 2]` or `high_watermark=5`.

@@ -111,7 +111,9 @@ class Stop(Action):
 class Start(Action):
     """Starts a node that is down.
 
-    Returns immediately. Rejected if all of the node's log directories have failed.
+    Returns when the node has opened its logs and ports, which is before it has rejoined the
+    cluster. Fails with the cause if the node exits first, and is rejected if all of its log
+    directories have failed. On Apache Kafka, it returns when the JVM has been launched.
     """
 
     NAME: ClassVar[str] = "start"
@@ -1238,8 +1240,8 @@ class ReadReplica(Action):
     Returns the offset, leader epoch, key, value and headers of up to 1,000,000 records. The
     node may be down. A damaged batch is an error that names its offset, file and byte
     position. If the log only ends in a torn or unfinished write, the outcome has the records
-    before it and a `warning`. Records that are only in the remote tier are omitted, also with
-    a `warning`.
+    before it and a `warning`. Without `tier`, records that are only in the remote tier are
+    omitted, also with a `warning`.
     """
 
     NAME: ClassVar[str] = "read-replica"
@@ -1250,6 +1252,8 @@ class ReadReplica(Action):
     """The replica's broker. The default is the leader."""
     partition: int | None = None
     """Partition index. The default is 0."""
+    tier: bool | None = None
+    """Whether to fetch the records that are only in the remote tier too, or fail."""
 
 
 @dataclass(frozen=True)

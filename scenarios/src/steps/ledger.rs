@@ -73,6 +73,9 @@ impl Runner<'_> {
         let reason = match (coverage, tally) {
             (Some(coverage), _) if !coverage.allows_data_loss => return,
             (Some(_), _) => ", because the run allows data loss".to_owned(),
+            (None, Some(Tally { lost: 0, unreported_partitions: 1.., .. })) => {
+                ", because no node reports the partitions".to_owned()
+            }
             (None, Some(Tally { lost: 0, unread_in_tier: unread @ 1.., .. })) => {
                 format!(", because {unread} could not be read from the tier")
             }

@@ -8,6 +8,7 @@ use std::fmt;
 use std::ops::Range;
 
 use crate::Record;
+use crate::text::count;
 use audit::Audit;
 pub(crate) use audit::Findings;
 use program::Program;
@@ -28,6 +29,9 @@ pub struct Tally {
     /// Acknowledged records that are not on the replica's disk, and could not be read from the remote
     /// tier. `lost` and `duplicated` do not cover them.
     pub unread_in_tier: usize,
+    /// Partitions that no node reported, so that their replicas and offsets are unknown. `lost` and
+    /// `duplicated` then have only what the files on the brokers' disks prove.
+    pub unreported_partitions: usize,
     /// The part of `acknowledged` that a program wrote, according to the client journal.
     pub from_program: usize,
     /// Distinct records that a program sent, and for which it never got an acknowledgement.
@@ -60,6 +64,14 @@ impl Tally {
 impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { acknowledged, lost, duplicated, .. } = self;
+        if self.unreported_partitions > 0 && lost + duplicated == 0 {
+            let partitions = count(self.unreported_partitions, "partition");
+            return write!(
+                f,
+                "{acknowledged} acknowledged; losses and duplicates not counted, because no node \
+                 reports {partitions}"
+            );
+        }
         write!(f, "{acknowledged} acknowledged, {lost} lost, {duplicated} duplicated")?;
         let omitted = [
             (self.uncounted, "that compaction may have removed"),

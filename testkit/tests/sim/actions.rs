@@ -285,3 +285,39 @@ fn client_faults_apply_to_produce_actions_and_a_retry_shows_as_a_duplicate() {
     sim.ok(json!({ "expect": { "topic": "t", "duplicated": ["a"], "fault": "ack", "hits": 1 } }));
     assert_eq!(sim.tally(), "1 acknowledged, 0 lost, 1 duplicated");
 }
+
+#[test]
+fn a_read_waits_for_the_metadata_instead_of_denying_the_topic() {
+    let mut sim = Sim::start(1, 0, &[1, 2, 3], 2);
+    sim.produce(&["a"]);
+    // A restarted node has no metadata until a controller is elected, which this delays.
+    sim.ok(json!({ "slow": { "latency_ms": 60 } }));
+    for operation in ["kill", "start"] {
+        for node in 1..=3 {
+            sim.ok(json!({ operation: node }));
+        }
+    }
+    let snapshot = sim.0.snapshot(false);
+    assert!(snapshot.stale && snapshot.topics.is_empty(), "{snapshot:?}");
+    sim.ok(json!({ "set-config": { "topic": "t", "config": { "retention.ms": -1 } } }));
+    sim.fails(json!({ "read-replica": { "topic": "u" } }), ErrorKind::NotFound, "does not exist");
+}
+
+#[test]
+fn nothing_is_claimed_about_a_topic_that_no_node_reports() {
+    let mut sim = Sim::new();
+    sim.produce(&["a"]);
+    for node in [1, 2, 3, 3000] {
+        sim.ok(json!({ "kill": node }));
+    }
+    let unknown = "cannot tell whether t-0 exists, because no broker responds";
+    sim.fails(json!({ "read-replica": { "topic": "t" } }), ErrorKind::Timeout, unknown);
+    let intact = json!({ "expect": { "topic": "t", "lost": [] } });
+    sim.fails(intact, ErrorKind::ExpectationFailed, unknown);
+    let on = |node: i32| json!({ "read-replica": { "topic": "t", "node": node } });
+    assert_eq!(sim.ok(on(1)).records.unwrap().len(), 1);
+    sim.fails(on(3000), ErrorKind::NotFound, "node 3000 has no log of t-0");
+    let count =
+        "1 acknowledged; losses and duplicates not counted, because no node reports 1 partition";
+    assert_eq!(sim.tally(), count);
+}

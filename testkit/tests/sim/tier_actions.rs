@@ -209,3 +209,23 @@ fn r04_a_replica_that_starts_from_the_tier_keeps_its_removal_offset() {
     sim.ok(json!({ "wait": { "topic": "t", "isr": [1, 2, 3] } }));
     assert_eq!(removal_offset(&sim), Offset(2));
 }
+
+#[test]
+fn a_read_that_includes_the_tier_returns_every_record_or_fails() {
+    let mut sim = tiered();
+    let read = |node: i32| json!({ "read-replica": { "topic": "t", "node": node, "tier": true } });
+    sim.ok(json!({ "slow-tier": { "latency_ms": 300 } }));
+    for node in [1, 2] {
+        let outcome = sim.ok(read(node));
+        let values = outcome.records.unwrap().into_iter().map(|record| record.value.unwrap());
+        assert_eq!(Vec::from_iter(values), ["a", "b", "c"]);
+        assert_eq!(outcome.warning, None);
+    }
+    sim.ok(json!({ "slow-tier": { "latency_ms": 5000 } }));
+    sim.fails(read(1), ErrorKind::Timeout, "node 1 cannot read offset 0 from the tier");
+    sim.ok(json!("fail-tier"));
+    sim.fails(read(1), ErrorKind::WrongState, "node 1 cannot read offset 0 from the tier");
+    sim.ok(json!("repair-tier"));
+    sim.ok(json!({ "kill": 2 }));
+    sim.fails(read(2), ErrorKind::WrongState, "from the tier (the node is not running)");
+}

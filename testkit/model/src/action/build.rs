@@ -95,7 +95,8 @@ impl Action {
 
     /// [`Action::ReadReplica`].
     pub fn read_replica(node: impl Into<Target>, topic: &str, partition: i32) -> Self {
-        Self::ReadReplica(ReadReplica { topic: topic.into(), partition, node: Some(node.into()) })
+        let node = Some(node.into());
+        Self::ReadReplica(ReadReplica { topic: topic.into(), partition, node, tier: false })
     }
 }
 

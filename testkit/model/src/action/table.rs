@@ -24,7 +24,9 @@ actions! {
         Stop(Target) = "stop";
         /// Starts a node that is down.
         ///
-        /// Returns immediately. Rejected if all of the node's log directories have failed.
+        /// Returns when the node has opened its logs and ports, which is before it has rejoined the
+        /// cluster. Fails with the cause if the node exits first, and is rejected if all of its
+        /// log directories have failed. On Apache Kafka, it returns when the JVM has been launched.
         Start(Target) = "start";
         /// Suspends a node, whose sockets stay open.
         ///
@@ -366,8 +368,8 @@ actions! {
         /// Returns the offset, leader epoch, key, value and headers of up to 1,000,000 records.
         /// The node may be down. A damaged batch is an error that names its offset, file and
         /// byte position. If the log only ends in a torn or unfinished write, the outcome has the
-        /// records before it and a `warning`. Records that are only in the remote tier are omitted,
-        /// also with a `warning`.
+        /// records before it and a `warning`. Without `tier`, records that are only in the remote
+        /// tier are omitted, also with a `warning`.
         ReadReplica(ReadReplica) = "read-replica", positional(&["topic"]);
     }
     "The order of events" {

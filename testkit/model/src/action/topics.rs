@@ -159,6 +159,9 @@ arguments! {
         pub partition: i32,
         /// The replica's broker. The default is the leader.
         pub node: Option<Target>,
+        /// Whether to fetch the records that are only in the remote tier too, or fail.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub tier: bool,
     }
 
     /// Moves a partition's leadership.

@@ -79,7 +79,12 @@ impl Run<'_> {
         if operation == NodeOperation::Wipe {
             self.engine.injected().wiped.insert(node);
         }
-        Ok(Outcome { node: Some(node), ..outcome(summary(node, operation)) })
+        let summary = match (operation, self.driver.kind()) {
+            // Kafka opens its ports only after it has reached the controllers.
+            (NodeOperation::Start, BackendKind::Kafka) => format!("node {node} is starting"),
+            _ => summary(node, operation),
+        };
+        Ok(Outcome { node: Some(node), ..outcome(summary) })
     }
 
     /// Replication tolerates a node's loss of data only while another ISR or ELR member is intact.

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use anyhow::Context;
+use broker::core::internal_topics::{GROUP_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_TOPIC};
 use protocol::{ErrorCode, RequestBody, ResponseBody};
 
 use super::Run;
 use super::coordinators::Key;
 use crate::driver::{Process, Request};
 use crate::error::{Error, ErrorKind, Result};
-use crate::snapshot::{Partition, State};
+use crate::snapshot::{Node, Partition, State};
 use crate::text::{list, quote, suggestion};
 pub(super) use crate::wait::timed_out;
 use crate::wait::{self, Clock};
@@ -85,21 +86,29 @@ impl Run<'_> {
 
     /// Returns the node that has an id or a role now.
     pub(super) fn resolve(&mut self, target: &Target) -> Result<NodeId> {
-        match target {
+        let led = match target {
             Target::Node(node) => return self.process(*node).map(|process| process.id),
-            Target::Leader { topic, partition } => drop(self.existing(topic, *partition)?),
-            Target::Coordinator(group) => self.create_internal_topic(Key::Group(group))?,
+            Target::Leader { topic, partition } => Some((topic.as_str(), *partition)),
+            Target::Coordinator(group) => {
+                self.create_internal_topic(Key::Group(group))?;
+                Some((GROUP_TOPIC, 0))
+            }
             Target::TransactionCoordinator(id) => {
-                self.create_internal_topic(Key::Transaction(id))?
+                self.create_internal_topic(Key::Transaction(id))?;
+                Some((TRANSACTION_TOPIC, 0))
             }
             Target::ShareCoordinator { group, topic, partition } => {
                 let shared = self.share_partition(group, topic, *partition)?;
                 self.create_internal_topic(Key::Share(&shared.key))?;
+                Some((SHARE_STATE_TOPIC, 0))
             }
-            Target::Controller => {}
-        }
+            Target::Controller => None,
+        };
         let found = self.poll(self.lag(), |run| {
-            let snapshot = run.driver.snapshot(true)?;
+            let snapshot = match led {
+                Some((topic, index)) => run.existing(topic, index)?,
+                None => run.driver.snapshot(true)?,
+            };
             run.holder(&snapshot, target)
         })?;
         found.map_err(|state| {
@@ -140,16 +149,19 @@ impl Run<'_> {
     }
 
     /// Returns a snapshot that contains the partition, which may have been created a moment ago.
+    /// Only an active controller can show that it does not exist, so this waits for one.
     pub(super) fn existing(&mut self, topic: &str, index: i32) -> Result<Snapshot> {
-        let mut has_quorum = true;
-        let found = self.poll(self.lag() / 4, |run| {
-            let snapshot = run.driver.snapshot(true)?;
-            has_quorum = snapshot.active_controller.is_some();
-            Ok(partition(&snapshot, topic, index).map(drop).map(|()| snapshot))
-        })?;
-        found.map_err(|state| match has_quorum {
-            true => Error::not_found(state),
-            false => Error::wrong_state(format!("{state} (there is no active controller)")),
+        self.wait_until(&format!("the metadata of {topic}-{index}"), self.driver.timeout(), |run| {
+            let mut was_stale = false;
+            let found = run.poll(run.lag() / 4, |run| {
+                let snapshot = run.driver.snapshot(true)?;
+                was_stale |= snapshot.stale;
+                Ok(partition(&snapshot, topic, index).map(drop).map(|()| snapshot))
+            })?;
+            match found {
+                Err(state) if !was_stale => Err(Error::not_found(state)),
+                found => Ok(found),
+            }
         })
     }
 
@@ -308,6 +320,18 @@ pub(super) fn partition<'a>(
     index: i32,
 ) -> Observed<&'a Partition> {
     snapshot.partition(topic, index).ok_or_else(|| {
+        if snapshot.stale {
+            let responds = |node: &Node| {
+                node.broker
+                    && node.state == State::Running
+                    && !snapshot.unresponsive.contains_key(&node.id)
+            };
+            let cause = match snapshot.nodes.iter().any(responds) {
+                true => "there is no active controller",
+                false => "no broker responds",
+            };
+            return format!("cannot tell whether {topic}-{index} exists, because {cause}");
+        }
         match snapshot.topics.iter().find(|known| known.name == topic) {
             Some(known) => {
                 let last = known.partitions.len().saturating_sub(1);

@@ -9,11 +9,11 @@ use testkit_client::{fetch_partition, fetch_request};
 use super::configs::Resource;
 use super::consume::decode;
 use super::state::Observed;
-use super::topics::{MAX_RECORDS, too_many_records};
+use super::topics::{MAX_RECORDS, log_start, too_many_records};
 use super::{Run, outcome};
 use crate::action::FETCH_BY_NAME;
 use crate::error::{Error, Result};
-use crate::snapshot::State;
+use crate::snapshot::{Node, State};
 use crate::{NodeId, Outcome, Record, Snapshot, Target};
 
 const SYSTEM_ENABLE: &str = "remote.log.storage.system.enable";
@@ -72,6 +72,27 @@ impl Run<'_> {
             ledger.tiered.insert(topic.to_owned());
         }
         ledger.tiered.contains(topic)
+    }
+
+    /// Waits for a replica's records from its log start offset to `end`, unless a fault rules that out.
+    pub(super) fn await_tier(
+        &mut self,
+        node: NodeId,
+        (topic, index): (&str, i32),
+        end: i64,
+    ) -> Result<Vec<Record>> {
+        self.wait_until(&format!("the tier of {topic}-{index}"), self.driver.timeout(), |run| {
+            // Retention can move the log start offset between two attempts.
+            let snapshot = run.driver.snapshot(true)?;
+            let from = snapshot.partition(topic, index).map_or(0, |seen| log_start(seen, node));
+            let can_read = |seen: &Node| seen.state == State::Running && !seen.tier_unavailable;
+            match run.read_tier(node, (topic, index), from..end)? {
+                Err(state) if !snapshot.node(node).is_some_and(can_read) => {
+                    Err(Error::wrong_state(format!("{topic}-{index}: {state}")))
+                }
+                observed => Ok(observed),
+            }
+        })
     }
 
     /// Fetches the records at `offsets`, which precede a replica's files. Only its broker can tell

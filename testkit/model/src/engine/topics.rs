@@ -295,12 +295,16 @@ impl Run<'_> {
         let (topic, index) = (read.topic.as_str(), read.partition);
         let node = self.resolve(&read.node.clone().unwrap_or(Target::leader(topic, index)))?;
         // The files can be read while the whole cluster is down.
-        let snapshot = self.driver.snapshot(true)?;
+        let snapshot = match read.node {
+            Some(_) => self.driver.snapshot(true)?,
+            None => self.existing(topic, index)?,
+        };
         let known = partition(&snapshot, topic, index);
         let from = known.as_ref().map_or(0, |partition| log_start(partition, node));
-        let read = self.poll(self.lag() / 4, |run| run.read_checked(node, topic, index, from))?;
-        let ReplicaRead { records, base_offset, damage, .. } =
-            read.map_err(|state| Error::not_found(known.err().unwrap_or(state)))?;
+        let missing = known.err().filter(|_| !snapshot.stale);
+        let local = self.poll(self.lag() / 4, |run| run.read_checked(node, topic, index, from))?;
+        let ReplicaRead { mut records, base_offset, damage, .. } =
+            local.map_err(|state| Error::not_found(missing.unwrap_or(state)))?;
         let warning = match damage {
             Some(LogDamage::Corrupt(damage)) => {
                 return Err(Error::wrong_state(format!(
@@ -312,7 +316,10 @@ impl Run<'_> {
             }
             None => None,
         };
-        let omitted = (base_offset > from && self.is_tiered(&snapshot, topic))
+        if read.tier {
+            records.splice(..0, self.await_tier(node, (topic, index), base_offset)?);
+        }
+        let omitted = (!read.tier && base_offset > from && self.is_tiered(&snapshot, topic))
             .then(|| format!("the records below offset {base_offset} are not on this node's disk"));
         let warning = omitted.into_iter().chain(warning).reduce(|all, it| format!("{all}; {it}"));
         let summary = format!("node {node} has {}", count(records.len(), "record"));
@@ -398,6 +405,7 @@ impl Run<'_> {
             snapshot.nodes.iter().filter(|node| node.broker).map(|node| node.id).collect();
         for (topic, index) in produced {
             let known = snapshot.partition(&topic, index);
+            tally.unreported_partitions += usize::from(known.is_none() && snapshot.stale);
 
             // Without a leader, a record is not lost as long as the best replica has it.
             let leader = known.filter(|it| serving(&snapshot, it).is_ok()).map(|it| it.leader);

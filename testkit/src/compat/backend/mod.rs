@@ -264,7 +264,8 @@ pub trait Backend {
     /// Consumes from the leader up to the high watermark. Returns offsets and values.
     fn read_all(&mut self, topic: &str) -> Result<Vec<(i64, String)>>;
 
-    /// Reads a replica's whole log, including uncommitted records.
+    /// Reads a replica's local log, including uncommitted records. For those that are only in the
+    /// remote tier, perform `read-replica` with `tier`.
     fn read_replica(&mut self, node: Node, topic: &str) -> Result<Vec<(i64, String)>>;
 
     /// Kills a node's process. Data in the page cache survives.

@@ -275,7 +275,9 @@ public abstract class Action {
     /**
      * Starts a node that is down.
      *
-     * <p>Returns immediately. Rejected if all of the node's log directories have failed.
+     * <p>Returns when the node has opened its logs and ports, which is before it has rejoined
+     * the cluster. Fails with the cause if the node exits first, and is rejected if all of its
+     * log directories have failed. On Apache Kafka, it returns when the JVM has been launched.
      */
     public static final class Start extends Action {
         private Start() {
@@ -2953,8 +2955,8 @@ public abstract class Action {
      * <p>Returns the offset, leader epoch, key, value and headers of up to 1,000,000 records.
      * The node may be down. A damaged batch is an error that names its offset, file and byte
      * position. If the log only ends in a torn or unfinished write, the outcome has the records
-     * before it and a <code>warning</code>. Records that are only in the remote tier are
-     * omitted, also with a <code>warning</code>.
+     * before it and a <code>warning</code>. Without <code>tier</code>, records that are only in
+     * the remote tier are omitted, also with a <code>warning</code>.
      */
     public static final class ReadReplica extends Action {
         private ReadReplica() {
@@ -2987,6 +2989,12 @@ public abstract class Action {
         /** Partition index. The default is 0. */
         public ReadReplica partition(int partition) {
             arguments.put("partition", partition);
+            return this;
+        }
+
+        /** Whether to fetch the records that are only in the remote tier too, or fail. */
+        public ReadReplica tier(boolean tier) {
+            arguments.put("tier", tier);
             return this;
         }
     }

@@ -70,7 +70,7 @@ public class Control {
         return perform(options).offset();
     }
 
-    /** Reads the log of one replica, by default the leader, including uncommitted records. */
+    /** Reads the files of one replica, by default the leader, and with {@code tier} the remote tier. */
     public List<StoredRecord> readReplica(Action.ReadReplica options) {
         return perform(options).records();
     }
@@ -80,9 +80,9 @@ public class Control {
         return values(topic, 0);
     }
 
-    /** The values in the leader's log, including uncommitted ones. A tombstone is null. */
+    /** The values in the leader's log, including uncommitted and tiered ones. A tombstone is null. */
     public List<String> values(String topic, int partition) {
-        return perform(new Action.ReadReplica(topic).partition(partition)).values();
+        return perform(new Action.ReadReplica(topic).partition(partition).tier(true)).values();
     }
 
     /** The values of every partition, ordered by partition and then by offset. */
@@ -120,12 +120,18 @@ public class Control {
     }
 
     private List<?> partitions(String topic) {
-        for (Object entry : (List<?>) snapshot(topic.startsWith("__")).get("topics")) {
+        Map<?, ?> snapshot = snapshot(topic.startsWith("__"));
+        for (Object entry : (List<?>) snapshot.get("topics")) {
             if (entry instanceof Map<?, ?> known && topic.equals(known.get("name"))) {
                 return (List<?>) known.get("partitions");
             }
         }
-        return List.of();
+        // Only an active controller can show that a topic does not exist.
+        if (!Boolean.TRUE.equals(snapshot.get("stale"))) {
+            return List.of();
+        }
+        waitFor(new Action.Wait().controller("any"));
+        return partitions(topic);
     }
 
     /**
