@@ -33,6 +33,7 @@ CRATES = [
     "scenarios",
     "lab",
     "explore",
+    "model_check",
 ]
 STD = {"std", "core", "alloc"}
 PRELUDE = {"Option", "Vec", "String", "Box", "Clone", "Copy", "Default", "Send", "Sync", "Sized"}
@@ -128,6 +129,9 @@ class Crate:
     def walk(self, module: Json, prefix: str) -> Iterator[tuple[str, "Crate", Json]]:
         for item in map(self.item, module["inner"]["module"]["items"]):
             kind, inner = tagged(item["inner"])
+            # These modules carry no compatibility promise.
+            if kind == "module" and item["name"] == "internal":
+                continue
             owner, target = self, item
             if kind == "use":
                 local = (self, self.item(inner["id"]))

@@ -1,5 +1,7 @@
 """Run a released binary, and archive what it wrote."""
 
+import json
+import shlex
 import signal
 import subprocess
 import sys
@@ -16,6 +18,14 @@ CLUSTER_ID = "5L6g3nShT-eMCtK--X86sw"
 
 def run(binary: Path, *arguments: str, directory: Path | None = None) -> str:
     return subprocess.check_output([binary, *arguments], cwd=directory, text=True)
+
+
+def capture(binary: Path, line: str, directory: Path, *more: str) -> dict[str, Any]:
+    """Run a command that prints JSON, and return its arguments without `more`, status and output."""
+    arguments = shlex.split(line)
+    result = subprocess.run([binary, *arguments, *more], cwd=directory, stdout=subprocess.PIPE)
+    output = json.loads(result.stdout)
+    return {"arguments": arguments, "status": result.returncode, "output": output}
 
 
 @contextmanager

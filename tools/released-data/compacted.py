@@ -31,14 +31,14 @@ def remove_tombstone() -> None:
 
 
 def begin_copy(directory: Path) -> None:
-    """Start broker 3, and return once it has discarded its log and copied a part of the leader's."""
+    """Start broker 3, and return once it has copied a part of the leader's log beside its own."""
     perform("slow", {"from": 1, "to": 3, "latency_ms": 200})
     perform("start", 3)
     deadline = time.monotonic() + 60
     while time.monotonic() < deadline:
-        segments = directory.glob("*3/**/table-0/*.log")
+        segments = directory.glob("*3/**/table-0/copy/*.log")
         log = b"".join(segment.read_bytes() for segment in segments)
-        if b"stale" not in log and b"kept-2" in log:
+        if b"kept-2" in log:
             return
         time.sleep(0.05)
     sys.exit("broker 3 did not copy the log again")

@@ -1,23 +1,51 @@
-"""Record the files that `highwater explore` writes for a program that loses records."""
+"""Record the files that `highwater explore` writes for programs that lose records."""
 
+import json
 import shutil
-import subprocess
 import sys
 import tempfile
 from pathlib import Path
 
-from binary import archive
+from binary import archive, capture
 
 EXAMPLES = Path(__file__).resolve().parents[2] / "examples/explore"
+# For each archive, the arguments of the search and the examples that it needs.
+SEARCHES = {
+    "finding": (
+        "copier.yaml -- python3 commit_before_flush.py",
+        ["copier.yaml", "python/commit_before_flush.py"],
+    ),
+    "finding-workload": (
+        "--id=/order --service='api=python3 order_api.py' --workload='python3 post_orders.py'",
+        ["python/order_api.py", "python/post_orders.py", "python/web.py"],
+    ),
+    "finding-data": (
+        "topics.yaml --input=orders=orders.jsonl --input-key=order"
+        " --service='pay=python3 pay.py' --service='ship=python3 ship.py'",
+        ["topics.yaml", "python/pay.py", "python/ship.py"],
+    ),
+}
+
+
+def record_search(binary: Path, output: Path, name: str) -> None:
+    arguments, files = SEARCHES[name]
+    with tempfile.TemporaryDirectory() as temporary:
+        directory = Path(temporary)
+        for file in [*files, "python/common.py"]:
+            shutil.copy(EXAMPLES / file, directory)
+        if name == "finding-data":
+            # The input and the expected ids each exceed 32 KiB, which puts them in a data file.
+            orders = [{"order": f"order-{number}", "note": "x" * 300} for number in range(150)]
+            (directory / "orders.jsonl").write_text("\n".join(map(json.dumps, orders)))
+        search = f"explore --max-findings=1 --jobs=1 --json {arguments}"
+        result = capture(binary, search, directory)
+        if result["status"] != 1:
+            sys.exit(f"{search} found nothing: {result}")
+        (directory / "search.json").write_text(json.dumps(result))
+        shutil.rmtree(directory / "__pycache__", ignore_errors=True)
+        archive(directory, output / f"{name}.tar.gz")
 
 
 def record(binary: Path, output: Path) -> None:
-    with tempfile.TemporaryDirectory() as name:
-        search = [str(binary), "explore", "copier.yaml", "--max-findings=1"]
-        program = ["python3", "commit_before_flush.py"]
-        for file in ("copier.yaml", "python/commit_before_flush.py", "python/common.py"):
-            shutil.copy(EXAMPLES / file, name)
-        result = subprocess.run([*search, "--runs=8", "--jobs=1", "--", *program], cwd=name)
-        if result.returncode != 1:
-            sys.exit("the search found nothing")
-        archive(Path(name), output / "finding.tar.gz")
+    for name in SEARCHES:
+        record_search(binary, output, name)

@@ -72,7 +72,9 @@ def scenario_ids_and_names(binary: Path) -> list[tuple[str, str]]:
 
 
 def lesson_names(binary: Path) -> list[str]:
-    return [line.split()[1] for line in run(binary, "lesson", "list").splitlines()]
+    """The names in the order of their numbers, which is not that of the tracks."""
+    lessons = re.findall(r"^ ?(\d+)  (\S+)", run(binary, "lesson", "list"), re.MULTILINE)
+    return [name for _, name in sorted(lessons, key=lambda lesson: int(lesson[0]))]
 
 
 def record_commands(binary: Path, output: Path) -> None:

@@ -16,8 +16,10 @@ from pathlib import Path
 import compacted
 import finding
 import interface
+import model_check
 import secured
 import stand_in
+import tiered
 from binary import CLIENT, PORT, archive, running
 from confluent_kafka import Consumer, Producer, TopicPartition, admin
 
@@ -107,7 +109,7 @@ def main() -> None:
     interface.record_commands(binary, output)
     interface.record_files(binary, output)
     interface.record_lab(binary, output)
-    for part in (secured, compacted, stand_in, finding):
+    for part in (secured, compacted, stand_in, tiered, model_check, finding):
         part.record(binary, output)
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name)

@@ -3,14 +3,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader};
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use crate::{
-    BINARY, KillOnDrop, RELEASE_0017139, RELEASES, RELEASES_WITH_LAB, Upgraded, highwater, lines,
-    request, retry,
+    BINARY, KillOnDrop, RELEASE_56E54265, RELEASE_0017139, RELEASES, RELEASES_WITH_LAB, Upgraded,
+    highwater, lines, request, retry, run_in, tiered,
 };
 
 /// The distinct lines of all releases.
@@ -109,6 +110,19 @@ fn ensure_keys(released: &Value, current: &str) -> Result<()> {
     Ok(())
 }
 
+/// Runs a recorded command with `more` arguments. Checks its exit status and the keys that it prints,
+/// and returns its output.
+pub(crate) fn ensure_same_keys(released: &Value, directory: &Path, more: &[&str]) -> Result<Value> {
+    let arguments = released["arguments"].as_array().unwrap().iter().filter_map(Value::as_str);
+    let arguments = Vec::from_iter(arguments.chain(more.iter().copied()));
+    let output = run_in(directory, &arguments);
+    let errors = String::from_utf8_lossy(&output.stderr);
+    ensure!(released["status"] == output.status.code().unwrap_or(-1), "{arguments:?}: {errors}");
+    let printed = String::from_utf8(output.stdout)?;
+    ensure_keys(&released["output"], &printed).with_context(|| format!("{arguments:?}"))?;
+    Ok(serde_json::from_str(&printed)?)
+}
+
 fn json(lines: &[String]) -> Value {
     serde_json::from_str(&lines.concat()).unwrap()
 }
@@ -162,6 +176,16 @@ fn replay_requests(release: &str) {
             Value::Null => retry(|| check("")),
             body => check(&body.to_string()).unwrap(),
         }
+    }
+}
+
+#[test]
+fn commands_keep_their_keys_on_a_tiered_cluster() {
+    let cluster = tiered::start("tiered-clean-stop.tar.gz");
+    let control = format!("--control={}", cluster.control);
+    for line in lines(RELEASE_56E54265, "tiered-commands.jsonl") {
+        let released = json(&[line]);
+        retry(|| ensure_same_keys(&released, cluster.data.path(), &[&control]));
     }
 }
 

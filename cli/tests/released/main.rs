@@ -11,17 +11,19 @@ mod findings;
 mod heal;
 mod interface;
 mod kafka_formatted;
+mod model_check;
 mod own_impls;
 mod removal;
 mod secured;
 mod stand_in;
 mod stored_data;
 mod test_api;
+mod tiered;
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
@@ -33,12 +35,15 @@ const BINARY: &str = env!("CARGO_BIN_EXE_highwater");
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The directories of the releases in `testdata/released`.
-const RELEASES: [&str; 3] = [RELEASE_0017139, RELEASE_C7D1598, RELEASE_98C5AD4C];
+const RELEASES: [&str; 4] = [RELEASE_0017139, RELEASE_C7D1598, RELEASE_98C5AD4C, RELEASE_56E54265];
 /// Those that have the lab, lessons, scenario files and security.
-const RELEASES_WITH_LAB: [&str; 2] = [RELEASE_C7D1598, RELEASE_98C5AD4C];
+const RELEASES_WITH_LAB: [&str; 3] = [RELEASE_C7D1598, RELEASE_98C5AD4C, RELEASE_56E54265];
+/// Those that have `explore`, journals, share groups, removal checkpoints and the ZooKeeper stand-in.
+const RELEASES_WITH_EXPLORE: [&str; 2] = [RELEASE_98C5AD4C, RELEASE_56E54265];
 const RELEASE_0017139: &str = ".";
 const RELEASE_C7D1598: &str = "c7d1598";
 const RELEASE_98C5AD4C: &str = "98c5ad4c";
+const RELEASE_56E54265: &str = "56e54265";
 
 fn fixture(release: &str, name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../testdata/released").join(release).join(name)
@@ -62,6 +67,31 @@ fn highwater(arguments: &[&str]) -> String {
     let output = Command::new(BINARY).args(arguments).output().unwrap();
     assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
+}
+
+/// Runs the binary in `directory`. Its `python3` is the one with CI's Kafka clients, if that exists.
+fn run_in(directory: &Path, arguments: &[&str]) -> Output {
+    let clients = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/python-clients/bin");
+    let path = format!("{}:{}", clients.display(), std::env::var("PATH").unwrap());
+    Command::new(BINARY).args(arguments).current_dir(directory).env("PATH", path).output().unwrap()
+}
+
+/// Checks that `current` has every value of `released`. It may have more keys.
+fn assert_includes(current: &Value, released: &Value, path: &str) {
+    match (current, released) {
+        (Value::Object(_), Value::Object(map)) => {
+            // `text` is derived from a journal entry's other fields.
+            for (key, value) in map.iter().filter(|(key, _)| *key != "text") {
+                assert_includes(&current[key], value, &format!("{path}.{key}"));
+            }
+        }
+        (Value::Array(items), Value::Array(expected)) if items.len() == expected.len() => {
+            for (index, (item, value)) in items.iter().zip(expected).enumerate() {
+                assert_includes(item, value, &format!("{path}[{index}]"));
+            }
+        }
+        _ => assert_eq!(current, released, "{path}"),
+    }
 }
 
 /// Retries while leaders are elected and coordinators load.
@@ -93,11 +123,15 @@ struct Upgraded {
     brokers: [String; 3],
     control: String,
     metrics: [String; 3],
-    _data: TempDir,
+    data: TempDir,
 }
 
 impl Upgraded {
     fn start(release: &str, archive: &str, with_control: bool) -> Self {
+        Self::with_settings(release, archive, with_control, &[])
+    }
+
+    fn with_settings(release: &str, archive: &str, with_control: bool, settings: &[&str]) -> Self {
         let data = unpack(release, archive);
         let port = free_port_range(13).unwrap();
         let address = |offset: u16| format!("127.0.0.1:{}", port + offset);
@@ -111,10 +145,11 @@ impl Upgraded {
             // The fixture ages, so expiry by wall clock must not remove what the tests read.
             .arg("--set=offsets.retention.minutes=100000000")
             .arg("--set=transaction.abort.timed.out.transaction.cleanup.interval.ms=3600000")
+            .args(settings.iter().map(|setting| format!("--set={setting}")))
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
-        let mut cluster = Self { child: KillOnDrop(child), brokers, control, metrics, _data: data };
+        let mut cluster = Self { child: KillOnDrop(child), brokers, control, metrics, data };
         let stdout = BufReader::new(cluster.child.0.stdout.as_mut().unwrap());
         let ready = stdout.lines().map(Result::unwrap).find(|line| line.starts_with("ready"));
         assert_eq!(ready, Some(format!("ready bootstrap={}", cluster.brokers.join(","))));
@@ -125,7 +160,7 @@ impl Upgraded {
     fn perform(&self, action: &str, arguments: Value) -> Value {
         let route = format!("POST /actions/{action}");
         let (status, outcome) = request(&self.control, &route, &arguments.to_string());
-        assert!((200..300).contains(&status), "{action}: {outcome}");
+        assert!((200..300).contains(&status), "{action} {arguments}: {outcome}");
         serde_json::from_str(&outcome).unwrap()
     }
 }

@@ -7,20 +7,20 @@ use std::path::Path;
 
 use serde_json::json;
 
-use crate::{RELEASE_98C5AD4C, Upgraded, unpack};
+use crate::{RELEASE_56E54265, RELEASE_98C5AD4C, RELEASES_WITH_EXPLORE, Upgraded, unpack};
 
 const CHECKPOINT: &str = "removal-offset-checkpoint";
 
-/// The contents of the files in a broker's replica whose names end with `suffix`.
-fn replica_files(data: &Path, broker: i32, suffix: &str) -> String {
-    let entries = std::fs::read_dir(data.join(format!("node{broker}/data/table-0"))).unwrap();
+/// The contents of the files in `directory` whose names end with `suffix`.
+fn files(directory: &Path, suffix: &str) -> String {
+    let entries = std::fs::read_dir(directory).unwrap();
     let paths = entries.map(|entry| entry.unwrap().path());
     let paths = paths.filter(|path| path.to_string_lossy().ends_with(suffix));
     paths.map(|path| String::from_utf8_lossy(&std::fs::read(path).unwrap()).into_owned()).collect()
 }
 
-fn assert_replicas_converge(archive: &str) {
-    let cluster = Upgraded::start(RELEASE_98C5AD4C, archive, true);
+fn assert_replicas_converge(release: &str, archive: &str) {
+    let cluster = Upgraded::start(release, archive, true);
     cluster.perform("wait", json!({ "topic": "table", "isr": [1, 2, 3] }));
     let expected: Vec<_> = (0..20).map(|number| format!("kept-{number}")).collect();
     // The recording does not wait for broker 2's cleaner, so that one may have both records.
@@ -35,17 +35,23 @@ fn assert_replicas_converge(archive: &str) {
 
 #[test]
 fn follower_that_missed_a_tombstone_loses_the_deleted_key() {
-    let data = unpack(RELEASE_98C5AD4C, "removal-missed.tar.gz");
-    assert_eq!(replica_files(data.path(), 1, CHECKPOINT), "0\n1\n0 22\n");
-    assert!(replica_files(data.path(), 3, ".log").contains("stale"));
-    assert_replicas_converge("removal-missed.tar.gz");
+    for release in RELEASES_WITH_EXPLORE {
+        let data = unpack(release, "removal-missed.tar.gz");
+        assert_eq!(files(&data.path().join("node1/data/table-0"), CHECKPOINT), "0\n1\n0 22\n");
+        assert!(files(&data.path().join("node3/data/table-0"), ".log").contains("stale"));
+        assert_replicas_converge(release, "removal-missed.tar.gz");
+    }
 }
 
 #[test]
 fn follower_that_crashed_while_copying_completes_its_log() {
-    let data = unpack(RELEASE_98C5AD4C, "removal-copying.tar.gz");
-    assert_eq!(replica_files(data.path(), 3, CHECKPOINT), "0\n1\n0 22\n");
-    let log = replica_files(data.path(), 3, ".log");
-    assert!(log.contains("kept-0") && !log.contains("kept-19"));
-    assert_replicas_converge("removal-copying.tar.gz");
+    // The earlier release copied in place of the old log, and the later one beside it.
+    for (release, directory) in [(RELEASE_98C5AD4C, "."), (RELEASE_56E54265, "copy")] {
+        let data = unpack(release, "removal-copying.tar.gz");
+        let copy = data.path().join("node3/data/table-0").join(directory);
+        assert_eq!(files(&copy, CHECKPOINT), "0\n1\n0 22\n");
+        let log = files(&copy, ".log");
+        assert!(log.contains("kept-0") && !log.contains("kept-19"));
+        assert_replicas_converge(release, "removal-copying.tar.gz");
+    }
 }

@@ -8,11 +8,15 @@ use protocol::messages::DescribeUserScramCredentialsRequest;
 use testkit::client::{Client, metadata_request, new_topic_request};
 use testkit::real::free_port_range;
 
-use crate::{RELEASE_98C5AD4C, Served, TIMEOUT, retry, unpack};
+use crate::{RELEASES_WITH_EXPLORE, Served, TIMEOUT, retry, unpack};
 
 #[test]
 fn stand_in_keeps_its_cluster_ids_settings_and_users() -> Result<()> {
-    let data = unpack(RELEASE_98C5AD4C, "stand-in.tar.gz");
+    RELEASES_WITH_EXPLORE.into_iter().try_for_each(assert_opens_whole)
+}
+
+fn assert_opens_whole(release: &str) -> Result<()> {
+    let data = unpack(release, "stand-in.tar.gz");
     let (data, port) = (data.path(), free_port_range(3)?);
     let meta = fs::read_to_string(data.join("broker/meta.properties"))?;
     let config = fs::read_to_string(data.join("zoo.cfg"))?;

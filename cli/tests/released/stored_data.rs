@@ -7,7 +7,7 @@ use serde_json::json;
 use testkit::client::{Client, batch_of, fetch_request};
 use testkit::group::GroupClient;
 
-use crate::{RELEASE_98C5AD4C, RELEASES, TIMEOUT, Upgraded, fixture, highwater, retry};
+use crate::{RELEASES, RELEASES_WITH_EXPLORE, TIMEOUT, Upgraded, fixture, highwater, retry};
 
 const TOPIC_RESOURCE: i8 = 2;
 const BROKER_RESOURCE: i8 = 4;
@@ -109,14 +109,15 @@ impl Upgraded {
 #[test]
 fn data_from_a_clean_stop_opens_whole() {
     for release in RELEASES {
-        let cluster = Upgraded::start(release, "clean-stop.tar.gz", release == RELEASE_98C5AD4C);
+        let has_share_group = RELEASES_WITH_EXPLORE.contains(&release);
+        let cluster = Upgraded::start(release, "clean-stop.tar.gz", has_share_group);
         cluster.assert_orders(10);
         cluster.assert_configs();
         cluster.assert_group("classic", 3);
         cluster.assert_group("consumer", 7);
         cluster
             .assert_transactions(&[("committed", "CompleteCommit"), ("aborted", "CompleteAbort")]);
-        if release == RELEASE_98C5AD4C {
+        if has_share_group {
             cluster.assert_share_group(&["b", "e", "f"], &[2, 1, 1]);
         }
     }
@@ -133,7 +134,8 @@ fn data_from_a_crash_opens_whole() {
 }
 
 fn assert_opens_after_crash(release: &str) {
-    let cluster = Upgraded::start(release, "crash.tar.gz", release == RELEASE_98C5AD4C);
+    let has_share_group = RELEASES_WITH_EXPLORE.contains(&release);
+    let cluster = Upgraded::start(release, "crash.tar.gz", has_share_group);
     cluster.assert_orders(20);
     cluster.assert_configs();
     cluster.assert_group("classic", 15);
@@ -143,7 +145,7 @@ fn assert_opens_after_crash(release: &str) {
         ("aborted", "CompleteAbort"),
         ("open", "Ongoing"),
     ]);
-    if release == RELEASE_98C5AD4C {
+    if has_share_group {
         cluster.assert_share_group(&["e", "f"], &[2, 1]);
     }
 }

@@ -43,3 +43,8 @@ pins!("98c5ad4c/api/":
     testkit_client testkit_checker testkit_model testkit_sim testkit_cluster kafka_tools scenarios lab
     explore
 );
+pins!("56e54265/api/":
+    protocol replication storage security controller fetcher coordinator broker testkit
+    testkit_client testkit_checker testkit_model testkit_sim testkit_cluster kafka_tools scenarios lab
+    explore model_check
+);

@@ -1,0 +1,53 @@
+"""Record the scenario files and the JSON that `highwater model-check` writes."""
+
+import json
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from binary import archive, capture
+from interface import write_lines
+
+SMALL = "--replicas=2 --min-isr=1"
+# Between them, these use each property, each kind of fault, and delays.
+COUNTEREXAMPLES = {
+    "unclean": f"{SMALL} --faults=2 --unclean",
+    "acks-1": f"{SMALL} --faults=1 --acks=1",
+    "power-loss": "--replicas=2 --min-isr=2 --faults=2 --power-losses=1 --recovery-timeouts",
+    "wipe": f"{SMALL} --faults=1 --wipes=1",
+    "monotonicity": f"{SMALL} --faults=2 --unclean --property=monotonicity",
+}
+BUGS = [
+    "acked-by-append-alone",
+    "latest-offset-goes-back",
+    "watermark-from-diverging-response",
+    "truncate-to-high-watermark",
+    "watermark-from-proposed-isr",
+    "watermark-from-committed-isr",
+    "watermark-under-min-isr",
+    "joins-below-epoch-start",
+    "stale-broker-epoch-joins",
+    "one-step-epoch-lookup",
+    "no-epoch-fencing",
+    "unclean-replica-stays-eligible",
+]
+# Their verdicts are `holds`, `violated` and `incomplete`.
+REPORTS = ["--replicas=2 --faults=1", COUNTEREXAMPLES["unclean"], "--seconds=0"]
+
+
+def record(binary: Path, output: Path) -> None:
+    with tempfile.TemporaryDirectory() as name:
+        directory = Path(name)
+        reports = [capture(binary, f"model-check {each} --json", directory) for each in REPORTS]
+        write_lines(output / "model-check.jsonl", map(json.dumps, reports))
+        for case, options in (COUNTEREXAMPLES | {bug: f"--bug={bug}" for bug in BUGS}).items():
+            search = f"model-check {options} --out={case}.yaml --json"
+            if capture(binary, search, directory)["status"] != 1:
+                sys.exit(f"{search} found nothing")
+            replay = [str(binary), "scenario", "run", f"{case}.yaml"]
+            result = subprocess.run(replay, cwd=directory, capture_output=True, text=True)
+            # The parentheses describe the cluster's state, which is not part of the verdict.
+            verdict = result.stdout.splitlines()[-1].partition(" (")[0]
+            (directory / f"{case}.txt").write_text(verdict)
+        archive(directory, output / "counterexamples.tar.gz")
