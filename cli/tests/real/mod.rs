@@ -44,6 +44,7 @@ mod model_check;
 mod moves;
 mod node_failures;
 mod open_files;
+mod pauses;
 mod quorum_identity;
 mod remote;
 mod scenario_applications;

@@ -198,6 +198,10 @@ impl Driver for ClusterDriver<'_> {
         START.elapsed()
     }
 
+    fn running_time(&self) -> Duration {
+        crate::running_time::now()
+    }
+
     fn wall_clock_ms(&self) -> i64 {
         wall_clock_ms()
     }

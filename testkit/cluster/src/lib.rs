@@ -46,6 +46,7 @@ mod proxy;
 mod recorded;
 pub mod remote;
 mod replica_files;
+mod running_time;
 mod sessions;
 mod spec;
 mod stored_topology;

@@ -166,6 +166,11 @@ pub trait Driver {
     /// Monotonic time since an arbitrary start.
     fn now(&self) -> Duration;
 
+    /// Like [`Driver::now`], without the time for which this process was paused. Waits time out by it.
+    fn running_time(&self) -> Duration {
+        self.now()
+    }
+
     /// Unix time in milliseconds, for record timestamps.
     fn wall_clock_ms(&self) -> i64;
 

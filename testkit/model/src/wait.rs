@@ -13,7 +13,7 @@ pub(crate) trait Clock {
 
 impl<D: Driver + ?Sized> Clock for D {
     fn elapsed(&self) -> Duration {
-        self.now()
+        self.running_time()
     }
 
     fn tick(&mut self, waited: Duration) -> anyhow::Result<()> {

@@ -203,9 +203,9 @@ impl<H: Host + ?Sized> Harness<H> {
         what: &str,
         mut reached: impl FnMut(&mut Self) -> bool,
     ) -> Result<()> {
-        let (start, timeout) = self.drive(|driver| (driver.now(), driver.timeout()));
+        let (start, timeout) = self.drive(|driver| (driver.running_time(), driver.timeout()));
         while !reached(self) {
-            let waited = self.drive(|driver| driver.now()).saturating_sub(start);
+            let waited = self.drive(|driver| driver.running_time()).saturating_sub(start);
             if waited > timeout {
                 let state = self.host.simulation().map(|it| format!("; {}", it.describe()));
                 bail!(

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, mpsc};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 use broker::host::agent::link::{
@@ -23,9 +23,9 @@ use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 
-use crate::NodeId;
 use crate::spec::Settings;
 use crate::thread::{accept_all, listen_on, single_worker_runtime};
+use crate::{NodeId, running_time};
 
 const MAX_TOKEN_BYTES: usize = 64;
 /// Time allowed for a new connection to send its token.
@@ -110,9 +110,16 @@ impl InFlight {
         Ok(InFlight { response, _call: call })
     }
 
-    fn wait(self, sent: Instant, timeout: Duration) -> Result<String, LinkError> {
-        let response = self.response.recv_timeout(timeout.saturating_sub(sent.elapsed()));
-        response.unwrap_or_else(|_| Err(LinkError::Failed(format!("no response in {timeout:?}"))))
+    /// Waits until `timeout` after the running time `sent`.
+    fn wait(self, sent: Duration, timeout: Duration) -> Result<String, LinkError> {
+        loop {
+            let left = (sent + timeout).saturating_sub(running_time::now());
+            match self.response.recv_timeout(left) {
+                Ok(response) => return response,
+                Err(mpsc::RecvTimeoutError::Timeout) if !left.is_zero() => {}
+                Err(_) => return Err(LinkError::Failed(format!("no response in {timeout:?}"))),
+            }
+        }
     }
 }
 
@@ -133,7 +140,7 @@ impl Agents {
         request: &impl Serialize,
         timeout: Duration,
     ) -> BTreeMap<NodeId, Result<Resp>> {
-        let (body, sent) = (encode(request).map_err(LinkError::Failed), Instant::now());
+        let (body, sent) = (encode(request).map_err(LinkError::Failed), running_time::now());
         let send = |node| InFlight::send(&self.responsive_link(node)?, name, &body.clone()?);
         let calls: Vec<_> = nodes.iter().map(|node| (*node, send(*node))).collect();
         let finish = |call: Result<InFlight, LinkError>| {
@@ -197,7 +204,7 @@ impl Agents {
     fn publish_encoded(&self, key: &str, value: String) -> Result<()> {
         let change = State::from([(key.to_owned(), value)]);
         let body = encode(&change).map_err(anyhow::Error::msg)?;
-        let (mut calls, sent) = (Vec::new(), Instant::now());
+        let (mut calls, sent) = (Vec::new(), running_time::now());
         // Sending under the lock keeps each node's changes in the order of the stored state.
         let peers = self.peers.lock();
         self.state.lock().extend(change);
@@ -221,9 +228,9 @@ impl Agents {
         &self,
         node: NodeId,
         call: InFlight,
-        sent: Instant,
+        sent: Duration,
     ) -> Result<(), LinkError> {
-        while sent.elapsed() < PUBLISH_TIMEOUT {
+        while running_time::now() < sent + PUBLISH_TIMEOUT {
             match call.response.recv_timeout(FROZEN_POLL_INTERVAL) {
                 Err(mpsc::RecvTimeoutError::Timeout) => {}
                 response => return response.unwrap_or(Err(LinkError::Closed)).map(drop),

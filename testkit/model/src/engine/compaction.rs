@@ -60,9 +60,9 @@ impl Run<'_> {
         let Compact { topic, partition, offset } = compact;
         let key = Some(Text(FILLER.to_owned()));
         let filler = Produce { key, ..Produce::new(topic, &[FILLER]).partition(*partition) };
-        let (start, timeout) = (self.driver.now(), self.driver.timeout());
+        let (start, timeout) = (self.driver.running_time(), self.driver.timeout());
         let what = format!("the cleaner to remove offset {offset}");
-        while self.driver.now().saturating_sub(start) < timeout {
+        while self.driver.running_time().saturating_sub(start) < timeout {
             self.waiting_for(&what);
             self.driver.sleep(FILLER_INTERVAL)?;
             let written = self.produce(&filler)?;

@@ -14,7 +14,7 @@ impl Run<'_> {
             return Err(Error::invalid("node", format!("node {node} is not a controller")));
         }
         self.require_running("campaign", &[node])?;
-        let (start, timeout) = (self.driver.now(), self.driver.timeout());
+        let (start, timeout) = (self.driver.running_time(), self.driver.timeout());
         loop {
             let snapshot = self.wait_for("an active controller", &|now| {
                 now.active_controller.map(drop).ok_or_else(|| "there is none".to_owned())
@@ -25,7 +25,7 @@ impl Run<'_> {
                 let summary = format!("node {node} is the active controller");
                 return Ok(Outcome { node: Some(node), controller_epoch, ..outcome(summary) });
             }
-            if self.driver.now().saturating_sub(start) >= timeout {
+            if self.driver.running_time().saturating_sub(start) >= timeout {
                 let state = format!("node {active} is the active controller");
                 return Err(timed_out(timeout, &format!("node {node} to win an election"), &state));
             }

@@ -28,7 +28,7 @@ pub(super) type ReadResult<'a> = &'a dyn Fn(&ResponseBody) -> Option<(i16, Optio
 
 impl Clock for Run<'_> {
     fn elapsed(&self) -> Duration {
-        self.driver.now()
+        self.driver.running_time()
     }
 
     fn tick(&mut self, waited: Duration) -> anyhow::Result<()> {
@@ -209,7 +209,7 @@ impl Run<'_> {
         body: RequestBody,
         result: ReadResult<'_>,
     ) -> Result<AdminResult> {
-        let (start, timeout) = (self.driver.now(), self.driver.timeout());
+        let (start, timeout) = (self.elapsed(), self.driver.timeout());
         let what = format!("a broker to {what}");
         self.waiting_for(&what);
         let mut attempts = 0;
@@ -236,7 +236,7 @@ impl Run<'_> {
                     }
                 }
             };
-            if self.driver.now().saturating_sub(start) >= timeout {
+            if self.elapsed().saturating_sub(start) >= timeout {
                 if self.driver.snapshot(false)?.active_controller.is_none() {
                     state += "; there is no active controller";
                 }

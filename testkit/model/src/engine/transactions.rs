@@ -141,13 +141,13 @@ impl Run<'_> {
         version: i16,
         request: &RequestBody,
     ) -> Result<ResponseBody> {
-        let (start, timeout) = (self.driver.now(), self.driver.timeout());
+        let (start, timeout) = (self.driver.running_time(), self.driver.timeout());
         loop {
             let state = match self.try_coordinator(id, version, request)? {
                 Ok(response) => return Ok(response),
                 Err(state) => state,
             };
-            if self.driver.now().saturating_sub(start) >= timeout {
+            if self.driver.running_time().saturating_sub(start) >= timeout {
                 return Err(timed_out(timeout, "the transaction coordinator", &state));
             }
             self.driver.sleep(RETRY_BACKOFF)?;
