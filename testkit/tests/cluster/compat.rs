@@ -14,9 +14,11 @@ use testkit::real::{
 };
 
 use crate::faults::{TOPIC, fast_failover, produce};
+use crate::permit;
 
 #[test]
 fn waits_for_fetch_sessions_epochs_and_leaders_s01() {
+    let _permit = permit::shared();
     let cluster = fast_failover().with_faults(true).with_metrics(true);
     let mut cluster = cluster.start().expect("a cluster");
     cluster.create_topic(TOPIC, &[&[1, 2, 3]], &[]).expect("a topic");
@@ -48,6 +50,7 @@ fn waits_for_fetch_sessions_epochs_and_leaders_s01() {
 
 #[test]
 fn the_methods_accept_what_actions_reject() -> Result<()> {
+    let _permit = permit::shared();
     let mut cluster = fast_failover().brokers(1).with_faults(true).start()?;
     for _ in 0..2 {
         cluster.create_topic(TOPIC, &[&[1]], &[])?;
@@ -82,6 +85,7 @@ fn the_methods_accept_what_actions_reject() -> Result<()> {
 
 #[test]
 fn create_topic_sends_no_fetch_request() -> Result<()> {
+    let _permit = permit::shared();
     let mut cluster = fast_failover().brokers(1).with_metrics(true).start()?;
     cluster.create_topic(TOPIC, &[&[1]], &[])?;
     let fetches = |cluster: &Cluster| {

@@ -13,16 +13,20 @@ use testkit::real::{
     Cluster, ClusterBuilder, ClusterSpec, Encryption, FaultId, NodeState, Plane, Quorum, RunMode,
 };
 
+use crate::load::Presets;
+use crate::permit;
+
 pub const TOPIC: &str = "ledger";
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// Keeps a broker whose responses are dropped live, and leaves time for a TLS handshake.
+const ATTEMPT_TIMEOUT_MS: u32 = 700;
 
 pub fn fast_failover() -> ClusterBuilder {
     Cluster::builder()
         .in_one_process()
         .timeout(TIMEOUT)
-        .set("broker.session.timeout.ms", 2000)
-        .set("broker.heartbeat.interval.ms", 200)
-        .set("replica.lag.time.max.ms", 2000)
+        .fast_failover()
+        .set("replica.lag.time.max.ms", 3000)
         .set("replica.fetch.wait.max.ms", 200)
 }
 
@@ -51,6 +55,7 @@ fn live_at(cluster: &Cluster, node: i32) -> anyhow::Result<Vec<i32>> {
 
 #[test]
 fn in_process_nodes_are_killed_stopped_and_frozen_independently() {
+    let _permit = permit::shared();
     let started = std::time::Instant::now();
     let mut cluster = fast_failover().start().expect("a cluster");
     println!("three nodes in one process are ready after {:?}", started.elapsed());
@@ -90,6 +95,7 @@ fn in_process_nodes_are_killed_stopped_and_frozen_independently() {
 
 #[test]
 fn held_fetch_responses_stall_the_follower_high_watermark_h09() {
+    let _permit = permit::shared();
     let mut cluster = fast_failover().brokers(2).with_faults(true).start().expect("a cluster");
     let configs = [("min.insync.replicas", "1")];
     cluster.perform(&Action::create_topic(TOPIC, &[&[1, 2]], &configs)).expect("a topic");
@@ -123,6 +129,7 @@ fn held_fetch_responses_stall_the_follower_high_watermark_h09() {
 
 #[test]
 fn a_broker_with_held_metadata_does_not_see_another_being_fenced() {
+    let _permit = permit::shared();
     let mut cluster = fast_failover().with_faults(true).start().expect("a cluster");
     let held = inject(&mut cluster, &Action::hold("metadata-stream", None, Some(3)));
     cluster.perform(&Action::kill(2)).expect("killed");
@@ -160,18 +167,21 @@ fn hold_and_drop_controller_responses(cluster: &mut Cluster) {
 
 #[test]
 fn controller_responses_are_held_and_dropped_by_api() {
-    let cluster =
-        fast_failover().with_faults(true).set("controller.quorum.request.timeout.ms", 300);
+    let _permit = permit::shared();
+    let cluster = fast_failover()
+        .with_faults(true)
+        .set("controller.quorum.request.timeout.ms", ATTEMPT_TIMEOUT_MS);
     hold_and_drop_controller_responses(&mut cluster.start().expect("a cluster"));
 }
 
 #[test]
 fn message_faults_work_on_tls_links() {
+    let _permit = permit::shared();
     let directory = tempfile::tempdir().expect("a temporary directory");
     let encryption = Encryption::make(directory.path()).expect("certificates");
     let tls = encryption.for_clients().expect("TLS");
     let cluster = fast_failover().with_faults(true).encrypted(encryption);
-    let cluster = cluster.set("controller.quorum.request.timeout.ms", 300);
+    let cluster = cluster.set("controller.quorum.request.timeout.ms", ATTEMPT_TIMEOUT_MS);
     let mut cluster = cluster.start().expect("a cluster");
     hold_and_drop_controller_responses(&mut cluster);
 
@@ -200,6 +210,7 @@ fn message_faults_work_on_tls_links() {
 
 #[test]
 fn a_wait_reports_a_node_that_an_earlier_action_found_dead() -> anyhow::Result<()> {
+    let _permit = permit::shared();
     let mut cluster = fast_failover().brokers(1).start()?;
     cluster.perform(&Action::kill(1))?;
     std::fs::write(cluster.data_dir(1).join("meta.properties"), "version=1\nnode.id=7\n")?;
@@ -215,6 +226,7 @@ fn a_wait_reports_a_node_that_an_earlier_action_found_dead() -> anyhow::Result<(
 /// `kill` fails if part of the node stays in memory, and `start` if its directories stay locked.
 #[test]
 fn killing_a_busy_node_frees_it_without_a_clean_shutdown() {
+    let _permit = permit::shared();
     let mut cluster = fast_failover().brokers(2).start().expect("a cluster");
     cluster.perform(&Action::create_topic(TOPIC, &[&[1, 2]], &[])).expect("a topic");
     for _ in 0..4 {
@@ -250,6 +262,7 @@ fn killing_a_busy_node_frees_it_without_a_clean_shutdown() {
 #[test]
 fn a_shared_runtime_with_a_dedicated_controller_stops_nodes_but_cannot_kill() -> anyhow::Result<()>
 {
+    let _permit = permit::shared();
     let mut spec = ClusterSpec::default();
     spec.brokers = 1;
     spec.quorum = Quorum::Dedicated { controllers: 1 };

@@ -35,12 +35,12 @@ fn on_both_backends(test: Test) -> Result<()> {
         let journal = cluster.start_journal()?;
         test(cluster, &journal)
     };
+    let _permit = crate::permit::shared();
     let mut setup = ClusterSetup::with_brokers(3);
     setup.preset = Some(Preset::Fast);
+    setup = crate::load::fast_overrides().fold(setup, |setup, (key, value)| setup.set(key, value));
     // A follower that a test holds back must stay in the ISR.
     setup = setup.set("replica.lag.time.max.ms", 60_000);
-    // A busy machine must not move the leader.
-    setup = setup.set("broker.session.timeout.ms", 3000);
     let mut simulated = SimSetup::new(7);
     simulated.cluster = setup.clone();
     run(&mut Harness::simulated(simulated)?)?;

@@ -7,3 +7,11 @@ mod journal;
 mod metrics;
 mod node_threads;
 mod supervision;
+
+// Shared with the tests of the binary, which use the rest of these modules.
+#[allow(dead_code)]
+#[path = "../../../cli/tests/support/load.rs"]
+mod load;
+#[allow(dead_code)]
+#[path = "../../../cli/tests/support/permit.rs"]
+mod permit;

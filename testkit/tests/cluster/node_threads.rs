@@ -15,6 +15,7 @@ use testkit::real::{Cluster, ClusterBuilder, NodeThread};
 use tokio::net::TcpSocket;
 
 use crate::metrics::uses_linux_io;
+use crate::permit;
 
 const TOPIC: &str = "backlog";
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -107,6 +108,7 @@ fn wait_for_more(readers: &[Arc<Reader>; 2]) {
 
 #[test]
 fn a_frozen_node_stops_streaming_until_it_is_thawed() -> Result<()> {
+    let _permit = permit::heavy();
     let (mut cluster, readers) = two_streaming_readers()?;
     let received = || readers.iter().map(|reader| reader.received()).sum::<u64>();
     cluster.perform(&Action::freeze(1))?;
@@ -124,6 +126,7 @@ fn a_frozen_node_stops_streaming_until_it_is_thawed() -> Result<()> {
 
 #[test]
 fn stalled_readers_delay_neither_a_freeze_nor_a_kill() -> Result<()> {
+    let _permit = permit::heavy();
     let (mut cluster, readers) = two_streaming_readers()?;
     let stall = |is_stalled| {
         readers.iter().for_each(|reader| reader.is_stalled.store(is_stalled, Ordering::Relaxed));
@@ -150,6 +153,7 @@ fn sizes(dir: &Path) -> BTreeMap<PathBuf, u64> {
 
 #[test]
 fn a_frozen_or_killed_node_changes_no_file() -> Result<()> {
+    let _permit = permit::heavy();
     const PARTITIONS: usize = 400;
     // The controller is another node, because a step that it has begun may write after a freeze.
     let builder = one_node().controllers(1).set("broker.heartbeat.interval.ms", 100);
@@ -179,6 +183,7 @@ fn a_frozen_or_killed_node_changes_no_file() -> Result<()> {
 
 #[test]
 fn a_broker_stops_while_it_waits_to_verify_its_logs() -> Result<()> {
+    let _permit = permit::heavy();
     let dir = tempfile::tempdir()?;
     let meta = include_str!("../../../testdata/golden/logdir/meta.properties");
     std::fs::write(dir.path().join("meta.properties"), meta)?;
@@ -205,6 +210,7 @@ fn a_broker_stops_while_it_waits_to_verify_its_logs() -> Result<()> {
 
 #[test]
 fn a_frozen_controller_does_not_act_on_its_timers() -> Result<()> {
+    let _permit = permit::heavy();
     let builder = one_node().controllers(1).set("broker.heartbeat.interval.ms", 100);
     let mut cluster = builder.set("broker.session.timeout.ms", 1000).start()?;
     let controller = cluster.nodes().into_iter().max().expect("a controller");

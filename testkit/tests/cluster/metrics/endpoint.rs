@@ -9,9 +9,11 @@ use broker::host::{Node, NodeOptions};
 use testkit::metrics::{MetricsPage, http};
 
 use super::fixture::{Fixture, TIMEOUT};
+use crate::permit;
 
 #[test]
 fn only_get_and_head_of_metrics_are_served() {
+    let _permit = permit::shared();
     let fixture = Fixture::start(1, &[]);
     let address = fixture.metrics(1);
     let status = |request: &str| http(&address, request).expect("a response").status;
@@ -33,6 +35,7 @@ fn only_get_and_head_of_metrics_are_served() {
 
 #[test]
 fn metric_names_are_well_formed_with_any_topic_name() {
+    let _permit = permit::shared();
     let fixture = Fixture::start(1, &[]);
     fixture.create_topic("a.topic_with-all.that_a-name.may_hold", &[1], &[]);
     let page = fixture.page(1);
@@ -59,6 +62,7 @@ fn metric_names_are_well_formed_with_any_topic_name() {
 /// Scrapes keep working after idle, oversized and malformed requests.
 #[test]
 fn misbehaving_clients_are_disconnected() {
+    let _permit = permit::shared();
     let fixture = Fixture::start(1, &[]);
     let address = fixture.metrics(1);
     let connect = || {
@@ -102,6 +106,7 @@ fn misbehaving_clients_are_disconnected() {
 
 #[test]
 fn slow_readers_do_not_block_scrapes() {
+    let _permit = permit::shared();
     let fixture = Fixture::start(1, &[]);
     let settings: Vec<i32> = vec![1; 1];
     for at in 0..20 {
@@ -144,6 +149,7 @@ fn started(port: u16, metrics: &str, log: Option<&str>) -> Result<(), String> {
 
 #[test]
 fn an_unusable_address_or_log_file_fails_startup_and_names_the_key() {
+    let _permit = permit::shared();
     let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = taken.local_addr().expect("an address").to_string();
     let port = testkit::real::free_ports(1).expect("a port")[0];

@@ -10,6 +10,7 @@ use testkit::group::GroupClient;
 use testkit::metrics::MetricsPage;
 
 use super::fixture::{Fixture, TIMEOUT};
+use crate::permit;
 
 /// A record size large enough for `sendfile`.
 const LARGE: usize = 100_000;
@@ -51,6 +52,7 @@ fn waiting_fetch(topic: &str, offset: i64, wait: Duration) -> FetchRequest {
 
 #[test]
 fn traffic_updates_topic_log_and_replication_metrics() {
+    let _permit = permit::shared();
     let fixture = Fixture::start(3, &[]);
     fixture.create_topic("t", &[1, 2, 3], &[("max.message.bytes", "200000")]);
     let before: Vec<MetricsPage> = fixture.ids().map(|id| fixture.page(id)).collect();
@@ -125,6 +127,7 @@ fn traffic_updates_topic_log_and_replication_metrics() {
 
 #[test]
 fn delayed_fetches_are_counted_with_their_completion_reason() {
+    let _permit = permit::shared();
     let fixture = Fixture::start(1, &[]);
     fixture.create_topic("t", &[1], &[]);
     let of_fetches = [("delayedOperation", "Fetch")];
@@ -165,6 +168,7 @@ fn delayed_fetches_are_counted_with_their_completion_reason() {
 
 #[test]
 fn fetch_session_metrics_show_smaller_incremental_fetches() {
+    let _permit = permit::shared();
     let fixture = Fixture::start(1, &[]);
     fixture.create_topic("t", &[1], &[]);
     let before = fixture.page(1);
@@ -200,6 +204,7 @@ fn fetch_session_metrics_show_smaller_incremental_fetches() {
 
 #[test]
 fn a_stopped_node_shows_in_controller_and_isr_metrics() {
+    let _permit = permit::shared();
     let mut fixture = Fixture::start(3, &[]);
     fixture.create_topic("t", &[1, 2, 3], &[("min.insync.replicas", "3")]);
     let page = fixture.page(1);
@@ -259,6 +264,7 @@ fn a_stopped_node_shows_in_controller_and_isr_metrics() {
 
 #[test]
 fn group_metrics_count_protocols_states_and_commits() {
+    let _permit = permit::shared();
     let fixture = Fixture::start(1, &[("group.initial.rebalance.delay.ms", "0")]);
     fixture.create_topic("t", &[1], &[]);
     let mut group = GroupClient::new(&fixture.address(1), "readers");
@@ -288,6 +294,7 @@ fn group_metrics_count_protocols_states_and_commits() {
 /// Lateness is measured from the timestamp of a transaction's last record.
 #[test]
 fn a_hanging_transaction_is_counted_as_late() {
+    let _permit = permit::shared();
     let fixture = Fixture::start(1, &[("transaction.partition.verification.enable", "false")]);
     fixture.create_topic("t", &[1], &[]);
     let late = "kafka_server_replicamanager_partitionswithlatetransactionscount";
@@ -305,6 +312,7 @@ fn a_hanging_transaction_is_counted_as_late() {
 
 #[test]
 fn compaction_updates_log_cleaner_metrics() {
+    let _permit = permit::shared();
     let settings = [("log.cleaner.backoff.ms", "50")];
     let fixture = Fixture::start(1, &settings);
     let configs = [

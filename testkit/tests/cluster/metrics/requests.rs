@@ -13,6 +13,7 @@ use testkit::client::{batch_of, fetch_request};
 use testkit::real::RunMode;
 
 use super::fixture::{Fixture, TIMEOUT};
+use crate::permit;
 
 const COUNTS: &str = "kafka_network_requestmetrics_requests_total";
 const ERRORS: &str = "kafka_network_requestmetrics_errors_total";
@@ -20,6 +21,7 @@ const TOTAL: &str = "kafka_network_requestmetrics_totaltimems";
 
 #[test]
 fn requests_are_counted_by_api_version_error_and_fetcher_type() {
+    let _permit = permit::shared();
     let fixture = Fixture::start(3, &[]);
     fixture.create_topic("t", &[1, 2, 3], &[]);
     let before = fixture.page(1);
@@ -67,6 +69,7 @@ fn requests_are_counted_by_api_version_error_and_fetcher_type() {
 
 #[test]
 fn a_delayed_fetch_shows_in_remote_time_and_quantiles() {
+    let _permit = permit::shared();
     let fixture = Fixture::start(1, &[]);
     fixture.create_topic("t", &[1], &[]);
     let mut client = fixture.client(1);
@@ -88,6 +91,7 @@ fn a_delayed_fetch_shows_in_remote_time_and_quantiles() {
 
 #[test]
 fn a_blocked_worker_shows_in_queue_time() {
+    let _permit = permit::shared();
     let mut fixture = Fixture::start_in(RunMode::RuntimePerNode, 1, &[]);
     fixture.create_topic("t", &[1], &[]);
     let mut client = fixture.client(1);
@@ -135,6 +139,7 @@ fn set_log(fixture: &Fixture, broker: &str, on: &str) {
 /// log end and is completed by a produce. A third closes the session.
 #[test]
 fn the_request_log_shows_expired_woken_and_closing_fetches() {
+    let _permit = permit::shared();
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("requests.log");
     let fixture = Fixture::start(1, &[("highwater.request.log.file", path.to_str().unwrap())]);
