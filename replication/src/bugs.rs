@@ -73,6 +73,13 @@ pub enum HistoricalBug {
     RemoteEpochsIgnored,
     /// Starts a follower from the remote tier without the producer state (R04).
     RemoteProducerStateNotRestored,
+    /// Removes added replicas at once when a reassignment is retargeted or cancelled (C07).
+    ReassignmentDropsEligible,
+    /// Keeps the partition epoch when `min.insync.replicas` changes (H13).
+    StaleMinIsrShrink,
+    /// Clears the ELR and the last known leader when `min.insync.replicas` changes, as Kafka 4.4.0
+    /// does (C06).
+    MinIsrChangeStrandsPartition,
 }
 
 /// The name, origin and effect of a bug.
@@ -120,6 +127,9 @@ impl HistoricalBug {
         HistoricalBug::RemoteSizeCountedTwice,
         HistoricalBug::RemoteEpochsIgnored,
         HistoricalBug::RemoteProducerStateNotRestored,
+        HistoricalBug::ReassignmentDropsEligible,
+        HistoricalBug::StaleMinIsrShrink,
+        HistoricalBug::MinIsrChangeStrandsPartition,
     ];
 
     /// Finds a bug by its current or released name.
@@ -275,6 +285,21 @@ impl HistoricalBug {
                 "remote-producer-state-not-restored",
                 "KIP-405",
                 "a follower that starts from the tier forgets producers and open transactions",
+            ),
+            HistoricalBug::ReassignmentDropsEligible => description(
+                "reassignment-drops-eligible",
+                "Highwater 0.4.0, C07",
+                "a changed reassignment removes the only replica with every committed record",
+            ),
+            HistoricalBug::StaleMinIsrShrink => description(
+                "stale-min-isr-shrink",
+                "Highwater 0.4.0, H13",
+                "an ISR change that was decided under another min.insync.replicas is accepted",
+            ),
+            HistoricalBug::MinIsrChangeStrandsPartition => description(
+                "min-isr-change-strands-partition",
+                "Kafka 4.4.0, C06",
+                "a change of min.insync.replicas leaves an offline partition without candidates",
             ),
         }
     }

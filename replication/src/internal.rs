@@ -2,6 +2,9 @@
 
 pub use crate::alter_partition::{alter_partition_entry, alter_partition_result};
 pub use crate::follower_report::{FollowerReport, LocalLogStart};
-pub use crate::log_copy::{CompactionReport, CopyProgress, CopySource, Reusable, unseen_replica};
+pub use crate::log_copy::{
+    CompactionReport, CopyProgress, CopySource, Reusable, must_copy_at_removal_offset,
+    requires_new_copies, unseen_replica,
+};
 pub use crate::partition::follower::follows;
 pub use crate::partition::stepping::{expire_follower, forget_partition_epoch};

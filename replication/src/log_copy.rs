@@ -4,13 +4,18 @@
 //! A copy from one leader may continue from another, unless it holds a record whose tombstone or
 //! marker the second has removed. Keys are unique below a leader's cleaner offset, so its records
 //! have no tombstone below that offset. They are therefore safe with any removal offset up to it.
+//!
+//! An unclean election can lose a record for which some replica, or the one that it copied, has
+//! removed earlier values. No replica can tell, so all of them copy the new leader's log.
 
 use bytes::{Buf, BufMut};
 use protocol::messages::fetch_response::PartitionData;
-use protocol::{LeaderEpoch, NodeId, Offset, UnknownTaggedField};
+use protocol::{BrokerEpoch, LeaderEpoch, NodeId, Offset, UnknownTaggedField};
 
 use crate::bugs::{self, HistoricalBug};
-use crate::{EpochEntry, LeaderEpochCache, PartitionState, removal};
+use crate::isr::LeaderRecoveryState;
+use crate::partition::PartitionRegistration;
+use crate::{EpochEndOffset, EpochEntry, LeaderEpochCache, PartitionState, removal};
 
 /// The tagged field with the cleaner offset and the epochs. Earlier releases omit and ignore it.
 const TAG: u32 = removal::TAG + 1;
@@ -192,6 +197,36 @@ pub fn unseen_replica(
     let is_unseen = |id| state.follower(id).is_none_or(|follower| follower.broker_epoch.is_none());
     let mut others = state.replicas().iter().copied().filter(|id| *id != state.node());
     others.find(|id| !isr.contains(id) && is_unseen(*id) && is_live(*id))
+}
+
+/// Whether `registration` makes this replica of a compacted log an unclean leader. It then raises
+/// its removal offset to its log end offset, so that every other replica copies the log again.
+pub fn requires_new_copies(state: &PartitionState, registration: &PartitionRegistration) -> bool {
+    registration.leader == state.node()
+        && registration.leader_recovery_state == LeaderRecoveryState::Recovering
+        && registration.leader_epoch > state.leader_epoch()
+        && registration.replicas.len() > 1
+        && !state.is_leader()
+        && !bugs::is_active(HistoricalBug::UncoordinatedCompaction)
+}
+
+/// Whether a follower whose log ends exactly at the removal offset must still copy the log, because
+/// an unclean leader may have begun its epoch there. `end` is the leader's end of the follower's
+/// last epoch. A follower that has copied the log is in the ISR, or has fetched in this leader epoch.
+pub fn must_copy_at_removal_offset(
+    state: &PartitionState,
+    (replica, broker_epoch): (NodeId, BrokerEpoch),
+    end: EpochEndOffset,
+    removal_offset: Offset,
+) -> bool {
+    let has_fetched = state.follower(replica).is_some_and(|follower| {
+        follower.last_fetch_time.is_some() && follower.broker_epoch == Some(broker_epoch)
+    });
+    end.end_offset == removal_offset
+        && end.epoch < state.leader_epoch()
+        && state.isr().is_some_and(|isr| !isr.effective().contains(&replica))
+        && !has_fetched
+        && !bugs::is_active(HistoricalBug::UncoordinatedCompaction)
 }
 
 #[cfg(test)]

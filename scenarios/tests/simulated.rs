@@ -194,6 +194,10 @@ fn historical_bugs_fail_the_scenarios_that_demonstrate_their_rules() {
         (HistoricalBug::UncoordinatedCompaction, "compaction/missed-abort"),
         (HistoricalBug::UncoordinatedCompaction, "compaction/missed-commit"),
         (HistoricalBug::UncoordinatedCompaction, "compaction/later-abort"),
+        (HistoricalBug::UncoordinatedCompaction, "compaction/unclean-leader"),
+        (HistoricalBug::ReassignmentDropsEligible, "topics/reassignment-retargeted"),
+        (HistoricalBug::StaleMinIsrShrink, "isr/min-isr-raised"),
+        (HistoricalBug::MinIsrChangeStrandsPartition, "elections/min-isr-changed-while-offline"),
         (HistoricalBug::RemoteEpochsIgnored, "tiered-storage/diverged-segments"),
         (HistoricalBug::RemoteProducerStateNotRestored, "tiered-storage/follower-starts-from-tier"),
     ] {

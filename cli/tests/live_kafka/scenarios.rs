@@ -48,6 +48,9 @@ const SLOW: &[&str] = &[
     "X03",
 ];
 
+/// The compaction scenario with an unclean election.
+const UNCLEAN: &str = "T13-unclean";
+
 /// Five nodes in five racks. Unclean election is left to each topic's config.
 fn kafka_setup() -> ClusterSetup {
     let mut setup = ClusterSetup::with_brokers(5).set("auto.create.topics.enable", "false");
@@ -213,12 +216,35 @@ fn kafka_fails_the_compaction_scenarios() -> Result<()> {
     let _permit = permit::exclusive();
     kafka::launcher();
     let mut kafka = Harness::kafka(&find("T13")?.cluster)?;
-    for scenario in catalog::select("compaction")? {
+    for scenario in catalog::select("compaction")?.into_iter().filter(|one| one.name != UNCLEAN) {
         kafka.perform(&Action::Reset)?;
         let result = scenario.run_portable_on(&mut kafka, &mut |line| println!("{line}"));
         let error = format!("{:#}", result.err().context("Kafka passes")?);
         // Only an assertion prints this line; a step that fails otherwise does not.
         ensure!(error.contains("\n   FAILED: "), "{}: {error}", scenario.name);
+    }
+    Ok(())
+}
+
+/// These stop every broker, so each needs its own cluster with a dedicated controller.
+#[test]
+#[ignore = "needs Java and Kafka"]
+fn kafka_keeps_a_retargeted_replica_but_fails_the_other_outage_scenarios() -> Result<()> {
+    let _permit = permit::exclusive();
+    kafka::launcher();
+    for (name, failure) in [
+        ("C07-retargeted", None),
+        ("C06-min-isr", Some("leader: expected 2, actual none")),
+        (UNCLEAN, Some("expected [first, old, last], actual [first, last]")),
+    ] {
+        let scenario = find(name)?;
+        let mut kafka = Harness::kafka(&scenario.cluster)?;
+        let result = scenario.run_portable_on(&mut kafka, &mut |line| println!("{line}"));
+        match (result, failure) {
+            (Ok(_), None) => {}
+            (Err(error), Some(failure)) if format!("{error:#}").contains(failure) => {}
+            (result, _) => anyhow::bail!("{name}: expected {failure:?}, got {:?}", result.err()),
+        }
     }
     Ok(())
 }

@@ -43,6 +43,8 @@ scenario_tests! {
     isr_join_at_epoch_start_h05
     isr_idle_follower_h09
     isr_network_partition_cut
+    isr_min_isr_raised_h13_min_isr
+    isr_min_isr_lowered_h06_lowered
     leader_epochs_fencing_e01
     leader_epochs_end_offsets_e02
     leader_epochs_consumer_detects_truncation_e03
@@ -66,7 +68,9 @@ scenario_tests! {
     elections_eligible_leader_c06
     elections_last_replica_standing_c06_standing
     elections_last_known_leader_c06_unclean
+    elections_min_isr_changed_while_offline_c06_min_isr
     topics_reassignment_c07
+    topics_reassignment_retargeted_c07_retargeted
     topics_recreation_i01
     topics_delete_records_i02
     topics_delete_records_failover_i02_failover
@@ -77,6 +81,7 @@ scenario_tests! {
     compaction_missed_abort_t13_abort
     compaction_missed_commit_t13_commit
     compaction_later_abort_t13_later_abort
+    compaction_unclean_leader_t13_unclean
     share_groups_leader_change
     share_groups_expired_lock
     tiered_storage_follower_starts_from_tier

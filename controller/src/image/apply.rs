@@ -324,11 +324,6 @@ impl ClusterImage {
             .and_then(ConfigResourceType::from_code)
             .ok_or(ApplyError::UnknownResourceType(record.resource_type))?;
         let resource = ConfigResource { kind, name: record.resource_name.as_str().into() };
-        if record.key == MIN_INSYNC_REPLICAS {
-            // With a lower value, records can commit without the former ELR.
-            let is_topic = kind == ConfigResourceType::Topic;
-            self.clear_former_elr(self.topic_id(&record.resource_name).filter(|_| is_topic));
-        }
         update(&mut self.configs, &resource, |configs| {
             let configs = Arc::make_mut(configs);
             match &record.value {
@@ -336,6 +331,9 @@ impl ClusterImage {
                 None => configs.remove(&record.key),
             };
         });
+        if record.key == MIN_INSYNC_REPLICAS {
+            self.clear_former_elr_at_min_isr();
+        }
         delta.changed_configs.insert(resource);
         Ok(())
     }

@@ -27,7 +27,7 @@ impl ClusterImage {
     pub(super) fn update_former_elr(&mut self, key: (TopicId, i32), previous: &PartitionImage) {
         let Some(partition) = self.partition(key.0, key.1) else { return };
         let mut former = Vec::new();
-        if partition.isr.len() < self.min_isr(key.0).min(partition.replicas.len()) {
+        if self.is_under_min_isr(key) {
             let known = self.former_elr(key.0, key.1);
             let has_left = |id: &NodeId| {
                 (known.contains(id) || members(previous).any(|it| it == *id))
@@ -53,6 +53,20 @@ impl ClusterImage {
         for key in Vec::from_iter(keys) {
             self.former_elr.remove_mut(&key);
         }
+    }
+
+    /// Forgets the former ELRs of the partitions that a lower `min.insync.replicas` lets commit.
+    pub(super) fn clear_former_elr_at_min_isr(&mut self) {
+        let keys = self.former_elr.keys().copied().filter(|key| !self.is_under_min_isr(*key));
+        for key in Vec::from_iter(keys) {
+            self.former_elr.remove_mut(&key);
+        }
+    }
+
+    fn is_under_min_isr(&self, (topic, index): (TopicId, i32)) -> bool {
+        self.partition(topic, index).is_some_and(|partition| {
+            partition.isr.len() < self.min_isr(topic).min(partition.replicas.len())
+        })
     }
 
     /// The topic's `min.insync.replicas`, or 0 without the ELR feature. That feature guarantees a

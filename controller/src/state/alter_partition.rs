@@ -68,8 +68,7 @@ impl ControllerState {
         if recovery == Err(ErrorCode::IneligibleReplica) {
             // The leader will stop waiting for the replica. A copy of the request that timed out may
             // arrive when the replica is eligible again, and the new partition epoch fences it.
-            let topic_id = Some(topic_id.into());
-            self.emit(PartitionChange { topic_id, partition: index, ..Default::default() });
+            self.bump_partition_epoch(topic_id, index);
         }
         let recovery = recovery?;
         self.elect(topic_id, index, Some(Election::Online), |builder| {
@@ -92,6 +91,12 @@ impl ControllerState {
             partition_epoch: after.partition_epoch.get(),
             ..Default::default()
         })
+    }
+
+    /// Fences every ISR change that the leader proposes before it has applied this batch.
+    pub(super) fn bump_partition_epoch(&mut self, topic: TopicId, index: i32) {
+        let topic_id = Some(topic.into());
+        self.emit(PartitionChange { topic_id, partition: index, ..Default::default() });
     }
 
     /// Validates a change to an existing partition, in Kafka's order (H13).

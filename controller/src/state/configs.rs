@@ -321,8 +321,9 @@ impl ControllerState {
                 self.next_unclean_check = Instant::ZERO;
             }
             if key == MIN_INSYNC_REPLICAS {
-                self.clear_elr(resource);
                 self.record_dynamic_min_isr(resource, value.as_ref());
+                self.set_min_isr(resource, value);
+                continue;
             }
             self.emit(Config {
                 resource_type: i32::from(resource.kind.code()),

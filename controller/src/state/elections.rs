@@ -127,7 +127,7 @@ impl ControllerState {
     }
 
     /// The topic's effective `min.insync.replicas`.
-    fn min_isr(&self, topic: TopicId) -> usize {
+    pub(super) fn min_isr(&self, topic: TopicId) -> usize {
         let value = self.topic_value(topic, MIN_INSYNC_REPLICAS);
         let value = value.and_then(|value| value.as_i64());
         value.and_then(|value| usize::try_from(value).ok()).unwrap_or(1)

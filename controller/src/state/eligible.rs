@@ -3,15 +3,17 @@
 //!
 //! ELR is safe only if controllers and leaders agree on `min.insync.replicas`. While it is enabled,
 //! the cluster-wide default must be set and per-broker overrides are forbidden. Changing the value
-//! for a topic or the cluster clears the affected ELRs.
+//! bumps the partition epochs, so a leader must learn of it before it can change an ISR (H13).
 
 use protocol::ErrorCode;
 use protocol::types::TopicId;
+use replication::bugs::{self, HistoricalBug};
 
+use super::partition_change::Election;
 use super::{ApiError, ControllerState};
 use crate::config::{ConfigResource, ConfigResourceType};
-use crate::image::PartitionImage;
 pub(super) use crate::image::former_elr::MIN_INSYNC_REPLICAS;
+use crate::image::{PartitionImage, TopicImage};
 use crate::records::{Config, NodeList, PartitionChange};
 
 /// The feature's name.
@@ -41,13 +43,48 @@ impl ControllerState {
         for resource in own {
             self.emit(min_isr_record(&resource, None));
         }
+        // Until now, a leader may have used its own value.
+        self.on_min_isr_changed(&default);
     }
 
-    /// Sets the cluster-wide `min.insync.replicas`.
-    pub(super) fn set_default_min_isr(&mut self, value: &str) {
-        let default = ConfigResource::default_broker();
-        self.clear_elr(&default);
-        self.emit(min_isr_record(&default, Some(value.to_owned())));
+    /// Sets or deletes the `min.insync.replicas` of a topic, a broker or the cluster.
+    pub(super) fn set_min_isr(&mut self, resource: &ConfigResource, value: Option<String>) {
+        if bugs::is_active(HistoricalBug::MinIsrChangeStrandsPartition) {
+            // Injected bug (Kafka 4.4.0): an offline partition has no candidate left.
+            for (topic, index) in self.partitions_using(resource, has_elr_state) {
+                self.emit(clear_elr_record(topic, index));
+            }
+        }
+        self.emit(min_isr_record(resource, value));
+        self.on_min_isr_changed(resource);
+    }
+
+    /// Clears the ELRs of partitions that can now commit, and fences the ISR changes that leaders
+    /// decide under the previous value. Other ELRs stay valid, because nothing commits without them.
+    fn on_min_isr_changed(&mut self, resource: &ConfigResource) {
+        for (topic, index) in self.partitions_using(resource, PartitionImage::has_leader) {
+            let is_changed = self.elect(topic, index, Some(Election::Online), |_| {});
+            // Injected bug: a leader can commit without a replica that the controller makes eligible.
+            if !is_changed && !bugs::is_active(HistoricalBug::StaleMinIsrShrink) {
+                self.bump_partition_epoch(topic, index);
+            }
+        }
+    }
+
+    /// The selected partitions that may take their `min.insync.replicas` from `resource`.
+    fn partitions_using(
+        &self,
+        resource: &ConfigResource,
+        is_selected: fn(&PartitionImage) -> bool,
+    ) -> Vec<(TopicId, i32)> {
+        let uses_resource = |topic: &TopicImage| {
+            resource.kind != ConfigResourceType::Topic || resource.name == topic.name
+        };
+        let partitions = self.image.partitions();
+        partitions
+            .filter(|(topic, _, partition)| is_selected(partition) && uses_resource(topic))
+            .map(|(topic, index, _)| (topic.id, index))
+            .collect()
     }
 
     /// Clears all ELRs. An empty ISR is reset to the last leader, as it would be without the
@@ -93,23 +130,6 @@ impl ControllerState {
                 "Cluster-level min.insync.replicas cannot be removed while ELR is enabled.",
             ),
             Some(_) => Ok(()),
-        }
-    }
-
-    /// Clears the ELRs invalidated by a change to `min.insync.replicas` on `resource`.
-    pub(super) fn clear_elr(&mut self, resource: &ConfigResource) {
-        let is_affected = |topic: &str| match resource.kind {
-            ConfigResourceType::Topic => *resource.name == *topic,
-            _ => true,
-        };
-        let partitions = self
-            .image
-            .partitions()
-            .filter(|(topic, _, partition)| has_elr_state(partition) && is_affected(&topic.name));
-        let changes: Vec<PartitionChange> =
-            partitions.map(|(topic, index, _)| clear_elr_record(topic.id, index)).collect();
-        for change in changes {
-            self.emit(change);
         }
     }
 }

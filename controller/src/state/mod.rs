@@ -192,6 +192,7 @@ impl ControllerState {
             bootstrap.iter().for_each(|record| state.emit(record.clone()));
         }
         state.apply_adopted_settings(now.monotonic);
+        state.recover_stranded_partitions();
         let records = state.take_batch();
         (state, records)
     }

@@ -3,6 +3,9 @@
 //! During a reassignment, the replica list is the target replicas followed by those being removed.
 //! New replicas catch up and join the ISR. The ISR change that includes the whole target set
 //! removes the rest (see [`super::partition_change`]). Cancelling removes the added replicas.
+//!
+//! An added replica can become one of the few with every committed record. A cancellation or a new
+//! target then removes it only as it would an original replica, once the whole target is in sync.
 
 use std::sync::Arc;
 
@@ -19,6 +22,7 @@ use protocol::messages::{
     ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
 };
 use protocol::types::{NodeId, TopicId};
+use replication::bugs::{self, HistoricalBug};
 
 use super::partition_change::Election;
 use super::topics::MAX_NAME_LENGTH;
@@ -107,9 +111,10 @@ impl ControllerState {
         original: &[NodeId],
     ) {
         let mut removing: Vec<NodeId> = without(&partition.replicas, target);
-        // Immediately drop replicas that an earlier reassignment added but that are not yet in
-        // sync.
-        removing.retain(|node| original.contains(node) || partition.isr.contains(node));
+        // Immediately drop replicas that an earlier reassignment added but that no election needs.
+        removing.retain(|node| {
+            original.contains(node) || self.may_be_needed(topic, index, partition, *node)
+        });
         removing.sort_unstable();
         let mut adding = without(target, original);
         adding.sort_unstable();
@@ -118,6 +123,22 @@ impl ControllerState {
             builder.target_adding = adding;
             builder.target_removing = removing;
         });
+    }
+
+    /// Whether an election may depend on the log of `replica` (C06, C09).
+    fn may_be_needed(
+        &self,
+        topic: TopicId,
+        index: i32,
+        partition: &PartitionImage,
+        replica: NodeId,
+    ) -> bool {
+        if bugs::is_active(HistoricalBug::ReassignmentDropsEligible) {
+            return partition.isr.contains(&replica); // Injected bug: the ISR can be empty.
+        }
+        !partition.has_leader()
+            || partition.relies_on(replica)
+            || self.image.former_elr(topic, index).contains(&replica)
     }
 
     fn cancel_reassignment(
@@ -133,7 +154,7 @@ impl ControllerState {
         let replicas = without(&partition.replicas, &partition.adding_replicas);
         let isr = without(&partition.isr, &partition.adding_replicas);
         let would_lose = isr.is_empty();
-        // If no original replica is in sync, reverting requires an unclean election.
+        // If no original replica is in sync, Kafka accepts the request only if it can elect one.
         let could_elect = self.is_unclean_election_enabled(topic)
             && replicas.iter().any(|replica| self.image.may_lead(*replica, partition));
         if replicas.is_empty() || would_lose && !could_elect {
@@ -144,6 +165,11 @@ impl ControllerState {
                      require an unclean leader election."
                 ),
             ));
+        }
+        let is_under_min_isr = isr.len() < self.min_isr(topic).min(replicas.len());
+        if is_under_min_isr && !bugs::is_active(HistoricalBug::ReassignmentDropsEligible) {
+            self.begin_reassignment(topic, index, partition, &replicas, &replicas);
+            return Ok(());
         }
         let election = if would_lose { Election::Unclean } else { Election::Online };
         self.elect(topic, index, Some(election), |builder| {

@@ -18,12 +18,14 @@ use std::time::Duration;
 
 use protocol::messages::BrokerHeartbeatRequest;
 use protocol::types::{BrokerEpoch, LeaderEpoch, NodeId, TopicId};
+use replication::bugs::{self, HistoricalBug};
 use replication::time::Instant;
 
 use super::ControllerState;
 use super::partition_change::Election;
 use crate::image::{ClusterImage, PartitionImage};
 use crate::log_reports::{LogReport, LogReports};
+use crate::records::{NodeList, PartitionChange};
 
 /// How long an election waits for a replica that may have the most complete log. This is the
 /// default that KIP-966 gives `unclean.recovery.timeout.ms`.
@@ -126,6 +128,28 @@ impl ControllerState {
             if recovery.reports.get(&id).is_none_or(|known| known.broker_epoch != broker_epoch) {
                 recovery.reports.insert(id, Received { log, broker_epoch, at: now });
             }
+        }
+    }
+
+    /// Starts a recovery among all replicas of each partition that has no candidate and no last
+    /// known leader. The metadata of release 0.4.0 or earlier can hold such partitions.
+    pub(super) fn recover_stranded_partitions(&mut self) {
+        if bugs::is_active(HistoricalBug::MinIsrChangeStrandsPartition) {
+            return;
+        }
+        let stranded = self.image.partitions().filter(|(_, _, partition)| {
+            !partition.replicas.iter().any(|replica| partition.relies_on(*replica))
+        });
+        let changes: Vec<PartitionChange> = stranded
+            .map(|(topic, index, partition)| PartitionChange {
+                topic_id: Some(topic.id.into()),
+                partition: index,
+                last_known_elr: Some(NodeList::of(&partition.replicas)),
+                ..Default::default()
+            })
+            .collect();
+        for change in changes {
+            self.emit(change);
         }
     }
 

@@ -293,7 +293,7 @@ impl ControllerState {
             && !self.stored("").contains_key(DYNAMIC_MIN_ISR)
         {
             let value = after.get(MIN_INSYNC_REPLICAS).map_or("1", |text| text.trim());
-            self.set_default_min_isr(value);
+            self.set_min_isr(&ConfigResource::default_broker(), Some(value.to_owned()));
         }
         self.apply_adopted_settings(now);
     }

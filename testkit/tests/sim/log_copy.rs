@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use protocol::{ApiKey, NodeId, Offset};
 use replication::trace::Event;
+use testkit::HistoricalBug;
 use testkit::sim::disk::CrashKind;
 use testkit::sim::{MessageKind, SimSetup, Simulation};
 
@@ -119,6 +120,56 @@ fn t13_a_follower_that_diverged_keeps_its_old_log_too() -> Result<()> {
     simulation.start(NodeId(5))?;
     ensure!(simulation.wait_for_leader(TOPIC, 0, Some(NodeId(4)))? == NodeId(5));
     assert_eq!(keys_after_losing(&mut simulation, (5, 4), None)?, KEYS as usize);
+    Ok(())
+}
+
+/// Broker 5 has copied `batches` of a compacted log that lacks `k=old`, and not `k=new`. Broker 6
+/// stopped before `k=new` was written, with `k=old`. `elected` then wins an unclean election.
+fn offsets_after_a_partial_copy(
+    batches: usize,
+    elected: i32,
+    bugs: &[HistoricalBug],
+) -> Result<[Vec<Offset>; 2]> {
+    let mut config = slow_copying(6).with_bugs(bugs).set("unclean.leader.election.enable", true);
+    config.model.unclean_elections = true;
+    let mut simulation = cluster_of(config, &[4, 5, 6], COMPACTED)?;
+    simulation.stop_and_wait(NodeId(5))?;
+    write(&mut simulation, "a", Some("v"))?;
+    let old = write(&mut simulation, "k", Some("old"))?;
+    write(&mut simulation, "b", Some("v"))?;
+    write(&mut simulation, "c", Some("v"))?;
+    simulation.stop_and_wait(NodeId(6))?;
+    write(&mut simulation, "k", Some("new"))?;
+    expire(&mut simulation, 4, old)?;
+    simulation.start(NodeId(5))?;
+    until(&mut simulation, "the partial copy", move |simulation| {
+        simulation.values(NodeId(5), TOPIC, 0).len() >= batches
+    })?;
+    ensure!(simulation.values(NodeId(5), TOPIC, 0).len() == batches);
+    simulation.crash(NodeId(5), CrashKind::KeepPageCache)?;
+    simulation.crash(NodeId(4), CrashKind::KeepPageCache)?;
+    simulation.run_for(Duration::from_secs(20))?;
+    simulation.start(NodeId(elected))?;
+    ensure!(simulation.wait_for_leader(TOPIC, 0, Some(NodeId(4)))? == NodeId(elected));
+    simulation.start(NodeId(11 - elected))?;
+    until(&mut simulation, "the follower to join", |simulation| isr(simulation).len() == 2)?;
+    let offsets = |id| simulation.values(NodeId(id), TOPIC, 0).into_iter().map(|(at, _)| at);
+    Ok([5, 6].map(|id| offsets(id).collect()))
+}
+
+/// Neither log diverges from the other. With three batches, they even end at the same offset.
+#[test]
+fn t13_isr_members_agree_after_an_unclean_election_and_a_partial_copy() -> Result<()> {
+    let cases: [(usize, i32, &[i64]); 4] =
+        [(2, 6, &[0, 1, 2, 3]), (3, 6, &[0, 1, 2, 3]), (2, 5, &[0, 2]), (3, 5, &[0, 2, 3])];
+    for (batches, elected, expected) in cases {
+        let expected: Vec<Offset> = expected.iter().copied().map(Offset).collect();
+        let actual = offsets_after_a_partial_copy(batches, elected, &[])?;
+        assert_eq!(actual, [expected.clone(), expected], "{batches} batches, leader {elected}");
+        let bug = [HistoricalBug::UncoordinatedCompaction];
+        let [partial, other] = offsets_after_a_partial_copy(batches, elected, &bug)?;
+        assert_ne!(partial, other, "{batches} batches, leader {elected}");
+    }
     Ok(())
 }
 

@@ -81,6 +81,7 @@ impl<D: Disk> Partition<D> {
     }
 
     pub fn set_settings(&self, settings: Arc<TopicSettings>) {
+        self.inner.lock().state.set_settings(settings.partition);
         self.inner.set_settings(settings)
     }
 

@@ -306,11 +306,11 @@ impl Partition {
         self.settings.read().clone()
     }
 
-    /// Replaces the topic's configs.
+    /// Replaces the topic's configs. The caller passes them on to the replication state, together
+    /// with the role from the same metadata.
     pub fn set_settings(&self, settings: Arc<TopicSettings>) {
         let mut replica = self.lock();
         replica.log.set_config(settings.log.clone());
-        replica.state.set_settings(settings.partition);
         *self.settings.write() = settings;
     }
 

@@ -214,6 +214,10 @@ impl ReplicaAccess for ReplicaManager {
         let is_incomplete = replica.log.cleaner_offset().is_some_and(|clean| offset < clean)
             || (loses_committed && replica.log.config().compact);
         let keeps_records = replica.log.segment_base_offsets().next() < Some(offset);
+        // A diverging response that removes nothing is the leader's request for a new copy.
+        let is_requested = offset == source.compaction.removal_offset
+            && offset == replica.log.log_end_offset()
+            && replica.log.epochs().latest().is_some_and(|latest| latest.start_offset < offset);
         let log_start = replica.log.log_start_offset();
         let is_tiered = log_start < offset && offset < replica.log.local_log_start_offset();
         let previous_epoch = replica.log.epochs().epoch_at(offset - 1).filter(|_| is_tiered);
@@ -226,7 +230,8 @@ impl ReplicaAccess for ReplicaManager {
             }
             return self.truncate(partition, source.leader_epoch, log_start, Removal::All);
         }
-        if is_incomplete && keeps_records && active_copy(&found, source.leader_epoch).is_none() {
+        let needs_copy = is_requested || (is_incomplete && keeps_records);
+        if needs_copy && active_copy(&found, source.leader_epoch).is_none() {
             return self.begin_copy(&found, source);
         }
         self.truncate(partition, source.leader_epoch, offset, Removal::Tail(why))

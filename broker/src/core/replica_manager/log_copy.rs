@@ -9,13 +9,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fetcher::{LeaderData, ReplicaError, ReplicaLog};
-use protocol::LeaderEpoch;
+use protocol::{LeaderEpoch, Offset};
 use replication::internal::{CopyProgress, CopySource, Reusable};
+use replication::partition::PartitionRegistration;
 use replication::time::Now;
 use replication::trace::{Event, Why};
 use replication::{LogFacts, LogOffsetMetadata};
 use storage::internal::{create_copy, flush_copy, is_copy_intact, replace_with_copy};
-use storage::{FlushScope, Log, LogError};
+use storage::{AdoptedRemoval, FlushScope, Log, LogError};
 
 use super::ReplicaManager;
 use crate::core::journal::EVENT_LOGGER;
@@ -48,6 +49,18 @@ pub(super) fn active_copy(partition: &Partition, leader_epoch: LeaderEpoch) -> O
         high_watermark: log.log_end_offset(),
         latest_epoch: log.latest_epoch(),
     })
+}
+
+/// Makes every other replica copy the log of this unclean leader, unless it is empty. Write the
+/// result with the files lock held.
+pub(super) fn raise_removal_offset(
+    log: &mut Log,
+    registration: &PartitionRegistration,
+) -> Option<AdoptedRemoval> {
+    let end = Some(log.log_end_offset()).filter(|end| *end > Offset::ZERO)?;
+    let removal = log.begin_adoption(registration.leader_epoch, end);
+    log.complete_adoption(&removal);
+    Some(removal)
 }
 
 impl ReplicaManager {
@@ -258,7 +271,7 @@ fn keep_reusable(copy: &mut LogCopy, source: &CopySource, now: Now) -> Result<bo
 mod tests {
     use protocol::messages::fetch_response::PartitionData;
     use protocol::records::{BatchBuilder, EndTransactionMarker, ProducerStamp};
-    use protocol::{Offset, ProducerEpoch, ProducerId, TopicPartition};
+    use protocol::{ProducerEpoch, ProducerId, TopicPartition};
     use replication::LeaderEpochCache;
     use replication::internal::CompactionReport;
     use replication::time::Instant;

@@ -9,12 +9,14 @@ use std::sync::Arc;
 
 use controller::{ClusterImage, ConfigResourceType, ImageDelta};
 use protocol::{BrokerEpoch, LeaderEpoch, NodeId, TopicId, TopicIdPartition, TopicPartition};
+use replication::internal::requires_new_copies;
 use replication::partition::{BrokerMetadata, PartitionRegistration, RoleChange};
 use replication::time::Now;
 use replication::trace::Why;
 
 use super::ReplicaManager;
 use super::creation::{CreationBatch, Images};
+use super::log_copy::raise_removal_offset;
 use crate::core::host::FollowedPartition;
 use crate::core::log_manager::CreateError;
 use crate::core::metadata_cache::{MetadataCache, registration};
@@ -47,15 +49,20 @@ impl ReplicaManager {
             }
         }
         self.delete_remote_topics(delta);
+        let mut reconfigured = Vec::new();
         if !delta.changed_configs.is_empty() {
             // Apply configs first: a role enables retention, which must use the topic's own
             // settings.
             self.apply_throttles(&metadata);
-            self.apply_configs(&metadata, delta, now);
+            reconfigured = self.apply_configs(&metadata, delta);
         }
         let images = Images { previous: &previous, now: &metadata };
         let affected = self.affected(&metadata, delta);
         pending_creations.extend(self.apply_partitions(images, &affected, &mut changes, now));
+        for partition in &reconfigured {
+            partition.lock().state.set_settings(partition.settings().partition);
+            self.reconsider_high_watermark(&metadata, partition, now);
+        }
         if !delta.changed_brokers.is_empty() {
             self.on_brokers_changed(&metadata, now);
         }
@@ -161,7 +168,14 @@ impl ReplicaManager {
         now: Now,
     ) {
         let id = partition.id().clone();
+        let is_unclean = partition.settings().log.compact
+            && requires_new_copies(&partition.lock().state, registration);
+        let files = is_unclean.then(|| partition.lock_files());
         let mut replica = partition.lock();
+        let raised = is_unclean.then(|| raise_removal_offset(&mut replica.log, registration));
+        // The minimum changes under the same lock as the role. Otherwise a deposed leader could
+        // commit with its old ISR and a new, lower minimum (H06).
+        replica.state.set_settings(partition.settings().partition);
         let facts = replica.facts();
         let (role, effects) = replica.state.on_metadata_change(
             registration,
@@ -185,9 +199,14 @@ impl ReplicaManager {
         }
         let deferred = replica.apply_effects(effects);
         drop(replica);
+        let written = raised.flatten().map_or(Ok(()), |removal| removal.write());
+        drop(files);
         match deferred {
             Ok(deferred) => self.apply_deferred(partition, deferred),
             Err(error) => self.on_storage_failure(partition, &error),
+        }
+        if let Err(error) = written {
+            self.on_storage_failure(partition, &error);
         }
     }
 
@@ -237,7 +256,8 @@ impl ReplicaManager {
         )
     }
 
-    fn apply_configs(&self, metadata: &Arc<MetadataCache>, delta: &ImageDelta, now: Now) {
+    /// Returns the affected partitions, whose replication state still has the previous settings.
+    fn apply_configs(&self, metadata: &MetadataCache, delta: &ImageDelta) -> Vec<Arc<Partition>> {
         let all = delta.changed_configs.iter().any(|r| r.kind == ConfigResourceType::Broker);
         let topics = delta.changed_configs.iter().filter(|r| r.kind == ConfigResourceType::Topic);
         let affected = match all {
@@ -250,9 +270,9 @@ impl ReplicaManager {
             let topic = &partition.id().topic_partition.topic;
             let resolve = || Arc::new(reader.topic(topic));
             partition.set_settings(resolved.entry(topic.clone()).or_insert_with(resolve).clone());
-            self.reconsider_high_watermark(metadata, partition, now);
         }
         self.sync_remote(&affected);
+        affected
     }
 
     /// Fencing or unfencing a broker can move both the high and the low watermark.

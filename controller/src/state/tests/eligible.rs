@@ -10,6 +10,8 @@ use crate::image::LeaderRecoveryState;
 
 const MIN_ISR: &str = "min.insync.replicas";
 const EMPTY: Vec<i32> = Vec::new();
+const OF_TOPIC: (i8, &str) = (2, TOPIC);
+const OF_CLUSTER: (i8, &str) = (4, "");
 
 impl Cluster {
     /// Like [`Cluster::of`], with ELR disabled.
@@ -34,7 +36,7 @@ impl Cluster {
     }
 
     /// Fences and restarts a broker.
-    fn restart(&mut self, id: i32, cleanly: bool) {
+    pub(super) fn restart(&mut self, id: i32, cleanly: bool) {
         self.fence(id);
         self.start(id, cleanly);
     }
@@ -262,39 +264,67 @@ fn reassignment_removes_dropped_replicas_from_elr_c06_c07() {
     assert_eq!(cluster.elr_state(), (1, vec![1], EMPTY, EMPTY));
 }
 
-/// A replica that left under the old value may lack records committed under the new one.
-#[test]
-fn min_isr_change_clears_elr_c06() {
-    let mut cluster = Cluster::of(&[1, 2, 3]);
-    cluster.create(&[&[1, 2, 3]], &[(MIN_ISR, "2")]);
-    cluster.set_isr(&[1]);
-    assert_eq!(cluster.elr_state(), (1, vec![1], vec![2, 3], EMPTY));
-    let epoch = cluster.state_of(0).1;
-    assert_eq!(configs::alter(&mut cluster, 2, TOPIC, MIN_ISR, 0, Some("1")).0, 0);
-    assert_eq!(cluster.elr_state(), (1, vec![1], EMPTY, EMPTY));
-    assert_eq!(cluster.state_of(0).1, epoch);
-    assert_eq!(configs::alter(&mut cluster, 2, TOPIC, MIN_ISR, 0, Some("3")).0, 0);
-    cluster.set_isr(&[1, 2]);
-    cluster.set_isr(&[1]);
-    assert_eq!(cluster.elr_state(), (1, vec![1], vec![2], EMPTY));
-    // Changing the cluster-wide default clears the ELR even if the topic overrides it.
-    assert_eq!(configs::alter(&mut cluster, 4, "", MIN_ISR, 0, Some("2")).0, 0);
-    assert_eq!(cluster.elr_state(), (1, vec![1], EMPTY, EMPTY));
+fn set_min_isr(cluster: &mut Cluster, (kind, name): (i8, &str), value: &str) {
+    assert_eq!(configs::alter(cluster, kind, name, MIN_ISR, 0, Some(value)).0, 0);
 }
 
-/// Observed on Kafka 4.4.0 by changing `min.insync.replicas` while both replicas were stopped.
+/// A partition whose minimum of 2 is set on `resource`.
+fn with_min_isr_on(resource: (i8, &str)) -> Cluster {
+    let mut cluster = Cluster::of(&[1, 2, 3]);
+    cluster.create(&[&[1, 2, 3]], &[]);
+    set_min_isr(&mut cluster, resource, "2");
+    cluster
+}
+
+/// Kafka 4.4.0 clears the ELR at every change.
 #[test]
-fn min_isr_change_on_leaderless_partition_requires_unclean_election_c06() {
-    let mut cluster = partition_of(&[1, 2], "2");
-    cluster.fence(1);
-    cluster.fence(2);
-    assert_eq!(configs::alter(&mut cluster, 2, TOPIC, MIN_ISR, 0, Some("1")).0, 0);
-    assert_eq!(cluster.elr_state(), (-1, EMPTY, EMPTY, EMPTY));
-    cluster.start(1, true);
-    cluster.start(2, true);
-    assert_eq!(cluster.elr_state(), (-1, EMPTY, EMPTY, EMPTY));
-    assert_eq!(error_of(&mut cluster, UNCLEAN, TOPIC, 0), 0);
-    assert_eq!(cluster.elr_state(), (1, vec![1], EMPTY, EMPTY));
+fn min_isr_change_clears_elr_only_if_the_partition_can_then_commit_c06() {
+    for resource in [OF_TOPIC, OF_CLUSTER] {
+        let mut cluster = with_min_isr_on(resource);
+        cluster.set_isr(&[1]);
+        let epoch = cluster.state_of(0).1;
+        for value in ["3", "2"] {
+            set_min_isr(&mut cluster, resource, value);
+            assert_eq!(cluster.elr_state(), (1, vec![1], vec![2, 3], EMPTY));
+        }
+        set_min_isr(&mut cluster, resource, "1");
+        assert_eq!(cluster.elr_state(), (1, vec![1], EMPTY, EMPTY));
+        assert_eq!(cluster.state_of(0).1, epoch);
+    }
+}
+
+/// Kafka 4.4.0 elects no leader.
+#[test]
+fn min_isr_change_keeps_the_candidates_of_a_leaderless_partition_c06() {
+    for (resource, value) in [(OF_TOPIC, "1"), (OF_TOPIC, "3"), (OF_CLUSTER, "1")] {
+        let mut cluster = with_min_isr_on(resource);
+        [1, 2, 3].into_iter().for_each(|id| cluster.fence(id));
+        set_min_isr(&mut cluster, resource, value);
+        cluster.start(1, true);
+        assert_eq!(cluster.elr_state(), (-1, EMPTY, vec![2, 3], vec![3]));
+        cluster.start(2, true);
+        assert_eq!(cluster.elr_state().0, 2);
+    }
+}
+
+#[test]
+fn an_isr_change_decided_under_another_min_isr_is_rejected_h13() {
+    let changes: [fn(&mut Cluster); 5] = [
+        |cluster| set_min_isr(cluster, OF_TOPIC, "3"),
+        |cluster| set_min_isr(cluster, OF_CLUSTER, "3"),
+        |cluster| set_min_isr(cluster, OF_TOPIC, "1"),
+        |cluster| assert_eq!(configs::alter(cluster, 2, TOPIC, MIN_ISR, 1, None).0, 0),
+        // A leader's own value gives way to the cluster's.
+        |cluster| assert_eq!([cluster.set_elr(0), cluster.set_elr(1)], [0, 0]),
+    ];
+    for (at, change) in changes.into_iter().enumerate() {
+        let mut cluster = with_min_isr_on(if at == 1 { OF_CLUSTER } else { OF_TOPIC });
+        let stale = cluster.proposal(&[1, 2]);
+        change(&mut cluster);
+        let error = cluster.alter(stale).1.error_code;
+        assert_eq!(error, ErrorCode::InvalidUpdateVersion.code(), "change {at}");
+        cluster.set_isr(&[1, 2]);
+    }
 }
 
 /// Codes and messages match Kafka 4.4.0.

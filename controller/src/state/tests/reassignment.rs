@@ -117,6 +117,69 @@ fn a_second_target_replaces_the_first_and_can_still_be_cancelled_c07() {
     assert_eq!(replicas(&cluster), (vec![1, 2, 3], vec![], vec![]));
 }
 
+/// Moving from [1, 2] to [3, 4] with these topic configs. Broker 3 is in sync, and 4 is not.
+fn half_moved(configs: &[(&str, &str)]) -> Cluster {
+    let mut cluster = Cluster::of(&[1, 2, 3, 4]);
+    cluster.create(&[&[1, 2]], configs);
+    reassign(&mut cluster, Some(&[3, 4]));
+    cluster.set_isr(&[1, 2, 3]);
+    cluster
+}
+
+const MOVING_BACK: (&[i32], &[i32], &[i32]) = (&[1, 2, 3], &[], &[3]);
+
+fn assert_replicas(cluster: &Cluster, expected: (&[i32], &[i32], &[i32])) {
+    let (all, adding, removing) = replicas(cluster);
+    assert_eq!((&all[..], &adding[..], &removing[..]), expected);
+}
+
+#[test]
+fn a_leaderless_partition_keeps_every_replica_when_its_target_changes_c07() {
+    let mut cluster = half_moved(&[]);
+    [1, 2, 3].into_iter().for_each(|id| cluster.fence(id));
+    assert_eq!(reassign(&mut cluster, Some(&[1, 2])), 0);
+    assert_replicas(&cluster, (&[1, 2, 3, 4], &[], &[3, 4]));
+    assert_eq!(cluster.elr_state(), (-1, vec![], vec![3], vec![3]));
+}
+
+#[test]
+fn an_added_replica_stays_while_fewer_than_min_isr_others_are_complete_c07() {
+    // Broker 3 is in the ISR, in the ELR, or in the former ELR.
+    let departures: [fn(&mut Cluster); 3] =
+        [|_| {}, |cluster| cluster.fence(3), |cluster| cluster.restart(3, false)];
+    for target in [None, Some(&[1, 2][..])] {
+        for depart in departures {
+            let mut cluster = half_moved(&[("min.insync.replicas", "2")]);
+            cluster.set_isr(&[1, 3]);
+            depart(&mut cluster);
+            assert_eq!(reassign(&mut cluster, target), 0);
+            assert_replicas(&cluster, MOVING_BACK);
+            cluster.set_isr(&[1, 2]);
+            assert_replicas(&cluster, (&[1, 2], &[], &[]));
+        }
+    }
+}
+
+#[test]
+fn cancelling_holds_no_unclean_election_even_if_that_is_enabled_c07() {
+    let mut cluster = half_moved(&[("unclean.leader.election.enable", "true")]);
+    cluster.set_isr(&[1, 3]);
+    cluster.fence(1);
+    assert_eq!(reassign(&mut cluster, None), 0);
+    assert_replicas(&cluster, MOVING_BACK);
+    assert_eq!(cluster.state_of(0).0, 3);
+}
+
+#[test]
+fn cancelling_under_min_isr_removes_a_replica_that_was_never_in_sync_c07() {
+    let mut cluster = Cluster::of(&[1, 2, 3]);
+    cluster.create(&[&[1, 2]], &[("min.insync.replicas", "2")]);
+    cluster.fence(2);
+    reassign(&mut cluster, Some(&[1, 3]));
+    assert_eq!(reassign(&mut cluster, None), 0);
+    assert_replicas(&cluster, (&[1, 2], &[], &[]));
+}
+
 #[test]
 fn invalid_targets_are_rejected_c07() {
     let mut cluster = six();

@@ -97,6 +97,36 @@ impl Cluster {
 }
 
 #[test]
+fn logs_are_compared_after_a_change_of_min_isr_during_an_outage_c09() {
+    let mut cluster = after_outage(&[3, 1, 2], 1);
+    assert_eq!(configs::alter(&mut cluster, 2, TOPIC, "min.insync.replicas", 0, Some("2")).0, 0);
+    for (id, log) in [(1, SHORT), (3, SHORT), (2, LONG)] {
+        assert_eq!(cluster.leader(), -1);
+        cluster.start_with(id, log);
+    }
+    assert_eq!(cluster.leader(), 2);
+}
+
+/// Release 0.4.0 wrote this record when `min.insync.replicas` changed.
+#[test]
+fn logs_are_compared_in_a_partition_that_an_earlier_release_left_without_candidates_c09() {
+    let mut cluster = after_outage(&[3, 1, 2], 1);
+    let cleared = crate::records::PartitionChange {
+        topic_id: Some(cluster.topic_id().into()),
+        eligible_leader_replicas: Some(Default::default()),
+        last_known_elr: Some(Default::default()),
+        ..Default::default()
+    };
+    cluster.follower.apply(&cleared.into(), &mut Default::default()).unwrap();
+    cluster.fail_over();
+    for (id, log) in [(1, SHORT), (3, SHORT), (2, LONG)] {
+        assert_eq!(cluster.leader(), -1);
+        cluster.start_with(id, log);
+    }
+    assert_eq!(cluster.leader(), 2);
+}
+
+#[test]
 fn wiped_last_leader_yields_to_the_longest_log_in_any_order_c09() {
     for elr_level in [0, 1] {
         for order in [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]] {

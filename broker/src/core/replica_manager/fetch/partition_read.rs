@@ -8,11 +8,11 @@ use replication::delayed_fetch::{ParkedPartition, PartitionStatus, ReadableEnd, 
 use replication::fetch_session::{
     PartitionResult, PartitionSlot, SessionPartition, Subscriber, TopicKey, WatchedRead,
 };
-use replication::internal::{CompactionReport, FollowerReport};
+use replication::internal::{CompactionReport, FollowerReport, must_copy_at_removal_offset};
 use replication::partition::{FetchIsolation, FetchReader, LogFacts};
 use replication::time::Now;
 use replication::trace::{Event, Why};
-use replication::{FollowerFetch, LogOffsetMetadata, removal};
+use replication::{EpochEndOffset, FollowerFetch, LogOffsetMetadata, removal};
 use storage::LogError;
 
 use super::types::{FetchParams, FetchResult, error_result};
@@ -194,7 +194,7 @@ impl ReplicaManager {
             fetch.fetch_offset,
         )?;
         let is_follower = matches!(params.reader, FetchReader::Replica(_));
-        if let Some(end) = diverging {
+        if let Some(end) = diverging.or_else(|| copy_request(replica, request)) {
             let log = &replica.log;
             let mut result = self.offsets_result(replica, request);
             result.diverging_epoch = Some(end);
@@ -353,6 +353,21 @@ impl ReplicaManager {
             request.now.monotonic,
         )
     }
+}
+
+/// The diverging epoch for a follower that must copy the log, although it is not below the removal
+/// offset (T13). Such a response is sent at once, and its fetch cannot expand the ISR.
+fn copy_request(replica: &Replica, request: &ReadRequest<'_>) -> Option<EpochEndOffset> {
+    let (log, fetch) = (&replica.log, &request.requested.fetch);
+    let FetchReader::Replica(id) = request.params.reader else { return None };
+    let removal_offset = log.removal_offset();
+    let has_records = removal_offset > log.log_start_offset().max(fetch.log_start_offset);
+    if fetch.fetch_offset != removal_offset || !has_records {
+        return None;
+    }
+    let end = log.epochs().end_offset_for(fetch.last_fetched_epoch, log.log_end_offset());
+    let follower = (id, request.params.replica_epoch);
+    must_copy_at_removal_offset(&replica.state, follower, end, removal_offset).then_some(end)
 }
 
 fn compaction_report(log: &storage::Log) -> Box<FollowerReport> {

@@ -7,6 +7,7 @@ mod creation;
 mod descriptors;
 mod dir_failures;
 mod letter_case;
+mod min_isr;
 mod slow_disk;
 mod throttle;
 pub(crate) mod tiering;
