@@ -49,10 +49,10 @@ fn a_controller_that_always_stalls_still_fences_a_dead_broker() {
 }
 
 #[test]
-fn a_session_that_starts_after_the_stall_is_not_extended() {
+fn a_session_that_is_renewed_after_the_stall_is_not_extended() {
     let mut cluster = cluster(true);
     cluster.advance_ms(5000);
-    cluster.join(1);
+    cluster.heartbeat(1, HeartbeatOptions::default());
     cluster.tick();
     assert_eq!(millis_until_fenced(&mut cluster, 50), 1000);
 }
