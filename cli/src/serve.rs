@@ -176,6 +176,10 @@ async fn serve(
         () = &mut stop => return Ok(()),
     };
     tracing::info!(%id, %listeners, version = env!("CARGO_PKG_VERSION"), "node started");
+    if arguments.while_stdin && !tracing::enabled!(tracing::Level::INFO) {
+        // The parent process waits for this line.
+        eprintln!("node started");
+    }
     crate::initial_topics::spawn(&node);
     let serving = arguments.container.then(|| node.serving());
     let uses_zookeeper = membership.is_some();

@@ -111,6 +111,14 @@ fn faults_reach_nodes_in_other_processes() {
         perform(json!({action: 2}));
         assert_eq!(state(1), expected);
     }
+    perform(json!({"stop": 2}));
+    let meta = data.join("node2/data/meta.properties");
+    let intact = std::fs::read_to_string(&meta).unwrap();
+    std::fs::write(&meta, intact.replace("node.id=2", "node.id=7")).unwrap();
+    assert!(rejection(json!({"start": 2})).contains("did not start"));
+    assert_eq!(state(1), "down");
+    std::fs::write(&meta, intact).unwrap();
+    perform(json!({"start": 2}));
     assert!(rejection(json!({"wipe": 2})).contains("on another host"));
     assert!(data.join("node2/data/t-0").is_dir());
 

@@ -128,6 +128,22 @@ impl<'a> ClusterDriver<'a> {
         self.with(|cluster| check_open(cluster))
     }
 
+    /// Waits until a node that was just launched has opened its logs and ports.
+    fn await_start(&mut self, node: NodeId) -> Result<()> {
+        testkit_model::wait::until(self, &format!("node {node} to start"), |driver| {
+            driver.refresh()?;
+            match driver.with(|cluster| cluster.supervisor.poll_start(node)) {
+                Ok(true) => Ok(Ok(())),
+                Ok(false) => Ok(Err("it is running, but has not opened its logs and ports".into())),
+                Err(cause) => {
+                    let message = format!("node {node} did not start:\n{}", cause.trim_end());
+                    Err(Error::new(ErrorKind::WrongState, message))
+                }
+            }
+        })?;
+        Ok(())
+    }
+
     fn faults(&mut self) -> Result<Faults> {
         self.with(|cluster| require_faults(cluster).and_then(|()| cluster.faults().cloned()))
     }
@@ -281,6 +297,7 @@ impl Driver for ClusterDriver<'_> {
             Err(error) if operation == NodeOperation::Stop && !error.is::<Error>() => {
                 Err(error.context(format!("cannot stop node {node}")))
             }
+            Ok(()) if operation == NodeOperation::Start => self.await_start(node),
             result => result,
         }
     }

@@ -156,7 +156,8 @@ impl KafkaCluster {
             NodeOperation::Thaw => ("resume", NodeState::Runs),
             _ => return unsupported_on_kafka(),
         };
-        let (is_start, is_down) = (command == "start", self.state(node) == NodeState::IsDown);
+        let is_start = command == "start";
+        let is_down = matches!(self.state(node), NodeState::IsDown | NodeState::HasFailed);
         ensure!(is_down || !is_start, "node {node} is already running");
         let result = self.run("node", &[&node.to_string(), command]);
         // A node that is down stays down until it is started.
@@ -173,7 +174,10 @@ impl KafkaCluster {
 
     /// The node's lifecycle state.
     pub fn state(&self, node: NodeId) -> NodeState {
-        self.states.lock().get(&node).copied().unwrap_or(NodeState::IsDown)
+        match self.states.lock().get(&node).copied().unwrap_or(NodeState::IsDown) {
+            NodeState::Runs if !self.has_process(node) => NodeState::HasFailed,
+            state => state,
+        }
     }
 
     pub(crate) fn processes(&self) -> Vec<Process> {
@@ -214,7 +218,9 @@ impl KafkaCluster {
     /// The brokers that run and are not frozen.
     pub fn responsive(&self) -> Vec<NodeId> {
         let mut nodes = self.nodes();
-        nodes.retain(|node| *node < FIRST_CONTROLLER_ID && self.state(*node) == NodeState::Runs);
+        // One that has exited is included, so that a wait for the brokers fails with its output.
+        let states = self.states.lock();
+        nodes.retain(|node| *node < FIRST_CONTROLLER_ID && states[node] == NodeState::Runs);
         nodes
     }
 

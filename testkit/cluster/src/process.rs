@@ -3,6 +3,7 @@
 
 use std::ffi::OsStr;
 use std::fs::File;
+use std::io::{Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
@@ -18,10 +19,15 @@ const WORKER_THREADS: &str = "TOKIO_WORKER_THREADS";
 /// The environment variable that sets a node's cluster id.
 pub(crate) const CLUSTER_ID: &str = "CLUSTER_ID";
 
+/// What `serve --while-stdin` prints, at any log level, once its logs and ports are open.
+const STARTED: &str = "node started";
+
 /// A running node. Dropping it kills the process.
 #[derive(Debug)]
 pub struct NodeProcess {
     child: Child,
+    /// The output file, and its length before this process started.
+    log: (PathBuf, u64),
     /// A frozen node cannot notice that its parent died, so the guard resumes it.
     frozen: Option<ExitGuard>,
 }
@@ -68,6 +74,7 @@ impl NodeProcess {
             .append(true)
             .open(log)
             .with_context(|| format!("cannot open {}", log.display()))?;
+        let log = (log.to_owned(), output.metadata()?.len());
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let threads = std::env::var_os(WORKER_THREADS)
             .unwrap_or_else(|| cores.div_ceil(nodes.max(1)).to_string().into());
@@ -85,7 +92,25 @@ impl NodeProcess {
             .stderr(output)
             .spawn()
             .with_context(|| format!("cannot start {}", binary.display()))?;
-        Ok(NodeProcess { child, frozen: None })
+        Ok(NodeProcess { child, log, frozen: None })
+    }
+
+    /// The output of this process, without that of the node's earlier runs.
+    pub(crate) fn output(&self) -> String {
+        let ((path, start), mut bytes) = (&self.log, Vec::new());
+        let read = File::open(path).and_then(|mut file| {
+            file.seek(SeekFrom::Start(*start))?;
+            file.read_to_end(&mut bytes)
+        });
+        match read {
+            Ok(_) => String::from_utf8_lossy(&bytes).into_owned(),
+            Err(error) => format!("cannot read {}: {error}", path.display()),
+        }
+    }
+
+    /// Whether the node has opened its logs and ports. It may have exited since.
+    pub(crate) fn has_started(&self) -> bool {
+        self.output().contains(STARTED)
     }
 
     /// The operating system's process id.

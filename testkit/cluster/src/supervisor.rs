@@ -105,6 +105,13 @@ impl Running {
         }
     }
 
+    fn has_started(&self) -> bool {
+        match self {
+            Running::Process(process) => process.has_started(),
+            Running::Thread(NodeThread { task, .. }) | Running::Task(task) => task.has_started(),
+        }
+    }
+
     fn is_frozen(&self) -> bool {
         match self {
             Running::Process(process) => process.is_frozen(),
@@ -134,6 +141,8 @@ pub struct Supervisor {
     failed: BTreeMap<NodeId, Option<String>>,
     /// The failed nodes that no injected fault explains, and that no wait has reported yet.
     unreported: BTreeSet<NodeId>,
+    /// The failed nodes that exited before they had started, with the cause.
+    failed_starts: BTreeMap<NodeId, String>,
     /// Failed nodes on the shared runtime that may still be closing their logs.
     draining: Vec<NodeTask>,
     stopping: BTreeMap<NodeId, Weak<()>>,
@@ -163,6 +172,7 @@ impl Supervisor {
             running: BTreeMap::new(),
             failed: BTreeMap::new(),
             unreported: BTreeSet::new(),
+            failed_starts: BTreeMap::new(),
             draining: Vec::new(),
             stopping: BTreeMap::new(),
             shared_runtime: None,
@@ -330,8 +340,20 @@ impl Supervisor {
         };
         self.failed.remove(&node);
         self.unreported.remove(&node);
+        self.failed_starts.remove(&node);
         self.running.insert(node, running);
         Ok(())
+    }
+
+    /// Whether a node's start is over: it has opened its logs and ports, or was killed or frozen.
+    /// Returns the cause if it was reaped before that, which counts as reporting its exit.
+    pub(crate) fn poll_start(&mut self, node: NodeId) -> Result<bool, String> {
+        if let Some(cause) = self.failed_starts.remove(&node) {
+            self.unreported.remove(&node);
+            return Err(cause);
+        }
+        let running = self.running.get(&node);
+        Ok(running.is_none_or(|running| running.is_frozen() || running.has_started()))
     }
 
     /// Crashes a node.
@@ -476,7 +498,15 @@ impl Supervisor {
             }
         }
         for node in &exited {
-            match self.take(*node)? {
+            let running = self.take(*node)?;
+            if !running.has_started() {
+                let cause = match &running {
+                    Running::Process(process) => process.output(),
+                    _ => self.output(*node),
+                };
+                self.failed_starts.insert(*node, cause);
+            }
+            match running {
                 Running::Process(_) => {}
                 Running::Thread(thread) => thread.kill()?,
                 Running::Task(task) => self.draining.push(task),

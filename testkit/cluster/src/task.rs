@@ -63,6 +63,11 @@ impl NodeTask {
         self.handle.is_finished() || self.status.lock().phase >= phase
     }
 
+    /// Whether the node has opened its logs and ports. It may have exited since.
+    pub(crate) fn has_started(&self) -> bool {
+        self.status.lock().phase != Phase::Starting
+    }
+
     pub(crate) fn wait_for(&self, phase: Phase, timeout: Duration) -> Result<()> {
         let started = Instant::now();
         while !self.has_reached(phase) {

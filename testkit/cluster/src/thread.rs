@@ -34,7 +34,7 @@ const UNLOCK_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct NodeThread {
     /// `None` once the node is being killed.
     runtime: Option<Runtime>,
-    task: NodeTask,
+    pub(crate) task: NodeTask,
     /// The directories that the node locks.
     dirs: Vec<PathBuf>,
     gate: Gate,

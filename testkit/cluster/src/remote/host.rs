@@ -18,6 +18,7 @@ use super::{Command, Hello, PROTOCOL_VERSION, SILENCE};
 use crate::control::ControlToken;
 use crate::foreground::should_stop;
 use crate::supervisor::STOP_TIMEOUT;
+use crate::task::Phase;
 use crate::thread::{accept_all, listen_on, single_worker_runtime};
 use crate::{NodeThread, Proxy};
 
@@ -105,13 +106,29 @@ impl Host {
 
     fn respond(&mut self, request: Request) {
         let command = decode(&request.body).map_err(anyhow::Error::msg);
-        let result = command.and_then(|command| self.perform(command));
+        let result = command.and_then(|command| match command {
+            Command::Start => self.perform(command).and_then(|()| self.await_start()),
+            _ => self.perform(command),
+        });
         self.reporter.set_state(match &self.node {
             Some(node) if node.is_frozen() => State::Frozen,
             Some(_) => State::Running,
             None => State::Down,
         });
         request.respond(result.map_err(|error| format!("{error:#}")).and_then(|()| encode(&())));
+    }
+
+    /// A node that exits before it has started is left down, so that `start` can be repeated.
+    fn await_start(&mut self) -> Result<()> {
+        let Some(node) = &self.node else { return Ok(()) };
+        if node.task.wait_for(Phase::Running, STOP_TIMEOUT).is_err() {
+            bail!("it is running, but has not opened its logs and ports after {STOP_TIMEOUT:?}");
+        }
+        if let Err(cause) = node.task.check() {
+            self.node.take().map(NodeThread::kill).transpose()?;
+            bail!("it did not start: {cause}");
+        }
+        Ok(())
     }
 
     fn perform(&mut self, command: Command) -> Result<()> {
