@@ -107,7 +107,8 @@ pub struct UpArguments {
 
 /// Runs the cluster until SIGINT, SIGTERM, SIGHUP or, if requested, the end of standard input.
 pub fn run(arguments: &UpArguments) -> Result<()> {
-    logging::start(&format!("error,{}=warn,broker::core::dynamic_config=warn", WaitLog::TARGET));
+    let warning = [WaitLog::TARGET, "broker::core::dynamic_config", "controller::rpc::admission"];
+    logging::start(&format!("error,{}", warning.map(|logger| format!("{logger}=warn")).join(",")));
     let mut spec = arguments.spec()?;
     let stop = signals::shutdown_channel(arguments.while_stdin)?;
     if let Some(file) = &arguments.advertise_file {

@@ -4,6 +4,8 @@
 //! follows on the same connection. Its sessions do not expire, because Raft and metadata streams
 //! have no point at which to authenticate again.
 
+mod kafka_client;
+
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -11,6 +13,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use bytes::Bytes;
 use protocol::ApiKey;
 use security::Principal;
 use security::sasl::{SaslSettings, ServerSession, ServerStep, unix_time};
@@ -19,6 +22,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tonic::transport::server::Connected;
 
+use self::kafka_client::{KAFKA_CLIENT, response_to};
 use super::ControllerHandle;
 use super::caller::Caller;
 use crate::handshake::{Acceptor, ReportedFailures, Transport};
@@ -27,8 +31,8 @@ use crate::handshake::{Acceptor, ReportedFailures, Transport};
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Time allowed for all handshakes and the preface.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-const KAFKA_CLIENT: &str = "a Kafka client connected to the controller listener, which speaks \
-    gRPC; --bootstrap-controller is not supported, so use --bootstrap-server with a broker's address";
+/// Enough for the first requests of a Kafka client.
+const MAX_KAFKA_REQUEST_BYTES: usize = 4096;
 
 /// The settings and log state of a controller listener.
 pub(super) struct Admission {
@@ -67,11 +71,15 @@ impl Admission {
             // A port probe, a node shutting down, or a failure that has been logged.
             Ok(Err(_)) | Err(_) => return None,
         };
-        let peer = peer.ip().to_canonical().to_string();
-        if self.reported.record_failure(&peer, &error.to_string()) {
-            tracing::warn!(peer, "closing a controller connection: {error}");
-        }
+        self.report(peer, &error.to_string());
         None
+    }
+
+    fn report(&self, peer: SocketAddr, cause: &str) {
+        let peer = peer.ip().to_canonical().to_string();
+        if self.reported.record_failure(&peer, cause) {
+            tracing::warn!(peer, "closing a controller connection: {cause}");
+        }
     }
 
     async fn identify(&self, socket: TcpStream, peer: SocketAddr) -> io::Result<ControlStream> {
@@ -94,13 +102,13 @@ impl Admission {
         let principal = match self.acceptor.as_ref().map(|acceptor| &acceptor.authentication) {
             None => None,
             Some(authentication) => Some(match &authentication.sasl {
-                Some(settings) => self.authenticate(&mut stream, settings).await?,
+                Some(settings) => self.authenticate(&mut stream, peer, settings).await?,
                 None => {
                     authentication.mapper.principal(stream.peer_certificate()).or_else(refuse)?
                 }
             }),
         };
-        read_preface(&mut stream).await?;
+        self.read_preface(&mut stream, peer).await?;
         let caller = Caller { principal, address: peer.ip().to_canonical() };
         Ok(ControlStream { stream, unread: PREFACE, caller })
     }
@@ -108,6 +116,7 @@ impl Admission {
     async fn authenticate(
         &self,
         stream: &mut Transport,
+        peer: SocketAddr,
         settings: &Arc<SaslSettings>,
     ) -> io::Result<Principal> {
         let mut session = ServerSession::new(Arc::clone(settings));
@@ -125,7 +134,8 @@ impl Admission {
             match step {
                 ServerStep::Respond(response) => stream.write_frame(&response).await?,
                 // Nodes do not send ApiVersions.
-                ServerStep::Serve | ServerStep::FindCredential(..) => return refuse(KAFKA_CLIENT),
+                ServerStep::Serve => self.turn_away(stream, peer, frame).await?,
+                ServerStep::FindCredential(..) => return refuse(KAFKA_CLIENT),
                 ServerStep::Close(cause) => return refuse(cause),
                 ServerStep::Fail { response, cause } => {
                     tokio::time::sleep(settings.failure_delay.min(HANDSHAKE_TIMEOUT / 2)).await;
@@ -137,6 +147,36 @@ impl Admission {
                 return Ok(principal.clone());
             }
         }
+    }
+
+    /// Reads the HTTP/2 preface, or else the requests of a Kafka client until it gives up.
+    async fn read_preface(&self, stream: &mut Transport, peer: SocketAddr) -> io::Result<()> {
+        let mut prefix = stream.read_prefix().await?;
+        while prefix[0] == 0 {
+            let frame = stream.read_frame(prefix, MAX_KAFKA_REQUEST_BYTES).await;
+            self.turn_away(stream, peer, frame.or_else(|_| refuse(KAFKA_CLIENT))?).await?;
+            prefix = stream.read_prefix().await?;
+        }
+        let mut received = [0; PREFACE.len()];
+        let (start, rest) = received.split_at_mut(prefix.len());
+        start.copy_from_slice(&prefix);
+        if PREFACE.starts_with(start) {
+            stream.read_exact(rest).await?;
+        }
+        if received == *PREFACE { Ok(()) } else { Err(io::ErrorKind::InvalidData.into()) }
+    }
+
+    /// Responds to a Kafka client's request, or fails if that would not help it to learn the cause.
+    async fn turn_away(
+        &self,
+        stream: &mut Transport,
+        peer: SocketAddr,
+        frame: Bytes,
+    ) -> io::Result<()> {
+        let api_key = frame.first_chunk().map_or(-1, |key| i16::from_be_bytes(*key));
+        let Some(response) = response_to(frame) else { return refuse(explain_request(api_key)) };
+        self.report(peer, KAFKA_CLIENT);
+        stream.write_frame(&response).await
     }
 
     /// The metadata is available only once the controllers have authenticated each other, so this
@@ -159,20 +199,6 @@ impl Admission {
         let found = initial.rfind(|initial| initial.user == user && initial.mechanism == mechanism);
         found.map(|initial| initial.credential.clone())
     }
-}
-
-async fn read_preface(stream: &mut Transport) -> io::Result<()> {
-    let mut received = [0; PREFACE.len()];
-    // Enough for the size and API key of a Kafka request, which may be shorter than the preface.
-    let (start, rest) = received.split_at_mut(6);
-    stream.read_exact(start).await?;
-    if let [0, _, _, _, high, low] = *start {
-        return refuse(explain_request(i16::from_be_bytes([high, low])));
-    }
-    if PREFACE.starts_with(start) {
-        stream.read_exact(rest).await?;
-    }
-    if received == *PREFACE { Ok(()) } else { Err(io::ErrorKind::InvalidData.into()) }
 }
 
 /// Explains a Kafka request that arrived in place of TLS or HTTP/2.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, anyhow};
 use protocol::messages::ApiVersionsResponse;
 use protocol::{ApiKey, RequestBody, ResponseBody};
 use testkit_client::{BrokerStatus, Client, ClientSecurity};
@@ -43,10 +43,12 @@ pub(super) struct Connections {
     pub(super) reached: BTreeSet<String>,
     /// Since when connecting has failed, for addresses that were never reached.
     pub(super) unreachable_since: BTreeMap<String, Instant>,
+    /// The bootstrap servers that have not turned out to be controllers.
+    possible_brokers: BTreeSet<String>,
 }
 
 impl Connections {
-    pub(super) fn new(properties: &Properties) -> Result<Connections> {
+    pub(super) fn new(properties: &Properties, bootstrap: &[String]) -> Result<Connections> {
         Ok(Connections {
             security: ClientSecurity::from_properties(&properties.0)?,
             client_id: properties.text("client.id").unwrap_or("adminclient-1").to_owned(),
@@ -57,6 +59,7 @@ impl Connections {
             open: BTreeMap::new(),
             reached: BTreeSet::new(),
             unreachable_since: BTreeMap::new(),
+            possible_brokers: bootstrap.iter().cloned().collect(),
         })
     }
 
@@ -123,7 +126,17 @@ impl Connections {
                 format!("{address} is starting, or security.protocol does not match its listener")
             })?;
             check(versions.error_code)?;
-            Ok(Connection { client, versions })
+            let connection = Connection { client, versions };
+            if connection.version(ApiKey::Metadata).is_none() {
+                self.possible_brokers.remove(address);
+                let error = anyhow!("{address} is a controller listener; use a broker's address");
+                return Err(if self.possible_brokers.is_empty() {
+                    error
+                } else {
+                    transient(error)
+                });
+            }
+            Ok(connection)
         });
         if connection.is_ok() {
             self.reached.insert(address.to_owned());

@@ -82,8 +82,9 @@ impl Cluster {
         let is_local_default = servers.is_none() && zookeeper.is_none();
         ensure!(!is_local_default || context.defaults_to_local, "--bootstrap-server is required");
         let default_ms = if is_local_default { LOCAL_TIMEOUT_MS } else { 60_000 };
+        let addresses = bootstrap_addresses(servers.unwrap_or(LOCAL_CLUSTER))?;
         Ok(Cluster {
-            bootstrap: Bootstrap::new(bootstrap_addresses(servers.unwrap_or(LOCAL_CLUSTER))?),
+            bootstrap: Bootstrap::new(addresses.clone()),
             zookeeper,
             is_local_default,
             fails_fast: context.defaults_to_local,
@@ -92,7 +93,7 @@ impl Cluster {
             is_in_attempt: false,
             has_reported_staleness: false,
             stop: context.stop,
-            connections: Connections::new(properties)?,
+            connections: Connections::new(properties, &addresses)?,
             selected: None,
             leaders: NewestLeaders::default(),
             brokers: BTreeMap::new(),

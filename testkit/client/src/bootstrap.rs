@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use anyhow::{Error, Result, anyhow};
+use anyhow::{Error, Result, anyhow, ensure};
 use broker::host::HEALTH_TAG;
-use protocol::UnknownTaggedField;
 use protocol::messages::DescribeClusterRequest;
+use protocol::{ErrorCode, UnknownTaggedField};
 
 use crate::{Client, INTERNAL_CLIENT_ID, metadata_request};
 
@@ -46,7 +46,12 @@ impl Client {
         let field = UnknownTaggedField { tag: HEALTH_TAG, data: Default::default() };
         let request =
             DescribeClusterRequest { unknown_tagged_fields: vec![field], ..Default::default() };
-        let fields = self.call(0, request)?.unknown_tagged_fields;
+        let response = self.call(0, request)?;
+        ensure!(
+            response.error_code != ErrorCode::UnsupportedEndpointType.code(),
+            "it is a controller listener; use a broker's address"
+        );
+        let fields = response.unknown_tagged_fields;
         let wait = fields.iter().find(|field| field.tag == HEALTH_TAG && !field.data.is_empty());
         Ok(wait.map(|wait| String::from_utf8_lossy(&wait.data).escape_debug().to_string()))
     }

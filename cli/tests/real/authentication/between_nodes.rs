@@ -1,7 +1,8 @@
 //! Authentication between brokers, and to and between controllers.
 
 use anyhow::{Context, ensure};
-use protocol::messages::ApiVersionsRequest;
+use protocol::ErrorCode;
+use protocol::messages::{ApiVersionsRequest, DescribeClusterRequest};
 use testkit::client::{
     Client, CoordinatorType, Login, Mechanism, add_partitions_to_txn_request, create_topic_request,
     end_txn_request, find_coordinator_request, init_producer_id_request,
@@ -157,7 +158,18 @@ fn kafka_client_on_the_controller_port_is_explained_once() {
         for tls in [tls.as_ref(), None, None] {
             let mut client =
                 Client::connect_over(&nodes.controller_address(1), TIMEOUT, tls).unwrap();
-            assert!(client.call(3, ApiVersionsRequest::default()).is_err());
+            let versions = client.call(3, ApiVersionsRequest::default());
+            assert_eq!(versions.is_ok(), protocol != "SSL" || tls.is_some(), "{protocol}");
+            // Kafka's admin client retries after a closed connection, but not after this error.
+            let request = DescribeClusterRequest { endpoint_type: 2, ..Default::default() };
+            let described = client.call(1, request);
+            if protocol == "PLAINTEXT" || tls.is_some() {
+                let described = described.unwrap();
+                assert_eq!(described.error_code, ErrorCode::UnsupportedEndpointType.code());
+                assert!(described.error_message.unwrap().contains(HINT));
+            } else {
+                assert!(described.is_err(), "{protocol}");
+            }
             nodes.process(1).wait_for_output(HINT);
         }
         assert_eq!(nodes.process(1).output().matches(HINT).count(), 1, "{protocol}");
