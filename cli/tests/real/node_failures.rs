@@ -10,7 +10,7 @@ use testkit::model::Action;
 use testkit::producer::RetryingProducer;
 use testkit::real::{free_port_range, free_ports};
 
-use crate::support::process::Process;
+use crate::support::process::{Process, highwater, text};
 use crate::support::volume::Volume;
 use crate::support::{BINARY, Presets, TIMEOUT, cluster, permit, wait_for};
 
@@ -183,4 +183,65 @@ fn a_read_only_log_directory_goes_offline_or_prevents_startup() {
     let text = startup_error(serve(&format!("{bad},{good}")));
     assert!(text.contains(&bad), "the metadata directory is required: {text}");
     starts_without(&bad, &good);
+}
+
+#[test]
+fn start_reports_why_a_node_did_not_start() -> anyhow::Result<()> {
+    let _permit = permit::shared();
+    for builder in [cluster(), cluster().in_one_process()] {
+        let mut cluster = builder.brokers(1).start()?;
+        cluster.perform(&Action::stop(1))?;
+        let assert_fails = |cluster: &mut testkit::real::Cluster, cause: &str| {
+            let error = cluster.perform(&Action::start(1)).expect_err("the node exits").message;
+            assert!(error.starts_with("node 1 did not start") && error.contains(cause), "{error}");
+            assert!(!error.contains("node started"), "an earlier run is quoted: {error}");
+        };
+        let taken = std::net::TcpListener::bind(cluster.address(1))?;
+        assert_fails(&mut cluster, "already in use");
+        drop(taken);
+
+        let path = cluster.data_dir(1).join("meta.properties");
+        let intact = std::fs::read_to_string(&path)?;
+        std::fs::write(&path, intact.replace("node.id=1", "node.id=7"))?;
+        assert_fails(&mut cluster, "belongs to node 7");
+        std::fs::write(&path, intact)?;
+
+        assert_eq!(cluster.perform(&Action::start(1))?.summary, "node 1 is running");
+        cluster.wait_until_all_live()?;
+    }
+    Ok(())
+}
+
+#[test]
+fn up_after_a_crash_says_that_it_waits_for_the_previous_session() {
+    let _permit = permit::shared();
+    let dir = tempfile::tempdir().expect("a directory");
+    let port = free_port_range(2).expect("ports").to_string();
+    let data = dir.path().to_str().expect("text");
+    let arguments = ["--data", data, "--port", &port, "--brokers", "1"];
+    Process::up(&arguments).stop(Signal::KILL);
+    let mut command = Command::new(BINARY);
+    command.arg("up").args(arguments).args(["--set", "broker.session.timeout.ms=600000"]);
+    let mut up = Process::spawn(&mut command);
+    up.wait_for_output("waiting for node 1 at");
+    let output = up.output();
+    let line = output.lines().find(|line| line.contains("waiting for node 1 at"));
+    assert!(line.is_some_and(|line| line.contains("previous session")), "{output}");
+    assert!(!output.contains("did not respond"), "{output}");
+}
+
+#[test]
+fn a_client_on_the_controller_port_of_up_fails_at_once_and_is_logged() {
+    let _permit = permit::shared();
+    let port = free_port_range(2).expect("ports");
+    let mut up = Process::up(&["--port", &port.to_string(), "--brokers", "1"]);
+    let controller = format!("127.0.0.1:{}", port + 1);
+    for command in [&["topics", "--list"][..], &["health"]] {
+        let output = highwater(&[command, &["--bootstrap-server", &controller]].concat());
+        let error = text(&output.stderr);
+        assert!(error.contains("is a controller listener") && !error.contains("timed"), "{error}");
+    }
+    let both = format!("{controller},127.0.0.1:{port}");
+    assert!(highwater(&["topics", "--list", "--bootstrap-server", &both]).status.success());
+    up.wait_for_output("--bootstrap-controller is not supported");
 }

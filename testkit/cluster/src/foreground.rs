@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use broker::config::{BrokerConfig, merge};
 use broker::http_server::AllowedHosts;
 use parking_lot::Mutex;
@@ -265,6 +265,7 @@ fn wait_until_ready(
             let Err(error) = probe(&mut connection, address, &security, brokers.len()) else {
                 break;
             };
+            let error = explain_silence(error);
             if started.elapsed() > timeout {
                 return Err(error).context(format!("{address} is not ready after {timeout:?}"));
             }
@@ -303,6 +304,17 @@ fn probe(
     *connection = Some(client);
     ensure!(live >= expected, "{live} of {expected} brokers are live");
     Ok(())
+}
+
+/// A starting broker accepts connections, but by design does not respond to them yet.
+fn explain_silence(error: anyhow::Error) -> anyhow::Error {
+    match error.downcast_ref().map(std::io::Error::kind) {
+        Some(ErrorKind::TimedOut | ErrorKind::WouldBlock) => anyhow!(
+            "it serves clients once it has registered with the controller; after a crash, its \
+             previous session must expire first (broker.session.timeout.ms)"
+        ),
+        _ => error,
+    }
 }
 
 fn endpoints(plan: &Plan, control: Option<SocketAddr>) -> Ready<'_> {
