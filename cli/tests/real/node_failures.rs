@@ -213,7 +213,7 @@ fn start_reports_why_a_node_did_not_start() -> anyhow::Result<()> {
 }
 
 #[test]
-fn up_after_a_crash_says_that_it_waits_for_the_previous_session() {
+fn up_after_a_crash_reports_that_it_waits_for_the_previous_session() {
     let _permit = permit::shared();
     let dir = tempfile::tempdir().expect("a directory");
     let port = free_port_range(2).expect("ports").to_string();

@@ -346,10 +346,9 @@ impl Supervisor {
     }
 
     /// Whether a node's start is over: it has opened its logs and ports, or was killed or frozen.
-    /// Returns the cause if it was reaped before that, which counts as reporting its exit.
+    /// Returns the cause if it was reaped before that.
     pub(crate) fn poll_start(&mut self, node: NodeId) -> Result<bool, String> {
         if let Some(cause) = self.failed_starts.remove(&node) {
-            self.unreported.remove(&node);
             return Err(cause);
         }
         let running = self.running.get(&node);

@@ -214,10 +214,8 @@ fn a_wait_reports_a_node_that_an_earlier_action_found_dead() -> anyhow::Result<(
     let mut cluster = fast_failover().brokers(1).start()?;
     cluster.perform(&Action::kill(1))?;
     std::fs::write(cluster.data_dir(1).join("meta.properties"), "version=1\nnode.id=7\n")?;
-    cluster.perform(&Action::start(1))?;
-    while cluster.state(1) != NodeState::HasFailed {
-        cluster.perform(&Action::Sleep(5))?;
-    }
+    assert!(cluster.perform(&Action::start(1)).is_err());
+    assert_eq!(cluster.state(1), NodeState::HasFailed);
     let error = cluster.wait(Condition::on(TOPIC, 0).leader(1)).unwrap_err();
     assert!(error.message.contains("node 1 exited unexpectedly"), "{error}");
     Ok(())
