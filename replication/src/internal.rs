@@ -3,7 +3,7 @@
 pub use crate::alter_partition::{alter_partition_entry, alter_partition_result};
 pub use crate::follower_report::{FollowerReport, LocalLogStart};
 pub use crate::log_copy::{
-    CompactionReport, CopyProgress, CopySource, Reusable, must_copy_at_removal_offset,
+    CompactionReport, CopyProgress, CopySource, Reusable, must_report_at_removal_offset,
     requires_new_copies, unseen_replica,
 };
 pub use crate::partition::follower::follows;

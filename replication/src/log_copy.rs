@@ -97,6 +97,14 @@ impl CopySource {
         Self { leader_epoch, log_start_offset, high_watermark, compaction, target }
     }
 
+    /// Whether a log that agrees with this one up to `offset`, and has `own_removal_offset`, must be
+    /// copied again because an unclean leader may have begun its epoch there.
+    pub fn requires_copy_at(&self, offset: Offset, own_removal_offset: Offset) -> bool {
+        offset == self.compaction.removal_offset
+            && own_removal_offset != offset
+            && !bugs::is_active(HistoricalBug::UncoordinatedCompaction)
+    }
+
     /// A source whose end is unknown. The log is then emptied at once, and restarts at `start`.
     pub fn unbounded(leader_epoch: LeaderEpoch, start: Offset, removal_offset: Offset) -> Self {
         let compaction = CompactionReport { removal_offset, ..CompactionReport::default() };
@@ -202,18 +210,21 @@ pub fn unseen_replica(
 /// Whether `registration` makes this replica of a compacted log an unclean leader. It then raises
 /// its removal offset to its log end offset, so that every other replica copies the log again.
 pub fn requires_new_copies(state: &PartitionState, registration: &PartitionRegistration) -> bool {
+    // A leader can learn in one update that it was deposed and has been elected again.
+    let kept_leadership =
+        state.is_leader() && registration.leader_epoch.get() - 1 == state.leader_epoch().get();
     registration.leader == state.node()
         && registration.leader_recovery_state == LeaderRecoveryState::Recovering
         && registration.leader_epoch > state.leader_epoch()
         && registration.replicas.len() > 1
-        && !state.is_leader()
+        && !kept_leadership
         && !bugs::is_active(HistoricalBug::UncoordinatedCompaction)
 }
 
-/// Whether a follower whose log ends exactly at the removal offset must still copy the log, because
-/// an unclean leader may have begun its epoch there. `end` is the leader's end of the follower's
-/// last epoch. A follower that has copied the log is in the ISR, or has fetched in this leader epoch.
-pub fn must_copy_at_removal_offset(
+/// Whether a follower whose log ends exactly at the removal offset must learn of it before it joins
+/// the ISR; see [`CopySource::requires_copy_at`]. `end` is the leader's end of the follower's last
+/// epoch. Only the first fetch qualifies, so a follower that needs no copy joins with its second.
+pub fn must_report_at_removal_offset(
     state: &PartitionState,
     (replica, broker_epoch): (NodeId, BrokerEpoch),
     end: EpochEndOffset,
@@ -279,6 +290,41 @@ mod tests {
         let copy = CopyProgress::new(source(50, 80, &[(0, 0), (1, 120)]));
         assert!(!copy.is_complete(Offset(119), false) && copy.is_complete(Offset(120), false));
         assert!(!copy.is_complete(Offset(49), true) && copy.is_complete(Offset(50), true));
+    }
+
+    #[test]
+    fn t13_a_leader_that_missed_its_deposition_requires_new_copies() {
+        let log = crate::LogFacts {
+            log_start: Offset::ZERO,
+            log_end: Offset::ZERO.into(),
+            first_unstable: None,
+        };
+        let elected = |epoch| PartitionRegistration {
+            leader: NodeId(1),
+            leader_epoch: LeaderEpoch(epoch),
+            partition_epoch: protocol::PartitionEpoch(epoch),
+            replicas: vec![NodeId(1), NodeId(2)],
+            adding_replicas: Vec::new(),
+            isr: vec![NodeId(1)],
+            leader_recovery_state: LeaderRecoveryState::Recovering,
+        };
+        let partition = protocol::TopicPartition::new("t", 0);
+        let mut state = PartitionState::new(NodeId(1), partition, Default::default(), &log, None);
+        let _ = state.become_leader(&elected(1), &log, &NoBrokers, crate::time::Instant::ZERO);
+        let required = [1, 2, 3].map(|epoch| requires_new_copies(&state, &elected(epoch)));
+        assert_eq!(required, [false, false, true]);
+    }
+
+    struct NoBrokers;
+
+    impl crate::partition::BrokerMetadata for NoBrokers {
+        fn broker(&self, _id: NodeId) -> Option<crate::partition::BrokerStatus> {
+            None
+        }
+
+        fn local_epoch(&self) -> BrokerEpoch {
+            BrokerEpoch::NONE
+        }
     }
 
     #[test]

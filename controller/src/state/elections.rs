@@ -107,10 +107,19 @@ impl ControllerState {
                     self.on_unsafe_election((topic, index), leader);
                 }
                 self.emit(change);
+                if partition.isr.is_empty() && partition.is_reassigning() {
+                    // The new leader may be the whole target, and no ISR change need follow (C07).
+                    self.reevaluate(topic, index);
+                }
                 true
             }
             None => false,
         }
+    }
+
+    /// Brings a partition's reassignment and ELR up to date. Returns false if nothing changes.
+    pub(super) fn reevaluate(&mut self, topic: TopicId, index: i32) -> bool {
+        self.elect(topic, index, Some(Election::Online), |_| {})
     }
 
     fn election_of(&self, topic: TopicId) -> Election {

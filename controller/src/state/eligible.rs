@@ -9,7 +9,6 @@ use protocol::ErrorCode;
 use protocol::types::TopicId;
 use replication::bugs::{self, HistoricalBug};
 
-use super::partition_change::Election;
 use super::{ApiError, ControllerState};
 use crate::config::{ConfigResource, ConfigResourceType};
 pub(super) use crate::image::former_elr::MIN_INSYNC_REPLICAS;
@@ -63,7 +62,7 @@ impl ControllerState {
     /// decide under the previous value. Other ELRs stay valid, because nothing commits without them.
     fn on_min_isr_changed(&mut self, resource: &ConfigResource) {
         for (topic, index) in self.partitions_using(resource, PartitionImage::has_leader) {
-            let is_changed = self.elect(topic, index, Some(Election::Online), |_| {});
+            let is_changed = self.reevaluate(topic, index);
             // Injected bug: a leader can commit without a replica that the controller makes eligible.
             if !is_changed && !bugs::is_active(HistoricalBug::StaleMinIsrShrink) {
                 self.bump_partition_epoch(topic, index);

@@ -7,11 +7,12 @@ use anyhow::{Context, Result, ensure};
 use protocol::{ApiKey, NodeId, Offset};
 use replication::trace::Event;
 use testkit::HistoricalBug;
+use testkit::client::delete_records_request;
 use testkit::sim::disk::CrashKind;
 use testkit::sim::{MessageKind, SimSetup, Simulation};
 
 use crate::removal::{
-    COMPACTED, delete_and_expire, eager_cleaning, expire, has, pause_cleaner, write,
+    COMPACTED, delete_and_expire, eager_cleaning, expire, has, pause_cleaner, restarts, write,
 };
 use crate::support::{TOPIC, cluster_of, elect, healthy, isr, reassign, until};
 
@@ -170,6 +171,53 @@ fn t13_isr_members_agree_after_an_unclean_election_and_a_partial_copy() -> Resul
         let [partial, other] = offsets_after_a_partial_copy(batches, elected, &bug)?;
         assert_ne!(partial, other, "{batches} batches, leader {elected}");
     }
+    Ok(())
+}
+
+#[test]
+fn t13_a_follower_copies_the_log_only_once_after_an_unclean_election() -> Result<()> {
+    let mut simulation = two_replicas()?;
+    simulation.stop_and_wait(NodeId(5))?;
+    simulation.stop_and_wait(NodeId(4))?;
+    for _ in 0..2 {
+        simulation.start(NodeId(5))?;
+        simulation.wait_for_leader(TOPIC, 0, Some(NodeId(4)))?;
+        simulation.start(NodeId(4))?;
+        healthy(&mut simulation)?;
+        assert_eq!(restarts(&simulation, 4), 1);
+        simulation.stop_and_wait(NodeId(4))?;
+        simulation.stop_and_wait(NodeId(5))?;
+    }
+    Ok(())
+}
+
+/// The deletion makes the follower abandon its copy, and return to the log that lacks `k=old`.
+#[test]
+fn t13_a_follower_that_abandons_its_copy_after_an_unclean_election_begins_another() -> Result<()> {
+    let mut config = slow_copying(6).set("unclean.leader.election.enable", true);
+    config.model.unclean_elections = true;
+    config = config.set("replica.high.watermark.checkpoint.interval.ms", 3_600_000);
+    let mut simulation =
+        cluster_of(config, &[4, 5, 6], &[("cleanup.policy", "compact,delete"), COMPACTED[1]])?;
+    pause_cleaner(&mut simulation, 5)?;
+    write_keys(&mut simulation)?;
+    simulation.stop_and_wait(NodeId(5))?;
+    let old = write(&mut simulation, "k", Some("old"))?;
+    write(&mut simulation, "last", Some("v"))?;
+    simulation.stop_and_wait(NodeId(6))?;
+    write(&mut simulation, "k", Some("new"))?;
+    expire(&mut simulation, 4, old)?;
+    simulation.start(NodeId(5))?;
+    serve(&mut simulation, 5, usize::MAX)?;
+    simulation.crash(NodeId(5), CrashKind::KeepPageCache)?;
+    simulation.crash(NodeId(4), CrashKind::KeepPageCache)?;
+    simulation.start(NodeId(6))?;
+    ensure!(simulation.wait_for_leader(TOPIC, 0, Some(NodeId(4)))? == NodeId(6));
+    simulation.start(NodeId(5))?;
+    ensure!(serve(&mut simulation, 5, 3)?.contains(&1), "broker 5 is not copying the log");
+    simulation.send(NodeId(6), 2, delete_records_request(TOPIC, 0, KEYS));
+    serve(&mut simulation, 5, usize::MAX)?;
+    ensure!(has(&simulation, 5, TOPIC, old) && !has(&simulation, 5, TOPIC, Offset(KEYS - 1)));
     Ok(())
 }
 

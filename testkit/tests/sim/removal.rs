@@ -95,7 +95,7 @@ pub fn pause_cleaner(simulation: &mut Simulation, node: i32) -> Result<()> {
     Ok(())
 }
 
-fn restarts(simulation: &Simulation, node: i32) -> usize {
+pub fn restarts(simulation: &Simulation, node: i32) -> usize {
     events(simulation, 0, node, |event| matches!(event, Event::TruncatedFully { .. }).then_some(()))
         .len()
 }

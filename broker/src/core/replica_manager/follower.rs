@@ -212,12 +212,9 @@ impl ReplicaAccess for ReplicaManager {
         // removed earlier values, here or on the replica that this one copied (T13).
         let loses_committed = offset < replica.state.high_watermark().offset;
         let is_incomplete = replica.log.cleaner_offset().is_some_and(|clean| offset < clean)
-            || (loses_committed && replica.log.config().compact);
+            || (loses_committed && replica.log.config().compact)
+            || source.requires_copy_at(offset, replica.log.removal_offset());
         let keeps_records = replica.log.segment_base_offsets().next() < Some(offset);
-        // A diverging response that removes nothing is the leader's request for a new copy.
-        let is_requested = offset == source.compaction.removal_offset
-            && offset == replica.log.log_end_offset()
-            && replica.log.epochs().latest().is_some_and(|latest| latest.start_offset < offset);
         let log_start = replica.log.log_start_offset();
         let is_tiered = log_start < offset && offset < replica.log.local_log_start_offset();
         let previous_epoch = replica.log.epochs().epoch_at(offset - 1).filter(|_| is_tiered);
@@ -230,8 +227,7 @@ impl ReplicaAccess for ReplicaManager {
             }
             return self.truncate(partition, source.leader_epoch, log_start, Removal::All);
         }
-        let needs_copy = is_requested || (is_incomplete && keeps_records);
-        if needs_copy && active_copy(&found, source.leader_epoch).is_none() {
+        if is_incomplete && keeps_records && active_copy(&found, source.leader_epoch).is_none() {
             return self.begin_copy(&found, source);
         }
         self.truncate(partition, source.leader_epoch, offset, Removal::Tail(why))

@@ -181,6 +181,16 @@ fn cancelling_under_min_isr_removes_a_replica_that_was_never_in_sync_c07() {
 }
 
 #[test]
+fn a_reassignment_completes_when_its_only_target_is_elected_from_the_elr_c07() {
+    let mut cluster = Cluster::of(&[1, 2, 3]);
+    cluster.create(&[&[1, 2, 3]], &[("min.insync.replicas", "2")]);
+    [1, 2, 3].into_iter().for_each(|id| cluster.fence(id));
+    assert_eq!(reassign(&mut cluster, Some(&[3])), 0);
+    cluster.unfence(3);
+    assert_replicas(&cluster, (&[3], &[], &[]));
+}
+
+#[test]
 fn invalid_targets_are_rejected_c07() {
     let mut cluster = six();
     assert_eq!(reassign(&mut cluster, Some(&[])), 39);

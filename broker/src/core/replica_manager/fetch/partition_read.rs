@@ -8,7 +8,7 @@ use replication::delayed_fetch::{ParkedPartition, PartitionStatus, ReadableEnd, 
 use replication::fetch_session::{
     PartitionResult, PartitionSlot, SessionPartition, Subscriber, TopicKey, WatchedRead,
 };
-use replication::internal::{CompactionReport, FollowerReport, must_copy_at_removal_offset};
+use replication::internal::{CompactionReport, FollowerReport, must_report_at_removal_offset};
 use replication::partition::{FetchIsolation, FetchReader, LogFacts};
 use replication::time::Now;
 use replication::trace::{Event, Why};
@@ -194,7 +194,13 @@ impl ReplicaManager {
             fetch.fetch_offset,
         )?;
         let is_follower = matches!(params.reader, FetchReader::Replica(_));
-        if let Some(end) = diverging.or_else(|| copy_request(replica, request)) {
+        if let Some(end) = diverging.or_else(|| end_at_removal_offset(replica, request)) {
+            let mut deferred = DeferredEffects::default();
+            if diverging.is_none() {
+                // The fetch counts as the start of a copy, so it cannot expand the ISR.
+                deferred =
+                    self.update_follower(replica, request, facts.log_start.into(), &facts)?;
+            }
             let log = &replica.log;
             let mut result = self.offsets_result(replica, request);
             result.diverging_epoch = Some(end);
@@ -208,7 +214,7 @@ impl ReplicaManager {
                 end_offset: end.end_offset,
                 why: Why::LogsDiverge,
             };
-            let deferred = DeferredEffects { events: vec![event], ..DeferredEffects::default() };
+            deferred.events.insert(0, event);
             let is_compacted = log.config().compact || log.removal_offset() > Offset::ZERO;
             let report = (is_follower && is_compacted).then(|| compaction_report(log));
             return Ok(PartitionRead { deferred, report, ..PartitionRead::of(result) });
@@ -355,19 +361,18 @@ impl ReplicaManager {
     }
 }
 
-/// The diverging epoch for a follower that must copy the log, although it is not below the removal
-/// offset (T13). Such a response is sent at once, and its fetch cannot expand the ISR.
-fn copy_request(replica: &Replica, request: &ReadRequest<'_>) -> Option<EpochEndOffset> {
+/// The diverging epoch for a follower that may have to copy the log, although it is not below the
+/// removal offset (T13). Such a response is sent at once, with the report, and truncates nothing.
+fn end_at_removal_offset(replica: &Replica, request: &ReadRequest<'_>) -> Option<EpochEndOffset> {
     let (log, fetch) = (&replica.log, &request.requested.fetch);
     let FetchReader::Replica(id) = request.params.reader else { return None };
     let removal_offset = log.removal_offset();
-    let has_records = removal_offset > log.log_start_offset().max(fetch.log_start_offset);
-    if fetch.fetch_offset != removal_offset || !has_records {
+    if fetch.fetch_offset != removal_offset || removal_offset <= log.log_start_offset() {
         return None;
     }
     let end = log.epochs().end_offset_for(fetch.last_fetched_epoch, log.log_end_offset());
     let follower = (id, request.params.replica_epoch);
-    must_copy_at_removal_offset(&replica.state, follower, end, removal_offset).then_some(end)
+    must_report_at_removal_offset(&replica.state, follower, end, removal_offset).then_some(end)
 }
 
 fn compaction_report(log: &storage::Log) -> Box<FollowerReport> {
