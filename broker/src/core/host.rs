@@ -17,6 +17,12 @@ pub use crate::compat::core::host_names::*;
 pub trait Clock: Send + Sync {
     /// The current monotonic and wall-clock time.
     fn now(&self) -> Now;
+
+    /// How far stall compensation has put the monotonic time behind the system's.
+    #[doc(hidden)]
+    fn stalled(&self) -> Duration {
+        Duration::ZERO
+    }
 }
 
 /// A failed call to the controller or another broker. The request may still have taken effect.

@@ -105,6 +105,8 @@ struct Inner {
     state: LifecycleState,
     epoch: BrokerEpoch,
     in_flight: bool,
+    /// In system time, because the session also runs out while the broker is stalled. The host's
+    /// clock is never ahead of that, so any of its readings means "immediately".
     next_call: Instant,
     /// The start of controlled shutdown, or the last controller response since then.
     last_contact: Option<Instant>,
@@ -280,8 +282,9 @@ impl BrokerLifecycle {
             if inner.state == LifecycleState::Stopped || inner.in_flight {
                 return None;
             }
-            if now.monotonic < inner.next_call && !inner.has_urgent_report {
-                return Some(inner.next_call);
+            let remaining = inner.next_call.since(now.monotonic + self.host.clock.stalled());
+            if !remaining.is_zero() && !inner.has_urgent_report {
+                return Some(now.monotonic + remaining);
             }
             inner.in_flight = true;
             inner.has_urgent_report = false;
@@ -365,12 +368,12 @@ impl BrokerLifecycle {
     }
 
     fn on_response(&self, result: Result<ResponseBody, CallError>) {
-        let now = self.host.clock.now().monotonic;
+        let (stalled, now) = (self.host.clock.stalled(), self.host.clock.now().monotonic);
         let next = {
             let mut inner = self.inner.lock();
             inner.in_flight = false;
             inner.track_contact(result.is_ok(), now);
-            inner.next_call = match result {
+            let next = match result {
                 Ok(ResponseBody::BrokerRegistration(response)) => {
                     self.on_registered(&mut inner, &response, now)
                 }
@@ -383,7 +386,8 @@ impl BrokerLifecycle {
                     now + RETRY_BACKOFF
                 }
             };
-            if inner.has_urgent_report { now } else { inner.next_call }
+            inner.next_call = next + stalled;
+            if inner.has_urgent_report { now } else { next }
         };
         (self.host.wake_by)(next);
     }

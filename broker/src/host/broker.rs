@@ -33,7 +33,7 @@ use super::service::CoreService;
 use super::{batching, disk, drive};
 use crate::config::{BrokerConfig, ListenerAddress};
 use crate::core::Broker;
-use crate::core::host::{Clock, Host};
+use crate::core::host::Host;
 use crate::core::log_manager::OpenReplicas;
 use crate::metrics::Observer;
 use crate::network::{BoundListeners, ListenError, NetworkServer};
@@ -96,12 +96,11 @@ impl RunningBroker {
         let wake = wake_up.clone();
         let peers = RealPeers::new(config.node_id, security.inter_broker_dialer());
         let compensates = compensates_for_stalls(&config.properties);
-        let system_clock: Arc<dyn Clock> = Arc::new(RealClock(clock));
         let host = Host {
             clock: if compensates {
                 Arc::new(RunningClock::new(clock))
             } else {
-                system_clock.clone()
+                Arc::new(RealClock(clock))
             },
             peers: Arc::new(RealPeerLink(peers.clone())),
             controller: Arc::new(RealControllerLink::new(client.clone())),
@@ -111,7 +110,6 @@ impl RunningBroker {
             wake_by: Arc::new(move |at| wake.by(at)),
         };
         let core = run_blocking(|| open_core(config, &options.cluster_id, host, &listeners, dirs))?;
-        core.journal.set_clock(system_clock);
         core.lifecycle.set_registration_fields(services.registration_fields.to_vec());
         let (weak, listener) = (Arc::downgrade(&core), config.listeners.inter_broker_name.clone());
         peers.set_endpoints(Box::new(move |node| {

@@ -27,6 +27,10 @@ impl Clock for RunningClock {
     fn now(&self) -> Now {
         RunningClock::now(self)
     }
+
+    fn stalled(&self) -> Duration {
+        RunningClock::stalled(self)
+    }
 }
 
 /// Calls the active controller over gRPC, one task per call.

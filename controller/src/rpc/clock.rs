@@ -50,4 +50,10 @@ impl RunningClock {
         let now = self.system.now();
         Now { monotonic: self.time.lock().read(now.monotonic), ..now }
     }
+
+    /// The total length of the stalls so far.
+    pub fn stalled(&self) -> Duration {
+        let now = self.system.now().monotonic;
+        now.since(self.time.lock().read(now))
+    }
 }

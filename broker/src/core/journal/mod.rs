@@ -10,15 +10,13 @@ mod request;
 mod share;
 
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use replication::time::Instant;
 use serde::{Deserialize, Serialize};
-
-use super::host::Clock;
 
 pub use self::data::Data;
 pub use self::observation::Observation;
@@ -81,8 +79,6 @@ pub struct JournalLink {
     is_on: AtomicBool,
     sink: Mutex<Option<Arc<dyn JournalSink>>>,
     last_id: AtomicU64,
-    /// Measures latency, if the core's clock does not.
-    clock: OnceLock<Arc<dyn Clock>>,
     /// The fault whose hit the event log reported last, and when.
     last_logged: Mutex<Option<(u64, Instant)>>,
 }
@@ -99,11 +95,6 @@ impl JournalLink {
         let mut current = self.sink.lock();
         self.is_on.store(sink.is_some(), Ordering::Release);
         *current = sink;
-    }
-
-    /// Measures latency with `clock`. A client also waits through the stalls that the core leaves out.
-    pub(crate) fn set_clock(&self, clock: Arc<dyn Clock>) {
-        self.clock.get_or_init(|| clock);
     }
 
     /// Whether requests must be reported.

@@ -100,6 +100,7 @@ struct Shared {
     /// The journal and the request's id in it. `None` if only client faults are active.
     journal: Option<(Arc<dyn JournalSink>, u64)>,
     clock: Arc<dyn Clock>,
+    /// In system time, because a client also waits through the broker's stalls.
     arrived: Instant,
     summary: Mutex<Summary>,
 }
@@ -133,8 +134,7 @@ impl Observation {
             let client_id = client_id.map(clipped);
             sink.report(Report::Received { id: *id, connection, client_id, request }, None);
         }
-        let clock = link.clock.get().cloned().unwrap_or(clock);
-        let (arrived, summary) = (clock.now().monotonic, Mutex::new(summary));
+        let (arrived, summary) = (clock.now().monotonic + clock.stalled(), Mutex::new(summary));
         Self(Some(Arc::new(Shared { journal, clock, arrived, summary })))
     }
 
@@ -202,7 +202,8 @@ impl Observation {
     pub(crate) fn report(&self, mut request: Request, then: Option<Box<dyn FnOnce() + Send>>) {
         match self.0.as_deref() {
             Some(Shared { journal: Some((sink, id)), clock, arrived, .. }) => {
-                request.latency_us = clock.now().monotonic.since(*arrived).as_micros() as u64;
+                let now = clock.now().monotonic + clock.stalled();
+                request.latency_us = now.since(*arrived).as_micros() as u64;
                 sink.report(Report::Updated { id: *id, request }, then);
             }
             _ => then.into_iter().for_each(|then| then()),

@@ -1,4 +1,4 @@
-//! Tests of controlled shutdown (C03) against a mock controller.
+//! Tests of heartbeats (C01) and controlled shutdown (C03) against a mock controller.
 
 use std::time::Duration;
 
@@ -11,11 +11,19 @@ use crate::core::host::{
 };
 use protocol::TopicIdPartition;
 
-struct FixedClock;
+/// Running time stands still, so only stalls move the system's time.
+#[derive(Default)]
+struct FixedClock {
+    stalled: Mutex<Duration>,
+}
 
 impl Clock for FixedClock {
     fn now(&self) -> Now {
         Now { monotonic: Instant(Duration::from_secs(1)), wall_clock_ms: 1 }
+    }
+
+    fn stalled(&self) -> Duration {
+        *self.stalled.lock()
     }
 }
 
@@ -48,10 +56,10 @@ impl MockController {
     }
 }
 
-fn lifecycle() -> (Arc<BrokerLifecycle>, Arc<MockController>) {
+fn lifecycle(clock: Arc<FixedClock>) -> (Arc<BrokerLifecycle>, Arc<MockController>) {
     let controller = Arc::new(MockController::default());
     let host = Host {
-        clock: Arc::new(FixedClock),
+        clock,
         controller: controller.clone(),
         peers: Arc::new(NoPeers),
         fetchers: Arc::new(NoFetchers),
@@ -82,9 +90,31 @@ fn heartbeat(request: RequestBody) -> BrokerHeartbeatRequest {
 }
 
 #[test]
+fn c01_a_stall_counts_toward_the_heartbeat_interval() {
+    let clock = Arc::new(FixedClock::default());
+    let (lifecycle, controller) = lifecycle(clock.clone());
+    let wait_after_stall = |stall_ms| {
+        *clock.stalled.lock() += Duration::from_millis(stall_ms);
+        let deadline = lifecycle.on_tick(clock.now())?;
+        Some(deadline.since(clock.now().monotonic).as_millis())
+    };
+    wait_after_stall(0);
+    let registered = BrokerRegistrationResponse { broker_epoch: 5, ..Default::default() };
+    controller.take().1(Ok(registered.into()));
+    lifecycle.on_metadata(Offset(5));
+    for _ in 0..2 {
+        assert_eq!(wait_after_stall(800), None, "the heartbeat is overdue");
+        let unfenced = BrokerHeartbeatResponse { is_fenced: false, ..Default::default() };
+        controller.take().1(Ok(unfenced.into()));
+        assert_eq!(wait_after_stall(0), Some(2000));
+        assert_eq!(wait_after_stall(1500), Some(500));
+    }
+}
+
+#[test]
 fn c03_shutdown_does_not_wait_for_an_in_flight_heartbeat() {
-    let (lifecycle, controller) = lifecycle();
-    let tick = || lifecycle.on_tick(FixedClock.now());
+    let (lifecycle, controller) = lifecycle(Arc::default());
+    let tick = || lifecycle.on_tick(FixedClock::default().now());
     tick();
     let registered = BrokerRegistrationResponse { broker_epoch: 5, ..Default::default() };
     controller.take().1(Ok(registered.into()));
