@@ -108,6 +108,12 @@ pub(crate) fn is_retriable(error: &anyhow::Error) -> bool {
         })
 }
 
+/// Whether a request that failed with `error` may have taken effect.
+pub(crate) fn is_outcome_unknown(error: &anyhow::Error) -> bool {
+    let cause = error.downcast_ref::<Transient>().map_or(error, |transient| &transient.0);
+    matches!(code_of(cause), None | Some(ErrorCode::RequestTimedOut))
+}
+
 /// Whether the reader of standard output has gone, as `head` does.
 pub(crate) fn is_broken_pipe(error: &anyhow::Error) -> bool {
     error.downcast_ref::<io::Error>().is_some_and(|io| io.kind() == io::ErrorKind::BrokenPipe)

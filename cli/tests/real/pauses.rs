@@ -14,7 +14,7 @@ use testkit::model::{Action, ClientFault, Condition};
 use testkit::real::control::ControlClient;
 
 use super::control_api::up_with;
-use crate::support::process::{highwater, stdout_of, text};
+use crate::support::process::{Process, highwater, stdout_of, text};
 use crate::support::{BINARY, Presets, TIMEOUT, cluster, load, permit};
 
 /// Longer than the session timeout, and than the lag limit plus the interval of its check.
@@ -96,7 +96,8 @@ fn a_forwarded_request_succeeds_although_the_controllers_response_is_lost() -> R
 #[test]
 fn a_tool_succeeds_after_a_lost_response_only_if_it_made_the_change() -> Result<()> {
     let _permit = permit::shared();
-    let mut cluster = cluster().brokers(1).with_faults(true).start()?;
+    let builder = cluster().brokers(1).set("offsets.topic.replication.factor", 1);
+    let mut cluster = builder.with_faults(true).start()?;
     let server = cluster.bootstrap();
     let run = |line: &str| {
         let line = format!("{line} --bootstrap-server {server}");
@@ -105,7 +106,11 @@ fn a_tool_succeeds_after_a_lost_response_only_if_it_made_the_change() -> Result<
     let user = "kafka-configs --alter --entity-type users --entity-name u";
     assert!(run(&format!("{user} --add-config SCRAM-SHA-256=[password=p]")).status.success());
     let delete_credential = format!("{user} --delete-config SCRAM-SHA-256");
+    cluster.perform(&Action::create_topic("read", &[&[1]], &[]))?;
+    let commit = "groups --reset-offsets --group g --topic read --to-earliest --execute";
+    assert!(run(commit).status.success());
     for (api, line, rejection) in [
+        ("DeleteGroups", "groups --delete --group g", "GroupIdNotFound"),
         ("CreateTopics", "topics --create --topic t", "TopicExists"),
         ("CreatePartitions", "topics --alter --topic t --partitions 2", "InvalidPartitions"),
         ("AlterUserScramCredentials", &delete_credential, "ResourceNotFound"),
@@ -123,5 +128,42 @@ fn a_tool_succeeds_after_a_lost_response_only_if_it_made_the_change() -> Result<
             cluster.wait(Condition::fault_hits(id, 1))?;
         }
     }
+    Ok(())
+}
+
+#[test]
+fn a_tool_whose_attempts_were_rejected_does_not_claim_the_topic_of_another() -> Result<()> {
+    let _permit = permit::shared();
+    let mut cluster = cluster().brokers(1).start()?;
+    let mut command = Command::new(BINARY);
+    command.args("topics --create --topic t --replication-factor 3 --bootstrap-server".split(' '));
+    let mut tool = Process::spawn(command.arg(cluster.bootstrap()));
+    tool.wait_for_output("InvalidReplicationFactor");
+    cluster.perform(&Action::create_topic("t", &[&[1]], &[]))?;
+    tool.wait_for_output("TopicExists");
+    Ok(())
+}
+
+#[test]
+fn adding_partitions_to_several_topics_stops_at_the_first_timeout() -> Result<()> {
+    let _permit = permit::shared();
+    let mut cluster = cluster().brokers(1).with_faults(true).start()?;
+    for topic in ["a", "b"] {
+        cluster.perform(&Action::create_topic(topic, &[&[1]], &[]))?;
+    }
+    let fault = json!({"api": "CreatePartitions", "topic": "a", "action": "error",
+        "error": "REQUEST_TIMED_OUT"});
+    cluster.perform(&Action::from_parts("client-fault", fault)?)?;
+    let config = tempfile::NamedTempFile::new()?;
+    std::fs::write(&config, "default.api.timeout.ms=5000")?;
+    let line = format!(
+        "topics --alter --topic a|b --partitions 2 --bootstrap-server {} --command-config {}",
+        cluster.bootstrap(),
+        config.path().display()
+    );
+    let output = highwater(&line.split(' ').collect::<Vec<_>>());
+    let printed = text(&output.stdout) + &text(&output.stderr);
+    assert!(printed.contains("timed out after"), "{printed}");
+    assert!(cluster.snapshot(false).partition("b", 1).is_none());
     Ok(())
 }

@@ -18,7 +18,7 @@ use testkit_client::{
 
 use self::connections::Connections;
 use self::leaders::NewestLeaders;
-use crate::error::{check_with, code_of, is_retriable, transient};
+use crate::error::{check_with, code_of, is_outcome_unknown, is_retriable, transient};
 use crate::invocation::Context;
 use crate::settings::{Properties, ZOOKEEPER_KEY, bootstrap_addresses, bootstrap_from_environment};
 use crate::table::printable;
@@ -135,24 +135,19 @@ impl Cluster {
         is_done: impl Fn(&mut Cluster) -> Result<bool>,
         mut attempt: impl FnMut(&mut Cluster) -> Result<()>,
     ) -> Result<()> {
-        let (mut was_done, mut attempts) = (None, 0);
+        let (mut was_done, mut may_have_applied) = (None, false);
         self.retry(|cluster| {
             if was_done.is_none() {
                 was_done = Some(is_done(cluster)?);
             }
-            attempts += 1;
-            match attempt(cluster) {
-                Err(error)
-                    if code_of(&error) == Some(rejection)
-                        && attempts > 1
-                        && was_done == Some(false) =>
-                {
-                    // The metadata of the brokers may not have the change yet.
-                    let _ = cluster.poll_brokers();
-                    if is_done(cluster)? { Ok(()) } else { Err(error) }
-                }
-                result => result,
+            let Err(error) = attempt(cluster) else { return Ok(()) };
+            if code_of(&error) == Some(rejection) && may_have_applied && was_done == Some(false) {
+                // The metadata of the brokers may not have the change yet.
+                let _ = cluster.poll_brokers();
+                return if is_done(cluster)? { Ok(()) } else { Err(error) };
             }
+            may_have_applied |= is_outcome_unknown(&error);
+            Err(error)
         })
     }
 

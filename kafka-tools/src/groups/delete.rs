@@ -10,9 +10,10 @@ use protocol::messages::offset_delete_request::{
 };
 use protocol::messages::{DeleteGroupsRequest, OffsetDeleteRequest};
 
+use super::lookup::describe_group;
 use super::{PARTITION, TOPIC, topic_selection};
 use crate::cluster::{Cluster, Target, only};
-use crate::error::{ApiError, Tolerated, check, check_with};
+use crate::error::{ApiError, Tolerated, check, check_with, code_of, is_retriable};
 use crate::offsets::{Partition, by_topic, leaders};
 use crate::table::{self, Column, join, or_dash, printable};
 
@@ -20,7 +21,12 @@ pub(super) fn groups(cluster: &mut Cluster, ids: &[String], out: &mut dyn Write)
     let (mut deleted, mut failures) = (Vec::new(), Vec::new());
     for id in ids {
         let request = DeleteGroupsRequest { groups_names: vec![id.clone()], ..Default::default() };
-        let result = cluster.retry(|cluster| {
+        let is_gone = |cluster: &mut Cluster| match describe_group(cluster, id) {
+            Ok(group) => Ok(group.state == "Dead"),
+            Err(error) if is_retriable(&error) => Err(error),
+            Err(error) => Ok(code_of(&error) == Some(ErrorCode::GroupIdNotFound)),
+        };
+        let result = cluster.retry_change(ErrorCode::GroupIdNotFound, is_gone, |cluster| {
             let result = only(cluster.send(Target::Coordinator(id), request.clone())?.results)?;
             Ok(check_with(result.error_code, &result.error_message)?)
         });

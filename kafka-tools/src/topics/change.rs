@@ -97,19 +97,24 @@ pub(super) fn add_partitions(
         }
     });
     // One request for each topic, so that each rejection can be traced to a retry or not.
-    let results = topics.map(|topic| {
+    let mut first_rejection = Ok(());
+    for topic in topics {
         let (name, count) = (topic.name.clone(), usize::try_from(topic.count).unwrap_or(0));
         let is_done = |cluster: &mut Cluster| Ok(partition_count(cluster, &name)? >= Some(count));
         let timeout_ms = cluster.timeout_ms();
         let request =
             CreatePartitionsRequest { topics: vec![topic], timeout_ms, ..Default::default() };
-        cluster.retry_change(ErrorCode::InvalidPartitions, is_done, |cluster| {
+        let result = cluster.retry_change(ErrorCode::InvalidPartitions, is_done, |cluster| {
             let result = only(cluster.send(Target::Any, request.clone())?.results)?;
             Ok(check_with(result.error_code, &result.error_message)?)
-        })
-    });
-    // As with Kafka's tool, a rejection does not keep the other topics from changing.
-    results.collect::<Vec<_>>().into_iter().try_for_each(|result| result)?;
+        });
+        match result {
+            Err(error) if code_of(&error).is_none() => return Err(error),
+            // As with Kafka's tool, a rejection does not keep the other topics from changing.
+            result => first_rejection = first_rejection.and(result),
+        }
+    }
+    first_rejection?;
     cluster.await_propagation();
     Ok(())
 }

@@ -148,7 +148,7 @@ impl Run<'_> {
             let partition = topic.and_then(|it| it.partition_result.first());
             Some((partition.map_or(response.error_code, |it| it.error_code), None))
         })?;
-        let is_repeat = result.was_retried && result.error == ErrorCode::ElectionNotNeeded;
+        let is_repeat = result.may_have_applied && result.error == ErrorCode::ElectionNotNeeded;
         let code = if is_repeat && elect.error.is_none() { 0 } else { result.error.code() };
         let failed = expect_error(&elect.error, code)?;
         Ok(failed.unwrap_or_else(|| outcome("the election succeeded".to_owned())))
@@ -179,7 +179,7 @@ impl Run<'_> {
                 let ResponseBody::DeleteTopics(response) = body else { return None };
                 response.responses.first().map(|it| (it.error_code, it.error_message.clone()))
             })?;
-        if !(result.was_retried && result.error == ErrorCode::UnknownTopicOrPartition) {
+        if !(result.may_have_applied && result.error == ErrorCode::UnknownTopicOrPartition) {
             result.check(&what)?;
         }
         self.engine.ledger().forget(topic);

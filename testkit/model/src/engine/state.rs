@@ -212,7 +212,7 @@ impl Run<'_> {
         let (start, timeout) = (self.elapsed(), self.driver.timeout());
         let what = format!("a broker to {what}");
         self.waiting_for(&what);
-        let mut attempts = 0;
+        let (mut attempts, mut may_have_applied) = (0, false);
         loop {
             let brokers = self.reachable_brokers()?;
             let mut state = match brokers.get(attempts % brokers.len().max(1)) {
@@ -223,16 +223,16 @@ impl Run<'_> {
                         Ok(Some((code, message))) => {
                             let error = ErrorCode::from_code(code);
                             if !is_transient(error) {
-                                return Ok(AdminResult {
-                                    error,
-                                    message,
-                                    was_retried: attempts > 1,
-                                });
+                                return Ok(AdminResult { error, message, may_have_applied });
                             }
+                            may_have_applied |= error == ErrorCode::RequestTimedOut;
                             format!("node {node} returned {error}")
                         }
                         Ok(None) => format!("node {node} returned an empty response"),
-                        Err(error) => format!("node {node}: {error:#}"),
+                        Err(error) => {
+                            may_have_applied = true;
+                            format!("node {node}: {error:#}")
+                        }
                     }
                 }
             };
@@ -282,7 +282,7 @@ pub(super) struct AdminResult {
     pub error: ErrorCode,
     message: Option<String>,
     /// Whether an earlier attempt may have taken effect.
-    pub was_retried: bool,
+    pub may_have_applied: bool,
 }
 
 impl AdminResult {

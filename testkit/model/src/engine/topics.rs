@@ -98,7 +98,7 @@ impl Run<'_> {
         } else {
             let what = format!("create topic {topic}");
             let result = self.admin_result(&what, 5, request.into(), &read)?;
-            if !(result.was_retried && result.error == ErrorCode::TopicAlreadyExists) {
+            if !(result.may_have_applied && result.error == ErrorCode::TopicAlreadyExists) {
                 result.check(&what)?;
             }
         }
