@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use broker::config::{BrokerConfig, merge};
 use broker::http_server::AllowedHosts;
 use parking_lot::Mutex;
@@ -309,9 +309,10 @@ fn probe(
 /// A starting broker accepts connections, but by design does not respond to them yet.
 fn explain_silence(error: anyhow::Error) -> anyhow::Error {
     match error.downcast_ref().map(std::io::Error::kind) {
-        Some(ErrorKind::TimedOut | ErrorKind::WouldBlock) => anyhow!(
-            "it serves clients once it has registered with the controller; after a crash, its \
-             previous session must expire first (broker.session.timeout.ms)"
+        Some(ErrorKind::TimedOut | ErrorKind::WouldBlock) => error.context(
+            "no response yet; a broker serves clients once it has registered, which needs a \
+             majority of the controllers and, if it crashed, the expiry of its previous session \
+             (broker.session.timeout.ms)",
         ),
         _ => error,
     }
