@@ -12,8 +12,14 @@ use testkit::real::Cluster;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn main() -> Result<()> {
-    let mut cluster =
-        Cluster::builder().preset(Preset::Fast).in_one_process().with_faults(true).start()?;
+    let mut cluster = Cluster::builder()
+        .preset(Preset::Fast)
+        // The preset's own timeouts are too short for a busy machine.
+        .set("broker.session.timeout.ms", 3000)
+        .set("replica.lag.time.max.ms", 4000)
+        .in_one_process()
+        .with_faults(true)
+        .start()?;
     cluster.perform(&Action::create_topic(
         "orders",
         &[&[1, 2, 3]],

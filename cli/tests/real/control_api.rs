@@ -10,7 +10,7 @@ use testkit::real::{free_port_range, free_ports};
 
 use crate::support::process::Process;
 use crate::support::topics::{connect_to_leader, produce};
-use crate::support::{BINARY, TIMEOUT, permit, retry, wait_for};
+use crate::support::{BINARY, TIMEOUT, load, permit, retry, wait_for};
 
 /// `highwater up` with the control API enabled.
 pub(super) struct Up {
@@ -20,15 +20,8 @@ pub(super) struct Up {
 }
 
 fn up(more: &[&str]) -> Up {
-    let mut arguments = Vec::new();
-    for setting in [
-        "replica.lag.time.max.ms=2000",
-        "replica.fetch.wait.max.ms=200",
-        "broker.session.timeout.ms=3000",
-        "broker.heartbeat.interval.ms=300",
-    ] {
-        arguments.extend(["--set", setting]);
-    }
+    let mut arguments = load::timeout_options();
+    arguments.push("--set=replica.fetch.wait.max.ms=200");
     arguments.extend(more);
     up_with(&arguments)
 }

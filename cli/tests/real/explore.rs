@@ -4,7 +4,7 @@
 use std::fs;
 
 use super::scenario_files::{Project, assert_contains};
-use crate::support::{permit, workspace_root};
+use crate::support::{load, permit, workspace_root};
 
 const PRODUCE: &str = r#""$0" produce --bootstrap-server "$KAFKA_BOOTSTRAP_SERVERS" --topic out"#;
 
@@ -13,8 +13,8 @@ const PRODUCE: &str = r#""$0" produce --bootstrap-server "$KAFKA_BOOTSTRAP_SERVE
 fn assert_cannot_search(options: &str, script: &str, expected: &[&str]) {
     let _permit = permit::heavy();
     let project = Project::new(&[("bad.yaml", "version: 1\ntitle: t\nsteps: [explode]\n")]);
-    let printed =
-        project.run(format!("explore --runs 1 --jobs 1 {options}").trim(), Some(script), 2);
+    let words = format!("explore --runs 1 --jobs 1 {}", load::timeout_options().join(" "));
+    let printed = project.run(format!("{words} {options}").trim(), Some(script), 2);
     assert_contains(&printed, expected);
     assert_eq!(project.read("findings/finding-1.yaml"), "");
 }

@@ -6,7 +6,7 @@ use testkit::model::{Action, Condition};
 use testkit::real::Cluster;
 
 use crate::support::model::{inject, partition_of, replica_on};
-use crate::support::{Presets, TIMEOUT, cluster, permit};
+use crate::support::{Presets, TIMEOUT, cluster, load, permit};
 
 const TOPIC: &str = "ledger";
 
@@ -14,7 +14,7 @@ fn proxied_cluster(brokers: i32) -> Cluster {
     cluster()
         .brokers(brokers)
         .with_faults(true)
-        .set("replica.lag.time.max.ms", 2000)
+        .set("replica.lag.time.max.ms", load::LAG_MS)
         .set("replica.fetch.wait.max.ms", 200)
         .fast_failover()
         .start()

@@ -57,12 +57,11 @@ steps:
 #[test]
 fn supervision_waits_for_the_tier_and_then_repairs_it() {
     let _permit = permit::shared();
+    let tier = "config: {remote.log.storage.system.enable: true, \
+        remote.log.manager.task.interval.ms: 50, ";
     let scenario = "version: 1
 title: t
-cluster:
-  brokers: 1
-  preset: fast
-  config: {remote.log.storage.system.enable: true, remote.log.manager.task.interval.ms: 50}
+cluster: CLUSTER
 topics: {in: , out: {config: {remote.storage.enable: true, local.retention.ms: 1}}}
 steps:
 - produce: {topic: out, values: [a]}
@@ -72,7 +71,8 @@ steps:
 - start-command
 - expect-output: {records: {out: [{ids: [a, b, c]}]}}
 ";
-    let project = Project::new(&[("a.yaml", scenario), ("clients", CLIENTS)]);
+    let scenario = scenario.replace("CLUSTER", &load::fast_yaml(1).replace("config: {", tier));
+    let project = Project::new(&[("a.yaml", &scenario), ("clients", CLIENTS)]);
     let printed = run(&project, RUN, &[("--service", "a=@get in g | put out")], 0);
     assert_contains(&printed, &["repair"]);
 }
@@ -247,6 +247,7 @@ fn a_search_runs_on_a_cluster_with_sasl_and_tls() {
     let script = r#"echo a | "$0" produce --bootstrap-server {bootstrap} --topic out --command-config login"#;
     let mut command = project.command("explore --runs 1 --jobs 1", None);
     command.args(settings.iter().flat_map(|setting| ["--set", setting]));
+    command.args(load::timeout_options());
     let output = command.args(["--", "sh", "-c", script, BINARY]).output().expect("highwater runs");
     let printed = text(&output.stdout) + &text(&output.stderr);
     assert_contains(&printed, &["writes 1 record to out", "No finding in 1 run"]);

@@ -8,7 +8,7 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 
 use crate::support::process::{Process, text};
-use crate::support::{BINARY, permit, wait_for, workspace_root};
+use crate::support::{BINARY, load, permit, wait_for, workspace_root};
 
 const PASSING: &str = "version: 1\ntitle: t\ncluster: {brokers: 1}\ntopics: {t: }\nsteps:\n";
 
@@ -69,7 +69,7 @@ fn acks_one_loss() -> String {
 }
 
 fn with_steps(steps: &str) -> String {
-    format!("{PASSING}{steps}\n")
+    PASSING.replace("{brokers: 1}", &load::fast_yaml(1)) + steps + "\n"
 }
 
 #[track_caller]
@@ -85,7 +85,9 @@ pub(super) fn assert_contains(printed: &str, expected: &[&str]) {
 fn acks_one_loss_passes_on_real_processes() {
     let _permit = permit::shared();
     let project = Project::new(&[("a.yaml", &acks_one_loss())]);
-    let printed = project.run("scenario run a.yaml --real --history h.jsonl", None, 0);
+    let timeouts = load::timeout_options().join(" ");
+    let words = format!("scenario run a.yaml --real --history h.jsonl {timeouts}");
+    let printed = project.run(&words, None, 0);
     assert_contains(&printed, &["a (real): An isolated leader", "result: PASSED"]);
     project.run("check --history h.jsonl", None, 0);
 }

@@ -2,8 +2,8 @@
 
 use serde_json::Value;
 
-use crate::support::permit;
 use crate::support::process::{highwater, text};
+use crate::support::{load, permit};
 
 #[test]
 fn scenario_list_prints_every_scenario_with_its_rules_and_title() {
@@ -73,7 +73,8 @@ fn scenario_run_real_uses_child_processes() {
     let _permit = permit::shared();
     let file = tempfile::NamedTempFile::new().expect("a file");
     let trace = file.path().to_str().expect("a path");
-    let output = highwater(&["scenario", "run", "C04", "--real", "--trace", trace]);
+    let words = vec!["scenario", "run", "C04", "--real", "--trace", trace];
+    let output = highwater(&[words, load::timeout_options()].concat());
     let transcript = text(&output.stdout);
     assert!(output.status.success(), "{transcript}{}", text(&output.stderr));
     for part in ["C04 (real)", "| become leader e0 at offset 0", "| leader e0 HW 0 LEO 0 {"] {
@@ -211,7 +212,7 @@ pub fn run_scenario_and_check_history(arguments: &[&str]) {
 #[test]
 fn a_scenario_on_real_processes_writes_a_valid_history() {
     let _permit = permit::shared();
-    run_scenario_and_check_history(&["H01", "--real"]);
+    run_scenario_and_check_history(&[vec!["H01", "--real"], load::timeout_options()].concat());
 }
 
 #[test]

@@ -11,6 +11,9 @@ use testkit::real::ClusterBuilder;
 /// The `broker.session.timeout.ms` of both sets of timeouts.
 pub const SESSION_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// The `replica.lag.time.max.ms` of a test that waits for an ISR to shrink.
+pub const LAG_MS: u64 = 4000;
+
 /// Replaces a dead broker or controller within seconds.
 const FAILOVER: [(&str, u64); 4] = [
     ("broker.session.timeout.ms", SESSION_TIMEOUT.as_millis() as u64),
@@ -22,16 +25,24 @@ const FAILOVER: [(&str, u64); 4] = [
 /// What a test sets in addition to the fast preset.
 pub fn fast_overrides() -> impl Iterator<Item = (&'static str, u64)> {
     FAILOVER.into_iter().chain([
-        ("replica.lag.time.max.ms", 4000),
+        ("replica.lag.time.max.ms", LAG_MS),
         ("group.consumer.session.timeout.ms", 10_000),
         ("group.share.session.timeout.ms", 10_000),
     ])
 }
 
+/// The failover timeouts and the lag as `--set` options, for a cluster with or without the preset.
+pub fn timeout_options() -> Vec<&'static str> {
+    set_options(FAILOVER.into_iter().chain([("replica.lag.time.max.ms", LAG_MS)]))
+}
+
 /// [`Presets::fast`] as options of `highwater up`.
 pub fn fast_options() -> Vec<&'static str> {
-    let settings = fast_overrides().map(|(key, value)| &*format!("--set={key}={value}").leak());
-    settings.chain(["--preset=fast"]).collect()
+    [set_options(fast_overrides()), vec!["--preset=fast"]].concat()
+}
+
+fn set_options(settings: impl Iterator<Item = (&'static str, u64)>) -> Vec<&'static str> {
+    settings.map(|(key, value)| &*format!("--set={key}={value}").leak()).collect()
 }
 
 /// [`Presets::fast`] as the `cluster` of a scenario file, on one line.

@@ -14,7 +14,7 @@ use testkit::client::Client;
 use testkit::real::free_port_range;
 
 use crate::support::process::Process;
-use crate::support::{BINARY, TIMEOUT, retry};
+use crate::support::{BINARY, TIMEOUT, load, retry};
 
 /// Up to three servers and three brokers, each numbered from 0, in one temporary directory.
 struct Setup {
@@ -53,9 +53,7 @@ impl Setup {
             "ZOOKEEPER_CLIENT_PORT={} ZOOKEEPER_DATA_DIR=zk{number} KAFKA_OPTS=-Dx=y {extra}",
             self.server(number).port
         );
-        let arguments = "serve --container --set broker.session.timeout.ms=2000 \
-            --set broker.heartbeat.interval.ms=200 --set controller.quorum.fetch.timeout.ms=1000";
-        Process::spawn(&mut self.command(arguments, &variables))
+        Process::spawn(self.command("serve --container", &variables).args(load::timeout_options()))
     }
 
     /// Starts a broker that connects to server 0, unless `extra` names others.
