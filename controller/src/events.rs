@@ -152,6 +152,7 @@ impl Change<'_> {
         let name = &resource.name;
         let label = match resource.kind {
             ConfigResourceType::Topic if self.after.topic_by_name(name).is_none() => return,
+            ConfigResourceType::Broker if *resource == crate::remote_writers::resource() => return,
             ConfigResourceType::Broker if name.is_empty() => "broker:default".to_owned(),
             kind => format!("{}:{name}", kind.to_string().to_lowercase()),
         };

@@ -8,6 +8,7 @@ use crate::PartitionImage;
 pub use crate::config::remote_storage::{check_local_retention, remote_dir_key};
 pub use crate::node::receipts::{RequestId, needs_request_id, on_attempt};
 pub use crate::node::timeouts::fire_on;
+pub use crate::remote_writers::RemoteWriters;
 #[cfg(feature = "host")]
 pub use crate::rpc::clock::RunningClock;
 use crate::stand_in::{JoinRequest, JoinResponse};

@@ -45,6 +45,7 @@ pub mod node;
 pub mod placement;
 pub mod quorum;
 pub mod records;
+mod remote_writers;
 #[cfg(feature = "host")]
 pub mod rpc;
 mod stalls;

@@ -16,7 +16,7 @@ use replication::epoch_cache::{EpochEntry, LeaderEpochCache};
 use crate::records::{Id, uuid_of};
 
 /// Far above the tags that Kafka assigns, which count up from 0.
-const TAG: u32 = 10_000;
+pub(crate) const TAG: u32 = 10_000;
 /// The number of most recent epochs in a report.
 const MAX_EPOCHS: usize = 8;
 

@@ -80,6 +80,10 @@ pub enum HistoricalBug {
     /// Clears the ELR and the last known leader when `min.insync.replicas` changes, as Kafka 4.4.0
     /// does (C06).
     MinIsrChangeStrandsPartition,
+    /// Starts a tiered log at its first local segment if its leader epochs are lost (R07).
+    TieredLogStartInferred,
+    /// Takes a remote segment with equal leader epochs for a copy, whoever wrote it (R03).
+    RemoteEpochsTrusted,
 }
 
 /// The name, origin and effect of a bug.
@@ -130,6 +134,8 @@ impl HistoricalBug {
         HistoricalBug::ReassignmentDropsEligible,
         HistoricalBug::StaleMinIsrShrink,
         HistoricalBug::MinIsrChangeStrandsPartition,
+        HistoricalBug::TieredLogStartInferred,
+        HistoricalBug::RemoteEpochsTrusted,
     ];
 
     /// Finds a bug by its current or released name.
@@ -300,6 +306,16 @@ impl HistoricalBug {
                 "min-isr-change-strands-partition",
                 "Kafka 4.4.0, C06",
                 "a change of min.insync.replicas leaves an offline partition without candidates",
+            ),
+            HistoricalBug::TieredLogStartInferred => description(
+                "tiered-log-start-inferred",
+                "Highwater 0.4.0",
+                "a replica that loses its leader epoch checkpoint drops the records in the tier",
+            ),
+            HistoricalBug::RemoteEpochsTrusted => description(
+                "remote-epochs-trusted",
+                "Highwater 0.4.0",
+                "a cluster that is restored from a backup serves the remote segments of the lost run",
             ),
         }
     }

@@ -13,12 +13,15 @@
 //! | `cleaner-offset-checkpoint` | log dir | `topic partition offset` |
 //!
 //! `meta.properties`, `partition.metadata` and `.kafka_cleanshutdown` have their own formats.
+//! `remote-log-checkpoint` and a remote segment's `manifest` are JSON, after its CRC-32C in hexadecimal.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use protocol::{BrokerEpoch, LeaderEpoch, NodeId, Offset, TopicId, TopicPartition, Uuid};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::error::{IoContext, LogError, Result};
@@ -35,6 +38,8 @@ pub const CLEANER_OFFSETS: &str = "cleaner-offset-checkpoint";
 pub const LEADER_EPOCHS: &str = "leader-epoch-checkpoint";
 /// Name of a partition's file with its [`crate::Log::removal_offset`].
 pub(crate) const REMOVAL_OFFSET: &str = "removal-offset-checkpoint";
+/// Name of a tiered partition's file with its [`crate::internal::Prefix`].
+pub(crate) const REMOTE_LOG: &str = "remote-log-checkpoint";
 /// Name of a partition's file with its topic's id.
 pub const PARTITION_METADATA: &str = "partition.metadata";
 /// Name of the file that identifies a log directory's cluster and node.
@@ -95,6 +100,29 @@ pub(crate) fn read_text<D: Disk>(disk: &D, path: &Path) -> Result<Option<String>
         Ok(text) => Ok(Some(text)),
         Err(_) => Err(malformed(path, 0, "not UTF-8")),
     }
+}
+
+/// Durably replaces `dir/name` by `value` and its checksum.
+pub(crate) fn write_json(
+    disk: &impl Disk,
+    dir: &Path,
+    name: &str,
+    value: &impl Serialize,
+) -> Result<()> {
+    let json = serde_json::to_string(value).map_err(io::Error::other).at("write to", dir)?;
+    let text = format!("{:08x} {json}", crc32c::crc32c(json.as_bytes()));
+    write_atomically(disk, dir, name, text.as_bytes())
+}
+
+/// Reads a file of [`write_json`], or returns `None` if it is missing or damaged.
+pub(crate) fn read_json<T: DeserializeOwned>(disk: &impl Disk, path: &Path) -> Result<Option<T>> {
+    let text = match read_text(disk, path) {
+        Err(LogError::CorruptFile { .. }) => String::new(),
+        read => read?.unwrap_or_default(),
+    };
+    let (checksum, json) = text.split_once(' ').unwrap_or_default();
+    let is_intact = u32::from_str_radix(checksum, 16) == Ok(crc32c::crc32c(json.as_bytes()));
+    Ok(serde_json::from_str(json).ok().filter(|_| is_intact))
 }
 
 fn malformed(path: &Path, line: usize, reason: &str) -> LogError {
@@ -174,6 +202,11 @@ pub fn write_offsets<D: Disk>(
 /// [`LogError::CorruptFile`] if the file is malformed.
 pub fn read_leader_epochs<D: Disk>(disk: &D, dir: &Path) -> Result<Vec<(LeaderEpoch, Offset)>> {
     read_epoch_offsets(disk, dir, LEADER_EPOCHS)
+}
+
+/// Whether the leader epoch checkpoint ends within a line, whose offset may then lack digits.
+pub(crate) fn are_epochs_torn(disk: &impl Disk, dir: &Path) -> Result<bool> {
+    Ok(read_text(disk, &dir.join(LEADER_EPOCHS))?.is_some_and(|text| !text.ends_with('\n')))
 }
 
 pub(crate) fn read_epoch_offsets<D: Disk>(

@@ -15,12 +15,13 @@ use crate::file_cache::FileCache;
 
 /// Any [`Disk`], behind a shared pointer.
 #[derive(Clone, Debug)]
-pub struct DynDisk(Arc<dyn ErasedDisk>, Option<Arc<FileCache>>, Durability);
+pub struct DynDisk(Arc<dyn ErasedDisk>, Option<Arc<FileCache>>, Mode);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Durability {
+enum Mode {
     Durable,
     Temporary,
+    ReadOnly,
 }
 
 /// An open file of a [`DynDisk`].
@@ -32,7 +33,7 @@ impl DynDisk {
     pub fn new(disk: impl Disk) -> Self {
         match (&disk as &dyn Any).downcast_ref::<Self>() {
             Some(erased) => erased.clone(),
-            None => Self(Arc::new(disk), None, Durability::Durable),
+            None => Self(Arc::new(disk), None, Mode::Durable),
         }
     }
 
@@ -43,13 +44,22 @@ impl DynDisk {
     }
 
     pub(crate) fn into_temporary(self) -> Self {
-        Self(self.0, self.1, Durability::Temporary)
+        Self(self.0, self.1, Mode::Temporary)
+    }
+
+    /// Opens files for reading only, and fails where a log would replace a damaged one.
+    pub(crate) fn into_read_only(self) -> Self {
+        Self(self.0, self.1, Mode::ReadOnly)
+    }
+
+    pub(crate) fn is_read_only(&self) -> bool {
+        self.2 == Mode::ReadOnly
     }
 
     /// Whether a sync is followed by a check of what was closed unsynced; see `file_sync.rs`. Every
     /// real node has a cache.
     pub(crate) fn reads_back(&self) -> bool {
-        self.1.is_some() && self.2 == Durability::Durable
+        self.1.is_some() && self.2 == Mode::Durable
     }
 
     pub(crate) fn cache(&self) -> Option<&FileCache> {
@@ -151,6 +161,11 @@ impl Disk for DynDisk {
     type File = DynFile;
 
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<DynFile> {
+        let mode = match mode {
+            _ if !self.is_read_only() => mode,
+            OpenMode::Read | OpenMode::ReadWrite => OpenMode::Read,
+            _ => return Err(io::Error::other("the file is missing or corrupt")),
+        };
         self.with_descriptor(|| self.0.open(path, mode))
     }
 

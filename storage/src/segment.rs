@@ -74,6 +74,8 @@ pub(crate) struct Segment {
     pub(crate) recent: RecentBatches,
     /// Wall-clock time of creation or opening, used for `segment.ms` if batches have no timestamps.
     pub(crate) created_ms: i64,
+    /// The same, or the time of the last append if there has been one.
+    pub(crate) modified_ms: i64,
     /// The log file and indexes are durable and final.
     pub(crate) synced: bool,
     pub(crate) unsynced: Unsynced,
@@ -148,6 +150,7 @@ impl Segment {
             first_timestamp_ms: None,
             recent: RecentBatches::default(),
             created_ms: now_ms,
+            modified_ms: now_ms,
             synced: false,
             unsynced: Unsynced::default(),
             version: Arc::default(),
@@ -187,9 +190,9 @@ impl Segment {
         self.largest
     }
 
-    /// The timestamp used for retention: the largest one, or else the creation time.
+    /// The timestamp used for retention: the largest one, or else the modification time.
     pub(crate) fn retention_timestamp_ms(&self) -> i64 {
-        if self.largest.timestamp_ms >= 0 { self.largest.timestamp_ms } else { self.created_ms }
+        if self.largest.timestamp_ms >= 0 { self.largest.timestamp_ms } else { self.modified_ms }
     }
 
     pub(crate) fn path(&self, extension: &str) -> PathBuf {

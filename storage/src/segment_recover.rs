@@ -93,6 +93,7 @@ impl Segment {
             first_timestamp_ms: None,
             recent: Default::default(),
             created_ms: now_ms,
+            modified_ms: now_ms,
             synced: !needs_recovery,
             unsynced: Unsynced { position: size_bytes, ..Unsynced::default() },
             version: Arc::default(),

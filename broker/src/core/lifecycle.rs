@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use controller::image::CASE_INSENSITIVE_FEATURE;
+use controller::internal::RemoteWriters;
 use controller::log_reports::{LogReport, LogReports, PartitionKey};
 use controller::state::default_features;
 use parking_lot::Mutex;
@@ -125,10 +126,12 @@ struct Inner {
     log_reports: BTreeMap<(TopicId, i32), LogReport>,
     /// The position in `log_reports` at which the next heartbeat starts.
     next_report: usize,
-    /// Whether an election is waiting for a report that has not been sent yet.
+    /// Whether an election or a copy is waiting for a report that has not been sent yet.
     has_urgent_report: bool,
     /// Whether a log directory is on a volume that ignores case in file names.
     has_case_insensitive_dir: bool,
+    /// The latest writer id that the broker needs for the remote tier (R03).
+    remote_writer: Option<i64>,
     /// Tagged fields for each registration. They carry the join of a ZooKeeper stand-in.
     registration_fields: Vec<UnknownTaggedField>,
 }
@@ -159,6 +162,7 @@ impl BrokerLifecycle {
             log_reports: BTreeMap::new(),
             next_report: 0,
             has_case_insensitive_dir: false,
+            remote_writer: None,
             registration_fields: Vec::new(),
             has_urgent_report: false,
         };
@@ -321,7 +325,16 @@ impl BrokerLifecycle {
             ..BrokerHeartbeatRequest::default()
         };
         inner.next_reports().attach_to(&mut heartbeat);
+        heartbeat
+            .unknown_tagged_fields
+            .extend(inner.remote_writer.map(RemoteWriters::heartbeat_field));
         RequestBody::BrokerHeartbeat(heartbeat)
+    }
+
+    /// Makes the heartbeats request a writer id for the remote tier, the first of them at once.
+    pub(super) fn request_remote_writer(&self, writer: i64) {
+        let mut inner = self.inner.lock();
+        inner.has_urgent_report |= inner.remote_writer.replace(writer) != Some(writer);
     }
 
     /// Makes the registration report a case-insensitive volume. Call this before the first tick.

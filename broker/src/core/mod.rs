@@ -370,6 +370,11 @@ impl Broker {
         let next = next.min(self.producer_expiry.on_tick(&self.replicas, self.host.clock.now()));
         self.log_reporter.on_tick();
         self.lifecycle.on_dirs_offline(self.replicas.logs().offline_dirs());
+        if let Some(writer) =
+            self.replicas.remote.as_ref().and_then(|remote| remote.wanted_writer())
+        {
+            self.lifecycle.request_remote_writer(writer);
+        }
         let lifecycle = self.lifecycle.on_tick(self.host.clock.now());
         let wanted =
             lifecycle.into_iter().chain(self.groups.on_tick()).chain(self.transactions.on_tick());

@@ -79,14 +79,17 @@ impl<'a> SettingsReader<'a> {
         let value = |key: &str| self.layers.topic_value(key, configs);
         let is_set = |key: &str| value(key).and_then(|value| value.as_bool()) == Some(true);
         let number = |key: &str| value(key).and_then(|value| value.as_i64()).unwrap_or(-1);
-        let local = |key: &str| match number(&format!("local.{key}")) {
-            -2 => number(key),
-            limit => limit,
-        };
         let policies = value("cleanup.policy");
         let policies = policies.as_ref().and_then(|value| value.as_list()).unwrap_or_default();
         let total =
             |key: &str| if policies.iter().any(|it| it == "delete") { number(key) } else { -1 };
+        // Records expire only after they have left the local log, so its limit is never the higher.
+        let local = |key: &str| match number(&format!("local.{key}")) {
+            -2 => number(key),
+            limit => {
+                [limit, total(key)].into_iter().filter(|limit| *limit >= 0).min().unwrap_or(-1)
+            }
+        };
         let is_enabled = is_set("remote.storage.enable") && !is_internal_in(self.image, topic);
         TierSettings {
             is_enabled,

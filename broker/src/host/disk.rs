@@ -78,8 +78,8 @@ pub(super) fn start(
         let gated = Gate::current().map(|gate| DynDisk::new(Gated { inner: disk.clone(), gate }));
         set_remote_disk(core, gated.unwrap_or(disk));
         let lanes: [Arc<Notify>; 2] = Default::default();
-        let tasks: Job = |replicas| replicas.on_remote_tick(Lane::Tasks);
-        let reads: Job = |replicas| replicas.on_remote_tick(Lane::Reads);
+        let tasks: Job = |replicas| replicas.remote.as_ref()?.on_tick(replicas, Lane::Tasks);
+        let reads: Job = |replicas| replicas.remote.as_ref()?.on_tick(replicas, Lane::Reads);
         jobs.push(spawn("the remote log tasks", tasks, lanes[Lane::Tasks as usize].clone()));
         for _ in 0..remote.reader_threads.min(MAX_READER_THREADS) {
             jobs.push(spawn("a remote log reader", reads, lanes[Lane::Reads as usize].clone()));

@@ -59,6 +59,10 @@ fn assert_consumed(address: &str, lines: &str) {
     assert!(consumed == lines, "consumed {} records", consumed.lines().count());
 }
 
+fn count_directories(dir: &Path) -> usize {
+    dir.read_dir().unwrap().filter(|entry| entry.as_ref().unwrap().path().is_dir()).count()
+}
+
 #[test]
 fn up_provides_a_store_that_survives_a_restart() {
     let _permit = permit::shared();
@@ -73,7 +77,7 @@ fn up_provides_a_store_that_survives_a_restart() {
     assert_consumed(&address, &lines);
     assert!(!up.stderr().contains("WARN"), "{}", up.stderr());
     up.interrupt();
-    assert_eq!(data.path().join("remote-storage").read_dir().unwrap().count(), 1);
+    assert_eq!(count_directories(&data.path().join("remote-storage")), 1);
 
     let up = Process::up(&arguments);
     assert_consumed(&address, &lines);
@@ -168,7 +172,7 @@ fn variables_configure_the_store() {
     node.wait_for_output("node started");
     let lines = produce_to_the_tier(&address, &dir.path().join("data"));
     assert_consumed(&address, &lines);
-    assert_eq!(dir.path().join("tier").read_dir().unwrap().count(), 1);
+    assert_eq!(count_directories(&dir.path().join("tier")), 1);
     node.interrupt();
 }
 

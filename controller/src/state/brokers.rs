@@ -17,6 +17,7 @@ use replication::time::{Instant, Now};
 use super::ControllerState;
 use crate::log_reports::LogReports;
 use crate::records::{BrokerChange, Endpoint, FeatureRange, Id, RegisterBroker, UnregisterBroker};
+use crate::remote_writers::RemoteWriters;
 use crate::stand_in::JoinRequest;
 
 /// A broker's lifecycle state.
@@ -141,6 +142,9 @@ impl ControllerState {
         };
         self.sessions.touch(id, request.broker_epoch.into(), now.monotonic);
         self.on_log_reports(id, request, reports, now.monotonic);
+        if let Some(record) = RemoteWriters(&self.image).record_for(request) {
+            self.emit(record);
+        }
         let mut request = request.clone();
         request.want_fence |= self.has_no_dir_left(id, &request.offline_log_dirs);
         let current = self.broker_state(id);

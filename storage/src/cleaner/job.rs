@@ -42,7 +42,7 @@ pub(crate) struct Source {
     pub(crate) size_bytes: u64,
     /// Sizes of its offset index and its time index.
     pub(crate) index_bytes: [usize; 2],
-    pub(crate) created_ms: i64,
+    pub(crate) modified_ms: i64,
 }
 
 impl Source {
@@ -371,8 +371,8 @@ impl<D: Disk> Cleaning<D> {
         let count = self.group_len(&self.plan.sources[at..sources]);
         let first = &self.plan.sources[at];
         let (disk, dir) = (&self.plan.disk, &self.plan.dir);
-        let created_ms = self.plan.sources[at + count - 1].created_ms;
-        let segment = Segment::create_as(disk, dir, first.base_offset, created_ms, ".cleaned")?;
+        let modified_ms = self.plan.sources[at + count - 1].modified_ms;
+        let segment = Segment::create_as(disk, dir, first.base_offset, modified_ms, ".cleaned")?;
         self.next_offset = first.base_offset;
         self.phase = Phase::Copy(Box::new(Group {
             sources: at..at + count,

@@ -287,6 +287,7 @@ impl<D: Disk> Log<D> {
         let summaries: Vec<BatchSummary> = batches.iter().map(|batch| batch.summary).collect();
         let limits = self.index_limits();
         self.active_mut().append(parts, &summaries, limits)?;
+        self.active_mut().modified_ms = now.wall_clock_ms;
         let mut completed = Vec::new();
         for batch in batches.iter().filter_map(|batch| batch.producer.as_ref()) {
             if let Some(transaction) = self.producers.update(batch) {

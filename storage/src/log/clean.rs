@@ -171,7 +171,7 @@ impl<D: Disk> Log<D> {
                 version: Arc::downgrade(&segment.version),
                 size_bytes: segment.size_bytes(),
                 index_bytes: segment.index_bytes(),
-                created_ms: segment.created_ms,
+                modified_ms: segment.modified_ms,
             })
             .collect();
         let first = self.segments[0].base_offset();

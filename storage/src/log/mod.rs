@@ -18,6 +18,8 @@
 //! | `removal.rs` | the bound on removed tombstones and markers (T13) |
 //! | `replace.rs` | replacing the log with a new copy (T13) |
 //! | `tiered.rs` | the local log start offset, uploads and local retention (R01, R02) |
+//! | `prefix.rs` | what a tiered log keeps about its remote records (R07) |
+//! | `digest.rs` | comparing local records with their remote copy (R02) |
 //! | `remote_segment.rs` | reading one segment in the remote tier (R03) |
 //! | `recover_dir.rs` | leftover files and interrupted swaps |
 //! | `relocate.rs` | moving to another log directory |
@@ -27,11 +29,13 @@
 mod append;
 mod batch_slice;
 mod clean;
+mod digest;
 mod epoch_checkpoint;
 mod flush;
 mod flush_ticket;
 mod invariants;
 mod open;
+pub(crate) mod prefix;
 mod producers;
 mod read;
 mod recover_dir;
@@ -65,20 +69,22 @@ use crate::segment::{IndexLimits, Segment};
 pub use append::{AppendInfo, BatchTimestamp, LeaderAppend, LeaderAppendOptions};
 pub use batch_slice::BatchSlice;
 pub use clean::{Cleanable, Swap};
+pub use digest::Digest;
 pub use flush::FlushScope;
 pub use flush_ticket::FlushTicket;
 pub(crate) use flush_ticket::Volume;
 pub use open::{OpenLog, complete_epochs};
+pub use prefix::Prefix;
 pub use read::FetchDataInfo;
 pub(crate) use relocate::sync_parent;
 pub use relocate::{LogMove, MoveProgress};
-pub(crate) use remote_segment::RemoteSegment;
+pub(crate) use remote_segment::{MANIFEST, RemoteSegment};
 pub use removal::AdoptedRemoval;
 pub(crate) use removal::Removal;
 pub(crate) use repair::ACCESS_INTERRUPTED;
 pub use repair::Repair;
 pub use retention::remove_partition_dir;
-pub use tiered::{Prefix, Retention, Upload};
+pub use tiered::{Retention, Upload};
 pub use timestamps::TimestampAndOffset;
 
 /// One partition's log.
@@ -105,6 +111,10 @@ pub struct Log<D: Disk = DynDisk> {
     log_start_offset: Offset,
     /// The offset of the `.tiered` marker, which is the first segment's base offset.
     tiered_below: Option<Offset>,
+    /// Whether the log has ever been tiered, so that its first segment does not imply its start.
+    is_tiered: bool,
+    /// The entry in `log-start-offset-checkpoint` when the log was opened.
+    checkpointed_start: Offset,
     recovery_point: Offset,
     epochs: LeaderEpochCache,
     producers: ProducerStateManager,
@@ -155,6 +165,8 @@ impl<D: Disk> Log<D> {
             segments: self.segments,
             log_start_offset: self.log_start_offset,
             tiered_below: self.tiered_below,
+            is_tiered: self.is_tiered,
+            checkpointed_start: self.checkpointed_start,
             recovery_point: self.recovery_point,
             epochs: self.epochs,
             producers: self.producers,
@@ -250,7 +262,7 @@ impl<D: Disk> Log<D> {
     /// implies it.
     pub fn checkpointed_log_start(&self) -> Option<Offset> {
         let start = self.log_start_offset;
-        let implied = self.tiered_below.map_or(self.segments[0].base_offset(), |_| Offset::ZERO);
+        let implied = if self.is_tiered { Offset::ZERO } else { self.segments[0].base_offset() };
         (start > implied).then_some(start)
     }
 

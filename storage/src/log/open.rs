@@ -3,7 +3,8 @@
 //! After a clean shutdown the files are trusted. Otherwise every segment that extends past the
 //! recovery point is validated. The log is truncated at the first invalid batch, later segments are
 //! deleted, indexes are rebuilt, and the epoch cache and producer state are reconciled with the
-//! remaining batches (T12).
+//! remaining batches (T12). A tiered log is always validated in full, because the tier would spread the
+//! damage of its files (R07).
 
 use std::marker::PhantomData;
 use std::path::{Path, PathBuf};
@@ -16,8 +17,8 @@ use replication::time::Now;
 
 use super::epoch_checkpoint::EpochCheckpoint;
 use super::flush::PendingSync;
-use super::recover_dir::recover_dir;
-use super::{Log, epoch_entries};
+use super::recover_dir::{DirContents, recover_dir};
+use super::{Log, Prefix, epoch_entries};
 use crate::batches;
 use crate::checkpoint;
 use crate::config::LogConfig;
@@ -88,6 +89,8 @@ impl<D: Disk> Log<D> {
             segments: Vec::with_capacity(1),
             log_start_offset: open.log_start_offset,
             tiered_below: None,
+            is_tiered: false,
+            checkpointed_start: open.log_start_offset,
             recovery_point: open.recovery_point,
             producers,
             high_watermark: open.high_watermark,
@@ -115,27 +118,18 @@ impl<D: Disk> Log<D> {
     /// # Errors
     /// Returns an error on storage failure.
     pub fn open(open: OpenLog<'_, D>, now: Now) -> Result<Log<D>> {
-        let clean_shutdown = open.clean_shutdown;
+        let mut clean_shutdown = open.clean_shutdown;
         let mut log = Log::unloaded(open);
         let disk = &log.disk.clone();
         let is_new = ensure_dir(disk, &log.dir)?;
+        let mut stored_offset = None;
         if is_new {
             let start = log.log_start_offset;
             log.segments.push(Segment::create_first(disk, &log.dir, start, now.wall_clock_ms)?);
         } else {
             let found = recover_dir(disk, &log.dir)?;
-            let epochs = checkpoint::read_leader_epochs(disk, &log.dir)?;
-            log.epochs = LeaderEpochCache::from_entries(epoch_entries(epochs.clone()));
-            log.epoch_checkpoint = EpochCheckpoint::new(epochs);
-            log.removal = super::Removal::read(disk, &log.dir)?;
-            log.topic_id = checkpoint::read_topic_id(disk, &log.dir)?;
-            log.was_empty = found.snapshots.is_empty();
-            log.snapshots = found.snapshots.into_iter().collect();
-            if found.is_replaced {
-                log.recovery_point = Offset(i64::MAX);
-            }
-            let bases = log.load_markers(found.markers, found.segments)?;
-            log.load_segments(bases, clean_shutdown, now)?;
+            clean_shutdown &= !found.is_tiered;
+            stored_offset = log.load_files(found, clean_shutdown, now)?;
         }
         log.reconcile_offsets(clean_shutdown, now)?;
         let end = log.log_end_offset();
@@ -148,6 +142,10 @@ impl<D: Disk> Log<D> {
         }
         if !log.epochs.is_empty() {
             complete_epochs(&mut log)?;
+        }
+        let first = Some(log.segments[0].base_offset());
+        if log.is_tiered && (stored_offset != first || log.tiered_below != first) {
+            log.store_prefix(now)?;
         }
         if !log.epoch_checkpoint.is_recoverable(&log.epochs, log.recovery_point) {
             log.write_epochs_below(end)?;
@@ -171,6 +169,45 @@ impl<D: Disk> Log<D> {
         Ok(log)
     }
 
+    /// Returns the offset in `remote-log-checkpoint`, if that is intact.
+    fn load_files(&mut self, found: DirContents, clean: bool, now: Now) -> Result<Option<Offset>> {
+        let (disk, dir) = (&self.disk, &self.dir);
+        let epochs = match checkpoint::read_leader_epochs(disk, dir) {
+            Err(LogError::CorruptFile { .. }) if found.is_tiered => Vec::new(),
+            Ok(_) if found.is_tiered && checkpoint::are_epochs_torn(disk, dir)? => Vec::new(),
+            read => read?,
+        };
+        let stored: Option<Prefix> = match found.is_tiered {
+            true => checkpoint::read_json(disk, &dir.join(checkpoint::REMOTE_LOG))?,
+            false => None,
+        };
+        let stored_offset = stored.as_ref().map(Prefix::offset);
+        self.epochs = LeaderEpochCache::from_entries(epoch_entries(epochs.clone()));
+        self.epoch_checkpoint = EpochCheckpoint::new(epochs);
+        self.removal = super::Removal::read(disk, dir)?;
+        self.topic_id = checkpoint::read_topic_id(disk, dir)?;
+        self.was_empty = found.snapshots.is_empty();
+        self.snapshots = found.snapshots.into_iter().collect();
+        self.is_tiered = found.is_tiered;
+        if found.is_replaced {
+            self.recovery_point = Offset(i64::MAX);
+        }
+        let mut bases = found.segments;
+        if let Some(expected) = stored_offset.or(found.markers.last().copied())
+            && bases.first().is_none_or(|first| *first > expected)
+        {
+            tracing::warn!(dir = %dir.display(), "the local segment at offset {expected} is missing");
+            if bases.is_empty() {
+                bases.push(Segment::create(disk, dir, expected, now.wall_clock_ms)?.base_offset());
+            }
+        }
+        let bases = self.load_markers(found.markers, bases)?;
+        let first = bases.first().copied().unwrap_or_default();
+        self.load_prefix(stored.as_ref(), first)?;
+        self.drop_partial_prefix(stored_offset, first)?;
+        self.load_segments(bases, clean, now).map(|()| stored_offset)
+    }
+
     fn load_segments(&mut self, bases: Vec<Offset>, clean: bool, now: Now) -> Result<()> {
         let mut recover = Vec::with_capacity(bases.len());
         for base in &bases {
@@ -182,10 +219,9 @@ impl<D: Disk> Log<D> {
         for (segment, next) in self.segments.iter_mut().zip(bases.iter().skip(1)) {
             segment.set_next_offset(*next);
         }
-        let first = bases.first().copied().unwrap_or(Offset::ZERO);
-        // The epochs show how far the remote part of the log reaches back.
-        let remote_start = self.tiered_below.and(self.epochs.earliest()).map(|it| it.start_offset);
-        self.log_start_offset = self.log_start_offset.max(remote_start.unwrap_or(first).min(first));
+        if self.is_tiered {
+            recover[self.segment_at(self.log_start_offset)..].fill(true);
+        }
         if !clean && !bases.is_empty() {
             // Start with the segment that contains the last flushed batch. A flush skips the active
             // segment's indexes, even if that segment rolls immediately afterwards.
@@ -196,12 +232,27 @@ impl<D: Disk> Log<D> {
         let mut at = 0;
         while at < self.segments.len() {
             if recover[at] && !self.recover_segment(at, &mut state, now)? {
+                self.keep_as_strays(at + 1, now)?;
                 self.delete_segments(at + 1..self.segments.len(), now)?;
             }
             at += 1;
         }
         if let Some(last) = self.segments.last_mut() {
             last.load_tail()?;
+        }
+        Ok(())
+    }
+
+    /// Keeps the segments that follow a damaged one as `.stray` files, if the log is
+    /// tiered. No other replica may have their records.
+    fn keep_as_strays(&self, from: usize, now: Now) -> Result<()> {
+        for segment in &self.segments[from..] {
+            if self.is_tiered && segment.size_bytes() > 0 {
+                let extension = format!("log.{}.stray", now.wall_clock_ms);
+                let (path, stray) = (segment.path(files::LOG), segment.path(&extension));
+                tracing::warn!(path = %stray.display(), "setting aside a segment after a gap");
+                self.disk.rename(&path, &stray).at("rename", &path)?;
+            }
         }
         Ok(())
     }

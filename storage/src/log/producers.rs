@@ -115,8 +115,9 @@ impl<D: Disk> Log<D> {
     ) -> Result<Option<(Offset, Vec<ProducerStateEntry>)>> {
         let first = self.segments[0].base_offset().min(end);
         let removed_below = self.removal.map_or(Offset::ZERO, |removal| removal.offset);
-        let candidates: Vec<Offset> = self.snapshots.range(first..=end).rev().copied().collect();
-        for offset in candidates {
+        let mut below = end.next();
+        while let Some(&offset) = self.snapshots.range(first..below).next_back() {
+            below = offset;
             let path = snapshot_path(&self.dir, offset);
             match read_snapshot(&self.disk, &path)? {
                 // Its transaction would stay open if compaction has removed the marker (T13).
@@ -126,6 +127,9 @@ impl<D: Disk> Log<D> {
                             .iter()
                             .any(|entry| entry.current_transaction_first_offset.is_some()) => {}
                 Ok(entries) => return Ok(Some((offset, entries))),
+                Err(reason) if self.disk.is_read_only() => {
+                    return Err(LogError::CorruptFile { path, position: 0, reason });
+                }
                 Err(reason) => {
                     tracing::warn!(path = %path.display(), reason, "deleting corrupt producer snapshot");
                     remove_if_exists(&self.disk, &path)?;
@@ -158,7 +162,7 @@ fn replay_batch(
 }
 
 /// Reads a snapshot. The inner error describes a missing or corrupt file.
-fn read_snapshot(
+pub(super) fn read_snapshot(
     disk: &DynDisk,
     path: &Path,
 ) -> Result<std::result::Result<Vec<ProducerStateEntry>, String>> {

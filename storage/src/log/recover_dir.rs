@@ -34,12 +34,15 @@ pub(super) struct DirContents {
     pub(super) snapshots: Vec<Offset>,
     /// The offsets of `.tiered` markers.
     pub(super) markers: Vec<Offset>,
+    /// Whether there is a marker or a `remote-log-checkpoint`.
+    pub(super) is_tiered: bool,
     /// Whether a new copy, which is durable, has just replaced the log.
     pub(super) is_replaced: bool,
 }
 
 /// Segment file extensions, log file first.
-const SEGMENT_FILES: [&str; 4] = [files::LOG, files::INDEX, files::TIME_INDEX, files::TXN_INDEX];
+pub(super) const SEGMENT_FILES: [&str; 4] =
+    [files::LOG, files::INDEX, files::TIME_INDEX, files::TXN_INDEX];
 
 /// Cleans up the directory and lists its segments and snapshots.
 pub(super) fn recover_dir(disk: &DynDisk, dir: &Path) -> Result<DirContents> {
@@ -59,6 +62,9 @@ pub(super) fn recover_dir(disk: &DynDisk, dir: &Path) -> Result<DirContents> {
             contents.snapshots.push(offset);
         } else if let Some(offset) = files::parse_file_name(name, files::TIERED) {
             contents.markers.push(offset);
+            contents.is_tiered = true;
+        } else if name == crate::checkpoint::REMOTE_LOG {
+            contents.is_tiered = true;
         } else {
             for index in [files::INDEX, files::TIME_INDEX, files::TXN_INDEX] {
                 indexes

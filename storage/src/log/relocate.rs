@@ -21,6 +21,7 @@ use std::path::{Path, PathBuf};
 use protocol::{LeaderEpoch, Offset, TopicPartition};
 
 use super::{Log, remove_partition_dir};
+use crate::checkpoint::REMOTE_LOG;
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, LogError, Result};
@@ -314,6 +315,11 @@ impl<D: Disk> Log<D> {
         if self.move_progress(copy).copied_bytes != self.size_bytes() {
             let reason = "a segment file is shorter than its batches".into();
             return Err(LogError::CorruptFile { path: self.dir.clone(), position: 0, reason });
+        }
+        if self.is_tiered {
+            let stored = checkpoint::read_text(&self.disk, &self.dir.join(REMOTE_LOG))?;
+            let text = stored.unwrap_or_default();
+            checkpoint::write_atomically(&self.disk, &copy.future, REMOTE_LOG, text.as_bytes())?;
         }
         self.disk.rename(&self.dir, &copy.moved.path).at("rename", &self.dir)?;
         for segment in &mut self.segments {

@@ -33,7 +33,10 @@ impl<D: Disk> Log<D> {
     /// Returns an error on storage failure.
     pub fn delete_old_segments(&mut self, high_watermark: Offset, now: Now) -> Result<usize> {
         self.check_not_interrupted()?;
-        let limit = |value: i64| if self.config.delete { value } else { -1 };
+        // Records that are only in the remote tier must expire first (R06).
+        let has_remote = self.is_tiered && self.log_start_offset < self.local_log_start_offset();
+        let applies = self.config.delete && !has_remote;
+        let limit = |value: i64| if applies { value } else { -1 };
         let (ms, bytes) = (limit(self.config.retention_ms), limit(self.config.retention_bytes));
         let expired = self.count_expired(Retention { ms, bytes }, high_watermark, now);
         if expired == 0 {
@@ -43,11 +46,17 @@ impl<D: Disk> Log<D> {
             // A log always needs an active segment, so roll before deleting the current one.
             self.roll(now)?;
         }
-        self.delete_segments(0..expired, now)?;
+        let first = self.segments[expired].base_offset();
+        if self.is_tiered {
+            let mut prefix = self.prefix(first, now)?;
+            prefix.log_start_offset = first.get();
+            prefix.write(&self.disk, &self.dir)?;
+            self.delete_prefix(&prefix, now)?;
+        } else {
+            self.delete_segments(0..expired, now)?;
+        }
         self.assert_kept_uncommitted(high_watermark);
-        let first = self.segments[0].base_offset();
         self.increment_log_start(first)?;
-        self.remove_marker()?;
         self.remove_snapshots(|offset| offset < first)?;
         Ok(expired)
     }

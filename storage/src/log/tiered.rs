@@ -1,8 +1,8 @@
 //! A log whose oldest records are only in the remote tier (R01, R02).
 //!
 //! Its log start offset is below its first segment, and its epoch cache still covers the whole log.
-//! An empty file `<base offset>.tiered` names that segment. Without the file, the missing records would
-//! look like the work of retention. Creating it commits the deletion of the earlier segments.
+//! An empty file `<base offset>.tiered` names that segment. Creating it commits the deletion of the
+//! earlier segments.
 //!
 //! A remote segment is such a log too, with one segment. So is the empty log with which a follower
 //! starts from the tier.
@@ -11,17 +11,18 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
-use protocol::{FileRegion, LeaderEpoch, Offset, TopicPartition};
+use protocol::{FileRegion, Offset, TopicPartition};
 use replication::time::Now;
 
-use super::{Log, OpenLog, remove_partition_dir};
+use super::recover_dir::SEGMENT_FILES;
+use super::{Log, OpenLog, Prefix, remove_partition_dir};
 use crate::checkpoint;
 use crate::config::LogConfig;
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::dyn_disk::{DynDisk, DynFile};
 use crate::error::{IoContext, LogError, Result};
 use crate::files;
-use crate::segment::remove_if_exists;
+use crate::segment::{Segment, remove_if_exists};
 use crate::slice::LogSlice;
 
 const COPY_BYTES: usize = 1 << 20;
@@ -56,33 +57,7 @@ impl Retention {
     }
 }
 
-/// What a log needs to know about the records below an offset in order to continue without them.
-#[derive(Clone, Debug)]
-pub struct Prefix {
-    pub(crate) offset: Offset,
-    epochs: Vec<(LeaderEpoch, Offset)>,
-    pub(crate) producer_snapshot: Vec<u8>,
-}
-
 impl Prefix {
-    /// The offset of the first record after the prefix.
-    pub fn offset(&self) -> Offset {
-        self.offset
-    }
-
-    /// Durably makes this offset the local log start of the log in `dir`.
-    ///
-    /// # Errors
-    /// Returns an error on storage failure.
-    pub fn write(&self, disk: &DynDisk, dir: &Path) -> Result<()> {
-        let snapshot = files::file_name(self.offset, files::SNAPSHOT);
-        checkpoint::write_atomically(disk, dir, &snapshot, &self.producer_snapshot)?;
-        let marker = marker_path(dir, self.offset);
-        disk.open(&marker, OpenMode::Create).at("create", &marker)?;
-        // The caller keeps its segments after a failure, and may yet truncate them.
-        disk.sync_dir(dir).at("sync", dir).inspect_err(|_| drop(disk.remove_file(&marker)))
-    }
-
     /// Creates a log that continues with `batches`, in place of anything in its directory. Recovery
     /// validates them and builds their indexes.
     pub(crate) fn create_log(
@@ -94,8 +69,8 @@ impl Prefix {
         let (disk, dir) = (open.disk, &open.dir);
         remove_partition_dir(disk, dir)?;
         disk.create_dir_all(dir).at("create", dir)?;
-        checkpoint::write_leader_epochs(disk, dir, &self.epochs)?;
-        let path = dir.join(files::file_name(self.offset, files::LOG));
+        checkpoint::write_leader_epochs(disk, dir, &self.epochs())?;
+        let path = dir.join(files::file_name(self.offset(), files::LOG));
         let file = disk.open(&path, OpenMode::Truncate).at("create", &path)?;
         if let Some(batches) = batches {
             for at in (0..batches.len()).step_by(COPY_BYTES) {
@@ -105,7 +80,7 @@ impl Prefix {
         }
         file.sync_data().at("sync", &path)?;
         self.write(disk, dir)?;
-        Log::open(OpenLog { recovery_point: self.offset, ..open }, now)
+        Log::open(OpenLog { recovery_point: self.offset(), ..open }, now)
     }
 }
 
@@ -127,7 +102,7 @@ impl Upload {
         let open = OpenLog::at(disk, dir, (self.partition.clone(), self.config.clone()), Offset(0));
         let mut log = self.prefix.create_log(open, Some(&self.batches), now)?;
         if log.size_bytes() != self.batches.len() as u64 {
-            let (base, at) = (self.prefix.offset, log.log_end_offset());
+            let (base, at) = (self.prefix.offset(), log.log_end_offset());
             let reason = format!("the local segment at offset {base} is invalid from offset {at}");
             return Err(LogError::CorruptBatch(reason));
         }
@@ -138,7 +113,7 @@ impl Upload {
     }
 }
 
-fn marker_path(dir: &Path, offset: Offset) -> PathBuf {
+pub(super) fn marker_path(dir: &Path, offset: Offset) -> PathBuf {
     dir.join(files::file_name(offset, files::TIERED))
 }
 
@@ -159,7 +134,7 @@ impl<D: Disk> Log<D> {
             // A killed process may have left the marker unsynced.
             self.disk.sync_dir(&self.dir).at("sync", &self.dir)?;
             for base in bases.drain(..bases.partition_point(|base| *base < first)) {
-                for extension in [files::LOG, files::INDEX, files::TIME_INDEX, files::TXN_INDEX] {
+                for extension in SEGMENT_FILES {
                     let path = self.dir.join(files::file_name(base, extension));
                     remove_if_exists(&self.disk, &path)?;
                 }
@@ -177,12 +152,14 @@ impl<D: Disk> Log<D> {
         remove_if_exists(&self.disk, &marker_path(&self.dir, offset)).map(drop)
     }
 
-    /// The prefix below `offset`, which must be in the local log and committed.
-    pub(crate) fn prefix(&mut self, offset: Offset, now: Now) -> Result<Prefix> {
-        // Opening the new log drops the epochs that start beyond its end.
-        let epochs = self.epochs.entries().iter().map(|it| (it.epoch, it.start_offset)).collect();
-        let producer_snapshot = self.producers_at(offset, now)?.encode_snapshot();
-        Ok(Prefix { offset, epochs, producer_snapshot })
+    /// Deletes the segments of a prefix that has been written.
+    pub(super) fn delete_prefix(&mut self, prefix: &Prefix, now: Now) -> Result<()> {
+        let first = prefix.offset();
+        self.remove_marker()?;
+        (self.tiered_below, self.is_tiered) = (Some(first), true);
+        self.snapshots.insert(first);
+        self.delete_segments(0..self.segment_at(first), now)?;
+        self.remove_snapshots(|offset| offset < first)
     }
 
     /// The bytes of the batches from `offset` on.
@@ -200,7 +177,8 @@ impl<D: Disk> Log<D> {
 pub fn upload(log: &mut Log, offset: Offset, stable: Offset, now: Now) -> Result<Option<Upload>> {
     log.check_not_interrupted()?;
     let at = log.segment_at(offset);
-    let Some(end) = log.segment_base_offsets().nth(at + 1).filter(|end| *end <= stable) else {
+    let Some(end) = log.segments.get(at + 1).map(Segment::base_offset).filter(|end| *end <= stable)
+    else {
         return Ok(None);
     };
     let prefix = log.prefix(log.segments[at].base_offset(), now)?;
@@ -244,9 +222,5 @@ pub fn expire_local(
 /// # Errors
 /// Returns an error on storage failure.
 pub fn delete_local(log: &mut Log, prefix: &Prefix, now: Now) -> Result<()> {
-    log.remove_marker()?;
-    log.tiered_below = Some(prefix.offset);
-    log.snapshots.insert(prefix.offset);
-    log.delete_segments(0..log.segment_at(prefix.offset), now)?;
-    log.remove_snapshots(|offset| offset < prefix.offset)
+    log.delete_prefix(prefix, now)
 }

@@ -10,7 +10,7 @@ use protocol::Offset;
 use replication::bugs::{self, HistoricalBug};
 use replication::time::Now;
 
-use super::{FlushScope, Log, snapshot_path};
+use super::{FlushScope, Log, Prefix, snapshot_path};
 use crate::disk::Disk;
 use crate::error::{LogError, Result};
 use crate::segment::{Segment, remove_if_exists};
@@ -153,6 +153,9 @@ impl<D: Disk> Log<D> {
         log_start_offset: Option<Offset>,
         now: Now,
     ) -> Result<()> {
+        if self.is_tiered {
+            Prefix::empty(start).write_checkpoint(&self.disk, &self.dir)?;
+        }
         self.begin_truncation();
         let retired = self.segments.len();
         for at in 0..retired {

@@ -1,37 +1,54 @@
-//! The remote segments that belong to one replica's history (R03), and the reads and retention that
-//! span them.
-
-use std::sync::Arc;
+//! A range of one replica's log in the remote tier, and the reads that span its segments.
 
 use bytes::Bytes;
 use protocol::records::first_batch;
 use protocol::{LeaderEpoch, Offset};
 use replication::bugs::{self, HistoricalBug};
 use replication::time::Now;
-use replication::{EpochEntry, LeaderEpochCache, LogOffsetMetadata};
+use replication::{EpochEntry, LeaderEpochCache};
 
 use super::Listing;
-use crate::error::{IoContext, Result};
-use crate::log::{Log, Prefix, RemoteSegment, Retention, TimestampAndOffset};
+use super::RemoteError::{self, Damaged};
+use crate::error::Result;
+use crate::log::{Digest, Log, Prefix, RemoteSegment, TimestampAndOffset};
 use crate::txn_index::AbortedTransaction;
 
-/// The offsets `[from, to)` of a segment.
-#[derive(Debug)]
-struct Span {
-    segment: Arc<RemoteSegment>,
-    from: Offset,
-    to: Offset,
+/// The offsets `[from, to)` of a log, and what the tier has of them.
+#[derive(Clone, Copy, Debug)]
+pub struct Span<'a> {
+    pub(super) from: Offset,
+    pub(super) to: Offset,
+    pub(super) source: Source<'a>,
 }
 
-/// Whether the tier has all of a range of offsets.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Coverage {
-    /// It does.
-    Complete,
-    /// It has those from this offset on. A leader has deleted earlier ones (R05).
-    DeletedBelow(Offset),
-    /// It lacks this offset, which no leader has deleted.
-    Missing(Offset),
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Source<'a> {
+    Segment(&'a RemoteSegment),
+    /// A leader has deleted the records (R05).
+    Deleted,
+    /// They are lost, or have not been copied yet. `next` is the segment that follows them.
+    Missing {
+        next: Option<&'a RemoteSegment>,
+    },
+}
+
+impl Span<'_> {
+    pub(super) fn is_intact(&self) -> bool {
+        matches!(self.source, Source::Segment(segment) if !segment.is_damaged())
+    }
+
+    /// A bound on the timestamps of the records, if one is known.
+    pub(super) fn timestamp_ms(&self) -> Option<i64> {
+        match self.source {
+            Source::Segment(segment) => Some(segment.manifest.timestamp_ms),
+            Source::Deleted => Some(i64::MIN),
+            Source::Missing { next } => next?.manifest.earlier_timestamp_ms,
+        }
+    }
+
+    fn may_reach(&self, timestamp_ms: i64) -> bool {
+        self.timestamp_ms().is_none_or(|largest| largest >= timestamp_ms)
+    }
 }
 
 /// The result of [`RemoteLog::read`].
@@ -53,175 +70,200 @@ impl RemoteRecords {
     }
 }
 
-/// A range of a replica's log, as far as the tier has it.
+/// The offsets `[from, to)` of a replica's log, as far as the tier has them.
+///
+/// A read fails with a [`RemoteError`] if a segment that it needs is deleted, missing or damaged.
 #[derive(Debug)]
-pub struct RemoteLog {
-    /// Ascending and disjoint.
-    spans: Vec<Span>,
-    from: Offset,
-    to: Offset,
-    deleted_below: Offset,
+pub struct RemoteLog<'a> {
+    pub(super) listing: &'a Listing,
+    pub(super) epochs: &'a LeaderEpochCache,
+    pub(super) from: Offset,
+    pub(super) to: Offset,
 }
 
 impl Listing {
     /// The offsets `[from, to)` of a log with these epochs that reaches at least to `to`.
-    pub fn select(&self, epochs: &LeaderEpochCache, from: Offset, to: Offset) -> RemoteLog {
-        let mut spans: Vec<Span> = Vec::new();
-        for segment in self.segments.values().filter(|it| it.end > from && it.base < to) {
-            let from = spans.last().map_or(from, |last| last.to).max(segment.base);
-            let to = segment.common_end(epochs, to).min(to);
-            spans.extend((from < to).then(|| Span { segment: segment.clone(), from, to }));
-        }
-        // A segment that could not be read must not pass for a deleted one.
-        let claims = self.leaders().map(|(_, offset)| offset).filter(|_| !self.is_partial);
-        let deleted_below = claims.max().unwrap_or_default();
-        RemoteLog { spans, from, to, deleted_below }
+    pub fn select<'a>(
+        &'a self,
+        epochs: &'a LeaderEpochCache,
+        from: Offset,
+        to: Offset,
+    ) -> RemoteLog<'a> {
+        RemoteLog { listing: self, epochs, from, to }
     }
 
-    /// The part of a log whose record just below `offset` is from `epoch`, for [`RemoteLog::prefix`].
-    pub fn select_last(&self, epoch: LeaderEpoch, offset: Offset) -> RemoteLog {
-        let epochs =
-            LeaderEpochCache::from_entries([EpochEntry { epoch, start_offset: offset - 1 }]);
-        self.select(&epochs, offset - 1, offset)
+    /// The offsets that `log` has on its own disk.
+    pub fn select_local<'a>(&'a self, log: &'a Log) -> RemoteLog<'a> {
+        self.select(log.epochs(), log.local_log_start_offset(), log.log_end_offset())
+    }
+
+    /// The epochs and producer state at `offset`, in a log whose record just below it is from `epoch`.
+    pub fn prefix(
+        &self,
+        epoch: LeaderEpoch,
+        offset: Offset,
+        now: Now,
+    ) -> Result<Prefix, RemoteError> {
+        let last = offset - 1;
+        let epochs = LeaderEpochCache::from_entries([EpochEntry { epoch, start_offset: last }]);
+        let log = self.select(&epochs, last, offset);
+        log.segment(&log.span_at(last))?.prefix(offset, now).map_err(Damaged)
+    }
+
+    /// The size of the local records, whether or not the tier has them too (R06).
+    pub fn local_bytes(&self, log: &Log, now: Now) -> Result<u64> {
+        let mut bytes = log.bytes_from(log.local_log_start_offset())?;
+        if bugs::is_active(HistoricalBug::RemoteSizeCountedTwice) {
+            // Bug (KAFKA-20732): records within retention are deleted.
+            bytes += self.select_local(log).sizes(now).iter().map(|(_, size)| size).sum::<u64>();
+        }
+        Ok(bytes)
     }
 }
 
-impl RemoteLog {
-    /// The end of the unbroken run of records from `offset`, which is `offset` if there is none.
-    pub fn end_from(&self, offset: Offset) -> Offset {
-        self.spans.iter().fold(offset, |end, it| if it.from <= end { it.to.max(end) } else { end })
+impl<'a> RemoteLog<'a> {
+    /// The spans of the range, in order. Each costs one binary search.
+    pub(super) fn spans(&self) -> impl Iterator<Item = Span<'a>> {
+        let at = |offset| (offset < self.to).then(|| self.span_at(offset));
+        std::iter::successors(at(self.from), move |span| at(span.to))
+    }
+
+    fn segment(&self, span: &Span<'a>) -> Result<&'a RemoteSegment, RemoteError> {
+        match (span.source, self.listing.unreadable_in(span)) {
+            (Source::Segment(segment), _) => Ok(segment),
+            (Source::Deleted, _) => Err(RemoteError::DeletedBelow(span.to)),
+            (_, Some(cause)) => Err(RemoteError::Unreadable(cause.to_string())),
+            (_, None) => Err(RemoteError::Missing(span.from, span.to)),
+        }
     }
 
     /// The end of the last segment, if there is one.
     pub fn end(&self) -> Option<Offset> {
-        self.spans.last().map(|last| last.to)
+        let stored = self.spans().filter(|span| matches!(span.source, Source::Segment(_)));
+        stored.last().map(|last| last.to)
     }
 
-    /// Whether the tier has the offsets of the range that are below `end`.
-    pub fn coverage(&self, end: Offset) -> Coverage {
-        let (mut next, mut coverage) = (self.from, Coverage::Complete);
-        let spans = self.spans.iter().map(|span| (span.from, span.to));
-        for (from, to) in spans.take_while(|(from, _)| *from < end).chain([(end, end)]) {
-            if from > next && from > self.deleted_below {
-                return Coverage::Missing(next.max(self.deleted_below));
-            } else if from > next {
-                coverage = Coverage::DeletedBelow(from);
+    /// A bound on the timestamps of the range, if one is known.
+    pub fn timestamp_ms(&self) -> Option<i64> {
+        self.spans().try_fold(-1, |largest, span| Some(span.timestamp_ms()?.max(largest)))
+    }
+
+    /// Fails if a segment is missing, or has been found damaged and still is.
+    pub fn check(&self, now: Now) -> Result<(), RemoteError> {
+        let kept = self.spans().filter(|span| !matches!(span.source, Source::Deleted));
+        kept.filter(|span| !span.is_intact())
+            .try_for_each(|span| self.segment(&span)?.verify(now).map_err(Damaged))
+    }
+
+    /// Checks every copy of the range, and that the local log has the same records (R02). `local`
+    /// calls [`Digest::step`] with that log.
+    pub fn verify(
+        &self,
+        local: impl Fn(&mut Digest) -> Result<()>,
+        now: Now,
+    ) -> Result<(), RemoteError> {
+        self.check(now)?;
+        for (segment, range) in self.copies() {
+            segment.verify(now).map_err(Damaged)?;
+            let remote = segment.access(now, |log| Digest::of(range, |digest| digest.step(&log)));
+            let digests = remote.map_err(Damaged)?.zip(Digest::of(range, &local)?);
+            // Bugs (R03): equal offsets or epochs pass for equal records.
+            let is_trusted = bugs::is_active(HistoricalBug::RemoteEpochsTrusted)
+                || bugs::is_active(HistoricalBug::RemoteEpochsIgnored);
+            if digests.is_some_and(|(remote, local)| remote != local) && !is_trusted {
+                return Err(RemoteError::Different(segment.dir.clone()));
             }
-            next = to;
         }
-        coverage
+        Ok(())
     }
 
     /// Reads from the start of the range, below `bound`: up to `max_bytes`, but at least one batch.
-    /// `local` are the aborted transactions whose marker is in the local log.
-    ///
-    /// # Errors
-    /// Returns an error on storage failure.
+    /// For `read_committed`, `local` has the aborted transactions whose marker is in the local log.
     pub fn read(
         &self,
         max_bytes: usize,
         bound: Offset,
-        local: &[AbortedTransaction],
+        local: Option<&[AbortedTransaction]>,
         now: Now,
-    ) -> Result<RemoteRecords> {
+    ) -> Result<RemoteRecords, RemoteError> {
         // Only a segment that was once compacted can have no record in its span.
-        for span in self.spans.iter().take_while(|span| span.from < bound) {
-            let (log, bound) = (span.segment.open(now)?, bound.min(span.to));
-            let data =
-                log.read(span.from, max_bytes, LogOffsetMetadata::message_only(bound), true)?;
-            if data.records.is_empty() {
-                continue;
+        for span in self.spans().take_while(|span| span.from < bound) {
+            let read = self.segment(&span)?.read((span.from, bound.min(span.to)), max_bytes, now);
+            let (bytes, upper_bound_offset) = read.map_err(Damaged)?;
+            if !bytes.is_empty() {
+                let aborted = local.map(|local| self.aborted(upper_bound_offset, local, now));
+                let aborted = aborted.transpose()?.unwrap_or_default();
+                return Ok(RemoteRecords { bytes, upper_bound_offset, aborted });
             }
-            let upper_bound_offset = data.upper_bound_offset.min(bound);
-            let remote = self.spans.iter().flat_map(|Span { segment, from, to }| {
-                segment.aborted.iter().filter(|it| (*from..*to).contains(&it.last_offset))
-            });
-            let all = remote.chain(local.iter().filter(|it| it.last_offset >= self.to));
-            let overlapping = all.filter(|it| it.first_offset < upper_bound_offset);
-            let mut aborted: Vec<_> = overlapping.copied().collect();
-            aborted.sort_by_key(|txn| (txn.first_offset, txn.producer_id));
-            let bytes = data.records.read().at("read", log.dir())?;
-            return Ok(RemoteRecords { bytes, upper_bound_offset, aborted });
         }
         Ok(RemoteRecords::default())
     }
 
+    /// The aborted transactions that begin below `bound`. Their markers can be in later segments.
+    fn aborted(
+        &self,
+        bound: Offset,
+        local: &[AbortedTransaction],
+        now: Now,
+    ) -> Result<Vec<AbortedTransaction>, RemoteError> {
+        let mut aborted =
+            Vec::from_iter(local.iter().filter(|txn| txn.last_offset >= self.to).copied());
+        for span in self.spans() {
+            let segment = self.segment(&span)?;
+            let ended = segment.aborted(now).map_err(Damaged)?.into_iter();
+            aborted.extend(ended.filter(|txn| (span.from..span.to).contains(&txn.last_offset)));
+            if span.to == segment.end && segment.manifest.last_stable_offset >= bound.get() {
+                break;
+            }
+        }
+        aborted.retain(|txn| txn.first_offset < bound);
+        aborted.sort_by_key(|txn| (txn.first_offset, txn.producer_id));
+        Ok(aborted)
+    }
+
     /// Whether a record of the range can have a timestamp of at least `timestamp_ms`.
     pub fn may_reach(&self, timestamp_ms: i64) -> bool {
-        self.end_from(self.from) < self.to
-            || self.spans.iter().any(|span| span.segment.timestamp_ms >= timestamp_ms)
+        self.spans().any(|span| !span.is_intact() || span.may_reach(timestamp_ms))
     }
 
     /// The first record whose timestamp is at least `timestamp_ms`. With `None`, the first with the
     /// largest timestamp. `local` is the result for the records after the range.
-    ///
-    /// # Errors
-    /// Returns an error on storage failure.
     pub fn find_by_timestamp(
         &self,
         timestamp_ms: Option<i64>,
         local: Option<TimestampAndOffset>,
         now: Now,
-    ) -> Result<Option<TimestampAndOffset>> {
-        let find = |span: &Span| span.segment.find(timestamp_ms, (span.from, span.to), now);
+    ) -> Result<Option<TimestampAndOffset>, RemoteError> {
+        let find = |span| {
+            self.segment(&span)?.find(timestamp_ms, (span.from, span.to), now).map_err(Damaged)
+        };
         if let Some(wanted) = timestamp_ms {
-            let candidates = self.spans.iter().filter(|span| span.segment.timestamp_ms >= wanted);
+            let candidates = self.spans().filter(|span| span.may_reach(wanted));
             let found = candidates.map(find).find_map(Result::transpose).transpose()?;
             return Ok(found.or(local));
         }
-        self.spans.iter().rev().try_fold(local, |best, span| {
+        Vec::from_iter(self.spans()).into_iter().rev().try_fold(local, |best, span| {
             let largest = best.map_or(0, |best| best.timestamp_ms);
-            if span.segment.timestamp_ms < largest {
+            if !span.may_reach(largest) {
                 return Ok(best);
             }
             Ok(find(span)?.filter(|found| found.timestamp_ms >= largest).or(best))
         })
     }
 
-    /// The epochs and producer state at the end of the range, if the tier has the record before it.
-    ///
-    /// # Errors
-    /// Returns an error on storage failure.
-    pub fn prefix(&self, now: Now) -> Result<Option<Prefix>> {
-        let last = self.spans.last().filter(|last| last.to == self.to);
-        last.map(|last| last.segment.prefix(last.to, now)).transpose()
-    }
-
-    /// The bytes of `log` that are not in the tier. Counting all its local segments would count most
-    /// of them twice, and delete records that are within retention (R06).
-    ///
-    /// # Errors
-    /// Returns an error on storage failure.
-    pub fn untiered_bytes(&self, log: &Log) -> Result<u64> {
-        if bugs::is_active(HistoricalBug::RemoteSizeCountedTwice) {
-            return Ok(log.size_bytes()); // Bug (KAFKA-20732).
-        }
-        log.bytes_from(self.end().unwrap_or(self.from).max(log.local_log_start_offset()))
-    }
-
-    /// The log start offset that `retention` allows. It passes only records that are in the tier.
-    ///
-    /// # Errors
-    /// Returns an error on storage failure.
-    pub fn retained_start(
-        &self,
-        retention: Retention,
-        untiered_bytes: u64,
-        now: Now,
-    ) -> Result<Offset> {
-        let size = |Span { segment, from, to }: &Span| {
-            if retention.bytes < 0 || (*from, *to) == (segment.base, segment.end) {
-                return Ok(segment.size_bytes);
+    /// Each span with its size. An unknown size counts as 0, which makes retention keep more.
+    pub fn sizes(&self, now: Now) -> Vec<(Span<'a>, u64)> {
+        let size = |Span { from, to, source }: Span<'_>| match source {
+            Source::Segment(whole) if (from, to) == (whole.base, whole.end) => {
+                whole.manifest.size_bytes
             }
-            let log = segment.open(now)?;
-            Ok(log.bytes_from(*from)? - log.bytes_from(*to)?)
+            Source::Segment(segment) => {
+                let part =
+                    segment.access(now, |log| Ok(log.bytes_from(from)? - log.bytes_from(to)?));
+                part.unwrap_or(0)
+            }
+            _ => 0,
         };
-        let sizes: Vec<u64> = self.spans.iter().map(size).collect::<Result<_>>()?;
-        let total_bytes = untiered_bytes + sizes.iter().sum::<u64>();
-        let end = self.end_from(self.from);
-        let unbroken = self.spans.iter().zip(sizes).take_while(|(span, _)| span.to <= end);
-        let segments = unbroken.map(|(span, size)| (size, span.segment.timestamp_ms, false));
-        let count = retention.count_expired(segments, total_bytes, now);
-        Ok(self.spans[..count].last().map_or(self.from, |last| last.to))
+        self.spans().map(|span| (span, size(span))).collect()
     }
 }

@@ -2,217 +2,209 @@
 //!
 //! | path in a partition's directory | meaning |
 //! |---|---|
-//! | `<base>-<end>-<leader epoch>` | a segment, as copied by the leader of that epoch |
-//! | the same with `-2` | that leader's second copy, because the first is unreadable |
+//! | `<base>-<end>-<leader epoch>-<attempt>-<writer>` | a segment, as copied by one broker process |
 //! | the same with `.tmp` | a copy that is in progress, or that a crash has interrupted |
 //! | the same with `.deleted` | a deletion that is in progress |
-//! | `<leader epoch>-<offset>.leader` | this leader may have deleted the segments below the offset (R05) |
+//! | `<leader epoch>-<offset>-<writer>.leader` | this leader may have deleted the segments below the offset (R05) |
 //!
-//! Every change takes effect through one rename or creation. Segments of different leaders can
-//! overlap or contradict each other; [`RemoteLog`] selects those of one replica.
+//! Version 0.4.0 left out the writer, and the number of a first attempt. Every change takes effect
+//! through one rename or creation. Segments can overlap or contradict each other.
+//!
+//! This file lists a partition. `rules.rs` decides, `log.rs` reads, and `write.rs` changes the tier.
 
+mod error;
 mod log;
+mod rules;
+mod write;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::ops::Range;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use protocol::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
 use replication::time::Now;
 
-use crate::disk::{Disk, OpenMode};
+use crate::disk::Disk;
 use crate::dyn_disk::DynDisk;
-use crate::error::{IoContext, Result};
+use crate::error::{IoContext, LogError, Result};
 use crate::files;
-use crate::log::{RemoteSegment, Upload, remove_partition_dir};
-use crate::segment::remove_if_exists;
-pub use log::{Coverage, RemoteLog, RemoteRecords};
+use crate::log::RemoteSegment;
+pub use error::RemoteError;
+pub use log::{RemoteLog, RemoteRecords};
+pub use write::{Copied, Writer};
 
 /// Leaves room for the topic id in a directory name.
 const MAX_TOPIC_CHARS: usize = 200;
 
-/// The directory of a topic in the tier at `root`.
-pub fn topic_dir(root: &Path, topic: &str, id: TopicId) -> PathBuf {
-    root.join(format!("{topic:.MAX_TOPIC_CHARS$}-{}", id.to_base64()))
+/// The location of the tier.
+#[derive(Clone, Debug)]
+pub struct Tier {
+    /// Its file system.
+    pub disk: DynDisk,
+    /// Its directory.
+    pub root: PathBuf,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Kind {
+    Segment,
+    Copying,
+    Deleting,
+    Claim,
 }
 
 /// A name in a partition's directory.
-#[derive(Clone, Copy, Debug)]
-enum Entry {
-    Segment(Offset, Offset),
-    Copying(LeaderEpoch),
-    Deleting,
-    Leader(LeaderEpoch, Offset),
+#[derive(Clone, Debug)]
+struct Entry {
+    kind: Kind,
+    offsets: Range<Offset>,
+    epoch: LeaderEpoch,
+    writer: Option<i64>,
+    /// Set for a segment that has been loaded.
+    segment: Option<Arc<RemoteSegment>>,
 }
 
 impl Entry {
     fn parse(name: &str) -> Option<Entry> {
         let (stem, suffix) = name.split_once('.').unwrap_or((name, ""));
-        let numbers: Vec<i64> = stem.split('-').map(|it| it.parse().ok()).collect::<Option<_>>()?;
-        let epoch = |number: i64| i32::try_from(number).ok().map(LeaderEpoch);
-        Some(match (suffix, &numbers[..]) {
-            ("", &[base, end, _, ..]) if base < end => Entry::Segment(Offset(base), Offset(end)),
-            (files::TEMPORARY, &[_, _, of, ..]) => Entry::Copying(epoch(of)?),
-            (files::DELETED, &[_, _, _, ..]) => Entry::Deleting,
-            ("leader", &[of, offset]) => Entry::Leader(epoch(of)?, Offset(offset)),
+        let numbers: Vec<i64> =
+            stem.split('-').map(|part| part.parse().ok()).collect::<Option<_>>()?;
+        let (kind, base, end, epoch) = match (suffix, &numbers[..]) {
+            ("", &[base, end, epoch, ..]) if base < end => (Kind::Segment, base, end, epoch),
+            (files::TEMPORARY, &[base, end, epoch, ..]) => (Kind::Copying, base, end, epoch),
+            (files::DELETED, &[base, end, epoch, ..]) => (Kind::Deleting, base, end, epoch),
+            ("leader", &[epoch, offset, ..]) => (Kind::Claim, 0, offset, epoch),
             _ => return None,
-        })
+        };
+        let writer = numbers.get(if kind == Kind::Claim { 2 } else { 4 }).copied();
+        let epoch = LeaderEpoch(epoch.try_into().ok()?);
+        Some(Entry { kind, offsets: Offset(base)..Offset(end), epoch, writer, segment: None })
     }
 }
 
 /// One partition's directory, as it was when it was listed.
 #[derive(Debug)]
 pub struct Listing {
-    disk: DynDisk,
+    tier: Tier,
     dir: PathBuf,
-    entries: Vec<(Entry, String)>,
-    /// By name, which sorts them by base offset.
-    segments: BTreeMap<String, Arc<RemoteSegment>>,
-    /// Whether `segments` lacks one of the entries, and has no other copy of it.
-    is_partial: bool,
+    exists: bool,
+    /// The entries of this cluster, by name.
+    entries: BTreeMap<String, Entry>,
+    /// By base offset, each with the highest end offset so far, for binary searches.
+    segments: Vec<(Arc<RemoteSegment>, Offset)>,
+    /// The segments that have neither a manifest nor intact files.
+    unreadable: Vec<(Range<Offset>, LogError)>,
+    claims: Vec<(LeaderEpoch, Offset)>,
+    /// The claims of unknown writers that the first listing has found. One that appears later is
+    /// from a new leader, of which this broker's metadata does not know yet.
+    foreign_claims: BTreeSet<String>,
 }
 
-/// A segment that has been written, but that nobody sees before [`Copied::commit`].
-#[derive(Debug)]
-pub struct Copied {
-    disk: DynDisk,
-    path: PathBuf,
-}
+impl Tier {
+    /// The directory of a topic.
+    pub fn topic_dir(&self, topic: &str, id: TopicId) -> PathBuf {
+        self.root.join(format!("{topic:.MAX_TOPIC_CHARS$}-{}", id.to_base64()))
+    }
 
-impl Copied {
-    /// Adds the segment to the tier and returns its path. Even a deposed leader may do this.
+    /// Lists a partition, and loads the segments that the `known` listing lacks. `is_recorded` says
+    /// whether the cluster's metadata has a writer.
     ///
     /// # Errors
-    /// A storage failure, or a later leader has removed the copy.
-    pub fn commit(self) -> Result<PathBuf> {
-        let temporary = self.path.with_extension(files::TEMPORARY);
-        self.disk.rename(&temporary, &self.path).at("rename", &temporary)?;
-        Ok(self.path)
+    /// Returns an error on storage failure.
+    pub fn list(
+        &self,
+        id: &TopicIdPartition,
+        known: Option<&Listing>,
+        is_recorded: &dyn Fn(i64) -> bool,
+        now: Now,
+    ) -> Result<Listing> {
+        let name = &id.topic_partition;
+        let dir = self.topic_dir(&name.topic, id.topic_id).join(name.partition.to_string());
+        let names = match self.disk.list(&dir) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            listed => Some(listed.at("list", &dir)?),
+        };
+        let known = known.filter(|known| known.exists);
+        let mut listing = Listing {
+            tier: self.clone(),
+            dir,
+            exists: names.is_some(),
+            entries: BTreeMap::new(),
+            segments: Vec::new(),
+            unreadable: Vec::new(),
+            claims: Vec::new(),
+            foreign_claims: known.map(|known| known.foreign_claims.clone()).unwrap_or_default(),
+        };
+        for name in names.into_iter().flatten().map(|entry| entry.name) {
+            let cached = known.and_then(|known| known.entries.get(&name));
+            let Some(entry) = cached.cloned().or_else(|| Entry::parse(&name)) else { continue };
+            if cached.is_some() || rules::is_own(&entry, is_recorded) {
+                listing.add(name, entry, now);
+            } else if entry.kind == Kind::Claim && known.is_none() {
+                listing.foreign_claims.insert(name);
+            } else if entry.kind == Kind::Claim && !listing.foreign_claims.contains(&name) {
+                listing.claims.push((entry.epoch, Offset::ZERO));
+            }
+        }
+        Ok(listing)
     }
 }
 
 impl Listing {
-    /// Lists a partition, and reads the segments that `known` lacks. An unreadable one is left out.
-    ///
-    /// # Errors
-    /// Returns an error on storage failure.
-    pub fn read(
-        (disk, root): (&DynDisk, &Path),
-        id: &TopicIdPartition,
-        known: Option<&Listing>,
-        now: Now,
-    ) -> Result<Listing> {
-        let name = &id.topic_partition;
-        let dir = topic_dir(root, &name.topic, id.topic_id).join(name.partition.to_string());
-        let names = match disk.list(&dir) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            listed => listed.at("list", &dir)?,
-        };
-        let parsed = names.into_iter().filter_map(|it| Some((Entry::parse(&it.name)?, it.name)));
-        let entries: Vec<_> = parsed.collect();
-        let (mut segments, mut unreadable) = (BTreeMap::new(), Vec::new());
-        for (entry, name) in &entries {
-            let Entry::Segment(base, end) = *entry else { continue };
-            let load = || RemoteSegment::load(disk, dir.join(name), (base, end), now).map(Arc::new);
-            match known.and_then(|it| it.segments.get(name)).cloned().map_or_else(load, Ok) {
-                Ok(segment) => drop(segments.insert(name.clone(), segment)),
-                Err(error) => {
-                    tracing::warn!(%error, "cannot read a remote segment");
-                    unreadable.push((base, end));
+    /// Adds an entry. Their names sort segments by base offset.
+    fn add(&mut self, name: String, mut entry: Entry, now: Now) {
+        let Range { start: base, end } = entry.offsets;
+        match (entry.kind, &entry.segment) {
+            (Kind::Claim, _) => self.claims.push((entry.epoch, end)),
+            // Its files may have been restored. If not, it stays damaged.
+            (_, Some(segment)) if segment.is_damaged() => drop(segment.verify(now)),
+            (Kind::Segment, None) => {
+                match RemoteSegment::load(&self.tier.disk, self.dir.join(&name), (base, end), now) {
+                    Ok(segment) => entry.segment = Some(Arc::new(segment)),
+                    Err(error) => self.unreadable.push((base..end, error)),
                 }
             }
+            _ => {}
         }
-        let is_loaded = |range: &_| segments.values().any(|it| (it.base, it.end) == *range);
-        let is_partial = !unreadable.iter().all(is_loaded);
-        Ok(Listing { disk: disk.clone(), dir, entries, segments, is_partial })
+        let highest_end = self.segments.last().map_or(end, |(_, highest)| end.max(*highest));
+        self.segments.extend(entry.segment.clone().map(|segment| (segment, highest_end)));
+        self.entries.insert(name, entry);
     }
 
-    fn leaders(&self) -> impl Iterator<Item = (LeaderEpoch, Offset)> {
-        self.entries.iter().filter_map(|(entry, _)| match *entry {
-            Entry::Leader(epoch, offset) => Some((epoch, offset)),
-            _ => None,
-        })
+    /// The segments of any history that end above `offset`.
+    fn segments_from(&self, offset: Offset) -> impl Iterator<Item = &RemoteSegment> {
+        let first = self.segments.partition_point(|(_, highest_end)| *highest_end <= offset);
+        let later = self.segments[first..].iter().map(|(segment, _)| &**segment);
+        later.filter(move |segment| segment.end > offset)
     }
 
-    /// Whether a later leader has claimed the directory, so that this one must not change it.
-    pub fn fences(&self, leader_epoch: LeaderEpoch) -> bool {
-        self.leaders().any(|(epoch, _)| epoch > leader_epoch)
+    /// The segments of any history that contain `offset`.
+    fn segments_at(&self, offset: Offset) -> impl Iterator<Item = &RemoteSegment> {
+        self.segments_from(offset).take_while(move |segment| segment.base <= offset)
     }
 
-    /// The end of the last segment of any history.
-    pub fn end(&self) -> Offset {
-        let ends = self.entries.iter().filter_map(|(entry, _)| match entry {
-            Entry::Segment(_, end) => Some(*end),
-            _ => None,
-        });
-        ends.max().unwrap_or_default()
+    fn unreadable_in(&self, span: &log::Span<'_>) -> Option<&LogError> {
+        let mut all = self.unreadable.iter();
+        let found = all.find(|(offsets, _)| offsets.start < span.to && span.from < offsets.end);
+        found.map(|(_, error)| error)
     }
 
-    /// Claims the directory for a leader, and deletes the segments that end at or below `start` and the
-    /// remains of interrupted work. An abandoned segment above `start` stays, because another unclean
-    /// election can bring its history back.
-    ///
-    /// # Errors
-    /// Returns an error on storage failure.
-    pub fn claim_and_delete(&self, leader_epoch: LeaderEpoch, start: Offset) -> Result<()> {
-        let Self { disk, dir, .. } = self;
-        let offset = self.leaders().map(|(_, offset)| offset).fold(start, Offset::max);
-        if !self.leaders().any(|claim| claim == (leader_epoch, offset)) {
-            disk.create_dir_all(dir).at("create", dir)?;
-            let marker = dir.join(format!("{leader_epoch}-{offset}.leader"));
-            disk.open(&marker, OpenMode::Create).at("create", &marker)?;
-            for dir in dir.ancestors().take(if self.entries.is_empty() { 3 } else { 1 }) {
-                disk.sync_dir(dir).at("sync", dir)?;
-            }
-        }
-        for (entry, name) in &self.entries {
-            let path = dir.join(name);
-            match *entry {
-                Entry::Leader(epoch, below) if (epoch, below) != (leader_epoch, offset) => {
-                    remove_if_exists(disk, &path)?;
-                }
-                Entry::Deleting => remove_partition_dir(disk, &path)?,
-                Entry::Copying(epoch) if epoch <= leader_epoch => self.delete(&path)?,
-                Entry::Segment(_, end) if end <= start => self.delete(&path)?,
-                _ => {}
-            }
-        }
-        Ok(())
+    /// The end of the last segment of any history, if there is a trace of one.
+    pub fn end(&self) -> Option<Offset> {
+        let segments = self.entries.values().filter(|entry| entry.kind != Kind::Claim);
+        segments.map(|entry| entry.offsets.end).max()
     }
 
-    /// Renames the directory first, so that nobody reads or commits a part of it.
-    fn delete(&self, path: &Path) -> Result<()> {
-        let deleted = path.with_extension(files::DELETED);
-        remove_partition_dir(&self.disk, &deleted)?;
-        self.disk.rename(path, &deleted).at("rename", path)?;
-        self.sync()?;
-        remove_partition_dir(&self.disk, &deleted)
+    /// Whether the tier is there, and no leader has ever created the partition's directory in it.
+    pub fn is_unused(&self) -> Result<bool, RemoteError> {
+        let exists = self.exists || self.tier.disk.exists(&self.dir).at("stat", &self.dir)?;
+        self.tier.check_present().map(|()| !exists)
     }
 
-    /// Whether there is no trace of any segment.
-    pub fn is_empty(&self) -> bool {
-        self.entries.len() == self.leaders().count()
-    }
-
-    /// Makes the listed segments durable. A replica does this before it deletes its own.
-    ///
-    /// # Errors
-    /// Returns an error on storage failure.
-    pub fn sync(&self) -> Result<()> {
-        self.disk.sync_dir(&self.dir).at("sync", &self.dir)
-    }
-
-    /// Copies a segment.
-    ///
-    /// # Errors
-    /// A storage failure, or the local segment is corrupt or gone.
-    pub fn copy(&self, upload: &Upload, leader_epoch: LeaderEpoch, now: Now) -> Result<Copied> {
-        let (base, end) = (upload.prefix.offset.get(), upload.end.get());
-        let name = format!("{base:020}-{end:020}-{leader_epoch}");
-        let is_taken = self.entries.iter().any(|(_, other)| *other == name);
-        let path = self.dir.join(if is_taken { name + "-2" } else { name });
-        upload.write(&self.disk, path.with_extension(files::TEMPORARY), now)?;
-        Ok(Copied { disk: self.disk.clone(), path })
+    /// The number of segments, to which the cost of a listing is proportional.
+    pub fn segment_count(&self) -> usize {
+        self.segments.len()
     }
 }

@@ -22,5 +22,6 @@ mod recovery;
 mod removal;
 mod replacement;
 mod retention;
+mod tier_damage;
 mod tiered;
 mod truncation;

@@ -1,3 +1,3 @@
 //! What only Highwater's own crates use. It makes no compatibility promise.
 
-pub use crate::invariants::tier::{Retention, TierChecks, TierFacts};
+pub use crate::invariants::tier::{Retention, TierChecks, TierFacts, lacks_prefix};

@@ -30,7 +30,11 @@ impl Simulation {
         let _bugs = replication::bugs::SimulationScope::enter();
         let node = self.nodes.get_mut(&id).context("no such node")?;
         ensure!(node.running.is_none(), "node {id} is already running");
-        node.start(&self.setup, &self.trace)?;
+        while let Err(error) = node.start(&self.setup, &self.trace) {
+            if !node.remove_refused_file(&error)? {
+                return Err(error);
+            }
+        }
         self.connect_tier(id);
         self.install_client_faults(id);
         self.connect_journal(id);

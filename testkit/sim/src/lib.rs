@@ -54,6 +54,7 @@ mod disk_actions;
 mod disk_jobs;
 mod driver;
 mod event_queue;
+mod file_loss;
 mod journal;
 mod links;
 mod network;

@@ -154,6 +154,8 @@ pub struct SimNode {
     pub(super) is_maintenance_suspended: bool,
     /// A scheduled crash, and the number of log cleaner mutations left before it.
     pub(super) cleaner_crash: Option<(CrashKind, u64)>,
+    /// Files that a fault has damaged, and over which the node may refuse to start (C08).
+    pub(super) refusable_files: Vec<PathBuf>,
     /// Events received while frozen.
     pub(super) backlog: Vec<super::world::NodeEvent>,
 }
@@ -201,6 +203,7 @@ impl SimNode {
             is_stalled: false,
             is_maintenance_suspended: false,
             cleaner_crash: None,
+            refusable_files: Vec::new(),
             backlog: Vec::new(),
         }
     }

@@ -21,7 +21,7 @@ use protocol::{NodeId, Offset, TopicPartition, Uuid};
 use replication::partition::FetchIsolation;
 use replication::time::Instant;
 use replication::trace::Event;
-use testkit_checker::internal::{TierChecks, TierFacts};
+use testkit_checker::internal::{TierChecks, TierFacts, lacks_prefix};
 use testkit_checker::invariants::{
     BatchEntry, Checker, LogChange, RecordEntry, ReplicaFacts, TxnPart,
 };
@@ -87,6 +87,10 @@ impl Simulation {
         };
         let latest = self.observer.clocks.entry(id).or_insert(i64::MIN);
         *latest = node.clock.read().wall_clock_ms.max(*latest);
+        if let Some(tier) = &mut self.tier {
+            let lag_ms = self.time.read().wall_clock_ms - node.clock.read().wall_clock_ms;
+            tier.clock_lag_ms = tier.clock_lag_ms.max(lag_ms);
+        }
         let mut reported = process.broker.take_changed_replicas();
         reported.extend(process.fetchers.take_reassigned());
         // The broker epoch is among the facts of every replica.
@@ -200,6 +204,9 @@ impl Simulation {
         complete(&mut facts);
         let key = (id, partition.id().topic_partition.clone());
         let seen = self.observer.seen.get(&key);
+        if self.is_unidentified(id, partition, &replica) {
+            return Ok(false);
+        }
         let was_confirmed = seen.is_some_and(|seen| {
             seen.facts.alter_in_flight && seen.facts.leader_epoch == facts.leader_epoch
         }) && !facts.alter_in_flight;
@@ -207,7 +214,12 @@ impl Simulation {
         // A follower can adopt a log start offset above the records that it appends in the same step.
         // They cannot be read any more, so the checker starts over with this log.
         let is_unreadable = |seen: &Seen| !facts.is_leader && seen.log_end < facts.log_start;
-        let reopened = seen.is_none_or(|seen| truncated.is_none() && is_unreadable(seen));
+        // It also does if remote records are deleted before the replica has read their state back.
+        let is_forgotten = |seen: &Seen| {
+            lacks_prefix(&seen.facts, seen.local_start) && seen.local_start <= facts.log_start
+        };
+        let reopened = seen
+            .is_none_or(|seen| truncated.is_none() && (is_unreadable(seen) || is_forgotten(seen)));
         let swaps = replica.log.swaps();
         let cleaned = !reopened && seen.is_some_and(|seen| seen.swaps != swaps);
         let new_swaps = seen.filter(|_| cleaned).map_or(0, |seen| swaps - seen.swaps);
@@ -240,7 +252,11 @@ impl Simulation {
         let segments = self.tier.iter().flat_map(|_| replica.log.segment_base_offsets()).collect();
         drop(replica);
         let unread = seen.map_or(known_end, |seen| seen.local_start.min(known_end));
-        let tier = self.read_tier(id, partition, unread.max(facts.log_start));
+        self.tier.iter_mut().for_each(|tier| tier.on_append(partition.id(), &appended));
+        // No damage excuses a replica that has just deleted its own copy.
+        let excuses_damage = reopened || truncated == Some(Truncation::Emptied);
+        let tier = self.read_tier(id, partition, unread.max(facts.log_start), excuses_damage);
+        let seen = self.observer.seen.get(&key);
         let served = tier.iter().flat_map(|tier| &tier.served);
         appended.splice(..0, served.filter(|batch| batch.next > known_end).cloned());
         if let Some(SimTier { coverage, .. }) = &mut self.tier
@@ -485,7 +501,11 @@ fn read_batches(replica: &Replica, from: Offset) -> Result<(Vec<BatchEntry>, Vec
 }
 
 /// Appends the batches in `bytes` to `found`, and their sizes to `sizes`.
-fn parse_batches(bytes: Bytes, found: &mut Vec<BatchEntry>, sizes: &mut Vec<usize>) -> Result<()> {
+pub(super) fn parse_batches(
+    bytes: Bytes,
+    found: &mut Vec<BatchEntry>,
+    sizes: &mut Vec<usize>,
+) -> Result<()> {
     let mut buffer = ReadBuffer::default();
     // Only the records of a compressed batch lie elsewhere.
     let share = |part: &[u8]| match bytes.as_ptr_range().contains(&part.as_ptr()) {

@@ -19,6 +19,7 @@ mod rebalances;
 mod regressions;
 mod share_groups;
 mod shrink;
+mod tier_loss;
 mod tiering;
 mod transactions;
 
@@ -75,7 +76,10 @@ pub struct Recording {
 /// A run in progress.
 struct Run<'a> {
     simulation: Simulation,
+    script: &'a Script,
     plan: &'a SimPlan,
+    /// The time from which the events count. The outage of a restore moves it.
+    start: Instant,
     fault_log: Vec<String>,
     /// Scheduled repairs, by due time.
     undos: BTreeMap<(Instant, u64), perform::Undo>,
@@ -104,10 +108,12 @@ struct Run<'a> {
     backups: BTreeMap<NodeId, Backup>,
     /// A disk was wiped since the cluster was last fully replicated.
     has_wiped: bool,
-    /// The `recovering` node was restored from a backup, so no other fault is injected.
+    /// The `recovering` node was restored or has lost segments, so no other fault is injected.
     is_restored: bool,
     /// The topic was created with tiered storage.
     is_tiered: bool,
+    /// This run only produces the tier that a restored cluster finds.
+    is_lost: bool,
     /// Tiered topics whose deletion was requested, with the number of process exits until then.
     deletions: Vec<(TopicId, u32)>,
 }
@@ -160,7 +166,18 @@ impl<'a> RandomRun<'a> {
     }
 
     fn measure(&self, recording: Option<&Recording>, coverage: &mut Coverage) -> Result<RunReport> {
-        let (script, plan) = (&self.script, self.plan);
+        let mut run = Run::new(&self.script, self.plan, recording)?;
+        let result = run.play();
+        *coverage = run.simulation.coverage();
+        result.map_err(|error| {
+            let fault_log = run.fault_log.join("\n  ");
+            error.context(format!("seed {}; injected faults:\n  {fault_log}", self.script.seed))
+        })
+    }
+}
+
+impl<'a> Run<'a> {
+    fn new(script: &'a Script, plan: &'a SimPlan, recording: Option<&Recording>) -> Result<Self> {
         let mut setup = SimSetup::new(script.seed)
             .with_bugs(&plan.bugs)
             .set("min.insync.replicas", script.min_isr)
@@ -177,7 +194,9 @@ impl<'a> RandomRun<'a> {
         let trace = recording.map_or_else(SimTrace::without_requests, |it| it.trace.clone());
         let mut run = Run {
             simulation: Simulation::build(setup, trace)?,
+            script,
             plan,
+            start: Instant::ZERO,
             fault_log: Vec::new(),
             undos: BTreeMap::new(),
             next_undo: 0,
@@ -196,23 +215,26 @@ impl<'a> RandomRun<'a> {
             has_wiped: false,
             is_restored: false,
             is_tiered: false,
+            is_lost: false,
             deletions: Vec::new(),
         };
         run.simulation.observer.awaits_unclean_election = plan.unclean;
         if let Some(recording) = recording {
             run.simulation.record_history(recording.history.clone());
         }
-        let result = run.play(script);
-        *coverage = run.simulation.coverage();
-        result.map_err(|error| {
-            let fault_log = run.fault_log.join("\n  ");
-            error.context(format!("seed {}; injected faults:\n  {fault_log}", script.seed))
-        })
+        Ok(run)
     }
-}
 
-impl Run<'_> {
-    fn play(&mut self, script: &Script) -> Result<RunReport> {
+    fn play(&mut self) -> Result<RunReport> {
+        let last = self.script.events.last().map_or(Duration::ZERO, |event| event.at);
+        self.play_until(self.plan.duration.max(last + SETTLE_TIME))?;
+        self.heal()?;
+        self.finish()
+    }
+
+    /// Creates the topics and performs the script up to the time `end`.
+    fn play_until(&mut self, end: Duration) -> Result<()> {
+        let script = self.script;
         self.simulation.wait_until_all_live()?;
         let tiering = tiering::configs_of(&script.events);
         self.is_tiered = !tiering.is_empty();
@@ -223,15 +245,12 @@ impl Run<'_> {
         self.simulation.create_topic(TOPIC, &partitions, &configs)?;
         self.set_up_share_groups(&script.events)?;
         self.set_up_rebalances(&script.events)?;
-        let start = self.simulation.now();
-        for event in &script.events {
-            self.advance(start + event.at)?;
+        self.start = self.simulation.now();
+        for event in script.events.iter().filter(|event| event.at <= end) {
+            self.advance(self.start + event.at)?;
             self.perform(&event.action)?;
         }
-        let last = script.events.last().map_or(Duration::ZERO, |event| event.at);
-        self.advance(start + self.plan.duration.max(last + SETTLE_TIME))?;
-        self.heal()?;
-        self.finish()
+        self.advance(self.start + end)
     }
 
     fn partitions(&self) -> i32 {
@@ -249,6 +268,7 @@ impl Run<'_> {
         self.simulation.heal_network();
         let nodes = self.simulation.node_ids().to_vec();
         self.simulation.tier.iter().for_each(|tier| tier.disk.heal());
+        self.undo(perform::Undo::RepairSegments)?;
         for node in &nodes {
             self.simulation.set_remote_storage_fault(*node, <_>::default());
             self.simulation.node(*node).clock.drift(0);

@@ -42,6 +42,14 @@ pub(crate) struct TierCoverage {
     pub(crate) share_reads: u64,
     /// Times that a follower replaced its log with one that continues the tier.
     pub(crate) follower_starts: u64,
+    /// Remote segments that lost a file, its end or their directory.
+    pub(crate) damaged_segments: u64,
+    /// Files of stopped replicas that were deleted or shortened.
+    pub(crate) damaged_local_files: u64,
+    /// Times that the whole cluster was restored from a backup.
+    pub(crate) restores: u64,
+    /// Appended batches whose records have the timestamp -1.
+    pub(crate) untimed_batches: u64,
 }
 
 impl Coverage {
@@ -59,17 +67,24 @@ impl Coverage {
         self.tier.read_committed_reads += other.tier.read_committed_reads;
         self.tier.share_reads += other.tier.share_reads;
         self.tier.follower_starts += other.tier.follower_starts;
+        self.tier.damaged_segments += other.tier.damaged_segments;
+        self.tier.damaged_local_files += other.tier.damaged_local_files;
+        self.tier.restores += other.tier.restores;
+        self.tier.untimed_batches += other.tier.untimed_batches;
     }
 
     /// What a verdict covers of tiered storage, if a cluster had it.
     pub fn tiering_summary(&self) -> Option<String> {
         let TierCoverage { runs, segments, reads, follower_starts, .. } = self.tier;
-        let TierCoverage { read_committed_reads, share_reads, .. } = self.tier;
+        let TierCoverage { read_committed_reads, share_reads, untimed_batches, .. } = self.tier;
+        let TierCoverage { damaged_segments, damaged_local_files, restores, .. } = self.tier;
         (runs > 0).then(|| {
             format!(
                 "tiered storage in {runs} runs: {segments} segments copied and deleted locally, \
                  {reads} remote reads ({read_committed_reads} read_committed, {share_reads} by share \
-                 consumers), {follower_starts} followers started from the tier"
+                 consumers), {follower_starts} followers started from the tier; {damaged_segments} \
+                 remote segments and {damaged_local_files} local files damaged, {restores} clusters \
+                 restored, {untimed_batches} batches without timestamps"
             )
         })
     }

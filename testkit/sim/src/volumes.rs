@@ -94,7 +94,7 @@ impl SimNode {
     }
 }
 
-fn delete_tree(disk: &SimDisk, dir: &Path) -> std::io::Result<()> {
+pub(super) fn delete_tree(disk: &SimDisk, dir: &Path) -> std::io::Result<()> {
     for entry in disk.list(dir)? {
         let path = dir.join(entry.name);
         if entry.is_dir { delete_tree(disk, &path) } else { disk.remove_file(&path) }?;

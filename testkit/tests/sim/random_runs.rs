@@ -11,6 +11,7 @@ fn sweep(seed_count: u64, plan: &SimPlan) {
     let mut failures = Vec::new();
     for seed in seeds_from_env().unwrap_or(0..seed_count) {
         if let Err(error) = plan.run(seed) {
+            println!("seed {seed}: {}", error.root_cause());
             failures.push(format!("{}\n{error:?}", plan.command(seed, &[])));
         }
     }
@@ -80,6 +81,10 @@ fn tiered_runs_use_the_tier() {
         "remote.storage.enable=false",
         "remote.log.copy.disable=true",
         "delete topic",
+        "is shortened",
+        "is lost with all its files",
+        "back up the stopped cluster",
+        "back up the running cluster",
     ];
     let is_covered = (0..40).any(|seed| {
         let mut coverage = Coverage::default();
@@ -89,7 +94,7 @@ fn tiered_runs_use_the_tier() {
         total.merge(coverage);
         let summary = total.tiering_summary().expect("the cluster has a tier");
         let counts: Vec<u64> = summary.split([' ', '(']).filter_map(|it| it.parse().ok()).collect();
-        let [_, _, reads, committed_reads, share_reads, _] = counts[..] else {
+        let [_, _, reads, committed_reads, share_reads, ..] = counts[..] else {
             panic!("{summary}")
         };
         missing.is_empty() && !counts.contains(&0) && reads > committed_reads + share_reads

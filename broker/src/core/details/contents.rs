@@ -74,7 +74,7 @@ fn read_into(
         };
         let bytes = match local {
             Some(read) => read.ok()?.records.read().ok()?,
-            None => match read_remote(broker, partition, offset).ok()? {
+            None => match read_remote(broker, partition, offset, &broker.metadata().image).ok()? {
                 RemoteBatches::Found(bytes) => bytes,
                 RemoteBatches::DeletedBelow(_) => return None,
             },

@@ -40,12 +40,12 @@ struct Visible {
 }
 
 impl Visible {
-    fn of(Replica { state, log, .. }: &Replica) -> Self {
+    fn of(replica @ Replica { state, log, .. }: &Replica) -> Self {
         Self {
             log_start: log.log_start_offset(),
             log_end: log.log_end(),
             high_watermark: state.high_watermark().offset,
-            first_unstable: log.first_unstable_offset(),
+            first_unstable: replica.facts().first_unstable.map(|first| first.offset),
             leader_epoch: state.leader_epoch(),
             is_interrupted: log.is_interrupted(),
         }

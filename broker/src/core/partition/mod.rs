@@ -12,6 +12,7 @@
 
 mod change_queue;
 mod guard;
+mod remote;
 mod subscribers;
 mod verification;
 
@@ -25,7 +26,7 @@ use replication::internal::CopyProgress;
 use replication::isr::IsrProposal;
 use replication::partition::{Effects, FetchIsolation, LogFacts, PartitionState, Wake};
 use replication::trace::Event;
-use storage::internal::Listing;
+use storage::internal::lost_prefix;
 use storage::{Disk, DynDisk, Log, LogError};
 
 use crate::core::counts::TopicCounts;
@@ -34,6 +35,7 @@ use change_queue::QueueEntry;
 pub(crate) use change_queue::{ChangeQueues, Task};
 use guard::Locked;
 pub use guard::ReplicaGuard;
+use remote::RemoteState;
 use subscribers::Subscribers;
 pub use verification::{
     PendingVerification, TransactionEnd, VerificationGuards, VerificationRequest,
@@ -70,8 +72,7 @@ pub struct Partition {
     files: Mutex<()>,
     /// Changed only under a [`FilesGuard`], whose holder takes the copy out to do I/O.
     copy: Mutex<Option<Box<LogCopy>>>,
-    /// The remote tier, as of the last task.
-    listing: Mutex<Option<Arc<Listing>>>,
+    remote: Mutex<RemoteState>,
     settings: RwLock<Arc<TopicSettings>>,
     /// Set once the log is deleted, set aside or offline. Holders must stop using the partition.
     removed: AtomicBool,
@@ -128,10 +129,13 @@ impl DeferredEffects {
 impl<D: Disk> Replica<D> {
     /// The log offsets that the replication rules take as input.
     pub fn facts(&self) -> LogFacts {
+        // Without the state of the remote records, any of them may be in an open transaction (R07).
+        let unknown = lost_prefix(&self.log).map(|_| self.log.log_start_offset());
+        let first_unstable = unknown.or(self.log.first_unstable_offset());
         LogFacts {
             log_start: self.log.log_start_offset(),
             log_end: self.log.log_end(),
-            first_unstable: self.log.first_unstable_offset().map(LogOffsetMetadata::message_only),
+            first_unstable: first_unstable.map(LogOffsetMetadata::message_only),
         }
     }
 
@@ -215,7 +219,7 @@ impl Partition {
             queue_entry: QueueEntry::default(),
             files: Mutex::new(()),
             copy: Mutex::default(),
-            listing: Mutex::default(),
+            remote: Mutex::default(),
             settings: RwLock::new(settings),
             removed: AtomicBool::new(false),
             durable: AtomicBool::new(false),
@@ -287,13 +291,9 @@ impl Partition {
         self.copy.lock()
     }
 
-    /// The partition's directory in the remote tier, if it has been listed.
-    pub(crate) fn listing(&self) -> Option<Arc<Listing>> {
-        self.listing.lock().clone()
-    }
-
-    pub(crate) fn set_listing(&self, listing: Arc<Listing>) {
-        *self.listing.lock() = Some(listing);
+    /// What the remote log manager knows about the partition.
+    pub(crate) fn remote(&self) -> MutexGuard<'_, RemoteState> {
+        self.remote.lock()
     }
 
     /// The number of changes so far that could affect a fetch response.

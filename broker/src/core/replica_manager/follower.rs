@@ -20,6 +20,7 @@ use storage::{FlushScope, LogError};
 
 use super::ReplicaManager;
 use super::log_copy::active_copy;
+use super::remote::restore;
 use crate::core::partition::{DeferredEffects, Partition, Replica};
 
 /// What a truncation removes.
@@ -222,7 +223,7 @@ impl ReplicaAccess for ReplicaManager {
         if let Some(previous_epoch) = previous_epoch {
             // The records that both logs have are only in the tier, and so is their producer state.
             let local = LocalLogStart { offset, previous_epoch };
-            if self.restore(&found, source.leader_epoch, log_start, local)? {
+            if restore(self, &found, source.leader_epoch, log_start, local)? {
                 return Ok(());
             }
             return self.truncate(partition, source.leader_epoch, log_start, Removal::All);
@@ -270,8 +271,7 @@ impl ReplicaAccess for ReplicaManager {
         local: LocalLogStart,
     ) -> Result<(), ReplicaError> {
         let found = self.followed(partition)?;
-        let is_stored =
-            self.restore(&found, source.leader_epoch, source.log_start_offset, local)?;
+        let is_stored = restore(self, &found, source.leader_epoch, source.log_start_offset, local)?;
         // The leader is about to raise its log start offset.
         is_stored.then_some(()).ok_or(ReplicaError::NotNow("the remote segment is deleted".into()))
     }
@@ -348,7 +348,7 @@ impl ReplicaAccess for ReplicaManager {
 
     fn is_flushing(&self, partition: &TopicIdPartition) -> bool {
         self.followed(partition).is_ok_and(|found| found.lock().log.is_flush_owed())
-            || self.is_restoring(partition)
+            || self.remote.as_ref().is_some_and(|remote| remote.is_restoring(partition))
     }
 
     fn log_start_moves(&self) -> Option<u64> {

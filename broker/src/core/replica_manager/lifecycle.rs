@@ -61,7 +61,7 @@ impl ReplicaManager {
         Ok(Arc::new(Self {
             isr_check: Mutex::new(Periodic::new(config.replica_lag_time_max / 2, now.monotonic)),
             throttles: Arc::new(Throttles::new(config.replication_quota_window)),
-            remote: RemoteLogManager::new(&config.static_configs, now.monotonic),
+            remote: RemoteLogManager::new(&config, &host, logs.disk()),
             config,
             host,
             logs,
@@ -102,8 +102,8 @@ impl ReplicaManager {
             Some(workers) if self.logs.is_scan_due(now.monotonic) => workers.wake_maintenance(),
             Some(_) => {}
         }
-        let deadlines =
-            [expiry, proposals, assignments, self.run_remote_jobs()].into_iter().chain(disk_jobs);
+        let remote_jobs = self.remote.as_ref().and_then(|remote| remote.run_jobs(self));
+        let deadlines = [expiry, proposals, assignments, remote_jobs].into_iter().chain(disk_jobs);
         deadlines.flatten().fold(next_isr_check, Instant::min)
     }
 

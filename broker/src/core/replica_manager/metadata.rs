@@ -17,11 +17,12 @@ use replication::trace::Why;
 use super::ReplicaManager;
 use super::creation::{CreationBatch, Images};
 use super::log_copy::raise_removal_offset;
+use super::remote::apply_tiering;
 use crate::core::host::FollowedPartition;
 use crate::core::log_manager::CreateError;
 use crate::core::metadata_cache::{MetadataCache, registration};
 use crate::core::partition::Partition;
-use crate::core::settings::SettingsReader;
+use crate::core::settings::{SettingsReader, TierSettings, broker_layers, milliseconds};
 
 /// Partitions to stop and start fetching.
 #[derive(Default)]
@@ -48,7 +49,7 @@ impl ReplicaManager {
                 self.remove_replica(&partition, *topic_id, &mut changes, now);
             }
         }
-        self.delete_remote_topics(delta);
+        self.remote.iter().for_each(|remote| remote.delete_topics(delta));
         let mut reconfigured = Vec::new();
         if !delta.changed_configs.is_empty() {
             // Apply configs first: a role enables retention, which must use the topic's own
@@ -154,7 +155,7 @@ impl ReplicaManager {
             }
             self.change_role(metadata, &partition, &registration(image), changes, now);
             self.check_assignment(&partition, image);
-            self.sync_remote([&partition]);
+            apply_tiering(self, &partition);
         }
         pending_creations
     }
@@ -256,6 +257,20 @@ impl ReplicaManager {
         )
     }
 
+    /// The topic's current settings, or `None` if the partition has been removed.
+    pub(super) fn tier_settings(&self, partition: &Partition) -> Option<TierSettings> {
+        let metadata = self.metadata();
+        let topic = metadata.image.topic_name(partition.id().topic_id)?;
+        (!partition.is_removed()).then(|| self.settings_reader(&metadata).tier(topic))
+    }
+
+    /// The value of a broker's dynamic timeout.
+    pub(super) fn dynamic_timeout(&self, key: &str) -> std::time::Duration {
+        let metadata = self.metadata();
+        let layers = broker_layers(&metadata.image, self.config.node, self.static_configs());
+        milliseconds(layers.broker_value(key).and_then(|value| value.as_i64()).unwrap_or_default())
+    }
+
     /// Returns the affected partitions, whose replication state still has the previous settings.
     fn apply_configs(&self, metadata: &MetadataCache, delta: &ImageDelta) -> Vec<Arc<Partition>> {
         let all = delta.changed_configs.iter().any(|r| r.kind == ConfigResourceType::Broker);
@@ -270,8 +285,8 @@ impl ReplicaManager {
             let topic = &partition.id().topic_partition.topic;
             let resolve = || Arc::new(reader.topic(topic));
             partition.set_settings(resolved.entry(topic.clone()).or_insert_with(resolve).clone());
+            apply_tiering(self, partition);
         }
-        self.sync_remote(&affected);
         affected
     }
 

@@ -123,13 +123,16 @@ impl ReplicaManager {
             (None, Err(missing)) => return reply(OffsetResult::refused(missing.code())),
             (None, Ok(partition)) => partition,
         };
+        let Some(remote) = &self.remote else {
+            return reply(OffsetResult::refused(ErrorCode::UnknownServerError));
+        };
         let timeout = timeout
-            .unwrap_or_else(|| self.remote_timeout("remote.list.offsets.request.timeout.ms"));
+            .unwrap_or_else(|| self.dynamic_timeout("remote.list.offsets.request.timeout.ms"));
         let (request, now) = self.begin_delayed_read();
         let timestamp_ms = Some(query.timestamp).filter(|it| *it != special::MAX_TIMESTAMP);
         let key =
             ReadKey::new(&partition, &partition.lock(), Query::Timestamp { request, timestamp_ms });
-        self.begin_remote_read(&key, 0, timeout);
+        remote.begin_read(&key, 0, timeout);
         let keys = [FetchKey::Partition(query.partition.clone())];
         let lookup = RemoteLookup { manager: Arc::downgrade(self), partition, query, key, reply };
         self.delay_read(Box::new(lookup), request, &keys, now + timeout);
@@ -184,7 +187,8 @@ impl ReplicaManager {
                 ..OffsetResult::NOTHING
             })))
         };
-        let tiered = |end| partition.listing().map(|it| it.select(log.epochs(), start, end));
+        let listing = partition.remote().listing();
+        let tiered = |end| listing.as_ref().map(|listing| listing.select(log.epochs(), start, end));
         let is_tiered = || self.tier_settings(partition).is_some_and(|it| it.is_enabled);
         let tiered_end = || tiered(facts.log_end.offset)?.end();
         let visible = |offset| replica.state.admit_found_offset(offset, query.isolation, &facts);
@@ -234,13 +238,17 @@ struct RemoteLookup {
 
 impl DelayedRead for RemoteLookup {
     fn is_satisfied(&self, _trigger: Trigger<'_, FetchKey>) -> bool {
-        self.manager.upgrade().is_none_or(|it| it.is_remote_read_done(&self.key) == Some(true))
+        let is_done = |manager: &ReplicaManager| manager.remote.as_ref()?.is_read_done(&self.key);
+        self.manager.upgrade().is_none_or(|manager| is_done(&manager) == Some(true))
             || self.partition.is_removed()
             || check_leader(&self.partition.lock(), &self.query).is_err()
     }
 
     fn complete(self: Box<Self>, _forced: Option<FetchCompletion>) {
-        let found = self.manager.upgrade().and_then(|it| it.take_remote_read(&self.key, 0));
+        let found = self
+            .manager
+            .upgrade()
+            .and_then(|manager| manager.remote.as_ref()?.take_read(&self.key, 0));
         let replica = self.partition.lock();
         let result = check_leader(&replica, &self.query).and_then(|()| match found {
             _ if self.partition.is_removed() => {

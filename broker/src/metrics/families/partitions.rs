@@ -40,6 +40,7 @@ pub(in crate::metrics) struct PartitionSnapshot {
     segments: usize,
     size_bytes: u64,
     followers: Vec<Follower>,
+    remote_stall: Option<&'static str>,
 }
 
 /// A transaction is reported as late once it exceeds the maximum timeout by this much.
@@ -94,6 +95,7 @@ fn snapshot(
         segments: log.segment_count(),
         size_bytes: log.size_bytes(),
         followers: followers.collect(),
+        remote_stall: partition.remote().stall(now),
     }
 }
 
@@ -162,6 +164,13 @@ pub(in crate::metrics) fn add(page: &mut Page, all: &[PartitionSnapshot]) {
             all.iter().map(|snapshot| (snapshot.labels.clone(), number(snapshot))),
         );
     }
+    page.gauges(
+        "highwater_remote_log_stalled",
+        "1 while a replica's tiered storage cannot make progress, with the reason.",
+        all.iter().filter_map(|snapshot| {
+            Some((snapshot.labels.and("reason", snapshot.remote_stall?), true))
+        }),
+    );
     let followers = || {
         all.iter().flat_map(|snapshot| {
             let labels =

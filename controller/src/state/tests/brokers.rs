@@ -5,6 +5,7 @@ use protocol::messages::{
 };
 
 use super::*;
+use crate::internal::RemoteWriters;
 
 const SHUT_DOWN: HeartbeatOptions =
     HeartbeatOptions { fence: false, shut_down: true, offset: None };
@@ -232,4 +233,32 @@ fn an_unregistered_broker_is_in_no_isr_and_unknown_afterwards() {
     assert_eq!(send(&mut cluster), 0);
     assert_eq!(cluster.state_of(0), (1, 0, 1, vec![1, 3]));
     assert_eq!(send(&mut cluster), 102);
+}
+
+#[test]
+fn each_incarnation_that_opens_the_tier_stays_recorded_r03() {
+    let mut cluster = Cluster::of(&[1]);
+    let mut ids = Vec::new();
+    for incarnation in [21, 22] {
+        cluster.heartbeat(1, SHUT_DOWN);
+        let broker_epoch = cluster.register(1, incarnation).broker_epoch;
+        cluster.unfence(1);
+        let id = RemoteWriters(&cluster.follower).next_id(NodeId(1)).unwrap();
+        assert!(!RemoteWriters(&cluster.follower).contains(id));
+        let unknown_tagged_fields = vec![RemoteWriters::heartbeat_field(id)];
+        cluster.send(
+            1,
+            BrokerHeartbeatRequest {
+                broker_id: 1,
+                broker_epoch,
+                unknown_tagged_fields,
+                ..Default::default()
+            },
+        );
+        assert_eq!(RemoteWriters(&cluster.follower).next_id(NodeId(1)), Some(id + 1));
+        assert!(!RemoteWriters(&cluster.follower).contains(id + 1));
+        ids.push(id);
+    }
+    cluster.send(0, UnregisterBrokerRequest { broker_id: 1, ..Default::default() });
+    assert!(ids.iter().all(|id| RemoteWriters(&cluster.follower).contains(*id)));
 }

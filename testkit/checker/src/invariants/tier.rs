@@ -5,6 +5,7 @@
 //! hold after unclean elections.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use protocol::{LeaderEpoch, NodeId, Offset, TopicIdPartition};
 use replication::producer_state::ActiveProducer;
@@ -36,6 +37,8 @@ pub struct TierFacts {
     pub deleted_below: Offset,
     /// The topic has been deleted, so the tier need not have any of its records.
     pub is_topic_deleted: bool,
+    /// The replica is yet to read back the epochs and producer state that a fault has destroyed.
+    pub has_lost_prefix: bool,
     /// Why the read ended early.
     pub error: Option<String>,
     /// The sizes of the last batches in [`LogChange::appended`].
@@ -46,6 +49,8 @@ pub struct TierFacts {
     pub producers_expire_ms: i64,
     /// The highest wall clock reading on any node, as Unix time in milliseconds.
     pub wall_clock_ms: i64,
+    /// The most that any node's wall clock has been behind the producers'.
+    pub clock_lag_ms: i64,
 }
 
 /// The checker's inputs from a cluster with tiered storage.
@@ -78,7 +83,7 @@ impl TierChecks for Checker {
         &mut self,
         node: NodeId,
         partition: &TopicIdPartition,
-        (facts, change): (ReplicaFacts, LogChange),
+        (facts, mut change): (ReplicaFacts, LogChange),
         tier: TierFacts,
     ) {
         let log = self.partitions.entry(partition.clone()).or_default();
@@ -91,6 +96,9 @@ impl TierChecks for Checker {
             let what = format!("broker {node} cannot read {from} to {to} from the tier: {error}");
             found.push(violation("R1", what));
         }
+        // Without its producer state, a replica has no last stable offset to compare, and exposes nothing.
+        change.is_last_word |=
+            lacks_prefix(&facts, tier.local_log_start) && facts.last_stable == facts.log_start;
         log.on_replica(node, facts, change, self.model, &mut found);
         log.skip_deleted(node, tier.deleted_below.min(tier.local_log_start));
         let mut tracker = std::mem::take(&mut log.tier);
@@ -99,8 +107,10 @@ impl TierChecks for Checker {
         if tracker.was_tiered && tier.error.is_none() {
             check_served(node, replica, &tier, &mut found);
             let id = if is_emptied { "R4" } else { "R2" };
-            check_epochs(node, replica, &tier.served, id, &mut found);
-            check_producers(node, replica, &tier, &mut found);
+            if !tier.has_lost_prefix {
+                check_epochs(node, replica, &tier.served, id, &mut found);
+                check_producers(node, replica, &tier, &mut found);
+            }
         }
         tracker.check_start(node, start_before, log, &tier, &mut found);
         log.tier = tracker;
@@ -209,28 +219,29 @@ impl TierTracker {
         let start = replica.start();
         self.highest_start = self.highest_start.max(start);
         if self.was_tiered && !tier.is_topic_deleted && !replica.facts.compacts && start > from {
-            let passed = &batches[batches.partition_point(|batch| batch.next <= from)..];
-            found.extend(self.first_retained(node, passed, start, tier.wall_clock_ms));
+            found.extend(self.first_retained(node, batches, from..start, tier));
         }
         if replica.facts.is_leader {
             self.leader_starts.insert(replica.facts.leader_epoch, start);
         }
     }
 
-    /// Reports the first batch below `start` that nothing allows to be deleted.
+    /// Reports the first batch in the range that nothing allows to be deleted.
     fn first_retained(
         &self,
         node: NodeId,
         batches: &[BatchEntry],
-        start: Offset,
-        wall_clock_ms: i64,
+        Range { start: from, end: start }: Range<Offset>,
+        tier: &TierFacts,
     ) -> Option<Violation> {
         let allowed = self.requested_below.max(self.disabled_below);
-        for batch in batches.iter().take_while(|batch| batch.base < start) {
+        let later = batches.iter().enumerate().skip_while(|(_, batch)| batch.next <= from);
+        for (at, batch) in later.take_while(|(_, batch)| batch.base < start) {
             // A later leader's deletion also covers the records that its history has abandoned.
             let later_starts = self.leader_starts.range(batch.epoch..).map(|(_, start)| *start);
-            let newest_ms = batch.records.iter().map(|record| record.timestamp_ms).max();
-            let age_ms = wall_clock_ms.saturating_sub(newest_ms.unwrap_or(i64::MIN));
+            let newest_ms =
+                newest_ms(batch).or_else(|| Some(neighbors_ms(batches, at)? - tier.clock_lag_ms));
+            let age_ms = tier.wall_clock_ms.saturating_sub(newest_ms.unwrap_or(i64::MIN));
             let later_bytes = self.position(batch).map_or(0, |end| self.highest_position - end);
             if batch.next.min(start) > later_starts.fold(allowed, Offset::max)
                 && self.retention_ms.is_none_or(|limit| age_ms <= limit)
@@ -248,6 +259,23 @@ impl TierTracker {
         }
         None
     }
+}
+
+/// Whether a replica has remote records, but none of their epochs (R07).
+pub fn lacks_prefix(facts: &ReplicaFacts, local_start: Offset) -> bool {
+    facts.log_start < local_start && facts.epochs.iter().all(|(_, start)| *start >= local_start)
+}
+
+fn newest_ms(batch: &BatchEntry) -> Option<i64> {
+    batch.records.iter().map(|record| record.timestamp_ms).max().filter(|newest| *newest >= 0)
+}
+
+/// The earliest time from which a batch without timestamps can age. Its segment either has the
+/// timestamp of a neighbor, or was written after the preceding one.
+fn neighbors_ms(batches: &[BatchEntry], at: usize) -> Option<i64> {
+    let is_data = |batch: &&BatchEntry| !matches!(batch.part, TxnPart::Marker { .. });
+    let before = batches[..at].iter().rev().filter(is_data).find_map(newest_ms)?;
+    Some(batches[at..].iter().find_map(newest_ms).map_or(before, |after| after.min(before)))
 }
 
 /// The tier serves exactly the batches that the replica has had (INV-R2).

@@ -46,6 +46,8 @@ pub struct ProducerConfig {
     pub batches: u64,
     /// Produce request timeout: how long the leader waits for replication.
     pub timeout: Duration,
+    /// If false, every record has the timestamp -1.
+    pub(crate) has_timestamps: bool,
 }
 
 impl Default for ProducerConfig {
@@ -61,6 +63,7 @@ impl Default for ProducerConfig {
             interval: Duration::from_millis(40),
             batches: 0,
             timeout: Duration::from_millis(800),
+            has_timestamps: true,
         }
     }
 }
@@ -203,10 +206,11 @@ impl SimProducer {
         if let Some((id, epoch)) = self.producer_id {
             builder = builder.producer(ProducerStamp { id, epoch, base_sequence: self.sequence });
         }
+        let timestamp_ms = if self.settings.has_timestamps { now.wall_clock_ms } else { -1 };
         for (key, value) in batch.keys.iter().zip(&batch.values) {
             let value = Some(&**value).filter(|value| !value.is_empty());
             builder
-                .append(now.wall_clock_ms, key.as_deref(), value, [])
+                .append(timestamp_ms, key.as_deref(), value, [])
                 .unwrap_or_else(|error| panic!("cannot append a test record: {error}"));
         }
         let records =

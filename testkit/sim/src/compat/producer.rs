@@ -53,6 +53,7 @@ impl From<ProducerSettings> for ProducerConfig {
             interval: settings.interval,
             batches: settings.batches,
             timeout: settings.timeout,
+            has_timestamps: true,
         }
     }
 }

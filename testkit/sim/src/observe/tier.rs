@@ -7,13 +7,14 @@
 use std::sync::Arc;
 
 use anyhow::{Context, ensure};
-use broker::core::partition::Partition;
+use broker::core::partition::{Partition, Replica};
 use broker::internal::{RemoteBatches, read_remote};
 use controller::ConfigResource;
 use controller::config::ConfigLayers;
 use protocol::records::BatchView;
 use protocol::{ErrorCode, NodeId, Offset, Records, RequestBody, ResponseBody, TopicId};
-use protocol::{TopicIdPartition, TopicPartition};
+use protocol::{LeaderEpoch, TopicIdPartition, TopicPartition};
+use storage::internal::{is_tiered, lost_prefix};
 use testkit_checker::internal::{Retention, TierChecks, TierFacts};
 use testkit_checker::invariants::LogChange;
 
@@ -22,14 +23,31 @@ use crate::network::RpcOutcome;
 use crate::world::Simulation;
 
 impl Simulation {
-    /// Reads a replica's records from `from` up to its local log start, if the cluster has a tier.
-    pub(super) fn read_tier(
+    /// Whether a replica has lost its topic id, or the files that say that it is tiered, and has no
+    /// role yet. Until then it serves nothing.
+    pub(super) fn is_unidentified(
         &self,
         id: NodeId,
         partition: &Partition,
+        replica: &Replica,
+    ) -> bool {
+        let Some(tier) = &self.tier else { return false };
+        replica.state.leader_epoch() == LeaderEpoch::NONE
+            && (partition.id().topic_id.is_zero()
+                || !is_tiered(&replica.log)
+                    && tier.lost_checkpoints.contains(&(id, partition.id().clone())))
+    }
+
+    /// Reads a replica's records from `from` up to its local log start, if the cluster has a tier.
+    /// With `excuses_damage`, a damaged batch whose read fails counts as served.
+    pub(super) fn read_tier(
+        &mut self,
+        id: NodeId,
+        partition: &Partition,
         from: Offset,
+        excuses_damage: bool,
     ) -> Option<TierFacts> {
-        let (tier, process) = (self.tier.as_ref()?, self.nodes[&id].running()?);
+        let (tier, process) = (self.tier.as_mut()?, self.nodes[&id].running()?);
         let wall_clock_ms = self.observer.clocks.values().copied().max().unwrap_or(i64::MAX);
         let replica = partition.lock();
         let (log, end) = (&replica.log, replica.log.local_log_start_offset());
@@ -40,19 +58,33 @@ impl Simulation {
             producers: (from < end).then(|| log.producers().active_producers().collect()),
             producers_expire_ms: wall_clock_ms.saturating_sub(expiration_ms),
             wall_clock_ms,
+            clock_lag_ms: tier.clock_lag_ms,
             ..TierFacts::default()
         };
+        let key = (id, partition.id().clone());
+        facts.has_lost_prefix = lost_prefix(log).is_some() && tier.lost_checkpoints.contains(&key);
+        if !facts.has_lost_prefix {
+            tier.epochs.insert(key.clone(), log.epochs().clone());
+        }
         drop(replica);
+        let epochs = tier.epochs.get(&key).cloned().unwrap_or_default();
+        if facts.has_lost_prefix {
+            facts.deleted_below = epochs.earliest().map_or(end, |first| first.start_offset);
+        }
+        let excused = |offset| {
+            let batch = tier.batch_at(partition.id(), epochs.epoch_at(offset)?, offset)?;
+            (excuses_damage && (facts.has_lost_prefix || tier.is_damaged(batch))).then_some(batch)
+        };
         // Another broker may have removed the directory of a deleted topic.
         if self.cluster.topic(partition.id().topic_id).is_none() {
             return Some(TierFacts { is_topic_deleted: true, deleted_below: end, ..facts });
         }
         let _inspection = tier.disk.inspect();
-        let mut next = from;
+        let mut next = from.max(facts.deleted_below);
         let mut read = || {
             while next < end {
                 let before = next;
-                match read_remote(&process.broker, partition, next).map_err(anyhow::Error::msg) {
+                match read_remote(&process.broker, partition, next, &self.cluster) {
                     Ok(RemoteBatches::DeletedBelow(offset)) => {
                         (facts.deleted_below, next) = (offset, offset);
                         facts.served.clear();
@@ -61,7 +93,12 @@ impl Simulation {
                         parse_batches(bytes, &mut facts.served, &mut Vec::new())?;
                         next = facts.served.last().map_or(next, |batch| batch.next);
                     }
-                    Err(error) => return Err(error).context(format!("offset {next}")),
+                    Err(error) => {
+                        let batch =
+                            excused(next).with_context(|| format!("offset {next}: {error}"))?;
+                        facts.served.push(batch.clone());
+                        next = batch.next;
+                    }
                 }
                 ensure!(next > before, "offset {before}: the read is empty");
             }
@@ -84,7 +121,7 @@ impl Simulation {
             self.observer.seen.iter().filter(|(_, it)| it.facts.log_start < it.local_start);
         let tiered = tiered.map(|((id, _), it)| (*id, Arc::clone(&it.partition), it.facts.clone()));
         for (id, partition, facts) in Vec::from_iter(tiered) {
-            if let Some(tier) = self.read_tier(id, &partition, facts.log_start) {
+            if let Some(tier) = self.read_tier(id, &partition, facts.log_start, true) {
                 let change =
                     LogChange { wall_clock_ms: tier.wall_clock_ms, ..LogChange::default() };
                 self.checker.on_tiered_replica(id, partition.id(), (facts, change), tier);

@@ -35,6 +35,8 @@ pub(crate) enum Loss {
     DeleteLog(i32),
     /// Everything written since the last backup.
     Restore,
+    /// Some files of a tiered partition, or their ends. They cost the replica records only `with_records`.
+    Files { partition: i32, with_records: bool, seed: u64 },
 }
 
 /// A node's loss of data, and the downtime around it.
@@ -61,6 +63,10 @@ impl std::fmt::Display for DiskLoss {
             Loss::Wipe => f.write_str(", and wipe its disk"),
             Loss::WipeNode => f.write_str(", and wipe its disk and metadata log"),
             Loss::DeleteLog(index) => write!(f, ", and delete its log of partition {index}"),
+            Loss::Files { partition, with_records, .. } => {
+                let kind = if with_records { "files of any kind" } else { "rebuildable files" };
+                write!(f, ", and damage {kind} of partition {partition}")
+            }
             Loss::Restore => f.write_str(", and restore its disk from the last backup"),
         }
     }
@@ -187,10 +193,13 @@ impl Run<'_> {
         if self.recovering.is_some() || self.has_wiped || nodes.any(|node| node.disk.is_broken()) {
             return false;
         }
-        if fault.loss == Loss::Restore {
-            return self.backups.contains_key(&node)
-                && self.may_lose(node)
-                && simulation.network.is_fault_free();
+        let may_lose_undetected = self.may_lose(node) && simulation.network.is_fault_free();
+        match fault.loss {
+            Loss::Restore => return self.backups.contains_key(&node) && may_lose_undetected,
+            Loss::Files { with_records, .. } => {
+                return self.is_tiered && (may_lose_undetected || !with_records);
+            }
+            _ => {}
         }
         // Either every commit needed a second replica, or a running one is in sync (INV-I3).
         self.min_isr > 1
@@ -223,7 +232,7 @@ impl Run<'_> {
     }
 
     /// Ends the processes in reverse order, so that the node that loses its data is the last leader.
-    fn take_down(&mut self, nodes: &[(NodeId, Duration)], is_clean: bool) -> Result<()> {
+    pub(super) fn take_down(&mut self, nodes: &[(NodeId, Duration)], is_clean: bool) -> Result<()> {
         for &(node, _) in nodes.iter().rev() {
             if is_clean && self.simulation.node(node).is_responsive() {
                 self.log(format!("stop {node}"));
@@ -260,6 +269,9 @@ impl Run<'_> {
                 self.log(format!("{} of node {node} is deleted", dir.display()));
                 self.recovering = Some(node);
                 self.simulation.delete_dir(node, &dir)
+            }
+            Loss::Files { partition, with_records, seed } => {
+                self.lose_files(node, partition, with_records, seed)
             }
             Loss::Restore => {
                 let Some(backup) = self.backups.get(&node).cloned() else { return Ok(()) };

@@ -212,6 +212,7 @@ impl Action {
                 | Action::BreakDisk { .. }
                 | Action::FlipBit { .. }
                 | Action::LoseDisk(_)
+                | Action::Tier(TierAction::Restore { .. })
         )
     }
 
@@ -220,6 +221,9 @@ impl Action {
     pub(super) fn breaks(&self) -> bool {
         if let Action::Share(action) = self {
             return action.breaks();
+        }
+        if let Action::Tier(_) = self {
+            return self.ends_a_process();
         }
         !matches!(
             self,
@@ -235,7 +239,6 @@ impl Action {
                 | Action::When { .. }
                 | Action::BackUp
                 | Action::Rebalance(_)
-                | Action::Tier(_)
         )
     }
 }
@@ -333,9 +336,10 @@ impl Action {
         match self {
             Action::Produce { partition, settings } => write!(
                 f,
-                "start a producer on partition {partition}, acks={}{}, a batch every {:?}",
+                "start a producer on partition {partition}, acks={}{}{}, a batch every {:?}",
                 settings.acks,
                 if settings.idempotent { ", idempotent" } else { "" },
+                if settings.has_timestamps { "" } else { ", no timestamps" },
                 settings.interval
             ),
             Action::Consume { partition, settings } => {

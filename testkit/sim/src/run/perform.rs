@@ -34,6 +34,7 @@ pub(super) enum Undo {
     ReplaceDisk(NodeId),
     EndCallFault(NodeId),
     EndTierFault(NodeId),
+    RepairSegments,
 }
 
 /// An action waiting for its trigger message.
@@ -109,6 +110,9 @@ impl Run<'_> {
             Undo::EndHold(hold, false) => self.simulation.network.discard(hold),
             Undo::SpeedUp(slow) => self.simulation.network.speed_up(slow),
             Undo::EndCallFault(node) => self.end_call_fault(node)?,
+            Undo::RepairSegments => {
+                self.simulation.tier.iter_mut().try_for_each(|tier| tier.repair_segments())?
+            }
             Undo::EndTierFault(node) => {
                 self.simulation.set_remote_storage_fault(node, <_>::default())
             }

@@ -18,10 +18,11 @@ use testkit_client::{
 };
 use testkit_model::action::Plane;
 
+use super::disk_loss::{DiskLoss, Loss};
 use super::event::{Action, Event, Target};
 use super::perform::Undo;
-use super::{REPLICAS, Run, SimPlan, TOPIC};
-use crate::clients::ConsumerSettings;
+use super::{FaultPattern, REPLICAS, Run, SimPlan, TOPIC};
+use crate::clients::{ConsumerSettings, ProducerConfig};
 use crate::disk::OneShotFault;
 use crate::random::SimRandom;
 use crate::tier::TIER_DIR;
@@ -46,6 +47,10 @@ pub(crate) enum TierAction {
     Fault { target: Target, fault: RemoteStorageFault, lasts: Duration },
     /// Inject a one-shot I/O fault into the store.
     FailIo(OneShotFault),
+    /// Damage a remote segment. All damage is repaired after `lasts`.
+    Damage { seed: u64, lasts: Duration },
+    /// Back up the stopped or running cluster, and lose what it does until the script time `until`.
+    Restore { is_stopped: bool, until: Duration },
     /// Delete all but the last `keeps` committed records.
     DeleteRecords { partition: i32, keeps: i64 },
     /// Change the topic's configuration.
@@ -74,6 +79,11 @@ impl fmt::Display for TierAction {
             TierAction::FailIo(OneShotFault { operation, kind, after, .. }) => {
                 let what = super::io_faults::describe(*kind);
                 write!(f, "arm {what} in the tier after {after} {operation:?} operations")
+            }
+            TierAction::Damage { lasts, .. } => write!(f, "damage a remote segment for {lasts:?}"),
+            TierAction::Restore { is_stopped, until } => {
+                let state = if *is_stopped { "stopped" } else { "running" };
+                write!(f, "back up the {state} cluster, and restore it at {until:?}")
             }
             TierAction::DeleteRecords { partition, keeps } => {
                 write!(f, "delete all but {keeps} records of {TOPIC}-{partition}")
@@ -133,6 +143,15 @@ impl SimPlan {
         }
         if self.unclean && self.faults.cuts && self.faults.crashes && generator.random.one_in(2) {
             generator.diverge();
+        }
+        if self.patterns.contains(&FaultPattern::WipedDisk) {
+            generator.damage_files();
+        }
+        if self.patterns.contains(&FaultPattern::RestoredDisk) && generator.random.one_in(4) {
+            generator.restore();
+        }
+        if generator.random.one_in(3) {
+            generator.omit_timestamps();
         }
         Event::merge(events, generator.actions);
     }
@@ -222,6 +241,49 @@ impl Generator<'_> {
         }
     }
 
+    /// A time in the last three quarters of the run, when the tier usually has segments.
+    fn late(&mut self) -> Duration {
+        let end_ms = self.plan.duration.as_millis() as u64;
+        self.millis(end_ms / 4, end_ms)
+    }
+
+    fn damage_files(&mut self) {
+        for _ in 0..self.random.below(5) {
+            let (at, seed) = (self.late(), self.random.next_u64());
+            if self.random.one_in(2) {
+                let lasts = self.millis(500, 8000);
+                self.add(at, TierAction::Damage { seed, lasts });
+                continue;
+            }
+            let partition = self.random.below(self.plan.busy_partitions() as u64) as i32;
+            let fault = DiskLoss {
+                target: Target::Node(self.random.between(1, 4) as i32),
+                loss: Loss::Files { partition, with_records: self.random.one_in(2), seed },
+                is_clean: self.random.one_in(2),
+                down: self.millis(0, 1000),
+                outage: None,
+            };
+            self.actions.push((at, Action::LoseDisk(fault)));
+        }
+    }
+
+    fn restore(&mut self) {
+        let (at, is_stopped) = (self.late() / 2, self.random.one_in(2));
+        let until = at + self.millis(2000, 7000);
+        self.add(at, TierAction::Restore { is_stopped, until });
+    }
+
+    /// The producer is not idempotent, because its state would expire at once, as in Kafka.
+    fn omit_timestamps(&mut self) {
+        let settings = ProducerConfig {
+            has_timestamps: false,
+            idempotent: false,
+            interval: self.millis(100, 400),
+            ..ProducerConfig::default()
+        };
+        self.actions.push((Duration::ZERO, Action::Produce { partition: 0, settings }));
+    }
+
     /// Ends a leadership. A frozen or isolated leader can still reach the tier.
     fn depose(&mut self, at: Duration, target: Target) {
         let (faults, lasts) = (self.plan.faults, self.millis(1900, 4000));
@@ -288,6 +350,17 @@ impl Run<'_> {
             TierAction::FailIo(fault) => {
                 simulation.tier.iter().for_each(|tier| tier.disk.inject_fault(fault.clone()));
             }
+            TierAction::Damage { seed, lasts } => {
+                let tier = simulation.tier.as_mut().context("the cluster has no tier")?;
+                if let Some(damage) = tier.damage_segment(&mut SimRandom::new(*seed))? {
+                    self.log(damage);
+                    self.schedule_undo(*lasts, Undo::RepairSegments);
+                }
+                return Ok(());
+            }
+            TierAction::Restore { is_stopped, until } => {
+                self.restore_cluster(*is_stopped, *until)?
+            }
             // Only a tiered log's invariants allow for deleted records.
             TierAction::DeleteRecords { .. } | TierAction::Alter(_) if !self.is_tiered => {
                 return Ok(());
@@ -345,6 +418,11 @@ impl Run<'_> {
                 }
                 simulation.run_for(Duration::from_millis(200))?;
             }
+        }
+        // By now, every replica must have recovered from its lost files.
+        if let Some(tier) = &mut simulation.tier {
+            tier.unreadable.clear();
+            tier.lost_checkpoints.clear();
         }
         Ok(())
     }

@@ -47,7 +47,10 @@ fn plan(bug: HistoricalBug) -> SimPlan {
         HistoricalBug::RemoteEpochsIgnored => {
             with!(base, tiering = true, unclean = true, min_isr = 1)
         }
-        HistoricalBug::RemoteSizeCountedTwice | HistoricalBug::RemoteProducerStateNotRestored => {
+        HistoricalBug::RemoteSizeCountedTwice
+        | HistoricalBug::RemoteProducerStateNotRestored
+        | HistoricalBug::TieredLogStartInferred
+        | HistoricalBug::RemoteEpochsTrusted => {
             with!(base, tiering = true)
         }
         _ => base,
@@ -109,8 +112,10 @@ fn random_runs_find_the_tiered_storage_bugs() {
         HistoricalBug::RemoteSizeCountedTwice,
         HistoricalBug::RemoteEpochsIgnored,
         HistoricalBug::RemoteProducerStateNotRestored,
+        HistoricalBug::TieredLogStartInferred,
+        HistoricalBug::RemoteEpochsTrusted,
     ];
-    search(&bugs, 0..40);
+    search(&bugs, 0..200);
 }
 
 #[test]

@@ -5,9 +5,10 @@ use std::time::Duration;
 use anyhow::Result;
 use protocol::NodeId;
 use replication::bugs::HistoricalBug;
+use storage::Disk;
 use testkit::invariants::FaultModel;
 use testkit::sim::disk::CrashKind;
-use testkit::sim::{ProducerConfig, Simulation};
+use testkit::sim::{ProducerConfig, RandomRun, SimPlan, Simulation, log_dir};
 
 use super::Case;
 use crate::support::{TOPIC, healthy};
@@ -32,8 +33,12 @@ fn kill(simulation: &mut Simulation, node: i32) -> Result<()> {
 
 #[test]
 fn counting_copied_segments_twice_deletes_retained_records() {
-    let configs =
-        &[("remote.storage.enable", "true"), ("segment.ms", "100"), ("retention.bytes", "2000")];
+    let configs = &[
+        ("remote.storage.enable", "true"),
+        ("segment.ms", "100"),
+        ("retention.bytes", "2000"),
+        ("local.retention.bytes", "1000"),
+    ];
     let script = |simulation: &mut Simulation| produce(simulation, 20);
     let bug = HistoricalBug::RemoteSizeCountedTwice;
     Case { bug, violates: "R3", configs, script, ..Case::DEFAULT }.verify();
@@ -68,4 +73,32 @@ fn a_follower_that_restores_no_producer_state_forgets_sequences() {
     };
     let bug = HistoricalBug::RemoteProducerStateNotRestored;
     Case { bug, violates: "R4", configs: EAGER, script, ..Case::DEFAULT }.verify();
+}
+
+#[test]
+fn inferring_the_log_start_from_lost_epochs_drops_the_remote_records() {
+    let script = |simulation: &mut Simulation| {
+        produce(simulation, 6)?;
+        simulation.stop_and_wait(NodeId(3))?;
+        let epochs = log_dir(0).join(format!("{TOPIC}-0/leader-epoch-checkpoint"));
+        simulation.node(NodeId(3)).disk.remove_file(&epochs)?;
+        simulation.start(NodeId(3))?;
+        healthy(simulation)
+    };
+    let bug = HistoricalBug::TieredLogStartInferred;
+    Case { bug, violates: "R3", configs: EAGER, script, ..Case::DEFAULT }.verify();
+}
+
+/// Only a random run can restore a cluster. About one seed in fifty then serves wrong records.
+#[test]
+fn trusting_equal_epochs_serves_the_run_that_a_restore_has_lost() {
+    let sound = with!(SimPlan::default(), tiering = true);
+    let buggy = with!(sound.clone(), bugs = vec![HistoricalBug::RemoteEpochsTrusted]);
+    let serves_other_records = |seed: &u64| {
+        RandomRun::new(buggy.script(*seed), &buggy)
+            .play(None)
+            .is_err_and(|failure| failure.by == "R2")
+    };
+    let seed = (270..600).find(serves_other_records).expect("a failing seed");
+    sound.run(seed).expect("the same run passes without the bug");
 }

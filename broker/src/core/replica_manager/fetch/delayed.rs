@@ -98,7 +98,8 @@ impl DelayedFetch {
 
     fn remote_completion(&self) -> Option<FetchCompletion> {
         let manager = self.awaited.first().and_then(|_| self.manager.upgrade())?;
-        let mut known = self.awaited.iter().filter_map(|read| manager.is_remote_read_done(read));
+        let mut known =
+            self.awaited.iter().filter_map(|read| manager.remote.as_ref()?.is_read_done(read));
         (known.next()? && known.all(|is_done| is_done)).then_some(FetchCompletion::EnoughBytes)
     }
 

@@ -109,7 +109,7 @@ impl ReplicaManager {
             return None;
         }
         if !awaited.is_empty() {
-            params.max_wait = self.remote_timeout(FETCH_TIMEOUT);
+            params.max_wait = self.dynamic_timeout(FETCH_TIMEOUT);
             params.min_bytes = params.min_bytes.max(1);
         }
         let deadline = now.monotonic + params.max_wait;

@@ -38,7 +38,10 @@ impl ReplicaManager {
         let query = Query::Records { offset: fetch.fetch_offset, committed };
         let key = ReadKey::new(partition, replica, query);
         let max_batch_bytes = if request.min_one_batch { usize::MAX } else { request.limit };
-        match self.take_remote_read(&key, max_batch_bytes) {
+        // Without a tier, the broker has warned that it has a tiered topic.
+        let remote =
+            self.remote.as_ref().ok_or(ReadError::Refused(ErrorCode::UnknownServerError))?;
+        match remote.take_read(&key, max_batch_bytes) {
             Some(Found::Records(records)) => {
                 let len = records.len_within(request.limit);
                 read.result.records = Records::Bytes(records.bytes.slice(..len));
@@ -51,7 +54,7 @@ impl ReplicaManager {
             // Only a request's first read starts one.
             None if request.update_follower => {
                 let max_bytes = usize::try_from(fetch.max_bytes.min(params.max_bytes)).unwrap_or(0);
-                self.begin_remote_read(&key, max_bytes, self.remote_timeout(FETCH_TIMEOUT));
+                remote.begin_read(&key, max_bytes, self.dynamic_timeout(FETCH_TIMEOUT));
                 read.awaited = Some(Box::new(key));
             }
             None => {}

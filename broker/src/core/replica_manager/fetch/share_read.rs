@@ -219,7 +219,8 @@ impl ReplicaManager {
             return Some(0);
         }
         if let Some(key) = self.remote_share_read(partition, replica, from, position) {
-            let is_done = self.is_remote_read_done(&key) == Some(true);
+            let is_done =
+                self.remote.as_ref().is_none_or(|remote| remote.is_read_done(&key) == Some(true));
             return Some(if is_done { min_bytes.max(1) } else { 0 });
         }
         if min_bytes <= 1 {
@@ -280,8 +281,10 @@ impl ReplicaManager {
         }
         let committed = position.isolation == FetchIsolation::TransactionCommitted;
         let key = ReadKey::new(partition, replica, Query::Records { offset: from, committed });
-        if self.is_remote_read_done(&key).is_none() {
-            self.begin_remote_read(&key, REMOTE_READ_BYTES, self.remote_timeout(FETCH_TIMEOUT));
+        if let Some(remote) =
+            self.remote.as_ref().filter(|remote| remote.is_read_done(&key).is_none())
+        {
+            remote.begin_read(&key, REMOTE_READ_BYTES, self.dynamic_timeout(FETCH_TIMEOUT));
         }
         Some(key)
     }
@@ -303,7 +306,9 @@ impl ReplicaManager {
             (from < end.offset).then(|| self.remote_share_read(partition, replica, from, position));
         if let Some(key) = key.flatten() {
             let max_batch_bytes = if limits.min_one_batch { usize::MAX } else { limits.max_bytes };
-            let records = match self.take_remote_read(&key, max_batch_bytes) {
+            let remote =
+                self.remote.as_ref().ok_or(ReadError::Refused(ErrorCode::UnknownServerError))?;
+            let records = match remote.take_read(&key, max_batch_bytes) {
                 Some(Found::Records(records)) => records,
                 Some(Found::Failed(error)) => return Err(ReadError::Refused(error)),
                 // The leader is about to raise its log start offset.

@@ -17,56 +17,56 @@ use crate::core::replica_manager::ReplicaManager;
 /// Only bounds the arithmetic: a follower waits for as long as the tier takes.
 const TIMEOUT: Duration = Duration::from_secs(86_400);
 
-impl ReplicaManager {
-    /// Restarts the log at `local`, with the records from `log_start` on in the tier. Until the tier has
-    /// been read this changes nothing, and the fetcher must call again once [`Self::is_restoring`] ends.
-    /// Returns false if a leader has deleted the record before `local`.
-    pub(in super::super) fn restore(
-        &self,
-        partition: &Arc<Partition>,
-        leader_epoch: LeaderEpoch,
-        log_start: Offset,
-        local: LocalLogStart,
-    ) -> Result<bool, ReplicaError> {
-        let name = &partition.id().topic_partition;
-        // With older metadata, this replica would take tiering to be off and drop the remote records.
-        if !self.tier_settings(partition).is_some_and(|settings| settings.is_enabled) {
-            return Err(ReplicaError::NotNow("the topic is not tiered here yet".to_owned()));
-        }
-        let replica = partition.lock();
-        let query = Query::Prefix(local.offset, local.previous_epoch);
-        let key = ReadKey::new(partition, &replica, query);
-        drop(replica);
-        let prefix = match self.take_remote_read(&key, 0) {
-            None => {
-                self.begin_remote_read(&key, 0, TIMEOUT);
-                return Ok(true);
-            }
-            Some(Found::Prefix(prefix)) if prefix.offset() == local.offset => prefix,
-            // Only a leader's log start offset can divide a batch, and that one is abandoned.
-            Some(Found::Prefix(_) | Found::DeletedBelow(_)) => return Ok(false),
-            Some(_) => return Err(ReplicaError::NotNow("cannot read the remote tier".to_owned())),
-        };
-        self.change_copy(partition, leader_epoch, |slot| {
-            let replica = partition.lock();
-            let (dir, config) = (replica.log.dir().to_owned(), replica.log.config().clone());
-            // A log that was once compacted keeps its removal offset (T13).
-            let reported = slot.take().map(|copy| copy.progress.source().compaction.removal_offset);
-            let removal = reported.unwrap_or_default().max(replica.log.removal_offset());
-            drop(replica);
-            let (of, start) = ((name.clone(), config), (log_start, &prefix));
-            let mut log = restore_copy(self.logs.disk(), &dir, of, start, self.now())?;
-            let adopted = log.begin_adoption(leader_epoch, removal);
-            adopted.write()?;
-            log.complete_adoption(&adopted);
-            let source = CopySource::unbounded(leader_epoch, local.offset, Offset::ZERO);
-            *slot = Some(Box::new(LogCopy { log, progress: CopyProgress::new(source) }));
-            Ok(())
-        })?;
-        tracing::info!(
-            target: EVENT_LOGGER, node = %self.config.node,
-            "{name}: starting from the remote tier at offset {} (R04)", local.offset
-        );
-        Ok(true)
+/// Restarts the log at `local`, with the records from `log_start` on in the tier. Until the tier has
+/// been read this changes nothing, and the fetcher must call again once `is_restoring` ends.
+/// Returns false if a leader has deleted the record before `local`.
+pub(crate) fn restore(
+    replicas: &ReplicaManager,
+    partition: &Arc<Partition>,
+    leader_epoch: LeaderEpoch,
+    log_start: Offset,
+    local: LocalLogStart,
+) -> Result<bool, ReplicaError> {
+    let name = &partition.id().topic_partition;
+    // With older metadata, this replica would take tiering to be off and drop the remote records.
+    if !replicas.tier_settings(partition).is_some_and(|settings| settings.is_enabled) {
+        return Err(ReplicaError::NotNow("the topic is not tiered here yet".to_owned()));
     }
+    let replica = partition.lock();
+    let query = Query::Prefix(local.offset, local.previous_epoch);
+    let key = ReadKey::new(partition, &replica, query);
+    drop(replica);
+    let unreadable = || ReplicaError::NotNow("cannot read the remote tier".to_owned());
+    let remote = replicas.remote.as_ref().ok_or_else(unreadable)?;
+    let prefix = match remote.take_read(&key, 0) {
+        None => {
+            remote.begin_read(&key, 0, TIMEOUT);
+            return Ok(true);
+        }
+        Some(Found::Prefix(prefix)) if prefix.offset() == local.offset => prefix,
+        // Only a leader's log start offset can divide a batch, and that one is abandoned.
+        Some(Found::Prefix(_) | Found::DeletedBelow(_)) => return Ok(false),
+        Some(_) => return Err(unreadable()),
+    };
+    replicas.change_copy(partition, leader_epoch, |slot| {
+        let replica = partition.lock();
+        let (dir, config) = (replica.log.dir().to_owned(), replica.log.config().clone());
+        // A log that was once compacted keeps its removal offset (T13).
+        let reported = slot.take().map(|copy| copy.progress.source().compaction.removal_offset);
+        let removal = reported.unwrap_or_default().max(replica.log.removal_offset());
+        drop(replica);
+        let (of, start) = ((name.clone(), config), (log_start, &prefix));
+        let mut log = restore_copy(replicas.logs.disk(), &dir, of, start, replicas.now())?;
+        let adopted = log.begin_adoption(leader_epoch, removal);
+        adopted.write()?;
+        log.complete_adoption(&adopted);
+        let source = CopySource::unbounded(leader_epoch, local.offset, Offset::ZERO);
+        *slot = Some(Box::new(LogCopy { log, progress: CopyProgress::new(source) }));
+        Ok(())
+    })?;
+    tracing::info!(
+        target: EVENT_LOGGER, node = %remote.node,
+        "{name}: starting from the remote tier at offset {} (R04)", local.offset
+    );
+    Ok(true)
 }

@@ -6,41 +6,47 @@
 //!
 //! | file | responsibility |
 //! |---|---|
-//! | `tasks.rs` | copying, retention across both tiers, and deletion |
+//! | `tasks.rs` | the queue of periodic tasks, and stalls |
+//! | `replica_task.rs` | one replica's copies and deletions |
 //! | `reads.rs` | reads for consumers, ListOffsets and followers, and their results |
 //! | `follower.rs` | starting a follower from the tier |
 
 mod follower;
 mod reads;
+mod replica_task;
 mod tasks;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 use std::time::Duration;
 
+use controller::ClusterImage;
 use controller::config::ConfigLayers;
+use controller::internal::RemoteWriters;
 use parking_lot::Mutex;
-use protocol::TopicIdPartition;
-use replication::time::Instant;
+use protocol::{LeaderEpoch, NodeId};
+use replication::time::{Instant, Now};
 use serde::{Deserialize, Serialize};
-use storage::internal::Listing;
+use storage::internal::{Listing, RemoteError, Tier, Writer, lost_prefix};
 use storage::{DynDisk, LogError};
 
-use super::ReplicaManager;
+use super::{ReplicaManager, ReplicaManagerConfig};
 use crate::core::Broker;
-use crate::core::journal::EVENT_LOGGER;
+use crate::core::host::Host;
 use crate::core::log_manager::Periodic;
 use crate::core::partition::Partition;
-use crate::core::settings::{StaticConfigs, TierSettings, broker_layers, milliseconds};
+use crate::core::settings::milliseconds;
+pub(super) use follower::restore;
 pub(super) use reads::{Found, Query, ReadKey};
 pub use reads::{RemoteBatches, read_remote};
+pub(super) use replica_task::apply_tiering;
 
 /// The timeout of a consumer's read.
 pub(super) const FETCH_TIMEOUT: &str = "remote.fetch.max.wait.ms";
 
-/// Clients retry a failed read at once, so failures are logged at most this often.
-const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+/// A partition counts as stalled if the controller takes longer than this to record a writer.
+const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// An injected fault of the remote tier.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -55,8 +61,8 @@ pub struct RemoteStorageFault {
 pub fn set_remote_storage_fault(broker: &Broker, fault: RemoteStorageFault) {
     if let Some(remote) = &broker.replicas.remote {
         remote.queues.lock().fault = fault;
-        broker.replicas.wake_lane(Lane::Tasks);
-        broker.replicas.wake_lane(Lane::Reads);
+        remote.wake(Lane::Tasks);
+        remote.wake(Lane::Reads);
     }
 }
 
@@ -78,8 +84,12 @@ type Waker = Box<dyn Fn(Lane) + Send + Sync>;
 
 /// Exists only on a broker with `remote.log.storage.system.enable`.
 pub(crate) struct RemoteLogManager {
+    node: NodeId,
+    host: Host,
     root: PathBuf,
     disk: OnceLock<DynDisk>,
+    log_disk: DynDisk,
+    wanted_writer: Mutex<Option<i64>>,
     waker: OnceLock<Waker>,
     /// `remote.log.reader.threads`.
     pub(crate) reader_threads: usize,
@@ -91,25 +101,13 @@ pub(crate) struct RemoteLogManager {
 struct Queues {
     fault: RemoteStorageFault,
     round: Periodic,
-    /// When the next failure may be logged.
+    /// When the next failed read may be logged.
     next_warning: Instant,
     tasks: VecDeque<(Instant, tasks::Task)>,
-    /// The partitions that have a task queued or running.
-    busy: BTreeSet<TopicIdPartition>,
     /// The directories of deleted topics, for the next round.
     deleted_topics: Vec<PathBuf>,
     reads: VecDeque<(Instant, ReadKey)>,
     results: BTreeMap<ReadKey, reads::Read>,
-}
-
-#[derive(Debug, thiserror::Error)]
-enum RemoteError {
-    #[error("the remote tier is unavailable (injected fault)")]
-    Unavailable,
-    #[error("the remote tier has no segment with offset {0} for this log")]
-    Missing(protocol::Offset),
-    #[error(transparent)]
-    Log(#[from] LogError),
 }
 
 impl std::fmt::Debug for RemoteLogManager {
@@ -119,7 +117,12 @@ impl std::fmt::Debug for RemoteLogManager {
 }
 
 impl RemoteLogManager {
-    pub(super) fn new(configs: &StaticConfigs, now: Instant) -> Option<Self> {
+    pub(super) fn new(
+        config: &ReplicaManagerConfig,
+        host: &Host,
+        log_disk: &DynDisk,
+    ) -> Option<Self> {
+        let (configs, now) = (&*config.static_configs, host.clock.now().monotonic);
         let layers = ConfigLayers { static_broker: Some(configs), ..ConfigLayers::default() };
         let root = configs.get(&controller::internal::remote_dir_key(configs)?)?;
         let number = |key| layers.broker_value(key).and_then(|it| it.as_i64()).unwrap_or(1);
@@ -128,14 +131,17 @@ impl RemoteLogManager {
             round: Periodic::new(milliseconds(number("remote.log.manager.task.interval.ms")), now),
             next_warning: now,
             tasks: VecDeque::new(),
-            busy: BTreeSet::new(),
             deleted_topics: Vec::new(),
             reads: VecDeque::new(),
             results: BTreeMap::new(),
         };
         Some(Self {
+            node: config.node,
+            host: host.clone(),
             root: std::path::absolute(root.trim()).unwrap_or_else(|_| root.trim().into()),
             disk: OnceLock::new(),
+            log_disk: log_disk.clone(),
+            wanted_writer: Mutex::default(),
             waker: OnceLock::new(),
             reader_threads: number("remote.log.reader.threads") as usize,
             max_pending_reads: number("remote.log.reader.max.pending.tasks") as usize,
@@ -143,79 +149,81 @@ impl RemoteLogManager {
         })
     }
 
-    /// Moves the jobs out of ticks. `waker` requests a call to [`ReplicaManager::on_remote_tick`].
+    /// Moves the jobs out of ticks. `waker` requests a call to [`Self::on_tick`].
     pub(crate) fn set_waker(&self, waker: Waker) {
         let _ = self.waker.set(waker);
     }
 
-    fn check_available(&self) -> Result<(), RemoteError> {
-        if self.queues.lock().fault.is_unavailable { Err(RemoteError::Unavailable) } else { Ok(()) }
-    }
-}
-
-impl ReplicaManager {
     /// Runs at most one job, blocking on the tier. Returns the deadline for the next call.
-    pub(crate) fn on_remote_tick(&self, lane: Lane) -> Option<Instant> {
-        let remote = self.remote.as_ref()?;
+    pub(crate) fn on_tick(&self, replicas: &ReplicaManager, lane: Lane) -> Option<Instant> {
         match lane {
-            Lane::Tasks => self.run_remote_task(remote),
-            Lane::Reads => self.run_remote_read(remote),
+            Lane::Tasks => self.run_task(replicas),
+            Lane::Reads => self.run_read(replicas),
         }
     }
 
     /// Runs both lanes, unless the host does.
-    pub(super) fn run_remote_jobs(&self) -> Option<Instant> {
-        self.remote.as_ref().filter(|remote| remote.waker.get().is_none())?;
-        [Lane::Tasks, Lane::Reads].into_iter().filter_map(|lane| self.on_remote_tick(lane)).min()
+    pub(super) fn run_jobs(&self, replicas: &ReplicaManager) -> Option<Instant> {
+        let lanes = [Lane::Tasks, Lane::Reads].into_iter().filter(|_| self.waker.get().is_none());
+        lanes.filter_map(|lane| self.on_tick(replicas, lane)).min()
     }
 
-    fn wake_lane(&self, lane: Lane) {
-        match self.remote.as_ref().and_then(|remote| remote.waker.get()) {
+    /// The latest writer id that a replica needs, which the heartbeats must request (R03).
+    pub(crate) fn wanted_writer(&self) -> Option<i64> {
+        *self.wanted_writer.lock()
+    }
+
+    /// The replica's writer in `epoch`, once the metadata has it. The first call requests one.
+    fn writer(
+        &self,
+        partition: &Partition,
+        epoch: LeaderEpoch,
+        image: &ClusterImage,
+    ) -> Result<Option<Writer>, RemoteError> {
+        let (writers, now) = (RemoteWriters(image), self.now().monotonic);
+        let known = partition.remote().writer.filter(|(writer, _)| writer.epoch == epoch);
+        match known {
+            Some((writer, _)) if writers.contains(writer.id) => return Ok(Some(writer)),
+            Some((_, since)) if now.since(since) < REGISTRATION_TIMEOUT => {}
+            Some(_) => return Err(RemoteError::Unregistered),
+            None => {
+                let id = writers.next_id(self.node).ok_or(RemoteError::Unregistered)?;
+                partition.remote().writer = Some((Writer { id, epoch }, now));
+                *self.wanted_writer.lock() = Some(id);
+                (self.host.wake_by)(now);
+            }
+        }
+        Ok(None)
+    }
+
+    fn check_available(&self) -> Result<(), RemoteError> {
+        if self.queues.lock().fault.is_unavailable { Err(RemoteError::Injected) } else { Ok(()) }
+    }
+
+    fn wake(&self, lane: Lane) {
+        match self.waker.get() {
             Some(wake) => wake(lane),
             None => (self.host.wake_by)(self.now().monotonic),
         }
     }
 
-    /// The topic's current settings, or `None` if the partition has been removed.
-    pub(super) fn tier_settings(&self, partition: &Partition) -> Option<TierSettings> {
-        let metadata = self.metadata();
-        let topic = metadata.image.topic_name(partition.id().topic_id)?;
-        (!partition.is_removed()).then(|| self.settings_reader(&metadata).tier(topic))
+    fn now(&self) -> Now {
+        self.host.clock.now()
     }
 
-    /// The value of a broker's dynamic timeout.
-    pub(super) fn remote_timeout(&self, key: &str) -> Duration {
-        let metadata = self.metadata();
-        let layers = broker_layers(&metadata.image, self.config.node, self.static_configs());
-        milliseconds(layers.broker_value(key).and_then(|it| it.as_i64()).unwrap_or_default())
+    fn tier(&self) -> Tier {
+        Tier { disk: self.disk.get().unwrap_or(&self.log_disk).clone(), root: self.root.clone() }
     }
 
-    fn log_remote_failure(
-        &self,
-        remote: &RemoteLogManager,
-        id: &TopicIdPartition,
-        error: &RemoteError,
-    ) {
-        let now = self.now().monotonic;
-        let mut queues = remote.queues.lock();
-        if now >= queues.next_warning {
-            queues.next_warning = now + WARNING_INTERVAL;
-            drop(queues);
-            let (name, node) = (&id.topic_partition, self.config.node);
-            tracing::warn!(target: EVENT_LOGGER, %node, "{name}: tiered storage failed: {error}");
-        }
+    fn list(&self, partition: &Partition, image: &ClusterImage) -> Result<Listing, LogError> {
+        let known = partition.remote().listing();
+        let is_recorded = |writer| RemoteWriters(image).contains(writer);
+        self.tier().list(partition.id(), known.as_deref(), &is_recorded, self.now())
     }
+}
 
-    fn remote_disk<'a>(&'a self, remote: &'a RemoteLogManager) -> &'a DynDisk {
-        remote.disk.get().unwrap_or(self.logs.disk())
-    }
-
-    fn list_remote(
-        &self,
-        remote: &RemoteLogManager,
-        partition: &Partition,
-    ) -> Result<Arc<Listing>, LogError> {
-        let (store, known) = ((self.remote_disk(remote), &*remote.root), partition.listing());
-        Listing::read(store, partition.id(), known.as_deref(), self.now()).map(Arc::new)
-    }
+/// Whether some of the replica's records are known to be only in the tier.
+fn has_remote_records(partition: &Partition) -> bool {
+    let log = &partition.lock().log;
+    log.log_start_offset() < log.local_log_start_offset() && lost_prefix(log).is_none()
 }

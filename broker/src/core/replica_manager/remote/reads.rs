@@ -8,14 +8,16 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use controller::ClusterImage;
 use protocol::{ErrorCode, LeaderEpoch, Offset, TopicIdPartition};
 use replication::partition::FetchIsolation;
 use replication::time::Instant;
 use storage::TimestampAndOffset;
-use storage::internal::{Coverage, Prefix, RemoteRecords};
+use storage::internal::{Listing, Prefix, RemoteError, RemoteRecords};
 
-use super::{Lane, Queues, RemoteError, RemoteLogManager};
+use super::{Lane, Queues, RemoteLogManager};
 use crate::core::Broker;
+use crate::core::journal::EVENT_LOGGER;
 use crate::core::partition::{Partition, Replica};
 use crate::core::replica_manager::ReplicaManager;
 
@@ -23,6 +25,10 @@ use crate::core::replica_manager::ReplicaManager;
 const RESULT_LIFETIME: Duration = Duration::from_secs(60);
 /// The records that all results may hold. Beyond that, the oldest are dropped.
 const MAX_RESULT_BYTES: usize = 128 << 20;
+/// Clients retry a failed read at once, so failures are logged at most this often.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+/// How often a read lists the tier again while retention deletes the segments that it tries.
+const MAX_LISTINGS: usize = 8;
 
 /// What to read.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -86,32 +92,24 @@ impl Queues {
     }
 }
 
-impl ReplicaManager {
+impl RemoteLogManager {
     /// Whether the read has finished, or `None` if there is no such read.
-    pub(in super::super) fn is_remote_read_done(&self, key: &ReadKey) -> Option<bool> {
-        let Some(remote) = &self.remote else { return Some(true) };
-        remote.queues.lock().results.get(key).map(|read| read.result.is_some())
+    pub(crate) fn is_read_done(&self, key: &ReadKey) -> Option<bool> {
+        self.queues.lock().results.get(key).map(|read| read.result.is_some())
     }
 
     /// Whether a follower is waiting for the state with which it starts from the tier.
-    pub(in super::super) fn is_restoring(&self, id: &TopicIdPartition) -> bool {
-        let Some(remote) = &self.remote else { return false };
+    pub(crate) fn is_restoring(&self, id: &TopicIdPartition) -> bool {
         let first = ReadKey(id.clone(), Query::Prefix(Offset::ZERO, LeaderEpoch::NONE), None);
-        let queues = remote.queues.lock();
+        let queues = self.queues.lock();
         let mut prefixes = queues.results.range(first..).take_while(|(key, _)| key.0 == *id);
         prefixes.any(|(_, read)| read.result.is_none())
     }
 
     /// Queues a read, or joins the same one. A consumer's read is skipped if too many are waiting.
-    pub(in super::super) fn begin_remote_read(
-        &self,
-        key: &ReadKey,
-        max_bytes: usize,
-        timeout: Duration,
-    ) {
-        let Some(remote) = &self.remote else { return };
+    pub(crate) fn begin_read(&self, key: &ReadKey, max_bytes: usize, timeout: Duration) {
         let now = self.now().monotonic;
-        let mut queues = remote.queues.lock();
+        let mut queues = self.queues.lock();
         let is_fetch = |key: &ReadKey| matches!(key.1, Query::Records { .. });
         let Queues { reads, results, .. } = &mut *queues;
         reads.retain(|(_, key)| {
@@ -121,28 +119,20 @@ impl ReplicaManager {
         if let Some(read) = results.get_mut(key) {
             read.readers += 1;
         } else if !is_fetch(key)
-            || reads.iter().filter(|(_, key)| is_fetch(key)).count() < remote.max_pending_reads
+            || reads.iter().filter(|(_, key)| is_fetch(key)).count() < self.max_pending_reads
         {
             let read = Read { max_bytes, deadline: now + timeout, readers: 1, result: None };
             queues.results.insert(key.clone(), read);
             queues.reads.push_back((now, key.clone()));
             drop(queues);
-            self.wake_lane(Lane::Reads);
+            self.wake(Lane::Reads);
         }
     }
 
     /// The result of a read, if it has finished. Records must start with a batch of at most
     /// `max_batch_bytes`, or else they are kept for a later request.
-    pub(in super::super) fn take_remote_read(
-        &self,
-        key: &ReadKey,
-        max_batch_bytes: usize,
-    ) -> Option<Found> {
-        let Some(remote) = &self.remote else {
-            // The broker has warned that it has a tiered topic and no tier.
-            return Some(Found::Failed(ErrorCode::UnknownServerError));
-        };
-        let mut queues = remote.queues.lock();
+    pub(crate) fn take_read(&self, key: &ReadKey, max_batch_bytes: usize) -> Option<Found> {
+        let mut queues = self.queues.lock();
         let read = queues.results.get_mut(key)?;
         let found = read.result.clone()?;
         if let Found::Records(records) = &found
@@ -157,9 +147,9 @@ impl ReplicaManager {
         Some(found)
     }
 
-    pub(super) fn run_remote_read(&self, remote: &RemoteLogManager) -> Option<Instant> {
+    pub(super) fn run_read(&self, replicas: &ReplicaManager) -> Option<Instant> {
         let now = self.now().monotonic;
-        let mut queues = remote.queues.lock();
+        let mut queues = self.queues.lock();
         let (since, key) = queues.reads.front()?;
         let Read { max_bytes, deadline, .. } = *queues.results.get(key)?;
         let due = *since + queues.fault.latency;
@@ -169,21 +159,21 @@ impl ReplicaManager {
         let (_, key) = queues.reads.pop_front()?;
         if !queues.reads.is_empty() {
             // Another thread can take the next read.
-            self.wake_lane(Lane::Reads);
+            self.wake(Lane::Reads);
         }
         drop(queues);
         let ReadKey(id, query, _) = &key;
-        let partition = self.partition(&id.topic_partition, id.topic_id).ok();
+        let partition = replicas.partition(&id.topic_partition, id.topic_id).ok();
         let result = partition.as_ref().filter(|_| now <= deadline).map(|partition| {
             let limits = (max_bytes, FetchIsolation::HighWatermark);
-            let read = |()| self.read_remote(remote, partition, *query, limits);
-            remote.check_available().and_then(read).unwrap_or_else(|error| {
-                self.log_remote_failure(remote, id, &error);
+            let read = |()| self.read(partition, &replicas.metadata().image, *query, limits);
+            self.check_available().and_then(read).unwrap_or_else(|error| {
+                self.on_failed_read(partition, *query, &error);
                 Found::Failed(ErrorCode::UnknownServerError)
             })
         });
         let now = self.now().monotonic;
-        let mut queues = remote.queues.lock();
+        let mut queues = self.queues.lock();
         match (result.filter(|_| now <= deadline), queues.results.get_mut(&key)) {
             (result @ Some(_), Some(read)) => {
                 (read.result, read.deadline) = (result, now + RESULT_LIFETIME);
@@ -192,22 +182,66 @@ impl ReplicaManager {
             _ => drop(queues.results.remove(&key)),
         }
         drop(queues);
-        partition.inspect(|partition| self.wake_fetches(partition));
+        partition.inspect(|partition| replicas.wake_fetches(partition));
         Some(now)
     }
 
-    fn read_remote(
+    fn on_failed_read(&self, partition: &Partition, query: Query, error: &RemoteError) {
+        let now = self.now().monotonic;
+        if let Query::Prefix(..) = query {
+            partition.remote().failed_start = Some((error.reason(), now + WARNING_INTERVAL));
+        }
+        let mut queues = self.queues.lock();
+        if now >= queues.next_warning {
+            queues.next_warning = now + WARNING_INTERVAL;
+            drop(queues);
+            let (name, node) = (&partition.id().topic_partition, self.node);
+            tracing::warn!(target: EVENT_LOGGER, %node, "{name}: tiered storage failed: {error}");
+        }
+    }
+
+    /// The last task's listing serves most reads. A failure counts only once a new listing repeats it.
+    fn read(
         &self,
-        remote: &RemoteLogManager,
         partition: &Partition,
+        image: &ClusterImage,
+        query: Query,
+        limits: (usize, FetchIsolation),
+    ) -> Result<Found, RemoteError> {
+        let known = partition.remote().listing();
+        let read = |listing: &Listing| self.read_listed(partition, listing, query, limits);
+        let mut result = match known {
+            Some(known) => read(&known),
+            None => read(&self.list(partition, image)?),
+        };
+        for _ in 0..MAX_LISTINGS {
+            let Err(before) = result else { break };
+            result = read(&self.list(partition, image)?);
+            if result.as_ref().is_err_and(|error| error.to_string() == before.to_string()) {
+                break;
+            }
+        }
+        match result {
+            Err(RemoteError::DeletedBelow(start)) => Ok(Found::DeletedBelow(start)),
+            Err(error @ RemoteError::Missing(..)) => self.tier().check_present().and(Err(error)),
+            other => other,
+        }
+    }
+
+    fn read_listed(
+        &self,
+        partition: &Partition,
+        listing: &Listing,
         query: Query,
         (max_bytes, uncommitted): (usize, FetchIsolation),
     ) -> Result<Found, RemoteError> {
-        // The local log is read first. Whatever it has lost by then is in the listing.
-        let replica = partition.lock();
+        let (replica, now) = (partition.lock(), self.now());
         let (log, facts) = (&replica.log, replica.facts());
         let (epochs, local_start) = (log.epochs().clone(), log.local_log_start_offset());
         match query {
+            Query::Records { offset, .. } if offset < facts.log_start => {
+                Ok(Found::DeletedBelow(facts.log_start))
+            }
             Query::Records { offset, committed } => {
                 let isolation = match committed {
                     true => FetchIsolation::TransactionCommitted,
@@ -216,48 +250,21 @@ impl ReplicaManager {
                 let bound = replica.state.last_fetchable_offset(isolation, &facts).offset;
                 let aborted = committed.then(|| log.aborted_transactions(offset, local_start));
                 drop(replica);
-                let aborted = aborted.transpose()?.unwrap_or_default();
-                // The last task's listing serves most reads.
-                if let Some(known) =
-                    partition.listing().map(|it| it.select(&epochs, offset, local_start))
-                    && known.coverage(local_start) == Coverage::Complete
-                    && let Ok(records) = known.read(max_bytes, bound, &aborted, self.now())
-                {
-                    return Ok(Found::Records(records));
-                }
-                let tiered =
-                    self.list_remote(remote, partition)?.select(&epochs, offset, local_start);
-                // Any later segment can hold the marker of an aborted transaction.
-                let needed = if committed { local_start } else { offset.next().min(local_start) };
-                match (tiered.coverage(needed), tiered.coverage(local_start)) {
-                    (Coverage::Complete, _) => {
-                        Ok(Found::Records(tiered.read(max_bytes, bound, &aborted, self.now())?))
-                    }
-                    (_, Coverage::DeletedBelow(start)) | (Coverage::DeletedBelow(start), _) => {
-                        Ok(Found::DeletedBelow(start))
-                    }
-                    (Coverage::Missing(offset), _) => Err(RemoteError::Missing(offset)),
-                }
+                let tiered = listing.select(&epochs, offset, local_start);
+                tiered
+                    .read(max_bytes, bound, aborted.transpose()?.as_deref(), now)
+                    .map(Found::Records)
             }
             Query::Timestamp { timestamp_ms, .. } => {
                 let local = timestamp_ms
-                    .map_or_else(|| log.max_timestamp(), |it| log.find_by_timestamp(it));
+                    .map_or_else(|| log.max_timestamp(), |wanted| log.find_by_timestamp(wanted));
                 drop(replica);
-                let listing = self.list_remote(remote, partition)?;
                 let tiered = listing.select(&epochs, facts.log_start, local_start);
-                if let Coverage::Missing(offset) = tiered.coverage(local_start) {
-                    return Err(RemoteError::Missing(offset));
-                }
-                Ok(Found::Timestamp(tiered.find_by_timestamp(timestamp_ms, local?, self.now())?))
+                tiered.find_by_timestamp(timestamp_ms, local?, now).map(Found::Timestamp)
             }
             Query::Prefix(offset, epoch) => {
                 drop(replica);
-                let tiered = self.list_remote(remote, partition)?.select_last(epoch, offset);
-                match (tiered.prefix(self.now())?, tiered.coverage(offset)) {
-                    (Some(prefix), _) => Ok(Found::Prefix(prefix)),
-                    (_, Coverage::DeletedBelow(start)) => Ok(Found::DeletedBelow(start)),
-                    _ => Err(RemoteError::Missing(offset - 1)),
-                }
+                listing.prefix(epoch, offset, now).map(Found::Prefix)
             }
         }
     }
@@ -273,7 +280,7 @@ pub enum RemoteBatches {
 }
 
 /// Reads the rest of a remote segment as a consumer would, but at once and despite injected faults.
-/// It ignores the high watermark.
+/// It ignores the high watermark, and uses the segments of the writers in `image`.
 /// The partition must be unlocked.
 ///
 /// # Errors
@@ -282,11 +289,12 @@ pub fn read_remote(
     broker: &Broker,
     partition: &Partition,
     offset: Offset,
+    image: &ClusterImage,
 ) -> Result<RemoteBatches, String> {
     let remote = broker.replicas.remote.as_ref().ok_or("tiered storage is not enabled")?;
     let query = Query::Records { offset, committed: false };
     let limits = (usize::MAX >> 1, FetchIsolation::LogEnd);
-    match broker.replicas.read_remote(remote, partition, query, limits) {
+    match remote.read(partition, image, query, limits) {
         Ok(Found::Records(records)) => Ok(RemoteBatches::Found(records.bytes)),
         Ok(Found::DeletedBelow(start)) => Ok(RemoteBatches::DeletedBelow(start)),
         Ok(other) => Err(format!("unexpected result {other:?}")),

@@ -3,14 +3,17 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use controller::internal::RemoteWriters;
 use controller::records::RemoveTopic;
 use fetcher::{LeaderData, ReplicaAccess};
 use protocol::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use protocol::messages::fetch_response::PartitionData;
 use protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use protocol::messages::{DeleteRecordsRequest, FetchRequest, ListOffsetsRequest};
 use protocol::records::{BatchViews, ProducerStamp};
 use protocol::{ErrorCode, LeaderEpoch, Offset, TopicIdPartition, TopicPartition, Uuid};
+use replication::internal::{CopySource, LocalLogStart};
 
 use crate::handlers::testing::{Inbox, NOW_MS, TestBroker, batch, produce, response_of};
 use crate::internal::{RemoteStorageFault, set_remote_storage_fault};
@@ -97,14 +100,34 @@ impl Tiered {
     }
 
     fn partition_dir(&self) -> Option<PathBuf> {
-        Some(std::fs::read_dir(self.tier.path()).unwrap().next()?.unwrap().path().join("0"))
+        let mut entries = std::fs::read_dir(self.tier.path()).unwrap().flatten();
+        Some(entries.find(|entry| entry.path().is_dir())?.path().join("0"))
     }
 
-    /// The remote segments, with their suffixes.
+    fn segment_dir(&self, base: i64) -> PathBuf {
+        let mut entries = std::fs::read_dir(self.partition_dir().unwrap()).unwrap().flatten();
+        let prefix = format!("{base:020}");
+        entries
+            .find(|entry| entry.file_name().to_str().unwrap().starts_with(&prefix))
+            .unwrap()
+            .path()
+    }
+
+    fn stall(&self) -> Option<&'static str> {
+        let core = &self.broker.core;
+        let partition = core.replicas.partition(&TopicPartition::new("t", 0), Uuid::ZERO).unwrap();
+        partition.remote().stall(core.host.clock.now().monotonic)
+    }
+
+    /// The remote segments, with their suffixes. First attempts lack their number and writer.
     fn segments(&self) -> Vec<String> {
         let entries = std::fs::read_dir(self.partition_dir().unwrap()).unwrap();
         let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
         let names = names.filter(|name| !name.ends_with(".leader"));
+        let writer = self.broker.core.replicas.remote.as_ref().unwrap().wanted_writer().unwrap();
+        let names = names.map(|name| {
+            name.replace(&format!("-1-{writer}"), "").replace(&format!("-1-{}", writer - 1), "")
+        });
         let mut names: Vec<_> = names.map(|name| name.replace("0000000000000000000", "")).collect();
         names.sort();
         names
@@ -115,6 +138,14 @@ impl Tiered {
 pub(crate) fn advance(broker: &TestBroker, by_ms: u64) {
     broker.clock.advance(by_ms);
     while broker.core.replicas.on_tick() <= broker.core.host.clock.now().monotonic {}
+    // The controller records the writer id that a heartbeat would request.
+    let wanted = broker.core.replicas.remote.as_ref().unwrap().wanted_writer();
+    if let Some(id) =
+        wanted.filter(|id| !RemoteWriters(&broker.core.metadata().image).contains(*id))
+    {
+        broker.set_config(4, "remote-writers", &(id >> 24).to_string(), &id.to_string());
+        advance(broker, 0);
+    }
 }
 
 /// The error and the batches' base offsets of each partition.
@@ -225,27 +256,30 @@ fn i02_delete_records_moves_into_the_tier_and_removes_whole_segments() {
 #[test]
 fn r05_a_leader_that_has_not_heard_of_its_successor_stops_changing_the_tier() {
     let (tiered, _) = Tiered::new();
-    std::fs::write(tiered.partition_dir().unwrap().join("6-0.leader"), "").unwrap();
+    std::fs::write(tiered.partition_dir().unwrap().join("6-0-77.leader"), "").unwrap();
     tiered.set(&[("retention.ms", "1")]);
     tiered.produce("t", &[16]);
     tiered.advance(INTERVAL_MS);
     assert_eq!(tiered.segments(), ["0-2-5", "2-4-5", "4-6-5"]);
-    assert_eq!(tiered.starts(), (0, 6));
+    assert_eq!((tiered.starts(), tiered.stall()), ((0, 6), Some("fenced")));
 }
 
 #[test]
-fn r05_a_missing_segment_is_an_error_unless_an_earlier_leader_has_deleted_it() {
+fn r05_a_missing_segment_is_an_error_unless_a_leader_has_deleted_it() {
     let (tiered, _) = Tiered::new();
     let dir = tiered.partition_dir().unwrap();
-    std::fs::remove_dir_all(dir.join(format!("{:020}-{:020}-5", 0, 2))).unwrap();
+    std::fs::remove_dir_all(tiered.segment_dir(0)).unwrap();
     let inbox = tiered.fetch(&[("t", 0)]);
     tiered.advance(0);
     assert_eq!(fetched(&inbox), [(ErrorCode::UnknownServerError, vec![])]);
     tiered.advance(INTERVAL_MS);
-    assert_eq!(tiered.starts(), (0, 6));
+    assert_eq!((tiered.starts(), tiered.stall()), ((0, 6), Some("missing-segment")));
     std::fs::write(dir.join("4-2.leader"), "").unwrap();
     tiered.advance(INTERVAL_MS);
-    assert_eq!(tiered.starts(), (2, 6));
+    assert_eq!(tiered.starts(), (0, 6), "the leader of epoch 4 never had these records");
+    std::fs::write(dir.join("5-2.leader"), "").unwrap();
+    tiered.advance(INTERVAL_MS);
+    assert_eq!((tiered.starts(), tiered.stall()), ((2, 6), None));
 }
 
 #[test]
@@ -302,4 +336,81 @@ fn i01_a_deleted_topic_leaves_the_tier_once_that_is_available() {
     tiered.fault(0, false);
     tiered.advance(INTERVAL_MS);
     assert_eq!(tiered.partition_dir(), None);
+}
+
+#[test]
+fn f07_a_lookup_passes_over_the_segments_that_retention_deletes_meanwhile() {
+    let (tiered, _) = Tiered::new();
+    let inbox = tiered.list(0);
+    // The lookup has a listing with this segment, and a log start offset of 0.
+    std::fs::write(tiered.partition_dir().unwrap().join("5-2.leader"), "").unwrap();
+    std::fs::remove_dir_all(tiered.segment_dir(0)).unwrap();
+    tiered.advance(0);
+    assert_eq!(listed(&inbox), (ErrorCode::None, 2));
+}
+
+#[test]
+fn r06_an_empty_cleanup_policy_keeps_the_tier() {
+    let (tiered, _) = Tiered::new();
+    tiered.set(&[("cleanup.policy", ""), ("retention.ms", "1")]);
+    tiered.produce("t", &[16]);
+    tiered.advance(INTERVAL_MS);
+    assert_eq!((tiered.starts(), tiered.segments().len()), ((0, 7), 4));
+}
+
+#[test]
+fn r08_a_partition_whose_directory_is_away_gets_no_new_one() {
+    let (tiered, _) = Tiered::new();
+    let dir = tiered.partition_dir().unwrap();
+    std::fs::rename(&dir, dir.with_extension("away")).unwrap();
+    tiered.produce("t", &[16]);
+    tiered.advance(INTERVAL_MS);
+    assert_eq!((dir.exists(), tiered.stall()), (false, Some("unavailable")));
+    std::fs::rename(dir.with_extension("away"), &dir).unwrap();
+    tiered.advance(INTERVAL_MS);
+    assert_eq!((tiered.starts(), tiered.stall()), ((0, 7), None));
+}
+
+#[test]
+fn r01_a_long_backlog_is_copied_once() {
+    let (tiered, _) = Tiered::new();
+    tiered.set(&[("segment.ms", "1")]);
+    (2..72).for_each(|step| tiered.produce("t", &[step * 10]));
+    (0..4).for_each(|_| tiered.advance(INTERVAL_MS));
+    assert_eq!((tiered.starts(), tiered.segments().len()), ((0, 76), 73));
+}
+
+#[test]
+fn r05_turning_tiering_off_and_on_does_not_excuse_a_later_loss() {
+    let (tiered, _) = Tiered::new();
+    tiered.set(&[("local.retention.ms", "-2"), ("segment.ms", "1")]);
+    [20, 30, 40].into_iter().for_each(|timestamp| tiered.produce("t", &[timestamp]));
+    tiered.advance(INTERVAL_MS);
+    tiered.set(&[("remote.log.delete.on.disable", "true"), ("remote.storage.enable", "false")]);
+    tiered.advance(INTERVAL_MS);
+    tiered.set(&[("remote.storage.enable", "true"), ("local.retention.ms", "1")]);
+    tiered.advance(INTERVAL_MS);
+    std::fs::remove_dir_all(tiered.segment_dir(7)).unwrap();
+    tiered.advance(INTERVAL_MS);
+    assert_eq!((tiered.starts(), tiered.stall()), ((6, 9), Some("missing-segment")));
+}
+
+#[test]
+fn r04_a_follower_that_abandons_a_copy_for_the_tier_keeps_its_removal_offset() {
+    let (tiered, topic_id) = Tiered::new();
+    tiered.broker.elect(topic_id, 0, 2);
+    let id = TopicIdPartition { topic_id, topic_partition: TopicPartition::new("t", 0) };
+    let (replicas, epoch) = (&tiered.broker.core.replicas, LeaderEpoch(6));
+    let partition = replicas.partition(&id.topic_partition, topic_id).unwrap();
+    let data = PartitionData { high_watermark: 6, log_start_offset: 0, ..Default::default() };
+    let mut source = CopySource::of(epoch, &data);
+    source.compaction.removal_offset = Offset(4);
+    replicas.copy_from(&id, &source).unwrap();
+    let local = LocalLogStart { offset: Offset(6), previous_epoch: LeaderEpoch(5) };
+    // The first call queues the read. The last has only the log's own offset to keep.
+    for removal_offset in [0, 4, 4, 4] {
+        replicas.start_from_tier(&id, &CopySource::of(epoch, &data), local).unwrap();
+        tiered.advance(0);
+        assert_eq!(partition.lock().log.removal_offset(), Offset(removal_offset));
+    }
 }

@@ -55,6 +55,20 @@ fn the_tier_serves_every_batch_of_the_replica_even_after_unclean_elections() {
 }
 
 #[test]
+fn a_batch_without_timestamps_is_as_old_as_its_neighbors() {
+    let mut log = log();
+    for (batch, timestamp_ms) in log.iter_mut().zip([600, -1, 700]) {
+        batch.records[0].timestamp_ms = timestamp_ms;
+    }
+    for (ms, clock_lag_ms, expected) in [(400, 0, &["R3"][..]), (399, 0, &[]), (400, 1, &[])] {
+        let mut checker = tiered(Retention { ms, ..KEEP_ALL }, &log);
+        checker.on_delete_records(&partition(), Offset(1));
+        on_leader(&mut checker, 2, TierFacts { clock_lag_ms, ..serving(&[]) });
+        assert_eq!(violated(&checker), expected, "{ms} {clock_lag_ms}");
+    }
+}
+
+#[test]
 fn the_log_start_passes_only_what_retention_allows() {
     for (ms, bytes, is_allowed) in
         [(-1, -1, false), (1000, -1, false), (999, -1, true), (-1, 201, false), (-1, 200, true)]

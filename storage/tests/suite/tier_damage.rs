@@ -1,0 +1,320 @@
+//! Files that are lost, shortened or from another run, in the remote tier and beside it (R02 to R07).
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use protocol::{LeaderEpoch, Offset, TopicIdPartition, Uuid};
+use storage::disk::{DirEntry, DiskFile, OpenMode};
+use storage::internal::{self, Listing, RemoteError, RemoteRecords, Retention, Tier};
+use storage::memory::{Crash, SimDisk};
+use storage::{Disk, DynDisk, Log};
+
+use crate::common::{
+    DIR, LogBuilder, append, append_records, now, partition, producer_batch, small,
+};
+use crate::tiered::{
+    Result, abort, copy_all, copy_next, delete_local, diverged, fill, list, list_after, open,
+    sample, state, tiered_end, verify, writer,
+};
+
+#[derive(Clone, Copy, Debug)]
+enum Damage {
+    Remove,
+    Empty,
+    Halve,
+    /// A text file then ends in another number.
+    DropTwoBytes,
+}
+
+const DAMAGES: [Damage; 4] = [Damage::Remove, Damage::Empty, Damage::Halve, Damage::DropTwoBytes];
+
+/// A copy of `disk` in which one file is damaged.
+fn damaged(disk: &SimDisk, path: &Path, damage: Damage) -> SimDisk {
+    let disk = disk.after_crash(Crash::KeepAll);
+    let file = disk.open(path, OpenMode::ReadWrite).unwrap();
+    let bytes = file.len().unwrap();
+    let done = match damage {
+        Damage::Remove => disk.remove_file(path),
+        Damage::Empty => file.set_len(0),
+        Damage::Halve => file.set_len(bytes / 2),
+        Damage::DropTwoBytes => file.set_len(bytes.saturating_sub(2)),
+    };
+    done.unwrap();
+    disk
+}
+
+fn paths(disk: &SimDisk, dir: impl AsRef<Path>, suffix: &str) -> Vec<PathBuf> {
+    disk.files(dir.as_ref(), suffix).into_iter().map(|(path, _)| path).collect()
+}
+
+fn segment_dir(tier: &SimDisk, at: usize) -> PathBuf {
+    paths(tier, "/tier", ".log")[at].parent().unwrap().to_owned()
+}
+
+/// Gives every entry another writer or, for `None`, the layout of version 0.4.0.
+fn rewrite_as(tier: &SimDisk, writer: Option<i64>) {
+    for manifest in paths(tier, "/tier", "manifest").iter().filter(|_| writer.is_none()) {
+        tier.remove_file(manifest).unwrap();
+    }
+    let dir = segment_dir(tier, 0).parent().unwrap().to_owned();
+    for entry in tier.list(&dir).unwrap() {
+        let (stem, rest) = entry.name.rsplit_once("-1").unwrap();
+        let writer = writer.map(|id| format!("-{id}")).unwrap_or_default();
+        tier.rename(&dir.join(&entry.name), &dir.join(format!("{stem}{writer}{rest}"))).unwrap();
+    }
+}
+
+/// A copied log whose first segment has two epochs and an aborted transaction.
+fn copied() -> (SimDisk, SimDisk, Log) {
+    let (tier, disk) = (SimDisk::new(), SimDisk::new());
+    let mut log = open(&disk);
+    append(&mut log, &producer_batch(9, 0, 5, true), 1);
+    fill(&mut log, 1, 1);
+    abort(&mut log, 9, 2);
+    fill(&mut log, 13, 2);
+    copy_all(&tier, &mut log, 2).unwrap();
+    (tier, disk, log)
+}
+
+fn bases(log: &Log) -> Vec<Offset> {
+    log.segment_base_offsets().collect()
+}
+
+fn read_committed(listing: &Listing, log: &Log, from: Offset) -> Result<RemoteRecords> {
+    let end = *bases(log).last().unwrap();
+    listing.select(log.epochs(), from, end).read(usize::MAX, end, Some(&[]), now(0))
+}
+
+/// Opens the log as after a clean shutdown at `end`.
+fn restart(disk: &SimDisk, end: Offset) -> Log {
+    let mut builder = LogBuilder::new(disk, Path::new(DIR), small());
+    (builder.recovery_point, builder.clean) = (end.get(), true);
+    let mut log: Log = builder.open().cast();
+    log.on_high_watermark(end);
+    log
+}
+
+#[test]
+fn r02_a_damaged_remote_file_gives_an_error_or_the_right_records_and_is_copied_again() {
+    for is_released in [false, true] {
+        let (intact, _, mut log) = copied();
+        if is_released {
+            rewrite_as(&intact, None);
+        }
+        let expected = read_committed(&list(&intact), &log, Offset::ZERO).unwrap();
+        assert_eq!(expected.aborted.len(), 1);
+        let is_right =
+            |read: RemoteRecords| read.bytes == expected.bytes && read.aborted == expected.aborted;
+        for path in paths(&intact, segment_dir(&intact, 0), "") {
+            for damage in DAMAGES {
+                let case = format!("{damage:?} {path:?}");
+                let (tier, end) = (damaged(&intact, &path, damage), bases(&log)[1]);
+                let read = read_committed(&list(&tier), &log, Offset::ZERO).map(is_right);
+                let listing = list(&tier);
+                let is_verified = verify(&listing, &log, end).is_ok();
+                assert!(read.unwrap_or(!is_verified), "{case}");
+                let is_needed = path.extension().is_some_and(|of| of == "log" || of == "txnindex");
+                assert!(!(is_needed && is_verified), "{case}");
+                assert_eq!(
+                    listing.select_local(&log).to_copy(false).is_none(),
+                    is_verified,
+                    "{case}"
+                );
+                assert_eq!(copy_next(&listing, &mut log, 2).unwrap(), !is_verified, "{case}");
+                let listing = list_after(&tier, Some(&listing)).unwrap();
+                verify(&listing, &log, end).expect(&case);
+                assert!(is_right(read_committed(&listing, &log, Offset::ZERO).expect(&case)));
+            }
+        }
+    }
+}
+
+#[test]
+fn r02_a_changed_remote_byte_is_neither_served_nor_taken_for_a_copy() {
+    let (tier, _, log) = copied();
+    tier.flip_bit(&paths(&tier, "/tier", ".log")[0], 70, 1).unwrap();
+    assert!(matches!(verify(&list(&tier), &log, bases(&log)[1]), Err(RemoteError::Damaged(_))));
+    assert!(read_committed(&list(&tier), &log, Offset::ZERO).is_err());
+}
+
+/// A tier from a lost run, whose last leader had epoch 9, and a log with the same epochs.
+fn restored(lost_writer: Option<i64>) -> (SimDisk, SimDisk, Log) {
+    let (tier, disk) = (SimDisk::new(), SimDisk::new());
+    let (mut lost, mut log) = (open(&SimDisk::new()), open(&disk));
+    append_records(&mut lost, 5, 1, 1);
+    fill(&mut lost, 8, 1);
+    copy_all(&tier, &mut lost, 9).unwrap();
+    rewrite_as(&tier, lost_writer);
+    fill(&mut log, 9, 1);
+    (tier, disk, log)
+}
+
+#[test]
+fn r03_the_segments_of_a_lost_run_are_neither_used_nor_deleted() {
+    let (tier, disk, mut log) = restored(Some(2));
+    let (before, foreign) = (state(&tier, &log), paths(&tier, "/tier", ".log"));
+    assert_eq!((tiered_end(&tier, &log), list(&tier).fenced_by(LeaderEpoch(1))), (Offset(0), None));
+    copy_all(&tier, &mut log, 1).and_then(|()| delete_local(&tier, &disk, &mut log)).unwrap();
+    assert_eq!(state(&tier, &log), before);
+    list(&tier).claim_and_delete(writer(10), log.log_end_offset(), |_, _| {}).unwrap();
+    assert_eq!(paths(&tier, "/tier", ".log"), foreign);
+}
+
+#[test]
+fn r03_a_released_segment_with_other_records_is_no_copy() {
+    let (tier, disk, mut log) = restored(None);
+    assert!(matches!(delete_local(&tier, &disk, &mut log), Err(RemoteError::Different(_))));
+}
+
+#[test]
+fn r06_a_missing_segment_fails_only_its_own_reads_and_expires_in_its_turn() {
+    for lost in 0..2 {
+        let (tier, _, log) = copied();
+        let bases = bases(&log);
+        let newest_ms =
+            list(&tier).select(log.epochs(), bases[0], bases[lost + 1]).timestamp_ms().unwrap();
+        storage::remove_partition_dir(&tier, &segment_dir(&tier, lost)).unwrap();
+        let listing = list(&tier);
+        for (at, base) in bases[..3].iter().enumerate() {
+            assert_eq!(read_committed(&listing, &log, *base).is_err(), at == lost);
+        }
+        let remote = listing.select(log.epochs(), bases[0], bases[3]);
+        let find = |wanted| remote.find_by_timestamp(Some(wanted), None, now(0));
+        assert!(find(newest_ms).is_err());
+        assert_eq!(find(newest_ms + 1).unwrap().unwrap().offset, bases[lost + 1]);
+        let start_at = |wall_clock_ms| {
+            let at = replication::time::Now { wall_clock_ms, ..now(0) };
+            remote.retained_start(Retention { ms: 0, bytes: -1 }, (&remote.sizes(at), 0), at)
+        };
+        assert_eq!(start_at(newest_ms).0, bases[lost]);
+        assert_eq!(start_at(newest_ms + 1), (bases[lost + 1], "retention.ms"));
+    }
+}
+
+#[derive(Clone, Debug)]
+struct ReadOnly(SimDisk);
+
+fn refuse<T>() -> io::Result<T> {
+    Err(io::ErrorKind::ReadOnlyFilesystem.into())
+}
+
+impl Disk for ReadOnly {
+    type File = <SimDisk as Disk>::File;
+
+    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Self::File> {
+        if mode == OpenMode::Read { self.0.open(path, mode) } else { refuse() }
+    }
+    fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>> {
+        self.0.list(dir)
+    }
+    fn exists(&self, path: &Path) -> io::Result<bool> {
+        self.0.exists(path)
+    }
+    fn rename(&self, _: &Path, _: &Path) -> io::Result<()> {
+        refuse()
+    }
+    fn remove_file(&self, _: &Path) -> io::Result<()> {
+        refuse()
+    }
+    fn remove_dir(&self, _: &Path) -> io::Result<()> {
+        refuse()
+    }
+    fn create_dir_all(&self, _: &Path) -> io::Result<()> {
+        refuse()
+    }
+    fn sync_dir(&self, _: &Path) -> io::Result<()> {
+        refuse()
+    }
+}
+
+#[test]
+fn r08_a_read_only_tier_serves_every_kind_of_read() {
+    let (tier, _, log) = copied();
+    let tier = Tier { disk: DynDisk::new(ReadOnly(tier)), root: "/tier".into() };
+    let id = TopicIdPartition { topic_id: Uuid([7; 16]), topic_partition: partition() };
+    let (listing, end) = (tier.list(&id, None, &|_| true, now(0)).unwrap(), bases(&log)[2]);
+    assert_eq!(read_committed(&listing, &log, Offset::ZERO).unwrap().aborted.len(), 1);
+    let found =
+        listing.select(log.epochs(), Offset::ZERO, end).find_by_timestamp(None, None, now(0));
+    assert_eq!(found.unwrap().unwrap().offset, end - 1);
+    assert_eq!(listing.prefix(LeaderEpoch(2), end, now(0)).unwrap().offset(), end);
+}
+
+/// A closed log with records only in the tier, in both tiers, and only on its disk. A transaction
+/// begins among the first and is aborted among the last.
+fn stopped() -> (SimDisk, SimDisk, Log) {
+    let (tier, disk) = (SimDisk::new(), SimDisk::new());
+    let mut log = sample(&disk);
+    copy_all(&tier, &mut log, 2).and_then(|()| delete_local(&tier, &disk, &mut log)).unwrap();
+    fill(&mut log, 8, 3);
+    log.roll(now(2_000)).unwrap();
+    abort(&mut log, 9, 3);
+    fill(&mut log, 1, 3);
+    copy_all(&tier, &mut log, 3).unwrap();
+    log.close().unwrap();
+    (tier, disk, log)
+}
+
+#[track_caller]
+fn assert_same(tier: &SimDisk, reopened: &Log, log: &Log, case: &str) {
+    let aborted = |log: &Log| log.aborted_transactions(Offset::ZERO, log.log_end_offset()).unwrap();
+    assert_eq!(
+        (reopened.log_start_offset(), aborted(reopened)),
+        (Offset::ZERO, aborted(log)),
+        "{case}"
+    );
+    assert_eq!(state(tier, reopened), state(tier, log), "{case}");
+}
+
+#[test]
+fn r07_no_damaged_local_file_raises_the_log_start_or_leaves_a_gap() {
+    let (tier, intact, log) = stopped();
+    let (end, segments) = (log.log_end_offset(), paths(&intact, DIR, ".log"));
+    for path in paths(&intact, DIR, "") {
+        for damage in DAMAGES {
+            let (case, disk) = (format!("{damage:?} {path:?}"), damaged(&intact, &path, damage));
+            drop(restart(&disk, end));
+            let reopened = restart(&disk, end);
+            match (segments.iter().position(|segment| *segment == path), damage) {
+                (None, _) | (Some(0), Damage::Remove) => assert_same(&tier, &reopened, &log, &case),
+                (Some(at), _) => {
+                    assert_eq!(reopened.log_start_offset(), Offset::ZERO, "{case}");
+                    assert!(
+                        reopened.log_end_offset() < *bases(&log).get(at + 1).unwrap_or(&end),
+                        "{case}"
+                    );
+                    assert_eq!(
+                        paths(&disk, DIR, ".stray").len(),
+                        segments.len() - at - 1,
+                        "{case}"
+                    );
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn r07_a_log_that_has_only_its_segments_left_reads_the_rest_from_the_tier() {
+    let (tier, disk, log) = stopped();
+    let segments = paths(&disk, DIR, ".log");
+    for path in paths(&disk, DIR, "").iter().filter(|path| !segments.contains(path)) {
+        disk.remove_file(path).unwrap();
+    }
+    let mut reopened = restart(&disk, log.log_end_offset());
+    internal::mark_tiered(&mut reopened, true, now(2_000)).unwrap();
+    let (listing, offset) = (list(&tier), internal::lost_prefix(&reopened).unwrap());
+    let prefix = listing.prefix(listing.only_epoch_at(offset - 1).unwrap(), offset, now(2_000));
+    internal::adopt_prefix(&mut reopened, &prefix.unwrap()).unwrap();
+    reopened.repair(now(2_000)).unwrap();
+    assert_same(&tier, &reopened, &log, "");
+}
+
+#[test]
+fn r07_lost_epochs_are_not_guessed_where_the_tier_has_two_histories() {
+    let tier = SimDisk::new();
+    let (_, mut new, _) = diverged(&tier);
+    copy_all(&tier, &mut new, 2).unwrap();
+    let epochs = [24, 25].map(|offset| list(&tier).only_epoch_at(Offset(offset)));
+    assert_eq!(epochs, [Some(LeaderEpoch(1)), None]);
+}
