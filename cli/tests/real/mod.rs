@@ -56,6 +56,7 @@ mod share_state_topic;
 pub mod simulator;
 mod slow_disk;
 mod tier_faults;
+mod tier_files;
 mod tiered_storage;
 mod tls;
 mod tools;
