@@ -68,6 +68,11 @@ pub fn cpu_time(pid: u32) -> Result<Duration> {
     if nanoseconds > 0 {
         return Ok(Duration::from_nanos(nanoseconds));
     }
+    total_cpu_time(pid)
+}
+
+/// CPU time of a process in 10 ms ticks, including that of the threads that have exited.
+pub fn total_cpu_time(pid: u32) -> Result<Duration> {
     time_in_stat(&fs::read_to_string(format!("/proc/{pid}/stat"))?)
 }
 

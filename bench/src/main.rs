@@ -17,6 +17,7 @@ mod partitions;
 mod purgatory;
 mod system;
 mod table;
+mod tier;
 
 use anyhow::{Result, ensure};
 use clap::Parser;
@@ -51,6 +52,8 @@ enum Command {
     #[cfg(target_os = "linux")]
     #[command(name = compare::floor::SERVE, hide = true)]
     ServeFloor { directory: std::path::PathBuf, batch_bytes: usize },
+    /// CPU time of copying segments to the remote tier and reading them, at two sizes
+    Tier(tier::Options),
 }
 
 fn main() -> Result<()> {
@@ -69,6 +72,7 @@ fn main() -> Result<()> {
         Command::Partitions(options) => partitions::run(&options)?,
         Command::Lab => lab::run()?,
         Command::Purgatory => purgatory::run(),
+        Command::Tier(options) => tier::run(&options)?,
         #[cfg(target_os = "linux")]
         Command::ServeFile { arguments } => fetch::sendfile::serve(&arguments)?,
         #[cfg(target_os = "linux")]
