@@ -18,6 +18,8 @@ pub(crate) struct RemoteState {
     pub(crate) paused_until: Option<Instant>,
     /// Why the last task failed.
     pub(crate) stall: Option<&'static str>,
+    /// When a stall with the same reason is logged again.
+    pub(crate) next_warning: Option<Instant>,
     /// Why the replica has failed to start from the tier, and until when that is reported.
     pub(crate) failed_start: Option<(&'static str, Instant)>,
 }

@@ -22,6 +22,8 @@ use crate::core::replica_manager::ReplicaManager;
 pub(super) const SEGMENTS_PER_COPY: usize = 32;
 /// Rounds skip a partition for this long per segment after it has been listed.
 pub(super) const PAUSE_PER_SEGMENT: Duration = Duration::from_micros(500);
+/// A lasting stall is logged this often, because its cause can change while its reason does not.
+const STALL_WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(super) enum Task {
     Sync(Arc<Partition>),
@@ -106,13 +108,18 @@ impl RemoteLogManager {
         Ok(())
     }
 
-    /// Sets why a partition cannot make progress, and logs that if it has changed.
+    /// Sets why a partition cannot make progress, and logs that if it has changed or has lasted.
     pub(super) fn report(&self, partition: &Partition, error: Option<RemoteError>) {
         let reason = error.as_ref().map(RemoteError::reason);
-        let before = std::mem::replace(&mut partition.remote().stall, reason);
+        let (now, mut state) = (self.now().monotonic, partition.remote());
+        let is_due = reason.is_some() && state.next_warning <= Some(now);
+        if partition.is_removed() || (state.stall == reason && !is_due) {
+            return;
+        }
+        (state.stall, state.next_warning) = (reason, Some(now + STALL_WARNING_INTERVAL));
+        drop(state);
         let (name, node) = (&partition.id().topic_partition, self.node);
         match error {
-            _ if before == reason || partition.is_removed() => {}
             Some(error) => {
                 tracing::warn!(target: EVENT_LOGGER, %node, "{name}: tiered storage is stalled: {error}")
             }
