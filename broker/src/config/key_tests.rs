@@ -113,7 +113,8 @@ fn other_value(def: &ConfigDef) -> Option<String> {
         (ConfigType::Int | ConfigType::Long | ConfigType::Short, _) => [
             number.checked_add(1).filter(|n| *n > 0),
             Some(number - 1).filter(|n| *n > 0),
-            Some(1 << 30),
+            // As a local retention time, this is within the default total of seven days.
+            Some(1 << 29),
         ]
         .iter()
         .flatten()
