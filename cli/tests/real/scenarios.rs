@@ -156,11 +156,19 @@ fn without(response: &str, labels: &[&str]) -> String {
     Vec::from_iter((0..words.len()).filter(is_kept).map(|at| words[at])).join(" ")
 }
 
+/// For a closing count with a loss, the number of records that remain, and the rest of the line.
+fn kept(count: &str) -> Option<(u64, &str)> {
+    let (acknowledged, rest) = count.split_once(" acknowledged, ")?;
+    let (lost, rest) = rest.split_once(" lost").filter(|(lost, _)| *lost != "0")?;
+    Some((acknowledged.parse::<u64>().ok()? - lost.parse::<u64>().ok()?, rest))
+}
+
 /// Requires the same response to each request, and the same records at the end.
 ///
 /// A request that only one backend makes can move offsets. From there on, only the numbers of lost
 /// and duplicated records must agree. `compact` writes until the cleaner has run, so the offsets after
-/// it depend on timing. Internal topics are placed at random, so coordinators differ.
+/// it depend on timing, as does the number of lost records if they include that filler. Internal topics
+/// are placed at random, so coordinators differ.
 fn compare(simulated: &str, real: &str) -> Result<()> {
     let ((simulated, simulated_count), (real, real_count)) = (outcome(simulated), outcome(real));
     let (mut shared, mut has_filler) = (0, false);
@@ -188,7 +196,9 @@ fn compare(simulated: &str, real: &str) -> Result<()> {
         false => count.split_once(" acknowledged, ").map_or(count, |(_, rest)| rest),
     });
     ensure!(!actual.is_empty(), "the transcript has no count of records");
-    ensure!(expected == actual, "records: simulated {expected:?}, real {actual:?}");
+    let keeps_same =
+        has_filler && kept(simulated_count).is_some_and(|it| kept(real_count) == Some(it));
+    ensure!(expected == actual || keeps_same, "records: simulated {expected:?}, real {actual:?}");
     Ok(())
 }
 
@@ -202,4 +212,12 @@ fn the_comparison_detects_other_responses_and_other_losses() -> Result<()> {
         assert!(compare(&text, &text.replace(from, to)).is_err(), "{to}");
     }
     Ok(())
+}
+
+#[test]
+fn the_comparison_allows_more_lost_filler_but_no_other_loss() -> Result<()> {
+    let text = scenarios::run_simulated("T13-unclean", TRANSCRIPT_SEED, &mut |_| {})?.text;
+    let with_count = |count| compare(&text, &text.replace("6 acknowledged, 3 lost", count));
+    assert!(with_count("6 acknowledged, 4 lost").is_err());
+    with_count("7 acknowledged, 4 lost")
 }
