@@ -40,6 +40,8 @@ pub const LEADER_EPOCHS: &str = "leader-epoch-checkpoint";
 pub(crate) const REMOVAL_OFFSET: &str = "removal-offset-checkpoint";
 /// Name of a tiered partition's file with its [`crate::internal::Prefix`].
 pub(crate) const REMOTE_LOG: &str = "remote-log-checkpoint";
+/// The prefix of a tiered log that the remote tier has (R07).
+pub(crate) const REMOTE_COPY: &str = "remote-copy-checkpoint";
 /// Name of a partition's file with its topic's id.
 pub const PARTITION_METADATA: &str = "partition.metadata";
 /// Name of the file that identifies a log directory's cluster and node.
@@ -109,9 +111,12 @@ pub(crate) fn write_json(
     name: &str,
     value: &impl Serialize,
 ) -> Result<()> {
-    let json = serde_json::to_string(value).map_err(io::Error::other).at("write to", dir)?;
-    let text = format!("{:08x} {json}", crc32c::crc32c(json.as_bytes()));
-    write_atomically(disk, dir, name, text.as_bytes())
+    write_atomically(disk, dir, name, encode_json(value).at("write to", dir)?.as_bytes())
+}
+
+pub(crate) fn encode_json(value: &impl Serialize) -> io::Result<String> {
+    let json = serde_json::to_string(value)?;
+    Ok(format!("{:08x} {json}", crc32c::crc32c(json.as_bytes())))
 }
 
 /// Reads a file of [`write_json`], or returns `None` if it is missing or damaged.

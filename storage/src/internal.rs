@@ -1,12 +1,16 @@
 //! Items for the other Highwater crates, with no compatibility promise.
 
-pub use crate::log::prefix::{adopt_prefix, is_tiered, lost_prefix, mark_tiered};
+pub use crate::log::copied::{has_lost_segments, plan_copied, set_copied};
+pub use crate::log::prefix::{adopt_prefix, is_tiered, lost_prefix, mark_tiered, mark_untiered};
 pub use crate::log::replace::{
     commit_copy, create_copy, flush_copy, is_copy_intact, replace_with_copy, restore_copy,
 };
 pub use crate::log::tiered::{delete_local, expire_local, upload};
 pub use crate::log::{Prefix, Retention, Upload, complete_epochs};
 pub use crate::remote::{Copied, Listing, RemoteError, RemoteLog, RemoteRecords, Tier, Writer};
+
+/// The file without which a shortened log ends at the damage, even if the tier has later records (R07).
+pub const REMOTE_COPY_CHECKPOINT: &str = crate::checkpoint::REMOTE_COPY;
 
 /// Marks a disk whose data is deleted when its cluster stops, so that flushes do not read it back.
 #[must_use]

@@ -197,7 +197,7 @@ fn compare(simulated: &str, real: &str) -> Result<()> {
     });
     ensure!(!actual.is_empty(), "the transcript has no count of records");
     let keeps_same =
-        has_filler && kept(simulated_count).is_some_and(|it| kept(real_count) == Some(it));
+        has_filler && kept(real_count).is_some() && kept(real_count) == kept(simulated_count);
     ensure!(expected == actual || keeps_same, "records: simulated {expected:?}, real {actual:?}");
     Ok(())
 }

@@ -31,6 +31,10 @@ struct Tiered {
 impl Tiered {
     /// A single broker is also the controller.
     fn start(brokers: i32) -> Result<Tiered> {
+        Tiered::start_with(brokers, &Vec::from_iter(1..=brokers), true)
+    }
+
+    fn start_with(brokers: i32, replicas: &[NodeId], is_tiered: bool) -> Result<Tiered> {
         let builder = if brokers == 1 { cluster() } else { cluster().controllers(1) };
         let mut cluster = builder
             .brokers(brokers)
@@ -38,20 +42,22 @@ impl Tiered {
             .with_metrics(true)
             .set("remote.log.storage.system.enable", true)
             .set("remote.log.manager.task.interval.ms", 50)
+            .set("log.initial.task.delay.ms", 0)
+            .set("log.retention.check.interval.ms", 100)
             .set("remote.fetch.max.wait.ms", TIMEOUT.as_millis())
             .set("transaction.state.log.num.partitions", 1)
             .set("transaction.state.log.replication.factor", 1)
             .set("transaction.state.log.min.isr", 1)
             .start()?;
         let config = [
-            ("remote.storage.enable", "true"),
+            ("remote.storage.enable", &*is_tiered.to_string()),
             ("retention.ms", "-1"),
             ("segment.ms", "3"),
             ("message.timestamp.after.max.ms", &FUTURE_MS.to_string()),
             ("min.insync.replicas", "1"),
             ("file.delete.delay.ms", "0"),
         ];
-        cluster.perform(&Action::create_topic(TOPIC, &[&Vec::from_iter(1..=brokers)], &config))?;
+        cluster.perform(&Action::create_topic(TOPIC, &[replicas], &config))?;
         let root = PathBuf::from(&cluster.settings(1)?["rsm.config.dir"]);
         Ok(Tiered { cluster, root })
     }
@@ -108,6 +114,10 @@ impl Tiered {
 
     fn local_dir(&self, node: NodeId) -> PathBuf {
         self.cluster.data_dir(node).join(format!("{TOPIC}-0"))
+    }
+
+    fn local_segment(&self, node: NodeId, base: i64) -> PathBuf {
+        self.local_dir(node).join(format!("{base:020}.log"))
     }
 
     /// The directory of the complete remote segment that starts at `base`.
@@ -202,6 +212,82 @@ fn a_lost_tiered_marker_deletes_no_record() -> Result<()> {
 #[test]
 fn the_loss_of_every_auxiliary_file_deletes_no_record() -> Result<()> {
     lose_local_files(|name| !name.ends_with(".log") && name != "partition.metadata")
+}
+
+#[test]
+fn lost_auxiliary_files_delete_no_record_while_the_remote_directory_is_away() -> Result<()> {
+    let _permit = permit::shared();
+    let mut tiered = Tiered::start(1)?;
+    let values = tiered.produce("a", 0..8)?;
+    tiered.offload(&[1], 8)?;
+    tiered.stop(1)?;
+    let mut lost = entries(&tiered.local_dir(1))?;
+    lost.retain(|path| !name_of(path).ends_with(".log") && name_of(path) != "partition.metadata");
+    lost.iter().try_for_each(fs::remove_file)?;
+    let dir = tiered.remote_segment(0)?.parent().context("no parent")?.to_owned();
+    fs::rename(&dir, dir.with_extension("away"))?;
+    tiered.rejoin(1, 8)?;
+    // Twenty rounds of the tier's tasks.
+    std::thread::sleep(Duration::from_secs(1));
+    tiered.perform("expect", json!({ "log_start": 0 }))?;
+    tiered.wait_until_stalled("unavailable");
+    fs::rename(dir.with_extension("away"), &dir)?;
+    tiered.wait_until_not_stalled();
+    tiered.expect_values(0, &values)
+}
+
+#[test]
+fn a_log_keeps_its_start_if_tiering_is_turned_on_while_its_broker_is_down() -> Result<()> {
+    let _permit = permit::shared();
+    let mut tiered = Tiered::start_with(2, &[1], false)?;
+    let values = tiered.produce("a", 0..8)?;
+    tiered.perform("delete-records", json!({ "before": 4 }))?;
+    wait_for("the deletion of the segment", || !tiered.local_segment(1, 0).exists());
+    tiered.stop(1)?;
+    tiered.perform("set-config", json!({ "config": { "remote.storage.enable": true } }))?;
+    tiered.rejoin(1, 8)?;
+    tiered.offload(&[1], 8)?;
+    tiered.perform("expect", json!({ "log_start": 4 }))?;
+    tiered.expect_values(4, &values[4..])
+}
+
+#[test]
+fn a_sole_replica_reads_its_damaged_segment_from_the_tier() -> Result<()> {
+    let _permit = permit::shared();
+    let mut tiered = Tiered::start(1)?;
+    let values = tiered.produce("a", 0..14)?;
+    // The broker records which segments the tier has before it copies the next one.
+    retry("the copies of the closed segments", || tiered.remote_segment(8));
+    tiered.stop(1)?;
+    fs::write(tiered.local_segment(1, 4), "")?;
+    tiered.rejoin(1, 14)?;
+    tiered.expect_values(0, &values)
+}
+
+#[test]
+fn lose_records_also_loses_those_that_have_been_copied() -> Result<()> {
+    let _permit = permit::shared();
+    let mut tiered = Tiered::start(2)?;
+    let values = tiered.produce("a", 0..6)?;
+    wait_for("the checkpoint", || tiered.local_dir(2).join("remote-copy-checkpoint").exists());
+    tiered.perform("lose-records", json!({ "count": 4 }))?;
+    tiered.expect_values(0, &values[..2])
+}
+
+#[test]
+fn a_replica_that_has_lost_an_uncopied_first_segment_does_not_lead() -> Result<()> {
+    let _permit = permit::shared();
+    let mut tiered = Tiered::start(2)?;
+    let config = json!({ "remote.log.copy.disable": true, "min.insync.replicas": 2 });
+    tiered.perform("set-config", json!({ "config": config }))?;
+    let values = tiered.produce("a", 0..10)?;
+    tiered.stop(2)?;
+    tiered.stop(1)?;
+    fs::remove_file(tiered.local_segment(1, 0))?;
+    tiered.cluster.perform(&Action::start(1))?;
+    tiered.cluster.perform(&Action::from_json(json!({ "wait": { "live": [1] } }))?)?;
+    tiered.rejoin(2, 10)?;
+    tiered.expect_values(0, &values)
 }
 
 /// The controller is restored too, so both runs have the same leader epoch. Their segments also have

@@ -19,6 +19,7 @@
 //! | `replace.rs` | replacing the log with a new copy (T13) |
 //! | `tiered.rs` | the local log start offset, uploads and local retention (R01, R02) |
 //! | `prefix.rs` | what a tiered log keeps about its remote records (R07) |
+//! | `copied.rs` | recovering from damage to records that the tier has (R07) |
 //! | `digest.rs` | comparing local records with their remote copy (R02) |
 //! | `remote_segment.rs` | reading one segment in the remote tier (R03) |
 //! | `recover_dir.rs` | leftover files and interrupted swaps |
@@ -29,6 +30,7 @@
 mod append;
 mod batch_slice;
 mod clean;
+pub(crate) mod copied;
 mod digest;
 mod epoch_checkpoint;
 mod flush;
@@ -115,6 +117,12 @@ pub struct Log<D: Disk = DynDisk> {
     is_tiered: bool,
     /// The entry in `log-start-offset-checkpoint` when the log was opened.
     checkpointed_start: Offset,
+    /// Whether the topic is not tiered, but can become so while the log is closed.
+    may_become_tiered: bool,
+    /// The offset in `remote-copy-checkpoint`, or 0.
+    copied_below: Offset,
+    /// Whether loading has raised the local log start offset, without checking the tier.
+    has_lost_segments: bool,
     recovery_point: Offset,
     epochs: LeaderEpochCache,
     producers: ProducerStateManager,
@@ -167,6 +175,9 @@ impl<D: Disk> Log<D> {
             tiered_below: self.tiered_below,
             is_tiered: self.is_tiered,
             checkpointed_start: self.checkpointed_start,
+            may_become_tiered: self.may_become_tiered,
+            copied_below: self.copied_below,
+            has_lost_segments: self.has_lost_segments,
             recovery_point: self.recovery_point,
             epochs: self.epochs,
             producers: self.producers,
@@ -262,7 +273,8 @@ impl<D: Disk> Log<D> {
     /// implies it.
     pub fn checkpointed_log_start(&self) -> Option<Offset> {
         let start = self.log_start_offset;
-        let implied = if self.is_tiered { Offset::ZERO } else { self.segments[0].base_offset() };
+        let is_explicit = self.is_tiered || self.may_become_tiered;
+        let implied = if is_explicit { Offset::ZERO } else { self.segments[0].base_offset() };
         (start > implied).then_some(start)
     }
 

@@ -7,6 +7,7 @@
 //! damage of its files (R07).
 
 use std::marker::PhantomData;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use protocol::records::BatchView;
@@ -91,6 +92,9 @@ impl<D: Disk> Log<D> {
             tiered_below: None,
             is_tiered: false,
             checkpointed_start: open.log_start_offset,
+            may_become_tiered: false,
+            copied_below: Offset::ZERO,
+            has_lost_segments: false,
             recovery_point: open.recovery_point,
             producers,
             high_watermark: open.high_watermark,
@@ -177,10 +181,13 @@ impl<D: Disk> Log<D> {
             Ok(_) if found.is_tiered && checkpoint::are_epochs_torn(disk, dir)? => Vec::new(),
             read => read?,
         };
-        let stored: Option<Prefix> = match found.is_tiered {
-            true => checkpoint::read_json(disk, &dir.join(checkpoint::REMOTE_LOG))?,
-            false => None,
+        let read_prefix = |name| match found.is_tiered {
+            true => checkpoint::read_json::<Prefix>(disk, &dir.join(name)),
+            false => Ok(None),
         };
+        let stored = read_prefix(checkpoint::REMOTE_LOG)?;
+        let copied = read_prefix(checkpoint::REMOTE_COPY)?;
+        self.copied_below = copied.as_ref().map(Prefix::offset).unwrap_or_default();
         let stored_offset = stored.as_ref().map(Prefix::offset);
         self.epochs = LeaderEpochCache::from_entries(epoch_entries(epochs.clone()));
         self.epoch_checkpoint = EpochCheckpoint::new(epochs);
@@ -194,21 +201,26 @@ impl<D: Disk> Log<D> {
         }
         let mut bases = found.segments;
         if let Some(expected) = stored_offset.or(found.markers.last().copied())
-            && bases.first().is_none_or(|first| *first > expected)
+            && bases.first().is_none_or(|first| *first > expected && !found.markers.contains(first))
         {
             tracing::warn!(dir = %dir.display(), "the local segment at offset {expected} is missing");
             if bases.is_empty() {
                 bases.push(Segment::create(disk, dir, expected, now.wall_clock_ms)?.base_offset());
             }
+            self.has_lost_segments |= bases[0] > expected.max(self.log_start_offset);
         }
         let bases = self.load_markers(found.markers, bases)?;
         let first = bases.first().copied().unwrap_or_default();
         self.load_prefix(stored.as_ref(), first)?;
         self.drop_partial_prefix(stored_offset, first)?;
-        self.load_segments(bases, clean, now).map(|()| stored_offset)
+        let is_loaded = self.load_segments(bases, clean, now)?;
+        let Some(copied) = copied.filter(|_| !is_loaded) else { return Ok(stored_offset) };
+        self.skip_copied(copied, now)?;
+        self.load_files(recover_dir(&self.disk, &self.dir)?, clean, now)
     }
 
-    fn load_segments(&mut self, bases: Vec<Offset>, clean: bool, now: Now) -> Result<()> {
+    /// Returns false, and discards no segment, if the log is damaged where the tier has its records.
+    fn load_segments(&mut self, bases: Vec<Offset>, clean: bool, now: Now) -> Result<bool> {
         let mut recover = Vec::with_capacity(bases.len());
         for base in &bases {
             let opened = Segment::open(&self.disk, &self.dir, *base, now.wall_clock_ms)?;
@@ -232,7 +244,10 @@ impl<D: Disk> Log<D> {
         let mut at = 0;
         while at < self.segments.len() {
             if recover[at] && !self.recover_segment(at, &mut state, now)? {
-                self.keep_as_strays(at + 1, now)?;
+                if self.is_copied_beyond(self.segments[at].next_offset()) {
+                    return Ok(false);
+                }
+                self.keep_as_strays(at + 1..self.segments.len(), now)?;
                 self.delete_segments(at + 1..self.segments.len(), now)?;
             }
             at += 1;
@@ -240,17 +255,18 @@ impl<D: Disk> Log<D> {
         if let Some(last) = self.segments.last_mut() {
             last.load_tail()?;
         }
-        Ok(())
+        let end = self.segments.last().map(Segment::next_offset);
+        Ok(!self.is_copied_beyond(end.unwrap_or_default()))
     }
 
-    /// Keeps the segments that follow a damaged one as `.stray` files, if the log is
-    /// tiered. No other replica may have their records.
-    fn keep_as_strays(&self, from: usize, now: Now) -> Result<()> {
-        for segment in &self.segments[from..] {
+    /// Keeps segments that damage has cut off as `.stray` files, if the log is tiered. They may be the
+    /// last copy of their records.
+    pub(super) fn keep_as_strays(&self, range: Range<usize>, now: Now) -> Result<()> {
+        for segment in &self.segments[range] {
             if self.is_tiered && segment.size_bytes() > 0 {
                 let extension = format!("log.{}.stray", now.wall_clock_ms);
                 let (path, stray) = (segment.path(files::LOG), segment.path(&extension));
-                tracing::warn!(path = %stray.display(), "setting aside a segment after a gap");
+                tracing::warn!(path = %stray.display(), "setting aside a segment of a damaged log");
                 self.disk.rename(&path, &stray).at("rename", &path)?;
             }
         }

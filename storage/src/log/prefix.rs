@@ -4,7 +4,7 @@
 //! An ordinary log starts at its first segment. A tiered one must not: a lost file would raise its log
 //! start offset, and a leader would delete the tier. Its start is in `remote-log-checkpoint`, which is
 //! written before any first segment is deleted, and which repeats the earlier epochs and the producer
-//! snapshot. Until the first deletion it is empty.
+//! snapshot.
 
 use std::path::Path;
 
@@ -18,7 +18,7 @@ use super::producers::read_snapshot;
 use super::tiered::marker_path;
 use super::{Log, epoch_entries, snapshot_path};
 use crate::checkpoint::{self, REMOTE_LOG};
-use crate::disk::{Disk, OpenMode};
+use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, Result};
 use crate::files;
@@ -135,7 +135,9 @@ impl<D: Disk> Log<D> {
         if first == Offset::ZERO {
             // A new partition thus needs no sync of its own.
             let path = self.dir.join(REMOTE_LOG);
-            self.disk.open(&path, OpenMode::Truncate).at("create", &path)?;
+            let text = checkpoint::encode_json(&Prefix::empty(first)).at("write", &path)?;
+            let file = self.disk.open(&path, OpenMode::Truncate).at("create", &path)?;
+            file.write_at(&[text.as_bytes()], 0).at("write", &path)?;
             self.dir_version += 1;
         } else {
             self.prefix(first, now)?.write(&self.disk, &self.dir)?;
@@ -159,6 +161,16 @@ pub fn mark_tiered(log: &mut Log, is_just_loaded: bool, now: Now) -> Result<()> 
     log.store_prefix(now)?;
     log.is_tiered = true;
     Ok(())
+}
+
+/// Notes that the topic is not tiered. The log start offset is checkpointed from now on, so that
+/// [`mark_tiered`] finds it if tiering is turned on while the broker is down.
+///
+/// # Errors
+/// Returns an error on storage failure.
+pub fn mark_untiered(log: &mut Log) -> Result<()> {
+    log.may_become_tiered = true;
+    log.forget_copied(Offset::ZERO)
 }
 
 /// Whether [`mark_tiered`] has been called on this log, or it has started from the tier.

@@ -18,6 +18,7 @@ use std::path::Path;
 
 use protocol::Offset;
 
+use crate::checkpoint::{REMOTE_COPY, REMOTE_LOG};
 use crate::disk::{DirEntry, Disk, DiskFile, OpenMode};
 use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, Result};
@@ -63,7 +64,7 @@ pub(super) fn recover_dir(disk: &DynDisk, dir: &Path) -> Result<DirContents> {
         } else if let Some(offset) = files::parse_file_name(name, files::TIERED) {
             contents.markers.push(offset);
             contents.is_tiered = true;
-        } else if name == crate::checkpoint::REMOTE_LOG {
+        } else if [REMOTE_LOG, REMOTE_COPY].contains(&name.as_str()) {
             contents.is_tiered = true;
         } else {
             for index in [files::INDEX, files::TIME_INDEX, files::TXN_INDEX] {

@@ -333,6 +333,7 @@ impl<D: Disk> Log<D> {
         self.epoch_checkpoint = self.epoch_checkpoint.of_copy(synced.epochs);
         // These files are removed with the old directory.
         self.deleted.clear();
+        self.copied_below = Offset::ZERO;
         self.dir_version += 1;
         // Invalidate any cleaning in progress, which refers to the old files.
         self.truncations += 1;

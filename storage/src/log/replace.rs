@@ -16,7 +16,8 @@ use replication::time::Now;
 
 use super::{Log, OpenLog, Prefix, remove_partition_dir};
 use crate::checkpoint::{
-    HIGH_WATERMARKS, LEADER_EPOCHS, REMOTE_LOG, REMOVAL_OFFSET, read_offsets, write_offsets,
+    HIGH_WATERMARKS, LEADER_EPOCHS, REMOTE_COPY, REMOTE_LOG, REMOVAL_OFFSET, read_offsets,
+    write_offsets,
 };
 use crate::config::LogConfig;
 use crate::disk::{DirEntry, Disk};
@@ -163,5 +164,5 @@ pub(super) fn resolve_copy(disk: &DynDisk, dir: &Path, entries: &[DirEntry]) -> 
 fn is_log_file(name: &str) -> bool {
     let offset = name.split('.').next().unwrap_or_default();
     (offset.len() == 20 && offset.bytes().all(|byte| byte.is_ascii_digit()))
-        || [LEADER_EPOCHS, REMOTE_LOG, REMOVAL_OFFSET].contains(&name)
+        || [LEADER_EPOCHS, REMOTE_COPY, REMOTE_LOG, REMOVAL_OFFSET].contains(&name)
 }

@@ -95,6 +95,7 @@ impl<D: Disk> Log<D> {
             self.reset_to(target.min(self.log_start_offset), None, now)?;
             return Ok(true);
         }
+        self.forget_copied(target)?;
         self.begin_truncation();
         let keep = self.segment_at(target);
         self.delete_segments(keep + 1..self.segments.len(), now)?;
@@ -154,6 +155,7 @@ impl<D: Disk> Log<D> {
         now: Now,
     ) -> Result<()> {
         if self.is_tiered {
+            self.forget_copied(Offset::ZERO)?;
             Prefix::empty(start).write_checkpoint(&self.disk, &self.dir)?;
         }
         self.begin_truncation();

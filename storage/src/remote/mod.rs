@@ -197,12 +197,6 @@ impl Listing {
         segments.map(|entry| entry.offsets.end).max()
     }
 
-    /// Whether the tier is there, and no leader has ever created the partition's directory in it.
-    pub fn is_unused(&self) -> Result<bool, RemoteError> {
-        let exists = self.exists || self.tier.disk.exists(&self.dir).at("stat", &self.dir)?;
-        self.tier.check_present().map(|()| !exists)
-    }
-
     /// The number of segments, to which the cost of a listing is proportional.
     pub fn segment_count(&self) -> usize {
         self.segments.len()

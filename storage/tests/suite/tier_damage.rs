@@ -294,6 +294,42 @@ fn r07_no_damaged_local_file_raises_the_log_start_or_leaves_a_gap() {
     }
 }
 
+/// Records that the tier has all closed segments.
+fn record_copied(disk: &SimDisk, log: &mut Log) {
+    let end = log.log_end_offset();
+    let prefix = internal::plan_copied(log, (end, end), now(2_000)).unwrap().unwrap();
+    prefix.write_as_copied(&DynDisk::new(disk.clone()), Path::new(DIR)).unwrap();
+    internal::set_copied(log, &prefix);
+}
+
+#[test]
+fn r07_damage_to_copied_segments_loses_no_record() {
+    let (tier, intact, mut log) = stopped();
+    record_copied(&intact, &mut log);
+    let (end, segments) = (log.log_end_offset(), paths(&intact, DIR, ".log"));
+    for path in &segments[..segments.len() - 1] {
+        for damage in DAMAGES {
+            let (case, disk) = (format!("{damage:?} {path:?}"), damaged(&intact, path, damage));
+            assert!(internal::has_lost_segments(&restart(&disk, end)), "{case}");
+            assert_same(&tier, &restart(&disk, end), &log, &case);
+        }
+    }
+    segments.iter().for_each(|path| intact.remove_file(path).unwrap());
+    assert_eq!(Some(restart(&intact, end).log_end_offset()), bases(&log).pop());
+}
+
+#[test]
+fn r07_a_truncation_of_copied_segments_is_not_taken_for_damage() {
+    for is_full in [false, true] {
+        let (_, disk, closed) = stopped();
+        let mut log = restart(&disk, closed.log_end_offset());
+        record_copied(&disk, &mut log);
+        let end = if is_full { Offset::ZERO } else { bases(&log)[0] };
+        log.truncate_to(end, now(2_000)).unwrap();
+        assert_eq!(restart(&disk, end).log_end_offset(), end);
+    }
+}
+
 #[test]
 fn r07_a_log_that_has_only_its_segments_left_reads_the_rest_from_the_tier() {
     let (tier, disk, log) = stopped();

@@ -153,6 +153,10 @@ impl ReplicaFiles {
         self.lower_checkpoint(checkpoint::RECOVERY_POINTS, *base)?;
         self.lower_checkpoint(checkpoint::HIGH_WATERMARKS, end)?;
         self.lower_checkpoint(checkpoint::CLEANER_OFFSETS, end)?;
+        let copied = self.dir().join(storage::internal::REMOTE_COPY_CHECKPOINT);
+        if disk.exists(&copied)? {
+            disk.remove_file(&copied)?;
+        }
         for (_, path) in later.iter().rev() {
             disk.remove_file(path)?;
         }

@@ -29,7 +29,7 @@ pub(super) fn has_records((path, _): &File) -> bool {
 }
 
 /// The batches in `files`, up to the first invalid one of each.
-pub(super) fn batches_in(files: &[File]) -> Vec<BatchEntry> {
+fn batches_in(files: &[File]) -> Vec<BatchEntry> {
     let mut batches = Vec::new();
     for (_, bytes) in files.iter().filter(|file| has_records(file)) {
         let _ = parse_batches(bytes.clone().into(), &mut batches, &mut Vec::new());
@@ -82,6 +82,14 @@ impl SimTier {
                 (dir.to_owned(), Original { batches: batches_in(&files), files })
             })
             .collect()
+    }
+
+    /// Excuses failed reads of the batches in damaged local `files`, unless the tier has them intact.
+    pub(super) fn lose_local_batches(&mut self, files: &[File]) {
+        let _inspection = self.disk.inspect();
+        let (segments, mut lost) = (self.intact_segments(), batches_in(files));
+        lost.retain(|batch| !segments.values().any(|segment| segment.batches.contains(batch)));
+        self.unreadable.extend(lost);
     }
 
     /// Damages one file of a segment or deletes its directory, and describes the damage.

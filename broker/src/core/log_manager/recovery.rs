@@ -11,6 +11,7 @@ use protocol::{BrokerEpoch, TopicIdPartition, TopicPartition, Uuid};
 use replication::time::Now;
 use replication::trace::{Event, Why};
 use storage::checkpoint::{RECOVERY_POINTS, read_offsets};
+use storage::internal::has_lost_segments;
 use storage::log_dir::LoadedLogs;
 use storage::{Disk, DynDisk, LoadOptions, LogDir, LogDirError};
 
@@ -132,11 +133,14 @@ impl LogManager {
         Ok(manager)
     }
 
-    /// The logs that end below their checkpointed recovery point. No crash explains that, so their
-    /// files were damaged and they may lack committed records (C09). Call this before the first
-    /// tick, which can replace the checkpoint.
+    /// The logs that end below their checkpointed recovery point, or that are tiered and have lost
+    /// their first segments. Their files were damaged, so they may lack committed records (C09). Call
+    /// this before the first tick, which can replace the checkpoint.
     pub(crate) fn damaged_logs(&self) -> BTreeSet<TopicIdPartition> {
-        let mut damaged = BTreeSet::new();
+        let mut incomplete = self.online_partitions();
+        incomplete.retain(|partition| has_lost_segments(&partition.lock().log));
+        let mut damaged =
+            BTreeSet::from_iter(incomplete.iter().map(|partition| partition.id().clone()));
         for (at, dir) in self.open_dirs() {
             // Loading has just read this file, and takes the directory offline if it cannot.
             let points = read_offsets(&self.disk, dir.path(), RECOVERY_POINTS).unwrap_or_default();

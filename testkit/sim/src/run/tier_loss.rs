@@ -13,7 +13,7 @@ use testkit_checker::internal::TierChecks;
 use super::perform::Undo;
 use super::{Run, TOPIC};
 use crate::clients::ProducerConfig;
-use crate::file_loss::{File, batches_in, damage, has_records};
+use crate::file_loss::{File, damage, has_records};
 use crate::node::log_dir;
 use crate::random::SimRandom;
 use crate::world::Simulation;
@@ -62,7 +62,7 @@ impl Run<'_> {
         if files.iter().any(|file| has_records(file) || file.0.ends_with("remote-log-checkpoint")) {
             tier.lost_checkpoints.push((node, id));
         }
-        tier.unreadable.extend(batches_in(&files));
+        tier.lose_local_batches(&files);
         tier.coverage.damaged_local_files += files.len() as u64;
         Ok(())
     }

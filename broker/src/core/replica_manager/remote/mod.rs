@@ -28,7 +28,7 @@ use parking_lot::Mutex;
 use protocol::{LeaderEpoch, NodeId};
 use replication::time::{Instant, Now};
 use serde::{Deserialize, Serialize};
-use storage::internal::{Listing, RemoteError, Tier, Writer, lost_prefix};
+use storage::internal::{Listing, RemoteError, Tier, Writer};
 use storage::{DynDisk, LogError};
 
 use super::{ReplicaManager, ReplicaManagerConfig};
@@ -222,8 +222,8 @@ impl RemoteLogManager {
     }
 }
 
-/// Whether some of the replica's records are known to be only in the tier.
+/// Whether some of the replica's records are only in the tier.
 fn has_remote_records(partition: &Partition) -> bool {
     let log = &partition.lock().log;
-    log.log_start_offset() < log.local_log_start_offset() && lost_prefix(log).is_none()
+    log.log_start_offset() < log.local_log_start_offset()
 }

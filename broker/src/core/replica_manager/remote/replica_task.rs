@@ -11,7 +11,8 @@ use replication::partition::{Effects, Wake};
 use replication::trace::{Event, Why};
 use storage::internal::{
     Copied, Listing, Prefix, RemoteError, Retention, Writer, adopt_prefix, complete_epochs,
-    delete_local, expire_local, is_tiered, lost_prefix, mark_tiered, upload,
+    delete_local, expire_local, is_tiered, lost_prefix, mark_tiered, mark_untiered, plan_copied,
+    set_copied, upload,
 };
 use storage::{FlushScope, LogError};
 
@@ -62,6 +63,8 @@ pub(crate) fn apply_tiering(replicas: &ReplicaManager, partition: &Arc<Partition
         let _ = marked.inspect_err(|error| on_local_error(replicas, partition, error));
     } else if !settings.is_enabled && has_role {
         raise_log_start(replicas, partition, epoch, start);
+        let marked = mark_untiered(&mut partition.lock().untracked().log);
+        let _ = marked.inspect_err(|error| on_local_error(replicas, partition, error));
     }
     match &replicas.remote {
         Some(remote) if has_role && (settings.is_enabled || settings.deletes_on_disable) => {
@@ -93,17 +96,21 @@ impl ReplicaTask<'_> {
             return Ok(None);
         };
         // A failure stops only the steps that depend on it.
-        let recovered = self.recover_prefix(&listing, epoch);
+        let recovered = self.recover_prefix(&listing);
         let is_copying = settings.is_copying && recovered.is_ok();
         let expired =
             if is_copying { self.expire_local(&listing, settings.local_retention) } else { Ok(()) };
-        if is_leader {
-            self.expire_remote(&listing, writer, &settings)?;
+        let is_recording = settings.is_enabled && recovered.is_ok();
+        let recorded = if is_recording { self.record_copied(&listing) } else { Ok(()) };
+        if let Some(later) = listing.fenced_by(epoch).filter(|_| is_leader) {
+            return Err(RemoteError::Fenced(later));
         }
+        let deleted =
+            if is_leader { self.expire_remote(&listing, writer, &settings) } else { Ok(()) };
         let (epochs, start, local_start) = self.remote_range();
         let complete = listing.select(&epochs, start, local_start).check(remote.now());
         let offsets = listing.select_local(&partition.lock().log).to_copy(is_leader);
-        let problem = recovered.and(expired).and(complete).err();
+        let problem = deleted.and(recovered).and(expired).and(recorded).and(complete).err();
         let (mut next, is_healthy) = (None, problem.is_none());
         if let Some(offsets) = offsets.filter(|_| is_copying) {
             let earlier_ms = listing.select(&epochs, start, offsets.start).timestamp_ms();
@@ -161,13 +168,8 @@ impl ReplicaTask<'_> {
     }
 
     /// Reads the epochs and producer state of the remote records back, if the log has lost them (R07).
-    fn recover_prefix(&self, listing: &Listing, leader_epoch: LeaderEpoch) -> Result<()> {
+    fn recover_prefix(&self, listing: &Listing) -> Result<()> {
         let Some(offset) = lost_prefix(&self.partition.lock().log) else { return Ok(()) };
-        if listing.is_unused()? {
-            // Nothing is lost: tiering was turned on while this broker was down.
-            raise_log_start(self.replicas, self.partition, leader_epoch, offset);
-            return Ok(());
-        }
         let epoch = listing.only_epoch_at(offset - 1).ok_or(RemoteError::UnknownEpochs(offset))?;
         let prefix = listing.prefix(epoch, offset, self.remote.now())?;
         let deferred = self.with_files(|files| {
@@ -192,9 +194,6 @@ impl ReplicaTask<'_> {
         leader: Writer,
         settings: &TierSettings,
     ) -> Result<()> {
-        if let Some(later) = listing.fenced_by(leader.epoch) {
-            return Err(RemoteError::Fenced(later));
-        }
         let delete = |below, reason: &str| {
             listing.claim_and_delete(leader, below, |path, is_whole| {
                 let reason = if is_whole { reason } else { "its copy was interrupted" };
@@ -248,6 +247,22 @@ impl ReplicaTask<'_> {
         Ok(())
     }
 
+    /// Records how much of the local log the tier has, for a later recovery (R07).
+    fn record_copied(&self, listing: &Listing) -> Result<()> {
+        let recorded = self.with_files(|_| {
+            let mut replica = self.partition.lock();
+            let ends = (last_stable(&replica), listing.select_local(&replica.log).intact_end());
+            let prefix = plan_copied(&mut replica.untracked().log, ends, self.remote.now())?;
+            let dir = replica.log.dir().to_owned();
+            drop(replica);
+            let Some(prefix) = prefix else { return Ok(None) };
+            let written = prefix.write_as_copied(self.replicas.logs.disk(), &dir);
+            set_copied(&mut self.partition.lock().untracked().log, &prefix);
+            written.map(Some)
+        });
+        recorded.map(drop)
+    }
+
     /// Runs `change` with the partition's files locked, unless the replica is gone.
     fn with_files<T>(
         &self,
@@ -272,8 +287,11 @@ impl ReplicaTask<'_> {
 
 /// Whether this broker may create the tier (R08). Version 0.4.0 recorded no writers.
 fn is_tier_unused(replicas: &ReplicaManager) -> bool {
+    let has_used_tier = |partition: &Arc<Partition>| {
+        has_remote_records(partition) && lost_prefix(&partition.lock().log).is_none()
+    };
     RemoteWriters(&replicas.metadata().image).is_empty()
-        && !replicas.online_partitions().iter().any(|partition| has_remote_records(partition))
+        && !replicas.online_partitions().iter().any(has_used_tier)
 }
 
 fn last_stable(replica: &Replica) -> Offset {

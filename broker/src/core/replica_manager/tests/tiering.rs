@@ -372,6 +372,29 @@ fn r08_a_partition_whose_directory_is_away_gets_no_new_one() {
 }
 
 #[test]
+fn r08_a_failed_remote_deletion_is_reported_and_stops_no_copy() {
+    let (tiered, _) = Tiered::new();
+    std::fs::write(tiered.partition_dir().unwrap().join("0-1-5.deleted"), "no directory").unwrap();
+    tiered.produce("t", &[16]);
+    tiered.advance(INTERVAL_MS);
+    assert_eq!((tiered.starts(), tiered.stall()), ((0, 7), Some("storage-error")));
+}
+
+#[test]
+fn r08_a_writer_that_no_controller_records_is_reported() {
+    let (tiered, topic) = Tiered::new();
+    tiered.broker.elect(topic, 0, 2);
+    let core = &tiered.broker.core;
+    for (by_ms, stall) in [(INTERVAL_MS, None), (30_000, Some("unregistered"))] {
+        tiered.broker.clock.advance(by_ms);
+        while core.replicas.on_tick() <= core.host.clock.now().monotonic {}
+        assert_eq!(tiered.stall(), stall);
+    }
+    tiered.advance(INTERVAL_MS);
+    assert_eq!(tiered.stall(), None);
+}
+
+#[test]
 fn r01_a_long_backlog_is_copied_once() {
     let (tiered, _) = Tiered::new();
     tiered.set(&[("segment.ms", "1")]);
