@@ -107,7 +107,14 @@ pub struct UpArguments {
 
 /// Runs the cluster until SIGINT, SIGTERM, SIGHUP or, if requested, the end of standard input.
 pub fn run(arguments: &UpArguments) -> Result<()> {
-    let warning = [WaitLog::TARGET, "broker::core::dynamic_config", "controller::rpc::admission"];
+    let warning = [
+        WaitLog::TARGET,
+        "broker::core::dynamic_config",
+        "broker::core::log_reporter",
+        "controller::rpc::admission",
+        "storage::log::copied",
+        "storage::log::open",
+    ];
     logging::start(&format!("error,{}", warning.map(|logger| format!("{logger}=warn")).join(",")));
     let mut spec = arguments.spec()?;
     let stop = signals::shutdown_channel(arguments.while_stdin)?;

@@ -33,7 +33,7 @@ impl LogReporter {
         for id in &damaged {
             tracing::warn!(
                 partition = %id.topic_partition,
-                "the log lacks its first segments or ends below its recovery point; its files are damaged or incomplete"
+                "the log lacks its topic id, its first segments or records below its recovery point"
             );
         }
         LogReporter { replicas, lifecycle, damaged, outdated: Mutex::default() }

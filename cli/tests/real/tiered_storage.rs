@@ -82,6 +82,15 @@ fn up_provides_a_store_that_survives_a_restart() {
     let up = Process::up(&arguments);
     assert_consumed(&address, &lines);
     up.interrupt();
+
+    for entry in data.path().join(format!("node1/data/{TOPIC}-0")).read_dir().unwrap().flatten() {
+        if entry.path().extension().is_some_and(|extension| extension == "log") {
+            std::fs::remove_file(entry.path()).unwrap();
+        }
+    }
+    let mut up = Process::up(&arguments);
+    up.wait_for_output("the local segment at offset");
+    up.interrupt();
 }
 
 /// Two brokers with a stopped follower, whose topic has its only record in the tier.

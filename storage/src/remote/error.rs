@@ -13,14 +13,14 @@ pub enum RemoteError {
     #[error("the remote tier is unavailable (injected fault)")]
     Injected,
     #[error(
-        "{0} is missing; bring the tier back, or create it to continue without the old records"
+        "{0} is missing; bring the tier back, or create this path to continue without the old records"
     )]
     Unavailable(PathBuf),
     #[error("a leader has deleted the records below offset {0}")]
     DeletedBelow(Offset),
     #[error(
-        "the tier has no segment of this log from offset {0} to {1}; restore it, or delete the \
-         records below {1}"
+        "the tier has no segment of this log for the offsets [{0}, {1}); restore it, or delete \
+         the records below {1}"
     )]
     Missing(Offset, Offset),
     #[error("{0}; restore the remote segment, or delete its records")]

@@ -6,6 +6,7 @@
 //! | the same with `.tmp` | a copy that is in progress, or that a crash has interrupted |
 //! | the same with `.deleted` | a deletion that is in progress |
 //! | `<leader epoch>-<offset>-<writer>.leader` | this leader may have deleted the segments below the offset (R05) |
+//! | the same with `-<epoch>` before the dot, repeatedly | but they are back for a log that has this epoch just below the offset |
 //!
 //! Version 0.4.0 left out the writer, and the number of a first attempt. Every change takes effect
 //! through one rename or creation. Segments can overlap or contradict each other.
@@ -62,6 +63,8 @@ struct Entry {
     offsets: Range<Offset>,
     epoch: LeaderEpoch,
     writer: Option<i64>,
+    /// The histories for which a claim has been withdrawn, by their epoch just below its offset.
+    withdrawn: Vec<LeaderEpoch>,
     /// Set for a segment that has been loaded.
     segment: Option<Arc<RemoteSegment>>,
 }
@@ -80,7 +83,16 @@ impl Entry {
         };
         let writer = numbers.get(if kind == Kind::Claim { 2 } else { 4 }).copied();
         let epoch = LeaderEpoch(epoch.try_into().ok()?);
-        Some(Entry { kind, offsets: Offset(base)..Offset(end), epoch, writer, segment: None })
+        let rest = numbers.iter().skip(3).filter(|_| kind == Kind::Claim);
+        let withdrawn = rest.map(|epoch| LeaderEpoch(*epoch as i32)).collect();
+        Some(Entry {
+            kind,
+            offsets: Offset(base)..Offset(end),
+            epoch,
+            writer,
+            withdrawn,
+            segment: None,
+        })
     }
 }
 
@@ -96,7 +108,7 @@ pub struct Listing {
     segments: Vec<(Arc<RemoteSegment>, Offset)>,
     /// The segments that have neither a manifest nor intact files.
     unreadable: Vec<(Range<Offset>, LogError)>,
-    claims: Vec<(LeaderEpoch, Offset)>,
+    claims: Vec<Entry>,
     /// The claims of unknown writers that the first listing has found. One that appears later is
     /// from a new leader, of which this broker's metadata does not know yet.
     foreign_claims: BTreeSet<String>,
@@ -145,7 +157,7 @@ impl Tier {
             } else if entry.kind == Kind::Claim && known.is_none() {
                 listing.foreign_claims.insert(name);
             } else if entry.kind == Kind::Claim && !listing.foreign_claims.contains(&name) {
-                listing.claims.push((entry.epoch, Offset::ZERO));
+                listing.claims.push(Entry { offsets: Range::default(), ..entry });
             }
         }
         Ok(listing)
@@ -156,16 +168,18 @@ impl Listing {
     /// Adds an entry. Their names sort segments by base offset.
     fn add(&mut self, name: String, mut entry: Entry, now: Now) {
         let Range { start: base, end } = entry.offsets;
+        let load = || RemoteSegment::load(&self.tier.disk, self.dir.join(&name), (base, end), now);
         match (entry.kind, &entry.segment) {
-            (Kind::Claim, _) => self.claims.push((entry.epoch, end)),
-            // Its files may have been restored. If not, it stays damaged.
-            (_, Some(segment)) if segment.is_damaged() => drop(segment.verify(now)),
-            (Kind::Segment, None) => {
-                match RemoteSegment::load(&self.tier.disk, self.dir.join(&name), (base, end), now) {
-                    Ok(segment) => entry.segment = Some(Arc::new(segment)),
-                    Err(error) => self.unreadable.push((base..end, error)),
-                }
+            (Kind::Claim, _) => self.claims.push(entry.clone()),
+            // It may have been restored, or copied again under the same name with another manifest.
+            (_, Some(segment)) if segment.is_damaged() => {
+                let intact = load().ok().filter(|segment| segment.verify(now).is_ok());
+                entry.segment = intact.map(Arc::new).or(entry.segment);
             }
+            (Kind::Segment, None) => match load() {
+                Ok(segment) => entry.segment = Some(Arc::new(segment)),
+                Err(error) => self.unreadable.push((base..end, error)),
+            },
             _ => {}
         }
         let highest_end = self.segments.last().map_or(end, |(_, highest)| end.max(*highest));

@@ -65,24 +65,39 @@ impl<'a> RemoteLog<'a> {
         common_end(segment, self.epochs, self.to).min(self.to)
     }
 
-    /// Rule 1: whether the records of a claim have all been copied again, as after tiering was turned
-    /// off and on. The claim would then explain a loss.
-    pub(super) fn refutes(&self, claim: &Entry) -> bool {
+    /// Rule 1: the log's epoch at the end of a claim whose records have all been copied again, as after
+    /// tiering was turned off and on. The claim would explain a later loss in this history.
+    pub(super) fn refutation(&self, claim: &Entry) -> Option<LeaderEpoch> {
         let end = claim.offsets.end;
-        end > self.from
-            && self.epochs.epoch_at(end - 1) <= Some(claim.epoch)
-            && self.intact_end() >= end
+        let is_refuted = end > self.from && self.is_covered_by(claim) && self.intact_end() >= end;
+        self.epochs.epoch_at(end - 1).filter(|_| is_refuted)
+    }
+
+    /// A withdrawn claim still covers a log that is known to have another history.
+    fn is_covered_by(&self, claim: &Entry) -> bool {
+        let epoch = self.epochs.epoch_at(claim.offsets.end - 1);
+        claim.withdrawn.is_empty() || epoch.is_some_and(|epoch| !claim.withdrawn.contains(&epoch))
     }
 
     /// Rule 1: absent records count as deleted only below a leader's claim (R05). A claim does not
     /// cover the records of later epochs, or a segment that is there but cannot be read.
     fn deleted_below(&self) -> Offset {
-        let claimed = self.listing.claims.iter().map(|(epoch, offset)| {
-            let later = self.epochs.entries().iter().find(|entry| entry.epoch > *epoch);
-            later.map_or(*offset, |later| later.start_offset.min(*offset))
+        let claims = self.listing.claims.iter().filter(|claim| self.is_covered_by(claim));
+        let claimed = claims.map(|Entry { epoch, offsets, .. }| {
+            self.start_after(*epoch).map_or(offsets.end, |later| later.min(offsets.end))
         });
         let unreadable = self.listing.unreadable.iter().map(|(offsets, _)| offsets.start);
         unreadable.fold(claimed.max().unwrap_or_default(), Offset::min)
+    }
+
+    /// Where the records of later epochs start. If the log has lost its epochs, any segment may be its own.
+    fn start_after(&self, epoch: LeaderEpoch) -> Option<Offset> {
+        let known = self.epochs.entries().iter().find(|entry| entry.epoch > epoch);
+        let is_lost = self.epochs.epoch_at(self.to - 1).is_none();
+        let mut possible = self.listing.segments_from(self.from).take_while(|_| is_lost);
+        let possible = possible.find(|segment| segment.epoch_ends().any(|(own, _)| own > epoch));
+        let starts = [known.map(|entry| entry.start_offset), possible.map(|segment| segment.base)];
+        starts.into_iter().flatten().min()
     }
 
     /// Rule 1: the end of the unbroken run of intact segments. Local records below it may be deleted,
@@ -133,7 +148,7 @@ impl<'a> RemoteLog<'a> {
 impl Listing {
     /// The epoch of a later leader that has claimed the directory, so that this one must not change it.
     pub fn fenced_by(&self, leader_epoch: LeaderEpoch) -> Option<LeaderEpoch> {
-        self.claims.iter().map(|(epoch, _)| *epoch).max().filter(|epoch| *epoch > leader_epoch)
+        self.claims.iter().map(|claim| claim.epoch).max().filter(|epoch| *epoch > leader_epoch)
     }
 
     /// Rule 2, for a log that has lost its epochs: the epoch of the record at `offset`, if the tier

@@ -118,11 +118,16 @@ impl Listing {
         Ok(())
     }
 
-    /// Removes the claims that a leader's whole `log` refutes.
-    pub fn withdraw_claims(&self, log: &RemoteLog<'_>) -> Result<()> {
-        let claims = self.entries.iter().filter(|(_, entry)| entry.kind == Kind::Claim);
-        for (name, _) in claims.filter(|(_, claim)| log.refutes(claim)) {
-            remove_if_exists(&self.tier.disk, &self.dir.join(name))?;
+    /// Withdraws the claims that a leader's whole `log` refutes, for that history only. The segments of
+    /// one that an unclean election has abandoned stay deleted.
+    pub fn withdraw_claims(&self, leader: Writer, log: &RemoteLog<'_>) -> Result<()> {
+        for (name, claim) in self.entries.iter().filter(|(_, entry)| entry.kind == Kind::Claim) {
+            let Some(epoch) = log.refutation(claim) else { continue };
+            let histories = claim.withdrawn.iter().chain([&epoch]).map(|epoch| format!("-{epoch}"));
+            let (histories, end) = (String::from_iter(histories), claim.offsets.end);
+            let withdrawn = format!("{}-{end}-{}{histories}.leader", claim.epoch, leader.id);
+            let path = self.dir.join(name);
+            self.tier.disk.rename(&path, &self.dir.join(withdrawn)).at("rename", &path)?;
         }
         Ok(())
     }

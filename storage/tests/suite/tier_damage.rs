@@ -354,3 +354,49 @@ fn r07_lost_epochs_are_not_guessed_where_the_tier_has_two_histories() {
     let epochs = [24, 25].map(|offset| list(&tier).only_epoch_at(Offset(offset)));
     assert_eq!(epochs, [Some(LeaderEpoch(1)), None]);
 }
+
+#[test]
+fn r05_a_claim_is_withdrawn_only_for_the_history_that_was_copied_again() {
+    let tier = SimDisk::new();
+    let (mut old, mut new) = (open(&SimDisk::new()), open(&SimDisk::new()));
+    fill(&mut old, 9, 1);
+    fill(&mut new, 18, 2);
+    copy_all(&tier, &mut old, 1).unwrap();
+    let end = tiered_end(&tier, &old);
+    list(&tier).claim_and_delete(writer(2), end, |_, _| {}).unwrap();
+    copy_all(&tier, &mut new, 2).unwrap();
+    let listing = list(&tier);
+    listing.withdraw_claims(writer(2), &listing.select_local(&new)).unwrap();
+    storage::remove_partition_dir(&tier, &segment_dir(&tier, 0)).unwrap();
+    let read = |log| read_committed(&list(&tier), log, Offset::ZERO);
+    assert!(matches!(read(&old), Err(RemoteError::DeletedBelow(start)) if start == end));
+    assert!(matches!(read(&new), Err(RemoteError::Missing(..))));
+    let truncating = list(&tier).prefix(LeaderEpoch(1), end, now(0));
+    assert!(matches!(truncating, Err(RemoteError::DeletedBelow(_))));
+}
+
+#[test]
+fn r05_a_log_without_its_epochs_applies_no_claim_to_segments_of_later_epochs() {
+    let (tier, mut log) = (SimDisk::new(), open(&SimDisk::new()));
+    fill(&mut log, 9, 2);
+    copy_all(&tier, &mut log, 2).unwrap();
+    let end = tiered_end(&tier, &log);
+    list(&tier).claim_and_delete(writer(1), end, |_, _| {}).unwrap();
+    let (listing, lost) = (list(&tier), replication::LeaderEpochCache::new());
+    let remote = listing.select(&lost, Offset::ZERO, end);
+    let (keep_all, sizes) = (Retention { ms: -1, bytes: -1 }, remote.sizes(now(0)));
+    assert_eq!(remote.retained_start(keep_all, (&sizes, 0), now(0)).0, Offset::ZERO);
+}
+
+#[test]
+fn r03_a_segment_that_is_copied_again_under_its_name_stays_readable() {
+    let (tier, _, mut log) = copied();
+    let known = list(&tier);
+    storage::remove_partition_dir(&tier, &segment_dir(&tier, 1)).unwrap();
+    // The new copy has a shorter epoch checkpoint.
+    let from = bases(&log)[1];
+    log.increment_log_start(from).unwrap();
+    assert!(copy_next(&list(&tier), &mut log, 2).unwrap());
+    assert!(read_committed(&known, &log, from).is_err());
+    read_committed(&list_after(&tier, Some(&known)).unwrap(), &log, from).unwrap();
+}

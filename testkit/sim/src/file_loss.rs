@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use protocol::{Offset, TopicIdPartition};
 use storage::{Disk, DiskFile, OpenMode};
 use testkit_checker::invariants::BatchEntry;
 
@@ -128,6 +129,16 @@ impl SimTier {
             }
         }
         Ok(())
+    }
+
+    /// The highest offset in a partition's claims (R05).
+    pub(super) fn claimed_below(&self, id: &TopicIdPartition) -> Offset {
+        let name = &id.topic_partition;
+        let dir =
+            format!("{TIER_DIR}/{}-{}/{}", name.topic, id.topic_id.to_base64(), name.partition);
+        let offset = |(path, _): File| path.file_stem()?.to_str()?.split('-').nth(1)?.parse().ok();
+        let claims = self.disk.files(Path::new(&dir), ".leader");
+        claims.into_iter().filter_map(offset).map(Offset).max().unwrap_or_default()
     }
 
     /// Takes over the store of a run that has continued from here. The segments and claims that it

@@ -106,7 +106,9 @@ fn c09_a_lost_disk_log_directory_or_log_waits_for_the_intact_replica() -> Result
 #[test]
 fn c09_a_log_damaged_after_a_clean_shutdown_waits_for_the_intact_replica() -> Result<()> {
     const MAGIC_AT: usize = 16;
-    for damage in ["header", "short file", "record and index", "header, and a second restart"] {
+    for damage in
+        ["header", "short file", "record and index", "topic id", "header, and a second restart"]
+    {
         let mut simulation = two_replicas(1)?;
         end_both(&mut simulation, true)?;
         let disk = simulation.node(VICTIM).disk.clone();
@@ -115,6 +117,7 @@ fn c09_a_log_damaged_after_a_clean_shutdown_waits_for_the_intact_replica() -> Re
         let last_batch = bytes.len() - bytes.len() / RECORDS;
         match damage {
             "short file" => disk.open(path, OpenMode::ReadWrite)?.set_len(last_batch as u64)?,
+            "topic id" => disk.remove_file(&path.with_file_name("partition.metadata"))?,
             "record and index" => {
                 disk.flip_bit(path, bytes.len() - 2, 0)?;
                 disk.remove_file(&path.with_extension("timeindex"))?;

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
-use protocol::{BrokerEpoch, TopicIdPartition, TopicPartition, Uuid};
+use protocol::{BrokerEpoch, Offset, TopicIdPartition, TopicPartition, Uuid};
 use replication::time::Now;
 use replication::trace::{Event, Why};
 use storage::checkpoint::{RECOVERY_POINTS, read_offsets};
@@ -62,6 +62,12 @@ pub struct OpenReplicas<'a, D: Disk = DynDisk> {
     pub dirs: Vec<DirToLoad<D>>,
     /// `num.recovery.threads.per.data.dir`.
     pub recovery_threads: usize,
+}
+
+/// A log without a topic id will be replaced by an empty one (I01).
+fn usable_end(partition: &Partition) -> Offset {
+    let log = &partition.lock().log;
+    log.topic_id().map_or(Offset::ZERO, |_| log.log_end_offset())
 }
 
 impl LogManager {
@@ -133,9 +139,9 @@ impl LogManager {
         Ok(manager)
     }
 
-    /// The logs that end below their checkpointed recovery point, or that are tiered and have lost
-    /// their first segments. Their files were damaged, so they may lack committed records (C09). Call
-    /// this before the first tick, which can replace the checkpoint.
+    /// The logs that end below their checkpointed recovery point, or have lost their topic id or, if
+    /// tiered, their first segments. They may lack committed records (C09). Call this before the first
+    /// tick, which can replace the checkpoint.
     pub(crate) fn damaged_logs(&self) -> BTreeSet<TopicIdPartition> {
         let mut incomplete = self.online_partitions();
         incomplete.retain(|partition| has_lost_segments(&partition.lock().log));
@@ -147,7 +153,7 @@ impl LogManager {
             for (name, recovery_point) in points {
                 if let Some(partition) = self.online(&name)
                     && partition.dir() == at
-                    && partition.lock().log.log_end_offset() < recovery_point
+                    && usable_end(&partition) < recovery_point
                 {
                     damaged.insert(partition.id().clone());
                 }

@@ -31,11 +31,11 @@ impl Simulation {
         partition: &Partition,
         replica: &Replica,
     ) -> bool {
-        let Some(tier) = &self.tier else { return false };
+        let mut lost = self.tier.iter().flat_map(|tier| &tier.lost_checkpoints);
         replica.state.leader_epoch() == LeaderEpoch::NONE
             && (partition.id().topic_id.is_zero()
                 || !is_tiered(&replica.log)
-                    && tier.lost_checkpoints.contains(&(id, partition.id().clone())))
+                    && lost.any(|(node, of)| (*node, of) == (id, partition.id())))
     }
 
     /// Reads a replica's records from `from` up to its local log start, if the cluster has a tier.

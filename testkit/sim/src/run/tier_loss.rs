@@ -100,8 +100,9 @@ impl Run<'_> {
             return Ok(());
         };
         for (id, batches) in &tier.written {
-            // The lost run may have replaced the claim that explains why these are gone.
-            let deleted = checker.deleted_below(id);
+            // The lost run may have replaced the claim that explains why these are gone. The checker
+            // has not seen a deletion in whose step the leader failed.
+            let deleted = checker.deleted_below(id).max(tier.claimed_below(id));
             tier.unreadable.extend(batches.values().filter(|batch| batch.base < deleted).cloned());
             if !is_stopped {
                 // A restore does not undo what a writer that the backup knows has deleted.

@@ -213,7 +213,7 @@ impl ReplicaTask<'_> {
         let start = raise_log_start(self.replicas, self.partition, leader.epoch, retained);
         let Some(start) = start else { return Ok(()) };
         delete(start, &format!("{cause} has moved the log start offset to {start}"))?;
-        Ok(listing.withdraw_claims(&listing.select(&epochs, start, end))?)
+        Ok(listing.withdraw_claims(leader, &listing.select(&epochs, start, end))?)
     }
 
     /// Deletes the local segments that are beyond local retention, and whose copies are intact.
