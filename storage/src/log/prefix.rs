@@ -86,7 +86,9 @@ impl<D: Disk> Log<D> {
     /// Sets the start of a log whose first segment is at `first`, and restores what its other files
     /// have lost of the `stored` prefix.
     pub(super) fn load_prefix(&mut self, stored: Option<&Prefix>, first: Offset) -> Result<()> {
-        let by_epochs = self.epochs.earliest().map(|entry| entry.start_offset);
+        // Epochs that start later may have been rebuilt from the local segments after a loss.
+        let earliest = self.epochs.earliest().map(|entry| entry.start_offset);
+        let by_epochs = earliest.filter(|start| *start < first);
         let mut recorded = stored.map(|prefix| Offset(prefix.log_start_offset)).or(by_epochs);
         if bugs::is_active(HistoricalBug::TieredLogStartInferred) {
             recorded = by_epochs.or(Some(first)); // Bug (R07): the checkpoint may have been lost.
@@ -95,7 +97,7 @@ impl<D: Disk> Log<D> {
         self.log_start_offset = self.log_start_offset.max(start);
         let Some(stored) = stored else { return Ok(()) };
         // Without the epochs of lost first segments, an earlier epoch would seem to cover them.
-        let is_continued = stored.offset() >= first || by_epochs.is_some_and(|start| start < first);
+        let is_continued = stored.offset() >= first || by_epochs.is_some();
         if self.log_start_offset < first && is_continued {
             let end = stored.offset().min(first);
             let remote = epoch_entries(stored.epochs()).filter(|entry| entry.start_offset < end);

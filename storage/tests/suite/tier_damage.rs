@@ -400,3 +400,15 @@ fn r03_a_segment_that_is_copied_again_under_its_name_stays_readable() {
     assert!(read_committed(&known, &log, from).is_err());
     read_committed(&list_after(&tier, Some(&known)).unwrap(), &log, from).unwrap();
 }
+
+#[test]
+fn r07_rebuilt_epochs_do_not_raise_the_log_start_after_a_second_loss() {
+    let (_, disk, log) = stopped();
+    disk.remove_file(&Path::new(DIR).join("leader-epoch-checkpoint")).unwrap();
+    for _ in 0..2 {
+        disk.remove_file(&Path::new(DIR).join("remote-log-checkpoint")).unwrap();
+        let mut reopened = restart(&disk, log.log_end_offset());
+        assert_eq!(reopened.log_start_offset(), Offset::ZERO);
+        reopened.close().unwrap();
+    }
+}

@@ -314,7 +314,13 @@ impl<'a> Run<'a> {
         self.simulation.wait_until_healthy(timeout)?;
         let has_share_transactions = self.share.as_ref().is_some_and(|it| it.has_transactions);
         if self.plan.transactions > 0 && !self.plan.unclean || has_share_transactions {
-            let ended = Simulation::transactions_are_ended;
+            // Deleting the records of an open transaction moves the last stable offset past it.
+            let tiered = if self.is_tiered && !self.plan.unclean { self.partitions() } else { 0 };
+            let ended = |simulation: &Simulation| {
+                let mut ids = (0..tiered).flat_map(|index| simulation.partition_id(TOPIC, index));
+                simulation.transactions_are_ended()
+                    && ids.all(|id| simulation.checker().committed_records(&id).is_ok())
+            };
             self.simulation.run_until("all transactions to complete", timeout, ended)?;
             self.simulation.wait_until_healthy(timeout)?;
         }
