@@ -42,6 +42,7 @@ impl Tiered {
             .with_metrics(true)
             .set("remote.log.storage.system.enable", true)
             .set("remote.log.manager.task.interval.ms", 50)
+            .set("log.flush.start.offset.checkpoint.interval.ms", 3_600_000)
             .set("log.initial.task.delay.ms", 0)
             .set("log.retention.check.interval.ms", 100)
             .set("remote.fetch.max.wait.ms", TIMEOUT.as_millis())
@@ -243,7 +244,12 @@ fn a_log_keeps_its_start_if_tiering_is_turned_on_while_its_broker_is_down() -> R
     let values = tiered.produce("a", 0..8)?;
     tiered.perform("delete-records", json!({ "before": 4 }))?;
     wait_for("the deletion of the segment", || !tiered.local_segment(1, 0).exists());
-    tiered.stop(1)?;
+    let checkpoint = tiered.cluster.data_dir(1).join("log-start-offset-checkpoint");
+    wait_for("the checkpoint", || {
+        fs::read_to_string(&checkpoint).is_ok_and(|text| text.contains("t 0 4"))
+    });
+    tiered.cluster.perform(&Action::kill(1))?;
+    tiered.perform("wait", json!({ "live": [2] }))?;
     tiered.perform("set-config", json!({ "config": { "remote.storage.enable": true } }))?;
     tiered.rejoin(1, 8)?;
     tiered.offload(&[1], 8)?;

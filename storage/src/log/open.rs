@@ -144,9 +144,7 @@ impl<D: Disk> Log<D> {
             // its older epoch would get a diverging epoch, and truncate committed offsets.
             log.epochs.clear();
         }
-        if !log.epochs.is_empty() {
-            complete_epochs(&mut log)?;
-        }
+        complete_epochs(&mut log)?;
         let first = Some(log.segments[0].base_offset());
         if log.is_tiered && (stored_offset != first || log.tiered_below != first) {
             log.store_prefix(now)?;
@@ -368,7 +366,8 @@ impl<D: Disk> Log<D> {
 
 /// Reads the epochs of the first local batches if the cache lacks them. A crash can undo a deletion of
 /// records and keep that of their epochs. Such records would survive a truncation (T03), and match no
-/// remote segment (R03).
+/// remote segment (R03). After the loss of the whole checkpoint, a follower would truncate to its high
+/// watermark (T01).
 ///
 /// # Errors
 /// Returns an error on storage failure.
@@ -380,8 +379,10 @@ pub fn complete_epochs<D: Disk>(log: &mut Log<D>) -> Result<()> {
     log.check_not_interrupted()?;
     let mut epochs = LeaderEpochCache::new();
     log.for_each_batch(log.segments[0].base_offset(), known, |_, _, header| {
-        let epoch = header.partition_leader_epoch().max(LeaderEpoch(0));
-        epochs.assign(epoch, header.base_offset());
+        let epoch = header.partition_leader_epoch();
+        if epoch > LeaderEpoch::NONE || !log.epochs.is_empty() {
+            epochs.assign(epoch.max(LeaderEpoch(0)), header.base_offset());
+        }
         Ok(true)
     })?;
     for entry in log.epochs.entries() {

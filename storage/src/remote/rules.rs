@@ -152,13 +152,16 @@ impl Listing {
     }
 
     /// Rule 2, for a log that has lost its epochs: the epoch of the record at `offset`, if the tier
-    /// has only one history there (R07).
-    pub fn only_epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
-        let mut epochs = self.segments_at(offset).filter_map(|segment| {
+    /// has only one history there, or one with the epoch of the log's `next` record (R07).
+    pub fn only_epoch_at(&self, offset: Offset, next: Option<LeaderEpoch>) -> Option<LeaderEpoch> {
+        let epochs = self.segments_at(offset).filter_map(|segment| {
             segment.epoch_ends().take_while(|(_, end)| *end > offset).last().map(|(epoch, _)| epoch)
         });
+        let epochs = Vec::from_iter(epochs);
         let is_known = !self.unreadable.iter().any(|(offsets, _)| offsets.contains(&offset));
-        epochs.next().filter(|first| is_known && epochs.all(|epoch| epoch == *first))
+        let only =
+            epochs.first().filter(|first| is_known && epochs.iter().all(|epoch| epoch == *first));
+        next.filter(|next| epochs.contains(next)).or(only.copied())
     }
 }
 

@@ -340,7 +340,8 @@ fn r07_a_log_that_has_only_its_segments_left_reads_the_rest_from_the_tier() {
     let mut reopened = restart(&disk, log.log_end_offset());
     internal::mark_tiered(&mut reopened, true, now(2_000)).unwrap();
     let (listing, offset) = (list(&tier), internal::lost_prefix(&reopened).unwrap());
-    let prefix = listing.prefix(listing.only_epoch_at(offset - 1).unwrap(), offset, now(2_000));
+    let prefix =
+        listing.prefix(listing.only_epoch_at(offset - 1, None).unwrap(), offset, now(2_000));
     internal::adopt_prefix(&mut reopened, &prefix.unwrap()).unwrap();
     reopened.repair(now(2_000)).unwrap();
     assert_same(&tier, &reopened, &log, "");
@@ -351,8 +352,10 @@ fn r07_lost_epochs_are_not_guessed_where_the_tier_has_two_histories() {
     let tier = SimDisk::new();
     let (_, mut new, _) = diverged(&tier);
     copy_all(&tier, &mut new, 2).unwrap();
-    let epochs = [24, 25].map(|offset| list(&tier).only_epoch_at(Offset(offset)));
+    let epochs = [24, 25].map(|offset| list(&tier).only_epoch_at(Offset(offset), None));
     assert_eq!(epochs, [Some(LeaderEpoch(1)), None]);
+    let epochs = [2, 3].map(|next| list(&tier).only_epoch_at(Offset(25), Some(LeaderEpoch(next))));
+    assert_eq!(epochs, [Some(LeaderEpoch(2)), None]);
 }
 
 #[test]
@@ -411,4 +414,13 @@ fn r07_rebuilt_epochs_do_not_raise_the_log_start_after_a_second_loss() {
         assert_eq!(reopened.log_start_offset(), Offset::ZERO);
         reopened.close().unwrap();
     }
+}
+
+#[test]
+fn t12_an_untiered_log_rebuilds_a_lost_epoch_checkpoint_too() {
+    let disk = SimDisk::new();
+    let mut log = sample(&disk);
+    log.close().unwrap();
+    disk.remove_file(&Path::new(DIR).join("leader-epoch-checkpoint")).unwrap();
+    assert_eq!(restart(&disk, log.log_end_offset()).epochs().entries(), log.epochs().entries());
 }

@@ -245,6 +245,7 @@ impl LogManager {
     }
 
     pub(crate) fn delete_old_segments(&self, now: Now, events: &mut Vec<LogEvent>) {
+        let mut needs_checkpoint = false;
         // The files of a new partition stay locked until its whole batch is synced.
         for partition in self.online_partitions().into_iter().filter(|it| it.lock().has_role()) {
             let files = partition.lock_files();
@@ -264,6 +265,10 @@ impl LogManager {
             let before = replica.log.log_start_offset();
             let deleted = replica.log.delete_old_segments(high_watermark, now);
             let start = replica.log.log_start_offset();
+            // No claim in the tier explains this deletion, should the log lose its own files (R07).
+            needs_checkpoint |= matches!(deleted, Ok(1..))
+                && replica.log.checkpointed_log_start()
+                    == replica.log.segment_base_offsets().next();
             // Deleting the last segment rolls a new one, even if the start offset stays.
             if start != before || !matches!(deleted, Ok(0)) {
                 locked.note_change();
@@ -279,6 +284,9 @@ impl LogManager {
                 }
                 Err(error) => self.on_storage_failure(&partition, &error, events),
             }
+        }
+        if needs_checkpoint {
+            self.checkpoint_log_starts(events);
         }
     }
 }
