@@ -1,7 +1,9 @@
 //! Items for the other Highwater crates, with no compatibility promise.
 
 pub use crate::log::copied::{has_lost_segments, plan_copied, set_copied};
-pub use crate::log::prefix::{adopt_prefix, is_tiered, lost_prefix, mark_tiered, mark_untiered};
+pub use crate::log::prefix::{
+    adopt_prefix, is_epoch_lost, is_tiered, lost_prefix, mark_tiered, mark_untiered,
+};
 pub use crate::log::replace::{
     commit_copy, create_copy, flush_copy, is_copy_intact, replace_with_copy, restore_copy,
 };

@@ -8,9 +8,10 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use protocol::Offset;
 use protocol::records::BatchBuilder;
+use protocol::{ErrorCode, Offset};
 use serde_json::{Value, json};
+use testkit::client::fetch_request;
 use testkit::model::Action;
 use testkit::real::{Cluster, NodeId};
 
@@ -232,6 +233,14 @@ fn lost_auxiliary_files_delete_no_record_while_the_remote_directory_is_away() ->
     std::thread::sleep(Duration::from_secs(1));
     tiered.perform("expect", json!({ "log_start": 0 }))?;
     tiered.wait_until_stalled("unavailable");
+    // The leader cannot tell where epoch 0 ended, and so whether a reader has diverged.
+    let mut fetch = fetch_request(TOPIC, 0, 8);
+    fetch.topics[0].partitions[0].last_fetched_epoch = 0;
+    let response = tiered.cluster.client(1)?.call(12, fetch)?;
+    assert_eq!(
+        response.responses[0].partitions[0].error_code,
+        ErrorCode::UnknownLeaderEpoch.code()
+    );
     fs::rename(dir.with_extension("away"), &dir)?;
     tiered.wait_until_not_stalled();
     tiered.expect_values(0, &values)

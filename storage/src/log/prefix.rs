@@ -86,12 +86,11 @@ impl<D: Disk> Log<D> {
     /// Sets the start of a log whose first segment is at `first`, and restores what its other files
     /// have lost of the `stored` prefix.
     pub(super) fn load_prefix(&mut self, stored: Option<&Prefix>, first: Offset) -> Result<()> {
-        // Epochs that start later may have been rebuilt from the local segments after a loss.
         let earliest = self.epochs.earliest().map(|entry| entry.start_offset);
         let by_epochs = earliest.filter(|start| *start < first);
-        let mut recorded = stored.map(|prefix| Offset(prefix.log_start_offset)).or(by_epochs);
+        let mut recorded = stored.map(|prefix| Offset(prefix.log_start_offset));
         if bugs::is_active(HistoricalBug::TieredLogStartInferred) {
-            recorded = by_epochs.or(Some(first)); // Bug (R07): the checkpoint may have been lost.
+            recorded = by_epochs.or(Some(first)); // Bug (R07): the epochs may be lost or rebuilt.
         }
         let start = if self.is_tiered { recorded.unwrap_or_default().min(first) } else { first };
         self.log_start_offset = self.log_start_offset.max(start);
@@ -184,6 +183,13 @@ pub fn is_tiered(log: &Log) -> bool {
 pub fn lost_prefix<D: Disk>(log: &Log<D>) -> Option<Offset> {
     let first = log.is_tiered.then(|| log.local_log_start_offset())?;
     (log.log_start_offset < first && log.epochs.epoch_at(first - 1).is_none()).then_some(first)
+}
+
+/// Whether `epoch` ends somewhere in a [`lost_prefix`], so that the log cannot check for divergence.
+pub fn is_epoch_lost(log: &Log, epoch: LeaderEpoch) -> bool {
+    lost_prefix(log).is_some()
+        && epoch != LeaderEpoch::NONE
+        && log.epochs.earliest().is_none_or(|earliest| epoch < earliest.epoch)
 }
 
 /// Replaces a [`lost_prefix`] with one from the tier. The log then needs [`Log::repair`], which

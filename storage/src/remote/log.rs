@@ -137,6 +137,16 @@ impl<'a> RemoteLog<'a> {
         }
     }
 
+    /// The epoch of the range's first record, which the log has lost (R07). Any segment that shares a
+    /// later epoch with the log has its earlier ones too.
+    pub fn lost_epoch(&self, now: Now) -> Option<LeaderEpoch> {
+        let epoch_in = |segment: &RemoteSegment| {
+            segment.access(now, |log| Ok(log.epochs().epoch_at(self.from))).ok()?
+        };
+        let shared = self.copies().find_map(|(segment, _)| epoch_in(segment));
+        shared.or_else(|| self.listing.only_epoch_at(self.from))
+    }
+
     /// The end of the last segment, if there is one.
     pub fn end(&self) -> Option<Offset> {
         let stored = self.spans().filter(|span| matches!(span.source, Source::Segment(_)));

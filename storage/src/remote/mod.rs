@@ -6,7 +6,7 @@
 //! | the same with `.tmp` | a copy that is in progress, or that a crash has interrupted |
 //! | the same with `.deleted` | a deletion that is in progress |
 //! | `<leader epoch>-<offset>-<writer>.leader` | this leader may have deleted the segments below the offset (R05) |
-//! | the same with `-<epoch>` before the dot, repeatedly | but they are back for a log that has this epoch just below the offset |
+//! | the same with `-<epoch>` before the dot, repeatedly | the claim is withdrawn for logs with one of these epochs just below the offset |
 //!
 //! Version 0.4.0 left out the writer, and the number of a first attempt. Every change takes effect
 //! through one rename or creation. Segments can overlap or contradict each other.

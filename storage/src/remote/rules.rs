@@ -73,10 +73,11 @@ impl<'a> RemoteLog<'a> {
         self.epochs.epoch_at(end - 1).filter(|_| is_refuted)
     }
 
-    /// A withdrawn claim still covers a log that is known to have another history.
+    /// A withdrawn claim still covers another history that existed when it was made.
     fn is_covered_by(&self, claim: &Entry) -> bool {
         let epoch = self.epochs.epoch_at(claim.offsets.end - 1);
-        claim.withdrawn.is_empty() || epoch.is_some_and(|epoch| !claim.withdrawn.contains(&epoch))
+        let is_other = |epoch| epoch <= claim.epoch && !claim.withdrawn.contains(&epoch);
+        claim.withdrawn.is_empty() || epoch.is_some_and(is_other)
     }
 
     /// Rule 1: absent records count as deleted only below a leader's claim (R05). A claim does not
@@ -152,16 +153,13 @@ impl Listing {
     }
 
     /// Rule 2, for a log that has lost its epochs: the epoch of the record at `offset`, if the tier
-    /// has only one history there, or one with the epoch of the log's `next` record (R07).
-    pub fn only_epoch_at(&self, offset: Offset, next: Option<LeaderEpoch>) -> Option<LeaderEpoch> {
-        let epochs = self.segments_at(offset).filter_map(|segment| {
+    /// has only one history there (R07).
+    pub fn only_epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
+        let mut epochs = self.segments_at(offset).filter_map(|segment| {
             segment.epoch_ends().take_while(|(_, end)| *end > offset).last().map(|(epoch, _)| epoch)
         });
-        let epochs = Vec::from_iter(epochs);
         let is_known = !self.unreadable.iter().any(|(offsets, _)| offsets.contains(&offset));
-        let only =
-            epochs.first().filter(|first| is_known && epochs.iter().all(|epoch| epoch == *first));
-        next.filter(|next| epochs.contains(next)).or(only.copied())
+        epochs.next().filter(|first| is_known && epochs.all(|epoch| epoch == *first))
     }
 }
 

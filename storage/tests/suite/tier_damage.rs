@@ -340,8 +340,7 @@ fn r07_a_log_that_has_only_its_segments_left_reads_the_rest_from_the_tier() {
     let mut reopened = restart(&disk, log.log_end_offset());
     internal::mark_tiered(&mut reopened, true, now(2_000)).unwrap();
     let (listing, offset) = (list(&tier), internal::lost_prefix(&reopened).unwrap());
-    let prefix =
-        listing.prefix(listing.only_epoch_at(offset - 1, None).unwrap(), offset, now(2_000));
+    let prefix = listing.prefix(listing.only_epoch_at(offset - 1).unwrap(), offset, now(2_000));
     internal::adopt_prefix(&mut reopened, &prefix.unwrap()).unwrap();
     reopened.repair(now(2_000)).unwrap();
     assert_same(&tier, &reopened, &log, "");
@@ -352,10 +351,12 @@ fn r07_lost_epochs_are_not_guessed_where_the_tier_has_two_histories() {
     let tier = SimDisk::new();
     let (_, mut new, _) = diverged(&tier);
     copy_all(&tier, &mut new, 2).unwrap();
-    let epochs = [24, 25].map(|offset| list(&tier).only_epoch_at(Offset(offset), None));
+    let epochs = [24, 25].map(|offset| list(&tier).only_epoch_at(Offset(offset)));
     assert_eq!(epochs, [Some(LeaderEpoch(1)), None]);
-    let epochs = [2, 3].map(|next| list(&tier).only_epoch_at(Offset(25), Some(LeaderEpoch(next))));
-    assert_eq!(epochs, [Some(LeaderEpoch(2)), None]);
+    let mut local = new.epochs().clone();
+    local.truncate_from_start(Offset(26));
+    let found = list(&tier).select(&local, Offset(25), new.log_end_offset()).lost_epoch(now(0));
+    assert_eq!(found, Some(LeaderEpoch(2)));
 }
 
 #[test]
@@ -374,6 +375,13 @@ fn r05_a_claim_is_withdrawn_only_for_the_history_that_was_copied_again() {
     let read = |log| read_committed(&list(&tier), log, Offset::ZERO);
     assert!(matches!(read(&old), Err(RemoteError::DeletedBelow(start)) if start == end));
     assert!(matches!(read(&new), Err(RemoteError::Missing(..))));
+    let mut later = open(&SimDisk::new());
+    fill(&mut later, 1, 2);
+    fill(&mut later, 9, 3);
+    assert!(matches!(
+        read_committed(&list(&tier), &later, Offset::ZERO),
+        Err(RemoteError::Missing(..))
+    ));
     let truncating = list(&tier).prefix(LeaderEpoch(1), end, now(0));
     assert!(matches!(truncating, Err(RemoteError::DeletedBelow(_))));
 }

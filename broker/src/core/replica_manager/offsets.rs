@@ -159,6 +159,9 @@ impl ReplicaManager {
         let found =
             replica.state.end_offset_for_leader_epoch(current_leader_epoch, epoch, epochs, &facts);
         let end = match found {
+            Ok(_) if storage::internal::is_epoch_lost(&replica.log, epoch) => {
+                return refused(ErrorCode::UnknownLeaderEpoch);
+            }
             Ok(end) => end,
             Err(error) => return refused(error.code()),
         };

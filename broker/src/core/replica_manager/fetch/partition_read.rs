@@ -14,6 +14,7 @@ use replication::time::Now;
 use replication::trace::{Event, Why};
 use replication::{EpochEndOffset, FollowerFetch, LogOffsetMetadata, removal};
 use storage::LogError;
+use storage::internal::is_epoch_lost;
 
 use super::types::{FetchParams, FetchResult, error_result};
 use crate::core::metadata_cache::MetadataCache;
@@ -185,6 +186,9 @@ impl ReplicaManager {
             let mut result = self.offsets_result(replica, request);
             result.preferred_read_replica = Some(preferred);
             return Ok(PartitionRead::of(result));
+        }
+        if is_epoch_lost(&replica.log, fetch.last_fetched_epoch) {
+            return Err(ReadError::Refused(ErrorCode::UnknownLeaderEpoch));
         }
         let last_epoch = Some(fetch.last_fetched_epoch);
         let diverging = replica.state.check_fetch_offset(

@@ -170,9 +170,10 @@ impl ReplicaTask<'_> {
     /// Reads the epochs and producer state of the remote records back, if the log has lost them (R07).
     fn recover_prefix(&self, listing: &Listing) -> Result<()> {
         let Some(offset) = lost_prefix(&self.partition.lock().log) else { return Ok(()) };
-        let next = self.partition.lock().log.epochs().epoch_at(offset);
-        let epoch =
-            listing.only_epoch_at(offset - 1, next).ok_or(RemoteError::UnknownEpochs(offset))?;
+        let (epochs, ..) = self.remote_range();
+        let end = self.partition.lock().log.log_end_offset();
+        let epoch = listing.select(&epochs, offset - 1, end).lost_epoch(self.remote.now());
+        let epoch = epoch.ok_or(RemoteError::UnknownEpochs(offset))?;
         let prefix = listing.prefix(epoch, offset, self.remote.now())?;
         let deferred = self.with_files(|files| {
             let mut replica = self.partition.lock();
