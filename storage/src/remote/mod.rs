@@ -6,7 +6,7 @@
 //! | the same with `.tmp` | a copy that is in progress, or that a crash has interrupted |
 //! | the same with `.deleted` | a deletion that is in progress |
 //! | `<leader epoch>-<offset>-<writer>.leader` | this leader may have deleted the segments below the offset (R05) |
-//! | the same with `-<epoch>` before the dot, repeatedly | the claim is withdrawn for logs with one of these epochs just below the offset |
+//! | the same with `-<end>-<epoch>` before the dot, repeatedly | the claim is withdrawn below `end`, for logs with this epoch just below there |
 //!
 //! Version 0.4.0 left out the writer, and the number of a first attempt. Every change takes effect
 //! through one rename or creation. Segments can overlap or contradict each other.
@@ -63,8 +63,8 @@ struct Entry {
     offsets: Range<Offset>,
     epoch: LeaderEpoch,
     writer: Option<i64>,
-    /// The histories for which a claim has been withdrawn, by their epoch just below its offset.
-    withdrawn: Vec<LeaderEpoch>,
+    /// The offsets below which a claim is withdrawn, each for the history with this epoch just below.
+    withdrawn: Vec<(Offset, LeaderEpoch)>,
     /// Set for a segment that has been loaded.
     segment: Option<Arc<RemoteSegment>>,
 }
@@ -83,8 +83,9 @@ impl Entry {
         };
         let writer = numbers.get(if kind == Kind::Claim { 2 } else { 4 }).copied();
         let epoch = LeaderEpoch(epoch.try_into().ok()?);
-        let rest = numbers.iter().skip(3).filter(|_| kind == Kind::Claim);
-        let withdrawn = rest.map(|epoch| LeaderEpoch(*epoch as i32)).collect();
+        let pairs =
+            numbers.get(3..).filter(|_| kind == Kind::Claim).unwrap_or_default().chunks_exact(2);
+        let withdrawn = pairs.map(|pair| (Offset(pair[0]), LeaderEpoch(pair[1] as i32))).collect();
         Some(Entry {
             kind,
             offsets: Offset(base)..Offset(end),

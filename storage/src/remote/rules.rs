@@ -45,7 +45,7 @@ impl<'a> RemoteLog<'a> {
         let mut later = self.listing.segments_from(from);
         let next = later.find(|segment| end_of(segment) > segment.base.max(from));
         let to = next.map_or(self.to, |next| next.base);
-        match self.deleted_below() {
+        match self.deleted_below(from) {
             offset if offset > from => Span { from, to: to.min(offset), source: Source::Deleted },
             _ => Span { from, to, source: Source::Missing { next } },
         }
@@ -65,25 +65,30 @@ impl<'a> RemoteLog<'a> {
         common_end(segment, self.epochs, self.to).min(self.to)
     }
 
-    /// Rule 1: the log's epoch at the end of a claim whose records have all been copied again, as after
-    /// tiering was turned off and on. The claim would explain a later loss in this history.
-    pub(super) fn refutation(&self, claim: &Entry) -> Option<LeaderEpoch> {
-        let end = claim.offsets.end;
-        let is_refuted = end > self.from && self.is_covered_by(claim) && self.intact_end() >= end;
-        self.epochs.epoch_at(end - 1).filter(|_| is_refuted)
+    /// Rule 1: the new withdrawals of a claim, if more of its records have been copied again, as after
+    /// tiering was turned off and on. The claim would explain a later loss of them.
+    pub(super) fn withdrawals(&self, claim: &Entry) -> Option<Vec<(Offset, LeaderEpoch)>> {
+        let done = self.withdrawn_below(claim).max(self.from);
+        let end = Some(claim.offsets.end).filter(|end| *end > done)?.min(self.intact_end());
+        let epoch = self.epochs.epoch_at(end - 1).filter(|_| end > done)?;
+        let mut all = claim.withdrawn.clone();
+        all.retain(|(end, epoch)| self.epochs.epoch_at(*end - 1).is_some_and(|own| own != *epoch));
+        all.push((end, epoch));
+        Some(all)
     }
 
-    /// A withdrawn claim still covers another history that existed when it was made.
-    fn is_covered_by(&self, claim: &Entry) -> bool {
-        let epoch = self.epochs.epoch_at(claim.offsets.end - 1);
-        let is_other = |epoch| epoch <= claim.epoch && !claim.withdrawn.contains(&epoch);
-        claim.withdrawn.is_empty() || epoch.is_some_and(is_other)
+    /// A withdrawal applies unless the log has another history, which existed when the claim was made.
+    fn withdrawn_below(&self, claim: &Entry) -> Offset {
+        let applying = claim.withdrawn.iter().filter(|(end, epoch)| {
+            self.epochs.epoch_at(*end - 1).is_none_or(|own| own == *epoch || own > claim.epoch)
+        });
+        applying.map(|(end, _)| *end).max().unwrap_or_default()
     }
 
     /// Rule 1: absent records count as deleted only below a leader's claim (R05). A claim does not
     /// cover the records of later epochs, or a segment that is there but cannot be read.
-    fn deleted_below(&self) -> Offset {
-        let claims = self.listing.claims.iter().filter(|claim| self.is_covered_by(claim));
+    fn deleted_below(&self, gap: Offset) -> Offset {
+        let claims = self.listing.claims.iter().filter(|claim| self.withdrawn_below(claim) <= gap);
         let claimed = claims.map(|Entry { epoch, offsets, .. }| {
             self.start_after(*epoch).map_or(offsets.end, |later| later.min(offsets.end))
         });

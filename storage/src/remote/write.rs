@@ -122,8 +122,8 @@ impl Listing {
     /// one that an unclean election has abandoned stay deleted.
     pub fn withdraw_claims(&self, leader: Writer, log: &RemoteLog<'_>) -> Result<()> {
         for (name, claim) in self.entries.iter().filter(|(_, entry)| entry.kind == Kind::Claim) {
-            let Some(epoch) = log.refutation(claim) else { continue };
-            let histories = claim.withdrawn.iter().chain([&epoch]).map(|epoch| format!("-{epoch}"));
+            let Some(withdrawals) = log.withdrawals(claim) else { continue };
+            let histories = withdrawals.iter().map(|(end, epoch)| format!("-{end}-{epoch}"));
             let (histories, end) = (String::from_iter(histories), claim.offsets.end);
             let withdrawn = format!("{}-{end}-{}{histories}.leader", claim.epoch, leader.id);
             let path = self.dir.join(name);

@@ -432,3 +432,16 @@ fn t12_an_untiered_log_rebuilds_a_lost_epoch_checkpoint_too() {
     disk.remove_file(&Path::new(DIR).join("leader-epoch-checkpoint")).unwrap();
     assert_eq!(restart(&disk, log.log_end_offset()).epochs().entries(), log.epochs().entries());
 }
+
+#[test]
+fn r05_a_claim_is_withdrawn_as_far_as_its_records_have_been_copied_again() {
+    let (tier, _, mut log) = copied();
+    list(&tier).claim_and_delete(writer(2), tiered_end(&tier, &log), |_, _| {}).unwrap();
+    assert!(copy_next(&list(&tier), &mut log, 2).unwrap());
+    let listing = list(&tier);
+    listing.withdraw_claims(writer(2), &listing.select_local(&log)).unwrap();
+    storage::remove_partition_dir(&tier, &segment_dir(&tier, 0)).unwrap();
+    let read = |from| read_committed(&list(&tier), &log, from);
+    assert!(matches!(read(Offset::ZERO), Err(RemoteError::Missing(..))));
+    assert!(matches!(read(bases(&log)[1]), Err(RemoteError::DeletedBelow(_))));
+}
