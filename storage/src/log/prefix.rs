@@ -122,8 +122,12 @@ impl<D: Disk> Log<D> {
     ) -> Result<()> {
         let has_epochs =
             stored.max(self.tiered_below) >= Some(first) || self.recovery_point >= first;
+        // Without its checkpoint, the log may have gone back to a start below its epochs.
+        let has_start = stored.is_some() || self.epochs.epoch_at(self.log_start_offset).is_some();
         if self.log_start_offset < first
-            && !(has_epochs && read_snapshot(&self.disk, &snapshot_path(&self.dir, first))?.is_ok())
+            && !(has_epochs
+                && has_start
+                && read_snapshot(&self.disk, &snapshot_path(&self.dir, first))?.is_ok())
         {
             self.epochs.clear();
         }
