@@ -1,6 +1,8 @@
 //! Runs every scenario that a real cluster supports, validates its client history, and compares its
 //! outcome with the simulator's.
 
+use std::io::Write;
+
 use anyhow::{Context, Result, ensure};
 use scenarios::{ScenarioSpec, TRANSCRIPT_SEED, catalog};
 use testkit::harness::Harness;
@@ -16,7 +18,10 @@ macro_rules! scenario_tests {
         $(
             #[test]
             fn $name() -> Result<()> {
-                run(stringify!($name))
+                // Captured output appears only when the whole suite has ended.
+                run(stringify!($name)).inspect_err(|error| {
+                    let _ = writeln!(std::io::stderr(), "{}: {error:#}", stringify!($name));
+                })
             }
         )*
     };

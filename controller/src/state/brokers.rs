@@ -147,6 +147,8 @@ impl ControllerState {
         }
         let mut request = request.clone();
         request.want_fence |= self.has_no_dir_left(id, &request.offline_log_dirs);
+        // An earlier heartbeat can arrive after the last one, and must not unfence the broker (C03).
+        request.want_shut_down |= self.sessions.has_shut_down(id, request.broker_epoch.into());
         let current = self.broker_state(id);
         let next = self.next_broker_state(id, current, &request);
         if next != current {
@@ -163,8 +165,7 @@ impl ControllerState {
         self.recover_partitions(now.monotonic, Duration::ZERO);
         self.sessions.set_metadata_offset(id, Offset(request.current_metadata_offset));
         if next == BrokerControlState::ShutdownNow {
-            // End the session, so that the next incarnation can register immediately.
-            self.sessions.remove(id);
+            self.sessions.complete_shutdown(id, request.broker_epoch.into());
         }
         BrokerHeartbeatResponse {
             is_caught_up: request.current_metadata_offset >= request.broker_epoch,

@@ -25,6 +25,8 @@ struct BrokerSession {
 pub(super) struct BrokerSessions {
     session_timeout: Duration,
     by_broker: BTreeMap<NodeId, BrokerSession>,
+    /// The last epoch in which each broker was told to shut down.
+    shut_down: BTreeMap<NodeId, BrokerEpoch>,
 }
 
 impl BrokerSessions {
@@ -39,7 +41,11 @@ impl BrokerSessions {
             };
             (broker.id, session)
         });
-        BrokerSessions { session_timeout, by_broker: insert_all(unfenced) }
+        BrokerSessions {
+            session_timeout,
+            by_broker: insert_all(unfenced),
+            shut_down: BTreeMap::new(),
+        }
     }
 
     /// Renews a session on registration or heartbeat, even a late one (C01).
@@ -84,6 +90,16 @@ impl BrokerSessions {
 
     pub fn remove(&mut self, broker: NodeId) {
         self.by_broker.remove(&broker);
+    }
+
+    /// Ends the session for good, so that the next incarnation can register immediately.
+    pub fn complete_shutdown(&mut self, broker: NodeId, epoch: BrokerEpoch) {
+        self.remove(broker);
+        self.shut_down.insert(broker, epoch);
+    }
+
+    pub fn has_shut_down(&self, broker: NodeId, epoch: BrokerEpoch) -> bool {
+        self.shut_down.get(&broker) == Some(&epoch)
     }
 
     /// Whether `broker` has an unexpired session in `epoch`.

@@ -203,6 +203,15 @@ fn a_broker_that_leads_nothing_or_is_fenced_may_shut_down_at_once_c03() {
 }
 
 #[test]
+fn a_late_heartbeat_does_not_unfence_a_broker_that_has_shut_down_c03() {
+    let mut cluster = Cluster::with_topic();
+    assert!(cluster.heartbeat(3, SHUT_DOWN).should_shut_down);
+    assert!(cluster.heartbeat(3, HeartbeatOptions::default()).is_fenced);
+    cluster.join(3);
+    assert!(!cluster.follower.broker(NodeId(3)).unwrap().fenced);
+}
+
+#[test]
 fn without_eligible_replicas_the_last_isr_member_stays_in_the_isr_and_leads_again_on_return_c03() {
     let mut cluster = Cluster::without_elr(&[1, 2]);
     cluster.create(&[&[1, 2]], &[]);
