@@ -39,3 +39,12 @@ pub fn is_id_in_use(response: &JoinResponse) -> bool {
 pub fn join_registration_fields(join: &JoinRequest) -> Vec<UnknownTaggedField> {
     join.to_registration_fields()
 }
+
+/// The report of a log that lacks records from `gap` on, although it has later ones (C09).
+pub fn report_below_gap(
+    whole: &crate::log_reports::LogReport,
+    epochs: &[replication::EpochEntry],
+    gap: protocol::Offset,
+) -> crate::log_reports::LogReport {
+    whole.below_gap(epochs, gap)
+}

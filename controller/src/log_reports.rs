@@ -74,6 +74,14 @@ struct EpochStart {
     start_offset: i64,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Message)]
+struct EpochEnd {
+    #[prost(int32, optional, tag = "1")]
+    epoch: Option<i32>,
+    #[prost(int64, tag = "2")]
+    end_offset: i64,
+}
+
 /// The end of one replica's log. It cannot change until the partition has a new leader epoch.
 #[derive(Clone, PartialEq, Message)]
 pub struct LogReport {
@@ -92,6 +100,9 @@ pub struct LogReport {
     /// The epoch of the last record, if all records have been deleted.
     #[prost(int32, optional, tag = "6")]
     last_deleted_epoch: Option<i32>,
+    /// The last epoch and the end of the whole log, if the other fields stop at a gap.
+    #[prost(message, optional, tag = "7")]
+    after_gap: Option<EpochEnd>,
 }
 
 impl LogReport {
@@ -114,6 +125,7 @@ impl LogReport {
             high_watermark: high_watermark.get(),
             epochs: latest.collect(),
             last_deleted_epoch: None,
+            after_gap: None,
         }
     }
 
@@ -121,6 +133,15 @@ impl LogReport {
     #[must_use]
     pub fn with_last_deleted_epoch(self, epoch: Option<LeaderEpoch>) -> Self {
         LogReport { last_deleted_epoch: epoch.map(LeaderEpoch::get), ..self }
+    }
+
+    /// See [`crate::internal::report_below_gap`].
+    pub(crate) fn below_gap(&self, epochs: &[EpochEntry], gap: Offset) -> Self {
+        let high_watermark = gap.min(Offset(self.high_watermark));
+        LogReport {
+            after_gap: Some(EpochEnd { epoch: self.last_epoch(), end_offset: self.log_end }),
+            ..LogReport::new(self.partition, self.leader_epoch(), epochs, high_watermark, gap)
+        }
     }
 
     /// Whether this log lacks the last record that `other` has deleted. That record was committed,
@@ -140,7 +161,12 @@ impl LogReport {
             high_watermark,
             epochs,
             last_deleted_epoch,
+            after_gap,
         } = self;
+        if let Some(EpochEnd { epoch, end_offset }) = after_gap {
+            end_offset.hash(hasher);
+            on_epoch(hasher, epoch.map_or(LeaderEpoch::NONE, LeaderEpoch));
+        }
         (log_end, high_watermark, epochs.len()).hash(hasher);
         for entry in epochs {
             entry.start_offset.hash(hasher);
@@ -159,7 +185,7 @@ impl LogReport {
 
     /// Whether the log has never held a record.
     pub(crate) fn is_empty(&self) -> bool {
-        self.log_end <= 0
+        self.log_end <= 0 && self.after_gap.is_none()
     }
 
     fn last_epoch(&self) -> Option<i32> {
@@ -167,11 +193,11 @@ impl LogReport {
     }
 
     /// Compares by last epoch, then by log end offset. A log whose records have all been deleted
-    /// has no epoch, so only its end counts.
+    /// has no epoch, so only its end counts. The records after a gap only break a tie.
     pub(crate) fn compare(&self, other: &LogReport) -> Ordering {
         let epochs = self.last_epoch().zip(other.last_epoch());
         let by_epoch = epochs.map_or(Ordering::Equal, |(ours, theirs)| ours.cmp(&theirs));
-        by_epoch.then(self.log_end.cmp(&other.log_end))
+        by_epoch.then(self.log_end.cmp(&other.log_end)).then(self.after_gap.cmp(&other.after_gap))
     }
 
     /// Whether this log is known to have all of `other`'s records that can be committed.
@@ -200,5 +226,21 @@ impl LogReport {
         let shared = cache.end_offset_for(LeaderEpoch(epoch), Offset(self.log_end));
         let extends = shared.epoch.get() == epoch && shared.end_offset.get() >= leader.log_end;
         !extends && self.high_watermark <= shared.end_offset.get()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn c09_the_records_after_a_gap_only_break_a_tie() {
+        let epochs = [EpochEntry { epoch: LeaderEpoch(0), start_offset: Offset::ZERO }];
+        let key = PartitionKey::new(TopicId::ZERO, 0);
+        let whole = |end| LogReport::new(key, LeaderEpoch(1), &epochs, Offset(end), Offset(end));
+        let with_gap = |gap, end| whole(end).below_gap(&epochs, Offset(gap));
+        assert!(!with_gap(4, 15).may_replace(&whole(14)));
+        assert!(with_gap(4, 15).compare(&with_gap(4, 14)).is_gt());
+        assert!(!with_gap(0, 15).is_empty());
     }
 }

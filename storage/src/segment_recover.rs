@@ -1,6 +1,6 @@
 //! Segment loading, recovery and truncation.
 //!
-//! After a clean shutdown, only the index tails are checked, plus the active segment's batches
+//! After a clean shutdown, only the index tails are checked, plus each segment's batch headers
 //! after its last index entry. After an unclean shutdown, every batch is validated, the file is
 //! truncated at the first invalid one, and the indexes are rebuilt.
 
@@ -99,6 +99,19 @@ impl Segment {
             version: Arc::default(),
         };
         Ok(Opened { segment, needs_recovery })
+    }
+
+    /// The end of the whole batches from the last index entry on, or the base offset if there are none.
+    pub(crate) fn stored_end(&self) -> Result<Offset> {
+        let (log, path) = (self.log_file()?, self.path(files::LOG));
+        let start = self.offset_index.last().at("read", &self.path(files::INDEX))?;
+        let start = start.map_or(0, |entry| u64::from(entry.position));
+        let mut scan = HeaderScan::new(&*log, start, self.size_bytes);
+        let mut end = self.base_offset;
+        while let Step::Batch(_, header) = scan.next().at("read", &path)? {
+            end = header.next_offset();
+        }
+        Ok(end)
     }
 
     /// Prepares the segment for appends by scanning from the last index entry for its end offset

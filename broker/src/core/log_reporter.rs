@@ -6,11 +6,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use controller::internal::{must_report_log, must_report_missing};
+use controller::internal::{must_report_log, must_report_missing, report_below_gap};
 use controller::log_reports::{LogReport, PartitionKey};
 use controller::{ClusterImage, ImageDelta};
 use parking_lot::Mutex;
 use protocol::{TopicId, TopicIdPartition, TopicPartition};
+use storage::internal::first_gap;
 
 use super::lifecycle::BrokerLifecycle;
 use super::log_manager::Slot;
@@ -33,7 +34,7 @@ impl LogReporter {
         for id in &damaged {
             tracing::warn!(
                 partition = %id.topic_partition,
-                "the log lacks its topic id, its first segments or records below its recovery point"
+                "the log lacks its topic id, a segment or records below its recovery point"
             );
         }
         LogReporter { replicas, lifecycle, damaged, outdated: Mutex::default() }
@@ -110,7 +111,7 @@ impl LogReporter {
             if replica.state.leader_epoch() != image.leader_epoch {
                 return true;
             }
-            let report = LogReport::new(
+            let mut report = LogReport::new(
                 PartitionKey::new(topic_id, index),
                 image.leader_epoch,
                 replica.log.epochs().entries(),
@@ -118,6 +119,9 @@ impl LogReporter {
                 replica.log.log_end_offset(),
             )
             .with_last_deleted_epoch(replica.log.last_deleted_epoch());
+            if let Some(gap) = first_gap(&replica.log) {
+                report = report_below_gap(&report, replica.log.epochs().entries(), gap);
+            }
             updates.push(((topic_id, index), Some(report)));
             is_urgent |= image.isr.is_empty() && image.eligible_leader_replicas.is_empty();
             false

@@ -506,3 +506,35 @@ fn a_tier_whose_directory_is_away_is_unavailable() -> Result<()> {
 fn an_empty_mount_point_is_not_a_new_tier() -> Result<()> {
     unmount_the_tier(true)
 }
+
+#[test]
+fn a_follower_of_an_untiered_topic_fetches_a_lost_or_short_segment_again() -> Result<()> {
+    let _permit = permit::shared();
+    for (base, kept_bytes) in [(4, None), (0, Some(10)), (4, Some(100))] {
+        let mut tiered = Tiered::start_with(2, &[1, 2], false)?;
+        let values = tiered.produce("a", 0..14)?;
+        tiered.stop(2)?;
+        let path = tiered.local_segment(2, base);
+        match kept_bytes {
+            Some(bytes) => fs::File::options().write(true).open(path)?.set_len(bytes)?,
+            None => fs::remove_file(path)?,
+        }
+        tiered.rejoin(2, 14)?;
+        tiered.move_leader(2)?;
+        tiered.expect_values(0, &values)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_sole_untiered_replica_keeps_the_records_after_a_lost_segment() -> Result<()> {
+    let _permit = permit::shared();
+    let mut tiered = Tiered::start_with(1, &[1], false)?;
+    let values = tiered.produce("a", 0..14)?;
+    tiered.stop(1)?;
+    fs::remove_file(tiered.local_segment(1, 4))?;
+    tiered.rejoin(1, 14)?;
+    tiered.expect_values(8, &values[8..])?;
+    tiered.wait_for_log_line(&["WARN", "the log lacks records in [4, 8)"]);
+    Ok(())
+}

@@ -43,7 +43,7 @@ impl<D: Disk> Log<D> {
         self.keep_as_strays(0..found.unwrap_or_else(|at| at), now)?;
         self.segments.clear();
         self.has_lost_segments = true;
-        copied.log_start_offset = self.log_start_offset.get();
+        copied.log_start_offset = copied.log_start_offset.max(self.log_start_offset.get());
         copied.write(&self.disk, &self.dir)
     }
 }
@@ -82,7 +82,7 @@ pub fn set_copied(log: &mut Log, prefix: &Prefix) {
     log.copied_below = prefix.offset();
 }
 
-/// Whether the log has lost first segments while it was closed. The tier may lack their records.
+/// Whether the log has lost flushed records before its last segment. The tier may lack them.
 pub fn has_lost_segments(log: &Log) -> bool {
-    log.has_lost_segments
+    log.has_lost_segments || log.gap.is_some()
 }

@@ -35,6 +35,7 @@ mod digest;
 mod epoch_checkpoint;
 mod flush;
 mod flush_ticket;
+pub(crate) mod gap;
 mod invariants;
 mod open;
 pub(crate) mod prefix;
@@ -123,6 +124,8 @@ pub struct Log<D: Disk = DynDisk> {
     copied_below: Offset,
     /// Whether loading has raised the local log start offset, without checking the tier.
     has_lost_segments: bool,
+    /// The first offsets that are missing between two flushed segments.
+    gap: Option<std::ops::Range<Offset>>,
     recovery_point: Offset,
     epochs: LeaderEpochCache,
     producers: ProducerStateManager,
@@ -178,6 +181,7 @@ impl<D: Disk> Log<D> {
             may_become_tiered: self.may_become_tiered,
             copied_below: self.copied_below,
             has_lost_segments: self.has_lost_segments,
+            gap: self.gap,
             recovery_point: self.recovery_point,
             epochs: self.epochs,
             producers: self.producers,

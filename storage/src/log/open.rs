@@ -95,6 +95,7 @@ impl<D: Disk> Log<D> {
             may_become_tiered: false,
             copied_below: Offset::ZERO,
             has_lost_segments: false,
+            gap: None,
             recovery_point: open.recovery_point,
             producers,
             high_watermark: open.high_watermark,
@@ -241,7 +242,9 @@ impl<D: Disk> Log<D> {
         let mut state = None;
         let mut at = 0;
         while at < self.segments.len() {
-            if recover[at] && !self.recover_segment(at, &mut state, now)? {
+            if !recover[at] {
+                self.check_for_gap(at)?;
+            } else if !self.recover_segment(at, &mut state, now)? {
                 if self.is_copied_beyond(self.segments[at].next_offset()) {
                     return Ok(false);
                 }
@@ -275,8 +278,7 @@ impl<D: Disk> Log<D> {
     /// producer state between consecutive segments.
     ///
     /// A segment can lose its tail at a batch boundary while its successor survives, so a gap
-    /// counts as data loss. Ranges that may have been cleaned, and so were flushed, are exempt:
-    /// Kafka's cleaner leaves such gaps, although Highwater's does not.
+    /// counts as data loss. Ranges that may have been cleaned, and so were flushed, are exempt.
     fn recover_segment(
         &mut self,
         at: usize,
@@ -309,12 +311,8 @@ impl<D: Disk> Log<D> {
         self.epochs = epochs;
         let truncated_bytes = truncated_bytes?;
         let next = self.segments.get(at + 1).map(Segment::base_offset);
-        let compacted = |next| {
-            (self.config.compact && next <= self.recovery_point)
-                || self.cleaner_offset.is_some_and(|cleaned| next <= cleaned)
-        };
         let end = self.segments[at].next_offset();
-        let follows = |next| end == next || (end < next && compacted(next));
+        let follows = |next| end == next || (end < next && self.may_be_compacted_below(next));
         let keep_next = truncated_bytes == 0 && next.is_none_or(follows);
         let segment = &mut self.segments[at];
         if let Some(next) = next.filter(|_| keep_next) {

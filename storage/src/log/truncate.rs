@@ -102,6 +102,7 @@ impl<D: Disk> Log<D> {
         let new_end = self.active_mut().truncate_to(target, copy)?;
         self.log_start_offset = self.log_start_offset.min(new_end);
         self.recovery_point = self.recovery_point.min(new_end);
+        self.gap.take_if(|gap| new_end <= gap.start);
         self.cleaner_offset = self.cleaner_offset.map(|cleaned| cleaned.min(new_end));
         self.remove_snapshots(|offset| offset > new_end)?;
         // The injected bug (KAFKA-10706) keeps entries that may conflict with the new leader's.
@@ -170,6 +171,7 @@ impl<D: Disk> Log<D> {
         self.segments.drain(..retired);
         self.epochs.clear();
         self.producers.clear(start);
+        self.gap = None;
         self.log_start_offset = log_start_offset.unwrap_or(start);
         // The pending sync raises it to `start`. Until then a crash can restore the old segments.
         self.recovery_point = self.recovery_point.min(start);

@@ -7,6 +7,7 @@
 //! | the same with `.deleted` | a deletion that is in progress |
 //! | `<leader epoch>-<offset>-<writer>.leader` | this leader may have deleted the segments below the offset (R05) |
 //! | the same with `-<end>-<epoch>` before the dot, repeatedly | the claim is withdrawn below `end`, for logs with this epoch just below there |
+//! | `<leader epoch>-<offset>-<writer>.missing` | this leader lacks records below the offset, so followers copy them (R01) |
 //!
 //! Version 0.4.0 left out the writer, and the number of a first attempt. Every change takes effect
 //! through one rename or creation. Segments can overlap or contradict each other.
@@ -54,6 +55,13 @@ enum Kind {
     Copying,
     Deleting,
     Claim,
+    CopyRequest,
+}
+
+impl Kind {
+    fn is_segment(self) -> bool {
+        matches!(self, Kind::Segment | Kind::Copying | Kind::Deleting)
+    }
 }
 
 /// A name in a partition's directory.
@@ -79,9 +87,10 @@ impl Entry {
             (files::TEMPORARY, &[base, end, epoch, ..]) => (Kind::Copying, base, end, epoch),
             (files::DELETED, &[base, end, epoch, ..]) => (Kind::Deleting, base, end, epoch),
             ("leader", &[epoch, offset, ..]) => (Kind::Claim, 0, offset, epoch),
+            ("missing", &[epoch, offset, _]) => (Kind::CopyRequest, 0, offset, epoch),
             _ => return None,
         };
-        let writer = numbers.get(if kind == Kind::Claim { 2 } else { 4 }).copied();
+        let writer = numbers.get(if kind.is_segment() { 4 } else { 2 }).copied();
         let epoch = LeaderEpoch(epoch.try_into().ok()?);
         let pairs =
             numbers.get(3..).filter(|_| kind == Kind::Claim).unwrap_or_default().chunks_exact(2);
@@ -208,7 +217,7 @@ impl Listing {
 
     /// The end of the last segment of any history, if there is a trace of one.
     pub fn end(&self) -> Option<Offset> {
-        let segments = self.entries.values().filter(|entry| entry.kind != Kind::Claim);
+        let segments = self.entries.values().filter(|entry| entry.kind.is_segment());
         segments.map(|entry| entry.offsets.end).max()
     }
 

@@ -113,11 +113,17 @@ impl<'a> RemoteLog<'a> {
     }
 
     /// The first offsets of the range that need a copy (R01). A follower copies only what the tier
-    /// has lost, because it may be the last replica to have that.
+    /// or the leader has lost, because it may be the last replica to have that.
     pub fn to_copy(&self, is_leader: bool) -> Option<Range<Offset>> {
         let span = self.spans().find(|span| !span.is_intact())?;
         let is_lost = matches!(span.source, Source::Segment(_) | Source::Missing { next: Some(_) });
-        (is_leader || is_lost).then_some(span.from..span.to)
+        if is_leader || is_lost {
+            return Some(span.from..span.to);
+        }
+        let requests =
+            self.listing.entries.values().filter(|entry| entry.kind == Kind::CopyRequest);
+        let end = requests.map(|request| request.offsets.end).max()?.min(span.to);
+        (span.from < end && !matches!(span.source, Source::Deleted)).then_some(span.from..end)
     }
 
     /// Rule 1: the log start offset that claims and `retention` allow, given the size of each span
@@ -180,6 +186,7 @@ pub(super) fn is_obsolete(entry: &Entry, leader: Writer, start: Offset) -> bool 
                 is_earlier || entry.writer == Some(leader.id) || entry.offsets.end <= start
             }
             Kind::Deleting => true,
+            Kind::CopyRequest => is_earlier || entry.offsets.end <= start,
             Kind::Claim => entry.offsets.end < start || (is_earlier && entry.offsets.end == start),
         }
 }

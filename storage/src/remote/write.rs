@@ -101,7 +101,7 @@ impl Listing {
         for (name, entry) in &self.entries {
             match entry.kind {
                 _ if !rules::is_obsolete(entry, leader, start) => {}
-                Kind::Claim => drop(remove_if_exists(disk, &dir.join(name))?),
+                Kind::Claim | Kind::CopyRequest => drop(remove_if_exists(disk, &dir.join(name))?),
                 Kind::Deleting => remove_partition_dir(disk, &dir.join(name))?,
                 Kind::Segment | Kind::Copying => {
                     // The rename comes first, so that nobody reads or commits a part of it.
@@ -128,6 +128,21 @@ impl Listing {
             let withdrawn = format!("{}-{end}-{}{histories}.leader", claim.epoch, leader.id);
             let path = self.dir.join(name);
             self.tier.disk.rename(&path, &self.dir.join(withdrawn)).at("rename", &path)?;
+        }
+        Ok(())
+    }
+
+    /// Asks the followers for copies if the tier lacks the end of a leader's `remote` records. They
+    /// notice only a gap before a later segment by themselves.
+    pub fn request_copies(
+        &self,
+        leader: Writer,
+        remote: &RemoteLog<'_>,
+    ) -> Result<(), RemoteError> {
+        let name = format!("{}-{}-{}.missing", leader.epoch, remote.to, leader.id);
+        if remote.end().unwrap_or(remote.from) < remote.to && !self.entries.contains_key(&name) {
+            self.tier.require(&self.dir)?;
+            self.tier.create_file(&self.dir, &name, 0)?;
         }
         Ok(())
     }

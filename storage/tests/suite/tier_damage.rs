@@ -445,3 +445,19 @@ fn r05_a_claim_is_withdrawn_as_far_as_its_records_have_been_copied_again() {
     assert!(matches!(read(Offset::ZERO), Err(RemoteError::Missing(..))));
     assert!(matches!(read(bases(&log)[1]), Err(RemoteError::DeletedBelow(_))));
 }
+
+#[test]
+fn r01_a_follower_copies_what_the_leader_requests_until_the_next_epoch() {
+    let (tier, mut log) = (SimDisk::new(), open(&SimDisk::new()));
+    fill(&mut log, 18, 1);
+    list(&tier).open_tier(false, || true).unwrap();
+    list(&tier).claim_and_delete(writer(1), Offset::ZERO, |_, _| {}).unwrap();
+    assert!(copy_next(&list(&tier), &mut log, 1).unwrap());
+    let (bases, listing) = (bases(&log), list(&tier));
+    let to_copy = || list(&tier).select_local(&log).to_copy(false);
+    assert_eq!(to_copy(), None);
+    listing.request_copies(writer(1), &listing.select(log.epochs(), bases[0], bases[2])).unwrap();
+    assert_eq!(to_copy(), Some(bases[1]..bases[2]));
+    list(&tier).claim_and_delete(writer(2), bases[0], |_, _| {}).unwrap();
+    assert_eq!(to_copy(), None);
+}

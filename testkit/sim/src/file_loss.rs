@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
+use controller::ClusterImage;
 use protocol::{Offset, TopicIdPartition};
 use storage::{Disk, DiskFile, OpenMode};
 use testkit_checker::invariants::BatchEntry;
@@ -114,11 +115,14 @@ impl SimTier {
         Ok(Some(description))
     }
 
-    /// Puts the files of the damaged segments back, unless their topic has left the tier.
-    pub(super) fn repair_segments(&mut self) -> Result<()> {
+    /// Puts the files of the damaged segments back, unless their topic has left the tier and the
+    /// `cluster`. A restore can bring back a topic that the lost run has deleted.
+    pub(super) fn repair_segments(&mut self, cluster: &ClusterImage) -> Result<()> {
         let _inspection = self.disk.inspect();
         for (dir, original) in std::mem::take(&mut self.damaged) {
-            if self.disk.exists(dir.parent().unwrap_or(&dir))? {
+            let path = dir.to_string_lossy();
+            let has_topic = cluster.topics().any(|topic| path.contains(&topic.id.to_base64()));
+            if has_topic || self.disk.exists(dir.parent().unwrap_or(&dir))? {
                 self.disk.create_dir_all(&dir)?;
                 original
                     .files
@@ -143,9 +147,9 @@ impl SimTier {
 
     /// Takes over the store of a run that has continued from here. The segments and claims that it
     /// has deleted count as damaged.
-    pub(super) fn adopt(&mut self, mut later: SimTier) -> Result<()> {
-        self.repair_segments()?;
-        later.repair_segments()?;
+    pub(super) fn adopt(&mut self, mut later: SimTier, cluster: &ClusterImage) -> Result<()> {
+        self.repair_segments(cluster)?;
+        later.repair_segments(&ClusterImage::default())?;
         later.disk.heal();
         let (own, kept) = (self.intact_segments(), later.intact_segments());
         self.damaged.extend(own.into_iter().filter(|(dir, _)| !kept.contains_key(dir)));

@@ -139,8 +139,8 @@ impl LogManager {
         Ok(manager)
     }
 
-    /// The logs that end below their checkpointed recovery point, or have lost their topic id or, if
-    /// tiered, their first segments. They may lack committed records (C09). Call this before the first
+    /// The logs that end below their checkpointed recovery point, or have lost their topic id or
+    /// earlier segments. They may lack committed records (C09). Call this before the first
     /// tick, which can replace the checkpoint.
     pub(crate) fn damaged_logs(&self) -> BTreeSet<TopicIdPartition> {
         let mut incomplete = self.online_partitions();

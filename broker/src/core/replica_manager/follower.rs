@@ -10,12 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fetcher::{LeaderData, PartitionFailure, ReplicaAccess, ReplicaError, ReplicaLog};
-use protocol::{LeaderEpoch, Offset, TopicIdPartition};
+use protocol::{LeaderEpoch, NodeId, Offset, TopicIdPartition};
 use replication::EpochEndOffset;
 use replication::internal::{CopySource, LocalLogStart};
 use replication::partition::Wake;
 use replication::trace::{Event, Why};
 use replication::truncation::{FollowerLog, Truncation, decide_truncation};
+use storage::internal::first_gap;
 use storage::{FlushScope, LogError};
 
 use super::ReplicaManager;
@@ -78,6 +79,32 @@ impl ReplicaManager {
         let truncated = self.logs.blocking(truncate);
         self.apply_deferred(&found, deferred);
         truncated.unwrap_or_else(|error| Err(self.replica_error(&found, error)))
+    }
+
+    /// The gap in this replica's log, if it is outside the ISR and must not join with it (C09).
+    pub(super) fn gap_to_fetch(&self, partition: &Partition) -> Option<Offset> {
+        let (gap, id) = (first_gap(&partition.lock().log)?, partition.id());
+        let metadata = self.metadata();
+        let image = metadata.image.partition(id.topic_id, id.topic_partition.partition)?;
+        (image.leader != NodeId::NONE && !image.isr.contains(&self.config.node)).then_some(gap)
+    }
+
+    /// Truncates at [`Self::gap_to_fetch`]. This must succeed before the first fetch in `epoch`.
+    pub(super) fn truncate_at_gap(
+        &self,
+        partition: &Partition,
+        epoch: LeaderEpoch,
+    ) -> Result<(), ReplicaError> {
+        let Some(gap) = self.gap_to_fetch(partition) else { return Ok(()) };
+        let replica = partition.lock();
+        let (offset, removal) = if gap > replica.log.local_log_start_offset() {
+            // The last whole batch goes too, because a truncation cannot begin at a torn one.
+            (gap - 1, Removal::Tail(Why::RecoveredFromDisk))
+        } else {
+            (replica.log.log_start_offset(), Removal::All)
+        };
+        drop(replica);
+        self.truncate(partition.id(), epoch, offset, removal)
     }
 
     /// Lowers the checkpoints, truncates and syncs. `deferred` is set even if the sync fails. The

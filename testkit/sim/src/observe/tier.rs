@@ -14,7 +14,7 @@ use controller::config::ConfigLayers;
 use protocol::records::BatchView;
 use protocol::{ErrorCode, NodeId, Offset, Records, RequestBody, ResponseBody, TopicId};
 use protocol::{LeaderEpoch, TopicIdPartition, TopicPartition};
-use storage::internal::{is_tiered, lost_prefix};
+use storage::internal::{first_gap, is_tiered, lost_prefix};
 use testkit_checker::internal::{Retention, TierChecks, TierFacts};
 use testkit_checker::invariants::LogChange;
 
@@ -24,13 +24,16 @@ use crate::world::Simulation;
 
 impl Simulation {
     /// Whether a replica has lost its topic id, or the files that say that it is tiered, and has no
-    /// role yet. Until then it serves nothing.
+    /// role yet. Until then it serves nothing. Nor does one with a gap while it has no leader.
     pub(super) fn is_unidentified(
         &self,
         id: NodeId,
         partition: &Partition,
         replica: &Replica,
     ) -> bool {
+        if replica.state.leader() == NodeId::NONE && first_gap(&replica.log).is_some() {
+            return true;
+        }
         let mut lost = self.tier.iter().flat_map(|tier| &tier.lost_checkpoints);
         replica.state.leader_epoch() == LeaderEpoch::NONE
             && (partition.id().topic_id.is_zero()

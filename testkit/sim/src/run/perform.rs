@@ -111,7 +111,11 @@ impl Run<'_> {
             Undo::SpeedUp(slow) => self.simulation.network.speed_up(slow),
             Undo::EndCallFault(node) => self.end_call_fault(node)?,
             Undo::RepairSegments => {
-                self.simulation.tier.iter_mut().try_for_each(|tier| tier.repair_segments())?
+                let cluster = &self.simulation.cluster;
+                self.simulation
+                    .tier
+                    .iter_mut()
+                    .try_for_each(|tier| tier.repair_segments(cluster))?
             }
             Undo::EndTierFault(node) => {
                 self.simulation.set_remote_storage_fault(node, <_>::default())

@@ -96,7 +96,7 @@ impl Run<'_> {
             // Real incarnation ids are random, so none is used twice.
             node.incarnation = lost.simulation.node(*id).incarnation;
         }
-        let Simulation { tier: Some(tier), checker, .. } = &mut self.simulation else {
+        let Simulation { tier: Some(tier), checker, cluster, .. } = &mut self.simulation else {
             return Ok(());
         };
         for (id, batches) in &tier.written {
@@ -110,6 +110,6 @@ impl Run<'_> {
                 checker.on_delete_records(id, deleted.min(checker.true_high_watermark(id)));
             }
         }
-        lost.simulation.tier.map_or(Ok(()), |later| tier.adopt(later))
+        lost.simulation.tier.map_or(Ok(()), |later| tier.adopt(later, cluster))
     }
 }

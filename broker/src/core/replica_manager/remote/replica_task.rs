@@ -108,7 +108,11 @@ impl ReplicaTask<'_> {
         let deleted =
             if is_leader { self.expire_remote(&listing, writer, &settings) } else { Ok(()) };
         let (epochs, start, local_start) = self.remote_range();
-        let complete = listing.select(&epochs, start, local_start).check(remote.now());
+        let tiered = listing.select(&epochs, start, local_start);
+        let mut complete = tiered.check(remote.now());
+        if is_leader && settings.is_copying && complete.is_err() {
+            complete = listing.request_copies(writer, &tiered).and(complete);
+        }
         let offsets = listing.select_local(&partition.lock().log).to_copy(is_leader);
         let problem = deleted.and(recovered).and(expired).and(recorded).and(complete).err();
         let (mut next, is_healthy) = (None, problem.is_none());
@@ -169,9 +173,10 @@ impl ReplicaTask<'_> {
 
     /// Reads the epochs and producer state of the remote records back, if the log has lost them (R07).
     fn recover_prefix(&self, listing: &Listing) -> Result<()> {
-        let Some(offset) = lost_prefix(&self.partition.lock().log) else { return Ok(()) };
-        let (epochs, ..) = self.remote_range();
-        let end = self.partition.lock().log.log_end_offset();
+        let replica = self.partition.lock();
+        let Some(offset) = lost_prefix(&replica.log) else { return Ok(()) };
+        let (epochs, end) = (replica.log.epochs().clone(), replica.log.log_end_offset());
+        drop(replica);
         let epoch = listing.select(&epochs, offset - 1, end).lost_epoch(self.remote.now());
         let epoch = epoch.ok_or(RemoteError::UnknownEpochs(offset))?;
         let prefix = listing.prefix(epoch, offset, self.remote.now())?;
