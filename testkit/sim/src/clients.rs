@@ -72,6 +72,8 @@ pub(super) enum Effect {
     Group(GroupEvent),
     /// A transaction event.
     Transaction(TxnName, TransactionEvent),
+    /// What a member has read from this node. A deposed coordinator can return stale offsets, as in Kafka.
+    GroupRead(Option<NodeId>, GroupEvent),
     /// The partitions a member currently owns. A successful response from the group's coordinator
     /// extends ownership until `sent_at + lease`.
     Holds { partitions: Vec<i32>, responder: Option<NodeId>, sent_at: Instant, lease: Duration },
@@ -472,6 +474,13 @@ impl Simulation {
                 }
                 Effect::Group(event) => {
                     if let Some(group) = self.clients.get(&id).and_then(Client::group) {
+                        self.checker.on_group(group, event);
+                    }
+                }
+                Effect::GroupRead(responder, event) => {
+                    let group = self.clients.get(&id).and_then(Client::group);
+                    if let Some(group) = group.filter(|group| responder == self.coordinates(group))
+                    {
                         self.checker.on_group(group, event);
                     }
                 }

@@ -207,6 +207,13 @@ impl Simulation {
         if self.is_unidentified(id, partition, &replica) {
             return Ok(false);
         }
+        if let Some((seen, tier)) = seen.zip(self.tier.as_mut())
+            && seen.facts.leader_epoch == protocol::LeaderEpoch::NONE
+            && facts.log_start < seen.facts.log_start
+        {
+            // The log has become tiered while its broker was down, which looks the same (R07).
+            tier.lost_checkpoints.push((id, partition.id().clone()));
+        }
         let was_confirmed = seen.is_some_and(|seen| {
             seen.facts.alter_in_flight && seen.facts.leader_epoch == facts.leader_epoch
         }) && !facts.alter_in_flight;

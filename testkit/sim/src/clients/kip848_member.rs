@@ -429,10 +429,12 @@ impl SimKip848Member {
         at_least: &BTreeMap<i32, i64>,
         response: &OffsetFetchResponse,
     ) -> Vec<Effect> {
-        requests::fetched(&mut self.owned, at_least, response).unwrap_or_else(|error| {
-            self.on_error(error);
-            Vec::new()
-        })
+        requests::fetched(&mut self.owned, at_least, self.coordinator, response).unwrap_or_else(
+            |error| {
+                self.on_error(error);
+                Vec::new()
+            },
+        )
     }
 
     fn on_committed(

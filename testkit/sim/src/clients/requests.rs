@@ -69,6 +69,7 @@ pub(super) fn fetch(
 pub(super) fn fetched(
     owned: &mut BTreeMap<i32, Option<i64>>,
     at_least: &BTreeMap<i32, i64>,
+    responder: Option<NodeId>,
     response: &OffsetFetchResponse,
 ) -> Result<Vec<Effect>, ErrorCode> {
     let group = response.groups.first().ok_or(ErrorCode::UnknownServerError)?;
@@ -83,7 +84,10 @@ pub(super) fn fetched(
             *known = Some(known.unwrap_or(-1).max(offset));
         }
         let at_least = at_least.get(&partition).copied().unwrap_or(-1);
-        effects.push(Effect::Group(GroupEvent::Fetched { partition, offset, at_least }));
+        effects.push(Effect::GroupRead(
+            responder,
+            GroupEvent::Fetched { partition, offset, at_least },
+        ));
     }
     Ok(effects)
 }
