@@ -7,7 +7,8 @@ use protocol::Offset;
 
 use super::Log;
 use crate::disk::Disk;
-use crate::error::Result;
+use crate::error::{LogError, Result};
+use crate::segment::Segment;
 
 impl<D: Disk> Log<D> {
     /// Whether compaction can explain a gap that ends at `next`. Kafka's cleaner leaves such gaps,
@@ -15,6 +16,21 @@ impl<D: Disk> Log<D> {
     pub(super) fn may_be_compacted_below(&self, next: Offset) -> bool {
         (self.config.compact && next <= self.recovery_point)
             || self.cleaner_offset.is_some_and(|cleaned| next <= cleaned)
+    }
+
+    /// Takes a torn batch for the end of its segment, from the first gap on. A log that is already
+    /// reported as damaged thus does not take its directory offline.
+    pub(super) fn skip_gap<T>(
+        &self,
+        segment: &Segment,
+        read: Result<Option<T>>,
+    ) -> Result<Option<T>> {
+        match (read, first_gap(self)) {
+            (Err(LogError::CorruptFile { .. }), Some(gap)) if gap < segment.next_offset() => {
+                Ok(None)
+            }
+            (read, _) => read,
+        }
     }
 
     /// Notes a gap after the segment at this index, unless there is an earlier one.

@@ -177,7 +177,7 @@ impl<D: Disk> Log<D> {
         let (disk, dir) = (&self.disk, &self.dir);
         let epochs = match checkpoint::read_leader_epochs(disk, dir) {
             Err(LogError::CorruptFile { .. }) if found.is_tiered => Vec::new(),
-            Ok(_) if found.is_tiered && checkpoint::are_epochs_torn(disk, dir)? => Vec::new(),
+            Ok(read) if !read.is_empty() && checkpoint::are_epochs_torn(disk, dir)? => Vec::new(),
             read => read?,
         };
         let read_prefix = |name| match found.is_tiered {
@@ -241,8 +241,13 @@ impl<D: Disk> Log<D> {
         }
         let mut state = None;
         let mut at = 0;
+        let checkpointed = self.epochs.clone();
         while at < self.segments.len() {
             if !recover[at] {
+                if at > 0 && recover[at - 1] {
+                    // Epochs that were rebuilt from earlier segments would seem to cover this one.
+                    self.epochs = checkpointed.clone();
+                }
                 self.check_for_gap(at)?;
             } else if !self.recover_segment(at, &mut state, now)? {
                 if self.is_copied_beyond(self.segments[at].next_offset()) {

@@ -95,9 +95,11 @@ impl<D: Disk> Log<D> {
     ) -> Result<()> {
         let first = self.segment_at(from);
         for segment in self.segments[first..].iter().take_while(|next| next.base_offset() < to) {
-            let Some(start) = segment.locate(from)? else { continue };
+            let Some(start) = self.skip_gap(segment, segment.locate(from))? else { continue };
             let mut scan = segment.headers_from(u64::from(start.position))?;
-            while let Some((position, header)) = segment.next_header(&mut scan)? {
+            while let Some((position, header)) =
+                self.skip_gap(segment, segment.next_header(&mut scan))?
+            {
                 if header.base_offset() >= to {
                     break;
                 }

@@ -461,3 +461,22 @@ fn r01_a_follower_copies_what_the_leader_requests_until_the_next_epoch() {
     list(&tier).claim_and_delete(writer(2), bases[0], |_, _| {}).unwrap();
     assert_eq!(to_copy(), None);
 }
+
+#[test]
+fn t12_an_untiered_log_without_its_epochs_survives_damage_to_any_other_file() {
+    let intact = SimDisk::new();
+    let mut log = open(&intact);
+    (1..=4).for_each(|epoch| fill(&mut log, 5, epoch));
+    log.close().unwrap();
+    intact.remove_file(&Path::new(DIR).join("leader-epoch-checkpoint")).unwrap();
+    for path in paths(&intact, DIR, "") {
+        for damage in DAMAGES {
+            let reopened = restart(&damaged(&intact, &path, damage), log.log_end_offset());
+            let end = internal::first_gap(&reopened).unwrap_or(reopened.log_end_offset());
+            for offset in (reopened.log_start_offset().get()..end.get()).map(Offset) {
+                let [found, expected] = [&reopened, &log].map(|log| log.epochs().epoch_at(offset));
+                assert_eq!(found, expected, "{damage:?} {path:?} at {offset}");
+            }
+        }
+    }
+}
