@@ -40,11 +40,7 @@ pub fn join_registration_fields(join: &JoinRequest) -> Vec<UnknownTaggedField> {
     join.to_registration_fields()
 }
 
-/// The report of a log that lacks records from `gap` on, although it has later ones (C09).
-pub fn report_below_gap(
-    whole: &crate::log_reports::LogReport,
-    epochs: &[replication::EpochEntry],
-    gap: protocol::Offset,
-) -> crate::log_reports::LogReport {
-    whole.below_gap(epochs, gap)
+/// Adds to a report the first offset that its log lacks, although it has later ones (C09).
+pub fn report_gap(report: &mut crate::log_reports::LogReport, gap: Option<protocol::Offset>) {
+    report.gap = gap.map(protocol::Offset::get);
 }

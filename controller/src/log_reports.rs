@@ -74,14 +74,6 @@ struct EpochStart {
     start_offset: i64,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Message)]
-struct EpochEnd {
-    #[prost(int32, optional, tag = "1")]
-    epoch: Option<i32>,
-    #[prost(int64, tag = "2")]
-    end_offset: i64,
-}
-
 /// The end of one replica's log. It cannot change until the partition has a new leader epoch.
 #[derive(Clone, PartialEq, Message)]
 pub struct LogReport {
@@ -100,9 +92,9 @@ pub struct LogReport {
     /// The epoch of the last record, if all records have been deleted.
     #[prost(int32, optional, tag = "6")]
     last_deleted_epoch: Option<i32>,
-    /// The last epoch and the end of the whole log, if the other fields stop at a gap.
-    #[prost(message, optional, tag = "7")]
-    after_gap: Option<EpochEnd>,
+    /// The first offset that the log lacks, although it has later ones.
+    #[prost(int64, optional, tag = "7")]
+    pub(crate) gap: Option<i64>,
 }
 
 impl LogReport {
@@ -125,7 +117,7 @@ impl LogReport {
             high_watermark: high_watermark.get(),
             epochs: latest.collect(),
             last_deleted_epoch: None,
-            after_gap: None,
+            gap: None,
         }
     }
 
@@ -135,13 +127,14 @@ impl LogReport {
         LogReport { last_deleted_epoch: epoch.map(LeaderEpoch::get), ..self }
     }
 
-    /// See [`crate::internal::report_below_gap`].
-    pub(crate) fn below_gap(&self, epochs: &[EpochEntry], gap: Offset) -> Self {
-        let high_watermark = gap.min(Offset(self.high_watermark));
-        LogReport {
-            after_gap: Some(EpochEnd { epoch: self.last_epoch(), end_offset: self.log_end }),
-            ..LogReport::new(self.partition, self.leader_epoch(), epochs, high_watermark, gap)
-        }
+    /// Whether this log has a gap, and `other` may have every committed record. A log that is known
+    /// to be stale would lose more than the gap.
+    pub(crate) fn has_gap_filled_by(&self, other: &LogReport) -> bool {
+        let committed = self.epochs.iter().rfind(|entry| entry.start_offset < self.high_watermark);
+        let epochs = committed.zip(other.last_epoch());
+        other.gap.is_none()
+            && self.gap.is_some_and(|gap| other.log_end >= self.high_watermark.max(gap))
+            && epochs.is_none_or(|(ours, theirs)| theirs >= ours.epoch)
     }
 
     /// Whether this log lacks the last record that `other` has deleted. That record was committed,
@@ -161,12 +154,9 @@ impl LogReport {
             high_watermark,
             epochs,
             last_deleted_epoch,
-            after_gap,
+            gap,
         } = self;
-        if let Some(EpochEnd { epoch, end_offset }) = after_gap {
-            end_offset.hash(hasher);
-            on_epoch(hasher, epoch.map_or(LeaderEpoch::NONE, LeaderEpoch));
-        }
+        gap.iter().for_each(|gap| gap.hash(hasher));
         (log_end, high_watermark, epochs.len()).hash(hasher);
         for entry in epochs {
             entry.start_offset.hash(hasher);
@@ -185,7 +175,7 @@ impl LogReport {
 
     /// Whether the log has never held a record.
     pub(crate) fn is_empty(&self) -> bool {
-        self.log_end <= 0 && self.after_gap.is_none()
+        self.log_end <= 0
     }
 
     fn last_epoch(&self) -> Option<i32> {
@@ -193,11 +183,11 @@ impl LogReport {
     }
 
     /// Compares by last epoch, then by log end offset. A log whose records have all been deleted
-    /// has no epoch, so only its end counts. The records after a gap only break a tie.
+    /// has no epoch, so only its end counts.
     pub(crate) fn compare(&self, other: &LogReport) -> Ordering {
         let epochs = self.last_epoch().zip(other.last_epoch());
         let by_epoch = epochs.map_or(Ordering::Equal, |(ours, theirs)| ours.cmp(&theirs));
-        by_epoch.then(self.log_end.cmp(&other.log_end)).then(self.after_gap.cmp(&other.after_gap))
+        by_epoch.then(self.log_end.cmp(&other.log_end))
     }
 
     /// Whether this log is known to have all of `other`'s records that can be committed.
@@ -234,13 +224,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn c09_the_records_after_a_gap_only_break_a_tie() {
-        let epochs = [EpochEntry { epoch: LeaderEpoch(0), start_offset: Offset::ZERO }];
-        let key = PartitionKey::new(TopicId::ZERO, 0);
-        let whole = |end| LogReport::new(key, LeaderEpoch(1), &epochs, Offset(end), Offset(end));
-        let with_gap = |gap, end| whole(end).below_gap(&epochs, Offset(gap));
-        assert!(!with_gap(4, 15).may_replace(&whole(14)));
-        assert!(with_gap(4, 15).compare(&with_gap(4, 14)).is_gt());
-        assert!(!with_gap(0, 15).is_empty());
+    fn c09_a_log_with_a_gap_gives_way_only_to_one_that_may_be_complete() {
+        let log = |epoch, end, gap| {
+            let epochs = [EpochEntry { epoch: LeaderEpoch(epoch), start_offset: Offset::ZERO }];
+            let key = PartitionKey::new(TopicId::ZERO, 0);
+            LogReport {
+                gap,
+                ..LogReport::new(key, LeaderEpoch(2), &epochs, Offset(end - 1), Offset(end))
+            }
+        };
+        let others = [log(1, 14, None), log(1, 13, None), log(0, 14, None), log(1, 14, Some(4))];
+        let filled = others.map(|other| log(1, 15, Some(4)).has_gap_filled_by(&other));
+        assert_eq!(filled, [true, false, false, false]);
     }
 }

@@ -101,15 +101,20 @@ impl Segment {
         Ok(Opened { segment, needs_recovery })
     }
 
-    /// The end of the whole batches from the last index entry on, or the base offset if there are none.
+    /// The end of the last whole batch. The scan starts at the last index entry, unless that batch is torn.
     pub(crate) fn stored_end(&self) -> Result<Offset> {
         let (log, path) = (self.log_file()?, self.path(files::LOG));
         let start = self.offset_index.last().at("read", &self.path(files::INDEX))?;
         let start = start.map_or(0, |entry| u64::from(entry.position));
-        let mut scan = HeaderScan::new(&*log, start, self.size_bytes);
         let mut end = self.base_offset;
-        while let Step::Batch(_, header) = scan.next().at("read", &path)? {
-            end = header.next_offset();
+        for start in [start, 0] {
+            let mut scan = HeaderScan::new(&*log, start, self.size_bytes);
+            while let Step::Batch(_, header) = scan.next().at("read", &path)? {
+                end = header.next_offset();
+            }
+            if end > self.base_offset {
+                break;
+            }
         }
         Ok(end)
     }

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use controller::internal::{must_report_log, must_report_missing, report_below_gap};
+use controller::internal::{must_report_log, must_report_missing, report_gap};
 use controller::log_reports::{LogReport, PartitionKey};
 use controller::{ClusterImage, ImageDelta};
 use parking_lot::Mutex;
@@ -119,9 +119,7 @@ impl LogReporter {
                 replica.log.log_end_offset(),
             )
             .with_last_deleted_epoch(replica.log.last_deleted_epoch());
-            if let Some(gap) = first_gap(&replica.log) {
-                report = report_below_gap(&report, replica.log.epochs().entries(), gap);
-            }
+            report_gap(&mut report, first_gap(&replica.log));
             updates.push(((topic_id, index), Some(report)));
             is_urgent |= image.isr.is_empty() && image.eligible_leader_replicas.is_empty();
             false

@@ -367,8 +367,11 @@ impl Logs<'_> {
         // `max_by` returns the last of equal elements.
         let candidates = self.partition.replicas.iter().rev().filter(|id| is_candidate(**id));
         let logs = candidates.filter_map(|id| Some((*id, log_of(*id)?)));
-        let is_ruled_out =
-            |log: &LogReport| logs.clone().any(|(_, other)| log.lacks_deleted_record_of(other));
+        let is_ruled_out = |log: &LogReport| {
+            logs.clone().any(|(_, other)| {
+                log.lacks_deleted_record_of(other) || log.has_gap_filled_by(other)
+            })
+        };
         let last_leader = last_leader.filter(|log| !is_ruled_out(log));
         let logs = logs
             .clone()

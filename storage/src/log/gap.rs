@@ -19,7 +19,7 @@ impl<D: Disk> Log<D> {
     }
 
     /// Takes a torn batch for the end of its segment, from the first gap on. A log that is already
-    /// reported as damaged thus does not take its directory offline.
+    /// reported as damaged can thus be loaded and truncated.
     pub(super) fn skip_gap<T>(
         &self,
         segment: &Segment,

@@ -203,8 +203,14 @@ impl<D: Disk> Log<D> {
             && bases.first().is_none_or(|first| *first > expected && !found.markers.contains(first))
         {
             tracing::warn!(dir = %dir.display(), "the local segment at offset {expected} is missing");
-            if bases.is_empty() {
-                bases.push(Segment::create(disk, dir, expected, now.wall_clock_ms)?.base_offset());
+            // Only committed records may be below the local log. Otherwise it ends at the damage.
+            // A marker alone is no evidence of that: retention in 0.4.0 removes it last.
+            let committed = self.high_watermark.max(self.copied_below).max(self.log_start_offset);
+            if bases.first().is_none_or(|first| stored.is_some() && *first > committed) {
+                bases.insert(
+                    0,
+                    Segment::create(disk, dir, expected, now.wall_clock_ms)?.base_offset(),
+                );
             }
             self.has_lost_segments |= bases[0] > expected.max(self.log_start_offset);
         }
@@ -258,8 +264,13 @@ impl<D: Disk> Log<D> {
             }
             at += 1;
         }
-        if let Some(last) = self.segments.last_mut() {
-            last.load_tail()?;
+        if let Some(last) = self.segments.last_mut()
+            && last.load_tail()? > 0
+            && last.next_offset() == last.base_offset()
+        {
+            // The index points at a torn batch, so it does not show where the others end.
+            self.recover_segment(self.segments.len() - 1, &mut state, now)?;
+            self.active_mut().load_tail()?;
         }
         let end = self.segments.last().map(Segment::next_offset);
         Ok(!self.is_copied_beyond(end.unwrap_or_default()))

@@ -73,8 +73,9 @@ impl<D: Disk> Log<D> {
         if !(self.segments[0].base_offset()..self.log_end_offset()).contains(&target) {
             return Ok(target);
         }
+        let segment = &self.segments[self.segment_at(target)];
         let first_dropped =
-            self.segments[self.segment_at(target)].locate(target).map_err(LogError::escalate)?;
+            self.skip_gap(segment, segment.locate(target)).map_err(LogError::escalate)?;
         Ok(first_dropped.map_or(target, |batch| target.min(batch.base_offset)))
     }
 

@@ -89,6 +89,7 @@ fn read_committed(listing: &Listing, log: &Log, from: Offset) -> Result<RemoteRe
 fn restart(disk: &SimDisk, end: Offset) -> Log {
     let mut builder = LogBuilder::new(disk, Path::new(DIR), small());
     (builder.recovery_point, builder.clean) = (end.get(), true);
+    builder.high_watermark = end;
     let mut log: Log = builder.open().cast();
     log.on_high_watermark(end);
     log
@@ -479,4 +480,26 @@ fn t12_an_untiered_log_without_its_epochs_survives_damage_to_any_other_file() {
             }
         }
     }
+}
+
+#[test]
+fn r07_lost_first_segments_do_not_pass_for_committed_ones() {
+    let (_, disk, log) = stopped();
+    disk.remove_file(&paths(&disk, DIR, ".log")[0]).unwrap();
+    let reopened = LogBuilder::new(&disk, Path::new(DIR), small()).open();
+    assert_eq!(reopened.log_end_offset(), log.local_log_start_offset());
+    assert_eq!(paths(&disk, DIR, ".stray").len(), bases(&log).len() - 1);
+}
+
+#[test]
+fn t12_a_torn_last_batch_with_an_index_entry_loses_no_earlier_one() {
+    let (disk, config) =
+        (SimDisk::new(), storage::LogConfig { index_interval_bytes: 1, ..Default::default() });
+    let mut log: Log = LogBuilder::new(&disk, Path::new(DIR), config).open().cast();
+    fill(&mut log, 2, 1);
+    let kept = log.log_end_offset();
+    fill(&mut log, 1, 1);
+    log.close().unwrap();
+    let disk = damaged(&disk, &paths(&disk, DIR, ".log")[0], Damage::DropTwoBytes);
+    assert_eq!(restart(&disk, log.log_end_offset()).log_end_offset(), kept);
 }

@@ -229,3 +229,24 @@ fn a_read_that_includes_the_tier_returns_every_record_or_fails() {
     sim.ok(json!({ "kill": 2 }));
     sim.fails(read(2), ErrorKind::WrongState, "from the tier (the node is not running)");
 }
+
+#[test]
+fn t11_an_empty_follower_accepts_a_batch_that_overlaps_its_deleted_records() {
+    let mut sim = cluster();
+    let config = json!({ "min.insync.replicas": 1, "unclean.leader.election.enable": true });
+    sim.ok(json!({ "create-topic": { "topic": "t", "replicas": [[1, 2]], "config": config } }));
+    let replace_leader = |sim: &mut Sim, old, new| {
+        sim.ok(json!({ "stop": old }));
+        sim.ok(json!({ "start": new }));
+        sim.ok(json!({ "wait": { "topic": "t", "leader": new } }));
+    };
+    sim.ok(json!({ "stop": 2 }));
+    sim.produce(&["a", "b", "c"]);
+    replace_leader(&mut sim, 1, 2);
+    sim.produce(&["x", "y"]);
+    sim.produce(&["z"]);
+    sim.ok(json!({ "delete-records": { "topic": "t", "before": 2 } }));
+    replace_leader(&mut sim, 2, 1);
+    sim.ok(json!({ "start": 2 }));
+    sim.ok(json!({ "wait": { "topic": "t", "isr": [1, 2] } }));
+}

@@ -81,12 +81,17 @@ impl ReplicaManager {
         truncated.unwrap_or_else(|error| Err(self.replica_error(&found, error)))
     }
 
-    /// The gap in this replica's log, if it is outside the ISR and must not join with it (C09).
+    /// The gap in this replica's log, if it is outside the ISR and ELR and has a leader (C09).
     pub(super) fn gap_to_fetch(&self, partition: &Partition) -> Option<Offset> {
         let (gap, id) = (first_gap(&partition.lock().log)?, partition.id());
         let metadata = self.metadata();
         let image = metadata.image.partition(id.topic_id, id.topic_partition.partition)?;
-        (image.leader != NodeId::NONE && !image.isr.contains(&self.config.node)).then_some(gap)
+        let is_eligible = image
+            .isr
+            .iter()
+            .chain(&image.eligible_leader_replicas)
+            .any(|id| *id == self.config.node);
+        (image.leader != NodeId::NONE && !is_eligible).then_some(gap)
     }
 
     /// Truncates at [`Self::gap_to_fetch`]. This must succeed before the first fetch in `epoch`.
@@ -345,6 +350,13 @@ impl ReplicaAccess for ReplicaManager {
         drop(replica);
         let (appended, mut deferred) = match done {
             Ok(done) => done,
+            Err(LogError::UnexpectedAppendOffset { .. })
+                if log.log_start_offset == log_end_offset =>
+            {
+                // The leader's batch overlaps deleted records of an abandoned history (T11).
+                self.truncate(partition, data.leader_epoch, log_end_offset, Removal::All)?;
+                return Err(ReplicaError::UnexpectedOffset { log_end_offset });
+            }
             Err(error) => return Err(self.replica_error(&found, error)),
         };
         if let Some((base_offset, log_end)) = appended {
