@@ -113,6 +113,7 @@ pub fn run(arguments: &UpArguments) -> Result<()> {
         "broker::core::log_reporter",
         "controller::rpc::admission",
         "storage::log::copied",
+        "storage::log::gap",
         "storage::log::open",
     ];
     logging::start(&format!("error,{}", warning.map(|logger| format!("{logger}=warn")).join(",")));
