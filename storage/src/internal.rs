@@ -1,6 +1,6 @@
 //! Items for the other Highwater crates, with no compatibility promise.
 
-pub use crate::log::copied::{has_lost_segments, plan_copied, set_copied};
+pub use crate::log::copied::{copied_epoch_at, has_lost_segments, plan_copied, set_copied};
 pub use crate::log::gap::first_gap;
 pub use crate::log::prefix::{
     adopt_prefix, is_epoch_lost, is_tiered, lost_prefix, mark_tiered, mark_untiered,

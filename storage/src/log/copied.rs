@@ -6,7 +6,7 @@
 
 use std::path::Path;
 
-use protocol::Offset;
+use protocol::{LeaderEpoch, Offset};
 use replication::time::Now;
 
 use super::{Log, Prefix};
@@ -80,6 +80,16 @@ pub fn plan_copied(
 /// Notes that the checkpoint may have `prefix`. Even a failed write can have replaced the file.
 pub fn set_copied(log: &mut Log, prefix: &Prefix) {
     log.copied_below = prefix.offset();
+}
+
+/// The epoch of the record at `offset`, if the checkpoint covers it.
+///
+/// # Errors
+/// Returns an error on storage failure.
+pub fn copied_epoch_at(log: &Log, offset: Offset) -> Result<Option<LeaderEpoch>> {
+    let copied = checkpoint::read_json::<Prefix>(&log.disk, &log.dir.join(REMOTE_COPY))?;
+    let Some(copied) = copied.filter(|copied| offset < copied.offset()) else { return Ok(None) };
+    Ok(copied.epochs().into_iter().rfind(|(_, start)| *start <= offset).map(|(epoch, _)| epoch))
 }
 
 /// Whether the log has lost flushed records before its last segment. The tier may lack them.

@@ -320,6 +320,15 @@ fn r07_damage_to_copied_segments_loses_no_record() {
 }
 
 #[test]
+fn r07_the_copy_checkpoint_has_the_epochs_of_copied_records_only() {
+    let (_, disk, mut log) = stopped();
+    record_copied(&disk, &mut log);
+    let offsets = [bases(&log)[0] - 1, log.log_end_offset() - 1];
+    let epochs = offsets.map(|offset| internal::copied_epoch_at(&log, offset).unwrap());
+    assert_eq!(epochs, [Some(LeaderEpoch(2)), None]);
+}
+
+#[test]
 fn r07_a_truncation_of_copied_segments_is_not_taken_for_damage() {
     for is_full in [false, true] {
         let (_, disk, closed) = stopped();

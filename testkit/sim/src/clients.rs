@@ -72,7 +72,7 @@ pub(super) enum Effect {
     Group(GroupEvent),
     /// A transaction event.
     Transaction(TxnName, TransactionEvent),
-    /// What a member has read from this node. A deposed coordinator can return stale offsets, as in Kafka.
+    /// What a member has read from this node. A deposed coordinator can return stale offsets.
     GroupRead(Option<NodeId>, GroupEvent),
     /// The partitions a member currently owns. A successful response from the group's coordinator
     /// extends ownership until `sent_at + lease`.

@@ -11,8 +11,8 @@ use replication::partition::{Effects, Wake};
 use replication::trace::{Event, Why};
 use storage::internal::{
     Copied, Listing, Prefix, RemoteError, Retention, Writer, adopt_prefix, complete_epochs,
-    delete_local, expire_local, is_tiered, lost_prefix, mark_tiered, mark_untiered, plan_copied,
-    set_copied, upload,
+    copied_epoch_at, delete_local, expire_local, is_tiered, lost_prefix, mark_tiered,
+    mark_untiered, plan_copied, set_copied, upload,
 };
 use storage::{FlushScope, LogError};
 
@@ -176,8 +176,10 @@ impl ReplicaTask<'_> {
         let replica = self.partition.lock();
         let Some(offset) = lost_prefix(&replica.log) else { return Ok(()) };
         let (epochs, end) = (replica.log.epochs().clone(), replica.log.log_end_offset());
+        let recorded = copied_epoch_at(&replica.log, offset - 1).ok().flatten();
         drop(replica);
-        let epoch = listing.select(&epochs, offset - 1, end).lost_epoch(self.remote.now());
+        let epoch = recorded
+            .or_else(|| listing.select(&epochs, offset - 1, end).lost_epoch(self.remote.now()));
         let epoch = epoch.ok_or(RemoteError::UnknownEpochs(offset))?;
         let prefix = listing.prefix(epoch, offset, self.remote.now())?;
         let deferred = self.with_files(|files| {
