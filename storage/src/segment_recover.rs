@@ -185,7 +185,7 @@ impl Segment {
         self.size_bytes = 0;
         self.next_offset = self.base_offset;
         self.unsynced = self.unsynced_from_end(Some(&log));
-        let mut scan = BatchScan::new(&*log, 0, file_bytes);
+        let (mut scan, mut reread_at) = (BatchScan::new(&*log, 0, file_bytes), None);
         loop {
             let (position, reason) = match scan.next().at("read", &log_path)? {
                 Step::Batch(position, view) => match self.offset_error(&view) {
@@ -203,6 +203,11 @@ impl Segment {
                 Step::End => break,
                 Step::Invalid(position, reason) => (position, reason),
             };
+            // One corrupt read must not truncate an intact file.
+            if reread_at.replace(position) != Some(position) {
+                scan = BatchScan::new(&*log, position, file_bytes);
+                continue;
+            }
             tracing::warn!(path = %log_path.display(), position, reason, "truncating log at invalid batch");
             break;
         }

@@ -73,7 +73,7 @@ pub fn plan_copied(
     // Above the recovery point, damage is an ordinary result of a power loss.
     let limit = tiered_end.min(stable).min(log.recovery_point);
     let end = log.segments[log.segment_at(limit)].base_offset();
-    let is_newer = end > log.copied_below.max(log.local_log_start_offset());
+    let is_newer = end > log.copied_below.max(log.log_start_offset);
     is_newer.then(|| log.prefix(end, now)).transpose()
 }
 

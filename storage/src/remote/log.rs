@@ -144,7 +144,9 @@ impl<'a> RemoteLog<'a> {
             segment.access(now, |log| Ok(log.epochs().epoch_at(self.from))).ok()?
         };
         let shared = self.copies().find_map(|(segment, _)| epoch_in(segment));
-        shared.or_else(|| self.listing.only_epoch_at(self.from))
+        shared
+            .or_else(|| self.listing.only_epoch_at(self.from))
+            .or_else(|| self.listing.own_leaders_epoch_at(self.from, self.epochs))
     }
 
     /// The end of the last segment, if there is one.

@@ -166,7 +166,33 @@ impl Listing {
     /// Rule 2, for a log that has lost its epochs: the epoch of the record at `offset`, if the tier
     /// has only one history there (R07).
     pub fn only_epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
-        let mut epochs = self.segments_at(offset).filter_map(|segment| {
+        self.common_epoch_at(offset, self.segments_at(offset))
+    }
+
+    /// Likewise among the copies that a leader of one of the log's own `epochs` has made. That leader had
+    /// the same earlier records as this log (INV-I1). Its claim tells its copies from a follower's.
+    pub(super) fn own_leaders_epoch_at(
+        &self,
+        offset: Offset,
+        epochs: &LeaderEpochCache,
+    ) -> Option<LeaderEpoch> {
+        let copies = self.entries.values().filter(|entry| {
+            entry.offsets.contains(&offset)
+                && epochs.entries().iter().any(|own| own.epoch == entry.epoch)
+                && self
+                    .claims
+                    .iter()
+                    .any(|claim| (claim.epoch, claim.writer) == (entry.epoch, entry.writer))
+        });
+        self.common_epoch_at(offset, copies.filter_map(|entry| entry.segment.as_deref()))
+    }
+
+    fn common_epoch_at<'a>(
+        &self,
+        offset: Offset,
+        segments: impl Iterator<Item = &'a RemoteSegment>,
+    ) -> Option<LeaderEpoch> {
+        let mut epochs = segments.filter_map(|segment| {
             segment.epoch_ends().take_while(|(_, end)| *end > offset).last().map(|(epoch, _)| epoch)
         });
         let is_known = !self.unreadable.iter().any(|(offsets, _)| offsets.contains(&offset));

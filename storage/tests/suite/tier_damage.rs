@@ -326,6 +326,10 @@ fn r07_the_copy_checkpoint_has_the_epochs_of_copied_records_only() {
     let offsets = [bases(&log)[0] - 1, log.log_end_offset() - 1];
     let epochs = offsets.map(|offset| internal::copied_epoch_at(&log, offset).unwrap());
     assert_eq!(epochs, [Some(LeaderEpoch(2)), None]);
+    let (tier, disk, mut log) = copied();
+    delete_local(&tier, &disk, &mut log).unwrap();
+    record_copied(&disk, &mut log);
+    assert_eq!(internal::copied_epoch_at(&log, Offset::ZERO).unwrap(), Some(LeaderEpoch(1)));
 }
 
 #[test]
@@ -367,6 +371,20 @@ fn r07_lost_epochs_are_not_guessed_where_the_tier_has_two_histories() {
     local.truncate_from_start(Offset(26));
     let found = list(&tier).select(&local, Offset(25), new.log_end_offset()).lost_epoch(now(0));
     assert_eq!(found, Some(LeaderEpoch(2)));
+}
+
+#[test]
+fn r07_lost_epochs_are_those_of_a_copy_that_the_logs_own_leader_made() {
+    let tier = SimDisk::new();
+    let (_, mut new, _) = diverged(&tier);
+    copy_all(&tier, &mut new, 4).unwrap();
+    list(&tier).claim_and_delete(writer(4), Offset::ZERO, |_, _| {}).unwrap();
+    let found = [3, 4].map(|epoch| {
+        let mut local = replication::LeaderEpochCache::new();
+        local.assign(LeaderEpoch(epoch), Offset(26));
+        list(&tier).select(&local, Offset(25), Offset(27)).lost_epoch(now(0))
+    });
+    assert_eq!(found, [None, Some(LeaderEpoch(2))]);
 }
 
 #[test]

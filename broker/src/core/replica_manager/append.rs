@@ -16,6 +16,7 @@ use replication::PartitionError;
 use replication::partition::AckStatus;
 use replication::time::Now;
 use replication::trace::{Event, Why};
+use storage::internal::lost_prefix;
 use storage::{AppendInfo, BatchTimestamp, LeaderAppend, LeaderAppendOptions, LogError};
 
 use super::delayed::{DelayedProduce, DelayedRequest, WaitingProduce};
@@ -277,6 +278,12 @@ impl ReplicaManager {
         let metadata = self.metadata();
         let mut replica = partition.lock();
         replica.state.check_produce(acks).map_err(|error| not_admitted(&error, log_start))?;
+        if may_repeat_remote_batch(&replica, validated.header()) {
+            let cause =
+                "the leader has yet to read its producer state from the remote tier".to_owned();
+            return Err(ProduceOutcome::refused(ErrorCode::KafkaStorageError, Some(cause))
+                .with_log_start(log_start));
+        }
         let epoch = replica.state.leader_epoch();
         let begins = admit_transaction(&replica, validated.header(), entry)
             .map_err(|error| ProduceOutcome::refused(error, None).with_log_start(log_start))?;
@@ -395,6 +402,14 @@ fn admit_transaction(
         replica.check_verified(producer, Some(header.base_sequence()), entry.guard)?;
     }
     Ok(Some(header.producer_id()))
+}
+
+/// Whether the batch continues a sequence that only the log's lost prefix can show (R07).
+fn may_repeat_remote_batch(Replica { log, .. }: &Replica, header: &BatchHeader) -> bool {
+    lost_prefix(log).is_some()
+        && header.has_producer_id()
+        && header.base_sequence() > 0
+        && log.producers().entry(header.producer_id()).is_none()
 }
 
 pub(super) fn not_admitted(error: &PartitionError, log_start: Offset) -> ProduceOutcome {

@@ -188,8 +188,15 @@ impl ReplicaTask<'_> {
                 return Ok(None);
             }
             adopt_prefix(&mut replica.log, &prefix)?;
+            let (end, path) = (replica.log.log_end_offset(), replica.log.dir().to_owned());
             drop(replica);
-            files.repair(self.remote.now()).map(Some)
+            let deferred = files.repair(self.remote.now())?;
+            if self.partition.lock().log.log_end_offset() < end {
+                // The replica must not stay in the ISR without those records.
+                let reason = "a local segment has become invalid".to_owned();
+                return Err(LogError::CorruptFile { path, position: 0, reason });
+            }
+            Ok(Some(deferred))
         })?;
         self.replicas
             .apply_deferred(self.partition, deferred.ok_or(RemoteError::UnknownEpochs(offset))?);
