@@ -441,8 +441,12 @@ impl BrokerLifecycle {
         match error {
             ErrorCode::None => inner.mark_dirs_reported(),
             ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered
-                if inner.state != LifecycleState::Stopping =>
+                if matches!(inner.state, LifecycleState::Stopping | LifecycleState::Stopped) =>
             {
+                // Without a registration, the broker has no leadership to hand over.
+                inner.state = LifecycleState::Stopped;
+            }
+            ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered => {
                 // The registration was replaced or removed.
                 tracing::warn!(error = error.kafka_name(), "heartbeat rejected; registering again");
                 inner.state = LifecycleState::Registering;

@@ -10,7 +10,7 @@ use controller::internal::{must_report_log, must_report_missing, report_gap};
 use controller::log_reports::{LogReport, PartitionKey};
 use controller::{ClusterImage, ImageDelta};
 use parking_lot::Mutex;
-use protocol::{TopicId, TopicIdPartition, TopicPartition};
+use protocol::{TopicId, TopicIdPartition, TopicPartition, Uuid};
 use storage::internal::first_gap;
 
 use super::lifecycle::BrokerLifecycle;
@@ -23,7 +23,7 @@ pub(super) struct LogReporter {
     replicas: Arc<ReplicaManager>,
     lifecycle: Arc<BrokerLifecycle>,
     /// Logs that had lost flushed records at startup. They are reported as missing.
-    damaged: BTreeSet<TopicIdPartition>,
+    damaged: BTreeSet<(TopicIdPartition, Option<Uuid>)>,
     /// Partitions whose reports are out of date. One stays here while its log is being created.
     outdated: Mutex<BTreeSet<(TopicId, i32)>>,
 }
@@ -31,7 +31,7 @@ pub(super) struct LogReporter {
 impl LogReporter {
     pub(super) fn new(replicas: Arc<ReplicaManager>, lifecycle: Arc<BrokerLifecycle>) -> Self {
         let damaged = replicas.logs().damaged_logs();
-        for id in &damaged {
+        for (id, _) in &damaged {
             tracing::warn!(
                 partition = %id.topic_partition,
                 "the log lacks its topic id, a segment or records below its recovery point"
@@ -53,7 +53,11 @@ impl LogReporter {
             }
             let topic_partition = TopicPartition::new(topic.name.clone(), index);
             let id = TopicIdPartition { topic_id: topic.id, topic_partition };
-            if !logs.has_log(&id.topic_partition, topic.id) || self.damaged.contains(&id) {
+            let is_damaged = |dir| self.damaged.contains(&(id.clone(), dir));
+            if !logs.has_log(&id.topic_partition, topic.id)
+                || is_damaged(None)
+                || is_damaged(Some(partition.directory_of(node)))
+            {
                 missing.push(PartitionKey::new(topic.id, index));
             }
         }

@@ -62,6 +62,7 @@ impl ControllerState {
         for (topic, index) in lost {
             self.leave_isr(topic, index, id);
         }
+        self.sessions.add_failed_dirs(id, gone);
         let left = IdList { ids: left.into_iter().map(Id::from).collect() };
         self.emit(BrokerChange { log_dirs: Some(left), ..self.broker_change(id) });
     }
@@ -141,9 +142,11 @@ impl ControllerState {
         let recorded = partition.directory_of(broker);
         let has_online =
             |dir| self.image.broker(broker).is_none_or(|broker| broker.has_online_dir(dir));
+        // A broker recreates no log of a failed directory (C08), so it must have moved this one in time.
+        let was_moved = self.sessions.has_failed_dir(broker, recorded);
         if !has_online(dir) {
             self.leave_isr(topic_id, index, broker);
-        } else if !directory_id::is_reserved(recorded) && !has_online(recorded) {
+        } else if !directory_id::is_reserved(recorded) && !has_online(recorded) && !was_moved {
             // The previous directory was wiped or removed from the broker's configuration, so this
             // replica is empty unless an operator moved its files (C09).
             self.exclude_lost_replica(topic_id, index, broker);

@@ -86,24 +86,21 @@ impl ControllerState {
             .collect()
     }
 
-    /// Clears all ELRs. An empty ISR is reset to the last leader, as it would be without the
-    /// feature (C03). Kafka leaves both unchanged until the partition next changes. A recovery
-    /// that is comparing logs continues (C09).
+    /// Clears all ELRs. Without the feature, a leaderless partition waits for the last member of its
+    /// ISR (C03). An eligible replica becomes that member, preferably the last leader. If there is none,
+    /// the comparison of logs continues (C09). Kafka leaves both sets until the partition next changes.
     pub(super) fn disable_elr(&mut self) {
         let affected = self.image.partitions().filter(|(_, _, partition)| has_elr_state(partition));
         let changes: Vec<PartitionChange> = affected
             .map(|(topic, index, partition)| {
-                let mut last = partition.last_known_elr.clone();
-                last.retain(|node| partition.replicas.contains(node));
-                if last.len() > 1 || last.iter().any(|id| self.image.may_lead(*id, partition)) {
-                    return PartitionChange {
-                        last_known_elr: None,
-                        ..clear_elr_record(topic.id, index)
-                    };
+                let (cleared, elr) =
+                    (clear_elr_record(topic.id, index), &partition.eligible_leader_replicas);
+                let member = partition.last_known_elr.iter().chain(elr).find(|id| elr.contains(id));
+                match member {
+                    _ if !partition.isr.is_empty() => cleared,
+                    Some(id) => PartitionChange { isr: Some(NodeList::of(&[*id])), ..cleared },
+                    None => PartitionChange { last_known_elr: None, ..cleared },
                 }
-                let is_without = !partition.has_leader() && partition.isr.is_empty();
-                let isr = is_without.then(|| NodeList::of(&last));
-                PartitionChange { isr, ..clear_elr_record(topic.id, index) }
             })
             .collect();
         for change in changes {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use protocol::types::{BrokerEpoch, NodeId, Offset};
+use protocol::types::{BrokerEpoch, NodeId, Offset, Uuid};
 use replication::time::Instant;
 
 use crate::collections::insert_all;
@@ -18,6 +18,8 @@ struct BrokerSession {
     metadata_offset: Offset,
     /// During controlled shutdown, the offset of the batch that moved its leaderships.
     shutdown_offset: Option<Offset>,
+    /// The log directories that have failed during this session.
+    failed_dirs: Vec<Uuid>,
 }
 
 /// The sessions of all brokers.
@@ -25,7 +27,7 @@ struct BrokerSession {
 pub(super) struct BrokerSessions {
     session_timeout: Duration,
     by_broker: BTreeMap<NodeId, BrokerSession>,
-    /// The last epoch in which each broker was told to shut down.
+    /// The last epoch in which each broker completed a controlled shutdown.
     shut_down: BTreeMap<NodeId, BrokerEpoch>,
 }
 
@@ -38,6 +40,7 @@ impl BrokerSessions {
                 metadata_offset: Offset::NONE,
                 // Any offset at or after the shutdown batch is safe.
                 shutdown_offset: broker.in_controlled_shutdown.then_some(image.offset()),
+                failed_dirs: Vec::new(),
             };
             (broker.id, session)
         });
@@ -55,6 +58,7 @@ impl BrokerSessions {
             last: now,
             metadata_offset: Offset::NONE,
             shutdown_offset: None,
+            failed_dirs: Vec::new(),
         };
         let known = self.by_broker.entry(broker).or_insert(session.clone());
         if known.epoch == epoch {
@@ -68,6 +72,16 @@ impl BrokerSessions {
         if let Some(session) = self.by_broker.get_mut(&broker) {
             session.metadata_offset = offset;
         }
+    }
+
+    pub fn add_failed_dirs(&mut self, broker: NodeId, dirs: Vec<Uuid>) {
+        if let Some(session) = self.by_broker.get_mut(&broker) {
+            session.failed_dirs.extend(dirs);
+        }
+    }
+
+    pub fn has_failed_dir(&self, broker: NodeId, dir: Uuid) -> bool {
+        self.by_broker.get(&broker).is_some_and(|session| session.failed_dirs.contains(&dir))
     }
 
     /// Starts a controlled shutdown that ends when every active broker has read `offset` (C03).

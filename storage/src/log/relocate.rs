@@ -18,6 +18,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use protocol::records::BatchViews;
 use protocol::{LeaderEpoch, Offset, TopicPartition};
 
 use super::{Log, remove_partition_dir};
@@ -49,6 +50,8 @@ struct CopiedFile {
     is_synced: bool,
     /// The copy is closed between steps, so its sync may not report a write error.
     unsynced: Checksum,
+    /// The copied bytes of a segment that are not known to be valid batches.
+    unchecked: Vec<u8>,
 }
 
 /// The state of a log at one moment, apart from its files.
@@ -211,11 +214,30 @@ impl CopiedFile {
                 self.unsynced.append(&buffer[..read]);
                 *position += read as u64;
                 *left -= read as u64;
+                if from.extension().is_some_and(|extension| extension == files::LOG) {
+                    self.unchecked.extend_from_slice(&buffer[..read]);
+                    drain_valid_batches(&mut self.unchecked, from, *position)?;
+                }
             }
         }
         self.is_complete = self.is_sealed && self.bytes == Some(length);
+        self.unchecked.shrink_to_fit();
         Ok(())
     }
+}
+
+/// Checks the complete batches in `bytes`, which end at `end` in the file. The source is deleted after
+/// the move, so a corrupt read must not become the only copy.
+fn drain_valid_batches(bytes: &mut Vec<u8>, path: &Path, end: u64) -> Result<()> {
+    let mut batches = BatchViews::new(bytes);
+    batches.try_for_each(|batch| batch?.check_crc()).map_err(|error| LogError::CorruptFile {
+        path: path.to_owned(),
+        position: end - bytes.len() as u64,
+        reason: error.to_string(),
+    })?;
+    let valid = batches.valid_bytes();
+    bytes.drain(..valid);
+    Ok(())
 }
 
 impl<D: Disk> Log<D> {
@@ -312,7 +334,8 @@ impl<D: Disk> Log<D> {
         };
         let Some(synced) = copy.synced.clone().filter(is_durable) else { return Ok(false) };
         copy.copy(u64::MAX)?;
-        if self.move_progress(copy).copied_bytes != self.size_bytes() {
+        let is_torn = copy.files.values().any(|file| !file.unchecked.is_empty());
+        if is_torn || self.move_progress(copy).copied_bytes != self.size_bytes() {
             let reason = "a segment file is shorter than its batches".into();
             return Err(LogError::CorruptFile { path: self.dir.clone(), position: 0, reason });
         }

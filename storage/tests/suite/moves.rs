@@ -207,3 +207,13 @@ fn the_removal_offset_moves_with_the_log() -> Result<()> {
     assert_eq!((logs[0].parent_dir(), logs[0].removal_offset()), (Path::new("/b"), Offset(7)));
     Ok(())
 }
+
+#[test]
+fn a_corrupt_read_ends_the_move() {
+    let disk = SimDisk::new();
+    let (dirs, log) = source_log(&disk);
+    let (segment, bytes) = disk.files(Path::new("/a"), ".log").remove(0);
+    disk.flip_bit(&segment, bytes.len() - 1, 0).expect("flipped");
+    let copied = catch_up(&log, &mut log.begin_move(&dirs[1]));
+    assert!(matches!(copied, Err(storage::LogError::CorruptFile { .. })), "{copied:?}");
+}

@@ -134,3 +134,16 @@ fn c03_shutdown_does_not_wait_for_an_in_flight_heartbeat() {
     reply(Ok(approval.into()));
     assert_eq!(lifecycle.state(), LifecycleState::Stopped);
 }
+
+#[test]
+fn c03_an_unregistered_broker_does_not_wait_for_the_approval_of_its_shutdown() {
+    let (lifecycle, controller) = lifecycle(Arc::default());
+    lifecycle.on_tick(FixedClock::default().now());
+    let registered = BrokerRegistrationResponse { broker_epoch: 5, ..Default::default() };
+    controller.take().1(Ok(registered.into()));
+    lifecycle.begin_stop();
+    lifecycle.on_tick(FixedClock::default().now());
+    let error_code = ErrorCode::StaleBrokerEpoch.code();
+    controller.take().1(Ok(BrokerHeartbeatResponse { error_code, ..Default::default() }.into()));
+    assert_eq!(lifecycle.state(), LifecycleState::Stopped);
+}

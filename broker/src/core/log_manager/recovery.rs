@@ -142,20 +142,21 @@ impl LogManager {
     /// The logs that end below their checkpointed recovery point, or have lost their topic id or
     /// earlier segments. They may lack committed records (C09). Call this before the first
     /// tick, which can replace the checkpoint.
-    pub(crate) fn damaged_logs(&self) -> BTreeSet<TopicIdPartition> {
-        let mut incomplete = self.online_partitions();
-        incomplete.retain(|partition| has_lost_segments(&partition.lock().log));
-        let mut damaged =
-            BTreeSet::from_iter(incomplete.iter().map(|partition| partition.id().clone()));
+    ///
+    /// Each comes with its directory's id if the partition has a second log.
+    pub(crate) fn damaged_logs(&self) -> BTreeSet<(TopicIdPartition, Option<Uuid>)> {
+        let duplicates = self.duplicates.lock().clone();
+        let logs = [self.online_partitions(), duplicates.clone()].concat();
+        let mut damaged = BTreeSet::new();
         for (at, dir) in self.open_dirs() {
             // Loading has just read this file, and takes the directory offline if it cannot.
             let points = read_offsets(&self.disk, dir.path(), RECOVERY_POINTS).unwrap_or_default();
-            for (name, recovery_point) in points {
-                if let Some(partition) = self.online(&name)
-                    && partition.dir() == at
-                    && usable_end(&partition) < recovery_point
-                {
-                    damaged.insert(partition.id().clone());
+            for log in logs.iter().filter(|log| log.dir() == at) {
+                let point = points.get(&log.id().topic_partition);
+                let is_short = point.is_some_and(|point| usable_end(log) < *point);
+                if is_short || has_lost_segments(&log.lock().log) {
+                    let is_duplicate = duplicates.iter().any(|other| other.id() == log.id());
+                    damaged.insert((log.id().clone(), is_duplicate.then(|| dir.directory_id())));
                 }
             }
         }
@@ -163,9 +164,10 @@ impl LogManager {
     }
 
     /// Returns `epoch`, the result of [`super::previous_broker_epoch`], or -1 if loading found a
-    /// damaged log. The broker then counts as crashed even if it stops before reporting that log.
+    /// damaged or duplicate log. The broker then counts as crashed, even if it stops before reporting it.
     pub fn confirm_clean_shutdown(&self, epoch: BrokerEpoch) -> BrokerEpoch {
-        if self.damaged_logs().is_empty() { epoch } else { BrokerEpoch::NONE }
+        let is_intact = self.damaged_logs().is_empty() && self.duplicates.lock().is_empty();
+        if is_intact { epoch } else { BrokerEpoch::NONE }
     }
 
     /// Loads one directory. The outer error is fatal; the inner one only takes the directory
@@ -221,8 +223,8 @@ impl LogManager {
         Ok(())
     }
 
-    /// Adds a recovered log to the table. Two logs share a name with different topic ids if the
-    /// topic was recreated while one directory was offline. The metadata later decides which to
+    /// Adds a recovered log to the table. Two logs share a name if the topic was recreated, or the
+    /// replica assigned again, while one directory was offline. The metadata later decides which to
     /// keep.
     fn register_log(
         &self,
@@ -240,8 +242,11 @@ impl LogManager {
                 Slot::Offline(_) => return Ok(()),
             },
         };
-        let ids = [other.id().topic_id, partition.id().topic_id];
-        if ids[0] == ids[1] || ids.iter().any(Uuid::is_zero) {
+        // A creation that failed leaves an empty log without a topic id.
+        let is_unidentified = |log: &Partition| {
+            log.id().topic_id.is_zero() && log.lock().log.log_end_offset() > Offset::ZERO
+        };
+        if is_unidentified(&other) || is_unidentified(&partition) {
             let path = |at: usize| self.dirs.lock()[at].path.clone();
             return Err(StartupError::TwoLogs {
                 partition: partition.id().topic_partition.clone(),

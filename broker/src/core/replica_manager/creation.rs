@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use controller::image::directory_id;
+use controller::internal::must_report_missing;
 use controller::{ClusterImage, PartitionImage};
 use protocol::{BrokerEpoch, TopicId, TopicIdPartition, TopicPartition};
 use replication::partition::Wake;
@@ -166,8 +167,8 @@ impl ReplicaManager {
     /// | any, if no directory is offline | yes: it was removed from the configuration |
     /// | another id, lost or migrating | no |
     /// | unassigned, and the replica is new to this broker | yes |
-    /// | unassigned, and the replica is outside the ISR | yes: nothing depends on its data |
-    /// | unassigned, and the replica is in the ISR | no: it was created before a restart and never reported |
+    /// | unassigned, and no election can depend on the replica | yes |
+    /// | unassigned, and the replica is in the ISR or ELR, or has no leader | no: it was created before a restart and never reported |
     pub(super) fn may_create(
         &self,
         images: Images<'_>,
@@ -184,7 +185,7 @@ impl ReplicaManager {
         // The first update after startup cannot distinguish new replicas from existing ones.
         let is_new = images.previous.local_epoch != BrokerEpoch::NONE
             && earlier.is_none_or(|earlier| !earlier.replicas.contains(&node));
-        assigned == directory_id::UNASSIGNED && (is_new || !image.isr.contains(&node))
+        assigned == directory_id::UNASSIGNED && (is_new || !must_report_missing(image, node))
     }
 
     /// Marks a replica offline because its log may be in a failed directory, and reports it as
@@ -202,6 +203,7 @@ impl ReplicaManager {
     }
 
     /// Where recovery found two logs with one name, keeps the one with the current topic id (I01).
+    /// If both have it, keeps the one in the assigned directory, or else the longer one (C08).
     pub(super) fn resolve_duplicates(
         &self,
         metadata: &MetadataCache,
@@ -210,20 +212,19 @@ impl ReplicaManager {
     ) {
         for second in self.logs.take_duplicates() {
             let name = second.id().topic_partition.clone();
-            let is_current = metadata.image.topic_id(&name.topic) == Some(second.id().topic_id);
-            tracing::info!(
-                partition = %name, second = is_current,
-                "found two logs with the same name; discarding the one with the stale topic id"
-            );
-            if !is_current {
+            let Some(Slot::Online(first)) = self.logs.get(&name) else { continue };
+            let rank = |log: &Partition| {
+                let image = metadata.image.partition(log.id().topic_id, name.partition)?;
+                let is_assigned =
+                    image.directory_of(self.config.node) == self.logs.dir_id(log.dir());
+                Some((is_assigned, log.lock().log.log_end_offset()))
+            };
+            tracing::warn!(partition = %name, "found two logs with the same name; setting the stale one aside");
+            if rank(&second) <= rank(&first) {
                 self.discard(&second, now);
                 continue;
             }
-            let first = match self.logs.get(&name) {
-                Some(Slot::Online(first)) => first.id().topic_id,
-                _ => continue,
-            };
-            self.remove_replica(&name, first, changes, now);
+            self.remove_replica(&name, first.id().topic_id, changes, now);
             self.logs.insert(second);
         }
     }

@@ -229,3 +229,13 @@ fn registration_retry_keeps_failed_directory_offline_c08() {
     assert_eq!(cluster.register_with_dirs(1, 9, &[dir(1, 1), dir(1, 2)], false), 0);
     assert_eq!(cluster.follower.broker(NodeId(1)).unwrap().log_dirs, [dir(1, 2)]);
 }
+
+#[test]
+fn a_replica_that_left_a_directory_before_it_failed_stays_eligible_c08() {
+    let mut cluster = Cluster::with_dirs();
+    cluster.fence(2);
+    cluster.fence(3);
+    cluster.report_failed(1, &[dir(1, 1)]);
+    assert_eq!(cluster.assign(1, dir(1, 2), &[0]), (0, vec![0]));
+    assert_eq!(cluster.elr_state(), (1, vec![1], vec![], vec![]));
+}

@@ -399,3 +399,14 @@ fn snapshot_preserves_elr_and_older_records_have_none_c06() {
     assert_eq!((partition.isr, partition.leader), (vec![NodeId(1)], NodeId(1)));
     assert!(partition.eligible_leader_replicas.is_empty() && partition.last_known_elr.is_empty());
 }
+
+#[test]
+fn disabling_elr_keeps_an_eligible_replica_and_not_a_last_leader_that_crashed_c10() {
+    let mut cluster = partition_of(&[1, 2], "2");
+    cluster.fence(2);
+    cluster.fence(1);
+    cluster.start(1, false);
+    assert_eq!(cluster.elr_state(), (-1, EMPTY, vec![2], vec![1]));
+    assert_eq!(cluster.set_elr(0), 0);
+    assert_eq!(cluster.elr_state(), (-1, vec![2], EMPTY, EMPTY));
+}
