@@ -11,6 +11,7 @@ use testkit::model::action::Acks;
 
 use crate::bugs::BugArgument;
 use crate::progress::StatusLine;
+use crate::signals;
 
 /// The exit code of a search that reached no verdict.
 const NO_VERDICT: u8 = 2;
@@ -20,11 +21,15 @@ const LOG_INTERVAL: Duration = Duration::from_secs(30);
 /// The arguments of `model-check`.
 #[derive(Debug, Args)]
 #[command(after_help = "Exits with 0 if the properties hold within the bounds, with 1 if one is \
-    violated, and with 2 if a limit or an error left the search without a verdict.")]
+    violated, and with 2 if a limit or an error left the search without a verdict. \
+    A --bug that needs an operation changes the defaults of the partition and the bounds.")]
 pub struct ModelCheckArguments {
-    /// The replication factor, from 1 to 4.
-    #[arg(long, value_name = "N", default_value_t = Settings::default().replicas)]
-    replicas: u8,
+    /// The replication factor, from 1 to 4 [default: 3]
+    #[arg(long, value_name = "N")]
+    replicas: Option<u8>,
+    /// The number of brokers, up to 4, including spare ones for reassignments [default: --replicas]
+    #[arg(long, value_name = "N")]
+    brokers: Option<u8>,
     /// `min.insync.replicas` [default: 2, or 1 with one replica]
     #[arg(long, value_name = "N")]
     min_isr: Option<u8>,
@@ -46,19 +51,23 @@ pub struct ModelCheckArguments {
     /// The most further crashes that may lose the whole volume [default: 0]
     #[arg(long, value_name = "N")]
     wipes: Option<u8>,
+    /// The most reassignments, cancellations, min ISR changes, unregistrations and controller failovers, up to 8 [default: 0]
+    #[arg(long, value_name = "N")]
+    operations: Option<u8>,
     /// The most delays of one broker's messages, besides one for each fault that a run does not use.
     #[arg(long, value_name = "N", default_value_t = Settings::default().delays)]
     delays: u8,
-    /// The most records that are written, from 1 to 4.
-    #[arg(long, value_name = "N", default_value_t = Settings::default().records)]
-    records: u8,
+    /// The most records that are written, from 1 to 4 [default: 2, or 1 with --operations]
+    #[arg(long, value_name = "N")]
+    records: Option<u8>,
     /// The highest leader epoch, up to 15.
     #[arg(long, value_name = "N", default_value_t = Settings::default().epochs)]
     epochs: u8,
     /// The most deletions of records, by DeleteRecords or by retention.
     #[arg(long, value_name = "N", default_value_t = Settings::default().deletions)]
     deletions: u8,
-    /// Check only this property: durability, agreement, completeness or monotonicity (repeatable).
+    /// Check only this property: durability, agreement, completeness, monotonicity, retention,
+    /// maximal-isr or recovery (repeatable).
     #[arg(long = "property", value_name = "NAME")]
     properties: Vec<Property>,
     #[command(flatten)]
@@ -88,10 +97,19 @@ impl ModelCheckArguments {
             true => Property::ALL.to_vec(),
             false => self.properties.clone(),
         };
-        let (defaults, has_bound) = (Settings::default(), self.faults.or(self.wipes).is_some());
+        let (bugs, has_bound) = (self.bugs.bugs()?, self.faults.or(self.wipes).is_some());
+        let defaults = Settings::reaching(&bugs).unwrap_or_default();
+        let operations = self.operations.unwrap_or(defaults.operations);
+        let has_spare = operations > 0 && defaults.brokers > defaults.replicas;
+        let replicas = self.replicas.unwrap_or(defaults.replicas);
         Ok(Settings {
-            replicas: self.replicas,
-            min_isr: self.min_isr.unwrap_or(defaults.min_isr.min(self.replicas)),
+            replicas,
+            brokers: self.brokers.unwrap_or(if has_spare {
+                replicas.max(defaults.brokers)
+            } else {
+                replicas
+            }),
+            min_isr: self.min_isr.unwrap_or(defaults.min_isr.min(replicas)),
             acks: self.acks,
             unclean: self.unclean,
             recovery_timeouts: self.recovery_timeouts,
@@ -102,12 +120,13 @@ impl ModelCheckArguments {
                 defaults.power_losses
             }),
             wipes: self.wipes.unwrap_or(defaults.wipes),
-            records: self.records,
+            operations,
+            records: self.records.unwrap_or(if operations > 0 { 1 } else { defaults.records }),
             epochs: self.epochs,
             delays: self.delays,
             deletions: self.deletions,
             properties,
-            bugs: self.bugs.bugs()?,
+            bugs,
         })
     }
 
@@ -117,6 +136,7 @@ impl ModelCheckArguments {
             time: self.seconds.map(Duration::from_secs),
             memory_bytes: u64::from(self.memory_mb) * 1_000_000,
             jobs: self.jobs.map_or_else(cores, usize::from),
+            is_interrupted: &signals::INTERRUPTED,
         }
     }
 }
@@ -139,6 +159,7 @@ fn search(arguments: &ModelCheckArguments) -> Result<ExitCode> {
             path.display()
         );
     }
+    signals::catch_interruptions()?;
     let (mut status, mut logged) = (StatusLine::default(), Instant::now());
     let report = check(arguments.settings()?, arguments.limits(), &mut |counts: &Counts| {
         if logged.elapsed() >= LOG_INTERVAL {
@@ -161,8 +182,11 @@ fn search(arguments: &ModelCheckArguments) -> Result<ExitCode> {
     }
     let counterexample = match &report.verdict {
         Verdict::Holds => return Ok(ExitCode::SUCCESS),
-        Verdict::Incomplete { .. } => return Ok(ExitCode::from(NO_VERDICT)),
-        Verdict::Violated { counterexample } => counterexample,
+        Verdict::Incomplete { .. } => {
+            signals::exit_if_interrupted();
+            return Ok(ExitCode::from(NO_VERDICT));
+        }
+        Verdict::Violated { counterexample, .. } => counterexample,
     };
     if let Some(path) = &arguments.out {
         let written = std::fs::write(path, &counterexample.scenario);

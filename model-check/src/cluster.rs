@@ -1,12 +1,16 @@
 //! The state of the whole cluster, and the steps that lead from one state to the next.
 //!
 //! Messages between a broker and the controller arrive at once, unless a delay or a network partition
-//! has made that broker late. Three reductions leave out orders of events that another stands for:
+//! has made that broker late. Four reductions leave out orders of events that another stands for:
 //!
 //! - A broker that goes down is fenced in the same step. Until then, it could as well have been idle.
 //! - How it went down is chosen when it restarts, because nothing depends on that before.
 //! - A message whose delay can change nothing arrives at once, also for a late broker.
+//! - A spare broker fails only once it has been assigned, and does nothing after the last operation.
 
+mod budget;
+mod candidates;
+mod recovery;
 mod steps;
 
 use std::time::Duration;
@@ -15,13 +19,15 @@ use protocol::NodeId;
 use replication::{AlterPartitionResponse, Instant, IsrProposal, Now};
 
 use crate::controller::Controller;
-use crate::log::{Logs, Outage};
+use crate::log::{Files, Logs, Outage, Shutdown};
 use crate::messages::{Heartbeat, Metadata, Request};
+use crate::operation::Operation;
 use crate::records::Records;
 use crate::replica::Replica;
 use crate::settings::{MAX_REPLICAS, Settings};
 use crate::shape::{Describe, Fingerprint, ShapeBuilder};
 use crate::shared::{Pool, Shared};
+pub(crate) use budget::Budget;
 pub(crate) use steps::Stepper;
 
 /// Time stands still. A timeout is a step of its own.
@@ -61,8 +67,9 @@ pub(crate) struct Backlog {
 
 impl Describe for Backlog {
     fn describe(&self, shape: &mut ShapeBuilder) {
-        self.first.describe(shape);
-        shape.optional(self.rest.as_deref());
+        let Self { first, rest } = self;
+        first.describe(shape);
+        shape.optional(rest.as_deref());
     }
 }
 
@@ -83,44 +90,6 @@ impl Node {
     }
 }
 
-/// What the bounds still allow.
-#[derive(Clone, Copy, PartialEq)]
-pub(crate) struct Budget {
-    /// Network partitions cannot stand in for a power loss or a wipe, as a crash or a stop can.
-    partitions: u8,
-    power_losses: u8,
-    wipes: u8,
-    records: u8,
-    elections: u8,
-    deletions: u8,
-    /// A fault uses one of these too.
-    delays: u8,
-}
-
-impl Budget {
-    /// Whether this allows all that `other` does.
-    pub(crate) fn covers(self, other: Self) -> bool {
-        let parts = |it: Self| {
-            [
-                it.partitions,
-                it.power_losses,
-                it.wipes,
-                it.records,
-                it.elections,
-                it.deletions,
-                it.delays,
-            ]
-        };
-        parts(self).into_iter().zip(parts(other)).all(|(own, other)| own >= other)
-    }
-
-    /// Whether only the number of elections left differs.
-    #[cfg(test)]
-    pub(crate) fn is_like(self, other: Self) -> bool {
-        self == Self { elections: self.elections, ..other }
-    }
-}
-
 /// What has happened on the way to a state.
 #[derive(Clone, Copy, PartialEq, Default)]
 pub(crate) struct History {
@@ -133,11 +102,15 @@ pub(crate) struct History {
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) struct State {
     pub(crate) controller: Shared<Controller>,
-    /// Entries beyond the replication factor repeat the first as it was at the start.
+    /// Entries beyond the number of brokers repeat the first as it was at the start.
     nodes: [Node; MAX_REPLICAS],
+    /// An AlterPartition request that has timed out, but is still on its way.
+    repeated: Option<(Id, Shared<IsrProposal>)>,
     /// The records that have been below a leader's high watermark.
     pub(crate) committed: Records,
     pub(crate) acknowledged: Records,
+    /// The committed records whose last copy a fault has destroyed.
+    pub(crate) destroyed: Records,
     pub(crate) left: Budget,
     pub(crate) history: History,
 }
@@ -146,26 +119,50 @@ impl State {
     /// Identifies the state up to symmetry, without its budget and history. Files count only as far
     /// as the bounds still let a step depend on them.
     pub(crate) fn fingerprint(&self, settings: &Settings, parts: &mut Fingerprint) -> u64 {
-        parts.add(Some(self.controller.shape()));
-        for Node { replica, backlog, abandoned, response } in
-            &self.nodes[..settings.replicas.into()]
-        {
-            let (files, has_deletions) = (&replica.log.files, settings.deletions > 0);
+        let Self {
+            controller,
+            nodes,
+            repeated,
+            committed,
+            acknowledged,
+            destroyed,
+            left,
+            history: _,
+        } = self;
+        let has_deletions = settings.deletions > 0;
+        let may_lose_power = left.after_shutdown(Shutdown::PowerLoss).is_some();
+        parts.add(Some(controller.shape()));
+        // Its leader epoch identifies the sender.
+        parts.add(repeated.map(|(_, proposal)| proposal.shape()));
+        for Node { replica, backlog, abandoned, response } in &nodes[..settings.brokers.into()] {
+            let Files {
+                after_restart,
+                after_power_loss,
+                after_deletion,
+                after_deletion_and_restart,
+            } = &replica.log.files;
             let may_restart = !replica.is_running || self.faults_left(settings) > 0;
             parts.add(Some(replica.shape()));
             parts.add(backlog.map(Shared::shape));
             parts.add(abandoned.map(Shared::shape));
             parts.add(response.map(Shared::shape));
-            parts.add(may_restart.then_some(&files.after_restart));
-            parts.add(
-                (may_restart && self.left.power_losses > 0).then_some(&files.after_power_loss),
-            );
-            parts.add(has_deletions.then_some(&files.after_deletion));
-            parts.add((may_restart && has_deletions).then_some(&files.after_deletion_and_restart));
+            parts.add(may_restart.then_some(after_restart));
+            parts.add((may_restart && may_lose_power).then_some(after_power_loss));
+            parts.add(has_deletions.then_some(after_deletion));
+            parts.add((may_restart && has_deletions).then_some(after_deletion_and_restart));
         }
-        parts.add_records(self.committed);
-        parts.add_records(self.acknowledged);
+        for records in [committed, acknowledged, destroyed] {
+            parts.add_records(*records);
+        }
         parts.finish()
+    }
+
+    /// Whether the broker has no replica, does not act as if it had one, and has no message in flight.
+    fn is_spare(&self, id: Id) -> bool {
+        let node = self.node(id);
+        !self.controller.partition.replicas.contains(&id.into())
+            && !node.is_waiting()
+            && node.abandoned.is_none()
     }
 
     fn faults_left(&self, settings: &Settings) -> u8 {
@@ -182,7 +179,7 @@ impl State {
 }
 
 /// A broker's id, in one byte because the search keeps a step for each state.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Id(u8);
 
 impl From<Id> for NodeId {
@@ -225,6 +222,7 @@ pub(crate) struct Choice {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Step {
     Broker(Id, BrokerStep),
+    Operation(Operation),
     /// The controller elects the preferred replica.
     Rebalance,
     /// A recovery stops waiting for the brokers that are down.
@@ -244,6 +242,10 @@ pub(crate) enum BrokerStep {
     AbandonedFetch,
     AlterPartitionRequest,
     AlterPartitionResponse,
+    /// Its AlterPartition request times out, and it sends a copy.
+    RepeatAlterPartition,
+    /// The request that timed out arrives, and nobody awaits the response.
+    AbandonedAlterPartition,
     /// It applies the next metadata batch.
     Metadata,
     Heartbeat,

@@ -7,7 +7,7 @@ use broker::core::metadata_cache::{MetadataCache, registration};
 use controller::internal::{Timeout, fire, hash_state, must_report_log, must_report_missing};
 use controller::log_reports::{LogReport, LogReports, PartitionKey};
 use controller::state::{ControllerConfig, ControllerState, RequestContext};
-use controller::{MetadataRecord, PartitionImage};
+use controller::{ConfigResource, MetadataRecord, PartitionImage};
 use protocol::messages::assign_replicas_to_dirs_request as assign;
 use protocol::messages::{
     AlterPartitionRequest, AssignReplicasToDirsRequest, BrokerHeartbeatRequest,
@@ -19,16 +19,18 @@ use protocol::{
 use replication::internal::{alter_partition_entry, alter_partition_result};
 use replication::{AlterPartitionResponse, BrokerMetadata, BrokerStatus, IsrProposal};
 use testkit::client::create_topic_request;
+use testkit::invariants::PartitionFacts;
+use testkit::sim::internal::partition_facts;
 
-use crate::cluster::NOW;
+use crate::cluster::{Ids, NOW};
 use crate::log::Shutdown;
 use crate::messages::{Heartbeat, Metadata};
-use crate::settings::{Settings, TOPIC};
+use crate::operation::Operation;
+use crate::settings::{MIN_ISR, Settings, TOPIC};
 use crate::shape::{Describe, ShapeBuilder};
 use crate::shared::Shared;
 
 const CLUSTER_ID: &str = "model";
-const INCARNATION_BYTE: usize = 15;
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Input {
@@ -38,27 +40,53 @@ pub(crate) enum Input {
     Heartbeat(NodeId, Shared<Heartbeat>),
     AlterPartition(NodeId, Shared<IsrProposal>),
     Timeout(Timeout),
+    Operation(Operation),
 }
 
 #[derive(Clone)]
 pub(crate) struct Controller {
     state: ControllerState,
     topic: TopicId,
+    /// Each broker's latest incarnation and log directory, which outlive its registration.
+    brokers: Vec<(u8, Uuid)>,
     pub(crate) partition: PartitionImage,
+    pub(crate) min_isr: u8,
+    active: Ids,
+    pub(crate) facts: PartitionFacts,
 }
 
 impl Describe for Controller {
     fn describe(&self, shape: &mut ShapeBuilder) {
-        let it = &self.partition;
-        shape.value((it.leader, &it.isr, &it.eligible_leader_replicas, &it.last_known_elr));
-        shape.value(it.leader_recovery_state.code());
-        shape.leader_epoch(it.leader_epoch);
-        shape.partition_epoch(it.partition_epoch);
-        for id in &it.replicas {
-            shape.broker_epoch(*id, BrokerEpoch(self.incarnation(*id).into()));
-            shape.value(it.directory_of(*id) == self.directory(*id));
+        // The topic's id is constant, and the others repeat the state.
+        let Self { state, topic: _, brokers, partition, min_isr, active: _, facts: _ } = self;
+        let PartitionImage {
+            replicas,
+            directories,
+            isr,
+            eligible_leader_replicas,
+            last_known_elr,
+            adding_replicas,
+            removing_replicas,
+            leader,
+            leader_epoch,
+            partition_epoch,
+            leader_recovery_state,
+        } = partition;
+        shape.value((replicas, adding_replicas, removing_replicas, min_isr));
+        shape.value((
+            leader,
+            isr,
+            eligible_leader_replicas,
+            last_known_elr,
+            leader_recovery_state.code(),
+        ));
+        shape.leader_epoch(*leader_epoch);
+        shape.partition_epoch(*partition_epoch);
+        for (id, (incarnation, directory)) in (1..).zip(brokers) {
+            shape.broker_epoch(NodeId(id), BrokerEpoch((*incarnation).into()));
+            shape.value(directories.contains(directory));
         }
-        hash_state(&self.state, NOW.monotonic, shape, ShapeBuilder::leader_epoch);
+        hash_state(state, NOW.monotonic, shape, ShapeBuilder::leader_epoch);
     }
 }
 
@@ -72,7 +100,7 @@ pub(crate) struct Output {
 
 fn uuid(kind: u8, broker: NodeId, incarnation: u8) -> Uuid {
     let mut bytes = [kind; 16];
-    (bytes[8], bytes[INCARNATION_BYTE]) = (broker.get() as u8, incarnation);
+    (bytes[8], bytes[15]) = (broker.get() as u8, incarnation);
     Uuid(bytes)
 }
 
@@ -82,13 +110,20 @@ impl Controller {
         let config = ControllerConfig::new(CLUSTER_ID, NodeId(0), 0);
         let (state, _) =
             ControllerState::become_active(config, Default::default(), LeaderEpoch(1), NOW);
-        let mut controller =
-            Self { state, topic: Uuid::ZERO, partition: PartitionImage::default() };
+        let mut controller = Self {
+            state,
+            topic: Uuid::ZERO,
+            brokers: vec![(0, Uuid::ZERO); settings.brokers.into()],
+            partition: PartitionImage::default(),
+            min_isr: settings.min_isr,
+            active: Ids::default(),
+            facts: partition_facts(&PartitionImage::default(), 0),
+        };
         for id in settings.brokers() {
-            controller.request(4, controller.registration(id, Shutdown::Wipe));
+            controller.register(id, Shutdown::Wipe);
             controller.request(1, controller.heartbeat(id, &Heartbeat::default()));
         }
-        let replicas: Vec<i32> = settings.brokers().map(NodeId::get).collect();
+        let replicas = settings.assignment();
         let config = settings.topic_config();
         let config = Vec::from_iter(config.iter().map(|(key, value)| (*key, value.as_str())));
         controller.request(7, create_topic_request(TOPIC, &[&replicas], &config).into());
@@ -98,7 +133,18 @@ impl Controller {
     }
 
     pub(crate) fn is_active(&self, id: NodeId) -> bool {
-        self.state.image().is_active(id)
+        self.active.contains(id)
+    }
+
+    /// Whether a heartbeat can do more than renew the broker's session.
+    pub(crate) fn awaits_heartbeat(&self, id: NodeId) -> bool {
+        !self.is_active(id) || self.partition.leader == NodeId::NONE
+    }
+
+    /// The replicas once any reassignment has completed.
+    pub(crate) fn target(&self) -> impl Iterator<Item = NodeId> {
+        let PartitionImage { replicas, removing_replicas, .. } = &self.partition;
+        replicas.iter().copied().filter(|id| !removing_replicas.contains(id))
     }
 
     pub(crate) fn must_report_missing(&self, id: NodeId) -> bool {
@@ -109,20 +155,29 @@ impl Controller {
         let must_report_log = must_report_log(&self.partition, id);
         let mut partition = registration(&self.partition);
         if partition.leader != id {
-            // A follower uses neither the ISR nor the brokers, and its metadata is never stale.
+            // A follower uses nothing about the other brokers, and its metadata is never stale.
             (partition.isr, partition.partition_epoch) = (Vec::new(), PartitionEpoch(i32::MAX));
             partition.leader_recovery_state = Default::default();
-            return Metadata { partition, brokers: Vec::new(), must_report_log };
+            partition.replicas.retain(|replica| *replica == id);
+            return Metadata {
+                partition,
+                brokers: Vec::new(),
+                min_isr: 0,
+                skips_epoch: false,
+                must_report_log,
+            };
         }
         let cache = MetadataCache { image: self.state.image().clone(), ..MetadataCache::empty() };
-        let status = |id: &NodeId| {
+        let status = |id: NodeId| {
             Some(BrokerStatus {
-                epoch: BrokerEpoch(self.incarnation(*id).into()),
-                ..cache.broker(*id)?
+                epoch: BrokerEpoch(self.incarnation(id).into()),
+                ..cache.broker(id).filter(|_| partition.replicas.contains(&id))?
             })
         };
         Metadata {
-            brokers: partition.replicas.iter().filter_map(status).collect(),
+            brokers: self.ids().map(status).collect(),
+            min_isr: self.min_isr,
+            skips_epoch: false,
             partition,
             must_report_log,
         }
@@ -131,10 +186,14 @@ impl Controller {
     pub(crate) fn apply(&mut self, input: Input) -> Output {
         let mut output = Output::default();
         let mut records = match input {
-            Input::Register(id, shutdown) => self.request(4, self.registration(id, shutdown)).0,
+            Input::Register(id, shutdown) => self.register(id, shutdown),
             Input::AssignDirectory(id) => self.request(0, self.assignment(id)).0,
             Input::Heartbeat(id, heartbeat) => self.request(1, self.heartbeat(id, &heartbeat)).0,
-            Input::Timeout(timeout) => fire(&mut self.state, timeout, NOW.monotonic),
+            Input::Timeout(timeout) => fire(&mut self.state, timeout, NOW),
+            Input::Operation(operation) => match operation.request() {
+                Some(request) => self.request(0, request).0,
+                None => fire(&mut self.state, Timeout::Failover, NOW),
+            },
             Input::AlterPartition(id, proposal) => {
                 let (records, response) = self.request(3, self.alter_partition(id, &proposal));
                 let ResponseBody::AlterPartition(response) = response else { unreachable!() };
@@ -151,11 +210,28 @@ impl Controller {
 
     fn on_batch(&mut self, output: &mut Output) {
         let partition = self.state.image().partition(self.topic, 0).expect("the topic exists");
-        let is_election = partition.leader_epoch != self.partition.leader_epoch;
-        self.partition = PartitionImage::clone(partition);
-        let replicas = self.partition.replicas.iter().copied();
-        let concerned = replicas.filter(|id| is_election || *id == self.partition.leader);
-        output.updates.extend(concerned.map(|id| (id, self.metadata(id))));
+        let before = std::mem::replace(&mut self.partition, PartitionImage::clone(partition));
+        let configs = self.state.image().configs(&ConfigResource::topic(TOPIC));
+        self.min_isr =
+            configs.and_then(|configs| configs[MIN_ISR].parse().ok()).expect("it is set");
+        self.facts = partition_facts(&self.partition, self.min_isr.into());
+        self.active = self
+            .ids()
+            .filter(|id| self.state.image().is_active(*id))
+            .fold(Ids::default(), Ids::with);
+        let elections = self.partition.leader_epoch.get() - before.leader_epoch.get();
+        for id in self.ids() {
+            let (leads, is_replica) =
+                (id == self.partition.leader, self.partition.replicas.contains(&id));
+            if leads || is_replica && elections > 0 || is_replica != before.replicas.contains(&id) {
+                let skips_epoch = leads && elections > 1;
+                output.updates.push((id, Metadata { skips_epoch, ..self.metadata(id) }));
+            }
+        }
+    }
+
+    fn ids(&self) -> impl Iterator<Item = NodeId> + use<> {
+        (1..=self.brokers.len() as i32).map(NodeId)
     }
 
     fn request(&mut self, version: i16, body: RequestBody) -> (Vec<MetadataRecord>, ResponseBody) {
@@ -164,7 +240,7 @@ impl Controller {
     }
 
     fn incarnation(&self, id: NodeId) -> u8 {
-        self.state.image().broker(id).map_or(0, |broker| broker.incarnation_id.0[INCARNATION_BYTE])
+        self.brokers[id.get() as usize - 1].0
     }
 
     fn broker_epoch(&self, id: NodeId) -> i64 {
@@ -172,17 +248,19 @@ impl Controller {
     }
 
     fn directory(&self, id: NodeId) -> Uuid {
-        self.state.image().broker(id).map_or(Uuid::ZERO, |broker| broker.log_dirs[0])
+        self.brokers[id.get() as usize - 1].1
     }
 
-    fn registration(&self, id: NodeId, shutdown: Shutdown) -> RequestBody {
+    fn register(&mut self, id: NodeId, shutdown: Shutdown) -> Vec<MetadataRecord> {
         let incarnation = self.incarnation(id) + 1;
         let is_new = shutdown == Shutdown::Wipe;
+        let directory = if is_new { uuid(2, id, incarnation) } else { self.directory(id) };
+        self.brokers[id.get() as usize - 1] = (incarnation, directory);
         let request = BrokerRegistrationRequest {
             broker_id: id.get(),
             cluster_id: CLUSTER_ID.to_owned(),
             incarnation_id: uuid(1, id, incarnation),
-            log_dirs: vec![if is_new { uuid(2, id, incarnation) } else { self.directory(id) }],
+            log_dirs: vec![directory],
             previous_broker_epoch: if shutdown == Shutdown::Clean {
                 self.broker_epoch(id)
             } else {
@@ -190,7 +268,7 @@ impl Controller {
             },
             ..Default::default()
         };
-        request.into()
+        self.request(4, request.into()).0
     }
 
     fn assignment(&self, id: NodeId) -> RequestBody {

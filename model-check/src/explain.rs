@@ -8,6 +8,7 @@ use crate::messages::Query;
 use crate::properties::{Property, Violation};
 use crate::records::Records;
 use crate::replica::Replica;
+use crate::settings::MAX_REPLICAS;
 
 /// A step of the search, or one that it forced.
 pub(crate) struct Move {
@@ -23,6 +24,8 @@ pub(crate) struct Move {
 pub(crate) struct Path {
     /// Starts when the topic has been created. The steps before the search's start count as forced.
     pub(crate) moves: Vec<Move>,
+    /// Where the partition ends up without further faults, if it does not recover.
+    pub(crate) stuck: Option<State>,
     /// The records in the order in which they were written.
     written: Vec<Records>,
 }
@@ -56,7 +59,7 @@ impl Path {
             let Step::Broker(id, BrokerStep::Produce) = *step else { return None };
             Some(before.node(id).replica.log.lacks(after.node(id).replica.log.contents.records))
         });
-        Self { written: written.collect(), moves }
+        Self { written: written.collect(), moves, stuck: stepper.stuck_state(&state) }
     }
 
     /// The values of `records`: `a` for the first that was written, and so on.
@@ -86,6 +89,7 @@ impl Path {
         let moves = &self.moves[at..=at + forced.count()];
         let mut sentences = vec![match *step {
             Step::Broker(id, step) => self.describe_broker_step(at, id.into(), step),
+            Step::Operation(operation) => format!("Operation: {operation}"),
             Step::Rebalance => "The controller rebalances leadership".to_owned(),
             Step::EndRecoveryWait => {
                 "The controller stops waiting for the brokers that are down".to_owned()
@@ -104,6 +108,9 @@ impl Path {
 
     fn describe_results(&self, Move { before, after, .. }: &Move, sentences: &mut Vec<String>) {
         let (old, new) = (&before.controller.partition, &after.controller.partition);
+        if after.controller.facts.replicas != before.controller.facts.replicas {
+            sentences.push(format!("The replicas are now {}", list(new.replicas.clone())));
+        }
         if new.leader_epoch != old.leader_epoch {
             let (leader, epoch) = (new.leader, new.leader_epoch);
             let is_clean =
@@ -124,8 +131,8 @@ impl Path {
                 if has_elr { &elr } else { "" }
             ));
         }
-        for id in &new.replicas {
-            self.describe_changes(&before.node(*id).replica, &after.node(*id).replica, sentences);
+        for id in (1..=MAX_REPLICAS as i32).map(NodeId) {
+            self.describe_changes(&before.node(id).replica, &after.node(id).replica, sentences);
         }
         let acknowledged = after.acknowledged - before.acknowledged;
         if !acknowledged.is_empty() {
@@ -173,6 +180,12 @@ impl Path {
                 }
                 _ => format!("Broker {id} learns that its proposal was accepted"),
             },
+            BrokerStep::RepeatAlterPartition => {
+                format!("The proposal of broker {id} times out, and is sent again")
+            }
+            BrokerStep::AbandonedAlterPartition => {
+                format!("The first copy of the proposal of broker {id} arrives late")
+            }
             BrokerStep::Metadata => format!("Broker {id} applies the next metadata change"),
             BrokerStep::Heartbeat => {
                 let reports = if node.replica.heartbeat.log.is_some() {
@@ -193,7 +206,7 @@ impl Path {
                     " after an unclean shutdown"
                 };
                 let lost = log.lacks(node.replica.log.contents.records);
-                let without = if lost.is_empty() {
+                let without = if lost.is_empty() || !after.node(id).replica.has_log {
                     String::new()
                 } else {
                     format!(" without {}", self.names(lost))
@@ -234,7 +247,8 @@ impl Path {
             state.is_leader() && epoch != old.state.leader_epoch(),
             format!("starts to lead in epoch {epoch}"),
         );
-        if !old.is_running || !new.is_running {
+        add(old.has_log && !new.has_log, "removes its log".to_owned());
+        if !old.is_running || !new.is_running || !new.has_log {
             return;
         }
         add(was_leader && !state.is_leader(), "stops leading".to_owned());
@@ -270,6 +284,24 @@ impl Path {
             ),
             Property::Completeness => {
                 format!("Broker {broker} is in the {set}, but lacks the committed {names}.")
+            }
+            Property::Retention => format!("No assigned replica has the committed {names}."),
+            Property::MaximalIsr => {
+                let (partition, leader) =
+                    (&self.end().controller.facts, &self.end().node(broker).replica.facts);
+                let others = list(&(&partition.isr | &partition.eligible) - &leader.maximal_isr);
+                format!(
+                    "The leader, broker {broker}, does not wait for {others}, which the controller may elect."
+                )
+            }
+            Property::Recovery => {
+                let partition = &self.stuck.as_ref().unwrap_or(self.end()).controller.partition;
+                let problem = match partition.has_leader() {
+                    false => "the partition gets no leader",
+                    true if partition.is_reassigning() => "the reassignment does not complete",
+                    true => "the replicas do not get in sync",
+                };
+                format!("All replicas are up and all messages arrive, but {problem}.")
             }
             Property::Monotonicity => {
                 let seen = records.end();

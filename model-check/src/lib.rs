@@ -9,11 +9,13 @@
 //! | `settings` | the bounds of a search |
 //! | `log`, `replica`, `controller` | host one production component each |
 //! | `messages`, `records` | what the components exchange |
+//! | `operation` | what an operator can do |
 //! | `shared` | keeps one copy of each component's state, so that its transitions run once |
 //! | `shape` | the reduction by symmetry |
 //! | `cluster` | the state of the whole cluster, and its steps |
 //! | `properties` | what must hold in every state |
 //! | `search` | visits the states with the fewest faults first |
+//! | `passes` | repeats that search within growing bounds |
 //! | `replay`, `explain` | turn a path into a scenario that the simulator confirms, and into sentences |
 //! | `report` | the verdict |
 
@@ -24,6 +26,8 @@ mod explain;
 pub mod internal;
 mod log;
 mod messages;
+mod operation;
+mod passes;
 mod properties;
 mod records;
 mod replay;

@@ -3,6 +3,7 @@
 //! A log cannot be copied, so each new state is built by repeating the operations that led to it.
 
 use std::path::Path;
+use std::sync::OnceLock;
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
@@ -72,6 +73,8 @@ pub(crate) enum Operation {
     RaiseStart(Offset),
     /// Applies retention, with this high watermark.
     Retain(Offset),
+    /// Becomes a stray, and is restored as it would be by a later assignment.
+    SetAside,
     /// Goes down with this high watermark, and recovers.
     Restart(Outage, Offset),
 }
@@ -87,10 +90,11 @@ pub(crate) struct Contents {
 
 impl Describe for Contents {
     fn describe(&self, shape: &mut ShapeBuilder) {
-        shape.value((self.start, self.end));
-        shape.epochs(self.records.iter());
-        shape.epochs(self.epochs.entries().iter().map(|it| (it.start_offset, it.epoch)));
-        shape.leader_epoch(self.last_deleted_epoch.unwrap_or(LeaderEpoch::NONE));
+        let Self { start, end, records, epochs, last_deleted_epoch } = self;
+        shape.value((start, end));
+        shape.epochs(records.iter());
+        shape.epochs(epochs.entries().iter().map(|it| (it.start_offset, it.epoch)));
+        shape.leader_epoch(last_deleted_epoch.unwrap_or(LeaderEpoch::NONE));
     }
 }
 
@@ -112,8 +116,10 @@ pub(crate) struct Log {
 
 impl Describe for Log {
     fn describe(&self, shape: &mut ShapeBuilder) {
-        self.contents.describe(shape);
-        shape.value(&self.files);
+        // The history is only one of the ways to these contents and files.
+        let Self { contents, files, checkpointed_high_watermark, history: _ } = self;
+        contents.describe(shape);
+        shape.value((files, checkpointed_high_watermark));
     }
 }
 
@@ -193,12 +199,13 @@ type Transitions = HashMap<(Shared<Log>, Operation), Shared<Log>>;
 #[derive(Default)]
 pub(crate) struct Logs {
     pool: Pool<Log>,
+    empty: OnceLock<Shared<Log>>,
     transitions: Mutex<Transitions>,
 }
 
 impl Logs {
     pub(crate) fn empty(&self) -> Shared<Log> {
-        self.build(Vec::new())
+        *self.empty.get_or_init(|| self.build(Vec::new()))
     }
 
     pub(crate) fn apply(&self, log: Shared<Log>, operation: Operation) -> Shared<Log> {
@@ -264,24 +271,24 @@ fn batch(offset: Offset, epoch: LeaderEpoch) -> Result<Bytes> {
     Ok(batch.build()?)
 }
 
+fn config() -> LogConfig {
+    LogConfig { retention_bytes: 0, segment_index_bytes: 1024, ..LogConfig::default() }
+}
+
+fn create_log(dir: &LogDir) -> Result<storage::Log> {
+    let mut log = dir.create_log(&TopicPartition::new(TOPIC, 0), ANY_ID, config(), NOW)?;
+    log.sync_dir()?;
+    dir.sync_dir()?;
+    Ok(log)
+}
+
 impl Volume {
     fn open(disk: SimDisk) -> Result<Self> {
         let identity = Identity { cluster_id: TOPIC.to_owned(), node_id: NodeId(1) };
         let dir =
             LogDir::open(&DynDisk::new(disk.clone()), Path::new(DIRECTORY), &identity, ANY_ID)?;
-        let config =
-            || LogConfig { retention_bytes: 0, segment_index_bytes: 1024, ..LogConfig::default() };
         let mut loaded = dir.load(LoadOptions { config_of: &|_| config(), threads: 1 }, NOW)?;
-        let log = match loaded.logs.pop() {
-            Some(log) => log,
-            None => {
-                let mut log =
-                    dir.create_log(&TopicPartition::new(TOPIC, 0), ANY_ID, config(), NOW)?;
-                log.sync_dir()?;
-                dir.sync_dir()?;
-                log
-            }
-        };
+        let log = loaded.logs.pop().map_or_else(|| create_log(&dir), Ok)?;
         Ok(Self { disk, dir, log })
     }
 
@@ -309,6 +316,11 @@ impl Volume {
             Operation::RaiseStart(offset) => _ = log.increment_log_start(offset)?,
             Operation::Retain(high_watermark) => {
                 _ = log.delete_old_segments(high_watermark, NOW)?
+            }
+            Operation::SetAside => {
+                log.begin_flush_of(FlushScope::All)?.map_or(Ok(()), |ticket| ticket.sync())?;
+                log.rename_unsynced(true)?;
+                self.log = create_log(&self.dir)?;
             }
             Operation::Restart(outage, high_watermark) => {
                 return self.restart(outage, high_watermark);

@@ -1,6 +1,7 @@
 //! The messages between the components, and their descriptions.
 
 use protocol::{BrokerEpoch, ErrorCode, LeaderEpoch, NodeId, Offset};
+use replication::isr::{ConfirmedPartition, ProposedMember};
 use replication::{
     AlterPartitionResponse, BrokerStatus, EpochEntry, IsrProposal, PartitionRegistration,
 };
@@ -10,8 +11,12 @@ use crate::shape::{Describe, ShapeBuilder};
 /// What one broker uses of the metadata.
 pub(crate) struct Metadata {
     pub(crate) partition: PartitionRegistration,
-    /// The brokers in the order of their ids. Empty for a follower.
-    pub(crate) brokers: Vec<BrokerStatus>,
+    /// The brokers in the order of their ids, if they are registered replicas. Empty for a follower.
+    pub(crate) brokers: Vec<Option<BrokerStatus>>,
+    /// `min.insync.replicas`; 0 for a follower.
+    pub(crate) min_isr: u8,
+    /// Whether the batch has raised a leader's epoch by more than one.
+    pub(crate) skips_epoch: bool,
     pub(crate) must_report_log: bool,
 }
 
@@ -60,57 +65,85 @@ pub(crate) enum Response {
     Error(ErrorCode),
 }
 
-impl Describe for [BrokerStatus] {
+impl Describe for [Option<BrokerStatus>] {
     fn describe(&self, shape: &mut ShapeBuilder) {
         shape.value(self.len());
-        for (id, BrokerStatus { epoch, fenced, in_controlled_shutdown }) in (1..).zip(self) {
+        for (id, status) in (1..).zip(self) {
+            shape.value(status.is_some());
+            let Some(BrokerStatus { epoch, fenced, in_controlled_shutdown }) = *status else {
+                continue;
+            };
             shape.value((fenced, in_controlled_shutdown));
-            shape.broker_epoch(NodeId(id), *epoch);
+            shape.broker_epoch(NodeId(id), epoch);
         }
     }
 }
 
 impl Describe for Metadata {
     fn describe(&self, shape: &mut ShapeBuilder) {
-        let it = &self.partition;
-        shape.value((it.leader, &it.isr, it.leader_recovery_state.wire(), self.must_report_log));
-        shape.leader_epoch(it.leader_epoch);
-        self.brokers.describe(shape);
-        if !self.brokers.is_empty() {
-            shape.partition_epoch(it.partition_epoch);
+        let Self { partition, brokers, min_isr, skips_epoch, must_report_log } = self;
+        let PartitionRegistration {
+            leader,
+            leader_epoch,
+            partition_epoch,
+            replicas,
+            adding_replicas: _, // Only a metric uses them.
+            isr,
+            leader_recovery_state,
+        } = partition;
+        shape.value((leader, replicas, isr, leader_recovery_state.wire()));
+        shape.value((min_isr, skips_epoch, must_report_log));
+        shape.leader_epoch(*leader_epoch);
+        brokers.describe(shape);
+        if !brokers.is_empty() {
+            shape.partition_epoch(*partition_epoch);
         }
     }
 }
 
 impl Describe for Heartbeat {
     fn describe(&self, shape: &mut ShapeBuilder) {
-        shape.value((self.is_log_missing, self.log.as_ref().map(|it| (it.high_watermark, it.end))));
-        if let Some(log) = &self.log {
-            shape.leader_epoch(log.leader_epoch);
-            shape.epochs(log.epochs.iter().map(|it| (it.start_offset, it.epoch)));
-            shape.leader_epoch(log.last_deleted_epoch.unwrap_or(LeaderEpoch::NONE));
+        let Self { log, is_log_missing } = self;
+        shape.value((is_log_missing, log.is_some()));
+        if let Some(ReportedLog { leader_epoch, epochs, high_watermark, end, last_deleted_epoch }) =
+            log
+        {
+            shape.value((high_watermark, end));
+            shape.leader_epoch(*leader_epoch);
+            shape.epochs(
+                epochs.iter().map(|&EpochEntry { epoch, start_offset }| (start_offset, epoch)),
+            );
+            shape.leader_epoch(last_deleted_epoch.unwrap_or(LeaderEpoch::NONE));
         }
     }
 }
 
 impl Describe for Request {
     fn describe(&self, shape: &mut ShapeBuilder) {
-        shape.value((self.leader, std::mem::discriminant(&self.query)));
-        shape.broker_epoch(self.follower, self.broker_epoch);
-        shape.leader_epoch(self.leader_epoch);
-        if let Query::Fetch { offset, last_epoch, log_start } = self.query {
-            shape.value((offset, log_start));
-            shape.leader_epoch(last_epoch);
+        let Self { follower, broker_epoch, leader, leader_epoch, query } = *self;
+        shape.value((leader, std::mem::discriminant(&query)));
+        shape.broker_epoch(follower, broker_epoch);
+        shape.leader_epoch(leader_epoch);
+        match query {
+            Query::Fetch { offset, last_epoch, log_start } => {
+                shape.value((offset, log_start));
+                shape.leader_epoch(last_epoch);
+            }
+            Query::Latest | Query::Earliest => {}
         }
     }
 }
 
 impl Describe for IsrProposal {
     fn describe(&self, shape: &mut ShapeBuilder) {
-        shape.value(self.new_isr.len());
-        shape.leader_epoch(self.leader_epoch);
-        shape.partition_epoch(self.partition_epoch);
-        self.new_isr.iter().for_each(|it| shape.broker_epoch(it.replica, it.broker_epoch));
+        let Self { leader_epoch, partition_epoch, new_isr, leader_recovery_state } = self;
+        shape.value((new_isr.len(), leader_recovery_state.wire()));
+        shape.leader_epoch(*leader_epoch);
+        shape.partition_epoch(*partition_epoch);
+        // The log end offsets are not sent.
+        for &ProposedMember { replica, broker_epoch, log_end_offset: _ } in new_isr {
+            shape.broker_epoch(replica, broker_epoch);
+        }
     }
 }
 
@@ -119,9 +152,16 @@ impl Describe for AlterPartitionResponse {
         match self {
             Self::Error(error) => shape.value(error.code()),
             Self::Success(confirmed) => {
-                shape.value(&confirmed.isr);
-                shape.leader_epoch(confirmed.leader_epoch);
-                shape.partition_epoch(confirmed.partition_epoch);
+                let ConfirmedPartition {
+                    leader,
+                    leader_epoch,
+                    partition_epoch,
+                    isr,
+                    leader_recovery_state,
+                } = confirmed;
+                shape.value((leader, isr, leader_recovery_state.wire()));
+                shape.leader_epoch(*leader_epoch);
+                shape.partition_epoch(*partition_epoch);
             }
         }
     }

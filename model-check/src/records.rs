@@ -25,6 +25,11 @@ impl Records {
         Self(self.0 & !excluded.unwrap_or(0))
     }
 
+    /// The offset of the first record, or one above all others.
+    pub(crate) fn start(self) -> Offset {
+        Offset(i64::from(self.0.trailing_zeros()) / BITS_PER_OFFSET)
+    }
+
     /// The offset after the last record.
     pub(crate) fn end(self) -> Offset {
         Offset(self.0.checked_ilog2().map_or(0, |bit| i64::from(bit) / BITS_PER_OFFSET + 1))

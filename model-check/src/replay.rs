@@ -5,11 +5,12 @@
 
 use anyhow::{Context, Result, ensure};
 use protocol::NodeId;
-use scenarios::file::{Draft, ScenarioFile, Verdict};
+use scenarios::file::{Draft, ScenarioFile};
+use scenarios::internal::FailedStep;
 use serde_json::{Value, json};
 use testkit::harness::Harness;
 use testkit::model::action::Acks;
-use testkit::model::{Action, ClusterSetup};
+use testkit::model::{Action, BackendKind, ClusterSetup};
 use testkit::sim::{SimSetup, Simulation};
 
 use crate::cluster::{BrokerStep, State, Step};
@@ -17,6 +18,7 @@ use crate::explain::{Move, Path};
 use crate::log::{Checkpoint, Shutdown};
 use crate::messages::Query;
 use crate::properties::{Property, Violation};
+use crate::replica::Replica;
 use crate::settings::{Settings, TOPIC};
 
 const SEED: u64 = 1;
@@ -35,6 +37,8 @@ const CONFIG: [(&str, &str); 11] = [
     ("replica.fetch.backoff.ms", "1"),
     ("max.incremental.fetch.session.cache.slots", "0"),
 ];
+/// Long enough for thousands of fetches and dozens of heartbeats.
+const RECOVERY_TIMEOUT_MS: u64 = 3000;
 const PRODUCE_TIMEOUT_MS: u64 = 19_000;
 
 pub(crate) struct Replay<'a> {
@@ -51,7 +55,7 @@ impl<'a> Replay<'a> {
     pub(crate) fn of(settings: &'a Settings, path: &'a Path) -> Result<Self> {
         let mut cluster =
             CONFIG.iter().fold(ClusterSetup::default(), |it, (key, value)| it.set(key, value));
-        (cluster.brokers, cluster.controllers) = (settings.replicas.into(), Some(1));
+        (cluster.brokers, cluster.controllers) = (settings.brokers.into(), Some(1));
         let mut simulation =
             SimSetup::of(cluster.clone(), SEED).with_bugs(&settings.bugs).start()?;
         simulation.continue_after_violations();
@@ -85,13 +89,36 @@ impl<'a> Replay<'a> {
             Property::Monotonicity => {
                 json!({"list-offsets": {"topic": TOPIC, "node": node, "at": "latest", "offset": records.end().get()}})
             }
-            _ => json!({"expect": {"topic": TOPIC, "node": node, "values": committed}}),
+            Property::MaximalIsr => {
+                let partition = &state.controller.facts;
+                let candidates =
+                    Vec::from_iter(partition.isr.union(&partition.eligible).map(|id| id.get()));
+                json!({"expect": {"topic": TOPIC, "node": node, "own_isr": candidates}})
+            }
+            Property::Recovery => {
+                let stuck = self.path.stuck.context("the partition recovers")?;
+                let target = Vec::from_iter(stuck.controller.target().map(NodeId::get));
+                let mut wait =
+                    json!({"topic": TOPIC, "isr": target, "timeout_ms": RECOVERY_TIMEOUT_MS});
+                if stuck.controller.partition.has_leader() {
+                    let end =
+                        stuck.node(stuck.controller.partition.leader).replica.facts.log_end.get();
+                    (wait["node"], wait["high_watermark"], wait["log_end"]) =
+                        (node.into(), end.into(), end.into());
+                }
+                self.draft.script.push(json!("heal"));
+                json!({"wait": wait})
+            }
+            Property::Agreement | Property::Completeness | Property::Retention => {
+                json!({"expect": {"topic": TOPIC, "node": node, "values": committed}})
+            }
         };
         let conclusion = self.path.describe_violation(violation);
         check["note"] = conclusion.clone().into();
         self.draft.script.push(check);
         (self.draft.title, self.draft.seed) = (title.to_owned(), Some(SEED));
         self.draft.historical_bugs.clone_from(&self.settings.bugs);
+        self.draft.only = Some(vec![BackendKind::Simulated]);
         // The run must continue past a violated invariant, to show what follows from it.
         let mut reasons = Vec::new();
         for expect_violation in [false, true] {
@@ -99,14 +126,14 @@ impl<'a> Replay<'a> {
             let text = self.draft.to_yaml();
             let file = ScenarioFile::parse("counterexample.yaml", text.as_bytes())?;
             let mut harness = Harness::new(file.simulation(SEED)?);
-            let report = file.report_on(&mut harness, &Default::default(), &mut |_| ());
-            let last_line = file.steps.last().map_or(0, |step| step.line());
-            if report.verdict == Verdict::Failed
-                && report.reason.contains(&format!(":{last_line}:"))
-            {
+            let Err(error) = file.run_on(&mut harness, &Default::default(), &mut |_| ()) else {
+                anyhow::bail!("the scenario passes");
+            };
+            let failed_line = error.downcast_ref::<FailedStep>().map(|step| step.line);
+            if failed_line == file.steps.last().map(|step| step.line()) {
                 return Ok(text);
             }
-            reasons.push(format!("{:?} {}", report.verdict, report.reason));
+            reasons.push(error.root_cause().to_string());
         }
         anyhow::bail!("the scenario does not fail at its last step: {}", reasons.join("; "))
     }
@@ -123,7 +150,7 @@ impl<'a> Replay<'a> {
             self.perform(json!({"run-task": {"task": "suspend-maintenance", "node": id.get()}}))?;
         }
         self.perform(hold("Fetch"))?;
-        let replicas = [Vec::from_iter(self.settings.brokers().map(NodeId::get))];
+        let replicas = [self.settings.assignment()];
         let config = Value::from_iter(self.settings.topic_config());
         self.perform(
             json!({"create-topic": {"topic": TOPIC, "replicas": replicas, "config": config}}),
@@ -162,6 +189,9 @@ impl<'a> Replay<'a> {
     fn take(&mut self, at: usize) -> Result<()> {
         let task = match self.path.moves[at].step {
             Step::Broker(id, step) => return self.take_at(at, id.into(), step),
+            Step::Operation(operation) => {
+                return self.perform(json!({"run-task": operation.task()}));
+            }
             Step::Rebalance => "rebalance",
             Step::EndRecoveryWait => "end-recovery-wait",
             Step::ExpireRecovery => "expire-recovery",
@@ -211,8 +241,14 @@ impl<'a> Replay<'a> {
             BrokerStep::AlterPartitionResponse => {
                 vec![json!({"deliver": {"message": "response:AlterPartition", "to": node}})]
             }
+            BrokerStep::RepeatAlterPartition => {
+                vec![json!({"run-task": {"task": "repeat-alter-partition", "node": node}})]
+            }
+            BrokerStep::AbandonedAlterPartition => {
+                vec![with(deliver("AlterPartition"), "abandoned", true.into())]
+            }
             BrokerStep::Metadata => {
-                return self.deliver_metadata(id, &after.node(id).replica.state);
+                return self.deliver_metadata(id, &after.node(id).replica);
             }
             BrokerStep::Heartbeat => vec![with(deliver("heartbeat"), "next", true.into())],
             BrokerStep::DeleteRecords => vec![task("delete-records")],
@@ -220,7 +256,7 @@ impl<'a> Replay<'a> {
             BrokerStep::Restart(_) => {
                 self.perform(json!({"start": node}))?;
                 self.perform(json!({"sleep": 150}))?;
-                return self.deliver_metadata(id, &after.node(id).replica.state);
+                return self.deliver_metadata(id, &after.node(id).replica);
             }
             BrokerStep::Halt => {
                 let outage = self.path.outage_after(at, id);
@@ -254,17 +290,20 @@ impl<'a> Replay<'a> {
         steps.into_iter().try_for_each(|step| self.perform(step))
     }
 
-    /// Delivers one batch, and then those that the model skips, until the broker has `state`'s epoch.
-    fn deliver_metadata(&mut self, id: NodeId, state: &replication::PartitionState) -> Result<()> {
+    /// Delivers one batch, and then those that the model skips, until the broker has `replica`'s role.
+    fn deliver_metadata(&mut self, id: NodeId, replica: &Replica) -> Result<()> {
         let mut step = json!({"deliver": {"message": "metadata-stream", "to": id.get()}});
         let action: Action = serde_json::from_value(step.clone())?;
         for count in 1.. {
             self.simulation.perform(&action)?;
-            if self
-                .simulation
-                .replica(id, TOPIC, 0)
-                .is_some_and(|it| it.leader_epoch >= state.leader_epoch())
-            {
+            let process = self.simulation.node(id).running().context("the broker is down")?;
+            let has_role = match self.simulation.replica(id, TOPIC, 0) {
+                Some(actual) => {
+                    replica.has_log && actual.leader_epoch >= replica.facts.leader_epoch
+                }
+                None => !replica.has_log,
+            };
+            if has_role && process.broker.lifecycle.has_caught_up() {
                 break;
             }
             step["deliver"]["count"] = json!(count + 1);
@@ -295,7 +334,7 @@ impl<'a> Replay<'a> {
                 (role, (it.log_start, it.high_watermark, it.log_end), records, it.epochs)
             });
             let replica = state.node(id).replica;
-            let expected = replica.is_running.then(|| {
+            let expected = (replica.is_running && replica.has_log).then(|| {
                 let (it, log) = (&replica.state, &replica.log.contents);
                 let role = (
                     it.leader(),
@@ -319,7 +358,5 @@ impl<'a> Replay<'a> {
 }
 
 fn awaits_heartbeat(state: &State, id: NodeId) -> bool {
-    let controller = state.controller;
-    state.node(id).replica.is_running
-        && !(controller.is_active(id) && controller.partition.has_leader())
+    state.node(id).replica.is_running && state.controller.awaits_heartbeat(id)
 }

@@ -1,6 +1,7 @@
 //! One broker's replica: the production `PartitionState` and fetcher, and the order in which a host
 //! calls them. The `replication` and `fetcher` crates specify that order.
 
+mod describe;
 mod follower;
 
 use fetcher::FetcherCore;
@@ -12,14 +13,15 @@ use replication::{
     FetchReader, FollowerFetch, IsrProposal, PartitionError, PartitionSettings, PartitionState,
     RoleChange,
 };
+use testkit::invariants::ReplicaFacts;
 use testkit::model::action::Acks;
+use testkit::sim::internal::replica_facts;
 
 use crate::cluster::{Ids, Model, NOW};
-use crate::log::{Log, Operation, Outage};
+use crate::log::{Log, Operation, Outage, Shutdown};
 use crate::messages::{Heartbeat, Metadata, Query, ReportedLog, Request, Response};
 use crate::records::Records;
 use crate::settings::TOPIC;
-use crate::shape::{Describe, ShapeBuilder};
 use crate::shared::Shared;
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -46,6 +48,8 @@ pub(crate) enum Input {
 pub(crate) struct Output {
     pub(crate) response: Option<Response>,
     pub(crate) acknowledged: Records,
+    /// The records below a leader's high watermark.
+    pub(crate) committed: Records,
     pub(crate) has_truncated: bool,
 }
 
@@ -53,12 +57,12 @@ pub(crate) struct Output {
 #[derive(Clone)]
 struct Brokers {
     incarnation: BrokerEpoch,
-    all: Vec<BrokerStatus>,
+    all: Vec<Option<BrokerStatus>>,
 }
 
 impl BrokerMetadata for Brokers {
     fn broker(&self, id: NodeId) -> Option<BrokerStatus> {
-        self.all.get(id.get() as usize - 1).copied()
+        self.all.get(id.get() as usize - 1).copied()?
     }
 
     fn local_epoch(&self) -> BrokerEpoch {
@@ -69,8 +73,11 @@ impl BrokerMetadata for Brokers {
 #[derive(Clone)]
 pub(crate) struct Replica {
     pub(crate) is_running: bool,
+    /// If not, the broker has not learned of a replica, and `log` is what it would start with.
+    pub(crate) has_log: bool,
     pub(crate) log: Shared<Log>,
     pub(crate) state: PartitionState,
+    pub(crate) facts: ReplicaFacts,
     brokers: Brokers,
     fetcher: Option<Box<FetcherCore>>,
     /// The fetcher's request in flight.
@@ -83,68 +90,23 @@ pub(crate) struct Replica {
     pub(crate) heartbeat: Shared<Heartbeat>,
 }
 
-/// The fetcher's state shows in its request, apart from backoffs, which always elapse.
-impl Describe for Replica {
-    fn describe(&self, shape: &mut ShapeBuilder) {
-        let state = &self.state;
-        shape.value((
-            self.is_running,
-            state.leader(),
-            self.high_watermark(),
-            state.leader_epoch_start(),
-        ));
-        shape.broker_epoch(state.node(), self.brokers.incarnation);
-        shape.leader_epoch(state.leader_epoch());
-        if let Some(isr) = state.isr() {
-            shape.value(isr.effective());
-            shape.optional(isr.in_flight());
-            shape.partition_epoch(state.partition_epoch());
-        }
-        for (id, it) in state.followers() {
-            shape.value((
-                it.log_end,
-                it.log_start_offset,
-                it.last_caught_up_time,
-                it.broker_epoch.is_some(),
-            ));
-            shape.broker_epoch(id, it.broker_epoch.unwrap_or(BrokerEpoch::NONE));
-            // The previous fetch matters only to a follower that is not caught up (H09).
-            let previous = it.last_fetch_time.filter(|_| it.last_caught_up_time.is_none());
-            shape.value(previous.map(|_| it.last_fetch_leader_log_end));
-        }
-        self.log.contents.describe(shape);
-        self.brokers.all.describe(shape);
-        self.heartbeat.describe(shape);
-        shape.optional(self.request.as_deref());
-        shape.optional(self.proposal.as_ref().map(|it| &it.0));
-        shape.optional(self.next_proposal.as_ref());
-        shape.epochs(self.unacknowledged.iter());
-    }
-}
-
 impl Replica {
-    /// A replica that has opened `log`, and has no metadata yet.
+    /// A broker that has no metadata yet.
     pub(crate) fn new(
         model: &Model,
         id: NodeId,
         incarnation: BrokerEpoch,
         log: Shared<Log>,
-        high_watermark: Option<Offset>,
+        high_watermark: Offset,
     ) -> Self {
-        let settings = PartitionSettings {
-            min_insync_replicas: model.settings.min_isr.into(),
-            ..Default::default()
-        };
+        let (name, settings) = (TopicPartition::new(TOPIC, 0), PartitionSettings::default());
+        let state = PartitionState::new(id, name, settings, &log.facts(), Some(high_watermark));
         Self {
             is_running: true,
+            has_log: false,
             log,
-            state: PartitionState::new(
-                id,
-                TopicPartition::new(TOPIC, 0),
-                settings,
-                &log.facts(),
-                high_watermark,
-            ),
+            facts: replica_facts(&state, &log.facts(), &log.contents.epochs),
+            state,
             brokers: Brokers { incarnation, all: Vec::new() },
             fetcher: None,
             request: None,
@@ -209,25 +171,19 @@ impl Replica {
             }
             Input::Retention => self.change_log(model, Operation::Retain(self.high_watermark())),
             Input::Halt => {
-                *self = Self::new(
-                    model,
-                    id,
-                    self.brokers.incarnation,
-                    self.log,
-                    Some(self.high_watermark()),
-                );
-                self.is_running = false;
+                let halted =
+                    Self::new(model, id, self.brokers.incarnation, self.log, self.high_watermark());
+                *self = Self { is_running: false, has_log: self.has_log, ..halted };
             }
             Input::Restart(outage, is_log_missing) => {
-                self.change_log(model, Operation::Restart(outage, self.high_watermark()));
+                let (has_log, mut high_watermark) = (self.has_log, Offset::ZERO);
+                if has_log || outage.shutdown == Shutdown::Wipe {
+                    self.change_log(model, Operation::Restart(outage, self.high_watermark()));
+                    high_watermark = self.log.checkpointed_high_watermark;
+                }
                 let incarnation = BrokerEpoch(self.brokers.incarnation.get() + 1);
-                *self = Self::new(
-                    model,
-                    id,
-                    incarnation,
-                    self.log,
-                    Some(self.log.checkpointed_high_watermark),
-                );
+                *self =
+                    Self { has_log, ..Self::new(model, id, incarnation, self.log, high_watermark) };
                 self.heartbeat = model.heartbeats.share(Heartbeat { log: None, is_log_missing });
             }
             Input::Unfenced => {
@@ -235,14 +191,19 @@ impl Replica {
                 self.heartbeat = model.heartbeats.share(Heartbeat { log, is_log_missing: false });
             }
         }
-        output.has_truncated = !matches!(input, Input::Restart(..))
+        output.has_truncated = self.has_log
+            && !matches!(input, Input::Restart(..))
             && !self.log.lacks(before.contents.records).is_empty();
         if self.proposal.is_none() {
             self.proposal =
                 self.next_proposal.take().map(|it| (it.clone(), model.proposals.share(it)));
         }
         output.acknowledged = output.acknowledged | self.complete_produces();
+        if self.state.is_leader() {
+            output.committed = self.log.contents.records.below(self.high_watermark());
+        }
         forget_partition_epoch(&mut self.state);
+        self.facts = replica_facts(&self.state, &self.log.facts(), &self.log.contents.epochs);
         output
     }
 
@@ -262,13 +223,23 @@ impl Replica {
     }
 
     fn on_metadata(&mut self, model: &Model, metadata: &Metadata) {
-        let (facts, now) = (self.log.facts(), NOW.monotonic);
-        let have_brokers_changed = self.brokers.all != metadata.brokers;
+        let (facts, now, id) = (self.log.facts(), NOW.monotonic, self.state.node());
+        if !metadata.partition.replicas.contains(&id) {
+            return self.remove(model);
+        }
+        self.has_log = true;
+        let settings = PartitionSettings {
+            min_insync_replicas: metadata.min_isr.into(),
+            ..Default::default()
+        };
+        let may_commit_more =
+            self.brokers.all != metadata.brokers || self.state.settings() != settings;
+        self.state.set_settings(settings);
         self.brokers.all.clone_from(&metadata.brokers);
         let (role, effects) =
             self.state.on_metadata_change(&metadata.partition, &facts, &self.brokers, now);
         self.apply_effects(model, effects);
-        if have_brokers_changed {
+        if may_commit_more {
             let effects = self.state.maybe_increment_high_watermark(
                 &facts,
                 &self.brokers,
@@ -291,6 +262,22 @@ impl Replica {
             last_deleted_epoch: contents.last_deleted_epoch,
         });
         self.heartbeat = model.heartbeats.share(Heartbeat { log, ..*self.heartbeat });
+    }
+
+    /// Deletes the log, or sets it aside if the replica was removed while the broker was down.
+    fn remove(&mut self, model: &Model) {
+        if self.state.leader_epoch() != LeaderEpoch::NONE || self.log.contents.end == Offset::ZERO {
+            self.log = model.logs.empty();
+        } else if self.has_log {
+            self.change_log(model, Operation::SetAside);
+        }
+        // The broker's requests to the controller outlive the replica.
+        *self = Self {
+            proposal: self.proposal.take(),
+            next_proposal: self.next_proposal.take(),
+            heartbeat: model.heartbeats.share(Heartbeat { log: None, ..*self.heartbeat }),
+            ..Self::new(model, self.state.node(), self.brokers.incarnation, self.log, Offset::ZERO)
+        };
     }
 
     /// Returns the record if it is acknowledged without waiting.
@@ -323,6 +310,9 @@ impl Replica {
 
     /// Responds to a follower without delay, and with at most one record.
     fn serve(&mut self, model: &Model, request: &Request) -> Result<Response, PartitionError> {
+        if !self.has_log {
+            return Err(PartitionError::NotLeaderOrFollower);
+        }
         let (log, facts) = (self.log, self.log.facts());
         let Query::Fetch { offset, last_epoch, log_start } = request.query else {
             self.state.check_current_leader_epoch(request.leader_epoch, true)?;

@@ -9,9 +9,10 @@ use testkit::model::action::Acks;
 
 use crate::cluster::{Choice, Model, Stepper};
 use crate::explain::Path;
+use crate::passes::{Outcome, search};
 use crate::properties::{Property, Violation};
 use crate::replay::Replay;
-use crate::search::{Counts, End, Limit, Limits, enable_bugs, search};
+use crate::search::{Counts, Limit, Limits, enable_bugs};
 use crate::settings::Settings;
 
 /// The result of a search.
@@ -22,6 +23,8 @@ pub struct Report {
     pub verdict: Verdict,
     /// What was searched.
     pub settings: Settings,
+    /// What can happen in a real cluster, but was not searched.
+    pub left_out: Vec<&'static str>,
     /// How far the search came.
     pub counts: Counts,
     /// Its duration, without the replay.
@@ -36,8 +39,10 @@ pub enum Verdict {
     Holds,
     /// One does not.
     Violated {
-        /// The way there with the fewest faults, and among those with the fewest steps.
+        /// The way there.
         counterexample: Counterexample,
+        /// Whether it is known to have the fewest faults, and among those the fewest steps.
+        is_shortest: bool,
     },
     /// They hold in the states that were visited before a limit ended the search.
     Incomplete {
@@ -45,6 +50,8 @@ pub enum Verdict {
         limit: Limit,
         /// Every state with up to this many faults was visited.
         holds_up_to_faults: Option<u8>,
+        /// So was every state with up to this many faults, delays, operations and deletions together.
+        holds_up_to_events: Option<u8>,
     },
 }
 
@@ -55,6 +62,10 @@ pub struct Counterexample {
     pub property: Property,
     /// The number of faults.
     pub faults: u8,
+    /// The number of delays.
+    pub delays: u8,
+    /// The number of operations.
+    pub operations: u8,
     /// What happens, in order.
     pub steps: Vec<String>,
     /// What is wrong after the last step.
@@ -78,15 +89,15 @@ pub fn check(
     let (counts, end) = search(&model, limits, on_progress);
     let seconds = started.elapsed().as_secs_f64();
     let verdict = match end {
-        None => Verdict::Holds,
-        Some(End::Limit(limit)) => {
-            Verdict::Incomplete { limit, holds_up_to_faults: counts.faults.checked_sub(1) }
+        Outcome::Holds => Verdict::Holds,
+        Outcome::Incomplete { limit, holds_up_to_faults, holds_up_to_events } => {
+            Verdict::Incomplete { limit, holds_up_to_faults, holds_up_to_events }
         }
-        Some(End::Violation(violation, steps)) => {
-            Verdict::Violated { counterexample: confirm(&model, violation, &steps)? }
+        Outcome::Violated { violation, steps, is_shortest } => {
+            Verdict::Violated { counterexample: confirm(&model, violation, &steps)?, is_shortest }
         }
     };
-    Ok(Report { verdict, settings, counts, seconds })
+    Ok(Report { verdict, left_out: settings.left_out(), settings, counts, seconds })
 }
 
 fn confirm(model: &Model, violation: Violation, steps: &[Choice]) -> Result<Counterexample> {
@@ -105,7 +116,18 @@ fn confirm(model: &Model, violation: Violation, steps: &[Choice]) -> Result<Coun
         let steps = steps.join("\n");
         format!("the model has a defect, because the simulator does not confirm this counterexample:\n{steps}\n{conclusion}\n")
     })?;
-    Ok(Counterexample { property: violation.property, faults, steps, conclusion, scenario })
+    let (first, last) = (path.moves[0].before.left, path.end().left);
+    let (delays, operations) =
+        (first.delays - last.delays - faults, first.operations - last.operations);
+    Ok(Counterexample {
+        property: violation.property,
+        faults,
+        delays,
+        operations,
+        steps,
+        conclusion,
+        scenario,
+    })
 }
 
 /// Writes a number with thousands separators, and its noun.
@@ -130,7 +152,10 @@ impl fmt::Display for Settings {
         let acks = if self.acks == Acks::All { "all" } else { "1" };
         let elections = if self.unclean { "unclean" } else { "clean" };
         let timeouts = if self.recovery_timeouts { "with" } else { "no" };
-        let replicas = count(self.replicas.into(), "replica");
+        let mut replicas = count(self.replicas.into(), "replica");
+        if self.brokers > self.replicas {
+            replicas += &format!(", {} brokers", self.brokers);
+        }
         let min_isr = self.min_isr;
         writeln!(
             f,
@@ -140,6 +165,7 @@ impl fmt::Display for Settings {
             (self.faults, "plain fault"),
             (self.power_losses, "power loss"),
             (self.wipes, "wiped volume"),
+            (self.operations, "operation"),
             (self.records, "record"),
             (self.deletions, "deletion"),
         ];
@@ -167,7 +193,7 @@ impl fmt::Display for Counts {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { verdict, settings, counts, seconds } = self;
+        let Self { verdict, settings, left_out, counts, seconds } = self;
         let [elections, truncations, changes] =
             [counts.after_election, counts.after_truncation, counts.after_isr_change].map(grouped);
         writeln!(f, "Searched {counts}, in {seconds:.1} s")?;
@@ -188,44 +214,63 @@ impl fmt::Display for Report {
             Verdict::Holds => {
                 write!(f, "\nWithin these bounds, these properties hold:{}", promises(true))?
             }
-            Verdict::Incomplete { limit, holds_up_to_faults } => {
-                let flag = if *limit == Limit::Time { "--seconds" } else { "--memory-mb" };
+            Verdict::Incomplete { limit, holds_up_to_faults, holds_up_to_events } => {
+                let cause = match limit {
+                    Limit::Time => {
+                        "the limit of --seconds ended the search. Raise it, or lower a bound"
+                    }
+                    Limit::Memory => {
+                        "the limit of --memory-mb ended the search. Raise it, or lower a bound"
+                    }
+                    Limit::Interrupt => "the search was interrupted",
+                };
+                write!(f, "\nIncomplete: {cause}.")?;
+                let Some(events) = *holds_up_to_events else { return Ok(()) };
                 write!(
                     f,
-                    "\nIncomplete: the limit of {flag} ended the search. Raise it, or lower a bound."
+                    "\nWith up to {} (faults, delays, operations or deletions)",
+                    count(events.into(), "event")
                 )?;
-                let Some(faults) = *holds_up_to_faults else { return Ok(()) };
-                write!(
-                    f,
-                    "\nWith up to {}, these properties hold:{}",
-                    count(faults.into(), "fault"),
-                    promises(true)
-                )?;
+                if let Some(faults) = *holds_up_to_faults {
+                    write!(f, ", or with up to {}", count(faults.into(), "fault"))?;
+                }
+                write!(f, ", these properties hold:{}", promises(true))?;
             }
-            Verdict::Violated {
-                counterexample: Counterexample { property, faults, steps, conclusion, .. },
-            } => {
-                writeln!(f, "\nViolated: {} ({property})", property.promise())?;
-                writeln!(
-                    f,
-                    "It takes {}. Broker 1 leads at first, and all replicas are in sync.\n",
-                    count((*faults).into(), "fault")
-                )?;
-                (1..)
-                    .zip(steps)
-                    .try_for_each(|(number, step)| writeln!(f, "{number:>3}. {step}"))?;
-                return write!(f, "\n{conclusion}\nA replay in the simulator has confirmed this.");
+            Verdict::Violated { counterexample, is_shortest } => {
+                if !is_shortest {
+                    writeln!(
+                        f,
+                        "  A shorter counterexample may exist; --seconds sets the time to look for one"
+                    )?;
+                }
+                return write!(f, "\n{counterexample}");
             }
         }
-        if !settings.bugs.is_empty() {
+        if !settings.bugs.is_empty() && matches!(verdict, Verdict::Holds) {
             write!(
                 f,
-                "\nThis search did not reach the bug. The manual lists those that none can."
+                "\nThis search did not reach the bug. It needs looser bounds, or something that is left out."
             )?;
         }
-        match promises(false) {
-            unchecked if unchecked.is_empty() => Ok(()),
-            unchecked => write!(f, "\nNot checked:{unchecked}"),
+        if !promises(false).is_empty() {
+            write!(f, "\nNot checked:{}", promises(false))?;
         }
+        write!(f, "\nLeft out:\n  {}", left_out.join("\n  "))
+    }
+}
+
+impl fmt::Display for Counterexample {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { property, faults, delays, operations, steps, conclusion, .. } = self;
+        writeln!(f, "Violated: {} ({property})", property.promise())?;
+        let mut events = count((*faults).into(), "fault");
+        for (number, noun) in [(*delays, "delay"), (*operations, "operation")] {
+            if number > 0 {
+                events += &format!(" and {}", count(number.into(), noun));
+            }
+        }
+        writeln!(f, "It takes {events}. Broker 1 leads at first, and all replicas are in sync.\n")?;
+        (1..).zip(steps).try_for_each(|(number, step)| writeln!(f, "{number:>3}. {step}"))?;
+        write!(f, "\n{conclusion}\nA replay in the simulator has confirmed this.")
     }
 }

@@ -3,6 +3,7 @@
 //! Threads expand a block of states, and one thread then adds the results in order. The counts and
 //! the counterexample therefore do not depend on the number of threads.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use foldhash::HashMap;
@@ -15,8 +16,8 @@ use crate::cluster::{Budget, Choice, Model, State, Stepper};
 use crate::properties::{Violation, violation};
 use crate::shape::Fingerprint;
 
-const BLOCK_STATES: usize = 1 << 14;
-const CHUNK_STATES: usize = 1 << 8;
+const BLOCK_STATES: usize = 1 << 12;
+const CHUNK_STATES: usize = 1 << 7;
 /// The visited states are in many small maps, so that growing one needs little extra memory.
 const SHARDS: usize = 256;
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
@@ -30,6 +31,8 @@ pub struct Limits {
     pub memory_bytes: u64,
     /// The number of threads.
     pub jobs: usize,
+    /// Ends the search once it is set.
+    pub is_interrupted: &'static AtomicBool,
 }
 
 /// A limit that has ended a search.
@@ -40,12 +43,23 @@ pub enum Limit {
     Time,
     /// [`Limits::memory_bytes`], or the four billion states that can be numbered.
     Memory,
+    /// [`Limits::is_interrupted`].
+    Interrupt,
+}
+
+/// Bounds that may be tighter than the model's.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) struct Pass {
+    /// Faults, delays, operations and deletions together.
+    pub(crate) events: u8,
+    pub(crate) records: u8,
+    pub(crate) has_delays: bool,
 }
 
 /// How far a search has come.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
 pub struct Counts {
-    /// The distinct states.
+    /// The distinct states of one pass.
     pub states: u64,
     /// Those that were reached through a leader election.
     pub after_election: u64,
@@ -101,12 +115,16 @@ impl Visited {
     }
 }
 
-struct Search<'a> {
+pub(crate) struct Search<'a> {
     steppers: Vec<Stepper<'a>>,
     visited: Visited,
     /// For each state but the first, the state and the step that led to it.
     origins: Vec<(u32, Choice)>,
-    counts: Counts,
+    /// Those of the current pass.
+    pub(crate) counts: Counts,
+    /// Those of the largest earlier pass.
+    earlier: Counts,
+    max_states: u64,
     limits: Limits,
     started: Instant,
     next_progress: Instant,
@@ -117,28 +135,6 @@ struct Search<'a> {
 pub(crate) fn enable_bugs(model: &Model) -> SimulationScope {
     bugs::enable(&model.settings.bugs);
     SimulationScope::enter()
-}
-
-pub(crate) fn search(
-    model: &Model,
-    limits: Limits,
-    on_progress: &mut dyn FnMut(&Counts),
-) -> (Counts, Option<End>) {
-    let _bugs = enable_bugs(model);
-    let started = Instant::now();
-    let mut search = Search {
-        steppers: (0..limits.jobs).map(|_| Stepper::new(model)).collect(),
-        visited: Visited(vec![HashMap::default(); SHARDS]),
-        origins: Vec::new(),
-        counts: Counts { states: 1, ..Counts::default() },
-        limits,
-        started,
-        next_progress: started + PROGRESS_INTERVAL,
-        on_progress,
-    };
-    let end = search.run(model.settings.all_faults()).err();
-    search.counts.reached_last_epoch = search.steppers.iter().any(|it| it.has_reached_last_epoch);
-    (search.counts, end)
 }
 
 /// The state from which every search starts.
@@ -156,26 +152,67 @@ fn resident_bytes() -> u64 {
     system.process(pid).map_or(0, sysinfo::Process::memory)
 }
 
-impl Search<'_> {
-    fn run(&mut self, max_faults: u8) -> Result<(), End> {
-        let first = initial(&mut self.steppers[0]);
+impl<'a> Search<'a> {
+    pub(crate) fn new(
+        model: &'a Model,
+        limits: Limits,
+        on_progress: &'a mut dyn FnMut(&Counts),
+    ) -> Self {
+        let started = Instant::now();
+        Self {
+            steppers: (0..limits.jobs).map(|_| Stepper::new(model)).collect(),
+            visited: Visited(Vec::new()),
+            origins: Vec::new(),
+            counts: Counts::default(),
+            earlier: Counts::default(),
+            max_states: 0,
+            limits,
+            started,
+            next_progress: started + PROGRESS_INTERVAL,
+            on_progress,
+        }
+    }
+
+    pub(crate) fn largest_counts(&self) -> Counts {
+        std::cmp::max_by_key(self.earlier, self.counts, |counts| counts.states)
+    }
+
+    /// Starts afresh, but keeps the known transitions of the components.
+    pub(crate) fn run(&mut self, pass: Pass, max_states: u64) -> Result<(), End> {
+        (self.earlier, self.max_states) = (self.largest_counts(), max_states);
+        self.counts = Counts { states: 1, ..Counts::default() };
+        (self.visited, self.origins) = (Visited(vec![HashMap::default(); SHARDS]), Vec::new());
+        for stepper in &mut self.steppers {
+            (stepper.has_delays, stepper.has_reached_last_epoch) = (pass.has_delays, false);
+        }
+        let end = self.visit_all(pass);
+        self.counts.reached_last_epoch =
+            self.steppers.iter().any(|stepper| stepper.has_reached_last_epoch);
+        end
+    }
+
+    fn visit_all(&mut self, pass: Pass) -> Result<(), End> {
+        let mut first = initial(&mut self.steppers[0]);
+        first.left = first.left.with_events(pass.events);
+        first.left.records = pass.records;
         let settings = &self.steppers[0].model.settings;
+        let max_faults = settings.all_faults().min(pass.events);
         self.visited.insert(first.fingerprint(settings, &mut Fingerprint::default()), first.left);
-        let mut frontier = vec![(first, 0)];
+        // Fresh memory is slow, so the two buffers are reused.
+        let (mut frontier, mut next) = (vec![(first, 0)], Vec::new());
         // The states with one fault fewer, by their depth.
         let mut previous: Vec<Vec<Numbered>> = Vec::new();
         for faults in 0..=max_faults {
             self.counts.faults = faults;
             let (mut seeds, mut depth) = (std::mem::take(&mut previous).into_iter(), 0);
             while !frontier.is_empty() || seeds.len() > 0 {
-                let mut next = Vec::new();
                 self.expand(&frontier, false, &mut next)?;
                 self.expand(&seeds.next().unwrap_or_default(), true, &mut next)?;
-                let mut expanded = std::mem::replace(&mut frontier, next);
                 if faults < max_faults {
-                    expanded.shrink_to_fit();
-                    previous.push(expanded);
+                    previous.push(frontier.clone());
                 }
+                frontier.clear();
+                std::mem::swap(&mut frontier, &mut next);
                 self.counts.depth = self.counts.depth.max(depth);
                 depth += 1;
             }
@@ -192,8 +229,8 @@ impl Search<'_> {
     ) -> Result<(), End> {
         for block in states.chunks(BLOCK_STATES) {
             self.check_limits().map_err(End::Limit)?;
-            for Successor { state, fingerprint, origin, violation } in
-                self.successors(block, faults)
+            for &Successor { ref state, fingerprint, origin, violation } in
+                self.successors(block, faults).iter().flatten()
             {
                 if !self.visited.insert(fingerprint, state.left) {
                     continue;
@@ -208,33 +245,34 @@ impl Search<'_> {
                 if let Some(violation) = violation {
                     return Err(End::Violation(violation, self.path_to(number)));
                 }
-                next.push((state, number));
+                next.push((*state, number));
             }
         }
         Ok(())
     }
 
-    fn successors(
-        &mut self,
-        block: &[Numbered],
-        faults: bool,
-    ) -> impl Iterator<Item = Successor> + use<> {
+    fn successors(&mut self, block: &[Numbered], faults: bool) -> Vec<Vec<Successor>> {
         let mut found: Vec<Vec<Successor>> =
             block.chunks(CHUNK_STATES).map(|_| Vec::new()).collect();
         let (threads, visited) = (found.len(), &self.visited);
         let chunks = Mutex::new(block.chunks(CHUNK_STATES).zip(&mut found));
         let next_chunk = || chunks.lock().next();
+        let work = |stepper: &mut Stepper<'_>| {
+            while let Some((chunk, found)) = next_chunk() {
+                *found = new_successors(stepper, visited, chunk, faults);
+            }
+        };
+        let (own, others) = self.steppers.split_first_mut().expect("there is a job");
         std::thread::scope(|scope| {
-            for stepper in self.steppers.iter_mut().take(threads) {
+            for stepper in others.iter_mut().take(threads - 1) {
                 scope.spawn(|| {
                     let _bugs = enable_bugs(stepper.model);
-                    while let Some((chunk, found)) = next_chunk() {
-                        *found = new_successors(stepper, visited, chunk, faults);
-                    }
+                    work(stepper);
                 });
             }
+            work(own);
         });
-        found.into_iter().flatten()
+        found
     }
 
     fn path_to(&self, mut number: u32) -> Vec<Choice> {
@@ -253,11 +291,18 @@ impl Search<'_> {
         if self.limits.time.is_some_and(|limit| now - self.started >= limit) {
             return Err(Limit::Time);
         }
+        if self.limits.is_interrupted.load(Ordering::Relaxed) {
+            return Err(Limit::Interrupt);
+        }
+        if self.counts.states > self.max_states {
+            return Err(Limit::Memory);
+        }
         if now < self.next_progress {
             return Ok(());
         }
         self.next_progress = now + PROGRESS_INTERVAL;
-        (self.on_progress)(&self.counts);
+        let counts = self.largest_counts();
+        (self.on_progress)(&counts);
         if resident_bytes() > self.limits.memory_bytes { Err(Limit::Memory) } else { Ok(()) }
     }
 }
@@ -268,16 +313,27 @@ fn new_successors(
     chunk: &[Numbered],
     faults: bool,
 ) -> Vec<Successor> {
-    let (mut found, settings) = (Vec::new(), &stepper.model.settings);
-    let mut parts = Fingerprint::default();
+    let (mut found, settings) = (Vec::with_capacity(2 * chunk.len()), &stepper.model.settings);
+    // Neighbouring states have many successors in common, and checking one is expensive.
+    let (mut parts, mut budgets) = (Fingerprint::default(), HashMap::default());
     for (before, number) in chunk {
         stepper.successors(before, faults, |choice, state| {
             let fingerprint = state.fingerprint(settings, &mut parts);
-            if visited.vacancy(fingerprint, state.left).is_some() {
-                let violation = violation(settings, &state);
-                found.push(Successor { state, fingerprint, origin: (*number, choice), violation });
+            if budgets.insert(fingerprint, state.left) != Some(state.left) {
+                found.push(Successor {
+                    state,
+                    fingerprint,
+                    origin: (*number, choice),
+                    violation: None,
+                });
             }
         });
+    }
+    // In a loop of their own, the cache misses of these lookups overlap.
+    found
+        .retain(|successor| visited.vacancy(successor.fingerprint, successor.state.left).is_some());
+    for successor in &mut found {
+        successor.violation = violation(stepper, &successor.state);
     }
     found
 }

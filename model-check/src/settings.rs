@@ -11,13 +11,16 @@ use crate::records::{MAX_EPOCH, MAX_RECORDS};
 
 pub(crate) const MAX_REPLICAS: usize = 4;
 pub(crate) const MAX_FAULTS: u8 = 8;
+pub(crate) const MIN_ISR: &str = "min.insync.replicas";
 pub(crate) const TOPIC: &str = "orders";
 
 /// What to search.
 #[derive(Clone, Debug, Serialize)]
 pub struct Settings {
-    /// The replication factor, which is also the number of brokers.
+    /// The replication factor at the start.
     pub replicas: u8,
+    /// The number of brokers, of which the first have the replicas.
+    pub brokers: u8,
     /// `min.insync.replicas`.
     pub min_isr: u8,
     /// The producer's `acks`.
@@ -32,6 +35,8 @@ pub struct Settings {
     pub power_losses: u8,
     /// The bound on further crashes, which may lose the whole volume.
     pub wipes: u8,
+    /// The bound on administrative requests and controller failovers.
+    pub operations: u8,
     /// The bound on the records that are written.
     pub records: u8,
     /// The highest leader epoch.
@@ -55,6 +60,7 @@ impl Default for Settings {
     fn default() -> Self {
         Self {
             replicas: 3,
+            brokers: 3,
             min_isr: 2,
             acks: Acks::All,
             unclean: false,
@@ -62,6 +68,7 @@ impl Default for Settings {
             faults: 2,
             power_losses: 1,
             wipes: 0,
+            operations: 0,
             records: 2,
             epochs: 10,
             deletions: 0,
@@ -73,9 +80,40 @@ impl Default for Settings {
 }
 
 impl Settings {
+    /// Small bounds that reach these bugs, if one of them needs an operation.
+    pub fn reaching(bugs: &[HistoricalBug]) -> Option<Self> {
+        let small = Self {
+            replicas: 2,
+            brokers: 2,
+            min_isr: 1,
+            power_losses: 0,
+            operations: 1,
+            ..Self::default()
+        };
+        bugs.iter().find_map(|bug| match bug {
+            HistoricalBug::ReassignmentDropsEligible => {
+                Some(Self { replicas: 1, brokers: 3, operations: 2, ..small.clone() })
+            }
+            HistoricalBug::FollowerIgnoresEpochBump => {
+                Some(Self { replicas: 3, brokers: 3, ..small.clone() })
+            }
+            HistoricalBug::StaleMinIsrShrink | HistoricalBug::MinIsrChangeStrandsPartition => {
+                Some(small.clone())
+            }
+            _ => None,
+        })
+    }
+
     pub(crate) fn validate(&self) -> Result<()> {
+        ensure!(
+            self.brokers >= self.replicas,
+            "--brokers must be at least --replicas, which is {}",
+            self.replicas
+        );
         let ranges = [
             ("replicas", self.replicas, 1, MAX_REPLICAS as u8),
+            ("brokers", self.brokers, self.replicas, MAX_REPLICAS as u8),
+            ("operations", self.operations, 0, MAX_FAULTS),
             ("min-isr", self.min_isr, 1, self.replicas),
             ("faults", self.faults, 0, MAX_FAULTS),
             ("power-losses", self.power_losses, 0, MAX_FAULTS),
@@ -96,6 +134,10 @@ impl Settings {
             all <= MAX_FAULTS,
             "--faults, --power-losses and --wipes add up to {all}; the limit is {MAX_FAULTS}"
         );
+        ensure!(
+            self.brokers == self.replicas || self.operations > 0,
+            "only a reassignment can use the spare brokers of --brokers; add --operations"
+        );
         ensure!(self.acks != Acks::None, "--acks must be 1 or all; acks=0 acknowledges nothing");
         Ok(())
     }
@@ -105,15 +147,59 @@ impl Settings {
         self.faults + self.power_losses + self.wipes
     }
 
+    /// The bound on faults, delays, operations and deletions together.
+    pub(crate) fn all_events(&self) -> u8 {
+        self.all_faults() + self.delays + self.operations + self.deletions
+    }
+
+    /// What can happen in a real cluster, but not in this search.
+    pub(crate) fn left_out(&self) -> Vec<&'static str> {
+        let (has_operations, loses_data) =
+            (self.operations > 0, self.power_losses + self.wipes > 0);
+        let all = [
+            (
+                !self.recovery_timeouts,
+                "recovery timeouts, which real clusters have, and which can lose records (--recovery-timeouts)",
+            ),
+            (self.power_losses == 0, "power losses (--power-losses)"),
+            (self.wipes == 0, "wiped volumes (--wipes)"),
+            (self.deletions == 0, "DeleteRecords and retention (--deletions)"),
+            (
+                !has_operations,
+                "reassignments, min ISR changes, unregistration and controller failovers (--operations)",
+            ),
+            (
+                has_operations,
+                "reassignments in descending or mixed order, and unregistering a running or spare broker",
+            ),
+            (
+                has_operations && loses_data && self.min_isr > 1,
+                "runs that lower the min ISR or the replication factor, and lose data on that many replicas",
+            ),
+            (
+                true,
+                "other operations, controlled shutdown, restored backups and clusters without the ELR",
+            ),
+            (true, "brokers that never return"),
+            (true, "fetch sessions, transactions, compaction and tiered storage"),
+        ];
+        all.into_iter().filter_map(|(is_left_out, what)| is_left_out.then_some(what)).collect()
+    }
+
+    /// The first replicas.
+    pub(crate) fn assignment(&self) -> Vec<i32> {
+        (1..=self.replicas.into()).collect()
+    }
+
     /// The brokers, in the order of the assignment. Any other order gives the same states under
     /// other names.
     pub(crate) fn brokers(&self) -> impl Iterator<Item = NodeId> + Clone + use<> {
-        (1..=i32::from(self.replicas)).map(NodeId)
+        (1..=i32::from(self.brokers)).map(NodeId)
     }
 
     pub(crate) fn topic_config(&self) -> [(&'static str, String); 3] {
         [
-            ("min.insync.replicas", self.min_isr.to_string()),
+            (MIN_ISR, self.min_isr.to_string()),
             ("unclean.leader.election.enable", self.unclean.to_string()),
             // Retention runs only as a step, and then deletes all that it may.
             ("retention.bytes", 0.to_string()),

@@ -3,8 +3,11 @@
 //! The rules only compare leader epochs, partition epochs and broker epochs, and draw new ones above
 //! all others. Two states thus behave alike if they differ only in these numbers, and not in their
 //! order. A shape keeps them apart from the other values, as *names*.
+//!
+//! One rule needs more than the order: a leader checks whether it has skipped an epoch (T07). A leader
+//! applies every batch here, so the description of each batch says whether it skips one.
 
-use std::hash::{Hash, Hasher};
+use std::hash::{BuildHasher, Hash, Hasher};
 
 use protocol::{BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch};
 use siphasher::sip128::{Hasher128, SipHasher13};
@@ -107,6 +110,7 @@ pub(crate) struct Fingerprint {
 }
 
 impl Fingerprint {
+    #[inline]
     pub(crate) fn add(&mut self, shape: Option<&Shape>) {
         let Some(shape) = shape else { return self.values.push(0) };
         self.values.extend((shape.values as u64 | 1).to_le_bytes());
@@ -131,7 +135,7 @@ impl Fingerprint {
             (self.used, rank) = (self.used & (self.used - 1), rank + 1);
         }
         self.values.extend(self.names.drain(..).map(|name| ranks[usize::from(name)]));
-        let hash = siphasher::sip::SipHasher13::new().hash(&self.values);
+        let hash = foldhash::quality::FixedState::default().hash_one(&self.values);
         self.values.clear();
         hash
     }

@@ -65,11 +65,11 @@ impl<T: Describe> Pool<T> {
 
     /// Also keeps values apart that differ in `more`, which does not become part of their shape.
     pub(crate) fn share_apart(&self, value: T, more: impl FnOnce(&mut ShapeBuilder)) -> Shared<T> {
-        let key = Shape::of(|shape| {
-            value.describe(shape);
-            more(shape);
+        let shape = Shape::of(|shape| value.describe(shape));
+        let key = Shape::of(|key| {
+            key.value(&shape);
+            more(key);
         });
-        let add = || Shared(Box::leak(Box::new((Shape::of(|shape| value.describe(shape)), value))));
-        *self.0.lock().entry(key).or_insert_with(add)
+        *self.0.lock().entry(key).or_insert_with(|| Shared(Box::leak(Box::new((shape, value)))))
     }
 }

@@ -7,4 +7,6 @@ pub use crate::log_copy::{
     requires_new_copies, unseen_replica,
 };
 pub use crate::partition::follower::follows;
-pub use crate::partition::stepping::{expire_follower, forget_partition_epoch};
+pub use crate::partition::stepping::{
+    LeaderParts, StateParts, expire_follower, forget_partition_epoch, state_parts,
+};

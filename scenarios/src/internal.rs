@@ -26,3 +26,18 @@ pub fn awaited_output(run: &crate::file::ProgramRun) -> &[(std::time::Duration, 
 pub fn journal_origin(run: &crate::file::ProgramRun) -> Option<std::time::SystemTime> {
     run.journal_origin
 }
+
+/// The context of an error that a step of a file has caused.
+#[derive(Debug)]
+pub struct FailedStep {
+    /// The file's name.
+    pub origin: String,
+    /// The step's line.
+    pub line: usize,
+}
+
+impl std::fmt::Display for FailedStep {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}:{}", self.origin, self.line)
+    }
+}

@@ -56,6 +56,10 @@ pub struct PlanArguments {
     /// seed in four, and the option alone means `always`.
     #[arg(long, value_name = "WHEN", default_value = "sometimes", num_args = 0..=1, default_missing_value = "always", value_parser = share_groups_parser())]
     share_groups: ShareGroups,
+    /// Which runs have an operator who changes settings, assignments and topics during the faults.
+    /// `sometimes` is one seed in four, and the option alone means `always`.
+    #[arg(long, value_name = "WHEN", default_value = "sometimes", num_args = 0..=1, default_missing_value = "always", value_parser = ["sometimes", "always", "never"])]
+    operations: String,
     /// Use compacted topics with aggressive log cleaning.
     #[arg(long, alias = "cleaning")]
     compaction: bool,
@@ -119,6 +123,7 @@ impl PlanArguments {
         plan.transactions = self.transactions.into();
         plan.late_ends = self.late_end_txn;
         plan.share_groups = self.share_groups;
+        plan.operations = (self.operations != "sometimes").then_some(self.operations == "always");
         plan.cleaning = self.compaction;
         plan.tiering = self.tiering;
         plan.racks = self.racks;
@@ -178,7 +183,8 @@ mod tests {
             "--duration 3 --timeout 4 --faults none --patterns isolated-leader,replica-moves --pause-ms 50 --interval-ms 6",
             "--faults power-loss,holds --patterns none --partitions 3 --min-isr 2 --classic-members 1 --unclean",
             "--consumer-members 2 --transactions 4 --late-end-txn --compaction --racks --bug no-epoch-fencing",
-            "--share-groups never --tiering",
+            "--share-groups never --operations always --tiering",
+            "--operations never",
         ] {
             let command = format!("highwater sim --seed 8 {options} --only-events 1,12");
             assert_eq!(plan_of(options).command(8, &[1, 12]), command);

@@ -75,9 +75,12 @@ impl Summary {
     ) -> Result<()> {
         let mut out = crate::output::Stdout;
         writeln!(out, "{}", self.line())?;
-        for line in
-            self.total.share_groups_summary().into_iter().chain(self.total.tiering_summary())
-        {
+        let summaries = [
+            Coverage::share_groups_summary,
+            Coverage::tiering_summary,
+            Coverage::operations_summary,
+        ];
+        for line in summaries.iter().filter_map(|summary| summary(&self.total)) {
             writeln!(out, "{line}")?;
         }
         if self.lossy_runs > 0 {

@@ -23,6 +23,11 @@ fn a_counterexample_exits_with_1_and_its_scenario_fails() {
     let shown = text(&run.stdout) + &text(&run.stderr);
     assert_eq!(run.status.code(), Some(1), "{shown}");
     assert!(shown.contains("1 acknowledged, 1 lost"), "{shown}");
+    let shown = text(&highwater(&["scenario", "run", path, "--real"]).stderr);
+    assert!(
+        shown.matches("error:").count() == 1 && shown.contains("only in the simulator"),
+        "{shown}"
+    );
 }
 
 #[test]
@@ -31,7 +36,10 @@ fn a_search_that_holds_exits_with_0_and_one_without_a_verdict_with_2() {
     let report: Value = serde_json::from_str(&shown).expect("JSON");
     assert_eq!((code, report["verdict"].as_str()), (Some(0), Some("holds")));
     assert!(report["counts"]["after_election"].as_u64() > Some(0), "{shown}");
+    assert!(report["left_out"][0].to_string().contains("recovery timeouts"), "{shown}");
     for (arguments, cause) in [
+        ("--brokers 2", "--brokers must be at least --replicas"),
+        ("--brokers 4", "add --operations"),
         ("--seconds 0", "the limit of --seconds"),
         ("--replicas 2 --min-isr 3", "--min-isr must be from 1 to 2, but is 3"),
         ("--faults 8 --wipes 1", "add up to 9"),

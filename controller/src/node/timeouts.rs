@@ -10,6 +10,6 @@ use crate::state::stepping::{Timeout, fire};
 pub fn fire_on<S: QuorumStorage>(node: &mut ControllerNode<S>, timeout: Timeout, now: Now) -> bool {
     let can_decide = node.is_active() && node.quorum.can_propose();
     let Some((state, _)) = node.active.as_mut().filter(|_| can_decide) else { return false };
-    let records = fire(state, timeout, now.monotonic);
+    let records = fire(state, timeout, now);
     node.propose(&records, now).is_ok()
 }

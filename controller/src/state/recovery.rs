@@ -78,9 +78,12 @@ impl Recoveries {
         hasher: &mut H,
         on_epoch: fn(&mut H, LeaderEpoch),
     ) {
-        for Recovery { reports, lost, .. } in self.partitions.values() {
+        let Self { partitions, non_reporting, emptied: _, next_warning: _ } = self;
+        non_reporting.hash(hasher);
+        // Each tick drops the recoveries of earlier leader epochs.
+        for Recovery { reports, lost, leader_epoch: _ } in partitions.values() {
             lost.iter().for_each(|id| id.hash(hasher));
-            for (id, Received { log, broker_epoch, .. }) in reports {
+            for (id, Received { log, broker_epoch, at: _ }) in reports {
                 let is_current = image.broker(*id).is_some_and(|it| it.epoch == *broker_epoch);
                 (id, is_current).hash(hasher);
                 log.hash(hasher, on_epoch);

@@ -1,23 +1,24 @@
-//! Finds the steps that a state allows, and takes them.
+//! Takes a step, and those that it forces.
 
 use ::controller::internal::Timeout;
 use foldhash::HashMap;
-use protocol::{BrokerEpoch, NodeId};
+use protocol::{BrokerEpoch, NodeId, Offset};
 use replication::isr::AlterPartitionErrorKind;
-use replication::{AlterPartitionResponse, PartitionError};
+use replication::{AlterPartitionResponse, IsrProposal, PartitionError};
 
 use super::{Backlog, BrokerStep, Budget, Choice, History, Id, Ids, Model, Node, State, Step};
 use crate::controller::{self, Controller};
 use crate::log::{Outage, Shutdown};
 use crate::messages::{Metadata, Query, Request, Response};
+use crate::properties::unretained;
 use crate::records::Records;
 use crate::replica::{self, Input, Replica};
 use crate::settings::MAX_REPLICAS;
 use crate::shape::MAX_PARTITION_EPOCH;
 use crate::shared::Shared;
 
-struct ControllerTransition {
-    next: Shared<Controller>,
+pub(super) struct ControllerTransition {
+    pub(super) next: Shared<Controller>,
     updates: Vec<(NodeId, Shared<Metadata>)>,
     response: Option<Shared<AlterPartitionResponse>>,
 }
@@ -31,9 +32,11 @@ pub(crate) struct Stepper<'a> {
     controllers: HashMap<(Shared<Controller>, controller::Input), ControllerTransition>,
     backlogs: Backlogs,
     joins: HashMap<(Shared<Controller>, NodeId), Shared<Metadata>>,
-    outages: HashMap<(Shared<Replica>, Shutdown), Vec<Outage>>,
+    pub(super) outages: HashMap<(Shared<Replica>, Shutdown), Vec<Outage>>,
     /// A buffer for [`Self::successors`].
-    steps: Vec<Step>,
+    pub(super) steps: Vec<Step>,
+    /// Whether [`Self::successors`] may delay messages.
+    pub(crate) has_delays: bool,
     /// Whether a step was left out because it exceeds the bound on leader epochs.
     pub(crate) has_reached_last_epoch: bool,
 }
@@ -48,19 +51,20 @@ impl<'a> Stepper<'a> {
             joins: HashMap::default(),
             outages: HashMap::default(),
             steps: Vec::new(),
+            has_delays: true,
             has_reached_last_epoch: false,
         }
     }
 
-    fn ids(&self) -> impl Iterator<Item = Id> + use<> {
-        (1..=self.model.settings.replicas).map(Id)
+    pub(super) fn ids(&self) -> impl Iterator<Item = Id> + Clone + use<> {
+        (1..=self.model.settings.brokers).map(Id)
     }
 
     /// The state in which every broker has learned of the new partition.
     pub(crate) fn created(&mut self) -> State {
         let (model, settings) = (self.model, &self.model.settings);
         let node = |id| {
-            let replica = Replica::new(model, id, BrokerEpoch(1), model.logs.empty(), None);
+            let replica = Replica::new(model, id, BrokerEpoch(1), model.logs.empty(), Offset::ZERO);
             Node { replica: model.share(replica), backlog: None, abandoned: None, response: None }
         };
         let mut state = State {
@@ -68,15 +72,9 @@ impl<'a> Stepper<'a> {
             nodes: [node(NodeId(1)); MAX_REPLICAS],
             committed: Records::default(),
             acknowledged: Records::default(),
-            left: Budget {
-                partitions: settings.faults,
-                elections: settings.epochs,
-                power_losses: settings.power_losses,
-                wipes: settings.wipes,
-                records: settings.records,
-                deletions: settings.deletions,
-                delays: settings.delays + settings.all_faults(),
-            },
+            destroyed: Records::default(),
+            repeated: None,
+            left: Budget::new(settings),
             history: History::default(),
         };
         for id in settings.brokers() {
@@ -89,73 +87,10 @@ impl<'a> Stepper<'a> {
     /// The steps from [`Self::created`] to the start of the search: each follower fetches once.
     pub(crate) fn prelude(&self) -> Vec<Choice> {
         self.ids()
+            .take(self.model.settings.replicas.into())
             .skip(1)
             .map(|id| Choice { step: Step::Broker(id, BrokerStep::Fetch), delayed: Ids::default() })
             .collect()
-    }
-
-    /// Adds the faults that `state` may allow to `steps`, or else its other steps.
-    fn candidates(&mut self, state: &State, faults: bool, steps: &mut Vec<Step>) {
-        use BrokerStep::*;
-        let settings = &self.model.settings;
-        for id in self.ids() {
-            let Node { replica, backlog, abandoned, response } = *state.node(id);
-            let mut add = |step, is_possible: bool| {
-                steps.extend(is_possible.then_some(Step::Broker(id, step)))
-            };
-            if faults {
-                add(Halt, replica.is_running);
-                if replica.is_running && state.left.partitions > 0 {
-                    add(Fence, settings.recovery_timeouts || state.controller.is_active(id.into()));
-                    replica
-                        .lagging_followers()
-                        .subsets()
-                        .for_each(|ids| add(ExpireFollowers(ids), true));
-                }
-                continue;
-            }
-            add(AbandonedFetch, abandoned.is_some());
-            if !replica.is_running {
-                self.outages(state, replica).for_each(|outage| add(Restart(outage), true));
-                continue;
-            }
-            let (is_leader, may_delete) = (replica.state.is_leader(), state.left.deletions > 0);
-            add(Produce, is_leader && state.left.records > 0);
-            add(Fetch, replica.request.is_some());
-            add(
-                FetchWithoutResponse,
-                state.left.delays > 0 && replica.request.is_some_and(|it| is_fetch(&it)),
-            );
-            add(AlterPartitionRequest, replica.proposal.is_some() && response.is_none());
-            add(AlterPartitionResponse, response.is_some());
-            add(Metadata, backlog.is_some());
-            add(Heartbeat, true);
-            add(DeleteRecords, may_delete && is_leader);
-            add(Retention, may_delete);
-        }
-        let partition = &state.controller.partition;
-        if !faults && !partition.has_preferred_leader() {
-            steps.push(Step::Rebalance);
-        }
-        if !faults && !partition.has_leader() && settings.recovery_timeouts {
-            steps.extend([Step::EndRecoveryWait, Step::ExpireRecovery]);
-        }
-    }
-
-    fn outages(
-        &mut self,
-        state: &State,
-        replica: Shared<Replica>,
-    ) -> impl Iterator<Item = Outage> + use<> {
-        let mut all = Vec::new();
-        for shutdown in [Shutdown::Crash, Shutdown::Clean, Shutdown::PowerLoss, Shutdown::Wipe] {
-            if state.left.clone().of(shutdown).is_none_or(|left| *left > 0) {
-                let find =
-                    || self.model.logs.outages(replica.log, replica.high_watermark(), shutdown);
-                all.extend_from_slice(self.outages.entry((replica, shutdown)).or_insert_with(find));
-            }
-        }
-        all.into_iter()
     }
 
     /// Takes a step and those that it forces, and reports each to `observe`. Returns `None` if the
@@ -174,53 +109,27 @@ impl<'a> Stepper<'a> {
         let (mut state, mut next) = (*before, Some(step));
         state.left.delays = state.left.delays.checked_sub(delayed.0.count_ones() as u8)?;
         while let Some(step) = next {
-            let before = state;
-            self.take(&mut state, step)?;
             if let Step::Broker(id, BrokerStep::Halt | BrokerStep::Metadata) = step {
-                abandon(state.node_mut(id), &before.node(id).replica, delayed.contains(id));
+                let replica = state.node(id).replica;
+                self.take(&mut state, step)?;
+                abandon(state.node_mut(id), &replica, delayed.contains(id));
+            } else {
+                self.take(&mut state, step)?;
             }
             observe(step, &state);
             next = self.ids().find_map(|id| {
                 Some(Step::Broker(id, self.forced_step(&mut state, id, is_late(id))?))
             });
         }
+        if state.repeated.is_some_and(|(id, proposal)| self.is_rejected(&state, id, proposal)) {
+            state.repeated = None;
+        }
+        state.left = state.left.after_events_since(before.left)?;
         // A delay must leave a message in flight.
         let is_used = |id: NodeId| {
             state.node(id).is_waiting() || state.node(id).abandoned != before.node(id).abandoned
         };
         delayed.iter().all(is_used).then_some(state)
-    }
-
-    /// Calls `found` with each state that one fault, or else one other step, leads to.
-    pub(crate) fn successors(
-        &mut self,
-        before: &State,
-        faults: bool,
-        mut found: impl FnMut(Choice, State),
-    ) {
-        if faults && before.faults_left(&self.model.settings) == 0 {
-            return;
-        }
-        let mut steps = std::mem::take(&mut self.steps);
-        self.candidates(before, faults, &mut steps);
-        for step in steps.drain(..) {
-            use BrokerStep::{AlterPartitionRequest, Halt, Metadata};
-            let (choice, mut may_delay) =
-                (Choice { step, delayed: Ids::default() }, Ids::default());
-            let next = self.advance(before, choice, &mut |taken, _| {
-                if let Step::Broker(id, Halt | Metadata | AlterPartitionRequest) = taken {
-                    may_delay = may_delay.with(id);
-                }
-            });
-            let Some(state) = next.filter(|it| it != before) else { continue };
-            found(choice, state);
-            for choice in may_delay.subsets().map(|delayed| Choice { step, delayed }) {
-                if let Some(state) = self.advance(before, choice, &mut |_, _| ()) {
-                    found(choice, state);
-                }
-            }
-        }
-        self.steps = steps;
     }
 
     /// The next delivery of a message between this broker and the controller, unless the broker
@@ -235,29 +144,43 @@ impl<'a> Stepper<'a> {
                 if !is_late || replica.ignores_proposal() || is_outdated(&response) {
                     return Some(BrokerStep::AlterPartitionResponse);
                 }
-            } else {
-                let input = controller::Input::AlterPartition(id.into(), proposal);
-                let transition = self.controller_after(state.controller, input);
-                let is_rejected = transition.next == state.controller
-                    && transition.response.is_some_and(|it| is_outdated(&it));
-                if !is_late || is_rejected {
-                    return Some(BrokerStep::AlterPartitionRequest);
-                }
+            } else if !is_late || self.is_rejected(state, id, proposal) {
+                return Some(BrokerStep::AlterPartitionRequest);
             }
         }
+        let metadata = backlog?.first;
+        if !is_late {
+            return Some(BrokerStep::Metadata);
+        }
+        let (next, _) = self.replica_after(replica, Input::Metadata(metadata));
         // A follower that cannot fetch has no use for its old metadata.
-        let (next, _) = self.replica_after(replica, Input::Metadata(backlog?.first));
-        let is_idle = !replica.state.is_leader()
+        let is_idle = !replica.facts.is_leader
             && replica.request.is_none_or(|request| is_futile(state, &request))
             && next.high_watermark() == replica.high_watermark()
             && next.log.contents.records == replica.log.contents.records;
-        (!is_late || is_idle || next == replica).then_some(BrokerStep::Metadata)
+        (is_idle || next == replica).then_some(BrokerStep::Metadata)
+    }
+
+    /// Whether the controller rejects a proposal for good, with no other effect.
+    fn is_rejected(&mut self, state: &State, id: Id, proposal: Shared<IsrProposal>) -> bool {
+        let input = controller::Input::AlterPartition(id.into(), proposal);
+        let transition = self.controller_after(state.controller, input);
+        transition.next == state.controller
+            && transition.response.is_some_and(|response| is_outdated(&response))
     }
 
     fn take(&mut self, state: &mut State, step: Step) -> Option<()> {
         let timeout = |timeout| controller::Input::Timeout(timeout);
         match step {
             Step::Broker(id, step) => self.take_at(state, id.into(), step)?,
+            Step::Operation(operation) => {
+                let before = state.controller;
+                self.run_controller(state, controller::Input::Operation(operation))?;
+                if state.controller == before {
+                    return None;
+                }
+                state.left.operations -= 1;
+            }
             Step::Rebalance => self.run_controller(state, timeout(Timeout::Rebalance))?,
             Step::EndRecoveryWait => self.run_controller(state, timeout(Timeout::RecoveryWait))?,
             Step::ExpireRecovery => self.run_controller(state, timeout(Timeout::Recovery))?,
@@ -301,6 +224,14 @@ impl<'a> Stepper<'a> {
                 state.node_mut(id).response = None;
                 self.run_replica(state, id, Input::AlterPartition(response?));
             }
+            BrokerStep::RepeatAlterPartition => {
+                state.left.delays -= 1;
+                state.repeated = Some((Id(id.get() as u8), replica.proposal.as_ref()?.1));
+            }
+            BrokerStep::AbandonedAlterPartition => {
+                let (_, proposal) = state.repeated.take()?;
+                self.run_controller(state, controller::Input::AlterPartition(id, proposal))?;
+            }
             BrokerStep::Metadata => {
                 state.node_mut(id).backlog = backlog?.rest;
                 self.run_replica(state, id, Input::Metadata(backlog?.first));
@@ -323,6 +254,7 @@ impl<'a> Stepper<'a> {
             BrokerStep::Restart(outage) => self.restart(state, id, outage)?,
             BrokerStep::Halt => {
                 self.run_replica(state, id, Input::Halt);
+                state.repeated.take_if(|(sender, _)| id == (*sender).into());
                 let node = state.node_mut(id);
                 (node.backlog, node.response) = (None, None);
                 self.run_controller(state, expiry)?;
@@ -340,13 +272,15 @@ impl<'a> Stepper<'a> {
     }
 
     fn restart(&mut self, state: &mut State, id: NodeId, outage: Outage) -> Option<()> {
-        if let Some(left) = state.left.of(outage.shutdown) {
-            *left -= 1;
-        }
+        state.left = state.left.after_shutdown(outage.shutdown)?;
         self.run_controller(state, controller::Input::Register(id, outage.shutdown))?;
         let is_wiped = outage.shutdown == Shutdown::Wipe;
-        let is_log_missing = is_wiped && state.controller.must_report_missing(id);
+        let has_log = !is_wiped && state.node(id).replica.has_log;
+        let is_log_missing = !has_log && state.controller.must_report_missing(id);
         self.run_replica(state, id, Input::Restart(outage, is_log_missing));
+        if matches!(outage.shutdown, Shutdown::PowerLoss | Shutdown::Wipe) {
+            state.destroyed = state.destroyed | unretained(state);
+        }
         self.join(state, id);
         if is_wiped {
             self.run_controller(state, controller::Input::AssignDirectory(id))
@@ -379,10 +313,7 @@ impl<'a> Stepper<'a> {
         state.node_mut(id).replica = replica;
         state.acknowledged = state.acknowledged | output.acknowledged;
         state.history.has_truncation |= output.has_truncated;
-        if replica.state.is_leader() {
-            state.committed =
-                state.committed | replica.log.contents.records.below(replica.high_watermark());
-        }
+        state.committed = state.committed | output.committed;
         output.response
     }
 
@@ -423,7 +354,7 @@ impl<'a> Stepper<'a> {
         Some(())
     }
 
-    fn controller_after(
+    pub(super) fn controller_after(
         &mut self,
         controller: Shared<Controller>,
         input: controller::Input,
@@ -444,17 +375,6 @@ impl<'a> Stepper<'a> {
     }
 }
 
-impl Budget {
-    /// What a shutdown of this kind uses, besides the fault of going down.
-    fn of(&mut self, shutdown: Shutdown) -> Option<&mut u8> {
-        match shutdown {
-            Shutdown::Crash | Shutdown::Clean => None,
-            Shutdown::PowerLoss => Some(&mut self.power_losses),
-            Shutdown::Wipe => Some(&mut self.wipes),
-        }
-    }
-}
-
 fn push(
     model: &Model,
     known: &mut Backlogs,
@@ -470,7 +390,7 @@ fn push(
     longer
 }
 
-fn is_fetch(request: &Request) -> bool {
+pub(super) fn is_fetch(request: &Request) -> bool {
     matches!(request.query, Query::Fetch { .. })
 }
 

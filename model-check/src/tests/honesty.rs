@@ -13,7 +13,7 @@ use crate::replay::Replay;
 use crate::search::initial;
 use crate::shape::Fingerprint;
 
-const KINDS_OF_STEP: usize = 20;
+const KINDS_OF_STEP: usize = 27;
 
 fn successors(stepper: &mut Stepper<'_>, state: &State, faults: bool) -> Vec<(Choice, State)> {
     let mut found = Vec::new();
@@ -27,6 +27,7 @@ fn kind(step: Step) -> String {
             format!("{:?}", outage.shutdown)
         }
         Step::Broker(_, step) => format!("{step:?}"),
+        Step::Operation(operation) => format!("{operation:?}"),
         other => format!("{other:?}"),
     };
     text.split('(').next().unwrap().to_owned()
@@ -36,15 +37,23 @@ fn kind(step: Step) -> String {
 fn walk(stepper: &mut Stepper<'_>, rng: &mut StdRng, length: usize) -> Vec<(Choice, State)> {
     let (mut state, mut path) = (initial(stepper), Vec::new());
     while path.len() < length {
+        // Operations are slow to enumerate, and would all be used up before the first fault.
+        let withheld = if rng.random_ratio(1, 4) { 0 } else { state.left.operations };
+        state.left.operations -= withheld;
         let mut next = successors(stepper, &state, false);
         if next.is_empty() || rng.random_ratio(1, 3) {
             next.extend(successors(stepper, &state, true));
         }
+        if next.iter().any(|it| kind(it.0.step).ends_with("AlterPartition")) && rng.random() {
+            next.retain(|it| kind(it.0.step).ends_with("AlterPartition"));
+        }
         let kinds = Vec::from_iter(BTreeSet::from_iter(next.iter().map(|it| kind(it.0.step))));
         let Some(drawn) = kinds.choose(rng) else { break };
         next.retain(|it| kind(it.0.step) == *drawn);
-        path.push(*next.choose(rng).unwrap());
-        state = path[path.len() - 1].1;
+        let choice;
+        (choice, state) = *next.choose(rng).unwrap();
+        state.left.operations += withheld;
+        path.push((choice, state));
     }
     path
 }
@@ -54,6 +63,8 @@ fn wide(variant: u8) -> Settings {
         acks: if variant % 4 == 3 { Acks::Leader } else { Acks::All },
         unclean: variant % 3 == 2,
         recovery_timeouts: true,
+        brokers: 2 + variant % 2 + u8::from(variant >= 2),
+        operations: [0, 8, 8][usize::from(variant / 2)],
         power_losses: 2,
         wipes: 1,
         records: 4,
@@ -68,9 +79,9 @@ fn wide(variant: u8) -> Settings {
 /// paths are replayed if they have a kind of step that no earlier one had.
 #[test]
 fn sampled_paths_lead_to_the_same_states_in_the_whole_simulator() {
-    let paths = std::env::var("HIGHWATER_MODEL_PATHS").map_or(15, |it| it.parse().unwrap());
+    let paths = std::env::var("HIGHWATER_MODEL_PATHS").map_or(8, |it| it.parse().unwrap());
     let (mut kinds, mut has_truncation) = (BTreeSet::new(), false);
-    for variant in 0..6 {
+    for variant in [2, 3, 4, 5, 0, 1] {
         let model = Model::new(wide(variant));
         let mut stepper = Stepper::new(&model);
         for seed in 0..paths + 2000 {
@@ -108,13 +119,14 @@ fn states_with_one_fingerprint_have_the_same_successors() {
     for settings in [
         Settings { power_losses: 1, delays: 1, ..bounded(3, 2, 2) },
         Settings { power_losses: 1, deletions: 1, recovery_timeouts: true, ..bounded(2, 1, 2) },
+        Settings { operations: 3, ..bounded(2, 1, 1) },
     ] {
         let model = Model::new(settings);
         let (mut stepper, mut rng) = (Stepper::new(&model), StdRng::seed_from_u64(0));
         let fingerprint =
             |state: &State| state.fingerprint(&model.settings, &mut Fingerprint::default());
         let (mut classes, mut compared) = (HashMap::<u64, Vec<State>>::new(), 0);
-        for (_, state) in Vec::from_iter((0..1500).flat_map(|_| walk(&mut stepper, &mut rng, 25))) {
+        for (_, state) in Vec::from_iter((0..1000).flat_map(|_| walk(&mut stepper, &mut rng, 25))) {
             let class = classes.entry(fingerprint(&state)).or_default();
             let is_alike = |it: &&State| {
                 it.left.is_like(state.left) && it.history.faults == state.history.faults

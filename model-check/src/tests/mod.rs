@@ -1,8 +1,10 @@
 //! Searches with small bounds, and the checks that keep the model honest.
 
 mod honesty;
+mod operations;
 mod table;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use replication::bugs::HistoricalBug;
@@ -10,10 +12,19 @@ use testkit::model::action::Acks;
 
 use crate::internal::*;
 
-const LIMITS: Limits = Limits { time: None, memory_bytes: u64::MAX, jobs: 2 };
+static NEVER: AtomicBool = AtomicBool::new(false);
+static LIMITS: Limits =
+    Limits { time: None, memory_bytes: u64::MAX, jobs: 2, is_interrupted: &NEVER };
 
 fn bounded(replicas: u8, min_isr: u8, faults: u8) -> Settings {
-    Settings { replicas, min_isr, faults, power_losses: 0, ..Settings::default() }
+    Settings {
+        replicas,
+        brokers: replicas,
+        min_isr,
+        faults,
+        power_losses: 0,
+        ..Settings::default()
+    }
 }
 
 fn search(settings: Settings) -> Report {
@@ -22,7 +33,7 @@ fn search(settings: Settings) -> Report {
 
 fn counterexample(settings: Settings) -> Option<Counterexample> {
     match search(settings).verdict {
-        Verdict::Violated { counterexample } => Some(counterexample),
+        Verdict::Violated { counterexample, .. } => Some(counterexample),
         Verdict::Holds => None,
         Verdict::Incomplete { limit, .. } => panic!("there is no {limit:?} limit"),
     }
@@ -140,4 +151,34 @@ fn a_verdict_names_the_properties_and_elections_that_it_left_out() {
     let text = report.to_string();
     assert!(text.contains("Elections beyond leader epoch 0 were left out"), "{text}");
     assert!(text.contains("Not checked:\n  durability"), "{text}");
+    assert!(text.contains("Left out:\n  recovery timeouts, which real clusters have"), "{text}");
+}
+
+#[test]
+fn an_interrupted_search_reports_how_far_it_got() {
+    static INTERRUPTED: AtomicBool = AtomicBool::new(false);
+    let limits = Limits { is_interrupted: &INTERRUPTED, ..LIMITS };
+    let mut interrupt = |counts: &Counts| INTERRUPTED.store(counts.faults >= 2, Ordering::Relaxed);
+    let report = check(Settings::default(), limits, &mut interrupt).unwrap();
+    assert!(
+        matches!(
+            report.verdict,
+            Verdict::Incomplete { limit: Limit::Interrupt, holds_up_to_events: Some(1..), .. }
+        ),
+        "{report}"
+    );
+}
+
+/// With these bounds, the states with fewer faults than the loss are too many to visit.
+#[test]
+fn a_known_loss_is_reported_although_a_limit_ends_the_search_for_a_shorter_one() {
+    static INTERRUPTED: AtomicBool = AtomicBool::new(false);
+    let limits = Limits { is_interrupted: &INTERRUPTED, ..LIMITS };
+    let mut interrupt =
+        |counts: &Counts| INTERRUPTED.store(counts.states > 60_000, Ordering::Relaxed);
+    let properties = vec![Property::Durability];
+    let loose = Settings { unclean: true, properties, records: 4, delays: 8, ..bounded(3, 1, 8) };
+    let report = check(loose, limits, &mut interrupt).unwrap();
+    assert!(matches!(report.verdict, Verdict::Violated { is_shortest: false, .. }), "{report}");
+    assert!(report.to_string().contains("A shorter counterexample may exist"));
 }

@@ -36,7 +36,7 @@ const AcknowledgeTypeRelease AcknowledgeType = "release"
 const AcknowledgeTypeReject AcknowledgeType = "reject"
 const AcknowledgeTypeRenew AcknowledgeType = "renew"
 
-// Task: Work that a node otherwise does when a timer fires.
+// Task: Work that a node otherwise does when a timer fires or a request arrives.
 type Task string
 
 const TaskExpireSession Task = "expire-session"
@@ -51,6 +51,12 @@ const TaskCheckpointHighWatermark Task = "checkpoint-high-watermark"
 const TaskWriteBack Task = "write-back"
 const TaskDeleteRecords Task = "delete-records"
 const TaskRetention Task = "retention"
+const TaskRepeatAlterPartition Task = "repeat-alter-partition"
+const TaskFailOver Task = "fail-over"
+const TaskReassign Task = "reassign"
+const TaskCancelReassignment Task = "cancel-reassignment"
+const TaskSetMinIsr Task = "set-min-isr"
+const TaskUnregisterBroker Task = "unregister-broker"
 
 // Role: The role that a replica believes it has.
 type Role string
@@ -1348,7 +1354,7 @@ type Deliver struct {
 // ActionName implements [Action].
 func (Deliver) ActionName() string { return "deliver" }
 
-// RunTask: Makes a node do now what it otherwise does when a timer fires.
+// RunTask: Makes a node do now what it otherwise does when a timer fires or a request arrives.
 //
 // The cluster then runs for 10 ms, or for 150 ms after a task of the controller. These are the
 // controller's tasks:
@@ -1357,9 +1363,15 @@ func (Deliver) ActionName() string { return "deliver" }
 //   - `rebalance` elects the preferred replicas that are in sync.
 //   - `end-recovery-wait` and `expire-recovery` end the wait of a leaderless partition for the
 //     brokers that are down, and for any replica (C09).
+//   - `fail-over` makes it forget all that is not in the metadata log, as a new controller
+//     would.
+//   - `reassign` to `replicas`, `cancel-reassignment` and `set-min-isr` to `min_isr` alter
+//     `topic`, and `unregister-broker` removes `node`. They need no running broker, and wait
+//     for none.
 //
 // `suspend-maintenance` stops `node` from running checkpoints, flushes and retention by
-// itself, also after a restart. The other tasks need `node` and `topic`:
+// itself, also after a restart. `repeat-alter-partition` makes its held AlterPartition request
+// time out, so that it sends a copy. The other tasks need `node` and `topic`:
 //
 //   - `expire-followers` checks the leader's ISR as if `followers` had lagged for
 //     `replica.lag.time.max.ms`.
@@ -1376,7 +1388,10 @@ type RunTask struct {
 	// The lagging followers, for `expire-followers`.
 	Followers []int `json:"followers,omitzero"`
 
-	// The broker, unless the task is `rebalance`, `end-recovery-wait` or `expire-recovery`.
+	// The new minimum, for `set-min-isr`.
+	MinISR *int `json:"min_isr,omitzero"`
+
+	// The broker, for a task that concerns one.
 	Node *int `json:"node,omitzero"`
 
 	// The first offset that stays unsynced, for `write-back`.
@@ -1385,7 +1400,10 @@ type RunTask struct {
 	// Partition index. The default is 0.
 	Partition *int `json:"partition,omitzero"`
 
-	// The topic, for a task of one replica.
+	// The new replicas, for `reassign`.
+	Replicas []int `json:"replicas,omitzero"`
+
+	// The topic, for a task that concerns one.
 	Topic string `json:"topic,omitzero"`
 }
 

@@ -15,8 +15,8 @@ export type When = "before" | "after";
 /** What a member does with a record that it has acquired. */
 export type AcknowledgeType = "accept" | "release" | "reject" | "renew";
 
-/** Work that a node otherwise does when a timer fires. */
-export type Task = "expire-session" | "rebalance" | "end-recovery-wait" | "expire-recovery" | "suspend-maintenance" | "expire-followers" | "checkpoint-epochs" | "checkpoint-log-start" | "checkpoint-high-watermark" | "write-back" | "delete-records" | "retention";
+/** Work that a node otherwise does when a timer fires or a request arrives. */
+export type Task = "expire-session" | "rebalance" | "end-recovery-wait" | "expire-recovery" | "suspend-maintenance" | "expire-followers" | "checkpoint-epochs" | "checkpoint-log-start" | "checkpoint-high-watermark" | "write-back" | "delete-records" | "retention" | "repeat-alter-partition" | "fail-over" | "reassign" | "cancel-reassignment" | "set-min-isr" | "unregister-broker";
 
 /** The role that a replica believes it has. */
 export type Role = "leader" | "follower" | "offline";
@@ -1086,7 +1086,7 @@ export interface Deliver {
 }
 
 /**
- * Makes a node do now what it otherwise does when a timer fires.
+ * Makes a node do now what it otherwise does when a timer fires or a request arrives.
  *
  * The cluster then runs for 10 ms, or for 150 ms after a task of the controller. These are the
  * controller's tasks:
@@ -1095,9 +1095,14 @@ export interface Deliver {
  * - `rebalance` elects the preferred replicas that are in sync.
  * - `end-recovery-wait` and `expire-recovery` end the wait of a leaderless partition for the
  *   brokers that are down, and for any replica (C09).
+ * - `fail-over` makes it forget all that is not in the metadata log, as a new controller would.
+ * - `reassign` to `replicas`, `cancel-reassignment` and `set-min-isr` to `min_isr` alter
+ *   `topic`, and `unregister-broker` removes `node`. They need no running broker, and wait for
+ *   none.
  *
  * `suspend-maintenance` stops `node` from running checkpoints, flushes and retention by itself,
- * also after a restart. The other tasks need `node` and `topic`:
+ * also after a restart. `repeat-alter-partition` makes its held AlterPartition request time
+ * out, so that it sends a copy. The other tasks need `node` and `topic`:
  *
  * - `expire-followers` checks the leader's ISR as if `followers` had lagged for
  *   `replica.lag.time.max.ms`.
@@ -1113,13 +1118,17 @@ export interface RunTask {
   task: Task;
   /** The lagging followers, for `expire-followers`. */
   followers?: ReadonlyArray<number>;
-  /** The broker, unless the task is `rebalance`, `end-recovery-wait` or `expire-recovery`. */
+  /** The new minimum, for `set-min-isr`. */
+  min_isr?: number;
+  /** The broker, for a task that concerns one. */
   node?: number;
   /** The first offset that stays unsynced, for `write-back`. */
   offset?: number;
   /** Partition index. The default is 0. */
   partition?: number;
-  /** The topic, for a task of one replica. */
+  /** The new replicas, for `reassign`. */
+  replicas?: ReadonlyArray<number>;
+  /** The topic, for a task that concerns one. */
   topic?: string;
 }
 
@@ -1526,7 +1535,7 @@ export interface Actions {
   "read-replica": ReadReplica;
   /** Lets the newest held message of one type pass, and keeps the `hold`. */
   "deliver": Deliver;
-  /** Makes a node do now what it otherwise does when a timer fires. */
+  /** Makes a node do now what it otherwise does when a timer fires or a request arrives. */
   "run-task": RunTask;
   /** Waits until a condition holds. */
   "wait": Wait;

@@ -54,8 +54,14 @@ Task: TypeAlias = Literal[
     "write-back",
     "delete-records",
     "retention",
+    "repeat-alter-partition",
+    "fail-over",
+    "reassign",
+    "cancel-reassignment",
+    "set-min-isr",
+    "unregister-broker",
 ]
-"""Work that a node otherwise does when a timer fires."""
+"""Work that a node otherwise does when a timer fires or a request arrives."""
 
 Role: TypeAlias = Literal[
     "leader",
@@ -1286,7 +1292,7 @@ class Deliver(Action):
 
 @dataclass(frozen=True)
 class RunTask(Action):
-    """Makes a node do now what it otherwise does when a timer fires.
+    """Makes a node do now what it otherwise does when a timer fires or a request arrives.
 
     The cluster then runs for 10 ms, or for 150 ms after a task of the controller. These are
     the controller's tasks:
@@ -1295,9 +1301,15 @@ class RunTask(Action):
     - `rebalance` elects the preferred replicas that are in sync.
     - `end-recovery-wait` and `expire-recovery` end the wait of a leaderless partition for the
       brokers that are down, and for any replica (C09).
+    - `fail-over` makes it forget all that is not in the metadata log, as a new controller
+      would.
+    - `reassign` to `replicas`, `cancel-reassignment` and `set-min-isr` to `min_isr` alter
+      `topic`, and `unregister-broker` removes `node`. They need no running broker, and wait
+      for none.
 
     `suspend-maintenance` stops `node` from running checkpoints, flushes and retention by
-    itself, also after a restart. The other tasks need `node` and `topic`:
+    itself, also after a restart. `repeat-alter-partition` makes its held AlterPartition
+    request time out, so that it sends a copy. The other tasks need `node` and `topic`:
 
     - `expire-followers` checks the leader's ISR as if `followers` had lagged for
       `replica.lag.time.max.ms`.
@@ -1315,14 +1327,18 @@ class RunTask(Action):
     _: KW_ONLY
     followers: Sequence[int] | None = None
     """The lagging followers, for `expire-followers`."""
+    min_isr: int | None = None
+    """The new minimum, for `set-min-isr`."""
     node: int | None = None
-    """The broker, unless the task is `rebalance`, `end-recovery-wait` or `expire-recovery`."""
+    """The broker, for a task that concerns one."""
     offset: int | None = None
     """The first offset that stays unsynced, for `write-back`."""
     partition: int | None = None
     """Partition index. The default is 0."""
+    replicas: Sequence[int] | None = None
+    """The new replicas, for `reassign`."""
     topic: str | None = None
-    """The topic, for a task of one replica."""
+    """The topic, for a task that concerns one."""
 
 
 @dataclass(frozen=True)

@@ -26,6 +26,9 @@ impl ScenarioFile {
         } else if self.needs_simulator() && backend != BackendKind::Simulated {
             let message = "historical bugs and `expect_violation` exist only in the simulator";
             report.add(self.only_position, message, format!("omit --{backend}"));
+        } else if self.only.as_deref() == Some(&[BackendKind::Simulated]) {
+            let message = "the scenario runs only in the simulator";
+            report.add(self.only_position, message, format!("omit --{backend}"));
         } else {
             let message = format!("the scenario does not run on the {backend} backend");
             let help = "choose another backend: --real, --kafka, or neither for the simulator";

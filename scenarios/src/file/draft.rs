@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use testkit::Bug;
 use testkit::HistoricalBug;
 use testkit::model::action::CreateTopic;
-use testkit::model::{Action, ClusterSetup};
+use testkit::model::{Action, BackendKind, ClusterSetup};
 
 use super::mistake::{Report, printable};
 use super::yaml::{self, Kind, Node};
@@ -44,6 +44,8 @@ pub struct Draft {
     pub bugs: Vec<Bug>,
     /// Whether the run violates an invariant.
     pub expect_violation: bool,
+    /// The backends that can run the file, unless all can.
+    pub only: Option<Vec<BackendKind>>,
     /// The names of the services that a run needs.
     pub services: Vec<String>,
     /// The cluster.
@@ -108,6 +110,7 @@ impl Draft {
             ("version", json!(VERSION)),
             ("title", json!(self.title)),
             ("description", json!(self.description)),
+            ("only", json!(self.only)),
             ("seed", json!(self.seed)),
             ("bugs", json!((!bugs.is_empty()).then_some(bugs))),
             ("expect_violation", json!(self.expect_violation.then_some(true))),

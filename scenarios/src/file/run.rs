@@ -240,8 +240,10 @@ impl ScenarioFile {
             }
         }
         for action in self.actions() {
-            if let Action::Reassign(reassign) = action {
-                columns.extend(&reassign.replicas);
+            match action {
+                Action::Reassign(reassign) => columns.extend(&reassign.replicas),
+                Action::RunTask(task) => columns.extend(task.replicas.iter().flatten()),
+                _ => {}
             }
         }
         // A reference's placeholder is no broker.

@@ -25,6 +25,7 @@ use super::{
     Challenge, CommandStep, EventStep, ExpectEvents, LessonStep, MAX_WATCHED, RunOptions,
     ScenarioFile, Step, StepAction, Trigger, partitions_of,
 };
+use crate::internal::FailedStep;
 use crate::runner::Runner;
 
 /// The default timeout of a wait.
@@ -156,7 +157,8 @@ impl<'s, 'r> Session<'s, 'r> {
         }
         for step in steps {
             if let Err(error) = self.run_step(step) {
-                let position = format!("{}:{}", printable(self.file.origin()), step.line());
+                let position =
+                    FailedStep { origin: printable(self.file.origin()), line: step.line() };
                 let (text, _) = excerpt(&self.file.source, step.position);
                 self.runner.line(&format!("   at {position}: {}", text.trim_start()));
                 return Err(error.context(position));

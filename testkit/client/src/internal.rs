@@ -1,5 +1,22 @@
 //! Plumbing between Highwater's own crates, with no compatibility promise.
 
+use protocol::messages::{AlterPartitionReassignmentsRequest, UnregisterBrokerRequest};
+
+/// Builds the request that cancels a partition's reassignment.
+pub fn cancel_reassignment_request(
+    topic: &str,
+    partition: i32,
+) -> AlterPartitionReassignmentsRequest {
+    let mut request = crate::reassignment_request(topic, partition, &[]);
+    request.topics[0].partitions[0].replicas = None;
+    request
+}
+
+/// Builds an UnregisterBroker request.
+pub fn unregister_request(broker_id: i32) -> UnregisterBrokerRequest {
+    UnregisterBrokerRequest { broker_id, ..Default::default() }
+}
+
 /// The partition, of `count`, that the Java client chooses for a key.
 pub fn partition_of_key(key: &[u8], count: usize) -> usize {
     (murmur2(key) & 0x7fff_ffff) as usize % count

@@ -55,6 +55,8 @@ mod disk_jobs;
 mod driver;
 mod event_queue;
 mod file_loss;
+#[doc(hidden)]
+pub mod internal;
 mod journal;
 mod links;
 mod network;

@@ -5,6 +5,7 @@
 //! accessed mutably, and those whose fetcher has changed. With [`crate::SimSetup::full_check`] the
 //! others are read too, and the step fails if one of them differs.
 
+pub(crate) mod facts;
 mod metadata;
 #[cfg(test)]
 mod tests;
@@ -18,7 +19,6 @@ use broker::core::partition::{Partition, Replica};
 use bytes::Bytes;
 use protocol::records::{Batches, EndTransactionMarker, ReadBuffer};
 use protocol::{NodeId, Offset, TopicPartition, Uuid};
-use replication::partition::FetchIsolation;
 use replication::time::Instant;
 use replication::trace::Event;
 use testkit_checker::internal::{TierChecks, TierFacts, lacks_prefix};
@@ -30,6 +30,7 @@ use testkit_client::inverted_checksum::original_checksum;
 use super::links::TraceEntry;
 use super::tier::SimTier;
 use super::world::Simulation;
+pub(super) use facts::facts_of;
 
 const MAX_RECORDS_BYTES: usize = 1 << 20;
 
@@ -64,6 +65,7 @@ pub(super) struct Observer {
     pub(super) durable_writes: BTreeMap<u64, Vec<super::acknowledgements::Write>>,
     /// See [`crate::Coverage::unchecked_writes`].
     pub(super) unchecked_writes: u64,
+    pub(super) operations: super::violations::OperationCoverage,
 }
 
 impl Observer {
@@ -141,12 +143,16 @@ impl Simulation {
         for name in names {
             let online = broker.replicas.partition(&name, Uuid::ZERO).ok();
             let key = (id, name);
-            // A new topic can take the name within one step.
+            // Another log can take the name within one step.
             let is_gone = self.observer.seen.get(&key).is_some_and(|seen| {
-                online.as_ref().is_none_or(|online| online.id() != seen.partition.id())
+                online.as_ref().is_none_or(|online| !Arc::ptr_eq(online, &seen.partition))
             });
             if is_gone {
-                gone.extend(self.observer.seen.remove(&key));
+                // The checker treats another log of the same partition as reopened.
+                let is_replaced = |seen: &Seen| {
+                    online.as_ref().is_some_and(|online| online.id() == seen.partition.id())
+                };
+                gone.extend(self.observer.seen.remove(&key).filter(|seen| !is_replaced(seen)));
             }
             let mut is_changed = is_gone;
             if let Some(partition) = online {
@@ -422,39 +428,6 @@ fn with_last_watermark<'a>(
         }
     }
     last.filter(|last| last.is_leader)
-}
-
-pub(super) fn facts_of(replica: &Replica) -> ReplicaFacts {
-    let state = &replica.state;
-    let facts = replica.facts();
-    let isr = state.isr();
-    ReplicaFacts {
-        is_leader: state.is_leader(),
-        leader: state.leader(),
-        leader_epoch: state.leader_epoch(),
-        partition_epoch: state.partition_epoch(),
-        high_watermark: state.high_watermark().offset,
-        last_stable: state
-            .last_fetchable_offset(FetchIsolation::TransactionCommitted, &facts)
-            .offset,
-        log_start: facts.log_start,
-        log_end: facts.log_end.offset,
-        epoch_start: state.leader_epoch_start(),
-        effective_isr: isr.map(|isr| isr.effective().clone()).unwrap_or_default(),
-        maximal_isr: isr.map(|isr| isr.maximal()).unwrap_or_default(),
-        alter_in_flight: isr.is_some_and(|isr| isr.in_flight().is_some()),
-        min_isr: state.effective_min_isr(),
-        epochs: replica
-            .log
-            .epochs()
-            .entries()
-            .iter()
-            .map(|entry| (entry.epoch, entry.start_offset))
-            .collect(),
-        sources: Vec::new(),
-        compacts: replica.log.config().compact,
-        broker_epoch: protocol::BrokerEpoch::NONE,
-    }
 }
 
 /// Clones `facts`, but takes the collections that have not changed out of `old`.

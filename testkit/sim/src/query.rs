@@ -10,10 +10,12 @@ use broker::core::lifecycle::LifecycleState;
 use bytes::Bytes;
 use controller::PartitionImage;
 use protocol::{LeaderEpoch, NodeId, Offset, ResponseBody, TopicIdPartition, TopicPartition};
+use testkit_checker::internal::definitions::is_recovered;
 use testkit_checker::invariants::{BatchEntry, RecordEntry, ReplicaFacts, TxnPart};
 use testkit_client::create_topic_request;
 
 use super::clients::Client;
+use super::observe::facts::partition_facts;
 use super::world::Simulation;
 
 /// Timeout of the `wait_*` methods, in virtual time.
@@ -274,22 +276,9 @@ impl Simulation {
 
     /// Whether a partition has its leader, a full and settled ISR, and only committed records.
     fn is_in_sync(&self, topic: &str, index: i32, image: &PartitionImage) -> bool {
-        if image.isr.len() != image.replicas.len() || image.is_reassigning() {
-            return false;
-        }
-        let Some(led) = self.replica(image.leader, topic, index) else {
-            return false;
-        };
-        led.is_leader
-            && led.leader_epoch == image.leader_epoch
-            && !led.alter_in_flight
-            && image.replicas.iter().all(|node| {
-                self.replica(*node, topic, index).is_some_and(|facts| {
-                    facts.log_end == led.log_end
-                        && facts.high_watermark == led.log_end
-                        && facts.leader_epoch == led.leader_epoch
-                })
-            })
+        // The minimum makes no difference to a full ISR.
+        let running = |node| self.replica(node, topic, index);
+        is_recovered(&partition_facts(image, 0), image.is_reassigning(), running)
     }
 
     /// A one-line summary of the cluster for failure messages.

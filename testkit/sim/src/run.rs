@@ -11,6 +11,7 @@ mod event;
 mod generate;
 mod idle_partitions;
 mod io_faults;
+mod operations;
 mod options;
 mod perform;
 mod plan;
@@ -99,7 +100,10 @@ struct Run<'a> {
     /// A node that lost data and may still be in an ISR. Until it recovers, no other process may
     /// exit uncleanly, and with `min.insync.replicas=1` no other fault is injected.
     recovering: Option<NodeId>,
+    /// `min.insync.replicas`, or 1 once an operation has had that effect.
     min_isr: u64,
+    /// How far the operations have given up durability.
+    risk: operations::Risk,
     /// No process has exited uncleanly since the cluster was last fully replicated.
     is_crash_free: bool,
     /// The node whose disk has a flipped bit.
@@ -190,6 +194,9 @@ impl<'a> Run<'a> {
         setup.network.latency_max = script.latency_max;
         setup.snapshots = script.snapshots;
         setup.cluster.racks = plan.racks;
+        if operations::moves_replicas(&script.events) {
+            setup.cluster.log_dirs = 2;
+        }
         setup.model.lossy_crashes = plan.faults.lossy_crashes;
         let trace = recording.map_or_else(SimTrace::without_requests, |it| it.trace.clone());
         let mut run = Run {
@@ -209,6 +216,7 @@ impl<'a> Run<'a> {
             rebalancing: None,
             recovering: None,
             min_isr: script.min_isr,
+            risk: operations::Risk::None,
             is_crash_free: true,
             corrupted: None,
             backups: BTreeMap::new(),
@@ -282,6 +290,7 @@ impl<'a> Run<'a> {
                 self.replace_disk(*node)?;
             }
             self.simulation.thaw(*node)?;
+            self.kill_if_dir_is_offline(*node)?;
             if self.simulation.node(*node).running().is_none() {
                 self.simulation.start(*node)?;
             }

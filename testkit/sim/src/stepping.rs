@@ -4,9 +4,14 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use broker::internal::{ReplicaTask, run_task};
+use controller::ConfigResourceType;
 use controller::internal::{Timeout, fire_on};
 use controller::node::MetadataRead;
-use protocol::{NodeId, Offset, TopicPartition, Uuid};
+use protocol::{
+    ApiKey, ErrorCode, NodeId, Offset, RequestBody, ResponseBody, TopicPartition, Uuid,
+};
+use testkit_client::internal::{cancel_reassignment_request, unregister_request};
+use testkit_client::{reassignment_request, set_config_request};
 use testkit_model::action::{Deliver, RunTask, Task};
 use testkit_model::{Error, ErrorKind};
 
@@ -102,7 +107,26 @@ impl Simulation {
     pub(super) fn run_task(&mut self, task: &RunTask) -> Result<()> {
         let _bugs = replication::bugs::SimulationScope::enter();
         let id = task.node.map_or(NodeId::NONE, NodeId);
+        let (topic, index) = (task.topic.as_deref().unwrap_or_default(), task.partition);
         let replica_task = match task.task {
+            Task::FailOver => return self.fire(Timeout::Failover),
+            Task::RepeatAlterPartition => return self.repeat_alter_partition(id),
+            Task::Reassign => {
+                let replicas = task.replicas.as_deref().unwrap_or_default();
+                return self.operate(reassignment_request(topic, index, replicas).into());
+            }
+            Task::CancelReassignment => {
+                return self.operate(cancel_reassignment_request(topic, index).into());
+            }
+            Task::SetMinIsr => {
+                let (kind, value) =
+                    (ConfigResourceType::Topic.code(), task.min_isr.unwrap_or_default());
+                return self.operate(
+                    set_config_request(kind, topic, "min.insync.replicas", &value.to_string())
+                        .into(),
+                );
+            }
+            Task::UnregisterBroker => return self.operate(unregister_request(id.get()).into()),
             Task::ExpireSession => return self.fire(Timeout::Session(id)),
             Task::Rebalance => return self.fire(Timeout::Rebalance),
             Task::EndRecoveryWait => return self.fire(Timeout::RecoveryWait),
@@ -122,7 +146,7 @@ impl Simulation {
             Task::Retention => Some(ReplicaTask::Retention),
             _ => None,
         };
-        let name = TopicPartition::new(task.topic.as_deref().unwrap_or_default(), task.partition);
+        let name = TopicPartition::new(topic, index);
         let replicas = self.process(id).context("the node is not running")?.broker.replicas.clone();
         let partition = replicas.partition(&name, Uuid::ZERO);
         let partition =
@@ -139,6 +163,40 @@ impl Simulation {
         }
         self.settle(id, Woken { controller: false, broker: true })?;
         self.run_for(SETTLE)
+    }
+
+    /// Sends an operator's request to the controller, and fails if it is rejected.
+    fn operate(&mut self, request: RequestBody) -> Result<()> {
+        let (code, message) = match self.call_controller(0, request)? {
+            ResponseBody::AlterPartitionReassignments(mut response) => {
+                let result = response.responses.pop().and_then(|mut topic| topic.partitions.pop());
+                result.map(|result| (result.error_code, result.error_message))
+            }
+            ResponseBody::IncrementalAlterConfigs(mut response) => {
+                response.responses.pop().map(|result| (result.error_code, result.error_message))
+            }
+            ResponseBody::UnregisterBroker(result) => {
+                Some((result.error_code, result.error_message))
+            }
+            _ => None,
+        }
+        .context("the controller's response is empty")?;
+        let error = ErrorCode::from_code(code);
+        let cause = message.map(|message| format!(": {message}")).unwrap_or_default();
+        ensure!(error.is_none(), wrong_state(format!("the controller returned {error}{cause}")));
+        self.run_for(CONTROLLER_SETTLE)
+    }
+
+    fn repeat_alter_partition(&mut self, id: NodeId) -> Result<()> {
+        let calls = self.node(id).running().into_iter().flat_map(|process| &process.calls);
+        let mut calls = calls.filter(|(_, call)| call.request.api_key() == ApiKey::AlterPartition);
+        let wanted = calls.next().map(|(number, _)| *number);
+        let found = self.rpcs.iter().find_map(|(number, rpc)| {
+            matches!(rpc.purpose, Purpose::Call(call) if Some(call) == wanted).then_some(*number)
+        });
+        let missing = || wrong_state(format!("node {id} has no AlterPartition request in flight"));
+        self.on_rpc_timeout(found.ok_or_else(missing)?)?;
+        self.run_for(self.config().quorum.retry_backoff + SETTLE)
     }
 
     fn fire(&mut self, timeout: Timeout) -> Result<()> {

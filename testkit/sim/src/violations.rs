@@ -25,6 +25,15 @@ pub struct Coverage {
     pub share: ShareCoverage,
     /// What has happened in the remote tier.
     pub(crate) tier: TierCoverage,
+    pub(crate) operations: OperationCoverage,
+}
+
+/// The administrative requests of random runs, and the states of partitions when they were sent.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct OperationCoverage {
+    pub(crate) sent: u64,
+    pub(crate) while_leaderless: u64,
+    pub(crate) while_moving: u64,
 }
 
 /// The use that runs have made of tiered storage.
@@ -71,6 +80,20 @@ impl Coverage {
         self.tier.damaged_local_files += other.tier.damaged_local_files;
         self.tier.restores += other.tier.restores;
         self.tier.untimed_batches += other.tier.untimed_batches;
+        self.operations.sent += other.operations.sent;
+        self.operations.while_leaderless += other.operations.while_leaderless;
+        self.operations.while_moving += other.operations.while_moving;
+    }
+
+    /// What a verdict covers of an operator's requests, if there were any.
+    pub fn operations_summary(&self) -> Option<String> {
+        let OperationCoverage { sent, while_leaderless, while_moving } = self.operations;
+        (sent > 0).then(|| {
+            format!(
+                "operations: {sent} requests sent, {while_leaderless} while a partition had no leader, \
+                 {while_moving} during a reassignment"
+            )
+        })
     }
 
     /// What a verdict covers of tiered storage, if a cluster had it.
@@ -128,6 +151,7 @@ impl Simulation {
             records: ids.map(|id| self.checker.true_high_watermark(&id).get().unsigned_abs()).sum(),
             allows_data_loss: self.checker.model().unclean_elections,
             unchecked_writes: self.observer.unchecked_writes,
+            operations: self.observer.operations,
             share: self.checker.share_coverage(),
             tier: self
                 .tier

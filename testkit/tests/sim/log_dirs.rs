@@ -5,13 +5,14 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use controller::image::directory_id;
 use protocol::records::BatchBuilder;
-use protocol::{NodeId, Offset, ResponseBody};
+use protocol::{ApiKey, NodeId, Offset, ResponseBody};
 use storage::{Disk, DiskFile, OpenMode};
 use testkit::client::{
-    delete_topics_request, fetch_request, metadata_request, produce_request, responses,
+    delete_topics_request, fetch_request, metadata_request, produce_request, reassignment_request,
+    responses,
 };
 use testkit::sim::disk::CrashKind;
-use testkit::sim::{SimSetup, Simulation, log_dir};
+use testkit::sim::{MessageKind, SimSetup, Simulation, log_dir};
 
 use crate::support::TOPIC;
 
@@ -270,4 +271,44 @@ fn topic_recreated_while_its_directory_was_offline_keeps_the_new_log_i01() -> Re
     let values = simulation.values(ONE, TOPIC, 0);
     assert_eq!(values.iter().map(|(_, value)| value.as_ref()).collect::<Vec<_>>(), [b"new"]);
     simulation.check_everything()
+}
+
+#[test]
+fn replica_assigned_again_while_its_directory_was_offline_keeps_the_new_log_c08() -> Result<()> {
+    for index in 0..2 {
+        let mut simulation = cluster(&[&[1, 2], &[1, 2]])?;
+        let first = dir_index(&simulation, ONE, index)?;
+        ensure!(produce(&mut simulation, ONE, index, "old")? == 0);
+        simulation.node(ONE).disk.fail_dir(&log_dir(first));
+        assert_eq!(produce(&mut simulation, ONE, index, "lost")?, STORAGE_ERROR);
+        for target in [2, 1] {
+            simulation.call_controller(0, reassignment_request(TOPIC, index, &[target]))?;
+            simulation.run_for(Duration::from_secs(2))?;
+        }
+        ensure!(produce(&mut simulation, ONE, index, "new")? == 0);
+        simulation.crash(ONE, CrashKind::KeepPageCache)?;
+        simulation.node(ONE).disk.heal();
+        simulation.start(ONE)?;
+        simulation.wait_for_leader(TOPIC, index, None)?;
+        assert_eq!(log_dirs_of(&simulation, ONE, index), [1 - first]);
+        assert_eq!(simulation.values(ONE, TOPIC, index).len(), 2);
+        simulation.check_everything()?;
+    }
+    Ok(())
+}
+
+#[test]
+fn eligible_replica_in_an_unreported_offline_directory_is_not_recreated_c08() -> Result<()> {
+    let mut simulation = cluster(&[&[2]])?;
+    ensure!(produce(&mut simulation, NodeId(2), 0, "a")? == 0);
+    simulation.hold(MessageKind::Call(ApiKey::AssignReplicasToDirs), None, None);
+    simulation.call_controller(0, reassignment_request(TOPIC, 0, &[1]))?;
+    simulation.wait_for_isr(TOPIC, 0, &[1])?;
+    let first = dir_index(&simulation, ONE, 0)?;
+    simulation.stop_and_wait(ONE)?;
+    simulation.node(ONE).disk.fail_dir(&log_dir(first));
+    simulation.start(ONE)?;
+    simulation.run_for(Duration::from_secs(3))?;
+    assert!(!log_dirs_of(&simulation, ONE, 0).contains(&(1 - first)));
+    Ok(())
 }

@@ -62,10 +62,23 @@ sweeps! {
     transactions_on_three_partitions(5, 50) { transactions: 3, partitions: 3 }
     share_groups(8, 300) { share_groups: ShareGroups::Always }
     share_groups_with_unclean_elections(3, 100) { share_groups: ShareGroups::Always, unclean: true }
+    operations(6, 300) { operations: Some(true) }
     tiering(6, 500) { tiering: true }
     tiering_with_unclean_elections(4, 150) { tiering: true, unclean: true }
     tiering_with_transactions(2, 100) { tiering: true, transactions: 2, racks: true }
     tiering_on_three_partitions(1, 30) { tiering: true, partitions: 3 }
+}
+
+/// Each of these seeds has found a defect.
+#[test]
+fn seeds_with_lost_producer_state_or_a_failed_directory_pass() {
+    let tiered = with!(SimPlan::default(), tiering = true);
+    let operated = with!(SimPlan::default(), operations = Some(true));
+    for (plan, seed) in
+        [(&tiered, 169_404_774), (&tiered, 169_603_893), (&tiered, 169_702_055), (&operated, 503)]
+    {
+        plan.run(seed).unwrap_or_else(|error| panic!("{error:?}"));
+    }
 }
 
 /// A run that never leaves the local logs would pass every invariant of the tier.

@@ -47,6 +47,17 @@ fn a_step_that_cannot_be_taken_names_the_cause() {
             WrongState,
             "does not lead",
         ),
+        (json!({ "run-task": { "task": "reassign", "topic": "t" } }), Invalid, "needs `replicas`"),
+        (
+            json!({ "run-task": { "task": "cancel-reassignment", "topic": "t" } }),
+            WrongState,
+            "NO_REASSIGNMENT_IN_PROGRESS",
+        ),
+        (
+            json!({ "run-task": { "task": "repeat-alter-partition", "node": 2 } }),
+            WrongState,
+            "no AlterPartition request",
+        ),
     ] {
         sim.fails(action, kind, cause);
     }

@@ -107,7 +107,7 @@ impl ClientTracker {
             if epoch < known_epoch {
                 return;
             }
-            if offset < known {
+            if !super::definitions::monotonic_offsets(offset, known) {
                 found.push(violation(
                     "I8",
                     format!(

@@ -32,6 +32,8 @@ pub(super) struct Compaction {
     offsets: BTreeMap<Bytes, Vec<Offset>>,
     /// The records of each producer's open transaction.
     open: BTreeMap<ProducerId, Vec<RecordEntry>>,
+    /// Before the current step, retention or DeleteRecords had removed the records below this offset.
+    pub(super) log_start: Offset,
     /// The records of aborted transactions.
     aborted: BTreeSet<Offset>,
     /// Tombstones that some replica has validly removed.
@@ -158,7 +160,8 @@ impl Compaction {
             after.iter().flat_map(|batch| &batch.records).map(|record| record.offset).collect();
         for batch in before {
             for record in &batch.records {
-                if kept.contains(&record.offset) || record.offset >= end {
+                if kept.contains(&record.offset) || !(self.log_start..end).contains(&record.offset)
+                {
                     continue;
                 }
                 let is_expired = record.value.is_none()
@@ -281,7 +284,7 @@ impl PartitionTracker {
             return;
         }
         for (member, replica) in
-            self.registered(controller.isr.union(&controller.eligible), brokers)
+            self.registered(controller.isr.union(&controller.eligible), controller, brokers)
         {
             let range = (replica.facts.log_start, self.true_high_watermark());
             found.extend(table::check(member, &replica.batches, self.committed(), range));
@@ -298,7 +301,7 @@ impl PartitionTracker {
         let Some(compaction) = self.compaction() else {
             return;
         };
-        for (member, replica) in self.registered(&controller.isr, brokers) {
+        for (member, replica) in self.registered(&controller.isr, controller, brokers) {
             for (key, offsets) in &compaction.offsets {
                 let Some(last) = offsets.last().copied() else { continue };
                 let is_gone = compaction.expired.contains(&last) || last < replica.facts.log_start;

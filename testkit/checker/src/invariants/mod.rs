@@ -20,6 +20,7 @@
 //! | INV-I15 | clients observe one history | `clients` |
 //! | INV-I16 | the high watermark does not advance below `min.insync.replicas` (H06) | `partition` |
 //! | INV-I17 | a confirmed ISR immediately commits what all its members have (H04) | this module |
+//! | INV-I18 | some assigned replica has every committed record that faults have spared | `partition` |
 //! | INV-G1 | a partition has one owner per group generation | `groups` |
 //! | INV-G2 | member epochs, and generations with an assignment, are monotonic | `groups` |
 //! | INV-G3 | acknowledged offset commits are durable | `groups` |
@@ -51,12 +52,13 @@
 //! Unclean elections deliberately give up committed records. A [`FaultModel`] that allows them
 //! disables the checks that depend on those records: INV-I1 (below the high watermark), INV-I2,
 //! INV-I3, INV-I5, INV-I6, INV-I8 (latest offsets), INV-I14, INV-I15 (durability and producer
-//! offset order), INV-K1, INV-K4, INV-X1 and INV-X2. The share group invariants ignore the
+//! offset order), INV-I18, INV-K1, INV-K4, INV-X1 and INV-X2. The share group invariants ignore the
 //! model, and follow each election instead ([`ShareEvent`]).
 
 mod clients;
 mod cluster;
 mod compaction;
+pub(crate) mod definitions;
 mod groups;
 mod logs;
 mod partition;

@@ -4,15 +4,17 @@
 //! log whenever that leader's high watermark advances. A replica's `matched` is the offset up to
 //! which it agrees with that copy. Most invariants compare `matched` with a high watermark.
 
+mod candidates;
 mod replica;
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use protocol::{BrokerEpoch, LeaderEpoch, NodeId, Offset, ProducerEpoch, ProducerId};
+use protocol::{LeaderEpoch, NodeId, Offset, ProducerEpoch, ProducerId};
 
 use super::clients::ReadCheck;
 use super::compaction::Compaction;
+use super::definitions::log_matching;
 use super::tier::TierTracker;
 use super::transactions::{Decided, LogTransactions, TxnOutcomes};
 use super::{
@@ -49,6 +51,12 @@ pub(super) struct PartitionTracker {
     high_watermark: Offset,
     highest_log_start: Offset,
     replicas: BTreeMap<NodeId, ReplicaTracker>,
+    /// How far each closed log can match the committed one, and its last leader epoch.
+    closed: BTreeMap<NodeId, (Offset, LeaderEpoch)>,
+    /// Whether a log has been opened since the last check, which can reveal what a fault destroyed.
+    is_reopened: bool,
+    /// The end of the committed records that are left, once some are on no replica.
+    survived: Option<Offset>,
     /// Set once any replica reports that its log is compacted.
     compaction: Option<Compaction>,
     sequences: Sequences,
@@ -72,6 +80,12 @@ impl PartitionTracker {
 
     pub(super) fn replicas(&self) -> &BTreeMap<NodeId, ReplicaTracker> {
         &self.replicas
+    }
+
+    /// A broker keeps its epoch when its log directory fails.
+    pub(super) fn epoch_on(&self, node: NodeId) -> LeaderEpoch {
+        let last = self.closed.get(&node).map_or(LeaderEpoch::NONE, |(_, epoch)| *epoch);
+        self.replicas.get(&node).map_or(last, |replica| replica.facts.leader_epoch)
     }
 
     pub(super) fn batches(&self, node: NodeId) -> &[BatchEntry] {
@@ -108,9 +122,12 @@ impl PartitionTracker {
 
     pub(super) fn on_down(&mut self, node: NodeId) {
         self.are_logs_checked = false;
-        if let Some(gone) = self.replicas.remove(&node)
-            && let Some(compaction) = &mut self.compaction
-        {
+        let Some(gone) = self.replicas.remove(&node) else { return };
+        // The rest of a complete log may yet be committed.
+        let is_complete = gone.matched >= self.high_watermark;
+        let matched = if is_complete { gone.facts.log_end } else { gone.matched };
+        self.closed.insert(node, (matched, gone.facts.leader_epoch));
+        if let Some(compaction) = &mut self.compaction {
             compaction.on_down(node, gone.batches);
         }
     }
@@ -125,6 +142,10 @@ impl PartitionTracker {
     ) {
         if change.reopened {
             self.on_down(node);
+            self.is_reopened = true;
+        }
+        if let Some(compaction) = &mut self.compaction {
+            compaction.log_start = self.highest_log_start;
         }
         self.highest_log_start = self.highest_log_start.max(facts.log_start);
         if facts.compacts && self.compaction.is_none() {
@@ -194,16 +215,20 @@ impl PartitionTracker {
         record.is_some_and(|record| compaction.is_some_and(|known| known.may_lack(record)))
     }
 
-    /// The `members` that are running, with the broker epoch that the controller has registered.
+    /// The `members` that are running, with the broker epoch that the controller has registered. Without
+    /// the ELR, the last ISR member stays while fenced, and reports a lost log before it is unfenced (C09).
     pub(super) fn registered<'a>(
         &'a self,
         members: impl IntoIterator<Item = &'a NodeId>,
+        controller: &'a PartitionFacts,
         brokers: &'a BTreeMap<NodeId, BrokerFacts>,
     ) -> impl Iterator<Item = (NodeId, &'a ReplicaTracker)> {
         members.into_iter().filter_map(|member| {
             let replica = self.replicas.get(member)?;
-            let epoch = brokers.get(member).map_or(BrokerEpoch::NONE, |broker| broker.epoch);
-            (epoch == replica.facts.broker_epoch).then_some((*member, replica))
+            let broker = brokers.get(member)?;
+            let is_unreported = broker.fenced && controller.isr.contains(member);
+            (broker.epoch == replica.facts.broker_epoch && !is_unreported)
+                .then_some((*member, replica))
         })
     }
 
@@ -304,6 +329,7 @@ impl PartitionTracker {
         if let Some(controller) = controller {
             self.check_leader_complete(controller, found);
             self.check_members_complete(controller, brokers, found);
+            self.check_retention(controller, found);
         }
     }
 
@@ -319,7 +345,7 @@ impl PartitionTracker {
                         facts.high_watermark, self.high_watermark
                     ),
                 ));
-            } else if facts.high_watermark > replica.matched {
+            } else if !log_matching(facts, replica.matched) {
                 found.push(violation(
                     "I1",
                     format!(
@@ -329,96 +355,6 @@ impl PartitionTracker {
                     ),
                 ));
             }
-        }
-    }
-
-    /// The elected leader has every committed record once it assumes leadership (INV-I2).
-    fn check_leader_complete(&self, controller: &PartitionFacts, found: &mut Vec<Violation>) {
-        let Some(replica) = self.replicas.get(&controller.leader) else {
-            return;
-        };
-        let facts = &replica.facts;
-        if facts.is_leader
-            && facts.leader_epoch == controller.leader_epoch
-            && replica.matched < self.high_watermark
-        {
-            found.push(violation(
-                "I2",
-                format!(
-                    "leader {} in epoch {} matches the committed log only up to {} of {}",
-                    controller.leader, facts.leader_epoch, replica.matched, self.high_watermark
-                ),
-            ));
-        }
-    }
-
-    /// Every running ISR or ELR member whose broker epoch matches its registration has every
-    /// committed record (INV-I3, INV-I5).
-    fn check_members_complete(
-        &self,
-        controller: &PartitionFacts,
-        brokers: &BTreeMap<NodeId, BrokerFacts>,
-        found: &mut Vec<Violation>,
-    ) {
-        for (member, replica) in
-            self.registered(controller.isr.union(&controller.eligible), brokers)
-        {
-            let facts = &replica.facts;
-            if facts.log_end < self.high_watermark {
-                found.push(violation(
-                    "I3",
-                    format!(
-                        "ISR or ELR member {member} has log end offset {}, below committed offset {}",
-                        facts.log_end, self.high_watermark
-                    ),
-                ));
-            } else if replica.matched < self.high_watermark {
-                found.push(violation(
-                    "I5",
-                    format!(
-                        "ISR or ELR member {member} diverges at {}, below committed offset {}",
-                        replica.matched, self.high_watermark
-                    ),
-                ));
-            }
-        }
-    }
-
-    /// The maximal ISR covers every replica that the controller may elect (INV-I4).
-    fn check_maximal_isr(&self, controller: &PartitionFacts, found: &mut Vec<Violation>) {
-        let Some(replica) = self.replicas.get(&controller.leader) else {
-            return;
-        };
-        let facts = &replica.facts;
-        if !facts.is_leader || facts.leader_epoch != controller.leader_epoch {
-            return;
-        }
-        // A leader that cannot commit leaves the ELR complete without waiting for it.
-        let may_commit = facts.effective_isr.len() >= facts.min_isr;
-        if !controller.isr.is_subset(&facts.maximal_isr)
-            || (may_commit && !controller.eligible.is_subset(&facts.maximal_isr))
-        {
-            found.push(violation(
-                "I4",
-                format!(
-                    "leader {} has maximal ISR {:?}, but the controller has ISR {:?} and ELR {:?}",
-                    controller.leader,
-                    ids(facts.maximal_isr.iter()),
-                    ids(controller.isr.iter()),
-                    ids(controller.eligible.iter())
-                ),
-            ));
-        }
-        if !facts.alter_in_flight && facts.maximal_isr != facts.effective_isr {
-            found.push(violation(
-                "I4",
-                format!(
-                    "leader {} has maximal ISR {:?} and ISR {:?} with no AlterPartition in flight",
-                    controller.leader,
-                    ids(facts.maximal_isr.iter()),
-                    ids(facts.effective_isr.iter())
-                ),
-            ));
         }
     }
 

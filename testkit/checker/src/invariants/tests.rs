@@ -132,6 +132,22 @@ fn assert_violated(checker: &Checker, invariant: &str) {
 }
 
 #[test]
+fn i18_detects_a_reassignment_away_from_every_copy_but_excuses_a_fault() {
+    let mut moved = cluster(NodeId::NONE, 2, 2, &[]);
+    let mut wiped = healthy();
+    wiped.on_cluster(moved.clone());
+    for node in both() {
+        let reopened = LogChange { reopened: true, ..LogChange::default() };
+        wiped.on_replica(node, &partition(), follower(0, 0), reopened);
+    }
+    assert_eq!(wiped.violations(), []);
+    let mut checker = healthy();
+    moved.partitions.get_mut(&partition()).unwrap().replicas = [NodeId(3)].into();
+    checker.on_cluster(moved);
+    assert_violated(&checker, "I18");
+}
+
+#[test]
 fn i1_detects_divergence_below_high_watermark() {
     let mut checker = healthy();
     let truncation = LogChange {

@@ -6,7 +6,7 @@ use utoipa::ToSchema;
 use super::arguments;
 use crate::NodeId;
 
-/// Work that a node otherwise does when a timer fires.
+/// Work that a node otherwise does when a timer fires or a request arrives.
 #[derive(Clone, Copy, Eq, PartialEq, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
@@ -35,17 +35,42 @@ pub enum Task {
     DeleteRecords,
     /// The broker deletes the segments that breach retention.
     Retention,
+    /// The broker's AlterPartition request times out, and is sent again.
+    RepeatAlterPartition,
+    /// The controller forgets all that is not in the metadata log, as in a failover.
+    FailOver,
+    /// The controller starts to move the partition to `replicas`.
+    Reassign,
+    /// The controller cancels the partition's reassignment.
+    CancelReassignment,
+    /// The controller sets the topic's `min.insync.replicas` to `min_isr`.
+    SetMinIsr,
+    /// The controller unregisters `node`.
+    UnregisterBroker,
 }
 
 impl Task {
     /// Whether it concerns one broker.
     pub(crate) fn needs_node(self) -> bool {
-        !matches!(self, Self::Rebalance | Self::EndRecoveryWait | Self::ExpireRecovery)
+        let is_global = matches!(
+            self,
+            Self::Rebalance | Self::EndRecoveryWait | Self::ExpireRecovery | Self::FailOver
+        );
+        !is_global && !self.alters_topic()
     }
 
-    /// Whether it concerns one replica.
+    /// Whether it concerns one topic, partition or replica.
     pub(crate) fn needs_topic(self) -> bool {
-        self.needs_node() && !matches!(self, Self::ExpireSession | Self::SuspendMaintenance)
+        use Task::{ExpireSession, RepeatAlterPartition, SuspendMaintenance, UnregisterBroker};
+        let is_whole_broker = matches!(
+            self,
+            ExpireSession | SuspendMaintenance | RepeatAlterPartition | UnregisterBroker
+        );
+        self.alters_topic() || self.needs_node() && !is_whole_broker
+    }
+
+    fn alters_topic(self) -> bool {
+        matches!(self, Self::Reassign | Self::CancelReassignment | Self::SetMinIsr)
     }
 }
 
@@ -77,9 +102,9 @@ arguments! {
     pub struct RunTask {
         /// The work to do.
         pub task: Task,
-        /// The broker, unless the task is `rebalance`, `end-recovery-wait` or `expire-recovery`.
+        /// The broker, for a task that concerns one.
         pub node: Option<NodeId>,
-        /// The topic, for a task of one replica.
+        /// The topic, for a task that concerns one.
         pub topic: Option<String>,
         /// Partition index. The default is 0.
         #[serde(default)]
@@ -88,5 +113,9 @@ arguments! {
         pub followers: Option<Vec<NodeId>>,
         /// The first offset that stays unsynced, for `write-back`.
         pub offset: Option<i64>,
+        /// The new replicas, for `reassign`.
+        pub replicas: Option<Vec<NodeId>>,
+        /// The new minimum, for `set-min-isr`.
+        pub min_isr: Option<i32>,
     }
 }

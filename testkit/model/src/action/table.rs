@@ -379,7 +379,7 @@ actions! {
         /// `metadata-stream`, one metadata batch passes.
         Deliver(Deliver) = "deliver" where Deliver::validate,
             positional(&["message"]), not_on(Real), not_on(Kafka);
-        /// Makes a node do now what it otherwise does when a timer fires.
+        /// Makes a node do now what it otherwise does when a timer fires or a request arrives.
         ///
         /// The cluster then runs for 10 ms, or for 150 ms after a task of the controller. These are
         /// the controller's tasks:
@@ -388,9 +388,13 @@ actions! {
         /// - `rebalance` elects the preferred replicas that are in sync.
         /// - `end-recovery-wait` and `expire-recovery` end the wait of a leaderless partition for
         ///   the brokers that are down, and for any replica (C09).
+        /// - `fail-over` makes it forget all that is not in the metadata log, as a new controller would.
+        /// - `reassign` to `replicas`, `cancel-reassignment` and `set-min-isr` to `min_isr` alter `topic`,
+        ///   and `unregister-broker` removes `node`. They need no running broker, and wait for none.
         ///
         /// `suspend-maintenance` stops `node` from running checkpoints, flushes and retention by
-        /// itself, also after a restart. The other tasks need `node` and `topic`:
+        /// itself, also after a restart. `repeat-alter-partition` makes its held AlterPartition request
+        /// time out, so that it sends a copy. The other tasks need `node` and `topic`:
         ///
         /// - `expire-followers` checks the leader's ISR as if `followers` had lagged for
         ///   `replica.lag.time.max.ms`.

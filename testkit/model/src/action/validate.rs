@@ -262,6 +262,8 @@ impl RunTask {
             ("topic", self.topic.is_some(), self.task.needs_topic()),
             ("followers", self.followers.is_some(), self.task == Task::ExpireFollowers),
             ("offset", self.offset.is_some(), self.task == Task::WriteBack),
+            ("replicas", self.replicas.is_some(), self.task == Task::Reassign),
+            ("min_isr", self.min_isr.is_some(), self.task == Task::SetMinIsr),
         ];
         for (name, is_set, is_needed) in arguments {
             require!(is_set || !is_needed, name, "this task needs `{name}`");

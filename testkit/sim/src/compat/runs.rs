@@ -75,6 +75,7 @@ impl From<&RunPlan> for SimPlan {
             late_ends: plan.late_ends,
             share_groups: crate::ShareGroups::default(),
             bugs: plan.bugs.iter().map(|bug| (*bug).into()).collect(),
+            operations: None,
             tiering: false,
             full_check: false,
         }

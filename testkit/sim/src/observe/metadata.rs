@@ -52,7 +52,7 @@ impl Simulation {
         let topics = image.topics();
         let changed = topics.flat_map(|topic| {
             let own = delta.changed_partitions.range((topic.id, 0)..=(topic.id, i32::MAX));
-            partition_facts(image, topic, own.map(|(_, index)| *index))
+            topic_facts(image, topic, own.map(|(_, index)| *index))
         });
         self.checker.on_partitions(changed.collect());
         if !self.setup.full_check {
@@ -92,12 +92,12 @@ fn cluster_facts(image: &ClusterImage) -> ClusterFacts {
     });
     let partitions = image
         .topics()
-        .flat_map(|topic| partition_facts(image, topic, topic.partitions.keys().copied()));
+        .flat_map(|topic| topic_facts(image, topic, topic.partitions.keys().copied()));
     ClusterFacts { brokers: brokers.collect(), partitions: partitions.collect() }
 }
 
 /// The facts of the topic's partitions with these indexes.
-fn partition_facts(
+fn topic_facts(
     image: &ClusterImage,
     topic: &TopicImage,
     indexes: impl Iterator<Item = i32>,
@@ -110,16 +110,7 @@ fn partition_facts(
             topic_id: topic.id,
             topic_partition: TopicPartition::new(topic.name.clone(), index),
         };
-        let facts = PartitionFacts {
-            leader: partition.leader,
-            leader_epoch: partition.leader_epoch,
-            partition_epoch: partition.partition_epoch,
-            replicas: partition.replicas.iter().copied().collect(),
-            isr: partition.isr.iter().copied().collect(),
-            eligible: partition.eligible_leader_replicas.iter().copied().collect(),
-            min_isr: min_isr.min(partition.replicas.len()),
-        };
-        (id, facts)
+        (id, super::facts::partition_facts(partition, min_isr))
     })
 }
 

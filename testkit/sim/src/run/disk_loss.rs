@@ -15,6 +15,7 @@ use anyhow::Result;
 use protocol::{NodeId, Offset};
 
 use super::event::{Action, Event, Target};
+use super::operations::Risk;
 use super::perform::Undo;
 use super::{FaultPattern, Run, SimPlan, TOPIC};
 use crate::disk::CrashKind;
@@ -190,10 +191,14 @@ impl Run<'_> {
     fn may_lose_disk(&self, node: NodeId, fault: &DiskLoss) -> bool {
         let simulation = &self.simulation;
         let mut nodes = simulation.node_ids().iter().map(|id| simulation.node(*id));
-        if self.recovering.is_some() || self.has_wiped || nodes.any(|node| node.disk.is_broken()) {
+        let has_spare_copy =
+            self.recovering.is_none() && !self.has_wiped && self.risk < Risk::OneReplica;
+        if !has_spare_copy || nodes.any(|node| node.disk.is_broken()) {
             return false;
         }
-        let may_lose_undetected = self.may_lose(node) && simulation.network.is_fault_free();
+        let is_compared = self.risk < Risk::NoElr || fault.outage.is_none();
+        let may_lose_undetected =
+            is_compared && self.may_lose(node) && simulation.network.is_fault_free();
         match fault.loss {
             Loss::Restore => return self.backups.contains_key(&node) && may_lose_undetected,
             Loss::Files { with_records, .. } => {

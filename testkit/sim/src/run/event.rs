@@ -9,6 +9,7 @@ use testkit_model::action::Plane;
 
 use super::disk_loss::DiskLoss;
 use super::io_faults::describe;
+use super::operations::Operation;
 use super::rebalances::RebalanceAction;
 use super::share_groups::{ShareAction, ShareRole};
 use super::tiering::TierAction;
@@ -187,6 +188,8 @@ pub(crate) enum Action {
     Rebalance(RebalanceAction),
     /// An event of a run with tiered storage.
     Tier(TierAction),
+    /// An operator's request.
+    Operate(Box<Operation>),
 }
 
 impl Action {
@@ -201,6 +204,9 @@ impl Action {
 
     /// Whether this can cause an unclean process exit.
     pub(super) fn ends_a_process(&self) -> bool {
+        if let Action::Operate(operation) = self {
+            return operation.is_like_crash();
+        }
         if let Action::FailIo { fault, .. } = self {
             return fault.kind != IoFaultKind::FlipsABit || fault.operation != IoOperation::Read;
         }
@@ -319,6 +325,7 @@ impl fmt::Display for Action {
             Action::Share(action) => action.fmt(f),
             Action::Rebalance(action) => action.fmt(f),
             Action::Tier(action) => action.fmt(f),
+            Action::Operate(operation) => f.write_str(&operation.description),
             Action::Produce { .. }
             | Action::Consume { .. }
             | Action::JoinClassic

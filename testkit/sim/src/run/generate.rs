@@ -76,6 +76,7 @@ impl SimPlan {
         self.add_share_groups(seed, &mut events, &mut properties);
         self.add_rebalances(seed, &mut events);
         self.add_tiering(seed, &mut events, &mut properties);
+        self.add_operations(seed, &mut events, &mut properties);
         Script { seed, min_isr, latency_max, snapshots, properties, events }
     }
 
@@ -376,7 +377,7 @@ impl Generator<'_> {
 }
 
 /// A filter for one message type.
-fn of(kind: MessageKind, from: Option<Target>, to: Option<Target>) -> MessageFilter {
+pub(super) fn of(kind: MessageKind, from: Option<Target>, to: Option<Target>) -> MessageFilter {
     MessageFilter { class: MessageClass::Of(kind), from, to }
 }
 

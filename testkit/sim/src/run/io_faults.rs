@@ -21,7 +21,7 @@ use super::event::{Action, Event, Target};
 use super::perform::Undo;
 use super::plan::SimPlan;
 use super::{Run, TOPIC};
-use crate::disk::{IoFaultKind, IoOperation, OneShotFault};
+use crate::disk::{CrashKind, IoFaultKind, IoOperation, OneShotFault};
 use crate::node::log_dir;
 use crate::random::SimRandom;
 
@@ -119,7 +119,20 @@ impl Run<'_> {
         if let Some(kind) = triggered {
             self.log(format!("node {node} hit {}", describe(kind)));
         }
+        self.kill_if_dir_is_offline(node)?;
         self.undo(Undo::Start(node))
+    }
+
+    /// A broker with another log directory outlives a failed one, which only a restart brings back (C08).
+    pub(super) fn kill_if_dir_is_offline(&mut self, node: NodeId) -> Result<()> {
+        let logs =
+            self.simulation.node(node).running().map(|process| process.broker.replicas.logs());
+        if logs.is_some_and(|logs| !logs.offline_dirs().is_empty() && !logs.have_all_dirs_failed())
+        {
+            self.log(format!("kill {node}, which has an offline log directory"));
+            self.simulation.crash(node, CrashKind::KeepPageCache)?;
+        }
+        Ok(())
     }
 }
 

@@ -117,6 +117,8 @@ impl SimPlan {
             format!("--share-groups {}", self.share_groups.name()),
         ];
         for (flag, is_set) in [
+            ("--operations always", self.operations == Some(true)),
+            ("--operations never", self.operations == Some(false)),
             ("--late-end-txn", self.late_ends),
             ("--compaction", self.cleaning),
             ("--tiering", self.has_tiering()),

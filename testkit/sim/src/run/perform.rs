@@ -14,6 +14,7 @@ use testkit_model::action::Plane;
 
 use super::disk_loss::DiskLoss;
 use super::event::{Action, MessageFilter, Target, plane_name};
+use super::operations::Risk;
 use super::{Run, TOPIC};
 use crate::disk::CrashKind;
 use crate::network::{HoldId, Pattern};
@@ -256,6 +257,10 @@ impl Run<'_> {
             }
             Action::Transact { partitions, settings } => self.transact(partitions, settings),
             Action::Renew { which, hangs, replaced } => self.renew(*which, *hangs, *replaced),
+            Action::Operate(operation) => {
+                self.operate(operation);
+                Ok(())
+            }
             Action::Share(action) => self.perform_share_action(action),
             Action::Tier(action) => self.perform_tier_action(action),
             Action::Rebalance(action) => {
@@ -362,7 +367,8 @@ impl Run<'_> {
     /// ISR is full, and another replica has everything this node might lose.
     pub(super) fn may_lose(&self, node: NodeId) -> bool {
         let simulation = &self.simulation;
-        if !simulation.is_replicated_everywhere()
+        if self.risk == Risk::OneReplica
+            || !simulation.is_replicated_everywhere()
             || !simulation.network.is_control_plane_fault_free()
         {
             return false;

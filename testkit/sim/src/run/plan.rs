@@ -122,6 +122,9 @@ pub struct SimPlan {
     pub transactions: usize,
     /// Which runs also have share groups, with their own topic, producers and faults.
     pub share_groups: ShareGroups,
+    /// Whether an operator sends administrative requests during the faults. `None` selects one seed in
+    /// four, if the plan has reassignments and no tiered storage.
+    pub operations: Option<bool>,
     /// Compact the topic and `__consumer_offsets`, with small segments and an aggressive cleaner.
     pub cleaning: bool,
     /// Use tiered storage (KIP-405), with small segments, short local retention, consumers that start
@@ -168,6 +171,7 @@ impl Default for SimPlan {
             kip848_members: 0,
             transactions: 0,
             share_groups: ShareGroups::default(),
+            operations: None,
             cleaning: false,
             tiering: false,
             racks: false,

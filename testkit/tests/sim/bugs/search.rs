@@ -53,6 +53,9 @@ fn plan(bug: HistoricalBug) -> SimPlan {
         | HistoricalBug::RemoteEpochsTrusted => {
             with!(base, tiering = true)
         }
+        HistoricalBug::ReassignmentDropsEligible
+        | HistoricalBug::StaleMinIsrShrink
+        | HistoricalBug::MinIsrChangeStrandsPartition => with!(base, operations = Some(true)),
         _ => base,
     }
 }
@@ -126,15 +129,7 @@ fn random_runs_find_an_assignment_that_is_sent_once() {
 #[test]
 #[ignore = "long sweep"]
 fn long_sweep_finds_every_bug() {
-    // Random runs never change `min.insync.replicas`, and rarely a reassignment that a failure has
-    // stalled. Each of these bugs fails a scenario instead.
-    let unreachable = [
-        HistoricalBug::ReassignmentDropsEligible,
-        HistoricalBug::StaleMinIsrShrink,
-        HistoricalBug::MinIsrChangeStrandsPartition,
-    ];
     let mut bugs = HistoricalBug::ALL.to_vec();
-    bugs.retain(|bug| !unreachable.contains(bug));
     if let Some(name) = std::env::var_os("HIGHWATER_BUG") {
         bugs.retain(|bug| name == bug.name());
         let names = HistoricalBug::ALL.iter().map(|bug| bug.name()).collect::<Vec<_>>();

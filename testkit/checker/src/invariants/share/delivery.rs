@@ -59,13 +59,9 @@ impl Request {
     }
 }
 
-fn epoch_on(node: NodeId, log: &PartitionTracker) -> LeaderEpoch {
-    log.replicas().get(&node).map_or(LeaderEpoch::NONE, |replica| replica.facts.leader_epoch)
-}
-
 impl ShareTracker {
     pub(super) fn on_request(&mut self, id: u64, mut request: Request, log: &PartitionTracker) {
-        request.epoch = epoch_on(request.node, log);
+        request.epoch = log.epoch_on(request.node);
         self.release_requests(request.node, &request.member);
         let lost_from = self.lost_from(request.epoch);
         // Acknowledging an offset below the start offset succeeds and changes nothing.
@@ -151,7 +147,7 @@ impl ShareTracker {
         let epoch = request.epoch;
         // Only its own acknowledgements delay a response that has records.
         let acquired_from = if request.is_piggybacked { request.arrived_at } else { now };
-        let is_same_epoch = epoch == epoch_on(request.node, log);
+        let is_same_epoch = epoch == log.epoch_on(request.node);
         self.check_visible(request, offset, is_same_epoch, log, found);
         if is_same_epoch && !request.is_released {
             let until = acquired_from + self.facts.lock_duration;

@@ -172,7 +172,7 @@ public abstract class Action {
         }
     }
 
-    /** Work that a node otherwise does when a timer fires. */
+    /** Work that a node otherwise does when a timer fires or a request arrives. */
     public enum Task {
         EXPIRE_SESSION,
         REBALANCE,
@@ -185,7 +185,13 @@ public abstract class Action {
         CHECKPOINT_HIGH_WATERMARK,
         WRITE_BACK,
         DELETE_RECORDS,
-        RETENTION;
+        RETENTION,
+        REPEAT_ALTER_PARTITION,
+        FAIL_OVER,
+        REASSIGN,
+        CANCEL_REASSIGNMENT,
+        SET_MIN_ISR,
+        UNREGISTER_BROKER;
 
         @Override
         public String toString() {
@@ -3062,7 +3068,7 @@ public abstract class Action {
     }
 
     /**
-     * Makes a node do now what it otherwise does when a timer fires.
+     * Makes a node do now what it otherwise does when a timer fires or a request arrives.
      *
      * <p>The cluster then runs for 10 ms, or for 150 ms after a task of the controller. These
      * are the controller's tasks:
@@ -3074,9 +3080,18 @@ public abstract class Action {
      * <br>- <code>end-recovery-wait</code> and <code>expire-recovery</code> end the wait of a
      * leaderless partition for the brokers that are down, and for any replica (C09).
      *
+     * <br>- <code>fail-over</code> makes it forget all that is not in the metadata log, as a
+     * new controller would.
+     *
+     * <br>- <code>reassign</code> to <code>replicas</code>, <code>cancel-reassignment</code>
+     * and <code>set-min-isr</code> to <code>min_isr</code> alter <code>topic</code>, and
+     * <code>unregister-broker</code> removes <code>node</code>. They need no running broker,
+     * and wait for none.
+     *
      * <p><code>suspend-maintenance</code> stops <code>node</code> from running checkpoints,
-     * flushes and retention by itself, also after a restart. The other tasks need
-     * <code>node</code> and <code>topic</code>:
+     * flushes and retention by itself, also after a restart.
+     * <code>repeat-alter-partition</code> makes its held AlterPartition request time out, so
+     * that it sends a copy. The other tasks need <code>node</code> and <code>topic</code>:
      *
      * <p>- <code>expire-followers</code> checks the leader's ISR as if <code>followers</code>
      * had lagged for <code>replica.lag.time.max.ms</code>.
@@ -3114,10 +3129,13 @@ public abstract class Action {
             return this;
         }
 
-        /**
-         * The broker, unless the task is <code>rebalance</code>, <code>end-recovery-wait</code>
-         * or <code>expire-recovery</code>.
-         */
+        /** The new minimum, for <code>set-min-isr</code>. */
+        public RunTask minIsr(int minIsr) {
+            arguments.put("min_isr", minIsr);
+            return this;
+        }
+
+        /** The broker, for a task that concerns one. */
         public RunTask node(int node) {
             arguments.put("node", node);
             return this;
@@ -3135,7 +3153,13 @@ public abstract class Action {
             return this;
         }
 
-        /** The topic, for a task of one replica. */
+        /** The new replicas, for <code>reassign</code>. */
+        public RunTask replicas(List<Integer> replicas) {
+            arguments.put("replicas", replicas);
+            return this;
+        }
+
+        /** The topic, for a task that concerns one. */
         public RunTask topic(String topic) {
             arguments.put("topic", topic);
             return this;

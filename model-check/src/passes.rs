@@ -1,0 +1,81 @@
+//! Searches within tighter bounds first, so that a looser bound never hides a violation.
+//!
+//! Each further event multiplies the states, so the earlier passes add little. The last pass has the
+//! full bounds. It gives the verdict, or shows which counterexample is the shortest.
+
+use crate::cluster::{Choice, Model};
+use crate::properties::Violation;
+use crate::search::{Counts, End, Limit, Limits, Pass, Search, enable_bugs};
+use crate::settings::Settings;
+
+/// The states that are searched for a shorter counterexample, unless there is a time limit.
+const PROOF_STATES: u64 = 1_000_000;
+
+pub(crate) enum Outcome {
+    Holds,
+    Violated { violation: Violation, steps: Vec<Choice>, is_shortest: bool },
+    Incomplete { limit: Limit, holds_up_to_faults: Option<u8>, holds_up_to_events: Option<u8> },
+}
+
+/// The passes with the fewest events come first, and among them those with one record and no delay.
+fn passes(settings: &Settings) -> Vec<Pass> {
+    let mut passes = Vec::new();
+    for events in 0..=settings.all_events() {
+        let is_tighter = events < settings.all_events() || settings.operations > 0;
+        if is_tighter && events + settings.delays <= settings.all_events() {
+            passes.push(Pass { events, records: 1, has_delays: false });
+        }
+        let records = settings.records.min(2)..=settings.records;
+        passes.extend(records.map(|records| Pass { events, records, has_delays: true }));
+    }
+    passes
+}
+
+pub(crate) fn search(
+    model: &Model,
+    limits: Limits,
+    on_progress: &mut dyn FnMut(&Counts),
+) -> (Counts, Outcome) {
+    let _bugs = enable_bugs(model);
+    let (mut search, mut earlier) =
+        (Search::new(model, limits, on_progress), passes(&model.settings));
+    let last = earlier.pop().expect("there is a pass without events");
+    let (mut known, mut holds_up_to_events) = (None, None);
+    for pass in earlier {
+        match search.run(pass, u64::MAX) {
+            Ok(()) if pass == (Pass { events: pass.events, ..last }) => {
+                holds_up_to_events = Some(pass.events)
+            }
+            Ok(()) => {}
+            Err(End::Limit(limit)) => {
+                let outcome =
+                    Outcome::Incomplete { limit, holds_up_to_faults: None, holds_up_to_events };
+                return (search.largest_counts(), outcome);
+            }
+            Err(End::Violation(violation, steps)) => {
+                known = Some((
+                    search.counts,
+                    Outcome::Violated { violation, steps, is_shortest: false },
+                ));
+                break;
+            }
+        }
+    }
+    let max_states = if known.is_some() && limits.time.is_none() { PROOF_STATES } else { u64::MAX };
+    match search.run(last, max_states) {
+        Ok(()) => {
+            assert!(known.is_none(), "a reduction has hidden a violation within tighter bounds");
+            (search.counts, Outcome::Holds)
+        }
+        Err(End::Violation(violation, steps)) => {
+            (search.counts, Outcome::Violated { violation, steps, is_shortest: true })
+        }
+        Err(End::Limit(limit)) => known.unwrap_or_else(|| {
+            let holds_up_to_faults = search.counts.faults.checked_sub(1);
+            (
+                search.largest_counts(),
+                Outcome::Incomplete { limit, holds_up_to_faults, holds_up_to_events },
+            )
+        }),
+    }
+}

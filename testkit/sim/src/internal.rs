@@ -1,0 +1,5 @@
+//! What only Highwater's own crates use. It makes no compatibility promise.
+
+pub use testkit_checker::internal::definitions;
+
+pub use crate::observe::facts::{partition_facts, replica_facts};
