@@ -71,6 +71,10 @@ pub trait TierChecks {
     /// above it allows nothing.
     fn on_delete_records(&mut self, partition: &TopicIdPartition, offset: Offset);
 
+    /// Allows the deletions that the leaders of the known epochs have made in a `lost` run. They can
+    /// cover records that are not committed yet, but none of a later epoch.
+    fn on_lost_run(&mut self, partition: &TopicIdPartition, lost: &Self);
+
     /// The offset below which a tiered partition's records were deleted as INV-R3 allows.
     fn deleted_below(&self, partition: &TopicIdPartition) -> Offset;
 
@@ -139,6 +143,14 @@ impl TierChecks for Checker {
         let offset = if offset == Offset::NONE { high_watermark } else { offset };
         if offset <= high_watermark {
             log.tier.requested_below = log.tier.requested_below.max(offset);
+        }
+    }
+
+    fn on_lost_run(&mut self, partition: &TopicIdPartition, lost: &Self) {
+        let logs = self.partitions.get_mut(partition).zip(lost.partitions.get(partition));
+        let Some((own, lost)) = logs else { return };
+        for (epoch, start) in &mut own.tier.leader_starts {
+            *start = *lost.tier.leader_starts.get(epoch).unwrap_or(start);
         }
     }
 

@@ -108,6 +108,7 @@ impl Run<'_> {
                 // A restore does not undo what a writer that the backup knows has deleted.
                 let deleted = lost.simulation.checker.deleted_below(id);
                 checker.on_delete_records(id, deleted.min(checker.true_high_watermark(id)));
+                checker.on_lost_run(id, &lost.simulation.checker);
             }
         }
         lost.simulation.tier.map_or(Ok(()), |later| tier.adopt(later, cluster))
