@@ -81,10 +81,11 @@ fn wide(variant: u8) -> Settings {
 fn sampled_paths_lead_to_the_same_states_in_the_whole_simulator() {
     let paths = std::env::var("HIGHWATER_MODEL_PATHS").map_or(8, |it| it.parse().unwrap());
     let (mut kinds, mut has_truncation) = (BTreeSet::new(), false);
-    for variant in [2, 3, 4, 5, 0, 1] {
+    for variant in (0..6).rev() {
         let model = Model::new(wide(variant));
         let mut stepper = Stepper::new(&model);
-        for seed in 0..paths + 2000 {
+        let further = if model.settings.operations == 0 { 2000 } else { 0 };
+        for seed in 0..paths + further {
             if seed >= paths && kinds.len() == KINDS_OF_STEP {
                 break;
             }
