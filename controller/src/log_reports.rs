@@ -11,7 +11,7 @@ use prost::Message;
 use protocol::UnknownTaggedField;
 use protocol::messages::BrokerHeartbeatRequest;
 use protocol::types::{LeaderEpoch, Offset, TopicId};
-use replication::epoch_cache::{EpochEntry, LeaderEpochCache};
+use replication::epoch_cache::{EpochEndOffset, EpochEntry, LeaderEpochCache};
 
 use crate::records::{Id, uuid_of};
 
@@ -205,17 +205,37 @@ impl LogReport {
     /// A leader commits records of earlier epochs without writing one of its own, so a deposed
     /// leader's abandoned records can have a higher epoch than the committed ones.
     pub(crate) fn is_abandoned_branch_of(&self, leader: &LogReport) -> bool {
-        let last_epoch = leader.last_epoch().or(leader.last_deleted_epoch);
-        let Some(epoch) = last_epoch.filter(|epoch| Some(*epoch) < self.last_epoch()) else {
-            return false;
-        };
+        self.branch_point(leader).is_some()
+    }
+
+    /// Whether this log is an abandoned branch of `other`, and conflicts with its committed records.
+    pub(crate) fn conflicts_with_committed(&self, other: &LogReport) -> bool {
+        self.branch_point(other).is_some_and(|shared| {
+            let theirs = other.epoch_end(shared.epoch).end_offset;
+            let offset = if theirs < Offset::ZERO {
+                shared.end_offset
+            } else {
+                theirs.min(shared.end_offset)
+            };
+            offset.get() < other.high_watermark
+        })
+    }
+
+    /// The end of this log's last epoch that `other` can have, if this is an abandoned branch of that.
+    fn branch_point(&self, other: &LogReport) -> Option<EpochEndOffset> {
+        let last_epoch = other.last_epoch().or(other.last_deleted_epoch);
+        let epoch = last_epoch.filter(|epoch| Some(*epoch) < self.last_epoch())?;
+        let shared = self.epoch_end(LeaderEpoch(epoch));
+        let extends = shared.epoch.get() == epoch && shared.end_offset.get() >= other.log_end;
+        (!extends && self.high_watermark <= shared.end_offset.get()).then_some(shared)
+    }
+
+    fn epoch_end(&self, epoch: LeaderEpoch) -> EpochEndOffset {
         let cache = LeaderEpochCache::from_entries(self.epochs.iter().map(|entry| EpochEntry {
             epoch: LeaderEpoch(entry.epoch),
             start_offset: Offset(entry.start_offset),
         }));
-        let shared = cache.end_offset_for(LeaderEpoch(epoch), Offset(self.log_end));
-        let extends = shared.epoch.get() == epoch && shared.end_offset.get() >= leader.log_end;
-        !extends && self.high_watermark <= shared.end_offset.get()
+        cache.end_offset_for(epoch, Offset(self.log_end))
     }
 }
 

@@ -376,17 +376,21 @@ impl Logs<'_> {
             })
         };
         let last_leader = last_leader.filter(|log| !is_ruled_out(log));
-        let logs = logs
-            .clone()
-            .filter(|(_, log)| !is_ruled_out(log))
-            .filter(|(_, log)| !last_leader.is_some_and(|last| log.is_abandoned_branch_of(last)));
-        let order = |a: &(NodeId, &LogReport), b: &(NodeId, &LogReport)| {
-            a.1.compare(b.1).then(rank(a.0).cmp(&rank(b.0)))
-        };
         // Each of these has every committed record, or has lost a suffix of them. The best of them
         // is thus complete unless they have all lost data, and only a log that contains it may win.
         let was_complete =
             |id: NodeId| is_intact(id) && (self.former_elr.contains(&id) || listed[..] == [id]);
+        // Two such logs conflict in a committed record only if one is a restored snapshot. That can be
+        // the last leader's, so only a high watermark rules out the later epoch.
+        let is_abandoned = |id: NodeId, log: &LogReport| {
+            last_leader.is_some_and(|last| log.is_abandoned_branch_of(last))
+                && (!was_complete(id)
+                    || logs.clone().any(|(_, other)| log.conflicts_with_committed(other)))
+        };
+        let logs = logs.clone().filter(|(id, log)| !is_ruled_out(log) && !is_abandoned(*id, log));
+        let order = |a: &(NodeId, &LogReport), b: &(NodeId, &LogReport)| {
+            a.1.compare(b.1).then(rank(a.0).cmp(&rank(b.0)))
+        };
         let anchor = logs.clone().filter(|(id, _)| was_complete(*id)).max_by(order);
         logs.filter(|(id, log)| {
             anchor.is_none_or(|(own, anchor)| *id == own || log.may_replace(anchor))

@@ -362,6 +362,28 @@ fn a_last_leader_that_forgot_its_epoch_yields_only_to_a_committed_log_c09() {
     assert_eq!(leader_with([Log(&[(0, 0)], 6, 9), SHORT, UNKNOWN_EPOCH]), 1);
 }
 
+/// Brokers 1 and 2 are the former ELR, so their logs can conflict in a committed record only if one is
+/// a restored snapshot. Broker 2 led last.
+#[test]
+fn the_later_epoch_wins_within_the_former_elr_unless_it_conflicts_with_a_committed_record_c09() {
+    let (later, committed) = (Log(&[(0, 0), (1, 4)], 0, 6), Log(&[(0, 0)], 5, 5));
+    for (logs, leader) in [
+        ([later, SHORT, EMPTY], 1),
+        ([later, committed, EMPTY], 2),
+        ([later, SHORT, committed], 2),
+        ([Log(&[(0, 0), (2, 8)], 0, 10), Log(&[(0, 0), (1, 4)], 6, 6), EMPTY], 2),
+    ] {
+        let mut cluster = Cluster::empty();
+        (1..=3).for_each(|id| cluster.join_with_dirs(id, &[dir(id, 1)]));
+        cluster.create(&[&[1, 2, 3]], &[("min.insync.replicas", "2")]);
+        [3, 1, 2].into_iter().for_each(|id| cluster.fence(id));
+        cluster.advance_ms(SESSION_MS);
+        (1..=3).for_each(|id| cluster.register_in(id, dir(id, 1), false));
+        (1..).zip(logs).for_each(|(id, log)| cluster.report(id, log, false));
+        assert_eq!(cluster.leader(), leader);
+    }
+}
+
 /// With a min ISR of 2, broker 3 left the ISR first, and the last leader has lost its records.
 #[test]
 fn a_former_elr_member_beats_an_abandoned_branch_also_after_a_failover_c09() {
