@@ -15,6 +15,20 @@ pub use crate::remote::{Copied, Listing, RemoteError, RemoteLog, RemoteRecords, 
 /// The file without which a shortened log ends at the damage, even if the tier has later records (R07).
 pub const REMOTE_COPY_CHECKPOINT: &str = crate::checkpoint::REMOTE_COPY;
 
+/// Like [`crate::LogDir::load`]. On a broker that `has_tier`, any log may be a tiered one that has lost its
+/// checkpoints, so the indexes of all are rebuilt (R07).
+///
+/// # Errors
+/// A storage failure in any partition makes the whole directory unusable.
+pub fn load_logs(
+    dir: &crate::LogDir,
+    options: crate::LoadOptions<'_>,
+    has_tier: bool,
+    now: replication::time::Now,
+) -> Result<crate::log_dir::LoadedLogs, crate::LogDirError> {
+    dir.load_logs(options, has_tier, now)
+}
+
 /// Marks a disk whose data is deleted when its cluster stops, so that flushes do not read it back.
 #[must_use]
 pub fn mark_temporary(disk: crate::DynDisk) -> crate::DynDisk {

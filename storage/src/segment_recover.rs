@@ -175,6 +175,20 @@ impl Segment {
         Ok(truncated_bytes)
     }
 
+    /// Whether [`Segment::recover`] would keep every batch.
+    pub(crate) fn is_valid(&self) -> Result<bool> {
+        let (log, path) = (self.log_file()?, self.path(files::LOG));
+        let (mut scan, mut end) = (BatchScan::new(&*log, 0, self.size_bytes), self.base_offset);
+        loop {
+            match scan.next().at("read", &path)? {
+                Step::Batch(_, view) if self.offset_error(&view, end).is_none() => {
+                    end = view.header().next_offset();
+                }
+                step => return Ok(matches!(step, Step::End)),
+            }
+        }
+    }
+
     /// Validates every batch, truncates at the first invalid one and rebuilds the indexes. Offsets
     /// must increase from the base offset. Returns the bytes removed.
     pub(crate) fn recover(&mut self, limits: IndexLimits, on_batch: OnBatch<'_>) -> Result<u64> {
@@ -188,7 +202,7 @@ impl Segment {
         let (mut scan, mut reread_at) = (BatchScan::new(&*log, 0, file_bytes), None);
         loop {
             let (position, reason) = match scan.next().at("read", &log_path)? {
-                Step::Batch(position, view) => match self.offset_error(&view) {
+                Step::Batch(position, view) => match self.offset_error(&view, self.next_offset) {
                     None => {
                         let aborted = on_batch(&view)?;
                         self.track_batch(&BatchSummary::from(view.header()), limits)?;
@@ -229,8 +243,7 @@ impl Segment {
         log.sync_data().at("sync", &path)
     }
 
-    fn offset_error(&self, view: &BatchView<'_>) -> Option<String> {
-        let at_least = self.next_offset;
+    fn offset_error(&self, view: &BatchView<'_>, at_least: Offset) -> Option<String> {
         let relative = view.last_offset().distance_from(self.base_offset);
         if view.base_offset() < at_least {
             return Some(format!("base offset {} is below {at_least}", view.base_offset()));

@@ -3,7 +3,10 @@
 //! This covers the segments that recovery does not validate. The later segments stay, because this
 //! replica may be the only one. A follower fetches the records again.
 
+use std::ops::Range;
+
 use protocol::Offset;
+use replication::time::Now;
 
 use super::Log;
 use crate::disk::Disk;
@@ -33,19 +36,46 @@ impl<D: Disk> Log<D> {
         }
     }
 
-    /// Notes a gap after the segment at this index, unless there is an earlier one.
-    pub(super) fn check_for_gap(&mut self, at: usize) -> Result<()> {
-        let Some(next) = self.segments.get(at + 1).map(|next| next.base_offset()) else {
-            return Ok(());
+    /// The offsets that are missing after the segment at this index.
+    pub(super) fn gap_after(&self, at: usize) -> Result<Option<Range<Offset>>> {
+        let Some(next) = self.segments.get(at + 1).map(Segment::base_offset) else {
+            return Ok(None);
         };
-        if self.gap.is_some() || next <= self.log_start_offset || self.may_be_compacted_below(next)
-        {
-            return Ok(());
+        if next <= self.log_start_offset || self.may_be_compacted_below(next) {
+            return Ok(None);
         }
         let end = self.segments[at].stored_end()?;
-        if end < next {
-            tracing::warn!(dir = %self.dir.display(), "the log lacks records in [{end}, {next})");
-            self.gap = Some(end..next);
+        Ok((end < next).then_some(end..next))
+    }
+
+    /// Notes a gap after the segment at this index, unless there is an earlier one.
+    pub(super) fn check_for_gap(&mut self, at: usize) -> Result<()> {
+        if self.gap.is_none()
+            && let Some(gap) = self.gap_after(at)?
+        {
+            let Range { start, end } = gap;
+            tracing::warn!(dir = %self.dir.display(), "the log lacks records in [{start}, {end})");
+            self.gap = Some(gap);
+        }
+        Ok(())
+    }
+
+    /// Creates an empty segment in place of lost first ones, so that they are a gap. Otherwise the log
+    /// start offset would rise, and the followers of this replica would delete their copies.
+    ///
+    /// The leader epochs show where the log started, unless it has `.deleted` files. Those are removed
+    /// only after the epochs have been checkpointed.
+    pub(super) fn fill_lost_start(&self, bases: &mut Vec<Offset>, now: Now) -> Result<()> {
+        let (Some(&first), Some(earliest)) = (bases.first(), self.epochs.earliest()) else {
+            return Ok(());
+        };
+        let start = earliest.start_offset.max(self.log_start_offset);
+        // A log whose records are all deleted keeps an entry for the last of them, until it flushes a new one.
+        let was_emptied = start == first - 1 && self.recovery_point == first;
+        let was_flushed = first <= self.recovery_point;
+        if start < first && was_flushed && !was_emptied {
+            Segment::create(&self.disk, &self.dir, start, now.wall_clock_ms)?;
+            bases.insert(0, start);
         }
         Ok(())
     }

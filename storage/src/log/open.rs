@@ -4,7 +4,8 @@
 //! recovery point is validated. The log is truncated at the first invalid batch, later segments are
 //! deleted, indexes are rebuilt, and the epoch cache and producer state are reconciled with the
 //! remaining batches (T12). A tiered log is always validated in full, because the tier would spread the
-//! damage of its files (R07).
+//! damage of its files (R07). A broker with a tier rebuilds the indexes of its other logs too, because
+//! they may have lost the files that say that they are tiered.
 
 use std::marker::PhantomData;
 use std::ops::Range;
@@ -27,7 +28,7 @@ use crate::disk::Disk;
 use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, LogError, Result};
 use crate::files;
-use crate::segment::{IndexLimits, Segment};
+use crate::segment::{IndexLimits, Segment, remove_if_exists};
 
 /// Parameters for [`Log::open`].
 #[derive(Clone, Debug)]
@@ -72,6 +73,13 @@ impl<'a> OpenLog<'a, DynDisk> {
             clean_shutdown: false,
         }
     }
+}
+
+/// What is known about a log before its files are read.
+#[derive(Clone, Copy)]
+struct Startup {
+    is_clean: bool,
+    has_tier: bool,
 }
 
 impl<D: Disk> Log<D> {
@@ -123,18 +131,29 @@ impl<D: Disk> Log<D> {
     /// # Errors
     /// Returns an error on storage failure.
     pub fn open(open: OpenLog<'_, D>, now: Now) -> Result<Log<D>> {
+        Log::open_at_startup(open, false, now)
+    }
+
+    /// Like [`Log::open`]. If the broker `has_tier`, the log may be tiered although no file says so.
+    pub(crate) fn open_at_startup(
+        open: OpenLog<'_, D>,
+        has_tier: bool,
+        now: Now,
+    ) -> Result<Log<D>> {
         let mut clean_shutdown = open.clean_shutdown;
         let mut log = Log::unloaded(open);
         let disk = &log.disk.clone();
         let is_new = ensure_dir(disk, &log.dir)?;
-        let mut stored_offset = None;
+        let (mut stored_offset, mut deleted_indexes) = (None, Vec::new());
         if is_new {
             let start = log.log_start_offset;
             log.segments.push(Segment::create_first(disk, &log.dir, start, now.wall_clock_ms)?);
         } else {
-            let found = recover_dir(disk, &log.dir)?;
+            let mut found = recover_dir(disk, &log.dir)?;
+            deleted_indexes = std::mem::take(&mut found.deleted_indexes);
             clean_shutdown &= !found.is_tiered;
-            stored_offset = log.load_files(found, clean_shutdown, now)?;
+            let startup = Startup { is_clean: clean_shutdown, has_tier };
+            stored_offset = log.load_files(found, startup, now)?;
         }
         log.reconcile_offsets(clean_shutdown, now)?;
         let end = log.log_end_offset();
@@ -153,10 +172,13 @@ impl<D: Disk> Log<D> {
         if !log.epoch_checkpoint.is_recoverable(&log.epochs, log.recovery_point) {
             log.write_epochs_below(end)?;
         }
+        for path in deleted_indexes {
+            remove_if_exists(disk, &path)?;
+        }
         log.drop_stray_snapshots()?;
         log.assert_nothing_beyond_end();
         log.reload_producers(now)?;
-        if !clean_shutdown && !is_new && !log.is_unused() {
+        if (!clean_shutdown || !log.deleted.is_empty()) && !is_new && !log.is_unused() {
             // Make the deletions durable. Otherwise a later crash could restore segments and
             // snapshots whose offsets have since been reused.
             disk.sync_dir(&log.dir).at("sync", &log.dir)?;
@@ -173,7 +195,12 @@ impl<D: Disk> Log<D> {
     }
 
     /// Returns the offset in `remote-log-checkpoint`, if that is intact.
-    fn load_files(&mut self, found: DirContents, clean: bool, now: Now) -> Result<Option<Offset>> {
+    fn load_files(
+        &mut self,
+        found: DirContents,
+        startup: Startup,
+        now: Now,
+    ) -> Result<Option<Offset>> {
         let (disk, dir) = (&self.disk, &self.dir);
         let epochs = match checkpoint::read_leader_epochs(disk, dir) {
             Err(LogError::CorruptFile { .. }) if found.is_tiered => Vec::new(),
@@ -214,18 +241,22 @@ impl<D: Disk> Log<D> {
             }
             self.has_lost_segments |= bases[0] > expected.max(self.log_start_offset);
         }
+        // On a broker with a tier, the missing segments may be there.
+        if !self.is_tiered && !startup.has_tier && !found.has_deleted_files {
+            self.fill_lost_start(&mut bases, now)?;
+        }
         let bases = self.load_markers(found.markers, bases)?;
         let first = bases.first().copied().unwrap_or_default();
         self.load_prefix(stored.as_ref(), first)?;
         self.drop_partial_prefix(stored_offset, first)?;
-        let is_loaded = self.load_segments(bases, clean, now)?;
+        let is_loaded = self.load_segments(bases, startup, now)?;
         let Some(copied) = copied.filter(|_| !is_loaded) else { return Ok(stored_offset) };
         self.skip_copied(copied, now)?;
-        self.load_files(recover_dir(&self.disk, &self.dir)?, clean, now)
+        self.load_files(recover_dir(&self.disk, &self.dir)?, startup, now)
     }
 
     /// Returns false, and discards no segment, if the log is damaged where the tier has its records.
-    fn load_segments(&mut self, bases: Vec<Offset>, clean: bool, now: Now) -> Result<bool> {
+    fn load_segments(&mut self, bases: Vec<Offset>, startup: Startup, now: Now) -> Result<bool> {
         let mut recover = Vec::with_capacity(bases.len());
         for base in &bases {
             let opened = Segment::open(&self.disk, &self.dir, *base, now.wall_clock_ms)?;
@@ -236,14 +267,8 @@ impl<D: Disk> Log<D> {
         for (segment, next) in self.segments.iter_mut().zip(bases.iter().skip(1)) {
             segment.set_next_offset(*next);
         }
-        if self.is_tiered {
-            recover[self.segment_at(self.log_start_offset)..].fill(true);
-        }
-        if !clean && !bases.is_empty() {
-            // Start with the segment that contains the last flushed batch. A flush skips the active
-            // segment's indexes, even if that segment rolls immediately afterwards.
-            let from = self.segment_at(self.recovery_point - 1);
-            recover[from..].fill(true);
+        for (at, recover) in recover.iter_mut().enumerate() {
+            *recover = *recover || self.must_validate(at, startup)?;
         }
         let mut state = None;
         let mut at = 0;
@@ -276,11 +301,33 @@ impl<D: Disk> Log<D> {
         Ok(!self.is_copied_beyond(end.unwrap_or_default()))
     }
 
-    /// Keeps segments that damage has cut off as `.stray` files, if the log is tiered. They may be the
-    /// last copy of their records.
+    /// Whether the segment at this index cannot be trusted, although its indexes are well-formed.
+    fn must_validate(&self, at: usize, startup: Startup) -> Result<bool> {
+        let next = self.segments.get(at + 1).map(Segment::base_offset);
+        let has_records = self.segments[at].size_bytes() > 0;
+        // A flush skips the active segment's indexes, even if that segment rolls immediately afterwards.
+        // So the segment with the last flushed batch counts too.
+        let is_flushed =
+            |next| next < self.recovery_point || (next == self.recovery_point && !has_records);
+        if !startup.is_clean && !next.is_some_and(is_flushed) {
+            return Ok(true);
+        }
+        if next.is_some_and(|next| next <= self.log_start_offset) {
+            return Ok(false);
+        }
+        if self.is_tiered || !startup.has_tier || !has_records {
+            return Ok(self.is_tiered);
+        }
+        // The log may well be untiered, so this must only rebuild indexes, and never truncate it.
+        Ok(self.gap_after(at)?.is_none() && self.segments[at].is_valid()?)
+    }
+
+    /// Keeps segments that damage has cut off as `.stray` files, if they were flushed or the log is
+    /// tiered. They may be the last copy of their records.
     pub(super) fn keep_as_strays(&self, range: Range<usize>, now: Now) -> Result<()> {
         for segment in &self.segments[range] {
-            if self.is_tiered && segment.size_bytes() > 0 {
+            let was_flushed = segment.base_offset() < self.recovery_point;
+            if (self.is_tiered || was_flushed) && segment.size_bytes() > 0 {
                 let extension = format!("log.{}.stray", now.wall_clock_ms);
                 let (path, stray) = (segment.path(files::LOG), segment.path(&extension));
                 tracing::warn!(path = %stray.display(), "setting aside a segment of a damaged log");

@@ -14,7 +14,7 @@
 //! live together, and an index is never paired with the wrong log file.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use protocol::Offset;
 
@@ -39,6 +39,10 @@ pub(super) struct DirContents {
     pub(super) is_tiered: bool,
     /// Whether a new copy, which is durable, has just replaced the log.
     pub(super) is_replaced: bool,
+    /// Whether there were `.deleted` files, which show that the log itself has dropped segments.
+    pub(super) has_deleted_files: bool,
+    /// The indexes among them. They stay as evidence until the leader epochs are checkpointed.
+    pub(super) deleted_indexes: Vec<PathBuf>,
 }
 
 /// Segment file extensions, log file first.
@@ -52,8 +56,10 @@ pub(super) fn recover_dir(disk: &DynDisk, dir: &Path) -> Result<DirContents> {
     if is_replaced {
         entries = disk.list(dir).at("list", dir)?;
     }
+    let has_deleted_files = entries.iter().any(|entry| entry.name.ends_with(files::DELETED));
+    entries.retain(|entry| !is_deleted_index(&entry.name));
     complete_swaps(disk, dir, entries)?;
-    let mut contents = DirContents { is_replaced, ..DirContents::default() };
+    let mut contents = DirContents { is_replaced, has_deleted_files, ..DirContents::default() };
     let mut indexes = Vec::new();
     for entry in disk.list(dir).at("list", dir)? {
         let (name, path) = (&entry.name, dir.join(&entry.name));
@@ -66,6 +72,8 @@ pub(super) fn recover_dir(disk: &DynDisk, dir: &Path) -> Result<DirContents> {
             contents.is_tiered = true;
         } else if [REMOTE_LOG, REMOTE_COPY].contains(&name.as_str()) {
             contents.is_tiered = true;
+        } else if is_deleted_index(name) {
+            contents.deleted_indexes.push(path);
         } else {
             for index in [files::INDEX, files::TIME_INDEX, files::TXN_INDEX] {
                 indexes
@@ -80,6 +88,10 @@ pub(super) fn recover_dir(disk: &DynDisk, dir: &Path) -> Result<DirContents> {
         }
     }
     Ok(contents)
+}
+
+fn is_deleted_index(name: &str) -> bool {
+    name.rsplit('.').take(2).eq([files::DELETED, files::INDEX])
 }
 
 /// Removes temporary files and completes interrupted swaps.

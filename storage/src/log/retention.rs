@@ -12,7 +12,7 @@ use std::sync::Arc;
 use protocol::{Offset, Uuid};
 use replication::time::{Instant, Now};
 
-use super::{Log, Retention};
+use super::{FlushScope, Log, Retention};
 use crate::disk::Disk;
 use crate::error::{IoContext, Result};
 use crate::files;
@@ -68,8 +68,10 @@ impl<D: Disk> Log<D> {
             let is_kept = next.unwrap_or(segment.next_offset()) > limit
                 || (next.is_none() && segment.size_bytes() == 0);
             let below_start = next.is_some_and(|next| next <= self.log_start_offset);
-            (!is_kept)
-                .then(|| (segment.size_bytes(), segment.retention_timestamp_ms(), below_start))
+            // An empty segment in place of lost ones has no age of its own.
+            let is_lost = segment.size_bytes() == 0 && self.gap.is_some();
+            let aged = self.segments.get(at + 1).filter(|_| is_lost).unwrap_or(segment);
+            (!is_kept).then(|| (segment.size_bytes(), aged.retention_timestamp_ms(), below_start))
         });
         retention.count_expired(segments, self.size_bytes(), now)
     }
@@ -98,6 +100,9 @@ impl<D: Disk> Log<D> {
     /// # Errors
     /// Returns an error on storage failure.
     pub fn remove_deleted_files(&mut self, now: Instant) -> Result<usize> {
+        if self.next_file_removal().is_some_and(|due| due <= now) && self.has_unflushed_epochs() {
+            self.flush_now(FlushScope::Rolled)?;
+        }
         let mut removed = 0;
         for path in self.take_deleted_files(now) {
             removed += usize::from(remove_if_exists(&self.disk, &path)?);
@@ -107,6 +112,8 @@ impl<D: Disk> Log<D> {
 
     /// Returns the files whose delay has elapsed, for the caller to remove. Unlinking a large file
     /// is too slow for the partition lock.
+    ///
+    /// Flush the leader epochs first. Otherwise the next start can take the segments for lost ones.
     pub fn take_deleted_files(&mut self, now: Instant) -> Vec<PathBuf> {
         let due = self.deleted.iter().take_while(|files| files.due <= now).count();
         self.deleted.drain(..due).flat_map(|files| files.paths).collect()

@@ -4,13 +4,17 @@ use std::path::Path;
 
 use protocol::{BrokerEpoch, LeaderEpoch, NodeId, Offset, TopicPartition, Uuid};
 use storage::checkpoint::{self, PartitionOffsets};
+use storage::internal::load_logs;
 use storage::memory::{Crash, SimDisk};
 use storage::{
     Disk, Identity, LeaderAppendOptions, LoadOptions, Log, LogConfig, LogDir, LogDirError,
     OpenMode, RealDisk, choose_dir,
 };
 
-use crate::common::{DIR, LogBuilder, append_records, batch, now, read_all, small};
+use crate::common::{
+    DIR, LogBuilder, append, append_records, batch, now, producer_batch, read_all, small,
+};
+use crate::tiered::{abort, fill};
 
 fn identity() -> Identity {
     Identity { cluster_id: "a-cluster".into(), node_id: NodeId(3) }
@@ -37,6 +41,28 @@ fn empty_directory_is_formatted_and_locked() {
     drop(dir);
     let again = LogDir::open(&RealDisk, root.path(), &identity(), Uuid([9; 16])).expect("opens");
     assert_eq!(again.directory_id(), ID, "the directory id is assigned only once");
+}
+
+#[test]
+fn r07_a_broker_with_a_tier_rebuilds_the_indexes_of_an_unmarked_log_and_truncates_nothing() {
+    let (disk, name) = (SimDisk::new(), TopicPartition::new("t", 0));
+    let open = || LogDir::open(&disk, Path::new("/data"), &identity(), ID).expect("opens").cast();
+    let dir: LogDir = open();
+    let mut log = dir.create_log(&name, ID, small(), now(1)).expect("created");
+    append(&mut log, &producer_batch(9, 0, 5, true), 1);
+    abort(&mut log, 9, 1);
+    fill(&mut log, 10, 1);
+    let end = log.log_end_offset();
+    dir.shut_down([&mut log].into_iter(), &[(name, end)].into(), BrokerEpoch(1)).expect("closed");
+    let (index, entries) = disk.files(log.dir(), ".txnindex").remove(0);
+    let (segment, bytes) = disk.files(log.dir(), ".log").remove(1);
+    drop((log, dir));
+    disk.open(&index, OpenMode::Truncate).expect("emptied");
+    disk.flip_bit(&segment, bytes.len() - 1, 0).expect("flipped");
+
+    let loaded = load_logs(&open(), options(&|_| small()), true, now(2)).expect("loads");
+    assert_eq!(loaded.logs[0].log_end_offset(), end);
+    assert_eq!(disk.files(Path::new("/data"), ".txnindex"), [(index, entries)]);
 }
 
 #[test]

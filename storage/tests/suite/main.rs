@@ -10,6 +10,7 @@ mod common;
 mod descriptor_exhaustion;
 mod descriptors;
 mod file_cache;
+mod gaps;
 mod golden;
 mod live_kafka;
 mod log_dir;

@@ -142,6 +142,23 @@ fn c09_a_log_damaged_after_a_clean_shutdown_waits_for_the_intact_replica() -> Re
 }
 
 #[test]
+fn c09_a_last_leader_without_its_first_segment_yields_and_fetches_it_again() -> Result<()> {
+    for is_clean in [true, false] {
+        let mut simulation = cluster(5, &[5, 4], &[("segment.index.bytes", "4")], &[])?;
+        write(&mut simulation, 5, -1, RECORDS)?;
+        simulation.run_for(Duration::from_secs(1))?;
+        end_both(&mut simulation, is_clean)?;
+        let disk = simulation.node(VICTIM).disk.clone();
+        let segments = disk.files(&log_dir(0).join(format!("{TOPIC}-0")), ".log");
+        assert_eq!(segments.len(), RECORDS);
+        disk.remove_file(&segments[0].0)?;
+        assert_intact_replica_leads(&mut simulation, Duration::from_secs(6), RECORDS)?;
+        assert_eq!(simulation.values(VICTIM, TOPIC, 0).len(), RECORDS);
+    }
+    Ok(())
+}
+
+#[test]
 fn c09_an_offline_copy_waits_for_the_intact_replica() -> Result<()> {
     let mut simulation = two_replicas(1)?;
     simulation.stop_and_wait(VICTIM)?;

@@ -219,7 +219,7 @@ impl LogManager {
     }
 
     /// Repairs an interrupted log. Otherwise flushes rolled segments and epochs, or everything if a flush
-    /// is due, and removes the `.deleted` files that are due.
+    /// is due, and then removes the `.deleted` files that are due.
     fn maintain(&self, files: &FilesGuard<'_>, now: Now) -> Result<Maintained, LogError> {
         let mut replica = files.partition().lock();
         let log = &mut replica.untracked().log;
@@ -230,8 +230,9 @@ impl LogManager {
         }
         let has_flushed_segments = log.has_unflushed_segments();
         let is_flush_due = log.next_flush().is_some_and(|at| at <= now.monotonic);
-        let deleted = log.take_deleted_files(now.monotonic);
         drop(replica);
+        files.flush(if is_flush_due { FlushScope::All } else { FlushScope::Rolled })?;
+        let deleted = files.partition().lock().untracked().log.take_deleted_files(now.monotonic);
         for path in deleted {
             match self.disk.remove_file(&path) {
                 Err(source) if source.kind() != io::ErrorKind::NotFound => {
@@ -240,7 +241,6 @@ impl LogManager {
                 _ => {}
             }
         }
-        files.flush(if is_flush_due { FlushScope::All } else { FlushScope::Rolled })?;
         Ok(Maintained::Synced { has_flushed_segments })
     }
 

@@ -6,12 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
+use controller::internal::remote_dir_key;
 use parking_lot::{Mutex, RwLock};
 use protocol::{BrokerEpoch, Offset, TopicIdPartition, TopicPartition, Uuid};
 use replication::time::Now;
 use replication::trace::{Event, Why};
 use storage::checkpoint::{RECOVERY_POINTS, read_offsets};
-use storage::internal::has_lost_segments;
+use storage::internal::{has_lost_segments, load_logs};
 use storage::log_dir::LoadedLogs;
 use storage::{Disk, DynDisk, LoadOptions, LogDir, LogDirError};
 
@@ -111,7 +112,7 @@ impl LogManager {
         for (at, DirToLoad { path, opened }) in open.dirs.into_iter().enumerate() {
             let id = opened.as_ref().map_or(Uuid::ZERO, LogDir::directory_id);
             let loaded = match &opened {
-                Ok(dir) => Self::load_logs(dir, settings_of, open.recovery_threads, now)?,
+                Ok(dir) => manager.load_dir(dir, settings_of, open.recovery_threads, now)?,
                 Err(error) => Err(error.to_string()),
             };
             let offline = loaded.is_err();
@@ -172,14 +173,16 @@ impl LogManager {
 
     /// Loads one directory. The outer error is fatal; the inner one only takes the directory
     /// offline.
-    fn load_logs(
+    fn load_dir(
+        &self,
         dir: &LogDir,
         settings_of: SettingsOf<'_>,
         threads: usize,
         now: Now,
     ) -> Result<Result<LoadedLogs, String>, StartupError> {
         let config_of = |partition: &TopicPartition| settings_of(partition).log.clone();
-        match dir.load(LoadOptions { config_of: &config_of, threads }, now) {
+        let has_tier = remote_dir_key(&self.config.static_configs).is_some();
+        match load_logs(dir, LoadOptions { config_of: &config_of, threads }, has_tier, now) {
             Ok(loaded) => Ok(Ok(loaded)),
             Err(LogDirError::Log(error)) if error.is_out_of_descriptors() => {
                 Err(StartupError::NoDescriptor(error))

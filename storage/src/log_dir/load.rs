@@ -1,0 +1,138 @@
+//! Opens all logs of a log directory at startup.
+
+use protocol::{Offset, TopicPartition};
+use replication::time::Now;
+
+use super::{LogDir, LogDirError};
+use crate::checkpoint::{self, PartitionOffsets};
+use crate::config::LogConfig;
+use crate::disk::Disk;
+use crate::dyn_disk::DynDisk;
+use crate::error::IoContext;
+use crate::files::{DirKind, METADATA_DIR, dir_kind};
+use crate::log::replace::commit_copy;
+use crate::log::{Log, OpenLog, remove_partition_dir};
+use crate::parallel::map_in_parallel;
+
+/// The result of [`LogDir::load`].
+#[derive(Debug)]
+pub struct LoadedLogs<D: Disk = DynDisk> {
+    /// The logs, sorted by directory name.
+    pub logs: Vec<Log<D>>,
+    /// Checkpointed high watermarks. Partitions without one start at the log start offset (H12).
+    pub high_watermarks: PartitionOffsets,
+    /// Directories of deleted partitions that loading removed.
+    pub removed: Vec<String>,
+    /// Ignored directories: `-future`, `-stray` and unrecognized names.
+    pub left_alone: Vec<String>,
+}
+
+/// Options for [`LogDir::load`].
+pub struct LoadOptions<'a> {
+    /// Returns a partition's log configuration.
+    pub config_of: &'a (dyn Fn(&TopicPartition) -> LogConfig + Sync),
+    /// `num.recovery.threads.per.data.dir`; 1 keeps everything on the caller's thread.
+    pub threads: usize,
+}
+
+impl<D: Disk> LogDir<D> {
+    /// Removes the clean shutdown marker, finishes pending deletions and opens all logs, recovering
+    /// them after an unclean shutdown.
+    ///
+    /// # Errors
+    /// A storage failure in any partition makes the whole directory unusable.
+    pub fn load(&self, options: LoadOptions<'_>, now: Now) -> Result<LoadedLogs<D>, LogDirError> {
+        self.load_logs(options, false, now)
+    }
+
+    pub(crate) fn load_logs(
+        &self,
+        options: LoadOptions<'_>,
+        has_tier: bool,
+        now: Now,
+    ) -> Result<LoadedLogs<D>, LogDirError> {
+        let mut starts = self.checkpoints.read(checkpoint::LOG_START_OFFSETS)?;
+        let mut points = self.checkpoints.read(checkpoint::RECOVERY_POINTS)?;
+        let mut cleaned = self.checkpoints.read(checkpoint::CLEANER_OFFSETS)?;
+        let high_watermarks = self.checkpoints.read(checkpoint::HIGH_WATERMARKS)?;
+        checkpoint::remove_clean_shutdown(&self.disk, &self.path)?;
+        if self.clean_shutdown.is_none() {
+            // A killed process may have left partition directories unsynced. Make them durable
+            // before relying on their logs.
+            self.sync_dir()?;
+        }
+        let mut loaded = LoadedLogs {
+            logs: Vec::new(),
+            high_watermarks,
+            removed: Vec::new(),
+            left_alone: Vec::new(),
+        };
+        let mut work = Vec::new();
+        for entry in self.disk.list(&self.path).at("list", &self.path)? {
+            if !entry.is_dir {
+                continue;
+            }
+            if entry.name == METADATA_DIR {
+                // The controller opens the metadata log itself.
+                continue;
+            }
+            match dir_kind(&entry.name) {
+                DirKind::Partition(partition) => {
+                    if self.clean_shutdown.is_none()
+                        && let Some(high_watermark) = commit_copy(self, &partition)?
+                    {
+                        loaded.high_watermarks.insert(partition.clone(), high_watermark);
+                        for known in [&mut starts, &mut points, &mut cleaned] {
+                            known.remove(&partition);
+                        }
+                    }
+                    let offset_in = |known: &PartitionOffsets| {
+                        known.get(&partition).copied().unwrap_or(Offset::ZERO)
+                    };
+                    work.push(OpenLog {
+                        disk: &self.disk,
+                        dir: self.path.join(&entry.name),
+                        config: (options.config_of)(&partition),
+                        log_start_offset: offset_in(&starts),
+                        recovery_point: offset_in(&points),
+                        high_watermark: offset_in(&loaded.high_watermarks),
+                        cleaner_offset: cleaned.get(&partition).copied(),
+                        clean_shutdown: self.clean_shutdown.is_some(),
+                        topic_partition: partition,
+                    });
+                }
+                DirKind::Deleted => {
+                    remove_partition_dir(&self.disk, &self.path.join(&entry.name))?;
+                    loaded.removed.push(entry.name);
+                }
+                DirKind::Future | DirKind::Stray | DirKind::Other => {
+                    loaded.left_alone.push(entry.name);
+                }
+            }
+        }
+        if let Some(first) = loaded.left_alone.first() {
+            let count = loaded.left_alone.len();
+            tracing::warn!(dir = %self.path.display(), count, first, "skipping directories that are not live partitions");
+        }
+        let mut has_lost_committed = false;
+        let open = |open| Log::open_at_startup(open, has_tier, now);
+        for opened in map_in_parallel(work, options.threads, open) {
+            let log = opened?;
+            let (partition, clean) = (log.topic_partition(), log.cleaner_offset());
+            if clean != cleaned.get(partition).copied() {
+                // The records that replace the lost ones must not count as clean after a restart.
+                self.checkpoints.set(checkpoint::CLEANER_OFFSETS, partition, clean)?;
+            }
+            if let Some(high_watermark) = loaded.high_watermarks.get_mut(partition) {
+                has_lost_committed |= *high_watermark > log.log_end_offset();
+                *high_watermark = log.log_end_offset().min(*high_watermark);
+            }
+            loaded.logs.push(log.cast());
+        }
+        if has_lost_committed {
+            // The records that replace the lost ones must not count as committed either.
+            self.write_high_watermarks(&loaded.high_watermarks)?;
+        }
+        Ok(loaded)
+    }
+}

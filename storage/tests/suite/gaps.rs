@@ -1,0 +1,101 @@
+//! Flushed segments of an untiered log that are lost or shortened while it is closed (C09).
+
+use std::path::{Path, PathBuf};
+
+use protocol::Offset;
+use storage::internal::{first_gap, has_lost_segments};
+use storage::memory::{Crash, SimDisk};
+use storage::{Disk, DiskFile, Log, LogConfig, OpenMode};
+
+use crate::common::{DIR, LogBuilder, now, read_all, records, small};
+use crate::tiered::{fill, open};
+
+/// Segments at 0, 20 and 40. The log ends at 50.
+fn flushed() -> (SimDisk, Log) {
+    let disk = SimDisk::new();
+    let mut log = open(&disk);
+    fill(&mut log, 10, 1);
+    assert_eq!(Vec::from_iter(log.segment_base_offsets()), [0, 20, 40].map(Offset));
+    (disk, log)
+}
+
+fn path(base: i64, extension: &str) -> PathBuf {
+    Path::new(DIR).join(format!("{base:020}.{extension}"))
+}
+
+fn restart(disk: &SimDisk, recovery_point: i64, is_clean: bool) -> Log {
+    let mut builder = LogBuilder::new(disk, Path::new(DIR), small());
+    (builder.recovery_point, builder.clean) = (recovery_point, is_clean);
+    builder.open().cast()
+}
+
+#[test]
+fn c09_lost_first_segments_are_a_gap_and_do_not_raise_the_log_start_offset() {
+    for (first, recovery_point, is_clean) in [(20, 50, true), (40, 50, true), (40, 40, false)] {
+        let (disk, mut log) = flushed();
+        log.close().unwrap();
+        (0..first).step_by(20).for_each(|base| disk.remove_file(&path(base, "log")).unwrap());
+        for _ in 0..2 {
+            let log = restart(&disk, recovery_point, is_clean);
+            assert_eq!((log.log_start_offset(), first_gap(&log)), (Offset(0), Some(Offset(0))));
+            assert!(has_lost_segments(&log));
+            let offsets = records(&read_all(&log, Offset(0))).into_iter().map(|record| record.0);
+            assert!(offsets.eq(first..50));
+        }
+    }
+}
+
+#[test]
+fn c09_retention_is_not_taken_for_a_lost_segment() {
+    for (start, is_removed) in [(20, false), (20, true), (50, false), (50, true)] {
+        let (disk, mut log) = flushed();
+        log.set_config(LogConfig { retention_ms: 1, ..small() });
+        log.delete_old_segments(Offset(start), now(2_000)).unwrap();
+        if is_removed {
+            assert!(log.remove_deleted_files(now(1_000_000).monotonic).unwrap() > 0);
+        }
+        let log = restart(&disk.after_crash(Crash::KeepAll), 50, false);
+        assert_eq!((log.log_start_offset(), has_lost_segments(&log)), (Offset(start), false));
+    }
+}
+
+#[test]
+fn c09_retention_is_not_taken_for_a_lost_segment_after_a_crash_during_startup() {
+    for operations in 0.. {
+        let (disk, mut log) = flushed();
+        log.set_config(LogConfig { retention_ms: 1, ..small() });
+        log.delete_old_segments(Offset(20), now(2_000)).unwrap();
+        let disk = disk.after_crash(Crash::KeepAll);
+        disk.fail_after(operations);
+        let mut builder = LogBuilder::new(&disk, Path::new(DIR), small());
+        builder.recovery_point = 50;
+        let has_started = builder.try_open().is_ok();
+        let log = restart(&disk.after_crash(Crash::KeepAll), 50, false);
+        assert_eq!((log.log_start_offset(), has_lost_segments(&log)), (Offset(20), false));
+        if has_started {
+            break;
+        }
+    }
+}
+
+#[test]
+fn c09_a_lost_first_segment_expires_with_the_next() {
+    let (disk, mut log) = flushed();
+    log.close().unwrap();
+    disk.remove_file(&path(0, "log")).unwrap();
+    let mut log = restart(&disk, 50, true);
+    log.set_config(LogConfig { retention_ms: 100, ..small() });
+    // The second segment's newest record has the timestamp 1,039.
+    let deleted = [1_120, 1_141].map(|ms| log.delete_old_segments(Offset(50), now(ms)).unwrap());
+    assert_eq!((deleted, first_gap(&log)), ([0, 2], None));
+}
+
+#[test]
+fn c09_flushed_segments_after_a_corrupt_one_are_set_aside() {
+    let (disk, mut log) = flushed();
+    log.close().unwrap();
+    disk.open(&path(0, "log"), OpenMode::ReadWrite).unwrap().set_len(10).unwrap();
+    disk.remove_file(&path(0, "index")).unwrap();
+    assert_eq!(restart(&disk, 50, true).log_end_offset(), Offset(0));
+    assert_eq!(disk.files(Path::new(DIR), ".stray").len(), 2);
+}
