@@ -17,13 +17,15 @@ pub(crate) enum Outcome {
     Incomplete { limit: Limit, holds_up_to_faults: Option<u8>, holds_up_to_events: Option<u8> },
 }
 
-/// The passes with the fewest events come first, and among them those with one record and no delay.
+/// The passes with the fewest events come first, and among them those without delays, and then those
+/// with the fewest records.
 fn passes(settings: &Settings) -> Vec<Pass> {
     let mut passes = Vec::new();
     for events in 0..=settings.all_events() {
         let is_tighter = events < settings.all_events() || settings.operations > 0;
         if is_tighter && events + settings.delays <= settings.all_events() {
-            passes.push(Pass { events, records: 1, has_delays: false });
+            let records = 1..=settings.records;
+            passes.extend(records.map(|records| Pass { events, records, has_delays: false }));
         }
         let records = settings.records.min(2)..=settings.records;
         passes.extend(records.map(|records| Pass { events, records, has_delays: true }));

@@ -2,6 +2,7 @@
 //! controller gives every unfenced broker a fresh session.
 
 use std::collections::BTreeMap;
+use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
 use protocol::types::{BrokerEpoch, NodeId, Offset, Uuid};
@@ -121,6 +122,30 @@ impl BrokerSessions {
         self.by_broker.get(&broker).is_some_and(|session| {
             session.epoch == epoch && now.since(session.last) < self.session_timeout
         })
+    }
+
+    /// See [`super::stepping::hash_state`].
+    pub fn hash_broker(
+        &self,
+        broker: NodeId,
+        epoch: BrokerEpoch,
+        now: Instant,
+        hasher: &mut impl Hasher,
+    ) {
+        let Self { by_broker, session_timeout: _, shut_down: _ } = self;
+        (self.has_valid_session(broker, epoch, now), self.has_shut_down(broker, epoch))
+            .hash(hasher);
+        if let Some(session) = by_broker.get(&broker) {
+            // The offsets only time the handover of a controlled shutdown, which the caller skips.
+            let BrokerSession {
+                failed_dirs,
+                epoch: _,
+                last: _,
+                metadata_offset: _,
+                shutdown_offset: _,
+            } = session;
+            failed_dirs.iter().for_each(|dir| dir.hash(hasher));
+        }
     }
 
     /// The unfenced broker whose session expired first, if any.

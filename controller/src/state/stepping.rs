@@ -73,8 +73,8 @@ pub fn hash_state<H: Hasher>(
     } = state;
     let now = running_time.map_or(now, |mut time| time.read(now));
     for broker in image.brokers() {
-        let has_session = sessions.has_valid_session(broker.id, broker.epoch, now);
-        (broker.id, broker.is_active(), has_session).hash(hasher);
+        (broker.id, broker.is_active()).hash(hasher);
+        sessions.hash_broker(broker.id, broker.epoch, now, hasher);
     }
     for (topic, index, _) in image.partitions() {
         image.former_elr(topic.id, index).hash(hasher);

@@ -53,9 +53,9 @@ pub(super) struct PartitionTracker {
     replicas: BTreeMap<NodeId, ReplicaTracker>,
     /// How far each closed log can match the committed one, and its last leader epoch.
     closed: BTreeMap<NodeId, (Offset, LeaderEpoch)>,
-    /// Whether a log has been opened since the last check, which can reveal what a fault destroyed.
-    is_reopened: bool,
-    /// The end of the committed records that are left, once some are on no replica.
+    /// Whether a log has been opened since the last check, and lacks committed records that it had.
+    has_shortened_log: bool,
+    /// The end of the committed records that are left, while some are on no replica.
     survived: Option<Offset>,
     /// Set once any replica reports that its log is compacted.
     compaction: Option<Compaction>,
@@ -142,7 +142,6 @@ impl PartitionTracker {
     ) {
         if change.reopened {
             self.on_down(node);
-            self.is_reopened = true;
         }
         if let Some(compaction) = &mut self.compaction {
             compaction.log_start = self.highest_log_start;
@@ -197,6 +196,11 @@ impl PartitionTracker {
             replica.facts.last_stable = stable.max(replica.facts.log_start);
         }
         replica.advance_matched(&self.committed, self.compaction.as_ref());
+        if change.reopened
+            && let Some((before, _)) = self.closed.get(&node)
+        {
+            self.has_shortened_log |= replica.matched < self.high_watermark.min(*before);
+        }
     }
 
     /// Records that a replica's log start offset is behind a leader's deletion in the tier.

@@ -115,14 +115,15 @@ impl PartitionTracker {
             Some(replica) => replica.matched,
             None => self.closed.get(&id).map_or(Offset::ZERO, |(matched, _)| *matched),
         };
+        let has_shortened_log = std::mem::take(&mut self.has_shortened_log);
+        self.survived.take_if(|_| retention(controller, matched, self.high_watermark));
         let survived = self.survived.unwrap_or(self.high_watermark);
-        let is_reopened = std::mem::take(&mut self.is_reopened);
         if retention(controller, matched, survived) {
             return;
         }
         let end = controller.replicas.iter().map(|id| matched(*id)).max().unwrap_or(Offset::ZERO);
         self.survived = Some(end);
-        if !is_reopened {
+        if !has_shortened_log {
             let replicas = ids(controller.replicas.iter());
             let what = format!(
                 "no replica of {replicas:?} has the committed records in [{end}, {survived})"
