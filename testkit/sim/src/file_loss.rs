@@ -67,9 +67,21 @@ impl SimNode {
     /// names. Returns false if there is none.
     pub(super) fn remove_refused_file(&self, error: &anyhow::Error) -> Result<bool> {
         let message = format!("{error:#}");
-        let named =
-            self.refusable_files.iter().find(|path| message.contains(&*path.to_string_lossy()));
+        let mut paths = self.refusable_files.iter().map(|(path, _)| path);
+        let named = paths.find(|path| message.contains(&*path.to_string_lossy()));
         Ok(named.map(|path| self.disk.remove_file(path)).transpose()?.is_some())
+    }
+
+    /// Likewise for a node that has started on its other log directory. It has only logged the error, so
+    /// this removes the files that are still as they were damaged.
+    pub(super) fn remove_unrepaired_files(&self) -> Result<()> {
+        let _inspection = self.disk.inspect();
+        for file @ (path, _) in &self.refusable_files {
+            if self.disk.files(path.parent().unwrap_or(path), "").contains(file) {
+                self.disk.remove_file(path)?;
+            }
+        }
+        Ok(())
     }
 }
 

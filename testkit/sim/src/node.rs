@@ -155,7 +155,7 @@ pub struct SimNode {
     /// A scheduled crash, and the number of log cleaner mutations left before it.
     pub(super) cleaner_crash: Option<(CrashKind, u64)>,
     /// Files that a fault has damaged, and over which the node may refuse to start (C08).
-    pub(super) refusable_files: Vec<PathBuf>,
+    pub(super) refusable_files: Vec<crate::file_loss::File>,
     /// Events received while frozen.
     pub(super) backlog: Vec<super::world::NodeEvent>,
 }

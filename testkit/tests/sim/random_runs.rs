@@ -81,15 +81,21 @@ fn seeds_with_lost_producer_state_or_a_failed_directory_pass() {
     }
 }
 
-/// A tiered log loses its checkpoint and its transaction index. A restored last leader has records
-/// that it later truncated.
+/// In the first two, a tiered log loses its checkpoints with its transaction index or producer state.
+/// In the third, a restored last leader has records that it later truncated.
 #[test]
 fn seeds_with_a_lost_index_or_a_restored_last_leader_pass() {
     let transactional = with!(SimPlan::default(), transactions = 2);
     let tiered = with!(transactional.clone(), tiering = true, racks = true);
-    for (plan, seed) in [(&tiered, 51), (&transactional, 169_500_878)] {
+    for (plan, seed) in [(&tiered, 51), (&tiered, 171_611_025), (&transactional, 169_500_878)] {
         plan.run(seed).unwrap_or_else(|error| panic!("{error:?}"));
     }
+}
+
+#[test]
+fn a_run_repairs_a_file_that_takes_one_of_two_log_directories_offline() {
+    let plan = with!(SimPlan::default(), tiering = true, operations = Some(true));
+    plan.run(171_700_812).unwrap_or_else(|error| panic!("{error:?}"));
 }
 
 /// A run that never leaves the local logs would pass every invariant of the tier.

@@ -140,6 +140,8 @@ impl PartitionTracker {
         model: FaultModel,
         found: &mut Vec<Violation>,
     ) {
+        // A running replica remembers what was committed, even if the checker reads its log again.
+        let last_watermark = self.replicas.get(&node).map(|replica| replica.facts.high_watermark);
         if change.reopened {
             self.on_down(node);
         }
@@ -184,8 +186,8 @@ impl PartitionTracker {
         }
         change.appended.iter().for_each(|batch| replica.transactions.on_batch(batch));
         replica.batches.extend(change.appended);
-        if facts.high_watermark < replica.facts.high_watermark {
-            replica.transactions.were_committed_below(replica.facts.high_watermark);
+        if let Some(last) = last_watermark.filter(|last| facts.high_watermark < *last) {
+            replica.transactions.were_committed_below(last);
         }
         if facts.log_start > replica.matched {
             replica.matched = facts.log_start;

@@ -131,6 +131,7 @@ impl Run<'_> {
         {
             self.log(format!("kill {node}, which has an offline log directory"));
             self.simulation.crash(node, CrashKind::KeepPageCache)?;
+            self.simulation.node(node).remove_unrepaired_files()?;
         }
         Ok(())
     }

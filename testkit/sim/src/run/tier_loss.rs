@@ -39,7 +39,8 @@ impl Run<'_> {
         seed: u64,
     ) -> Result<()> {
         let (disk, mut random) = (self.simulation.node(node).disk.clone(), SimRandom::new(seed));
-        let mut files = disk.files(&log_dir(0).join(format!("{TOPIC}-{partition}")), "");
+        let dir = log_dir(0).join(format!("{TOPIC}-{partition}"));
+        let mut files = disk.files(&dir, "");
         let rarity = random.between(1, 6);
         files.retain(|file| random.one_in(rarity) && (with_records || !loses_records(file)));
         for file in &files {
@@ -49,14 +50,13 @@ impl Run<'_> {
             self.recovering = Some(node);
             self.is_restored = true;
         }
-        let paths = files.iter().map(|(path, _)| path.clone());
-        let parsed = paths.filter(|path| REFUSABLE.iter().any(|name| path.ends_with(name)));
-        self.simulation
-            .nodes
-            .get_mut(&node)
-            .context("no such node")?
-            .refusable_files
-            .extend(parsed);
+        let mut refusable = disk.files(&dir, "");
+        refusable.retain(|(path, _)| {
+            REFUSABLE.iter().any(|name| path.ends_with(name))
+                && files.iter().any(|(damaged, _)| damaged == path)
+        });
+        let damaged = self.simulation.nodes.get_mut(&node).context("no such node")?;
+        damaged.refusable_files.extend(refusable);
         let id = self.simulation.partition_id(TOPIC, partition)?;
         let tier = self.simulation.tier.as_mut().context("the cluster has no tier")?;
         if files.iter().any(|file| has_records(file) || file.0.ends_with("remote-log-checkpoint")) {
