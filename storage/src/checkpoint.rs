@@ -42,6 +42,8 @@ pub(crate) const REMOVAL_OFFSET: &str = "removal-offset-checkpoint";
 pub(crate) const REMOTE_LOG: &str = "remote-log-checkpoint";
 /// The prefix of a tiered log that the remote tier has (R07).
 pub(crate) const REMOTE_COPY: &str = "remote-copy-checkpoint";
+/// An empty file that says that a log has never been tiered, although its broker has a tier (C09).
+pub(crate) const UNTIERED: &str = "untiered";
 /// Name of a partition's file with its topic's id.
 pub const PARTITION_METADATA: &str = "partition.metadata";
 /// Name of the file that identifies a log directory's cluster and node.

@@ -510,7 +510,7 @@ fn an_empty_mount_point_is_not_a_new_tier() -> Result<()> {
 #[test]
 fn a_follower_of_an_untiered_topic_fetches_a_lost_or_short_segment_again() -> Result<()> {
     let _permit = permit::shared();
-    for (base, kept_bytes) in [(4, None), (0, Some(10)), (4, Some(100))] {
+    for (base, kept_bytes) in [(0, None), (4, None), (0, Some(10)), (4, Some(100))] {
         let mut tiered = Tiered::start_with(2, &[1, 2], false)?;
         let values = tiered.produce("a", 0..14)?;
         tiered.stop(2)?;

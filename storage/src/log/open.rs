@@ -241,8 +241,9 @@ impl<D: Disk> Log<D> {
             }
             self.has_lost_segments |= bases[0] > expected.max(self.log_start_offset);
         }
-        // On a broker with a tier, the missing segments may be there.
-        if !self.is_tiered && !startup.has_tier && !found.has_deleted_files {
+        // A tiered log can lose every file that says so, and its missing segments are then in the tier.
+        let is_untiered = !self.is_tiered && (found.is_marked_untiered || !startup.has_tier);
+        if is_untiered && !found.has_deleted_files {
             self.fill_lost_start(&mut bases, now)?;
         }
         let bases = self.load_markers(found.markers, bases)?;

@@ -17,11 +17,12 @@ use serde::{Deserialize, Serialize};
 use super::producers::read_snapshot;
 use super::tiered::marker_path;
 use super::{Log, epoch_entries, snapshot_path};
-use crate::checkpoint::{self, REMOTE_LOG};
+use crate::checkpoint::{self, REMOTE_LOG, UNTIERED};
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, Result};
 use crate::files;
+use crate::segment::remove_if_exists;
 
 /// What a log needs to know about the records below an offset in order to continue without them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -163,18 +164,24 @@ pub fn mark_tiered(log: &mut Log, is_just_loaded: bool, now: Now) -> Result<()> 
         log.log_start_offset = log.log_start_offset.min(log.checkpointed_start);
     }
     log.check_not_interrupted()?;
+    // The directory is synced before any segment is deleted.
+    remove_if_exists(&log.disk, &log.dir.join(UNTIERED))?;
     log.store_prefix(now)?;
     log.is_tiered = true;
     Ok(())
 }
 
 /// Notes that the topic is not tiered. The log start offset is checkpointed from now on, so that
-/// [`mark_tiered`] finds it if tiering is turned on while the broker is down.
+/// [`mark_tiered`] finds it if tiering is turned on while the broker is down. A log that has never been
+/// tiered gets the file `untiered`, so that the next start can tell that a first segment is lost.
 ///
 /// # Errors
 /// Returns an error on storage failure.
 pub fn mark_untiered(log: &mut Log) -> Result<()> {
-    log.may_become_tiered = true;
+    if !std::mem::replace(&mut log.may_become_tiered, true) && !log.is_tiered {
+        let path = log.dir.join(UNTIERED);
+        log.disk.open(&path, OpenMode::Create).at("create", &path)?;
+    }
     log.forget_copied(Offset::ZERO)
 }
 

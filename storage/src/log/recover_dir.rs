@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 
 use protocol::Offset;
 
-use crate::checkpoint::{REMOTE_COPY, REMOTE_LOG};
+use crate::checkpoint::{REMOTE_COPY, REMOTE_LOG, UNTIERED};
 use crate::disk::{DirEntry, Disk, DiskFile, OpenMode};
 use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, Result};
@@ -37,6 +37,8 @@ pub(super) struct DirContents {
     pub(super) markers: Vec<Offset>,
     /// Whether there is a marker or a `remote-log-checkpoint`.
     pub(super) is_tiered: bool,
+    /// Whether there is an `untiered` file.
+    pub(super) is_marked_untiered: bool,
     /// Whether a new copy, which is durable, has just replaced the log.
     pub(super) is_replaced: bool,
     /// Whether there were `.deleted` files, which show that the log itself has dropped segments.
@@ -72,6 +74,8 @@ pub(super) fn recover_dir(disk: &DynDisk, dir: &Path) -> Result<DirContents> {
             contents.is_tiered = true;
         } else if [REMOTE_LOG, REMOTE_COPY].contains(&name.as_str()) {
             contents.is_tiered = true;
+        } else if name == UNTIERED {
+            contents.is_marked_untiered = true;
         } else if is_deleted_index(name) {
             contents.deleted_indexes.push(path);
         } else {
@@ -80,6 +84,10 @@ pub(super) fn recover_dir(disk: &DynDisk, dir: &Path) -> Result<DirContents> {
                     .extend(files::parse_file_name(name, index).map(|base| (base, path.clone())));
             }
         }
+    }
+    if contents.is_tiered && contents.is_marked_untiered {
+        // A copy that starts from the tier has replaced the log.
+        remove_if_exists(disk, &dir.join(UNTIERED))?;
     }
     for (base, path) in indexes {
         if contents.segments.binary_search(&base).is_err() {

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use protocol::Offset;
-use storage::internal::{first_gap, has_lost_segments};
+use storage::internal::{first_gap, has_lost_segments, mark_tiered, mark_untiered};
 use storage::memory::{Crash, SimDisk};
 use storage::{Disk, DiskFile, Log, LogConfig, OpenMode};
 
@@ -43,6 +43,18 @@ fn c09_lost_first_segments_are_a_gap_and_do_not_raise_the_log_start_offset() {
             assert!(offsets.eq(first..50));
         }
     }
+}
+
+#[test]
+fn c09_only_a_log_that_has_never_been_tiered_says_so() {
+    let (disk, mut log) = flushed();
+    let is_marked = || disk.exists(&Path::new(DIR).join("untiered")).unwrap();
+    mark_untiered(&mut log).unwrap();
+    assert!(is_marked());
+    mark_tiered(&mut log, false, now(1)).unwrap();
+    assert!(!is_marked());
+    mark_untiered(&mut restart(&disk, 50, false)).unwrap();
+    assert!(!is_marked());
 }
 
 #[test]
