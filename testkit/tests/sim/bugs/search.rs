@@ -135,7 +135,7 @@ fn long_sweep_finds_every_bug() {
         let names = HistoricalBug::ALL.iter().map(|bug| bug.name()).collect::<Vec<_>>();
         assert!(!bugs.is_empty(), "HIGHWATER_BUG={name:?} is not one of {names:?}");
     }
-    search(&bugs, seeds_from_env().unwrap_or(0..1000));
+    search(&bugs, seeds_from_env().unwrap_or(0..2000));
 }
 
 /// Finds each bug and prints the table in `docs/testing/simulator.md`.
