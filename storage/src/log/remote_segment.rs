@@ -34,6 +34,9 @@ pub(crate) struct Manifest {
     pub(crate) timestamp_ms: i64,
     /// The same for all earlier segments of the log, if it was known. It outlives their files.
     pub(crate) earlier_timestamp_ms: Option<i64>,
+    /// When the segment was copied. It is recorded only if the earlier timestamps were unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) copied_at_ms: Option<i64>,
     /// Every transaction that began below this offset has ended by the end of the segment.
     pub(crate) last_stable_offset: i64,
     has_aborted: bool,
@@ -163,6 +166,7 @@ impl RemoteSegment {
             size_bytes: segment.size_bytes(),
             timestamp_ms: segment.retention_timestamp_ms(),
             earlier_timestamp_ms: None,
+            copied_at_ms: None,
             last_stable_offset: producers.first_unstable_offset().unwrap_or(self.end).get(),
             has_aborted: !aborted.is_empty(),
             epochs: epochs.map(|entry| (entry.epoch.get(), entry.start_offset.get())).collect(),

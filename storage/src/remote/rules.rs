@@ -138,9 +138,11 @@ impl<'a> RemoteLog<'a> {
         let total_bytes = local_bytes + sizes.iter().map(|(_, bytes)| bytes).sum::<u64>();
         let segments = sizes.iter().enumerate().map(|(at, (span, bytes))| {
             let timestamp_ms = span.timestamp_ms().or_else(|| match span.source {
-                // These records were written before those that follow them.
+                // These records were written before the next segment was copied. Their timestamps can
+                // still be above that segment's.
                 Source::Missing { next } if self.listing.unreadable_in(span).is_none() => {
-                    next.map(|next| next.manifest.timestamp_ms)
+                    let manifest = &next?.manifest;
+                    manifest.copied_at_ms.max(Some(manifest.timestamp_ms))
                 }
                 _ => None,
             });

@@ -171,6 +171,7 @@ impl Listing {
         upload.write(disk, temporary.clone(), now)?;
         let mut manifest = RemoteSegment::load(disk, temporary.clone(), (base, end), now)?.manifest;
         manifest.earlier_timestamp_ms = earlier_ms;
+        manifest.copied_at_ms = earlier_ms.is_none().then_some(now.wall_clock_ms);
         checkpoint::write_json(disk, &temporary, MANIFEST, &manifest)?;
         let timestamp_ms = earlier_ms.map(|earlier| earlier.max(manifest.timestamp_ms));
         Ok(Copied { path, end, timestamp_ms })

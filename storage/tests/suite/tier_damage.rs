@@ -192,6 +192,25 @@ fn r06_a_missing_segment_fails_only_its_own_reads_and_expires_in_its_turn() {
     }
 }
 
+/// Timestamps need not rise, so those of the next segment say nothing about a missing one.
+#[test]
+fn r06_a_segment_that_was_missing_when_the_next_was_copied_ages_from_that_copy() {
+    let (tier, _, mut log) = copied();
+    let (bases, end) = (bases(&log), log.log_end_offset());
+    for _ in 0..2 {
+        storage::remove_partition_dir(&tier, &segment_dir(&tier, 0)).unwrap();
+    }
+    let upload = internal::upload(&mut log, bases[1], end, now(0)).unwrap().unwrap();
+    let listing = list(&tier);
+    listing.commit(&listing.copy(&upload, writer(2), None, now(5_000)).unwrap()).unwrap();
+    let listing = list(&tier);
+    let remote = listing.select(log.epochs(), bases[0], bases[2]);
+    let starts = [now(5_000), now(5_001)].map(|at| {
+        remote.retained_start(Retention { ms: 0, bytes: -1 }, (&remote.sizes(at), 0), at).0
+    });
+    assert_eq!(starts, [bases[0], bases[2]]);
+}
+
 #[derive(Clone, Debug)]
 struct ReadOnly(SimDisk);
 
