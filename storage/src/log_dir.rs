@@ -172,10 +172,11 @@ impl<D: Disk> LogDir<D> {
     }
 
     /// Whether the partition has a directory here: live, stray, or partly created before
-    /// descriptors ran out.
+    /// descriptors ran out. A stray without a topic id does not count, because it is never restored.
     pub fn holds(&self, partition: &TopicPartition, topic_id: TopicId) -> bool {
-        let dirs = [self.path.join(partition.to_string()), self.stray_path(partition, topic_id)];
-        dirs.iter().any(|dir| self.disk.exists(dir).unwrap_or(false))
+        let exists = |dir: PathBuf| self.disk.exists(&dir).unwrap_or(false);
+        exists(self.path.join(partition.to_string()))
+            || (!topic_id.is_zero() && exists(self.stray_path(partition, topic_id)))
     }
 
     /// Whether the volume ignores case in file names, as macOS does by default.

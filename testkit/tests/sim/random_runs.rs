@@ -98,6 +98,13 @@ fn a_run_repairs_a_file_that_takes_one_of_two_log_directories_offline() {
     plan.run(171_700_812).unwrap_or_else(|error| panic!("{error:?}"));
 }
 
+/// The broker must not claim a clean shutdown, although it has set aside a log without a topic id.
+#[test]
+fn a_stray_does_not_hide_a_deleted_log() {
+    let plan = with!(SimPlan::default(), tiering = true);
+    plan.run(173_006_759).unwrap_or_else(|error| panic!("{error:?}"));
+}
+
 /// A run that never leaves the local logs would pass every invariant of the tier.
 #[test]
 fn tiered_runs_use_the_tier() {
