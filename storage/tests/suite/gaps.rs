@@ -46,7 +46,7 @@ fn c09_lost_first_segments_are_a_gap_and_do_not_raise_the_log_start_offset() {
 }
 
 #[test]
-fn c09_only_a_log_that_has_never_been_tiered_says_so() {
+fn c09_only_a_log_that_has_never_been_tiered_is_marked_untiered() {
     let (disk, mut log) = flushed();
     let is_marked = || disk.exists(&Path::new(DIR).join("untiered")).unwrap();
     mark_untiered(&mut log).unwrap();
