@@ -58,6 +58,16 @@ type Options struct {
 	Token string
 }
 
+// WithRules returns a copy of the options that selects the replication and group rules: "kafka" for
+// Apache Kafka's, or "highwater", the default. It appends to Args, unless rules is empty.
+func (o Options) WithRules(rules string) Options {
+	// A new field would break unkeyed literals of Options.
+	if rules != "" {
+		o.Args = append(slices.Clone(o.Args), "--rules="+rules)
+	}
+	return o
+}
+
 // Cluster is a running cluster. One from [New] or [Launch] is a child process, which exits by itself
 // if this process dies. Its methods are safe for concurrent use.
 //
@@ -68,6 +78,8 @@ type Cluster struct {
 	Bootstrap string
 	// Control is the control API's host:port.
 	Control string
+	// Rules names the rules that the cluster follows: "highwater" or "kafka". It is empty after [Connect].
+	Rules string
 
 	token   string
 	process *exec.Cmd
@@ -129,11 +141,12 @@ func Launch(options Options) (*Cluster, error) {
 	select {
 	case line := <-firstLine:
 		var ready struct {
-			Bootstrap, Control string
-			Warnings           []string
+			Bootstrap, Control, Rules string
+			Warnings                  []string
 		}
 		if json.Unmarshal(line, &ready) == nil {
 			c.Bootstrap, c.Control = ready.Bootstrap, ready.Control
+			c.Rules = cmp.Or(ready.Rules, "highwater")
 			for _, warning := range ready.Warnings {
 				fmt.Fprintln(os.Stderr, "highwater: warning:", warning)
 			}

@@ -39,6 +39,13 @@ func TestCleanupStopsTheClusterAndLogsOnlyAfterAFailure(t *testing.T) {
 	}
 }
 
+func TestAClusterFollowsKafkasRules(t *testing.T) {
+	cluster := New(t, Options{Brokers: 1}.WithRules("kafka"))
+	if cluster.Rules != "kafka" {
+		t.Errorf("got the rules %q, want kafka", cluster.Rules)
+	}
+}
+
 func TestAMissingBinaryIsExplained(t *testing.T) {
 	t.Setenv("HIGHWATER_BIN", filepath.Join(t.TempDir(), "absent"))
 	_, err := Launch(Options{})

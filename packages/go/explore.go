@@ -76,6 +76,7 @@ func Explore(t testing.TB, args ...string) {
 
 type searchResult struct {
 	Error, Verdict, Report string
+	Rules                  string
 	Findings               []struct {
 		Number                              int
 		Title, Service, Explanation, Replay string

@@ -145,6 +145,11 @@ def test_a_failed_test_shows_the_clusters_log(pytester: pytest.Pytester) -> None
     result.stdout.fnmatch_lines(["*highwater log*", "*no.such.key*", "*topic last created*"])
 
 
+@pytest.mark.highwater(brokers=1, rules="kafka")
+def test_a_cluster_follows_kafkas_rules(highwater: Cluster) -> None:
+    assert highwater.rules == "kafka"
+
+
 @pytest.mark.highwater(config=LONG_SESSION)
 def test_topics_and_waits(highwater: Cluster) -> None:
     highwater.create_topic("t", replicas=[[1, 2], [2, 3]], config={"retention.ms": -1})

@@ -15,6 +15,8 @@ export interface ClusterOptions {
   preset?: "fast" | null;
   /** Broker configuration, which overrides the preset. An unknown key causes a process warning. */
   config?: Config;
+  /** "kafka" for Apache Kafka's replication and group rules. The default is "highwater". */
+  rules?: "highwater" | "kafka";
   /** More options for `highwater up`, such as `["--processes"]`. */
   args?: readonly string[];
   /** The `highwater` binary. The default is HIGHWATER_BIN, or else the bundled one. */
@@ -27,6 +29,7 @@ const OPTIONS: (keyof ClusterOptions)[] = [
   "brokers",
   "preset",
   "config",
+  "rules",
   "args",
   "binary",
   "token",
@@ -40,6 +43,8 @@ export class Cluster extends Control {
   readonly brokers: string[];
   /** The id of the cluster's process. */
   readonly pid: number;
+  /** The rules that the cluster follows. */
+  readonly rules: "highwater" | "kafka";
   readonly #process: ClusterProcess;
 
   /** Starts a cluster on free ports, and resolves when it is ready. */
@@ -51,6 +56,7 @@ export class Cluster extends Control {
     const command = ["up", "--port=0", "--control=0", "--json", "--while-stdin"];
     command.push(`--brokers=${brokers}`, ...args, ...(preset ? [`--preset=${preset}`] : []));
     command.push(...Object.entries(config).map(([key, value]) => `--set=${key}=${value}`));
+    if (options.rules) command.push(`--rules=${options.rules}`);
     const binary = findBinary(options.binary);
     const token = resolveToken(options.token);
     const child = new ClusterProcess(binary, command, token);
@@ -68,6 +74,7 @@ export class Cluster extends Control {
     this.pid = child.pid;
     this.bootstrap = addresses.bootstrap;
     this.brokers = addresses.bootstrap.split(",");
+    this.rules = addresses.rules ?? "highwater";
   }
 
   /** The cluster's log so far: warnings, elections, ISR changes and truncations. */

@@ -63,6 +63,7 @@ type Finding = Record<"title" | "explanation" | "replay", string> & {
   faults: string[];
 };
 type Summary = Record<"verdict" | "report", string> & {
+  rules?: "highwater" | "kafka";
   findings: Finding[];
   coverage: { plans: { description: string; reason: string | null }[] };
 };

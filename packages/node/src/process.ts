@@ -17,6 +17,7 @@ const STOP_TIMEOUT_MS = 40_000;
 export interface Addresses {
   bootstrap: string;
   control: string;
+  rules?: "highwater" | "kafka";
   warnings?: string[];
 }
 

@@ -77,6 +77,11 @@ test("plain JavaScript's wrong arguments are errors, and its loose ones work", a
   expect(await Promise.all([1].map(cluster.kill, cluster))).toEqual([1]);
 });
 
+test("a cluster follows Kafka's rules", async () => {
+  await using cluster = await Cluster.start({ brokers: 1, rules: "kafka" });
+  expect(cluster.rules).toBe("kafka");
+});
+
 test("the command passes on the exit status", () => {
   const { status, stderr } = node([COMMAND, "no-such-command"]);
   expect(stderr).toContain("no-such-command");

@@ -27,6 +27,7 @@ class Cluster(Control):
         preset: "fast" for short timeouts and a dedicated controller; None for Kafka's defaults.
         config: Broker configuration, which overrides the preset. A key that is unknown or has no
             effect causes a `HighwaterWarning`.
+        rules: "kafka" for Apache Kafka's replication and group rules. The default is "highwater".
         args: More options for `highwater up`, such as `["--processes"]`.
         binary: The `highwater` binary. The default is HIGHWATER_BIN, then the one in this
             package's wheel, then the one on PATH.
@@ -39,6 +40,7 @@ class Cluster(Control):
         *,
         preset: str | None = "fast",
         config: Config | None = None,
+        rules: str | None = None,
         args: Arguments = (),
         binary: str | os.PathLike[str] | None = None,
         token: str | None = None,
@@ -46,6 +48,7 @@ class Cluster(Control):
         command = [find_binary(binary), "up", "--port=0", "--control=0", "--json"]
         command += ["--while-stdin", f"--brokers={brokers}", *argument_list(args or ())]
         command += [f"--preset={preset}"] if preset else []
+        command += [f"--rules={rules}"] if rules else []
         command += [f"--set={key}={value}" for key, value in config_text(config).items()]
         environment = dict(os.environ)
         environment.pop(TOKEN_FILE_VARIABLE, None)
@@ -79,6 +82,8 @@ class Cluster(Control):
         """The same addresses as a list."""
         self.pid: int = self._process.pid
         """The id of the cluster's process."""
+        self.rules: str = ready.get("rules", "highwater")
+        """The rules that the cluster follows: "highwater" or "kafka"."""
         for warning in ready.get("warnings", ()):
             warn(warning)
 

@@ -18,11 +18,13 @@ import java.util.stream.IntStream;
 public final class Cluster extends Control implements AutoCloseable {
     private final ClusterProcess process;
     private final String bootstrap;
+    private final String rules;
 
     private Cluster(ClusterProcess process, Map<?, ?> ready, String token) {
         super((String) ready.get("control"), token);
         this.process = process;
         bootstrap = (String) ready.get("bootstrap");
+        rules = ready.get("rules") instanceof String reported ? reported : "highwater";
         if (ready.get("warnings") instanceof List<?> warnings) {
             warnings.forEach(warning -> System.err.println("highwater: warning: " + warning));
         }
@@ -38,7 +40,7 @@ public final class Cluster extends Control implements AutoCloseable {
         for (String setting : options.config()) {
             builder.args("--set=" + setting);
         }
-        return builder.start();
+        return builder.rules(options.rules()).start();
     }
 
     /** The value for a client's {@code bootstrap.servers}. */
@@ -49,6 +51,11 @@ public final class Cluster extends Control implements AutoCloseable {
     /** The addresses in {@link #bootstrap}, for clients that take a list. */
     public List<String> brokers() {
         return List.of(bootstrap.split(","));
+    }
+
+    /** The rules that the cluster follows: "highwater" or "kafka". */
+    public String rules() {
+        return rules;
     }
 
     /** The id of the cluster's process. */
@@ -72,6 +79,7 @@ public final class Cluster extends Control implements AutoCloseable {
         private final List<String> args = new ArrayList<>();
         private int brokers = 3;
         private String preset = "fast";
+        private String rules;
         private String binary;
         private String token;
 
@@ -86,6 +94,12 @@ public final class Cluster extends Control implements AutoCloseable {
         /** Sets the preset; null or "" keeps Kafka's defaults. */
         public Builder preset(String preset) {
             this.preset = preset;
+            return this;
+        }
+
+        /** Sets the replication and group rules: "kafka" for Apache Kafka's. The default is "highwater". */
+        public Builder rules(String rules) {
+            this.rules = rules;
             return this;
         }
 
@@ -138,6 +152,9 @@ public final class Cluster extends Control implements AutoCloseable {
             command.addAll(args);
             if (preset != null && !preset.isEmpty()) {
                 command.add("--preset=" + preset);
+            }
+            if (rules != null && !rules.isEmpty()) {
+                command.add("--rules=" + rules);
             }
             String required = ControlClient.resolveToken(token);
             ClusterProcess process = new ClusterProcess(command, required);

@@ -39,6 +39,9 @@ public @interface Highwater {
     /** Broker configuration as {@code "key=value"}, which overrides the preset. */
     String[] config() default {};
 
+    /** "kafka" for Apache Kafka's replication and group rules; "" or "highwater" for Highwater's. */
+    String rules() default "";
+
     /** More options for {@code highwater up}, such as {@code "--processes"}. */
     String[] args() default {};
 

@@ -107,6 +107,12 @@ class ExtensionTest {
         SEEN.forEach(Run::assertStopped);
     }
 
+    @Test
+    @Highwater(brokers = 1, rules = "kafka")
+    void aClusterFollowsKafkasRules(Cluster cluster) {
+        assertEquals("kafka", cluster.rules());
+    }
+
     /** The broker warns about an unknown key, which marks its log. */
     @Highwater(brokers = 1, shared = true, config = "key.of.the.class=1")
     static class Failing {
