@@ -6,6 +6,7 @@ use std::num::NonZeroUsize;
 use anyhow::{Context, Result, bail};
 use clap::Args;
 
+use crate::bugs::RulesArgument;
 use crate::settings::parse_sets;
 use crate::up::GENERATED_KEYS;
 
@@ -26,6 +27,8 @@ pub struct ApplicationArguments {
     /// Set a Kafka configuration key on every node, such as those for SASL or TLS (repeatable).
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub sets: Vec<String>,
+    #[command(flatten)]
+    pub rules: RulesArgument,
 }
 
 impl ApplicationArguments {
@@ -44,6 +47,9 @@ impl ApplicationArguments {
         let settings = parse_sets(&self.sets)?;
         if let Some(key) = GENERATED_KEYS.iter().find(|key| settings.contains_key(**key)) {
             bail!("--set {key}: each node gets its own value of this key; remove it");
+        }
+        if settings.contains_key(replication::internal::RULES_KEY) {
+            bail!("--set highwater.rules: use --rules, which verdicts and findings record");
         }
         Ok(settings.into_iter().collect())
     }

@@ -1,9 +1,24 @@
-//! `--bug NAME` for `scenario run` and `sim`: enables a historical replication bug from
-//! `replication::bugs` in the simulator.
+//! The options that change the nodes' decisions: `--bug` enables a historical bug in the simulator,
+//! and `--rules` selects those that Apache Kafka has, on any backend.
 
 use anyhow::{Result, bail};
 use clap::Args;
+use replication::Rules;
 use replication::bugs::HistoricalBug;
+
+/// The `--rules` option.
+#[derive(Clone, Copy, Debug, Default, Args)]
+pub struct RulesArgument {
+    /// The rules that the nodes follow: `highwater` (the default), `kafka` for those of Apache Kafka
+    /// 4.4.0, or names of single differences, separated by commas.
+    #[arg(id = "rules", long, value_name = "RULES")]
+    pub selected: Option<Rules>,
+}
+
+/// The line with which a verdict names its rules.
+pub fn ran_under(rules: Rules, has_elr: bool) -> String {
+    format!("ran under: {}{}", rules.title(), if has_elr { "" } else { ", without the ELR" })
+}
 
 /// The `--bug` option.
 #[derive(Clone, Debug, Default, Args)]

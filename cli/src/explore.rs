@@ -212,6 +212,7 @@ impl ExploreArguments {
                 pair.with_context(|| format!("--input {input:?}: expected TOPIC=FILE"))?;
             options.inputs.push((topic.to_owned(), file.into()));
         }
+        options.rules = application.rules.selected;
         options.input_key.clone_from(&self.input_key);
         options.output_topics.clone_from(&self.output_topics);
         options.dead_letters.clone_from(&self.dead_letters);

@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::path::PathBuf;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, ensure};
 use clap::Args;
 use lab::Course;
 use lab::host::StaticSite;
@@ -12,6 +12,7 @@ use scenarios::TRANSCRIPT_SEED;
 use scenarios::file::ScenarioFile;
 use scenarios::lesson::Lesson;
 
+use crate::bugs::RulesArgument;
 use crate::scenario::{select_file, select_files};
 use crate::signals;
 
@@ -21,6 +22,8 @@ pub struct LabArguments {
     /// A scenario or lesson file, or the name of a built-in scenario, to open first.
     #[arg(value_name = "FILE")]
     file: Option<String>,
+    #[command(flatten)]
+    rules: RulesArgument,
     /// Port to listen on. 0 picks a free port (default: 9070, or a free port if that is in use)
     #[arg(long)]
     port: Option<u16>,
@@ -55,9 +58,15 @@ pub fn run(arguments: &LabArguments) -> Result<()> {
     if arguments.site.is_some() || arguments.listen.is_some() {
         start.iter().chain(&lessons).filter(|file| file.is_lesson()).try_for_each(rehearse)?;
     }
+    let rules = arguments.rules.selected;
+    ensure!(
+        rules.is_none() || !start.as_ref().is_some_and(ScenarioFile::is_lesson),
+        "a lesson's answers depend on its own rules; omit --rules, or set `rules` in its `cluster`"
+    );
+    let course = Course::new(start, lessons)?.with_rules(rules);
     if let Some(directory) = &arguments.site {
         let built = StaticSite::locate().context(NO_SITE)?;
-        StaticSite::read(&built, &Course::new(start, lessons)?)?.write(directory)?;
+        StaticSite::read(&built, &course)?.write(directory)?;
         println!("wrote {}; copy it to any web server", directory.display());
         return Ok(());
     }
@@ -65,7 +74,7 @@ pub fn run(arguments: &LabArguments) -> Result<()> {
     let listener = bind(arguments)?;
     let address = listener.local_addr()?;
     let _server = match arguments.listen.and_then(|_| StaticSite::locate()) {
-        Some(built) => StaticSite::read(&built, &Course::new(start, lessons)?)?.serve(listener)?,
+        Some(built) => StaticSite::read(&built, &course)?.serve(listener)?,
         None => {
             if arguments.listen.is_some() {
                 eprintln!(
@@ -73,7 +82,7 @@ pub fn run(arguments: &LabArguments) -> Result<()> {
                      {NO_SITE}"
                 );
             }
-            lab::host::simulator_site(start, lessons)?.serve(listener)?
+            lab::internal::course_site(course).serve(listener)?
         }
     };
     println!("ready lab=http://{}", reachable(address));

@@ -9,7 +9,7 @@ use clap::Args;
 use model_check::internal::{Counts, Limits, Property, Settings, Verdict, check};
 use testkit::model::action::Acks;
 
-use crate::bugs::BugArgument;
+use crate::bugs::{BugArgument, RulesArgument};
 use crate::progress::StatusLine;
 use crate::signals;
 
@@ -24,6 +24,14 @@ const LOG_INTERVAL: Duration = Duration::from_secs(30);
     violated, and with 2 if a limit or an error left the search without a verdict. \
     A --bug that needs an operation changes the defaults of the partition and the bounds.")]
 pub struct ModelCheckArguments {
+    #[command(flatten)]
+    rules: RulesArgument,
+    /// Search a cluster without eligible leader replicas (KIP-966).
+    #[arg(long)]
+    no_elr: bool,
+    /// Set `flush.messages=1`, so that each replica syncs every record.
+    #[arg(long)]
+    flush: bool,
     /// The replication factor, from 1 to 4 [default: 3]
     #[arg(long, value_name = "N")]
     replicas: Option<u8>,
@@ -103,6 +111,9 @@ impl ModelCheckArguments {
         let has_spare = operations > 0 && defaults.brokers > defaults.replicas;
         let replicas = self.replicas.unwrap_or(defaults.replicas);
         Ok(Settings {
+            rules: self.rules.selected.unwrap_or_default(),
+            elr: !self.no_elr,
+            flush: self.flush,
             replicas,
             brokers: self.brokers.unwrap_or(if has_spare {
                 replicas.max(defaults.brokers)

@@ -21,10 +21,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use clap::Args;
 use replication::bugs::HistoricalBug;
+use replication::internal::{RulesCause, rules_cause};
 use scenarios::file::{RunOptions, shell_word};
 use testkit::model::BackendKind;
 use testkit::sim::{Coverage, RandomRun, Recording, RunFailure, Shrunk, SimPlan};
 
+use crate::bugs::ran_under;
 use crate::output;
 use crate::run_files::RunFiles;
 use crate::scenario::{Runnable, select_one};
@@ -74,7 +76,7 @@ enum Workload {
     /// A randomized run, restricted to the events in `only` unless that is empty.
     Run { plan: SimPlan, only: BTreeSet<u32>, recording: Option<Recording> },
     /// A scripted scenario.
-    Scenario { scenario: Runnable, bugs: Vec<HistoricalBug> },
+    Scenario { runs: Vec<Runnable>, bugs: Vec<HistoricalBug> },
 }
 
 impl Workload {
@@ -93,8 +95,8 @@ impl Workload {
                 let run = Self::random_run(plan, only, seed);
                 run.play_measured(recording.as_ref(), &mut coverage).err()
             }
-            Workload::Scenario { scenario, bugs } => {
-                run_scenario(scenario, bugs, seed, &mut coverage).err()
+            Workload::Scenario { runs, bugs } => {
+                runs.iter().find_map(|run| run_scenario(run, bugs, seed, &mut coverage).err())
             }
         };
         Outcome { seed, coverage, failure }
@@ -109,6 +111,35 @@ impl Workload {
             _ => None,
         }
     }
+
+    /// The lines that name the rules.
+    fn rules(&self) -> BTreeSet<String> {
+        match self {
+            Workload::Run { plan, .. } => [ran_under(plan.rules, plan.elr)].into(),
+            Workload::Scenario { runs, .. } => runs.iter().map(Runnable::ran_under).collect(),
+        }
+    }
+
+    /// Repeats a failed seed under other rules. They change the timing of a random run, so the
+    /// result holds for this seed only.
+    fn cause(&self, seed: u64, shrunk: Option<&Shrunk>) -> Option<RulesCause> {
+        match self {
+            Workload::Run { plan, only, .. } => rules_cause(plan.rules, |rules| {
+                let mut plan = plan.clone();
+                plan.rules = rules;
+                let mut run = Self::random_run(&plan, only, seed);
+                run.script = shrunk.map_or(run.script, |shrunk| shrunk.script.clone());
+                Some(run.play(None).is_err())
+            }),
+            Workload::Scenario { runs, bugs } => {
+                let fails = |run: &Runnable| {
+                    run_scenario(run, bugs, seed, &mut Coverage::default()).is_err()
+                };
+                let run = runs.iter().find(|run| fails(run))?;
+                rules_cause(run.cluster().rules, |rules| Some(fails(&run.under(rules))))
+            }
+        }
+    }
 }
 
 fn run_scenario(
@@ -118,13 +149,10 @@ fn run_scenario(
     total: &mut Coverage,
 ) -> Result<(), RunFailure> {
     let result = catch_unwind(AssertUnwindSafe(|| {
-        for run in scenario.runs() {
-            let mut backend = run.start_simulated(Some(seed), bugs)?;
-            let result = run.run(&mut backend, &RunOptions::default(), &mut |_| {});
-            total.merge(backend.host().coverage());
-            result?;
-        }
-        Ok(())
+        let mut backend = scenario.start_simulated(Some(seed), bugs)?;
+        let result = scenario.run(&mut backend, &RunOptions::default(), &mut |_| {});
+        total.merge(backend.host().coverage());
+        result
     }));
     result.unwrap_or_else(|_| Err(anyhow::anyhow!("the scenario panicked"))).map_err(
         |error: anyhow::Error| {
@@ -172,17 +200,19 @@ pub fn run(arguments: &SimArguments) -> Result<()> {
     let workload = match &arguments.scenario {
         Some(name) => {
             let bugs = std::mem::take(&mut plan.bugs);
+            plan.rules = SimPlan::default().rules;
             ensure!(
                 plan == SimPlan::default(),
-                "--scenario defines its own faults and clients; remove those options (--bug is allowed)"
+                "--scenario defines its own faults and clients; remove those options (--bug is allowed, \
+                 and so is --rules)"
             );
-            let scenario = select_one(name)?;
-            let notices = scenario.runs().into_iter().filter_map(|run| match run {
+            let runs = select_one(name)?.runs(arguments.plan.rules.selected);
+            let notices = runs.iter().filter_map(|run| match run {
                 Runnable::File(file) => file.cluster.ignored_notice(BackendKind::Simulated),
                 Runnable::BuiltIn(_) => None,
             });
             BTreeSet::from_iter(notices).iter().for_each(|notice| eprintln!("{notice}"));
-            Workload::Scenario { scenario, bugs }
+            Workload::Scenario { runs, bugs }
         }
         None => Workload::Run {
             plan: plan.clone(),
@@ -193,9 +223,11 @@ pub fn run(arguments: &SimArguments) -> Result<()> {
     files.create()?;
     let reproduce = |seed| match &arguments.scenario {
         Some(name) => {
+            let rules = arguments.plan.rules.selected.map(|rules| format!(" --rules {rules}"));
             format!(
-                "highwater scenario run {} --seed {seed}{}",
+                "highwater scenario run {} --seed {seed}{}{}",
                 shell_word(name),
+                rules.unwrap_or_default(),
                 arguments.plan.bug.to_command_line()
             )
         }
@@ -203,7 +235,7 @@ pub fn run(arguments: &SimArguments) -> Result<()> {
     };
     let summary = run_all(arguments, jobs, &workload, &reproduce);
     files.write(&recording.history, |file| recording.trace.write_lines(file))?;
-    summary.finish(&reproduce, &|seed| {
+    summary.finish(&workload, &reproduce, &|seed| {
         let shrunk = workload.shrink_seed(seed, arguments.shrink_runs)?;
         let numbers: Vec<u32> = shrunk.script.events.iter().map(|event| event.number).collect();
         let command = plan.command(seed, &numbers);
@@ -267,7 +299,7 @@ mod tests {
     #[test]
     fn scenario_runs_report_records_and_failed_assertions() {
         let workload = Workload::Scenario {
-            scenario: select_one("H01").expect("H01 exists"),
+            runs: vec![select_one("H01").expect("H01 exists")],
             bugs: Vec::new(),
         };
         let Outcome { coverage, failure, .. } = workload.run_seed(5);

@@ -7,7 +7,10 @@ use std::sync::mpsc;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
+use controller::internal::rules_of;
 use controller::rpc::WaitLog;
+use replication::Rules;
+use replication::internal::RULES_KEY;
 use serde_json::{Map, Value, json};
 use testkit::invariants::Violation;
 use testkit::model::Preset;
@@ -16,6 +19,7 @@ use testkit::real::follow::SharedCluster;
 use testkit::real::foreground::{self, Observer, Ready};
 use testkit::real::{ClusterSpec, NodeId, Quorum, RunMode};
 
+use crate::bugs::RulesArgument;
 use crate::output::Stdout;
 use crate::settings::parse_sets;
 use crate::{advertise_file, logging, signals};
@@ -27,8 +31,9 @@ pub const GENERATED_KEYS: [&str; 6] =
     ["broker.id", "controller.quorum.voters", "log.dir", "log.dirs", "node.id", "process.roles"];
 
 /// Options that configure the nodes that `up` starts itself.
-const LOCAL_OPTIONS: [&str; 9] = [
+const LOCAL_OPTIONS: [&str; 10] = [
     "preset",
+    "rules",
     "port",
     "metrics_port",
     "bind",
@@ -52,6 +57,8 @@ pub struct UpArguments {
     /// `fast`: short timeouts and a dedicated controller, for failure tests; --set overrides it.
     #[arg(long, value_name = "NAME")]
     preset: Option<Preset>,
+    #[command(flatten)]
+    rules: RulesArgument,
     /// Port of the first broker; each node uses two consecutive ports. 0 picks free ports.
     #[arg(long, default_value_t = 9092)]
     port: u16,
@@ -123,8 +130,9 @@ pub fn run(arguments: &UpArguments) -> Result<()> {
         let Some(advertised) = advertise_file::wait(file, &stop, &report)? else { return Ok(()) };
         spec.advertised = advertised;
     }
+    let rules = spec.remote.is_none().then(|| rules_of(&spec.settings));
     let mut console =
-        Console { arguments, pids: Map::new(), warnings: Vec::new(), violations: None };
+        Console { arguments, rules, pids: Map::new(), warnings: Vec::new(), violations: None };
     foreground::run(&spec, arguments.control(), &stop, &mut console)
 }
 
@@ -150,6 +158,10 @@ impl UpArguments {
         spec.settings = parse_sets(&self.sets)?;
         if let Some(key) = GENERATED_KEYS.iter().find(|key| spec.settings.contains_key(**key)) {
             bail!("--set {key}: `up` generates this key for each node; use `serve` to set it");
+        }
+        if let Some(rules) = self.rules.selected {
+            let previous = spec.settings.insert(RULES_KEY.to_owned(), rules.to_string());
+            ensure!(previous.is_none(), "--rules and --set {RULES_KEY} do the same; remove one");
         }
         if !spec.settings.contains_key("highwater.metrics.listener") && self.metrics_port != Some(0)
         {
@@ -204,6 +216,8 @@ impl UpArguments {
 /// Prints progress. Scripts parse the `node`, `ready` and JSON lines, so their format is stable.
 struct Console<'a> {
     arguments: &'a UpArguments,
+    /// Remote nodes have their own settings.
+    rules: Option<Rules>,
     /// The process id of each node, for the JSON line.
     pids: Map<String, Value>,
     /// The warnings so far, for the JSON line.
@@ -262,6 +276,7 @@ impl Observer for Console<'_> {
                 "data_dir": ready.data_dir.to_string_lossy(),
                 "pids": self.pids,
                 "warnings": self.warnings,
+                "rules": self.rules,
             });
             return Ok(writeln!(Stdout, "{line}")?);
         }
@@ -273,6 +288,9 @@ impl Observer for Console<'_> {
             text += &format!("  consume: highwater consume {topic} --from-beginning\n");
             if !ready.metrics_urls.is_empty() {
                 text += &format!("  metrics: {}\n", ready.metrics_urls.join(" "));
+            }
+            if let Some(rules) = self.rules.filter(|rules| *rules != Rules::HIGHWATER) {
+                text += &format!("  rules:   {}\n", rules.title());
             }
             if lab.is_none() {
                 text += "  lab:     add --lab to watch replication in a browser\n";

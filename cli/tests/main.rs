@@ -9,6 +9,7 @@
 //! Tests run in parallel. One that starts a cluster first takes a [`support::permit`].
 
 mod compare;
+mod kafka_rules;
 mod live_kafka;
 mod real;
 mod support;

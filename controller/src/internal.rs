@@ -11,8 +11,9 @@ pub use crate::node::timeouts::fire_on;
 pub use crate::remote_writers::RemoteWriters;
 #[cfg(feature = "host")]
 pub use crate::rpc::clock::RunningClock;
+pub use crate::rules::{rules_field, rules_of};
 use crate::stand_in::{JoinRequest, JoinResponse};
-pub use crate::state::settings::compensates_for_stalls;
+pub use crate::state::settings::{INITIAL_ELR_KEY, compensates_for_stalls};
 pub use crate::state::stepping::{Timeout, fire, hash_state};
 
 /// Whether the heartbeats of `node` must describe its log of `partition` (C09).

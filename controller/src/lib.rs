@@ -48,6 +48,7 @@ pub mod records;
 mod remote_writers;
 #[cfg(feature = "host")]
 pub mod rpc;
+mod rules;
 mod stalls;
 #[doc(hidden)]
 pub mod stand_in;

@@ -32,7 +32,10 @@ pub(crate) fn finding_file_name(number: usize) -> String {
 pub(crate) fn finding_text(finding: &Finding, draft: &Draft) -> String {
     let Finding { reproduced, reruns, .. } = finding;
     let faults: Vec<String> = finding.faults.iter().map(|it| format!("Fault: {it}.")).collect();
-    let paragraphs = [finding.explanation.to_string()].into_iter().chain(faults).chain([format!(
+    let rules = [format!("It was found under {}.", finding.rules.title())];
+    let causes = finding.rules_cause.iter().flat_map(|it| it.lines()).map(|it| it.trim().into());
+    let facts = faults.into_iter().chain(rules).chain(causes);
+    let paragraphs = [finding.explanation.to_string()].into_iter().chain(facts).chain([format!(
         "It failed again in {reproduced} of {reruns} reruns. This command exits with 1 while the \
          program has the bug, and with 0 once it is repaired:"
     )]);

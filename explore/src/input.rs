@@ -57,6 +57,7 @@ impl Input {
     pub(crate) fn new(options: &Options<'_>) -> Result<Self, Error> {
         let mut input = options.file.as_ref().map_or_else(|| Ok(Self::on_demand()), Self::of)?;
         input.draft.services.extend(options.services.iter().map(|(name, _)| name.clone()));
+        input.draft.cluster.rules = options.rules.unwrap_or(input.rules());
         input.draft.services.sort();
         input.draft.services.dedup();
         if options.input_key.is_some() && options.inputs.is_empty() {
@@ -77,6 +78,10 @@ impl Input {
             input.draft.script.extend(steps);
         }
         Ok(input)
+    }
+
+    pub(crate) fn rules(&self) -> testkit::model::Rules {
+        self.draft.cluster.rules
     }
 
     /// The steps that write `batches`.

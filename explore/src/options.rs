@@ -43,6 +43,8 @@ pub struct Options<'a> {
     pub input_key: Option<String>,
     /// Configuration for every node, such as that of SASL or TLS. No finding stores it.
     pub settings: BTreeMap<String, String>,
+    /// The rules that the nodes follow. The default is those of `file`, or else Highwater's.
+    pub rules: Option<testkit::model::Rules>,
     /// How to start each run's nodes.
     pub cluster: ClusterBuilder,
     /// The cluster, topics and input. The default is a fast cluster that creates topics on demand.
@@ -94,6 +96,7 @@ impl Options<'_> {
             inputs: Vec::new(),
             input_key: None,
             settings: BTreeMap::new(),
+            rules: None,
             cluster,
             file: None,
             guarantee: Guarantee::default(),

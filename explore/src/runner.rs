@@ -8,6 +8,7 @@ use scenarios::file::{OutputCheck, ProgramRun, Report, RunOptions, ScenarioFile,
 use scenarios::internal::{Data, prepare_search};
 use scenarios::output::{End, Expectation, Records};
 use serde_json::{Value, json};
+use testkit::model::Rules;
 use testkit::real::ClusterBuilder;
 
 use crate::explain::{Explanation, Recording};
@@ -102,7 +103,8 @@ impl Runner {
             r#"HIGHWATER_RUN_DIR="$HIGHWATER_RUN_DIR/.empty"; mkdir -p "$HIGHWATER_RUN_DIR""#;
         let mut options = self.options.clone();
         options.check = options.check.map(|check| format!("{hide}\n{check}"));
-        let (report, _) = self.report_with(&self.input, &Plan::default(), options, stop);
+        let (report, _) =
+            self.report_with(&self.input, &Plan::default(), self.input.rules(), options, stop);
         report.program.and_then(|run| run.output?.observation.check).is_some_and(|it| !it.passed)
     }
 
@@ -113,13 +115,14 @@ impl Runner {
         plan: &Plan,
         stop: Option<&AtomicBool>,
     ) -> (Report, Vec<bool>) {
-        self.report_with(input, plan, self.options.clone(), stop)
+        self.report_with(input, plan, input.rules(), self.options.clone(), stop)
     }
 
     fn report_with<'a>(
         &self,
         input: &Input,
         plan: &Plan,
+        rules: Rules,
         mut options: RunOptions<'a>,
         stop: Option<&'a AtomicBool>,
     ) -> (Report, Vec<bool>) {
@@ -134,6 +137,7 @@ impl Runner {
         prepare_search(&mut options, Arc::new(self.data(input)));
         file.cluster =
             self.settings.iter().fold(file.cluster, |it, (key, value)| it.set(key, value));
+        file.cluster.rules = rules;
         let run = || file.report_real(self.cluster.clone(), &options, &mut |_| {});
         let mut report = run();
         // Another process may have taken a port that the cluster had chosen, or a loaded machine may
@@ -151,8 +155,14 @@ impl Runner {
     }
 
     /// Returns the result, and what a run that did not fail has not checked.
-    pub(crate) fn trial(&self, plan: &Plan, stop: &AtomicBool) -> (Trial<Evidence>, Vec<String>) {
-        let (report, hits) = self.report(self.input_of(plan), plan, Some(stop));
+    pub(crate) fn trial(
+        &self,
+        plan: &Plan,
+        rules: Rules,
+        stop: &AtomicBool,
+    ) -> (Trial<Evidence>, Vec<String>) {
+        let (report, hits) =
+            self.report_with(self.input_of(plan), plan, rules, self.options.clone(), Some(stop));
         let mut instances = report.program.iter().flat_map(|run| &run.instances);
         if instances.any(|it| it.is_detached) {
             return (Trial::Detached(without_position(&report.reason).to_owned()), Vec::new());

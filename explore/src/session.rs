@@ -7,6 +7,7 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use scenarios::output::count;
+use testkit::model::internal::{RulesCause, rules_cause};
 
 use crate::behavior::Behavior;
 use crate::capacity::Capacity;
@@ -157,6 +158,7 @@ pub fn run(options: &Options<'_>, listener: &mut dyn FnMut(Event<'_>)) -> Result
         directory: &directory,
         search,
         omissions: BTreeMap::new(),
+        rules_causes: BTreeMap::new(),
         began,
         listener,
     };
@@ -210,6 +212,8 @@ struct Session<'a> {
     search: Search<Evidence>,
     /// The number of runs that passed without checking each of these.
     omissions: BTreeMap<String, usize>,
+    /// What the rules have to do with each finding, by its number.
+    rules_causes: BTreeMap<usize, RulesCause>,
     began: Instant,
     listener: &'a mut dyn FnMut(Event<'_>),
 }
@@ -229,7 +233,9 @@ impl Session<'_> {
                     let sender = sender.clone();
                     scope.spawn(move || {
                         let start = Instant::now();
-                        let run = AssertUnwindSafe(|| runner.trial(&task.plan, cancelled));
+                        let run = AssertUnwindSafe(|| {
+                            runner.trial(&task.plan, runner.input.rules(), cancelled)
+                        });
                         let panicked =
                             |_| (Trial::Inconclusive("Highwater panicked".into()), Vec::new());
                         let trial = catch_unwind(run).unwrap_or_else(panicked);
@@ -316,6 +322,8 @@ impl Session<'_> {
             reruns: best.reruns,
             reproduced: best.reproduced,
             same_cause,
+            rules: input.rules(),
+            rules_cause: self.rules_causes.get(&number).map(ToString::to_string),
             replay: self.options.replay_outline(&path),
             full_replay: self.options.replay(&path),
             scenario: String::new(),
@@ -323,6 +331,24 @@ impl Session<'_> {
         };
         finding.scenario = finding_text(&finding, &draft);
         Some(finding)
+    }
+
+    /// Repeats a finding's plan under other rules, unless it was found under Highwater's.
+    fn compare_rules(&mut self, number: usize) {
+        let Some((best, _)) = self.search.finding(number) else { return };
+        let never = AtomicBool::new(false);
+        let stop = self.options.interrupted.unwrap_or(&never);
+        let cause = rules_cause(self.runner.input.rules(), |rules| {
+            if self.options.is_interrupted() {
+                return None;
+            }
+            match self.runner.trial(&best.plan, rules, stop).0 {
+                Trial::Passed => Some(false),
+                Trial::Failed(failure) if failure.kind == best.failure.kind => Some(true),
+                _ => None,
+            }
+        });
+        self.rules_causes.extend(cause.map(|cause| (number, cause)));
     }
 
     fn not_checked(&self, topologies: &[Topology<'_>]) -> Vec<String> {
@@ -350,6 +376,7 @@ impl Session<'_> {
         let not_checked = self.not_checked(topologies);
         unreported.into_iter().try_for_each(|number| self.report(Change::Finding(number)))?;
         let numbers = 1..=self.search.finding_count();
+        numbers.clone().for_each(|number| self.compare_rules(number));
         let findings = Vec::from_iter(numbers.filter_map(|number| self.finding(number)));
         // A finding may have gained a better plan since it was reported.
         findings.iter().try_for_each(|finding| self.write(finding))?;
@@ -357,6 +384,7 @@ impl Session<'_> {
             command: self.options.program_name(),
             file: self.options.file.as_ref().map(|file| file.origin().to_owned()),
             guarantee: self.options.guarantee,
+            rules: self.runner.input.rules(),
             seed: self.options.seed,
             elapsed: self.began.elapsed(),
             observed: self.observed.description.clone(),

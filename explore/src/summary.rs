@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use scenarios::file::ProgramRun;
 use scenarios::output::{Guarantee, count};
+use testkit::model::Rules;
 
 use crate::Category;
 use crate::explain::Explanation;
@@ -20,6 +21,8 @@ pub struct Summary {
     pub file: Option<String>,
     /// What the output was checked for.
     pub guarantee: Guarantee,
+    /// The rules that the nodes followed.
+    pub rules: Rules,
     /// The seed of the combinations.
     pub seed: u64,
     /// The duration of the whole search.
@@ -50,6 +53,11 @@ pub struct Finding {
     pub reproduced: usize,
     /// The other plans that failed with this cause.
     pub same_cause: Vec<String>,
+    /// The rules that the nodes followed.
+    pub rules: Rules,
+    /// Whether it also fails under Highwater's rules, or which differences decide it. This is set at
+    /// the end of a search under other rules.
+    pub rules_cause: Option<String>,
     /// The shell command that replays it, with placeholders for the user's commands. Those may hold
     /// passwords, so they are written to no file.
     pub replay: String,

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use protocol::{LeaderEpoch, Offset, Records, TopicIdPartition};
 use replication::EpochEndOffset;
+use replication::Rules;
 use replication::internal::{CopySource, LocalLogStart};
 use replication::trace::{Event, Why};
 use replication::truncation::Truncation;
@@ -81,6 +82,11 @@ pub enum PartitionFailure {
 
 /// The operations that fetchers perform on this broker's replicas.
 pub trait ReplicaAccess {
+    /// The rules that this broker follows.
+    fn rules(&self) -> Rules {
+        Rules::HIGHWATER
+    }
+
     /// Returns the log's current offsets.
     fn log(&self, partition: &TopicIdPartition) -> Result<ReplicaLog, ReplicaError>;
 
@@ -208,6 +214,10 @@ pub trait ReplicaAccess {
 pub(crate) struct ByRef<'a, A: ?Sized>(pub(crate) &'a A);
 
 impl<A: ReplicaAccess + ?Sized> ReplicaAccess for ByRef<'_, A> {
+    fn rules(&self) -> Rules {
+        self.0.rules()
+    }
+
     fn log(&self, partition: &TopicIdPartition) -> Result<ReplicaLog, ReplicaError> {
         self.0.log(partition)
     }

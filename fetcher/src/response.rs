@@ -37,6 +37,7 @@ fn discard_unverified(
     let FetchState { partition, leader_epoch, fetch_offset, last_fetched_epoch, .. } = state;
     if *fetch_offset == leader_start
         && last_fetched_epoch < leader_epoch
+        && !access.rules().has(HistoricalBug::DeletedRecordsUnverified)
         && access.log(partition)?.high_watermark < leader_start
     {
         access.truncate_fully_and_start_at(partition, *leader_epoch, leader_start)?;

@@ -4,6 +4,7 @@ use anyhow::{Context, Result, bail};
 use scenarios::file::ScenarioFile;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use testkit::model::Rules;
 
 use crate::Lab;
 use crate::responses::lesson_entry;
@@ -14,6 +15,7 @@ pub struct Course {
     lab: Lab,
     start: Option<ScenarioFile>,
     lessons: Vec<ScenarioFile>,
+    rules: Option<Rules>,
 }
 
 /// The content of a static site's `course.json`.
@@ -22,6 +24,8 @@ struct Stored {
     start: Option<StoredFile>,
     #[serde(default)]
     lessons: Vec<StoredFile>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    rules: Option<Rules>,
 }
 
 #[derive(Deserialize, Serialize)]
@@ -41,7 +45,7 @@ impl Course {
                 bail!("{} and {} have the same name; rename one", other.origin(), lesson.origin());
             }
         }
-        let mut course = Self { lab: Lab::new(), start, lessons };
+        let mut course = Self { lab: Lab::new(), start, lessons, rules: None };
         if course.start.is_some() {
             let opened: Value = serde_json::from_str(&course.handle(r#"{"op":"open"}"#))?;
             if let Some(message) = opened["error"]["message"].as_str() {
@@ -50,6 +54,12 @@ impl Course {
             course.lab = Lab::new();
         }
         Ok(course)
+    }
+
+    /// Makes the default cluster and scenario files follow `rules`. Lessons and links keep their own.
+    #[must_use]
+    pub fn with_rules(self, rules: Option<Rules>) -> Self {
+        Self { rules, ..self }
     }
 
     /// Reads what [`Course::to_json`] wrote.
@@ -63,6 +73,7 @@ impl Course {
             lab: Lab::new(),
             start: stored.start.as_ref().map(parse).transpose()?,
             lessons: stored.lessons.iter().map(parse).collect::<Result<_, _>>()?,
+            rules: stored.rules,
         })
     }
 
@@ -73,7 +84,8 @@ impl Course {
             text: file.text().to_owned(),
         };
         let lessons = self.lessons.iter().map(store).collect();
-        json!(Stored { start: self.start.as_ref().map(store), lessons }).to_string()
+        json!(Stored { start: self.start.as_ref().map(store), lessons, rules: self.rules })
+            .to_string()
     }
 
     /// As [`Lab::handle`]. The lab gets the course's files as if the page had uploaded them.
@@ -87,9 +99,13 @@ impl Course {
             }
             return hello.to_string();
         }
-        let Some(file) = self.file_to_open(&request) else { return self.lab.handle(text) };
-        (request["text"], request["name"]) = (file.text().into(), file_name(file).into());
-        request["lesson"] = Value::Null;
+        if let Some(file) = self.file_to_open(&request) {
+            (request["text"], request["name"]) = (file.text().into(), file_name(file).into());
+            request["lesson"] = Value::Null;
+        } else if request["op"] != "open" || self.rules.is_none() {
+            return self.lab.handle(text);
+        }
+        request["rules"] = json!(self.rules);
         self.lab.handle(&request.to_string())
     }
 

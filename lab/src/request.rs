@@ -71,6 +71,7 @@ pub(crate) struct Request {
     pub(crate) text: Option<String>,
     pub(crate) name: Option<String>,
     pub(crate) seed: Option<u64>,
+    pub(crate) rules: Option<testkit::model::Rules>,
     pub(crate) elapsed_ms: Option<f64>,
     pub(crate) speed: Option<f64>,
     pub(crate) slow_motion: Option<bool>,

@@ -40,6 +40,7 @@ pub(crate) struct RunInfo {
     pub(crate) description: Option<String>,
     pub(crate) variant: Option<String>,
     pub(crate) seed: Option<u64>,
+    pub(crate) rules: Option<testkit::model::Rules>,
     pub(crate) bugs: Vec<&'static str>,
     pub(crate) start_us: u64,
     pub(crate) end_us: u64,

@@ -239,6 +239,8 @@ export interface RunInfo {
   /** What sets this run apart in a comparison, such as "acks=1". */
   variant: string | null;
   seed: number | null;
+  /** `highwater`, `kafka`, or names of single differences. Null outside the simulator. */
+  rules: string | null;
   bugs: string[];
   /** The earliest time that can be shown. Booting the cluster comes before it. */
   start_us: number;

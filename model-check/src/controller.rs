@@ -4,7 +4,9 @@
 //! counts each broker's incarnations instead, and this module translates.
 
 use broker::core::metadata_cache::{MetadataCache, registration};
-use controller::internal::{Timeout, fire, hash_state, must_report_log, must_report_missing};
+use controller::internal::{
+    INITIAL_ELR_KEY, Timeout, fire, hash_state, must_report_log, must_report_missing,
+};
 use controller::log_reports::{LogReport, LogReports, PartitionKey};
 use controller::state::{ControllerConfig, ControllerState, RequestContext};
 use controller::{ConfigResource, MetadataRecord, PartitionImage};
@@ -107,7 +109,9 @@ fn uuid(kind: u8, broker: NodeId, incarnation: u8) -> Uuid {
 impl Controller {
     /// A controller whose brokers are unfenced, and whose partition has just been created.
     pub(crate) fn new(settings: &Settings) -> Self {
-        let config = ControllerConfig::new(CLUSTER_ID, NodeId(0), 0);
+        let properties = [(INITIAL_ELR_KEY.to_owned(), settings.elr.to_string())].into();
+        let config = ControllerConfig::from_properties(CLUSTER_ID, NodeId(0), 0, &properties);
+        let config = config.expect("the properties are valid");
         let (state, _) =
             ControllerState::become_active(config, Default::default(), LeaderEpoch(1), NOW);
         let mut controller = Self {

@@ -62,6 +62,12 @@ impl Path {
         Self { written: written.collect(), moves, stuck: stepper.stuck_state(&state) }
     }
 
+    /// The numbers of faults and delays that it takes.
+    pub(crate) fn faults_and_delays(&self) -> (u8, u8) {
+        let (first, last) = (self.moves[0].before, self.end());
+        (last.history.faults, first.left.delays - last.left.delays - last.history.faults)
+    }
+
     /// The values of `records`: `a` for the first that was written, and so on.
     pub(crate) fn values(&self, records: Records) -> Vec<String> {
         let named =

@@ -134,8 +134,8 @@ impl Log {
         records - records.below(self.contents.start) - self.contents.records
     }
 
-    fn after(history: Vec<Operation>) -> Result<Self> {
-        let mut volume = Volume::open(SimDisk::new())?;
+    fn after(history: Vec<Operation>, config: &LogConfig) -> Result<Self> {
+        let mut volume = Volume::open(SimDisk::new(), config)?;
         for operation in &history {
             volume = volume.apply(*operation)?;
         }
@@ -198,12 +198,23 @@ type Transitions = HashMap<(Shared<Log>, Operation), Shared<Log>>;
 /// Every state of a log that the search has reached.
 #[derive(Default)]
 pub(crate) struct Logs {
+    config: LogConfig,
     pool: Pool<Log>,
     empty: OnceLock<Shared<Log>>,
     transitions: Mutex<Transitions>,
 }
 
 impl Logs {
+    pub(crate) fn new(syncs_each_record: bool) -> Self {
+        let config = LogConfig {
+            retention_bytes: 0,
+            segment_index_bytes: 1024,
+            flush_messages: if syncs_each_record { 1 } else { i64::MAX },
+            ..LogConfig::default()
+        };
+        Self { config, ..Self::default() }
+    }
+
     pub(crate) fn empty(&self) -> Shared<Log> {
         *self.empty.get_or_init(|| self.build(Vec::new()))
     }
@@ -218,7 +229,7 @@ impl Logs {
     }
 
     fn build(&self, history: Vec<Operation>) -> Shared<Log> {
-        let log = Log::after(history.clone());
+        let log = Log::after(history.clone(), &self.config);
         self.pool.share(log.unwrap_or_else(|error| panic!("{history:?} failed: {error:#}")))
     }
 
@@ -271,24 +282,21 @@ fn batch(offset: Offset, epoch: LeaderEpoch) -> Result<Bytes> {
     Ok(batch.build()?)
 }
 
-fn config() -> LogConfig {
-    LogConfig { retention_bytes: 0, segment_index_bytes: 1024, ..LogConfig::default() }
-}
-
-fn create_log(dir: &LogDir) -> Result<storage::Log> {
-    let mut log = dir.create_log(&TopicPartition::new(TOPIC, 0), ANY_ID, config(), NOW)?;
+fn create_log(dir: &LogDir, config: &LogConfig) -> Result<storage::Log> {
+    let mut log = dir.create_log(&TopicPartition::new(TOPIC, 0), ANY_ID, config.clone(), NOW)?;
     log.sync_dir()?;
     dir.sync_dir()?;
     Ok(log)
 }
 
 impl Volume {
-    fn open(disk: SimDisk) -> Result<Self> {
+    fn open(disk: SimDisk, config: &LogConfig) -> Result<Self> {
         let identity = Identity { cluster_id: TOPIC.to_owned(), node_id: NodeId(1) };
         let dir =
             LogDir::open(&DynDisk::new(disk.clone()), Path::new(DIRECTORY), &identity, ANY_ID)?;
-        let mut loaded = dir.load(LoadOptions { config_of: &|_| config(), threads: 1 }, NOW)?;
-        let log = loaded.logs.pop().map_or_else(|| create_log(&dir), Ok)?;
+        let mut loaded =
+            dir.load(LoadOptions { config_of: &|_| config.clone(), threads: 1 }, NOW)?;
+        let log = loaded.logs.pop().map_or_else(|| create_log(&dir, config), Ok)?;
         Ok(Self { disk, dir, log })
     }
 
@@ -320,7 +328,7 @@ impl Volume {
             Operation::SetAside => {
                 log.begin_flush_of(FlushScope::All)?.map_or(Ok(()), |ticket| ticket.sync())?;
                 log.rename_unsynced(true)?;
-                self.log = create_log(&self.dir)?;
+                self.log = create_log(&self.dir, log.config())?;
             }
             Operation::Restart(outage, high_watermark) => {
                 return self.restart(outage, high_watermark);
@@ -350,6 +358,7 @@ impl Volume {
         if outage.shutdown == Shutdown::Clean {
             dir.shut_down([&mut log].into_iter(), &high_watermarks, BrokerEpoch(0))?;
         }
+        let config = log.config().clone();
         drop((dir, log));
         match outage.shutdown {
             Shutdown::Clean | Shutdown::Crash => {
@@ -358,6 +367,6 @@ impl Volume {
             Shutdown::PowerLoss => disk.discard_unsynced_writes(),
             Shutdown::Wipe => disk.replace(),
         }
-        Self::open(disk).context("recovery failed")
+        Self::open(disk, &config).context("recovery failed")
     }
 }

@@ -3,13 +3,20 @@
 //! Each further event multiplies the states, so the earlier passes add little. The last pass has the
 //! full bounds. It gives the verdict, or shows which counterexample is the shortest.
 
-use crate::cluster::{Choice, Model};
-use crate::properties::Violation;
+use replication::internal::{RulesCause, rules_cause};
+
+use crate::cluster::{BrokerStep, Choice, Model, Step};
+use crate::explain::Path;
+use crate::log::Shutdown;
+use crate::properties::{Property, Violation};
 use crate::search::{Counts, End, Limit, Limits, Pass, Search, enable_bugs};
 use crate::settings::Settings;
 
 /// The states that are searched for a shorter counterexample, unless there is a time limit.
 const PROOF_STATES: u64 = 1_000_000;
+
+/// The states of each search for the cause of a violation.
+const CAUSE_STATES: u64 = 5_000_000;
 
 pub(crate) enum Outcome {
     Holds,
@@ -80,4 +87,39 @@ pub(crate) fn search(
             )
         }),
     }
+}
+
+/// Searches for a violation of `property` under other rules, within the bounds that `path` has used.
+pub(crate) fn find_cause(
+    settings: &Settings,
+    (property, path): (Property, &Path),
+    limits: Limits,
+) -> Option<RulesCause> {
+    let (first, last) = (path.moves[0].before.left, path.end().left);
+    let shutdowns = |kind: Shutdown| {
+        let has_kind = |step| matches!(step, Step::Broker(_, BrokerStep::Restart(outage)) if outage.shutdown == kind);
+        path.moves.iter().filter(|taken| has_kind(taken.step)).count() as u8
+    };
+    let (faults, delays) = path.faults_and_delays();
+    let (power_losses, wipes) = (shutdowns(Shutdown::PowerLoss), shutdowns(Shutdown::Wipe));
+    let used = Settings {
+        faults: faults - power_losses - wipes,
+        power_losses,
+        wipes,
+        delays,
+        operations: first.operations - last.operations,
+        records: first.records - last.records,
+        properties: vec![property],
+        ..settings.clone()
+    };
+    let pass = Pass { events: used.all_events(), records: used.records, has_delays: delays > 0 };
+    rules_cause(settings.rules, |rules| {
+        let model = Model::new(Settings { rules, ..used.clone() });
+        let _bugs = enable_bugs(&model);
+        match Search::new(&model, limits, &mut |_| ()).run(pass, CAUSE_STATES) {
+            Ok(()) => Some(false),
+            Err(End::Violation(..)) => Some(true),
+            Err(End::Limit(_)) => None,
+        }
+    })
 }

@@ -56,6 +56,7 @@ impl<'a> Replay<'a> {
         let mut cluster =
             CONFIG.iter().fold(ClusterSetup::default(), |it, (key, value)| it.set(key, value));
         (cluster.brokers, cluster.controllers) = (settings.brokers.into(), Some(1));
+        (cluster.rules, cluster.elr) = (settings.rules, settings.elr);
         let mut simulation =
             SimSetup::of(cluster.clone(), SEED).with_bugs(&settings.bugs).start()?;
         simulation.continue_after_violations();

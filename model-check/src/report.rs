@@ -4,12 +4,13 @@ use std::fmt;
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
+use replication::internal::RulesCause;
 use serde::Serialize;
 use testkit::model::action::Acks;
 
 use crate::cluster::{Choice, Model, Stepper};
 use crate::explain::Path;
-use crate::passes::{Outcome, search};
+use crate::passes::{Outcome, find_cause, search};
 use crate::properties::{Property, Violation};
 use crate::replay::Replay;
 use crate::search::{Counts, Limit, Limits, enable_bugs};
@@ -72,6 +73,8 @@ pub struct Counterexample {
     pub conclusion: String,
     /// A scenario file that takes the steps, and then fails.
     pub scenario: String,
+    /// What the rules have to do with it, unless they are Highwater's.
+    pub cause: Option<RulesCause>,
 }
 
 /// Searches every state within the bounds of `settings`.
@@ -93,21 +96,28 @@ pub fn check(
         Outcome::Incomplete { limit, holds_up_to_faults, holds_up_to_events } => {
             Verdict::Incomplete { limit, holds_up_to_faults, holds_up_to_events }
         }
-        Outcome::Violated { violation, steps, is_shortest } => {
-            Verdict::Violated { counterexample: confirm(&model, violation, &steps)?, is_shortest }
-        }
+        Outcome::Violated { violation, steps, is_shortest } => Verdict::Violated {
+            counterexample: confirm(&model, violation, &steps, limits)?,
+            is_shortest,
+        },
     };
     Ok(Report { verdict, left_out: settings.left_out(), settings, counts, seconds })
 }
 
-fn confirm(model: &Model, violation: Violation, steps: &[Choice]) -> Result<Counterexample> {
+fn confirm(
+    model: &Model,
+    violation: Violation,
+    steps: &[Choice],
+    limits: Limits,
+) -> Result<Counterexample> {
     let path = {
         let _bugs = enable_bugs(model);
         Path::new(&mut Stepper::new(model), steps)
     };
     let chosen = path.moves.iter().enumerate().filter(|(_, it)| !it.is_forced);
     let steps: Vec<String> = chosen.map(|(at, _)| path.describe(at)).collect();
-    let (faults, conclusion) = (path.end().history.faults, path.describe_violation(violation));
+    let ((faults, delays), conclusion) =
+        (path.faults_and_delays(), path.describe_violation(violation));
     let title =
         format!("A violation of {} with {}", violation.property, count(faults.into(), "fault"));
     let scenario =
@@ -116,9 +126,7 @@ fn confirm(model: &Model, violation: Violation, steps: &[Choice]) -> Result<Coun
         let steps = steps.join("\n");
         format!("the model has a defect, because the simulator does not confirm this counterexample:\n{steps}\n{conclusion}\n")
     })?;
-    let (first, last) = (path.moves[0].before.left, path.end().left);
-    let (delays, operations) =
-        (first.delays - last.delays - faults, first.operations - last.operations);
+    let operations = path.moves[0].before.left.operations - path.end().left.operations;
     Ok(Counterexample {
         property: violation.property,
         faults,
@@ -127,6 +135,7 @@ fn confirm(model: &Model, violation: Violation, steps: &[Choice]) -> Result<Coun
         steps,
         conclusion,
         scenario,
+        cause: find_cause(&model.settings, (violation.property, &path), limits),
     })
 }
 
@@ -156,10 +165,16 @@ impl fmt::Display for Settings {
         if self.brokers > self.replicas {
             replicas += &format!(", {} brokers", self.brokers);
         }
-        let min_isr = self.min_isr;
+        let (min_isr, flush) = (self.min_isr, if self.flush { ", flush.messages=1" } else { "" });
         writeln!(
             f,
-            "Partition: {replicas}, min ISR {min_isr}, acks={acks}, {elections} elections, {timeouts} recovery timeouts"
+            "Cluster: {}, {} the ELR",
+            self.rules.title(),
+            if self.elr { "with" } else { "without" }
+        )?;
+        writeln!(
+            f,
+            "Partition: {replicas}, min ISR {min_isr}, acks={acks}, {elections} elections, {timeouts} recovery timeouts{flush}"
         )?;
         let bounds = [
             (self.faults, "plain fault"),
@@ -271,6 +286,9 @@ impl fmt::Display for Counterexample {
         }
         writeln!(f, "It takes {events}. Broker 1 leads at first, and all replicas are in sync.\n")?;
         (1..).zip(steps).try_for_each(|(number, step)| writeln!(f, "{number:>3}. {step}"))?;
-        write!(f, "\n{conclusion}\nA replay in the simulator has confirmed this.")
+        write!(f, "\n{conclusion}\nA replay in the simulator has confirmed this.")?;
+        self.cause.iter().try_for_each(|cause| {
+            write!(f, "\n\nThe search was repeated within the bounds that these steps use. {cause}")
+        })
     }
 }

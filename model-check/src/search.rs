@@ -133,7 +133,7 @@ pub(crate) struct Search<'a> {
 
 /// Puts the model's historical bugs into effect on this thread.
 pub(crate) fn enable_bugs(model: &Model) -> SimulationScope {
-    bugs::enable(&model.settings.bugs);
+    bugs::enable(&[&model.settings.bugs[..], &model.settings.rules.differences()].concat());
     SimulationScope::enter()
 }
 

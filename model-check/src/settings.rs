@@ -2,6 +2,7 @@
 
 use anyhow::{Result, ensure};
 use protocol::NodeId;
+use replication::Rules;
 use replication::bugs::HistoricalBug;
 use serde::{Serialize, Serializer};
 use testkit::model::action::Acks;
@@ -17,6 +18,12 @@ pub(crate) const TOPIC: &str = "orders";
 /// What to search.
 #[derive(Clone, Debug, Serialize)]
 pub struct Settings {
+    /// The rules that the nodes follow.
+    pub rules: Rules,
+    /// Whether the cluster has eligible leader replicas.
+    pub elr: bool,
+    /// Whether the topic has `flush.messages=1`.
+    pub flush: bool,
     /// The replication factor at the start.
     pub replicas: u8,
     /// The number of brokers, of which the first have the replicas.
@@ -59,6 +66,9 @@ fn bug_names<S: Serializer>(bugs: &[HistoricalBug], serializer: S) -> Result<S::
 impl Default for Settings {
     fn default() -> Self {
         Self {
+            rules: Rules::HIGHWATER,
+            elr: true,
+            flush: false,
             replicas: 3,
             brokers: 3,
             min_isr: 2,
@@ -158,7 +168,7 @@ impl Settings {
             (self.operations > 0, self.power_losses + self.wipes > 0);
         let all = [
             (
-                !self.recovery_timeouts,
+                !self.recovery_timeouts && self.rules != Rules::KAFKA,
                 "recovery timeouts, which real clusters have, and which can lose records (--recovery-timeouts)",
             ),
             (self.power_losses == 0, "power losses (--power-losses)"),
@@ -176,10 +186,8 @@ impl Settings {
                 has_operations && loses_data && self.min_isr > 1,
                 "runs that lower the min ISR or the replication factor, and lose data on that many replicas",
             ),
-            (
-                true,
-                "other operations, controlled shutdown, restored backups and clusters without the ELR",
-            ),
+            (self.elr, "clusters without the ELR (--no-elr)"),
+            (true, "other operations, controlled shutdown and restored backups"),
             (true, "brokers that never return"),
             (true, "fetch sessions, transactions, compaction and tiered storage"),
         ];
@@ -197,12 +205,14 @@ impl Settings {
         (1..=i32::from(self.brokers)).map(NodeId)
     }
 
-    pub(crate) fn topic_config(&self) -> [(&'static str, String); 3] {
-        [
+    pub(crate) fn topic_config(&self) -> Vec<(&'static str, String)> {
+        let mut config = vec![
             (MIN_ISR, self.min_isr.to_string()),
             ("unclean.leader.election.enable", self.unclean.to_string()),
             // Retention runs only as a step, and then deletes all that it may.
             ("retention.bytes", 0.to_string()),
-        ]
+        ];
+        config.extend(self.flush.then(|| ("flush.messages", 1.to_string())));
+        config
     }
 }

@@ -4,8 +4,8 @@
 //! the damage it does and that an invariant detects it.
 //!
 //! A bug is in effect only while a simulator call is on the thread's stack ([`SimulationScope`]).
-//! No setting or global switch exists, so a real node has no bug even if it shares a thread with a
-//! simulation.
+//! No global switch exists, so a real node has no bug even if it shares a thread with a simulation.
+//! The exceptions are those that Apache Kafka still has, which a node's [`crate::Rules`] can select.
 
 use std::cell::Cell;
 use std::marker::PhantomData;
@@ -84,6 +84,44 @@ pub enum HistoricalBug {
     TieredLogStartInferred,
     /// Takes a remote segment with equal leader epochs for a copy, whoever wrote it (R03).
     RemoteEpochsTrusted,
+    /// Elects the last known leader without comparing logs, as Kafka 4.4.0 does (C09).
+    LastKnownLeaderTrusted,
+    /// Does not notice that a log was wiped, deleted or restored, as Kafka 4.4.0 does (C09).
+    LostLogStaysEligible,
+    /// Picks the first live replica in an unclean election, as Kafka 4.4.0 does (C05).
+    UncleanElectionIgnoresLogs,
+    /// Holds no election when unclean elections are enabled, as Kafka 4.4.0 does (C05).
+    UncleanElectionWaits,
+    /// Caps `min.insync.replicas` by partition 0's replicas, as Kafka 4.4.0 does (C06).
+    MinIsrCappedByFirstPartition,
+    /// Keeps a replica in the ELR that a reassignment removes, as Kafka 4.4.0 does (C06).
+    RemovedReplicaStaysEligible,
+    /// Keeps an unregistered broker in the ELR, as Kafka 4.4.0 does (C10).
+    UnregisteredBrokerStaysEligible,
+    /// Leaves the ISR empty when the ELR feature is disabled, as Kafka 4.4.0 does (C10).
+    ElrDowngradeStrandsPartition,
+    /// Does not wait for the replicas that a reassignment keeps, as Kafka 4.4.0 does (C07).
+    ReassignmentCompletesEarly,
+    /// Takes added replicas for original ones in a new target, as Kafka 4.4.0 does (C07).
+    NewTargetKeepsAddedReplicas,
+    /// Removes added replicas at once in a cancellation, as Kafka 4.4.0 does (C07).
+    CancellationDropsAddedReplicas,
+    /// Keeps the partition epoch after `INELIGIBLE_REPLICA`, as Kafka 4.4.0 does (H13).
+    RejectedIsrChangeNotFenced,
+    /// Keeps the followers' offsets across skipped epochs, as Kafka 4.4.0 does (T07).
+    SkippedEpochsKeepOffsets,
+    /// Trusts a follower's records below the leader's log start, as Kafka 4.4.0 does (T11).
+    DeletedRecordsUnverified,
+    /// Does not sync a truncated segment, as Kafka 4.4.0 does (T12).
+    TruncationNotSynced,
+    /// Lets compaction remove a leader epoch's first batch, as Kafka 4.4.0 does (T05).
+    CompactionDropsEpochStart,
+    /// Applies remote retention without a `cleanup.policy`, as Kafka 4.4.0 does (R06).
+    EmptyPolicyExpiresTier,
+    /// Forgets a downgraded group's rebalance in a failover, as Kafka 4.4.0 does (KIP-848).
+    DowngradeRebalanceForgotten,
+    /// Keeps share state above a truncation, as Kafka 4.4.0 does (W05).
+    ShareStateSurvivesTruncation,
 }
 
 /// The name, origin and effect of a bug.
@@ -136,6 +174,25 @@ impl HistoricalBug {
         HistoricalBug::MinIsrChangeStrandsPartition,
         HistoricalBug::TieredLogStartInferred,
         HistoricalBug::RemoteEpochsTrusted,
+        HistoricalBug::LastKnownLeaderTrusted,
+        HistoricalBug::LostLogStaysEligible,
+        HistoricalBug::UncleanElectionIgnoresLogs,
+        HistoricalBug::UncleanElectionWaits,
+        HistoricalBug::MinIsrCappedByFirstPartition,
+        HistoricalBug::RemovedReplicaStaysEligible,
+        HistoricalBug::UnregisteredBrokerStaysEligible,
+        HistoricalBug::ElrDowngradeStrandsPartition,
+        HistoricalBug::ReassignmentCompletesEarly,
+        HistoricalBug::NewTargetKeepsAddedReplicas,
+        HistoricalBug::CancellationDropsAddedReplicas,
+        HistoricalBug::RejectedIsrChangeNotFenced,
+        HistoricalBug::SkippedEpochsKeepOffsets,
+        HistoricalBug::DeletedRecordsUnverified,
+        HistoricalBug::TruncationNotSynced,
+        HistoricalBug::CompactionDropsEpochStart,
+        HistoricalBug::EmptyPolicyExpiresTier,
+        HistoricalBug::DowngradeRebalanceForgotten,
+        HistoricalBug::ShareStateSurvivesTruncation,
     ];
 
     /// Finds a bug by its current or released name.
@@ -299,7 +356,7 @@ impl HistoricalBug {
             ),
             HistoricalBug::StaleMinIsrShrink => description(
                 "stale-min-isr-shrink",
-                "Highwater 0.4.0, H13",
+                "Kafka 4.4.0, H13",
                 "an ISR change that was decided under another min.insync.replicas is accepted",
             ),
             HistoricalBug::MinIsrChangeStrandsPartition => description(
@@ -316,6 +373,101 @@ impl HistoricalBug {
                 "remote-epochs-trusted",
                 "Highwater 0.4.0",
                 "a cluster that is restored from a backup serves the remote segments of the lost run",
+            ),
+            HistoricalBug::LastKnownLeaderTrusted => description(
+                "last-known-leader-trusted",
+                "Kafka 4.4.0, C09",
+                "the last known leader is elected without a comparison of logs",
+            ),
+            HistoricalBug::LostLogStaysEligible => description(
+                "lost-log-stays-eligible",
+                "Kafka 4.4.0, C09",
+                "a replica whose log was wiped, deleted or restored keeps its claim to lead",
+            ),
+            HistoricalBug::UncleanElectionIgnoresLogs => description(
+                "unclean-election-ignores-logs",
+                "Kafka 4.4.0, C05",
+                "an unclean election picks the first live replica, even if it is empty",
+            ),
+            HistoricalBug::UncleanElectionWaits => description(
+                "unclean-election-waits",
+                "Kafka 4.4.0, C05",
+                "enabling unclean elections has no effect until the next periodic check",
+            ),
+            HistoricalBug::MinIsrCappedByFirstPartition => description(
+                "min-isr-capped-by-first-partition",
+                "Kafka 4.4.0, C06",
+                "the controller caps min.insync.replicas at the replica count of partition 0",
+            ),
+            HistoricalBug::RemovedReplicaStaysEligible => description(
+                "removed-replica-stays-eligible",
+                "Kafka 4.4.0, C06",
+                "a replica that a reassignment has removed stays in the ELR",
+            ),
+            HistoricalBug::UnregisteredBrokerStaysEligible => description(
+                "unregistered-broker-stays-eligible",
+                "Kafka 4.4.0, C10",
+                "an unregistered broker stays in the ELR, and so blocks the last known leader",
+            ),
+            HistoricalBug::ElrDowngradeStrandsPartition => description(
+                "elr-downgrade-strands-partition",
+                "Kafka 4.4.0, C10",
+                "after the ELR is disabled, a leaderless partition's next change removes its candidates",
+            ),
+            HistoricalBug::ReassignmentCompletesEarly => description(
+                "reassignment-completes-early",
+                "Kafka 4.4.0, C07",
+                "a reassignment completes once the added replicas are in sync, unless it shrinks",
+            ),
+            HistoricalBug::NewTargetKeepsAddedReplicas => description(
+                "new-target-keeps-added-replicas",
+                "Kafka 4.4.0, C07",
+                "a new target takes the replicas that were being added for original ones",
+            ),
+            HistoricalBug::CancellationDropsAddedReplicas => description(
+                "cancellation-drops-added-replicas",
+                "Kafka 4.4.0, C07",
+                "cancelling a reassignment removes the added replicas, even below min.insync.replicas",
+            ),
+            HistoricalBug::RejectedIsrChangeNotFenced => description(
+                "rejected-isr-change-not-fenced",
+                "Kafka 4.4.0, H13",
+                "a delayed copy of an ISR change that was rejected as ineligible can succeed",
+            ),
+            HistoricalBug::SkippedEpochsKeepOffsets => description(
+                "skipped-epochs-keep-offsets",
+                "Kafka 4.4.0, T07",
+                "a leader that has skipped epochs keeps its followers' log end offsets",
+            ),
+            HistoricalBug::DeletedRecordsUnverified => description(
+                "deleted-records-unverified",
+                "Kafka 4.4.0, T11",
+                "a follower keeps records below the leader's log start, and joins the ISR with them",
+            ),
+            HistoricalBug::TruncationNotSynced => description(
+                "truncation-not-synced",
+                "Kafka 4.4.0, T12",
+                "a truncation does not sync the records that remain",
+            ),
+            HistoricalBug::CompactionDropsEpochStart => description(
+                "compaction-drops-epoch-start",
+                "Kafka 4.4.0, T05",
+                "compaction removes the first batch of a leader epoch, so replicas can diverge",
+            ),
+            HistoricalBug::EmptyPolicyExpiresTier => description(
+                "empty-policy-expires-tier",
+                "Kafka 4.4.0, R06",
+                "retention applies to the remote tier although cleanup.policy is empty",
+            ),
+            HistoricalBug::DowngradeRebalanceForgotten => description(
+                "downgrade-rebalance-forgotten",
+                "Kafka 4.4.0, KIP-848",
+                "a new coordinator does not resume the rebalance of a downgraded group",
+            ),
+            HistoricalBug::ShareStateSurvivesTruncation => description(
+                "share-state-survives-truncation",
+                "Kafka 4.4.0, W05",
+                "a share group never gets new records at offsets that it finished before a truncation",
             ),
         }
     }

@@ -157,6 +157,7 @@ pub mod purgatory;
 pub mod quota;
 pub mod removal;
 pub mod replica_state;
+mod rules;
 pub mod share_partition;
 pub mod time;
 pub mod timer;
@@ -177,6 +178,7 @@ pub use partition::{
     PartitionRegistration, PartitionSettings, PartitionState, RoleChange, Wake,
 };
 pub use replica_state::{FollowerFetch, ReplicaState};
+pub use rules::Rules;
 pub use time::{Instant, Now};
 
 #[doc(hidden)]

@@ -12,7 +12,7 @@ use bytes::{Buf, BufMut};
 use protocol::messages::fetch_response::PartitionData;
 use protocol::{BrokerEpoch, LeaderEpoch, NodeId, Offset, UnknownTaggedField};
 
-use crate::bugs::{self, HistoricalBug};
+use crate::bugs::HistoricalBug;
 use crate::isr::LeaderRecoveryState;
 use crate::partition::PartitionRegistration;
 use crate::{EpochEndOffset, EpochEntry, LeaderEpochCache, PartitionState, removal};
@@ -100,9 +100,7 @@ impl CopySource {
     /// Whether a log that agrees with this one up to `offset`, and has `own_removal_offset`, must be
     /// copied again because an unclean leader may have begun its epoch there.
     pub fn requires_copy_at(&self, offset: Offset, own_removal_offset: Offset) -> bool {
-        offset == self.compaction.removal_offset
-            && own_removal_offset != offset
-            && !bugs::is_active(HistoricalBug::UncoordinatedCompaction)
+        offset == self.compaction.removal_offset && own_removal_offset != offset
     }
 
     /// A source whose end is unknown. The log is then emptied at once, and restarts at `start`.
@@ -199,7 +197,7 @@ pub fn unseen_replica(
     isr: &[NodeId],
     is_live: impl Fn(NodeId) -> bool,
 ) -> Option<NodeId> {
-    if bugs::is_active(HistoricalBug::UncoordinatedCompaction) {
+    if state.rules.has(HistoricalBug::UncoordinatedCompaction) {
         return None;
     }
     let is_unseen = |id| state.follower(id).is_none_or(|follower| follower.broker_epoch.is_none());
@@ -218,7 +216,7 @@ pub fn requires_new_copies(state: &PartitionState, registration: &PartitionRegis
         && registration.leader_epoch > state.leader_epoch()
         && registration.replicas.len() > 1
         && !kept_leadership
-        && !bugs::is_active(HistoricalBug::UncoordinatedCompaction)
+        && !state.rules.has(HistoricalBug::UncoordinatedCompaction)
 }
 
 /// Whether a follower whose log ends exactly at the removal offset must learn of it before it joins
@@ -237,7 +235,7 @@ pub fn must_report_at_removal_offset(
         && end.epoch < state.leader_epoch()
         && state.isr().is_some_and(|isr| !isr.effective().contains(&replica))
         && !has_fetched
-        && !bugs::is_active(HistoricalBug::UncoordinatedCompaction)
+        && !state.rules.has(HistoricalBug::UncoordinatedCompaction)
 }
 
 #[cfg(test)]

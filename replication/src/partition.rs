@@ -30,6 +30,7 @@ use crate::high_watermark::{effective_min_isr, from_checkpoint};
 use crate::isr::{IsrState, LeaderRecoveryState};
 use crate::log_offset::LogOffsetMetadata;
 use crate::replica_state::ReplicaState;
+use crate::rules::Rules;
 use crate::time::Instant;
 use crate::trace::{Event, Why};
 
@@ -146,6 +147,7 @@ pub struct PartitionState {
     node: NodeId,
     topic_partition: TopicPartition,
     settings: PartitionSettings,
+    pub(crate) rules: Rules,
     role: Role,
     leader: NodeId,
     leader_epoch: LeaderEpoch,
@@ -170,6 +172,7 @@ impl PartitionState {
             node,
             topic_partition,
             settings,
+            rules: Rules::HIGHWATER,
             role: Role::Follower,
             leader: NodeId::NONE,
             leader_epoch: LeaderEpoch::NONE,

@@ -43,7 +43,7 @@ pub fn slowest_follower(
     state: &PartitionState,
     live_epoch: impl Fn(NodeId) -> Option<BrokerEpoch>,
 ) -> Option<(NodeId, Offset)> {
-    if bugs::is_active(HistoricalBug::UncoordinatedCompaction) {
+    if state.rules.has(HistoricalBug::UncoordinatedCompaction) {
         return None;
     }
     let live = state.followers().filter(|(id, follower)| {

@@ -1,7 +1,8 @@
 //! Presents a built-in scenario file as a [`ScenarioSpec`].
 
 use anyhow::Result;
-use testkit::model::BackendKind;
+use testkit::HistoricalBug;
+use testkit::model::{BackendKind, Rules};
 
 use crate::file::{RunOptions, ScenarioFile, StepAction};
 use crate::scenario::Script;
@@ -16,6 +17,9 @@ pub(crate) struct Embedded {
 /// A catalog entry for the file `library/NAME.yaml`, which is parsed on first use. A script cannot
 /// capture anything, so each file gets a static of its own.
 macro_rules! yaml {
+    ($name:literal) => {
+        yaml!($name, $name)
+    };
     ($name:literal, $id:literal) => {{
         use std::sync::LazyLock;
         use $crate::embedded::Embedded;
@@ -59,7 +63,11 @@ impl Embedded {
     }
 
     pub(crate) fn run(&self, runner: &mut Runner<'_>) -> Result<()> {
-        self.file.run_steps(runner, &RunOptions::default())
+        // A file that is named after a difference from Kafka has a variant for each outcome.
+        let difference = HistoricalBug::named(&self.file.name);
+        let is_kafkas = difference.is_some_and(|bug| runner.follows_kafka_in(bug));
+        let runs = self.file.runs_under(if is_kafkas { Rules::KAFKA } else { Rules::HIGHWATER });
+        runs[0].run_steps(runner, &RunOptions::default())
     }
 }
 

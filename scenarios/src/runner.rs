@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use anyhow::{Result, bail};
+use testkit::HistoricalBug;
 use testkit::harness::{ErrorCode, EventSummary, Harness, Host, PendingRequest};
 use testkit::model::snapshot::State;
 use testkit::model::{BackendKind, Ledger, NodeId, Role, Snapshot};
@@ -164,6 +165,11 @@ impl<'a> Runner<'a> {
             // Include the events leading up to the failure, if the cluster still responds.
             let _ = runner.flush();
         }
+        match (runner.cluster.kind(), runner.cluster.host().rules()) {
+            (BackendKind::Kafka, _) => runner.line("ran under: Apache Kafka's own rules"),
+            (_, Some(rules)) => runner.line(&format!("ran under: {}", rules.title())),
+            (_, None) => {}
+        }
         let tally = if runner.omits_count { None } else { runner.print_count() };
         runner.note_durability(tally);
         runner.cluster.finish_history();
@@ -296,6 +302,18 @@ impl<'a> Runner<'a> {
         if !self.watched.iter().any(|it| it.topic == topic && it.partition == partition) {
             self.cluster.watch(topic, partition);
             self.watched.push(Watched { topic: topic.to_owned(), partition, states: Vec::new() });
+        }
+    }
+
+    /// Whether the cluster's rules have this difference from Highwater's.
+    pub(crate) fn follows_kafka_in(&self, difference: HistoricalBug) -> bool {
+        self.cluster.host().rules().is_some_and(|rules| rules.has(difference))
+    }
+
+    pub(crate) fn continue_after_violations(&mut self) {
+        let host = self.cluster.host_mut().as_any_mut();
+        if let Some(simulation) = host.and_then(|host| host.downcast_mut::<Simulation>()) {
+            simulation.continue_after_violations();
         }
     }
 

@@ -29,6 +29,11 @@ pub fn load_logs(
     dir.load_logs(options, has_tier, now)
 }
 
+/// Makes a log follow `rules` instead of Highwater's.
+pub fn set_rules(log: &mut crate::Log, rules: replication::Rules) {
+    log.rules = rules;
+}
+
 /// Marks a disk whose data is deleted when its cluster stops, so that flushes do not read it back.
 #[must_use]
 pub fn mark_temporary(disk: crate::DynDisk) -> crate::DynDisk {

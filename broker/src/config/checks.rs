@@ -5,6 +5,9 @@ use std::path::Path;
 use controller::config::ConfigLayers;
 use controller::internal::{check_local_retention, remote_dir_key};
 
+use replication::Rules;
+use replication::internal::RULES_KEY;
+
 use super::broker_config::BrokerConfig;
 use super::reader::Reader;
 
@@ -19,6 +22,11 @@ pub(super) fn check(config: &BrokerConfig, reader: &mut Reader<'_>) {
     check_remote_storage(config, reader);
     check_sockets(config, reader);
     check_agent(reader);
+    if let Some(text) = config.properties.get(RULES_KEY)
+        && let Err(reason) = text.parse::<Rules>()
+    {
+        reader.reject(RULES_KEY, text, reason);
+    }
     if let Err(invalid) = security::acl::Authorizer::from_properties(&config.properties) {
         reader.reject(invalid.key, invalid.value, invalid.reason);
     }

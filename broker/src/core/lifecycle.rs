@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use controller::image::CASE_INSENSITIVE_FEATURE;
-use controller::internal::RemoteWriters;
+use controller::internal::{RemoteWriters, rules_field};
 use controller::log_reports::{LogReport, LogReports, PartitionKey};
 use controller::state::default_features;
 use parking_lot::Mutex;
@@ -27,6 +27,7 @@ use protocol::{
     BrokerEpoch, ErrorCode, NodeId, Offset, RequestBody, ResponseBody, TopicId, UnknownTaggedField,
     Uuid,
 };
+use replication::Rules;
 use replication::time::{Instant, Now};
 
 use crate::core::host::{CallError, Host};
@@ -43,6 +44,10 @@ const STOPPING_CALL_TIMEOUT: Duration = Duration::from_secs(1);
 const SHUTDOWN_SILENCE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Backoff after a failed request.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
+
+/// What a registration's `INVALID_CONFIG` means.
+pub(crate) const OTHER_RULES: &str =
+    "; the controllers have another highwater.rules, and every node needs the same value";
 
 /// Bounds the size of a heartbeat. Further reports follow in the next ones.
 const MAX_REPORTS_PER_HEARTBEAT: usize = 5000;
@@ -134,6 +139,7 @@ struct Inner {
     remote_writer: Option<i64>,
     /// Tagged fields for each registration. They carry the join of a ZooKeeper stand-in.
     registration_fields: Vec<UnknownTaggedField>,
+    rules: Rules,
 }
 
 /// The lifecycle of one broker.
@@ -164,6 +170,7 @@ impl BrokerLifecycle {
             has_case_insensitive_dir: false,
             remote_writer: None,
             registration_fields: Vec::new(),
+            rules: Rules::HIGHWATER,
             has_urgent_report: false,
         };
         Arc::new(Self { config, host, inner: Mutex::new(inner) })
@@ -328,6 +335,7 @@ impl BrokerLifecycle {
         heartbeat
             .unknown_tagged_fields
             .extend(inner.remote_writer.map(RemoteWriters::heartbeat_field));
+        heartbeat.unknown_tagged_fields.extend(rules_field(inner.rules));
         RequestBody::BrokerHeartbeat(heartbeat)
     }
 
@@ -340,6 +348,11 @@ impl BrokerLifecycle {
     /// Makes the registration report a case-insensitive volume. Call this before the first tick.
     pub(super) fn report_case_insensitive_dir(&self) {
         self.inner.lock().has_case_insensitive_dir = true;
+    }
+
+    /// Makes each request name these rules. Call this before the first tick.
+    pub(super) fn report_rules(&self, rules: Rules) {
+        self.inner.lock().rules = rules;
     }
 
     /// Adds tagged fields to each registration. Call this before the first tick.
@@ -365,6 +378,7 @@ impl BrokerLifecycle {
             .has_case_insensitive_dir
             .then(|| Feature { name: CASE_INSENSITIVE_FEATURE.to_owned(), ..Feature::default() });
         let log_dirs = self.config.log_dirs.iter().filter(|dir| !inner.offline_dirs.contains(dir));
+        let fields = inner.registration_fields.iter().cloned().chain(rules_field(inner.rules));
         BrokerRegistrationRequest {
             broker_id: self.config.node.get(),
             cluster_id: self.config.cluster_id.clone(),
@@ -375,7 +389,7 @@ impl BrokerLifecycle {
             log_dirs: log_dirs.copied().collect(),
             // When re-registering, the logs are intact as of the epoch that this process last held.
             previous_broker_epoch: inner.epoch.max(self.config.previous_broker_epoch).get(),
-            unknown_tagged_fields: inner.registration_fields.clone(),
+            unknown_tagged_fields: fields.collect(),
             ..BrokerRegistrationRequest::default()
         }
     }
@@ -440,14 +454,18 @@ impl BrokerLifecycle {
         let error = ErrorCode::from_code(response.error_code);
         match error {
             ErrorCode::None => inner.mark_dirs_reported(),
-            ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered
+            ErrorCode::StaleBrokerEpoch
+            | ErrorCode::BrokerIdNotRegistered
+            | ErrorCode::InvalidConfig
                 if matches!(inner.state, LifecycleState::Stopping | LifecycleState::Stopped) =>
             {
                 // Without a registration, the broker has no leadership to hand over.
                 inner.state = LifecycleState::Stopped;
             }
-            ErrorCode::StaleBrokerEpoch | ErrorCode::BrokerIdNotRegistered => {
-                // The registration was replaced or removed.
+            ErrorCode::StaleBrokerEpoch
+            | ErrorCode::BrokerIdNotRegistered
+            | ErrorCode::InvalidConfig => {
+                // The registration was replaced or removed, or the controllers' rules have changed.
                 tracing::warn!(error = error.kafka_name(), "heartbeat rejected; registering again");
                 inner.state = LifecycleState::Registering;
                 return now + RETRY_BACKOFF;
@@ -487,6 +505,7 @@ fn log_rejection(error: ErrorCode) {
             "this broker's data belongs to a different controller quorum, even if the cluster ids match; \
              check controller.quorum.voters or controller.quorum.bootstrap.servers"
         ),
+        ErrorCode::InvalidConfig => tracing::error!("registration rejected{OTHER_RULES}"),
         _ => tracing::warn!(error = error.kafka_name(), "registration rejected; retrying"),
     }
 }

@@ -256,6 +256,7 @@ impl Broker {
         if replicas.logs().has_case_insensitive_dir() {
             lifecycle.report_case_insensitive_dir();
         }
+        lifecycle.report_rules(replicas.logs().rules());
         let seed = replicas.seed();
         let share_settings = Arc::new(ShareSettings::read(replicas.static_configs()));
         let share_state =

@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use controller::config::ConfigLayers;
+use controller::internal::rules_of;
 use controller::{ClusterImage, ConfigResource};
 use protocol::NodeId;
 use protocol::records::{Codec, Compression, ProduceRules, ReadLimits, TimestampType};
+use replication::bugs::HistoricalBug;
 use replication::partition::PartitionSettings;
 use replication::quota::ThrottledReplicas;
 use storage::LogConfig;
@@ -81,8 +83,10 @@ impl<'a> SettingsReader<'a> {
         let number = |key: &str| value(key).and_then(|value| value.as_i64()).unwrap_or(-1);
         let policies = value("cleanup.policy");
         let policies = policies.as_ref().and_then(|value| value.as_list()).unwrap_or_default();
-        let total =
-            |key: &str| if policies.iter().any(|it| it == "delete") { number(key) } else { -1 };
+        let rules = self.layers.static_broker.map(rules_of).unwrap_or_default();
+        let expires = policies.iter().any(|it| it == "delete")
+            || policies.is_empty() && rules.has(HistoricalBug::EmptyPolicyExpiresTier);
+        let total = |key: &str| if expires { number(key) } else { -1 };
         // Records expire only after they have left the local log, so its limit is never the higher.
         let local = |key: &str| match number(&format!("local.{key}")) {
             -2 => number(key),

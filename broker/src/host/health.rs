@@ -93,6 +93,7 @@ fn describe_rejection(code: ErrorCode) -> String {
             "; after a crash this lasts until the previous session expires, otherwise another \
              broker has this node.id"
         }
+        ErrorCode::InvalidConfig => crate::core::lifecycle::OTHER_RULES,
         _ => "",
     };
     format!("rejected with {}{hint}", code.kafka_name())

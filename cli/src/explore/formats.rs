@@ -31,6 +31,8 @@ pub(super) fn json(summary: &Summary, times: &[Duration], out: &Path) -> Value {
             "title": finding.explanation.title,
             "explanation": finding.explanation.to_string(),
             "faults": finding.faults,
+            "rules": finding.rules,
+            "rules_cause": finding.rules_cause,
             "reruns": finding.reruns,
             "reproduced": finding.reproduced,
             "replay": finding.replay,
@@ -60,6 +62,7 @@ pub(super) fn json(summary: &Summary, times: &[Duration], out: &Path) -> Value {
     json!({
         "verdict": summary.headline(),
         "guarantee": summary.guarantee,
+        "rules": summary.rules,
         "seed": summary.seed,
         "seconds": seconds(summary.elapsed),
         "observed": summary.observed,

@@ -77,9 +77,15 @@ impl<'a> Terminal<'a> {
         headline[..1].make_ascii_uppercase();
         text += &format!("{headline} ({} s; {}).\n", summary.elapsed.as_secs(), coverage.end);
         text += &paragraph("", &coverage.extent());
-        for Finding { file_name, explanation, reproduced, reruns, .. } in &summary.findings {
+        text += &format!("The cluster followed {}.\n", summary.rules.title());
+        for Finding { file_name, explanation, reproduced, reruns, rules_cause, .. } in
+            &summary.findings
+        {
             let (path, title) = (out.join(file_name), printable(&explanation.heading()));
             text += &format!("  {}  {title} (reproduced {reproduced}/{reruns})\n", path.display());
+            text.extend(
+                rules_cause.iter().map(|cause| paragraph("    ", &cause.replace("\n ", ""))),
+            );
         }
         if summary.findings.is_empty()
             && !coverage.is_conclusive()
@@ -158,6 +164,7 @@ pub(super) fn describe_finding(finding: &Finding, replay: &str) -> String {
         0 => field("Reproduced", "not rerun"),
         reruns => field("Reproduced", &format!("in {} of {reruns} reruns", finding.reproduced)),
     };
+    text += &field("Rules", &finding.rules.title());
     // A command stays on one line, so that it can be copied.
     text + &format!("  {:<12}{replay}\n", "Replay")
 }

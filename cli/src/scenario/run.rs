@@ -1,6 +1,6 @@
 //! `highwater scenario run`: checks every selected scenario, then runs them one after another.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{BufWriter, Write};
@@ -11,11 +11,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use clap::{ArgGroup, Args};
 use replication::bugs::HistoricalBug;
+use replication::internal::rules_cause;
 use scenarios::file::{Report, RunOptions, Verdict};
 use scenarios::internal::user_command;
 use testkit::harness::{Harness, Host};
 use testkit::history::Recorder;
-use testkit::model::{BackendKind, Progress};
+use testkit::model::{BackendKind, Progress, Rules};
 use testkit::real::Cluster;
 
 use super::junit::{self, Case, count};
@@ -39,7 +40,7 @@ pub struct RunArguments {
     real: bool,
     /// Run on Apache Kafka (requires Java and tools/reference-kafka/refkafka, or its path in
     /// REFKAFKA).
-    #[arg(long, conflicts_with_all = ["real", "trace", "seed"])]
+    #[arg(long, conflicts_with_all = ["real", "trace", "seed", "rules"])]
     kafka: bool,
     #[command(flatten)]
     files: RunFiles,
@@ -78,6 +79,7 @@ pub struct RunArguments {
 }
 
 /// How each scenario is run.
+#[derive(Clone)]
 struct Plan {
     backend: BackendKind,
     seed: Option<u64>,
@@ -91,10 +93,11 @@ struct Plan {
 
 pub(super) fn run(arguments: &RunArguments, out: &mut dyn Write) -> Result<()> {
     let plan = arguments.plan()?;
+    let rules = arguments.kafka.then_some(Rules::KAFKA).or(arguments.application.rules.selected);
     let mut selected = Vec::new();
     for argument in &arguments.scenarios {
         let found = select(argument, plan.backend, plan.options.command.is_some())?;
-        selected.extend(found.into_iter().flat_map(Selected::with_variants));
+        selected.extend(found.into_iter().flat_map(|found| found.with_variants(rules)));
     }
     ensure!(
         selected.len() == 1 || !plan.files.any_requested(),
@@ -250,6 +253,11 @@ fn run_all(
     }
     let (passed, skipped) = (count(cases, Verdict::Passed), count(cases, Verdict::Skipped));
     let failed = cases.len() - passed - skipped;
+    let rules = selected.iter().filter_map(|selected| match &selected.state {
+        Readiness::Ready(runnable) => Some(runnable.ran_under()),
+        _ => None,
+    });
+    BTreeSet::from_iter(rules).iter().for_each(|line| drop(writeln!(out, "{line}")));
     let _ = writeln!(out, "{passed} passed, {failed} failed, {skipped} skipped");
     ensure!(failed == 0, "{failed} of {} scenarios failed", cases.len());
     ensure!(passed > 0, "no scenario runs on the {} backend", plan.backend);
@@ -274,9 +282,39 @@ fn first_line(text: &str) -> &str {
 
 fn run_case(plan: &Plan, label: &str, runnable: &Runnable, listener: &mut dyn FnMut(&str)) -> Case {
     let start = Instant::now();
-    let report = run_one(plan, runnable, listener).unwrap_or_else(|error| Report::error(&error));
+    let mut report =
+        run_one(plan, runnable, listener).unwrap_or_else(|error| Report::error(&error));
+    if report.verdict == Verdict::Failed
+        && let Some(cause) = explain(plan, runnable)
+    {
+        cause.lines().for_each(listener);
+        report.transcript += &format!("{cause}\n");
+    }
     report.omissions.iter().for_each(|omission| eprintln!("highwater: {label}: {omission}"));
     Case { label: label.to_owned(), report, time: start.elapsed() }
+}
+
+/// Repeats a run that failed under other rules than Highwater's, to find the differences that decide
+/// it. The simulator is faster and exact, so only a program or a step that needs them gets real nodes.
+fn explain(plan: &Plan, runnable: &Runnable) -> Option<String> {
+    let mut again = Plan { files: RunFiles { trace: None, history: None }, ..plan.clone() };
+    again.options.captures_output = true;
+    if plan.options.command.is_none() && runnable.runs_in_simulator() {
+        again.backend = BackendKind::Simulated;
+    } else if plan.backend == BackendKind::Kafka {
+        return None;
+    }
+    let cause = rules_cause(runnable.cluster().rules, |rules| {
+        if INTERRUPTED.load(Ordering::SeqCst) {
+            return None;
+        } else if again.backend == BackendKind::Real {
+            eprintln!("highwater: running it again with --rules {rules}, to find the cause");
+        }
+        let verdict = run_one(&again, &runnable.under(rules), &mut |_| {}).ok()?.verdict;
+        matches!(verdict, Verdict::Passed | Verdict::Failed).then_some(verdict == Verdict::Failed)
+    })?;
+    let backend = if again.backend == plan.backend { "" } else { ", in the simulator" };
+    Some(format!("cause{backend}: {cause}"))
 }
 
 /// Starts a cluster, runs the scenario on it and writes the requested files.

@@ -9,12 +9,12 @@ use scenarios::file::{MAX_FILE_BYTES, Report, RunOptions, ScenarioFile, printabl
 use scenarios::{ScenarioSpec, TRANSCRIPT_SEED, catalog, lesson};
 use testkit::HistoricalBug;
 use testkit::harness::{Harness, Host};
-use testkit::model::{BackendKind, ClusterSetup, did_you_mean};
+use testkit::model::{BackendKind, ClusterSetup, Rules, did_you_mean};
 use testkit::sim::Simulation;
 use testkit::sim::bugs::enable;
 
 /// A built-in scenario or a file.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub enum Runnable {
     BuiltIn(ScenarioSpec),
     File(ScenarioFile),
@@ -45,11 +45,34 @@ impl Runnable {
         }
     }
 
-    /// One runnable for each variant of a file.
-    pub fn runs(&self) -> Vec<Self> {
+    /// One runnable for each variant of a file. `rules` replaces those of the scenario.
+    pub fn runs(&self, rules: Option<Rules>) -> Vec<Self> {
+        let Self::File(file) = self else {
+            return vec![self.under(rules.unwrap_or(self.cluster().rules))];
+        };
+        let runs = rules.map_or_else(|| file.runs(), |rules| file.runs_under(rules));
+        runs.into_iter().map(Self::File).collect()
+    }
+
+    /// The same steps on nodes that follow `rules`.
+    pub fn under(&self, rules: Rules) -> Self {
+        let mut copy = self.clone();
+        match &mut copy {
+            Self::BuiltIn(scenario) => scenario.cluster.rules = rules,
+            Self::File(file) => file.cluster.rules = rules,
+        }
+        copy
+    }
+
+    pub fn ran_under(&self) -> String {
+        let cluster = self.cluster();
+        crate::bugs::ran_under(cluster.rules, cluster.elr)
+    }
+
+    pub(super) fn runs_in_simulator(&self) -> bool {
         match self {
-            Self::BuiltIn(scenario) => vec![Self::BuiltIn(scenario.clone())],
-            Self::File(file) => file.runs().into_iter().map(Self::File).collect(),
+            Self::BuiltIn(scenario) => scenario.missing_on(BackendKind::Simulated).is_none(),
+            Self::File(file) => file.check_backend(BackendKind::Simulated, false).is_ok(),
         }
     }
 
@@ -72,7 +95,7 @@ impl Runnable {
         Ok(Harness::new(simulation))
     }
 
-    pub(super) fn cluster(&self) -> ClusterSetup {
+    pub fn cluster(&self) -> ClusterSetup {
         match self {
             Self::BuiltIn(scenario) => scenario.cluster.clone(),
             Self::File(file) => file.cluster.clone(),
@@ -107,16 +130,18 @@ impl Runnable {
 
 impl Selected {
     /// Each variant of a file is a scenario of its own.
-    pub(super) fn with_variants(self) -> Vec<Self> {
-        let Readiness::Ready(Runnable::File(file)) = &self.state else { return vec![self] };
-        let run = |file: ScenarioFile| Self {
-            label: match &file.variant {
-                Some(variant) => format!("{} ({variant})", self.label),
-                None => self.label.clone(),
+    pub(super) fn with_variants(self, rules: Option<Rules>) -> Vec<Self> {
+        let Readiness::Ready(runnable) = &self.state else { return vec![self] };
+        let run = |run: Runnable| Self {
+            label: match &run {
+                Runnable::File(ScenarioFile { variant: Some(variant), .. }) => {
+                    format!("{} ({variant})", self.label)
+                }
+                _ => self.label.clone(),
             },
-            state: Readiness::Ready(Runnable::File(file)),
+            state: Readiness::Ready(run),
         };
-        file.runs().into_iter().map(run).collect()
+        runnable.runs(rules).into_iter().map(run).collect()
     }
 }
 

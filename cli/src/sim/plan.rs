@@ -6,7 +6,7 @@ use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use testkit::sim::{FaultPattern, Faults, NAME_ALIASES, ShareGroups, SimPlan};
 
-use crate::bugs::BugArgument;
+use crate::bugs::{BugArgument, RulesArgument};
 
 /// Upper limit for durations, because a run keeps its trace and logs in memory.
 const DAY_SECONDS: u64 = 24 * 60 * 60;
@@ -72,6 +72,11 @@ pub struct PlanArguments {
     /// Enable unclean leader election.
     #[arg(long)]
     unclean: bool,
+    /// Start without eligible leader replicas (KIP-966). One power loss can then lose records.
+    #[arg(long)]
+    no_elr: bool,
+    #[command(flatten)]
+    pub rules: RulesArgument,
     #[command(flatten)]
     pub bug: BugArgument,
 }
@@ -128,6 +133,7 @@ impl PlanArguments {
         plan.tiering = self.tiering;
         plan.racks = self.racks;
         plan.unclean = self.unclean;
+        (plan.rules, plan.elr) = (self.rules.selected.unwrap_or_default(), !self.no_elr);
         plan.bugs = self.bug.bugs()?;
         Ok(plan)
     }
@@ -185,6 +191,7 @@ mod tests {
             "--consumer-members 2 --transactions 4 --late-end-txn --compaction --racks --bug no-epoch-fencing",
             "--share-groups never --operations always --tiering",
             "--operations never",
+            "--rules kafka --no-elr",
         ] {
             let command = format!("highwater sim --seed 8 {options} --only-events 1,12");
             assert_eq!(plan_of(options).command(8, &[1, 12]), command);

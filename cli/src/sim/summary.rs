@@ -8,6 +8,8 @@ use anyhow::{Result, bail};
 use scenarios::file::DURABILITY_UNCHECKED;
 use testkit::sim::{Coverage, RunFailure, Shrunk};
 
+use super::Workload;
+
 /// The result of one seed.
 pub struct Outcome {
     pub seed: u64,
@@ -68,13 +70,15 @@ impl Summary {
 
     /// Prints the totals and failures, and returns an error if any run failed. `shrink_seed` shrinks
     /// the first failure if possible, and returns the result with its reproduction command.
-    pub fn finish(
+    pub(super) fn finish(
         mut self,
+        workload: &Workload,
         reproduce: &dyn Fn(u64) -> String,
         shrink_seed: &dyn Fn(u64) -> Option<(Shrunk, String)>,
     ) -> Result<()> {
         let mut out = crate::output::Stdout;
         writeln!(out, "{}", self.line())?;
+        workload.rules().iter().try_for_each(|line| writeln!(out, "{line}"))?;
         let summaries = [
             Coverage::share_groups_summary,
             Coverage::tiering_summary,
@@ -98,8 +102,12 @@ impl Summary {
             return Ok(());
         };
         writeln!(out, "\nseed {first} failed:\n{}\n", failure.whole)?;
-        if let Some((shrunk, command)) = shrink_seed(*first) {
-            write_shrunk(&mut out, &shrunk, &command)?;
+        let shrunk = shrink_seed(*first);
+        if let Some((shrunk, command)) = &shrunk {
+            write_shrunk(&mut out, shrunk, command)?;
+        }
+        if let Some(cause) = workload.cause(*first, shrunk.as_ref().map(|(shrunk, _)| shrunk)) {
+            writeln!(out, "seed {first}: {cause}\n")?;
         }
         for (seed, failure) in &self.failed {
             writeln!(out, "seed {seed}: {}", failure.what)?;

@@ -10,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use protocol::messages::RequestBody;
 use protocol::types::{NodeId, Offset};
+use replication::Rules;
 use replication::time::{Instant, Now};
 use replication::trace::TraceSink;
 use tokio::sync::{oneshot, watch};
@@ -30,6 +31,7 @@ use crate::quorum::{
     FileQuorumStorage, HOW_TO_CHANGE_VOTERS, QuorumError, QuorumRole, QuorumWait, WriteHook,
     check_voters, record_voters,
 };
+use crate::rules::rules_of;
 use crate::state::RequestContext;
 use crate::tasks::TaskGroup;
 
@@ -146,6 +148,7 @@ pub struct ControllerHandle {
     status: watch::Receiver<NodeStatus>,
     pub(super) view: watch::Receiver<QuorumView>,
     pub(crate) cluster_id: Arc<str>,
+    pub(super) rules: Rules,
     /// `None` without an authorizer.
     pub(super) policy: Option<Arc<CallerPolicy>>,
 }
@@ -163,7 +166,8 @@ impl ControllerHandle {
             is_voter: false,
         };
         let (status, view) = (watch::channel(status).1, watch::channel(QuorumView::default()).1);
-        Self { inputs: sync_channel(0).0, status, view, cluster_id: "".into(), policy: None }
+        let (inputs, rules) = (sync_channel(0).0, Rules::HIGHWATER);
+        Self { inputs, status, view, cluster_id: "".into(), rules, policy: None }
     }
 
     /// What the controller is waiting for, or `None` if it leads or follows a leader.
@@ -285,6 +289,7 @@ impl ControllerHost {
         let (end, ended) = oneshot::channel();
         let cluster_id: Arc<str> = config.cluster_id.as_str().into();
         let policy = CallerPolicy::new(&config.node.state.properties, config.clock);
+        let rules = rules_of(&config.node.state.properties);
         let setup = (config, hook, policy.clone());
         let tasks = TaskGroup::current();
         let (thread_tasks, feedback) = (tasks.clone(), inputs.clone());
@@ -295,7 +300,7 @@ impl ControllerHost {
         let stopped_early =
             || HostError::Service("the controller thread exited during startup".to_owned());
         let (status, view) = on_start.await.map_err(|_| stopped_early())??;
-        let handle = ControllerHandle { inputs, status, view, cluster_id, policy };
+        let handle = ControllerHandle { inputs, status, view, cluster_id, rules, policy };
         let (stop_service, service_stops) = oneshot::channel();
         let service = server::spawn(&tasks, handle.clone(), listener, tls, service_stops);
         Ok(Self { handle, tasks, ended: Some(ended), stop_service: Some(stop_service), service })
@@ -383,6 +388,7 @@ fn run_thread(
     let peer_context = PeerContext {
         tasks: tasks.clone(),
         cluster_id: config.cluster_id,
+        rules: rules_of(&config.node.state.properties),
         me: config.node.quorum.node_id,
         address: config.address,
         tls: config.security.client,

@@ -41,6 +41,8 @@ pub mod proto {
 
 /// The header of a call that holds its request id, in decimal. Older controllers ignore it.
 pub(crate) const REQUEST_ID_HEADER: &str = "highwater-request-id";
+/// The header of a Raft stream that names its sender's rules. Earlier releases omit it.
+const RULES_HEADER: &str = "highwater-rules";
 /// Maximum payload per stream frame. Larger messages and snapshots are split.
 pub(crate) const FRAME_PAYLOAD_BYTES: usize = 1024 * 1024;
 /// Maximum size of a reassembled Raft message. Bounds snapshots and the memory a peer can consume.

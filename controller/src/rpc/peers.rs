@@ -48,6 +48,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(5);
 pub(super) struct PeerContext {
     pub(super) tasks: crate::tasks::TaskGroup,
     pub(super) cluster_id: String,
+    pub(super) rules: replication::Rules,
     pub(super) me: NodeId,
     /// The address advertised to peers. Empty in a static quorum.
     pub(super) address: String,
@@ -162,6 +163,7 @@ impl Peers {
             id,
             me: self.peer_context.me,
             cluster_id: self.peer_context.cluster_id.clone(),
+            rules: self.peer_context.rules,
             own_address: self.peer_context.address.clone(),
             addresses: addresses.clone(),
             tls: self.peer_context.tls.clone(),
@@ -188,6 +190,7 @@ struct Peer {
     id: NodeId,
     me: NodeId,
     cluster_id: String,
+    rules: replication::Rules,
     own_address: String,
     addresses: Arc<Mutex<Addresses>>,
     tls: Option<Connector>,
@@ -251,7 +254,11 @@ impl Peer {
     /// Sends `first` and subsequent messages until the stream fails, and returns the reason.
     async fn stream(&mut self, mut client: ControlClient<Channel>, first: Bytes) -> Status {
         let (frames, receiver) = mpsc::channel(FRAMES_IN_FLIGHT);
-        let mut call = std::pin::pin!(client.raft(ReceiverStream::new(receiver)));
+        let mut request = tonic::Request::new(ReceiverStream::new(receiver));
+        if let Ok(rules) = self.rules.to_string().parse() {
+            request.metadata_mut().insert(super::RULES_HEADER, rules);
+        }
+        let mut call = std::pin::pin!(client.raft(request));
         let mut next = Some(first);
         loop {
             let message = match next.take() {

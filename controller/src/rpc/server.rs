@@ -7,6 +7,7 @@ use bytes::Bytes;
 use protocol::messages::{DescribeClusterResponse, RequestBody, ResponseBody};
 use protocol::types::{NodeId, Offset};
 use protocol::{ApiKey, ErrorCode};
+use replication::Rules;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Server;
@@ -24,7 +25,7 @@ use super::proto::{
 };
 use super::{
     FRAME_PAYLOAD_BYTES, MAX_GRPC_MESSAGE_BYTES, MAX_RAFT_MESSAGE_BYTES, METADATA_STATUS_INTERVAL,
-    REQUEST_ID_HEADER,
+    REQUEST_ID_HEADER, RULES_HEADER,
 };
 use crate::node::receipts::RequestId;
 use crate::node::{CallOutcome, MetadataRead, NodeStatus};
@@ -97,6 +98,17 @@ impl Service {
         Err(Status::failed_precondition(message))
     }
 
+    /// Rejects a controller that follows other rules, or unknown ones.
+    fn check_rules(&self, rules: Option<Rules>) -> Result<(), Status> {
+        let own = self.handle.rules;
+        if rules == Some(own) {
+            return Ok(());
+        }
+        Err(Status::failed_precondition(format!(
+            "this controller has highwater.rules={own}; set the same value on every node"
+        )))
+    }
+
     /// Rejects a controller that a static quorum does not list. This node has no address to reach it
     /// by, so only the status can stop it from forming a quorum of its own.
     fn check_voter(&self, peer: NodeId) -> Result<(), Status> {
@@ -119,6 +131,8 @@ impl Control for Service {
         request: Request<Streaming<RaftFrame>>,
     ) -> Result<Response<RaftClosed>, Status> {
         let caller = CallerCheck::new(self.handle.policy.as_ref(), &request, "Raft");
+        let header = request.metadata().get(RULES_HEADER);
+        let rules = header.map_or(Some(Rules::HIGHWATER), |text| text.to_str().ok()?.parse().ok());
         let mut frames = request.into_inner();
         let mut assembled: Vec<u8> = Vec::new();
         let mut is_known = false;
@@ -133,6 +147,7 @@ impl Control for Service {
             caller.run()?;
             if !is_known {
                 self.check_cluster(&frame.cluster_id)?;
+                self.check_rules(rules)?;
                 self.check_voter(NodeId(frame.from))?;
                 self.handle.offer(Input::Address(NodeId(frame.from), frame.address));
                 is_known = true;

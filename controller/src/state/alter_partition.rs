@@ -65,7 +65,9 @@ impl ControllerState {
             requested.new_isr.iter().map(|id| (NodeId(*id), BrokerEpoch::NONE)).collect()
         };
         let recovery = self.validate(sender, partition, requested, &members);
-        if recovery == Err(ErrorCode::IneligibleReplica) {
+        if recovery == Err(ErrorCode::IneligibleReplica)
+            && !self.rules.has(HistoricalBug::RejectedIsrChangeNotFenced)
+        {
             // The leader will stop waiting for the replica. A copy of the request that timed out may
             // arrive when the replica is eligible again, and the new partition epoch fences it.
             self.bump_partition_epoch(topic_id, index);

@@ -6,12 +6,13 @@
 
 use std::time::Duration;
 
-use protocol::ErrorCode;
 use protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest,
     BrokerRegistrationResponse, UnregisterBrokerRequest, UnregisterBrokerResponse,
 };
 use protocol::types::{BrokerEpoch, NodeId, Offset, Uuid};
+use protocol::{ErrorCode, UnknownTaggedField};
+use replication::bugs::HistoricalBug;
 use replication::time::{Instant, Now};
 
 use super::ControllerState;
@@ -63,6 +64,7 @@ impl ControllerState {
         if request.broker_id < 0 {
             return Err(ErrorCode::InvalidRequest);
         }
+        self.check_rules(&request.unknown_tagged_fields)?;
         let id = NodeId(request.broker_id);
         self.check_features(request)?;
         self.check_directories(request)?;
@@ -116,6 +118,15 @@ impl ControllerState {
         })
     }
 
+    /// A broker must follow the controller's rules. One that does not is fenced when its session ends.
+    fn check_rules(&self, fields: &[UnknownTaggedField]) -> Result<(), ErrorCode> {
+        if crate::rules::follows(fields, self.rules) {
+            Ok(())
+        } else {
+            Err(ErrorCode::InvalidConfig)
+        }
+    }
+
     /// Each feature range that a broker lists must include the finalized level.
     fn check_features(&self, request: &BrokerRegistrationRequest) -> Result<(), ErrorCode> {
         let fits = request.features.iter().all(|feature| {
@@ -130,7 +141,8 @@ impl ControllerState {
         request: &BrokerHeartbeatRequest,
         now: Now,
     ) -> BrokerHeartbeatResponse {
-        let id = match self.check_broker_epoch(request.broker_id, request.broker_epoch) {
+        let sender = self.check_broker_epoch(request.broker_id, request.broker_epoch);
+        let id = match self.check_rules(&request.unknown_tagged_fields).and(sender) {
             Ok(id) => id,
             Err(error) => {
                 return BrokerHeartbeatResponse { error_code: error.code(), ..Default::default() };
@@ -276,8 +288,12 @@ impl ControllerState {
                 ..Default::default()
             };
         };
-        // Without a registration, the broker could not later prove that it shut down cleanly.
-        self.handle_unclean_shutdown(id);
+        if self.rules.has(HistoricalBug::UnregisteredBrokerStaysEligible) {
+            self.remove_from_isrs(id);
+        } else {
+            // Without a registration, the broker could not later prove that it shut down cleanly.
+            self.handle_unclean_shutdown(id);
+        }
         self.sessions.remove(id);
         self.forget_settings_of(id, now.monotonic);
         self.emit(UnregisterBroker { broker_id: id.get(), broker_epoch: broker.epoch.get() });

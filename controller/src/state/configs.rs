@@ -13,6 +13,7 @@ use protocol::messages::{
     IncrementalAlterConfigsResponse, incremental_alter_configs_request as incremental,
 };
 use protocol::types::NodeId;
+use replication::bugs::HistoricalBug;
 use replication::time::Instant;
 
 use super::duplicates::duplicates;
@@ -316,7 +317,9 @@ impl ControllerState {
             if is_unchanged && resource.kind != ConfigResourceType::Broker {
                 continue;
             }
-            if key == "unclean.leader.election.enable" {
+            if key == "unclean.leader.election.enable"
+                && !self.rules.has(HistoricalBug::UncleanElectionWaits)
+            {
                 // Attempt unclean elections on the next tick instead of the next interval (C05).
                 self.next_unclean_check = Instant::ZERO;
             }

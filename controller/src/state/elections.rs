@@ -90,10 +90,16 @@ impl ControllerState {
             return false;
         };
         let mut builder = PartitionChangeBuilder::new(&partition, topic, index);
+        builder.rules = self.rules;
         builder.election = election.unwrap_or_else(|| self.election_of(topic));
         builder.min_isr = self.is_elr_enabled().then(|| self.min_isr(topic));
+        if self.rules.has(HistoricalBug::MinIsrCappedByFirstPartition) {
+            builder.min_isr_cap = self.image.partition(topic, 0).map(|first| first.replicas.len());
+        }
         builder.trusts_last_known_leader = self.must_trust_last_known_leader(&partition);
-        if builder.election == Election::Unclean {
+        if builder.election == Election::Unclean
+            && !self.rules.has(HistoricalBug::UncleanElectionIgnoresLogs)
+        {
             builder.unclean_leader = self.unclean_leader(topic, index);
         }
         set_targets(&mut builder);
@@ -107,7 +113,10 @@ impl ControllerState {
                     self.on_unsafe_election((topic, index), leader);
                 }
                 self.emit(change);
-                if partition.isr.is_empty() && partition.is_reassigning() {
+                if partition.isr.is_empty()
+                    && partition.is_reassigning()
+                    && !self.rules.has(HistoricalBug::ReassignmentCompletesEarly)
+                {
                     // The new leader may be the whole target, and no ISR change need follow (C07).
                     self.reevaluate(topic, index);
                 }

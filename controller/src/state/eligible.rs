@@ -7,7 +7,7 @@
 
 use protocol::ErrorCode;
 use protocol::types::TopicId;
-use replication::bugs::{self, HistoricalBug};
+use replication::bugs::HistoricalBug;
 
 use super::{ApiError, ControllerState};
 use crate::config::{ConfigResource, ConfigResourceType};
@@ -48,8 +48,8 @@ impl ControllerState {
 
     /// Sets or deletes the `min.insync.replicas` of a topic, a broker or the cluster.
     pub(super) fn set_min_isr(&mut self, resource: &ConfigResource, value: Option<String>) {
-        if bugs::is_active(HistoricalBug::MinIsrChangeStrandsPartition) {
-            // Injected bug (Kafka 4.4.0): an offline partition has no candidate left.
+        if self.rules.has(HistoricalBug::MinIsrChangeStrandsPartition) {
+            // An offline partition has no candidate left.
             for (topic, index) in self.partitions_using(resource, has_elr_state) {
                 self.emit(clear_elr_record(topic, index));
             }
@@ -62,9 +62,11 @@ impl ControllerState {
     /// decide under the previous value. Other ELRs stay valid, because nothing commits without them.
     fn on_min_isr_changed(&mut self, resource: &ConfigResource) {
         for (topic, index) in self.partitions_using(resource, PartitionImage::has_leader) {
-            let is_changed = self.reevaluate(topic, index);
-            // Injected bug: a leader can commit without a replica that the controller makes eligible.
-            if !is_changed && !bugs::is_active(HistoricalBug::StaleMinIsrShrink) {
+            // If the ELR has just been cleared, there is nothing to evaluate.
+            let is_changed = !self.rules.has(HistoricalBug::MinIsrChangeStrandsPartition)
+                && self.reevaluate(topic, index);
+            // Without the bump, a leader can commit without a replica that the controller makes eligible.
+            if !is_changed && !self.rules.has(HistoricalBug::StaleMinIsrShrink) {
                 self.bump_partition_epoch(topic, index);
             }
         }
@@ -88,7 +90,7 @@ impl ControllerState {
 
     /// Clears all ELRs. Without the feature, a leaderless partition waits for the last member of its
     /// ISR (C03). An eligible replica becomes that member, preferably the last leader. If there is none,
-    /// the comparison of logs continues (C09). Kafka leaves both sets until the partition next changes.
+    /// the comparison of logs continues (C09).
     pub(super) fn disable_elr(&mut self) {
         let affected = self.image.partitions().filter(|(_, _, partition)| has_elr_state(partition));
         let changes: Vec<PartitionChange> = affected
@@ -97,6 +99,10 @@ impl ControllerState {
                     (clear_elr_record(topic.id, index), &partition.eligible_leader_replicas);
                 let member = partition.last_known_elr.iter().chain(elr).find(|id| elr.contains(id));
                 match member {
+                    // The ELR stays until the partition next changes.
+                    _ if self.rules.has(HistoricalBug::ElrDowngradeStrandsPartition) => {
+                        PartitionChange { eligible_leader_replicas: None, ..cleared }
+                    }
                     _ if !partition.isr.is_empty() => cleared,
                     Some(id) => PartitionChange { isr: Some(NodeList::of(&[*id])), ..cleared },
                     None => PartitionChange { last_known_elr: None, ..cleared },

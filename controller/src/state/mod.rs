@@ -45,6 +45,7 @@ use protocol::types::{BrokerEpoch, LeaderEpoch, NodeId, Offset};
 use protocol::{ApiKey, ErrorCode};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
+use replication::Rules;
 use replication::time::{Instant, Now};
 use security::acl::{Access, Authorizer};
 
@@ -104,6 +105,7 @@ fn code_and_message(outcome: Result<(), ApiError>) -> (i16, Option<String>) {
 #[derive(Clone, Debug)]
 pub struct ControllerState {
     config: ControllerConfig,
+    rules: Rules,
     image: ClusterImage,
     epoch: LeaderEpoch,
     next_offset: Offset,
@@ -177,6 +179,7 @@ impl ControllerState {
             running_time: compensates_for_stalls(&config.properties)
                 .then(|| RunningTime::new(now.monotonic)),
             authorizer: Authorizer::configured(&config.properties),
+            rules: crate::rules::rules_of(&config.properties),
             access: None,
             image: committed,
             config,

@@ -16,12 +16,13 @@
 //! With ELR disabled the last ISR member stays, even if fenced, and can lead again (C03) unless it
 //! lost its log. With ELR enabled that member moves to the ELR.
 //!
-//! Unlike Kafka, a replica removed by reassignment also leaves the ELR, and `min.insync.replicas`
-//! is capped by this partition's replica count instead of that of the topic's first partition.
+//! Kafka's rules differ wherever the code consults [`Rules`].
 
 use std::collections::BTreeSet;
 
 use protocol::types::{NodeId, TopicId, Uuid};
+use replication::Rules;
+use replication::bugs::HistoricalBug;
 
 use crate::collections::insert_all;
 use crate::image::{ClusterImage, LeaderRecoveryState, PartitionImage, directory_id};
@@ -43,6 +44,7 @@ pub(super) struct PartitionChangeBuilder<'a> {
     partition: &'a PartitionImage,
     topic_id: TopicId,
     index: i32,
+    pub rules: Rules,
     pub election: Election,
     pub target_isr: Vec<NodeId>,
     pub target_replicas: Vec<NodeId>,
@@ -52,6 +54,8 @@ pub(super) struct PartitionChangeBuilder<'a> {
     target_elr: Vec<NodeId>,
     /// `min.insync.replicas` of the topic; `None` with eligible leader replicas off.
     pub min_isr: Option<usize>,
+    /// The replica count that caps `min_isr`, if it is not that of the target.
+    pub min_isr_cap: Option<usize>,
     /// A broker that shut down uncleanly and may have lost records (C06).
     pub unclean_shutdown: Option<NodeId>,
     /// A replica whose log was lost or replaced. It cannot be the last known leader (C09).
@@ -80,6 +84,7 @@ impl<'a> PartitionChangeBuilder<'a> {
             partition,
             topic_id,
             index,
+            rules: Rules::HIGHWATER,
             election: Election::Online,
             target_isr: partition.isr.clone(),
             target_replicas: partition.replicas.clone(),
@@ -88,6 +93,7 @@ impl<'a> PartitionChangeBuilder<'a> {
             target_recovery: partition.leader_recovery_state,
             target_elr: partition.eligible_leader_replicas.clone(),
             min_isr: None,
+            min_isr_cap: None,
             unclean_shutdown: None,
             lost_log: None,
             recovery_leader: None,
@@ -109,6 +115,9 @@ impl<'a> PartitionChangeBuilder<'a> {
         self.complete_reassignment();
         self.populate_elr();
         self.elect(image, &mut change);
+        if self.min_isr.is_none() {
+            self.target_elr.clear();
+        }
         let drops_replicas =
             self.partition.replicas.iter().any(|replica| !self.target_replicas.contains(replica));
         if change.leader.is_none() && drops_replicas {
@@ -137,8 +146,11 @@ impl<'a> PartitionChangeBuilder<'a> {
         }
         let stays = |node: &NodeId| !self.target_removing.contains(node);
         let replicas: Vec<NodeId> = self.target_replicas.iter().copied().filter(stays).collect();
-        let is_complete = !replicas.is_empty()
-            && replicas.iter().all(|replica| self.target_isr.contains(replica));
+        let awaits_only_added = self.rules.has(HistoricalBug::ReassignmentCompletesEarly)
+            && self.target_adding.len() >= self.target_removing.len();
+        let awaited = if awaits_only_added { &self.target_adding } else { &replicas };
+        let is_in_sync = |replica: &NodeId| stays(replica) && self.target_isr.contains(replica);
+        let is_complete = replicas.iter().any(is_in_sync) && awaited.iter().all(is_in_sync);
         if is_complete {
             self.target_isr.retain(|node| replicas.contains(node));
             self.target_replicas = replicas;
@@ -149,22 +161,26 @@ impl<'a> PartitionChangeBuilder<'a> {
 
     /// Whether the target ISR satisfies `min.insync.replicas`.
     fn has_min_isr(&self) -> bool {
-        let requested = self.min_isr.unwrap_or(0).min(self.target_replicas.len());
-        self.target_isr.len() >= requested
+        let cap = self.min_isr_cap.unwrap_or(self.target_replicas.len());
+        self.target_isr.len() >= self.min_isr.unwrap_or(0).min(cap)
     }
 
     /// Nothing commits below `min.insync.replicas` (H06). Former ISR members therefore hold all
     /// committed records until the ISR recovers, unless they shut down uncleanly.
     fn populate_elr(&mut self) {
-        if self.min_isr.is_none() || self.has_min_isr() {
+        if self.min_isr.is_none() {
+            return;
+        }
+        if self.has_min_isr() {
             self.target_elr.clear();
             return;
         }
         let candidates: BTreeSet<NodeId> =
             insert_all(self.target_elr.iter().chain(&self.partition.isr).copied());
+        let keeps_removed = self.rules.has(HistoricalBug::RemovedReplicaStaysEligible);
         let is_eligible = |node: &NodeId| {
             !self.target_isr.contains(node)
-                && self.target_replicas.contains(node)
+                && (keeps_removed || self.target_replicas.contains(node))
                 && self.unclean_shutdown != Some(*node)
         };
         self.target_elr = candidates.into_iter().filter(is_eligible).collect();
@@ -247,7 +263,7 @@ impl<'a> PartitionChangeBuilder<'a> {
         } else if elected.is_some() && self.target_isr.is_empty() {
             self.target_isr.push(leader);
             self.target_elr.retain(|node| *node != leader);
-            if self.has_min_isr() {
+            if self.has_min_isr() && !self.rules.has(HistoricalBug::RemovedReplicaStaysEligible) {
                 self.target_elr.clear();
             }
         }

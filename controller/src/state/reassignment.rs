@@ -110,6 +110,8 @@ impl ControllerState {
         target: &[NodeId],
         original: &[NodeId],
     ) {
+        let keeps_added = self.rules.has(HistoricalBug::NewTargetKeepsAddedReplicas);
+        let original = if keeps_added { &partition.replicas } else { original };
         let mut removing: Vec<NodeId> = without(&partition.replicas, target);
         // Immediately drop replicas that an earlier reassignment added but that no election needs.
         removing.retain(|node| {
@@ -120,8 +122,13 @@ impl ControllerState {
         adding.sort_unstable();
         self.elect(topic, index, Some(Election::Online), |builder| {
             builder.target_replicas = target.iter().chain(&removing).copied().collect();
-            builder.target_adding = adding;
-            builder.target_removing = removing;
+            // Kafka replaces neither list of an earlier reassignment with an empty one.
+            if !(keeps_added && adding.is_empty()) {
+                builder.target_adding = adding;
+            }
+            if !(keeps_added && removing.is_empty()) {
+                builder.target_removing = removing;
+            }
         });
     }
 
@@ -152,11 +159,12 @@ impl ControllerState {
             return Err(ErrorCode::NoReassignmentInProgress.into());
         }
         let replicas = without(&partition.replicas, &partition.adding_replicas);
-        let isr = without(&partition.isr, &partition.adding_replicas);
+        let mut isr = without(&partition.isr, &partition.adding_replicas);
         let would_lose = isr.is_empty();
-        // If no original replica is in sync, Kafka accepts the request only if it can elect one.
+        let drops_added = self.rules.has(HistoricalBug::CancellationDropsAddedReplicas);
         let could_elect = self.is_unclean_election_enabled(topic)
-            && replicas.iter().any(|replica| self.image.may_lead(*replica, partition));
+            && (drops_added
+                || replicas.iter().any(|replica| self.image.may_lead(*replica, partition)));
         if replicas.is_empty() || would_lose && !could_elect {
             return Err(ApiError::new(
                 ErrorCode::InvalidReplicaAssignment,
@@ -167,9 +175,15 @@ impl ControllerState {
             ));
         }
         let is_under_min_isr = isr.len() < self.min_isr(topic).min(replicas.len());
-        if is_under_min_isr && !bugs::is_active(HistoricalBug::ReassignmentDropsEligible) {
+        if is_under_min_isr
+            && !drops_added
+            && !bugs::is_active(HistoricalBug::ReassignmentDropsEligible)
+        {
             self.begin_reassignment(topic, index, partition, &replicas, &replicas);
             return Ok(());
+        }
+        if would_lose && drops_added {
+            isr.push(replicas[0]);
         }
         let election = if would_lose { Election::Unclean } else { Election::Online };
         self.elect(topic, index, Some(election), |builder| {

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use protocol::messages::BrokerHeartbeatRequest;
 use protocol::types::{BrokerEpoch, LeaderEpoch, NodeId, TopicId};
-use replication::bugs::{self, HistoricalBug};
+use replication::bugs::HistoricalBug;
 use replication::time::Instant;
 
 use super::ControllerState;
@@ -135,9 +135,11 @@ impl ControllerState {
     }
 
     /// Starts a recovery among all replicas of each partition that has no candidate and no last
-    /// known leader. The metadata of release 0.4.0 or earlier can hold such partitions.
+    /// known leader. Kafka's rules, and release 0.4.0 or earlier, can leave such partitions.
     pub(super) fn recover_stranded_partitions(&mut self) {
-        if bugs::is_active(HistoricalBug::MinIsrChangeStrandsPartition) {
+        if self.rules.has(HistoricalBug::MinIsrChangeStrandsPartition)
+            || self.rules.has(HistoricalBug::ElrDowngradeStrandsPartition)
+        {
             return;
         }
         let stranded = self.image.partitions().filter(|(_, _, partition)| {
@@ -158,6 +160,9 @@ impl ControllerState {
 
     /// Revokes every claim to leadership of a broker whose directories are older copies.
     pub(super) fn handle_restored_broker(&mut self, id: NodeId) {
+        if self.rules.has(HistoricalBug::LostLogStaysEligible) {
+            return self.handle_unclean_shutdown(id);
+        }
         tracing::warn!(
             broker = %id,
             "the broker's clean shutdown marker predates its last registration; \
@@ -171,6 +176,9 @@ impl ControllerState {
     /// Removes a replica whose log was lost or replaced from the ISR, the ELR and the last known
     /// leader.
     pub(super) fn exclude_lost_replica(&mut self, topic: TopicId, index: i32, id: NodeId) {
+        if self.rules.has(HistoricalBug::LostLogStaysEligible) {
+            return;
+        }
         self.elect(topic, index, None, |builder| {
             builder.excluded = Some(id);
             builder.unclean_shutdown = Some(id);
@@ -211,6 +219,9 @@ impl ControllerState {
             else {
                 continue;
             };
+            if self.skips_comparison(logs.partition) {
+                continue;
+            }
             match logs.choose(now, skipped) {
                 Some(leader) => elected.push((*key, leader, logs.absent().next().is_some())),
                 None => {
@@ -249,9 +260,15 @@ impl ControllerState {
         }
     }
 
-    /// Whether the last known leader cannot report its log, and so is elected without comparison.
+    /// Whether the rules let only the last known leader end this partition's recovery.
+    fn skips_comparison(&self, partition: &PartitionImage) -> bool {
+        partition.last_known_elr.len() == 1 && self.rules.has(HistoricalBug::LastKnownLeaderTrusted)
+    }
+
+    /// Whether the last known leader is elected without comparison, as when it cannot report its log.
     pub(super) fn must_trust_last_known_leader(&self, partition: &PartitionImage) -> bool {
-        matches!(partition.last_known_elr[..], [id] if self.recoveries.non_reporting.contains(&id))
+        self.skips_comparison(partition)
+            || matches!(partition.last_known_elr[..], [id] if self.recoveries.non_reporting.contains(&id))
     }
 
     /// The replica that an unclean election should pick instead of the first live one: the most

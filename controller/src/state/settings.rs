@@ -10,6 +10,9 @@ use replication::quota::QuotaWindow;
 use super::eligible::ELR_FEATURE;
 use crate::config::{ConfigCatalogue, ConfigError, ConfigValue, Redacted};
 
+/// The setting that decides whether a new cluster has eligible leader replicas.
+pub const INITIAL_ELR_KEY: &str = "highwater.initial.elr.enable";
+
 /// A supported feature and its initial level.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FeatureSupport {
@@ -79,6 +82,10 @@ impl ControllerConfig {
         let number = |key| value_of(properties, key)?.as_i64().ok_or_else(|| missing(key));
         let flag = |key| value_of(properties, key)?.as_bool().ok_or_else(|| missing(key));
         let millis = |key| Ok(Duration::from_millis(number(key)?.max(0) as u64));
+        let mut features = default_features();
+        for feature in features.iter_mut().filter(|feature| feature.name == ELR_FEATURE) {
+            feature.initial_level = flag(INITIAL_ELR_KEY)?.into();
+        }
         Ok(ControllerConfig {
             cluster_id: cluster_id.to_owned(),
             node_id,
@@ -99,7 +106,7 @@ impl ControllerConfig {
                 ),
             },
             properties: properties.clone(),
-            features: default_features(),
+            features,
         })
     }
 

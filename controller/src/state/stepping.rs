@@ -60,6 +60,7 @@ pub fn hash_state<H: Hasher>(
         recoveries,
         // These are the same between any two requests.
         config: _,
+        rules: _,
         batch: _,
         authorizer: _,
         access: _,

@@ -14,7 +14,7 @@ use protocol::ErrorCode;
 use protocol::messages::consumer_group_heartbeat_request::TopicPartitions as OwnedTopic;
 use protocol::messages::consumer_group_heartbeat_response::{Assignment, TopicPartitions};
 use protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
-use replication::bugs::{self, HistoricalBug};
+use replication::bugs::HistoricalBug;
 
 use super::base::{self, Base};
 use super::error::ApiError;
@@ -235,7 +235,7 @@ fn response(
     // A request with the previous epoch was sent without knowledge of the last response, so its
     // owned partitions acknowledge nothing that the response changed.
     let may_have_missed = (before.unacknowledged || request.member_epoch != before.epoch)
-        && !bugs::is_active(HistoricalBug::AssignmentSentOnce);
+        && !context.rules.has(HistoricalBug::AssignmentSentOnce);
     // A client that has missed a grant sees no change in its revocation, and never reports it. It may
     // just be slow to report the grant, so the partitions cannot be released either.
     if may_have_missed && !is_changed && after.reported.as_ref() == Some(&assigned) {

@@ -31,6 +31,8 @@ pub(crate) struct Call<'a> {
 pub(crate) struct Context<'a> {
     /// The broker's settings.
     pub config: &'a ShardConfig,
+    /// The rules that the broker follows.
+    pub rules: replication::Rules,
     /// The settings and operations of share groups.
     pub share: &'a mut share::Shared,
     /// The cluster's topics.

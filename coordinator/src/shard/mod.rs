@@ -19,6 +19,8 @@ use std::time::Duration;
 
 use protocol::messages::RequestBody;
 use protocol::{ErrorCode, Offset, ProducerId};
+use replication::Rules;
+use replication::bugs::HistoricalBug;
 use replication::time::{Instant, Now};
 
 pub use config::{MigrationPolicy, ShardConfig};
@@ -57,6 +59,7 @@ pub struct Shard {
     is_loaded: bool,
     /// Used only during loading.
     downgrades: Downgrades,
+    rules: Rules,
     /// The last offset of the partition that was replayed or written.
     written: Option<Offset>,
 }
@@ -73,6 +76,7 @@ impl Shard {
             share: share::Shared::default(),
             is_loaded: false,
             downgrades: Downgrades::default(),
+            rules: Rules::HIGHWATER,
             written: None,
         }
     }
@@ -82,10 +86,15 @@ impl Shard {
         self.config = config;
     }
 
+    /// Selects the rules to follow. Call this before loading.
+    pub fn set_rules(&mut self, rules: Rules) {
+        self.rules = rules;
+    }
+
     /// Applies one record during loading. `timestamp_ms` is the record's timestamp.
     pub fn replay(&mut self, record: &Record, offset: Offset, timestamp_ms: i64) {
         self.written = Some(offset);
-        if !self.is_loaded {
+        if !self.is_loaded && !self.rules.has(HistoricalBug::DowngradeRebalanceForgotten) {
             self.downgrades.replay(record, offset);
         }
         match record {
@@ -296,6 +305,7 @@ impl Shard {
         let mut output = ShardOutput::default();
         let mut context = Context {
             config: &self.config,
+            rules: self.rules,
             share: &mut self.share,
             topics,
             now,

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use protocol::ErrorCode;
 use protocol::messages::share_group_heartbeat_response::{Assignment, TopicPartitions};
 use protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
+use replication::bugs::HistoricalBug;
 
 use super::group::{Member, ShareGroup};
 use super::record::{Records, listed};
@@ -109,7 +110,9 @@ fn join_or_update(
     // A member with the previous epoch has missed a response, possibly to a timed-out heartbeat.
     let sends_assignment = request.subscribed_topic_names.is_some()
         || before.is_none_or(|before| {
-            before.assigned != member.assigned || before.epoch != request.member_epoch
+            let has_missed = before.epoch != request.member_epoch
+                && !context.rules.has(HistoricalBug::AssignmentSentOnce);
+            before.assigned != member.assigned || has_missed
         });
     let response = ShareGroupHeartbeatResponse {
         member_id: Some(member_id.to_owned()),

@@ -34,6 +34,8 @@ pub(super) fn render(finding: &Finding) -> Markup {
                         "In " (finding.reproduced) " of " (count(finding.reruns, "further run"))
                     }
                 }
+                dt { "Rules" }
+                dd { (finding.rules.title()) ". " (finding.rules_cause.as_deref().unwrap_or_default()) }
                 dt { "Replay" }
                 dd { pre.command { (finding.replay) } }
                 dt { "Files" }

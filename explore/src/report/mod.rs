@@ -63,6 +63,7 @@ fn facts(summary: &Summary) -> Markup {
             dt { "Without faults" } dd { "It " (summary.observed) "." }
             @if let Some(file) = &summary.file { dt { "Scenario" } dd { code { (file) } } }
             dt { "Guarantee" } dd { (summary.guarantee) }
+            dt { "Rules" } dd { (summary.rules.title()) }
             dt { "Search" }
             dd { (summary.elapsed.as_secs()) " s with seed " (summary.seed) "; " (summary.coverage.end) }
             dt { "Coverage" } dd { (summary.coverage.extent()) }

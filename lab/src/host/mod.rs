@@ -13,7 +13,7 @@ mod inbox;
 mod live;
 mod node_states;
 mod offline;
-mod simulator;
+pub(crate) mod simulator;
 mod static_site;
 mod trace_file;
 

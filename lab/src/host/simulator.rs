@@ -11,6 +11,10 @@ use crate::Course;
 /// # Errors
 /// As [`Course::new`].
 pub fn simulator_site(start: Option<ScenarioFile>, lessons: Vec<ScenarioFile>) -> Result<Site> {
-    let mut course = Course::new(start, lessons)?;
-    Ok(super::site(Box::new(move |request| course.handle(request))))
+    Course::new(start, lessons).map(course_site)
+}
+
+/// Returns the lab on the simulator, for this course.
+pub fn course_site(mut course: Course) -> Site {
+    super::site(Box::new(move |request| course.handle(request)))
 }

@@ -160,7 +160,8 @@ impl Runs {
         let (file, position) = match (&request.lesson, &request.link, &request.text) {
             (None, None, None) if request.page.is_some() => return Err(no_lesson()),
             (None, None, None) => {
-                let file = parse("default.yaml", include_str!("default.yaml"))?;
+                let mut file = parse("default.yaml", include_str!("default.yaml"))?;
+                file.cluster.rules = request.rules.unwrap_or_default();
                 let mut run = Run::open(&file, request.seed.unwrap_or(DEFAULT_SEED))?;
                 run.finish_script();
                 run.hide_past();
@@ -189,7 +190,9 @@ impl Runs {
             }
             Position::Time(_) if request.page.is_some() => return Err(no_lesson()),
             Position::Time(at_us) => {
-                return Ok((self.add(Run::open(&file.runs().swap_remove(0), seed)?, None), at_us));
+                let rules = request.rules.filter(|_| request.link.is_none());
+                let runs = rules.map_or_else(|| file.runs(), |rules| file.runs_under(rules));
+                return Ok((self.add(Run::open(&runs[0], seed)?, None), at_us));
             }
         };
         self.open_lesson(file, bookmark, request)
@@ -262,6 +265,7 @@ impl Runs {
             ignored: run.file.cluster.ignored_notice(testkit::model::BackendKind::Simulated),
             variant: run.variant.clone(),
             seed: Some(run.seed),
+            rules: Some(run.file.cluster.rules),
             bugs: run.file.historical_bugs().iter().map(|bug| bug.name()).collect(),
             open_ended: run.halted.is_none() && !is_in_lesson,
             scripted: run.script.is_some(),

@@ -121,6 +121,9 @@ function runLabels() {
       !can("follow") && run.title,
       !can("follow") && run.description && ` · ${run.description}`,
     ),
+    state.panes.length === 1 &&
+      (run.rules ?? "highwater") !== "highwater" &&
+      badge(`Rules: ${run.rules}`, "plain"),
     state.panes.length === 1 && run.bugs.map((bug) => badge(`Bug: ${bug}`, "danger", "danger")),
     !state.presenting && resumeButton(),
   ];

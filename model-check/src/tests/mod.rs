@@ -2,6 +2,8 @@
 
 mod honesty;
 mod operations;
+mod rules;
+mod settled;
 mod table;
 
 use std::sync::atomic::{AtomicBool, Ordering};

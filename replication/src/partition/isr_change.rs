@@ -39,8 +39,9 @@ impl PartitionState {
         // The leader cannot detect divergence in records that it has deleted, so it waits for the
         // follower to adopt its log start offset (I02, T11). Old Fetch versions report -1, and are
         // exempt.
-        let has_only_deleted_records =
-            log_end <= log.log_start && (Offset::ZERO..log_end).contains(&state.log_start_offset);
+        let has_only_deleted_records = log_end <= log.log_start
+            && (Offset::ZERO..log_end).contains(&state.log_start_offset)
+            && !self.rules.has(HistoricalBug::DeletedRecordsUnverified);
         let may_join = !isr.contains(&replica)
             && !has_only_deleted_records
             && is_isr_eligible(replica, state, brokers)

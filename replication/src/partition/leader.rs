@@ -46,7 +46,8 @@ impl PartitionState {
             _ => log.log_end.offset,
         };
         let skipped_epochs = registration.leader_epoch.get() - 1 > self.leader_epoch.get();
-        let forget = newly || skipped_epochs;
+        let forget =
+            newly || skipped_epochs && !self.rules.has(HistoricalBug::SkippedEpochsKeepOffsets);
         let isr = IsrState::committed(registration.isr.iter().copied());
         let followers = self.follower_states(registration, epoch_start, new_epoch, forget, now);
         let mut effects = Effects::default();

@@ -53,6 +53,7 @@ pub fn state_parts(state: &PartitionState) -> StateParts<'_> {
         node,
         topic_partition: _, // It only labels events.
         settings,
+        rules: _, // They never change.
         ref role,
         leader,
         leader_epoch,

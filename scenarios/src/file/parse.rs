@@ -125,6 +125,11 @@ fn header(root: &Node, report: &mut Report) -> Header {
     {
         fields.extend(top_level(root, key, report).map(|value| (key.to_owned(), value)));
     }
+    let ids = root.get("rules").map_or(&[][..], Node::items);
+    if let Some(id) = ids.iter().find(|id| id.name().eq_ignore_ascii_case("kafka")) {
+        let message = "`rules` lists the ids of replication rules here, and selects none";
+        report.add(id.position, message, "write `cluster: {rules: kafka}`");
+    }
     serde_json::from_value(Value::Object(fields)).unwrap_or_default()
 }
 
@@ -155,7 +160,8 @@ fn backends(owner: &Node, report: &mut Report) -> Option<Vec<BackendKind>> {
 fn cluster(root: &Node, report: &mut Report) -> Option<ClusterSetup> {
     let Some(node) = root.get("cluster") else { return Some(ClusterSetup::default()) };
     let before = report.count();
-    let value = top_level(root, "cluster", report);
+    variants::check_rules(node, report);
+    let value = top_level(root, "cluster", report).filter(|_| report.count() == before);
     let config = node.get("config");
     if let Some(config) = config {
         check_config(config, ConfigKind::Broker, report);

@@ -145,13 +145,18 @@ impl ScenarioFile {
             }
             self.create_topics(runner)?;
             Session::run(self, runner, options, state)?;
-            let Some(simulation) = runner.cluster.host().simulation() else { return Ok(()) };
-            self.check_violations(simulation)?;
-            match simulation.violations().first().map(|it| format!("ok: violated {it}")) {
-                Some(line) => runner.report(&printable(&line), ()),
-                None => Ok(()),
-            }
+            self.report_violation(runner)
         }))
+    }
+
+    /// Checks that an invariant was violated if and only if the file expects that.
+    fn report_violation(&self, runner: &mut Runner<'_>) -> Result<()> {
+        let Some(simulation) = runner.cluster.host().simulation() else { return Ok(()) };
+        self.check_violations(simulation)?;
+        match simulation.violations().first().map(|it| format!("ok: violated {it}")) {
+            Some(line) => runner.report(&printable(&line), ()),
+            None => Ok(()),
+        }
     }
 
     /// Starts the journal and runs the `--reset` command, if there is a program.
@@ -264,6 +269,10 @@ impl ScenarioFile {
         runner: &mut Runner<'_>,
         options: &RunOptions<'_>,
     ) -> Result<()> {
-        Session::run(self, runner, options, &mut RunState::default())
+        if self.expect_violation {
+            runner.continue_after_violations();
+        }
+        Session::run(self, runner, options, &mut RunState::default())?;
+        if self.expect_violation { self.report_violation(runner) } else { Ok(()) }
     }
 }

@@ -162,7 +162,7 @@ fn generate() -> Value {
     properties["bugs"]["items"] = json!({ "$ref": "#/$defs/Bug" });
     properties["variants"] = json!({
         "type": "array",
-        "description": "Runs of this file that differ in their bugs or in some steps.",
+        "description": "Runs of this file that differ in their rules, their bugs or some steps.",
         "items": { "$ref": "#/$defs/Variant" },
         "maxItems": MAX_VARIANTS,
     });

@@ -1,9 +1,10 @@
-//! Historical bugs, and variants: runs of one file that differ in their bugs or in some steps.
+//! Historical bugs, and variants: runs of one file that differ in their rules, their bugs or some steps.
 
 use serde::Deserialize;
 #[allow(deprecated)]
 use testkit::Bug;
 use testkit::HistoricalBug;
+use testkit::model::Rules;
 use utoipa::ToSchema;
 
 use super::mistake::{Report, quoted, suggest};
@@ -28,6 +29,10 @@ pub struct Variant {
     /// Historical bugs that the nodes have, in addition to those of the file.
     #[serde(default)]
     pub bugs: Vec<String>,
+    /// The rules that the nodes follow, instead of those of the file's `cluster`.
+    #[serde(default)]
+    #[schema(value_type = Option<String>)]
+    pub rules: Option<Rules>,
     /// Whether this run must violate an invariant. It then continues after the violation.
     #[serde(default)]
     pub expect_violation: bool,
@@ -68,21 +73,39 @@ impl ScenarioFile {
         if self.variants.is_empty() {
             return vec![self.clone()];
         }
-        let run = |variant: &Variant| {
-            let mut file = Self { variants: Vec::new(), ..self.clone() };
-            file.variant = Some(prose(variant.title.as_ref().unwrap_or(&variant.name)));
-            file.add_bugs(&variant.bugs);
-            file.expect_violation |= variant.expect_violation;
-            file.steps.retain(|step| step.is_in(variant));
-            file
-        };
-        self.variants.iter().map(run).collect()
+        self.variants.iter().map(|variant| self.run_of(variant)).collect()
     }
 
-    /// Whether any run has a bug or expects a violation.
+    /// Like [`ScenarioFile::runs`], with nodes that follow `rules`. If there is a variant for these
+    /// rules, those for others are left out.
+    pub fn runs_under(&self, rules: Rules) -> Vec<ScenarioFile> {
+        let mut file = self.clone();
+        if file.variants.iter().any(|variant| variant.rules == Some(rules)) {
+            file.variants.retain(|variant| variant.rules.is_none_or(|own| own == rules));
+        }
+        file.variants.iter_mut().for_each(|variant| variant.rules = None);
+        file.cluster.rules = rules;
+        file.runs()
+    }
+
+    fn run_of(&self, variant: &Variant) -> ScenarioFile {
+        let mut file = Self { variants: Vec::new(), ..self.clone() };
+        file.variant = Some(prose(variant.title.as_ref().unwrap_or(&variant.name)));
+        file.add_bugs(&variant.bugs);
+        file.cluster.rules = variant.rules.unwrap_or(self.cluster.rules);
+        file.expect_violation |= variant.expect_violation;
+        file.steps.retain(|step| step.is_in(variant));
+        file
+    }
+
+    /// Whether any run has a bug, or expects a violation of Highwater's rules. Other rules lead to
+    /// violations on every backend, although only the simulator checks for them.
     pub(super) fn needs_simulator(&self) -> bool {
-        let has_faults = |it: &Variant| it.expect_violation || !it.bugs.is_empty();
-        self.expect_violation
+        let has_faults = |it: &Variant| {
+            let rules = it.rules.unwrap_or(self.cluster.rules);
+            it.expect_violation && rules == Rules::HIGHWATER || !it.bugs.is_empty()
+        };
+        self.expect_violation && self.cluster.rules == Rules::HIGHWATER
             || !self.historical_bugs().is_empty()
             || self.variants.iter().any(has_faults)
     }
@@ -117,8 +140,18 @@ pub(super) fn parse(root: &Node, report: &mut Report) -> Vec<Variant> {
             report.add(name.position, format!("unknown variant {}", quoted(name.name())), help);
         }
     }
+    entries.iter().take(MAX_VARIANTS).for_each(|entry| check_rules(entry, report));
     let variants = top_level(root, "variants", report);
     variants.and_then(|value| serde_json::from_value(value).ok()).unwrap_or_default()
+}
+
+/// Checks the `rules` of a cluster or a variant.
+pub(super) fn check_rules(owner: &Node, report: &mut Report) {
+    if let Some(node) = owner.get("rules")
+        && let Some(Err(help)) = node.text().map(str::parse::<Rules>)
+    {
+        report.add(node.position, format!("unknown rules {}", quoted(node.name())), help);
+    }
 }
 
 /// Checks that `predict` and `reveal` steps alternate in every run.

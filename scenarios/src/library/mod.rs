@@ -2,6 +2,7 @@
 //!
 //! A scenario is a script only if it crafts requests that no action sends, or if it branches.
 
+mod differences;
 mod fetch;
 mod high_watermark;
 mod isr;
@@ -12,7 +13,7 @@ use crate::catalog::{Entry, script};
 use crate::embedded::yaml;
 
 /// The subjects, in the order that they are listed.
-pub(crate) const SUBJECTS: [&str; 13] = [
+pub(crate) const SUBJECTS: [&str; 14] = [
     "truncation",
     "high-watermark",
     "isr",
@@ -26,6 +27,7 @@ pub(crate) const SUBJECTS: [&str; 13] = [
     "share-groups",
     "tiered-storage",
     "quorum",
+    "differences",
 ];
 
 /// Every built-in scenario, in the order of [`SUBJECTS`].
@@ -110,4 +112,36 @@ pub(crate) static ENTRIES: &[Entry] = &[
     yaml!("quorum/uncommitted-metadata", "Q05"),
     script!("quorum/voter-changes", "Q06", quorum::voter_changes::scenario),
     yaml!("quorum/pending-isr-change", "Q07"),
+    yaml!("differences/last-known-leader-trusted"),
+    yaml!("differences/lost-log-stays-eligible"),
+    yaml!("differences/unclean-election-ignores-logs"),
+    yaml!("differences/unclean-election-waits"),
+    yaml!("differences/min-isr-change-strands-partition"),
+    yaml!("differences/stale-min-isr-shrink"),
+    yaml!("differences/min-isr-capped-by-first-partition"),
+    yaml!("differences/removed-replica-stays-eligible"),
+    yaml!("differences/unregistered-broker-stays-eligible"),
+    yaml!("differences/elr-downgrade-strands-partition"),
+    yaml!("differences/reassignment-completes-early"),
+    yaml!("differences/new-target-keeps-added-replicas"),
+    yaml!("differences/cancellation-drops-added-replicas"),
+    yaml!("differences/rejected-isr-change-not-fenced"),
+    yaml!("differences/skipped-epochs-keep-offsets"),
+    yaml!("differences/deleted-records-unverified"),
+    yaml!("differences/truncation-not-synced"),
+    yaml!("differences/uncoordinated-compaction"),
+    yaml!("differences/compaction-drops-epoch-start"),
+    yaml!("differences/empty-policy-expires-tier"),
+    script!(
+        "differences/assignment-sent-once",
+        "differences/assignment-sent-once",
+        differences::assignment_sent_once::scenario
+    ),
+    script!(
+        "differences/downgrade-rebalance-forgotten",
+        "differences/downgrade-rebalance-forgotten",
+        differences::downgrade_rebalance_forgotten::scenario
+    ),
+    yaml!("differences/share-start-offset-not-stored"),
+    yaml!("differences/share-state-survives-truncation"),
 ];

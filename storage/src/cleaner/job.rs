@@ -70,6 +70,7 @@ pub(crate) struct Plan<D: Disk> {
     pub(crate) removal: Removal,
     /// The highest removal offset that the cleaning may produce.
     pub(crate) removal_limit: Offset,
+    pub(crate) keeps_epoch_starts: bool,
     pub(crate) last_records: BTreeMap<ProducerId, LastRecord>,
     /// The aborted transactions of all sources, first offsets ascending.
     pub(crate) aborted: Vec<AbortedTransaction>,
@@ -161,7 +162,8 @@ impl<D: Disk> Cleaning<D> {
             end_offset: plan.first_dirty,
             transactions: Transactions::new(&plan.aborted),
             next_offset: Offset::ZERO,
-            leader_epoch: LeaderEpoch(0),
+            // No batch starts an epoch above the highest.
+            leader_epoch: LeaderEpoch(if plan.keeps_epoch_starts { 0 } else { i32::MAX }),
             cleaned: None,
             flushed: false,
             buffer: ReadBuffer::new(),

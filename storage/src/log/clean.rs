@@ -15,6 +15,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use protocol::{LeaderEpoch, Offset, ProducerId};
+use replication::bugs::HistoricalBug;
 use replication::time::Now;
 
 use super::{Log, Removal};
@@ -193,6 +194,7 @@ impl<D: Disk> Log<D> {
                 offset: self.removal_offset(),
             },
             removal_limit: end,
+            keeps_epoch_starts: !self.rules.has(HistoricalBug::CompactionDropsEpochStart),
             last_records,
             aborted,
             flush,

@@ -11,6 +11,7 @@
 use std::marker::PhantomData;
 
 use protocol::{Offset, TopicId};
+use replication::bugs::HistoricalBug;
 use replication::time::{Instant, Now};
 
 use super::{FlushTicket, Log};
@@ -96,7 +97,11 @@ impl<D: Disk> Log<D> {
         // Recovery rebuilds the active segment's indexes but trusts those of sealed segments below
         // the recovery point, so only the latter need syncing.
         let is_truncated = self.pending_sync.is_some_and(|pending| pending.is_truncated);
-        if is_truncated || (scope == FlushScope::All && !self.active().is_synced()) {
+        let leaves_unsynced =
+            end > self.recovery_point && self.rules.has(HistoricalBug::TruncationNotSynced);
+        if (is_truncated && !leaves_unsynced)
+            || (scope == FlushScope::All && !self.active().is_synced())
+        {
             ticket.files.push(self.active().log_sync());
         }
         Ok(Some(ticket))

@@ -126,6 +126,7 @@ pub struct Log<D: Disk = DynDisk> {
     has_lost_segments: bool,
     /// The first offsets that are missing between two flushed segments.
     gap: Option<std::ops::Range<Offset>>,
+    pub(crate) rules: replication::Rules,
     recovery_point: Offset,
     epochs: LeaderEpochCache,
     producers: ProducerStateManager,
@@ -182,6 +183,7 @@ impl<D: Disk> Log<D> {
             copied_below: self.copied_below,
             has_lost_segments: self.has_lost_segments,
             gap: self.gap,
+            rules: self.rules,
             recovery_point: self.recovery_point,
             epochs: self.epochs,
             producers: self.producers,

@@ -104,6 +104,7 @@ impl<D: Disk> Log<D> {
             copied_below: Offset::ZERO,
             has_lost_segments: false,
             gap: None,
+            rules: replication::Rules::HIGHWATER,
             recovery_point: open.recovery_point,
             producers,
             high_watermark: open.high_watermark,

@@ -104,6 +104,7 @@ impl<D: Disk> Log<D> {
         // Invalidate any flush or cleaning in progress.
         repaired.truncations = self.truncations + 1;
         repaired.swaps = self.swaps;
+        repaired.rules = self.rules;
         repaired.unflushed_since = Some(now.monotonic);
         repaired.defers_flushes = self.defers_flushes;
         repaired.flush_target = self.flush_target.min(end);

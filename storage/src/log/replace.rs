@@ -97,6 +97,7 @@ pub fn replace_with_copy(log: &mut Log, mut copy: Log) -> Result<()> {
     copy.set_config(log.config.clone());
     *log = Log {
         topic_id: log.topic_id,
+        rules: log.rules,
         // A crash can undo the rename until the repair has synced it.
         recovery_point: Offset::ZERO,
         truncations: log.truncations + 1,

@@ -1,6 +1,9 @@
 //! Plumbing between Highwater's own crates, with no compatibility promise.
 
-use protocol::messages::{AlterPartitionReassignmentsRequest, UnregisterBrokerRequest};
+use protocol::messages::update_features_request::FeatureUpdateKey;
+use protocol::messages::{
+    AlterPartitionReassignmentsRequest, UnregisterBrokerRequest, UpdateFeaturesRequest,
+};
 
 /// Builds the request that cancels a partition's reassignment.
 pub fn cancel_reassignment_request(
@@ -15,6 +18,19 @@ pub fn cancel_reassignment_request(
 /// Builds an UnregisterBroker request.
 pub fn unregister_request(broker_id: i32) -> UnregisterBrokerRequest {
     UnregisterBrokerRequest { broker_id, ..Default::default() }
+}
+
+/// Builds the request that turns eligible leader replicas on or off. It needs version 1 or later.
+pub fn set_elr_request(is_enabled: bool) -> UpdateFeaturesRequest {
+    const UPGRADE: i8 = 1;
+    const SAFE_DOWNGRADE: i8 = 2;
+    let feature_updates = vec![FeatureUpdateKey {
+        feature: "eligible.leader.replicas.version".into(),
+        max_version_level: is_enabled.into(),
+        upgrade_type: if is_enabled { UPGRADE } else { SAFE_DOWNGRADE },
+        ..Default::default()
+    }];
+    UpdateFeaturesRequest { feature_updates, ..Default::default() }
 }
 
 /// The partition, of `count`, that the Java client chooses for a key.

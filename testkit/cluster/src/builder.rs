@@ -22,6 +22,9 @@ impl ClusterBuilder {
         if setup.racks {
             self.spec.racks = setup.broker_ids().map(rack_of).collect();
         }
+        for (key, value) in testkit_model::internal::rule_settings(setup) {
+            self = self.set(key, value);
+        }
         for (key, value) in setup.properties(BackendKind::Real) {
             self = self.set(key, value);
         }

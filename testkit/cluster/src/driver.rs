@@ -57,7 +57,7 @@ impl Cluster {
 }
 
 impl KafkaCluster {
-    /// Performs an action. Of the faults, Apache Kafka supports only those on processes.
+    /// Performs an action. Of the faults, Apache Kafka supports only those on processes and files.
     ///
     /// # Errors
     /// See [`ErrorKind`].
@@ -437,7 +437,7 @@ impl Driver for KafkaDriver<'_> {
     }
 
     fn files(&mut self, node: NodeId) -> Result<NodeFiles> {
-        Ok(NodeFiles { disk: DynDisk::new(RealDisk), log_dirs: vec![self.0.log_dir(node)] })
+        Ok(self.0.files(node))
     }
 
     fn operate(&mut self, node: NodeId, operation: NodeOperation) -> Result<()> {

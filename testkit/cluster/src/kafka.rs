@@ -7,13 +7,16 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use controller::internal::INITIAL_ELR_KEY;
 use parking_lot::Mutex;
 use protocol::messages::MetadataResponse;
 use rustix::process::{Pid, test_kill_process};
+use storage::{DynDisk, RealDisk};
 use tempfile::TempDir;
 use testkit_client::Client;
 use testkit_model::Engine;
-use testkit_model::driver::{NodeOperation, Process};
+use testkit_model::driver::{NodeFiles, NodeOperation, Process};
+use testkit_model::internal::discard_unsynced_records;
 
 use crate::driver::unsupported_on_kafka;
 use crate::exit_guard::ExitGuard;
@@ -29,6 +32,8 @@ const ATTEMPTS: usize = 3;
 /// JVM options for fast startup on few cores.
 const JVM: &str = "-XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Xshare:auto -Djava.awt.headless=true";
 const HEAP: &str = "256m";
+/// The interval of the recovery point checkpoint, which shows a power loss what has been synced.
+const CHECKPOINT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A running Apache Kafka cluster. Dropping it stops it.
 #[derive(Debug)]
@@ -128,8 +133,13 @@ impl KafkaCluster {
         if controllers > 0 {
             arguments.extend(["--controllers", &dedicated]);
         }
-        let settings: Vec<String> =
-            settings.iter().map(|(key, value)| format!("{key}={value}")).collect();
+        if settings.contains(&(INITIAL_ELR_KEY, "false")) {
+            arguments.extend(["--feature", "eligible.leader.replicas.version=0"]);
+        }
+        let interval = CHECKPOINT_INTERVAL.as_millis().to_string();
+        let defaults = [("log.flush.offset.checkpoint.interval.ms", interval.as_str())];
+        let settings = defaults.iter().chain(settings).map(|(key, value)| format!("{key}={value}"));
+        let settings: Vec<String> = settings.collect();
         arguments.extend(settings.iter().flat_map(|setting| ["--set", setting]));
         arguments.extend(racks.then_some("--racks"));
         cluster.run("up", &arguments)?;
@@ -154,6 +164,8 @@ impl KafkaCluster {
             NodeOperation::Stop => ("stop", NodeState::IsDown),
             NodeOperation::Freeze => ("pause", NodeState::IsFrozen),
             NodeOperation::Thaw => ("resume", NodeState::Runs),
+            NodeOperation::Wipe => ("wipe", NodeState::IsDown),
+            NodeOperation::PowerLoss => return self.cut_power(node),
             _ => return unsupported_on_kafka(),
         };
         let is_start = command == "start";
@@ -165,6 +177,18 @@ impl KafkaCluster {
             self.states.lock().entry(node).and_modify(|current| *current = state);
         }
         result
+    }
+
+    fn cut_power(&self, node: NodeId) -> Result<()> {
+        if self.has_process(node) {
+            // The checkpoint must include the syncs so far.
+            std::thread::sleep(3 * CHECKPOINT_INTERVAL);
+            self.operate(node, NodeOperation::Kill)?;
+        }
+        if self.log_dir(node).join(".kafka_cleanshutdown").exists() {
+            return Ok(());
+        }
+        discard_unsynced_records(&self.files(node))
     }
 
     /// The ids of all nodes, running or not.
@@ -208,6 +232,10 @@ impl KafkaCluster {
 
     pub(crate) fn log_dir(&self, node: NodeId) -> PathBuf {
         self.node_dir(node).join("data")
+    }
+
+    pub(crate) fn files(&self, node: NodeId) -> NodeFiles {
+        NodeFiles { disk: DynDisk::new(RealDisk), log_dirs: vec![self.log_dir(node)] }
     }
 
     /// The node's output across all restarts.

@@ -7,10 +7,13 @@ pub use crate::journal::senders::{
 };
 pub use crate::journal::timeline::waits::{LeaderState, Leaders};
 use crate::journal::timeline::{Timelines, View};
+pub use crate::log_files::discard_unsynced_records;
 pub use crate::snapshot::assemble::{assemble_reports, describe_tier_fault};
 use crate::{ClientFaultTable, CommittedRead, Driver, Engine, Error};
 use broker::core::client_faults::Verdict;
 pub use controller::config::is_sensitive;
+pub use controller::internal::{INITIAL_ELR_KEY, rules_of};
+pub use replication::internal::{RULES_KEY, RulesCause, rules_cause};
 
 /// Counts one match of a client fault, unless the fault spares the request's sender.
 pub fn decide(table: &ClientFaultTable, id: u64, sender: &Sender) -> Verdict {
@@ -38,4 +41,11 @@ pub fn read_page(
     from: i64,
 ) -> Result<CommittedRead, Error> {
     engine.read_committed_up_to(driver, (topic, *partition), from, None)
+}
+
+/// The node settings for a cluster's `rules` and `elr`, where they are not the defaults.
+pub fn rule_settings(setup: &crate::ClusterSetup) -> impl Iterator<Item = (&'static str, String)> {
+    let rules = (setup.rules != crate::Rules::HIGHWATER).then(|| (RULES_KEY, setup.rules.into()));
+    let elr = (!setup.elr).then(|| (INITIAL_ELR_KEY, false.to_string()));
+    rules.into_iter().chain(elr)
 }

@@ -46,6 +46,7 @@ pub use ledger::{Ledger, Tally};
 pub use message::MessageType;
 pub use outcome::{FetchSummary, Outcome, Record};
 pub use preset::Preset;
+pub use replication::Rules;
 pub use setup::ClusterSetup;
 pub use snapshot::Snapshot;
 pub use suggest::did_you_mean;

@@ -212,6 +212,31 @@ impl ReplicaFiles {
     }
 }
 
+/// Leaves a crashed Apache Kafka broker's logs as a power loss would at worst: each ends at its
+/// checkpointed recovery point. The metadata log is synced on every append, and stays.
+///
+/// # Errors
+/// A file cannot be read or written.
+pub fn discard_unsynced_records(files: &NodeFiles) -> Result<()> {
+    for log_dir in &files.log_dirs {
+        let synced = checkpoint::read_offsets(&files.disk, log_dir, checkpoint::RECOVERY_POINTS)?;
+        for entry in files.disk.list(log_dir)? {
+            let Some((topic, index)) = entry.name.rsplit_once('-') else { continue };
+            let Some(index) = index.parse().ok().filter(|_| topic != "__cluster_metadata") else {
+                continue;
+            };
+            let (disk, partition) = (files.disk.clone(), TopicPartition::new(topic, index));
+            let end = synced.get(&partition).map_or(0, |offset| offset.get());
+            let replica = ReplicaFiles { disk, log_dir: log_dir.clone(), partition };
+            let first = replica.numbered_files()?.into_iter().find(|(_, path)| is_segment(path));
+            if let Some((base, _)) = first {
+                replica.shorten(end.max(base))?;
+            }
+        }
+    }
+    Ok(())
+}
+
 /// On a case-insensitive volume, a directory of that name may be another topic's.
 fn has_dir(disk: &DynDisk, log_dir: &Path, partition: &TopicPartition) -> std::io::Result<bool> {
     Ok(disk.exists(&log_dir.join(partition.to_string()))?

@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 use crate::action::Text;
 use crate::config::is_ignored;
 use crate::text::quote;
-use crate::{BackendKind, NodeId, Preset, Topology};
+use crate::{BackendKind, NodeId, Preset, Rules, Topology};
 
 const LAG_TIME: &str = "replica.lag.time.max.ms";
 const FETCH_WAIT: &str = "replica.fetch.wait.max.ms";
@@ -87,6 +87,18 @@ pub struct ClusterSetup {
     pub log_dirs: usize,
     /// Whether broker N is in rack rN, with rack-aware fetching enabled (KIP-392).
     pub racks: bool,
+    /// The rules that the nodes follow: `highwater` (the default), `kafka`, or names of single
+    /// differences from Kafka, separated by commas.
+    #[schema(value_type = String)]
+    #[serde(skip_serializing_if = "is_highwater")]
+    pub rules: Rules,
+    /// Whether the cluster starts with eligible leader replicas (KIP-966). The default is true.
+    #[serde(skip_serializing_if = "Clone::clone")]
+    pub elr: bool,
+}
+
+fn is_highwater(rules: &Rules) -> bool {
+    *rules == Rules::HIGHWATER
 }
 
 impl Default for ClusterSetup {
@@ -99,6 +111,8 @@ impl Default for ClusterSetup {
             config: BTreeMap::new(),
             log_dirs: 1,
             racks: false,
+            rules: Rules::HIGHWATER,
+            elr: true,
         }
     }
 }

@@ -194,6 +194,7 @@ impl<'a> Run<'a> {
         setup.network.latency_max = script.latency_max;
         setup.snapshots = script.snapshots;
         setup.cluster.racks = plan.racks;
+        (setup.cluster.rules, setup.cluster.elr) = (plan.rules, plan.elr);
         if operations::moves_replicas(&script.events) {
             setup.cluster.log_dirs = 2;
         }

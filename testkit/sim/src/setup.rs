@@ -9,6 +9,7 @@ use replication::bugs::HistoricalBug;
 use testkit_checker::invariants::FaultModel;
 use testkit_client::rack_of;
 use testkit_model::config::is_ignored;
+use testkit_model::internal::rule_settings;
 use testkit_model::{BackendKind, ClusterSetup};
 
 use super::links::SimTrace;
@@ -136,6 +137,7 @@ impl SimSetup {
         if self.cluster.racks && is_broker {
             settings.insert("broker.rack".into(), rack_of(id));
         }
+        settings.extend(rule_settings(&self.cluster).map(|(key, value)| (key.to_owned(), value)));
         for (key, value) in self.cluster.properties(BackendKind::Simulated) {
             if !is_ignored(key, BackendKind::Simulated) {
                 let is_continuous = PERIODS.contains(&key) && value.parse() == Ok(0_i64);

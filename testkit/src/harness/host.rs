@@ -5,7 +5,8 @@ use std::any::Any;
 use anyhow::Result;
 
 use super::{EventSummary, Harness};
-use crate::model::{Action, Driver, Engine, Error, NodeId, Outcome, Tally};
+use crate::model::internal::rules_of;
+use crate::model::{Action, Driver, Engine, Error, NodeId, Outcome, Rules, Tally};
 use crate::sim::{SimSetup, Simulation};
 
 /// A running cluster that lends its [`Driver`]: a [`Simulation`], a `Cluster`, a `KafkaCluster`, or
@@ -42,6 +43,11 @@ pub trait Host {
     /// The simulation, if the cluster is one.
     fn simulation(&self) -> Option<&Simulation> {
         self.as_any()?.downcast_ref()
+    }
+
+    /// The rules that the nodes follow, if they are known.
+    fn rules(&self) -> Option<Rules> {
+        self.simulation().map(|simulation| rules_of(&simulation.config().properties))
     }
 
     /// Scrapes the metrics of a real Highwater node.

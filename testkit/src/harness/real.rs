@@ -9,7 +9,8 @@ use super::trace_tail::TraceTail;
 use super::{Harness, Host};
 use crate::metrics::MetricsPage;
 use crate::model::driver::DEFAULT_TIMEOUT;
-use crate::model::{BackendKind, ClusterSetup, Driver, Engine, NodeId};
+use crate::model::internal::{INITIAL_ELR_KEY, rules_of};
+use crate::model::{BackendKind, ClusterSetup, Driver, Engine, NodeId, Rules};
 use crate::real::{Cluster, ClusterBuilder, ClusterDriver, KafkaCluster, KafkaDriver};
 
 impl Host for Cluster {
@@ -29,6 +30,11 @@ impl Host for Cluster {
         Some(self)
     }
 
+    fn rules(&self) -> Option<Rules> {
+        let settings = self.settings(*self.nodes().first()?).ok()?;
+        Some(rules_of(settings))
+    }
+
     fn scrape(&self, node: NodeId) -> Option<MetricsPage> {
         self.metrics(node).ok()
     }
@@ -37,6 +43,10 @@ impl Host for Cluster {
 impl Host for KafkaCluster {
     fn lend(&mut self, call: &mut dyn FnMut(&mut dyn Driver)) {
         call(&mut KafkaDriver(&*self));
+    }
+
+    fn rules(&self) -> Option<Rules> {
+        Some(Rules::KAFKA)
     }
 
     fn shared_engine(&self) -> Option<&Engine> {
@@ -91,7 +101,8 @@ impl Harness<KafkaCluster> {
 
 pub(crate) fn start_kafka(setup: &ClusterSetup) -> Result<KafkaCluster> {
     anyhow::ensure!(setup.initial_voters.is_none(), "the kafka backend has a static quorum");
-    let settings = Vec::from_iter(setup.properties(BackendKind::Kafka));
+    let mut settings = Vec::from_iter(setup.properties(BackendKind::Kafka));
+    settings.extend((!setup.elr).then_some((INITIAL_ELR_KEY, "false")));
     let (script, controllers) = (KafkaCluster::script()?, setup.dedicated_controllers());
     KafkaCluster::start_with_controllers(
         &script,

@@ -49,6 +49,7 @@ pub(crate) struct LogManagerConfig {
     pub(crate) log_start_checkpoint_interval: Duration,
     pub(crate) retention_check_interval: Duration,
     pub(crate) static_configs: Arc<StaticConfigs>,
+    pub(crate) rules: replication::Rules,
     /// Seeds the hash of the cleaner's offset map.
     pub(crate) seed: u64,
 }

@@ -135,14 +135,21 @@ impl LogManager {
             log_end: log.log_end(),
             first_unstable: None,
         };
-        let state = PartitionState::new(
+        let mut state = PartitionState::new(
             self.config.node,
             id.topic_partition.clone(),
             settings.partition,
             &facts,
             checkpoint,
         );
+        replication::internal::set_rules(&mut state, self.rules());
+        storage::internal::set_rules(&mut log, self.rules());
         Replica { state, log, guards: VerificationGuards::default() }
+    }
+
+    /// The rules that this broker follows.
+    pub(crate) fn rules(&self) -> replication::Rules {
+        self.config.rules
     }
 
     #[allow(clippy::type_complexity)]

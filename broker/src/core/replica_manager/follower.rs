@@ -12,6 +12,7 @@ use std::time::Duration;
 use fetcher::{LeaderData, PartitionFailure, ReplicaAccess, ReplicaError, ReplicaLog};
 use protocol::{LeaderEpoch, NodeId, Offset, TopicIdPartition};
 use replication::EpochEndOffset;
+use replication::bugs::HistoricalBug;
 use replication::internal::{CopySource, LocalLogStart};
 use replication::partition::Wake;
 use replication::trace::{Event, Why};
@@ -91,7 +92,8 @@ impl ReplicaManager {
             .iter()
             .chain(&image.eligible_leader_replicas)
             .any(|id| *id == self.config.node);
-        (image.leader != NodeId::NONE && !is_eligible).then_some(gap)
+        let is_ignored = self.rules().has(HistoricalBug::LostLogStaysEligible);
+        (image.leader != NodeId::NONE && !is_eligible && !is_ignored).then_some(gap)
     }
 
     /// Truncates at [`Self::gap_to_fetch`]. This must succeed before the first fetch in `epoch`.
@@ -181,6 +183,10 @@ fn log_of(replica: &Replica) -> ReplicaLog {
 }
 
 impl ReplicaAccess for ReplicaManager {
+    fn rules(&self) -> replication::Rules {
+        self.logs.rules()
+    }
+
     fn log(&self, partition: &TopicIdPartition) -> Result<ReplicaLog, ReplicaError> {
         let found = self.followed(partition)?;
         let replica = found.lock();
@@ -247,6 +253,8 @@ impl ReplicaAccess for ReplicaManager {
         let is_incomplete = replica.log.cleaner_offset().is_some_and(|clean| offset < clean)
             || (loses_committed && replica.log.config().compact)
             || source.requires_copy_at(offset, replica.log.removal_offset());
+        let is_incomplete =
+            is_incomplete && !self.rules().has(HistoricalBug::UncoordinatedCompaction);
         let keeps_records = replica.log.segment_base_offsets().next() < Some(offset);
         let log_start = replica.log.log_start_offset();
         let is_tiered = log_start < offset && offset < replica.log.local_log_start_offset();

@@ -48,6 +48,7 @@ impl ReplicaManager {
             retention_check_interval: config.retention_check_interval,
             seed: config.seed,
             static_configs: config.static_configs.clone(),
+            rules: controller::internal::rules_of(&config.static_configs),
         };
         let logs =
             LogManager::open(open, log_config, &settings, host.clone(), counts.clone(), now)?;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use coordinator::share_state::{StateBatch, StateError, StateWrite, StoredState};
 use protocol::{ErrorCode, Offset};
 use replication::EpochEntry;
-use replication::bugs::{self, HistoricalBug};
+use replication::bugs::HistoricalBug;
 use replication::partition::FetchIsolation;
 use replication::share_partition::{
     RecordState, ShareError, ShareLimits, SharePartition, StoredRange,
@@ -60,6 +60,9 @@ impl ShareManager {
         if replica.state.leader_epoch() != handle.leader_epoch() {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
+        if self.replicas.logs().rules().has(HistoricalBug::ShareStateSurvivesTruncation) {
+            return Ok(Vec::new());
+        }
         let entries = replica.log.epochs().entries();
         Ok(entries[entries.len().saturating_sub(MAX_LOG_EPOCHS)..].to_vec())
     }
@@ -110,7 +113,7 @@ impl ShareManager {
             Ok(start_offset) => StoredState { start_offset, ..stored },
             Err(code) => return self.activate(handle, Err(code.into())),
         };
-        if bugs::is_active(HistoricalBug::ShareStartOffsetNotStored) {
+        if self.replicas.logs().rules().has(HistoricalBug::ShareStartOffsetNotStored) {
             return self.activate(handle, Ok(stored));
         }
         let write = StateWrite {

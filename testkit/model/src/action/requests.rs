@@ -206,6 +206,23 @@ arguments! {
         pub replicas: Vec<NodeId>,
     }
 
+    /// Cancels a partition's reassignment.
+    #[derive(Default)]
+    pub struct CancelReassignment {
+        /// Topic name.
+        pub topic: String,
+        /// Partition index. The default is 0.
+        #[serde(default)]
+        pub partition: i32,
+    }
+
+    /// Changes `eligible.leader.replicas.version`.
+    #[derive(Default)]
+    pub struct SetElr {
+        /// Whether the feature is on.
+        pub enabled: bool,
+    }
+
     /// Advances a partition's log start offset.
     #[derive(Default)]
     pub struct DeleteRecords {

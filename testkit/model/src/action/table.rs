@@ -57,12 +57,13 @@ actions! {
     "Disks" {
         /// Crashes a node and discards every write that it has not synced.
         ///
-        /// The node stays down until `start`.
-        PowerLoss(Target) = "power-loss", changes_files();
+        /// The node stays down until `start`. On Apache Kafka, each log is truncated to its
+        /// recovery point, which the broker checkpoints five times a second.
+        PowerLoss(Target) = "power-loss", edits_logs();
         /// Crashes a node if it is running, and replaces its disk with an empty, healthy one.
         ///
-        /// The node stays down until `start`.
-        Wipe(Target) = "wipe", changes_files();
+        /// The node stays down until `start`. On Apache Kafka, the new disk is formatted.
+        Wipe(Target) = "wipe", edits_logs();
         /// Fails a log directory.
         ///
         /// On a real node, the directory is renamed and a file takes its path, so open files keep
@@ -214,6 +215,14 @@ actions! {
         Elect(Elect) = "elect", positional(&["topic"]);
         /// Starts to move a partition to other brokers.
         Reassign(Reassign) = "reassign" where Reassign::validate, positional(&["topic"]);
+        /// Cancels a partition's reassignment.
+        CancelReassignment(CancelReassignment) = "cancel-reassignment", positional(&["topic"]);
+        /// Removes a broker's registration, as when it is decommissioned.
+        ///
+        /// A broker that is running registers again.
+        UnregisterBroker(Target) = "unregister-broker";
+        /// Turns the feature of eligible leader replicas (KIP-966) on or off.
+        SetElr(SetElr) = "set-elr";
         /// Moves a partition's leadership to another in-sync replica.
         ///
         /// Returns when the new leader is serving. The replica list keeps its order.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody};
+use testkit_client::internal::{cancel_reassignment_request, set_elr_request, unregister_request};
 use testkit_client::{
     delete_records_request, delete_topics_request, elect_leaders_request, epoch_end_request,
     list_offsets_request, metadata_request, reassignment_request, responses,
@@ -13,8 +14,8 @@ use testkit_client::{
 use super::state::state_name;
 use super::{Run, outcome};
 use crate::action::{
-    DeleteRecords, DeleteTopic, Elect, EpochEnd, EpochOffset, ListOffsets, OffsetSpec, Reassign,
-    error_code,
+    CancelReassignment, DeleteRecords, DeleteTopic, Elect, EpochEnd, EpochOffset, ListOffsets,
+    OffsetSpec, Reassign, error_code,
 };
 use crate::driver::Request;
 use crate::error::{Error, ErrorKind, Result};
@@ -159,15 +160,46 @@ impl Run<'_> {
         self.existing(topic, index)?;
         change.replicas.iter().try_for_each(|node| self.broker(*node).map(drop))?;
         let request = reassignment_request(topic, index, &change.replicas);
-        self.admin(&format!("reassign {topic}-{index}"), 0, request.into(), &|body| {
+        self.alter_reassignment(&format!("reassign {topic}-{index}"), request.into())?;
+        Ok(outcome(format!("{topic}-{index} is moving to {}", list(&change.replicas))))
+    }
+
+    pub(super) fn cancel_reassignment(&mut self, cancel: &CancelReassignment) -> Result<Outcome> {
+        let (topic, index) = (cancel.topic.as_str(), cancel.partition);
+        self.existing(topic, index)?;
+        let request = cancel_reassignment_request(topic, index).into();
+        self.alter_reassignment(&format!("cancel the reassignment of {topic}-{index}"), request)?;
+        Ok(outcome(format!("the reassignment of {topic}-{index} is cancelled")))
+    }
+
+    fn alter_reassignment(&mut self, what: &str, request: protocol::RequestBody) -> Result<()> {
+        self.admin(what, 0, request, &|body| {
             let ResponseBody::AlterPartitionReassignments(response) = body else { return None };
             let result = response.responses.first().and_then(|it| it.partitions.first());
             Some(match result.filter(|_| response.error_code == 0) {
                 Some(result) => (result.error_code, result.error_message.clone()),
                 None => (response.error_code, response.error_message.clone()),
             })
+        })
+    }
+
+    pub(super) fn unregister_broker(&mut self, target: &crate::Target) -> Result<Outcome> {
+        let node = self.resolve(target)?;
+        self.broker(node)?;
+        let request = unregister_request(node).into();
+        self.admin(&format!("unregister broker {node}"), 0, request, &|body| {
+            let ResponseBody::UnregisterBroker(response) = body else { return None };
+            Some((response.error_code, response.error_message.clone()))
         })?;
-        Ok(outcome(format!("{topic}-{index} is moving to {}", list(&change.replicas))))
+        Ok(Outcome { node: Some(node), ..outcome(format!("broker {node} is unregistered")) })
+    }
+
+    pub(super) fn set_elr(&mut self, is_enabled: bool) -> Result<Outcome> {
+        self.admin("change the ELR feature", 1, set_elr_request(is_enabled).into(), &|body| {
+            let ResponseBody::UpdateFeatures(response) = body else { return None };
+            Some((response.error_code, response.error_message.clone()))
+        })?;
+        Ok(outcome(format!("the ELR feature is {}", if is_enabled { "on" } else { "off" })))
     }
 
     pub(super) fn delete_topic(&mut self, delete: &DeleteTopic) -> Result<Outcome> {

@@ -58,6 +58,8 @@ impl Default for RunPlan {
 impl From<&RunPlan> for SimPlan {
     fn from(plan: &RunPlan) -> Self {
         Self {
+            rules: replication::Rules::HIGHWATER,
+            elr: true,
             duration: plan.duration,
             pause: plan.pause,
             faults: plan.faults,

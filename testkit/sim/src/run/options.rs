@@ -115,6 +115,7 @@ impl SimPlan {
             format!("--consumer-members {}", self.kip848_members),
             format!("--transactions {}", self.transactions),
             format!("--share-groups {}", self.share_groups.name()),
+            format!("--rules {}", self.rules),
         ];
         for (flag, is_set) in [
             ("--operations always", self.operations == Some(true)),
@@ -124,6 +125,7 @@ impl SimPlan {
             ("--tiering", self.has_tiering()),
             ("--racks", self.racks),
             ("--unclean", self.unclean),
+            ("--no-elr", !self.elr),
         ] {
             options.extend(is_set.then(|| flag.to_owned()));
         }

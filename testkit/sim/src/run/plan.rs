@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use replication::Rules;
+
 use super::generate::FaultPattern;
 use super::share_groups::ShareGroups;
 
@@ -135,6 +137,10 @@ pub struct SimPlan {
     pub racks: bool,
     /// See [`crate::SimSetup::late_ends`]. Some runs are expected to fail with this enabled.
     pub late_ends: bool,
+    /// The rules that the nodes follow.
+    pub rules: Rules,
+    /// Whether the cluster starts with eligible leader replicas (KIP-966).
+    pub elr: bool,
     /// Historical bugs to enable.
     pub bugs: Vec<replication::bugs::HistoricalBug>,
     /// See [`crate::SimSetup::full_check`].
@@ -176,6 +182,8 @@ impl Default for SimPlan {
             tiering: false,
             racks: false,
             late_ends: false,
+            rules: Rules::HIGHWATER,
+            elr: true,
             bugs: Vec::new(),
             full_check: false,
         }

@@ -256,7 +256,8 @@ impl GroupCoordinator {
             let (config, seed) = (self.config.clone(), self.seed_of(index, epoch));
             let share = self.share.get().map(|share| share.config.clone()).unwrap_or_default();
             let rebalances = self.share_rebalances.clone();
-            move || GroupShard::new(&config, share.clone(), seed, rebalances.clone())
+            let rules = self.replicas.logs().rules();
+            move || GroupShard::new(&config, share.clone(), rules, seed, rebalances.clone())
         });
         for (handle, operations) in committed {
             self.perform(&handle, operations);

@@ -60,11 +60,13 @@ impl GroupShard {
     pub(super) fn new(
         config: &GroupConfig,
         share: ShareGroupConfig,
+        rules: replication::Rules,
         seed: u64,
         share_rebalances: Arc<AtomicU64>,
     ) -> Self {
         let mut machine = coordinator::Shard::new(config.shard.clone(), seed);
         machine.set_share_config(share);
+        machine.set_rules(rules);
         Self {
             machine,
             compression: config.compression,

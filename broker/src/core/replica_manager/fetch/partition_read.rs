@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use protocol::{ErrorCode, LeaderEpoch, NodeId, Offset, Records, TopicPartition, Uuid};
+use replication::bugs::HistoricalBug;
 use replication::delayed_fetch::{ParkedPartition, PartitionStatus, ReadableEnd, try_complete};
 use replication::fetch_session::{
     PartitionResult, PartitionSlot, SessionPartition, Subscriber, TopicKey, WatchedRead,
@@ -255,7 +256,8 @@ impl ReplicaManager {
             (!data.records.is_empty()).then(|| data.upper_bound_offset.min(bound.offset));
         let is_below_removal = end_offset.is_some()
             && is_follower
-            && removal::to_report(replica.log.removal_offset(), fetch.fetch_offset).is_some();
+            && removal::to_report(replica.log.removal_offset(), fetch.fetch_offset).is_some()
+            && !self.logs.rules().has(HistoricalBug::UncoordinatedCompaction);
         let report = is_below_removal.then(|| compaction_report(&replica.log));
         result.records = data.records;
         let parked = ParkedPartition {

@@ -8,9 +8,8 @@ use protocol::messages::alter_replica_log_dirs_request::{
     AlterReplicaLogDir, AlterReplicaLogDirTopic,
 };
 use protocol::messages::create_partitions_request::CreatePartitionsTopic;
-use protocol::messages::update_features_request::FeatureUpdateKey;
 use protocol::messages::{
-    AlterConfigsRequest, AlterReplicaLogDirsRequest, CreatePartitionsRequest, UpdateFeaturesRequest,
+    AlterConfigsRequest, AlterReplicaLogDirsRequest, CreatePartitionsRequest,
 };
 use protocol::records::BatchBuilder;
 use protocol::{NodeId, Offset, RequestBody};
@@ -104,14 +103,8 @@ impl Operation {
     }
 
     pub(super) fn set_elr(is_enabled: bool) -> Self {
-        let feature_updates = vec![FeatureUpdateKey {
-            feature: "eligible.leader.replicas.version".into(),
-            max_version_level: is_enabled.into(),
-            allow_downgrade: true,
-            ..Default::default()
-        }];
         let description = format!("turn the ELR feature {}", if is_enabled { "on" } else { "off" });
-        Self::new(description, 0, UpdateFeaturesRequest { feature_updates, ..Default::default() })
+        Self::new(description, 1, testkit_client::internal::set_elr_request(is_enabled))
             .with_risk_if(!is_enabled, Risk::NoElr)
     }
 

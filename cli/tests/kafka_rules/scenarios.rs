@@ -1,0 +1,86 @@
+//! Repeats on Apache Kafka what the manual says about its rules: each difference from Highwater that
+//! needs no held message, and each marked cell of the durability tables.
+
+use ::scenarios::catalog;
+use ::scenarios::file::{Report, ScenarioFile, Verdict};
+use anyhow::{Result, ensure};
+use testkit::harness::Harness;
+use testkit::model::{Action, BackendKind, ClusterSetup};
+use testkit::real::KafkaCluster;
+
+use crate::support::{env_var, kafka, permit, workspace_root};
+
+/// Runs scenarios one after another, on one cluster for as long as they pass and have the same setup.
+#[derive(Default)]
+struct Runs {
+    kafka: Option<(ClusterSetup, Harness<KafkaCluster>)>,
+    failures: Vec<String>,
+    passed: usize,
+}
+
+impl Runs {
+    /// `KAFKA_SCENARIOS` selects names by their parts, separated by commas.
+    fn run(
+        &mut self,
+        name: &str,
+        setup: &ClusterSetup,
+        run: impl Fn(&mut Harness<KafkaCluster>) -> Report,
+    ) -> Result<()> {
+        if env_var("KAFKA_SCENARIOS")
+            .is_some_and(|parts| !parts.split(',').any(|it| name.contains(it)))
+        {
+            return Ok(());
+        }
+        let known = self.kafka.take().filter(|(known, _)| known == setup);
+        let mut kafka = known.map_or_else(|| Harness::kafka(setup), |(_, kafka)| Ok(kafka))?;
+        kafka.perform(&Action::Reset)?;
+        let report = run(&mut kafka);
+        println!("{name}: {:?} {}", report.verdict, report.reason);
+        if report.verdict != Verdict::Passed {
+            self.failures.push(format!("{name}:\n{}", report.transcript));
+            return Ok(());
+        }
+        self.passed += 1;
+        // A reset does not turn the feature on again.
+        self.kafka = (!report.transcript.contains("set-elr")).then(|| (setup.clone(), kafka));
+        Ok(())
+    }
+
+    fn finish(self) -> Result<()> {
+        ensure!(self.failures.is_empty(), "{}", self.failures.join("\n"));
+        ensure!(self.passed > 0, "no scenario was selected");
+        Ok(())
+    }
+}
+
+#[test]
+#[ignore = "needs Java and Kafka"]
+fn on_kafka_differences_have_kafkas_outcome() -> Result<()> {
+    let (_permit, mut runs) = (permit::exclusive(), Runs::default());
+    kafka::launcher();
+    for scenario in catalog::select("differences")? {
+        if scenario.missing_on(BackendKind::Kafka).is_none() {
+            runs.run(scenario.name, &scenario.cluster, |kafka| {
+                scenario.report_on(kafka, &mut |_| {})
+            })?;
+        }
+    }
+    runs.finish()
+}
+
+#[test]
+#[ignore = "needs Java and Kafka"]
+fn on_kafka_durability_tables_hold() -> Result<()> {
+    let (_permit, mut runs) = (permit::exclusive(), Runs::default());
+    kafka::launcher();
+    let entries = std::fs::read_dir(workspace_root().join("scenarios/durability"))?;
+    let mut paths = entries.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
+    paths.sort();
+    for path in paths {
+        let file = ScenarioFile::parse(&path.to_string_lossy(), &std::fs::read(&path)?)?;
+        runs.run(&file.name, &file.cluster, |kafka| {
+            file.report_on(kafka, &Default::default(), &mut |_| {})
+        })?;
+    }
+    runs.finish()
+}

@@ -1,0 +1,150 @@
+//! Finds losses that need no held message, and writes them as scenarios that Apache Kafka can run.
+//!
+//! The search takes only writes, failures and restarts, and lets all messages arrive after each.
+
+use std::collections::{HashMap, VecDeque};
+
+use protocol::NodeId;
+use scenarios::file::{Draft, ScenarioFile};
+use serde_json::{Value, json};
+use testkit::harness::Harness;
+use testkit::model::ClusterSetup;
+
+use crate::cluster::{BrokerStep, Budget, Model, State, Step, Stepper};
+use crate::internal::Settings;
+use crate::log::Shutdown;
+use crate::properties::violation;
+use crate::search::{enable_bugs, initial};
+use crate::settings::TOPIC;
+use crate::shape::Fingerprint;
+
+/// One broker has no replica and stays up, so that Kafka can be observed.
+const BROKERS: i32 = 4;
+
+type Steps = Vec<(NodeId, BrokerStep, State)>;
+
+fn successors(stepper: &mut Stepper<'_>, state: &State) -> Steps {
+    let mut found = Vec::new();
+    for faults in [false, true] {
+        stepper.successors(state, faults, |choice, next| {
+            if let Step::Broker(id, step) = choice.step {
+                found.push((id.into(), step, next));
+            }
+        });
+    }
+    found
+}
+
+fn settle(stepper: &mut Stepper<'_>, mut state: State) -> State {
+    let is_message = |step| matches!(step, BrokerStep::Fetch | BrokerStep::Heartbeat);
+    while let Some((.., next)) = successors(stepper, &state).iter().find(|it| is_message(it.1)) {
+        state = *next;
+    }
+    state
+}
+
+/// The steps of the shortest such loss within the bounds, as a scenario file spells them.
+pub(super) fn loss(settings: &Settings) -> Option<Vec<Value>> {
+    let model = Model::new(settings.clone());
+    let (_bugs, mut stepper) = (enable_bugs(&model), Stepper::new(&model));
+    stepper.has_delays = false;
+    let mut queue = VecDeque::from([(initial(&mut stepper), Steps::new())]);
+    let mut visited = HashMap::<u64, Vec<Budget>>::new();
+    while let Some((state, steps)) = queue.pop_front() {
+        if violation(&mut stepper, &state).is_some() {
+            return Some(script(settings, &steps));
+        }
+        for (id, step, next) in successors(&mut stepper, &state) {
+            if matches!(step, BrokerStep::Produce | BrokerStep::Halt | BrokerStep::Restart(_)) {
+                let next = settle(&mut stepper, next);
+                let key = next.fingerprint(settings, &mut Fingerprint::default());
+                let budgets = visited.entry(key).or_default();
+                if !budgets.iter().any(|budget| budget.covers(next.left)) {
+                    budgets.push(next.left);
+                    queue.push_back((next, [&steps[..], &[(id, step, next)]].concat()));
+                }
+            }
+        }
+    }
+    None
+}
+
+fn script(settings: &Settings, steps: &Steps) -> Vec<Value> {
+    let mut script = Vec::new();
+    let numbers = |ids: &[NodeId]| Vec::from_iter(ids.iter().map(|id| id.get()));
+    for (at, (id, step, state)) in steps.iter().enumerate() {
+        let shutdown = steps[at..].iter().find_map(|(other, step, _)| match step {
+            BrokerStep::Restart(outage) if other == id => Some(outage.shutdown),
+            _ => None,
+        });
+        let action = match (step, shutdown) {
+            (BrokerStep::Produce, _) => {
+                script.push(produce(settings));
+                continue;
+            }
+            (BrokerStep::Restart(_), _) => "start",
+            (_, Some(Shutdown::Clean)) => "stop",
+            (_, Some(Shutdown::PowerLoss)) => "power-loss",
+            (_, Some(Shutdown::Wipe)) => "wipe",
+            _ => "kill",
+        };
+        let is_live =
+            |id: &i32| *id > settings.brokers.into() || state.node(NodeId(*id)).replica.is_running;
+        let partition = &state.controller.partition;
+        let mut wait =
+            json!({"topic": TOPIC, "live": Vec::from_iter((1..=BROKERS).filter(is_live))});
+        wait["leader"] = json!("none");
+        if partition.has_leader() {
+            (wait["leader"], wait["isr"]) =
+                (partition.leader.get().into(), numbers(&partition.isr).into());
+        }
+        wait["elr"] = numbers(&partition.eligible_leader_replicas).into();
+        script.extend([json!({action: id.get()}), json!({"wait": wait})]);
+    }
+    script
+}
+
+fn produce(settings: &Settings) -> Value {
+    json!({"produce": {"topic": TOPIC, "acks": settings.acks, "values": ["a"]}})
+}
+
+/// The steps in which every replica loses power just after a write.
+pub(super) fn power_cut(settings: &Settings) -> Vec<Value> {
+    let replicas = settings.assignment();
+    let each = |action: &'static str| replicas.iter().map(move |id| json!({action: id}));
+    let wait = |condition: Value| [json!({"wait": condition})];
+    let steps = [produce(settings)].into_iter().chain(each("power-loss"));
+    let steps = steps.chain(wait(json!({"topic": TOPIC, "leader": "none"}))).chain(each("start"));
+    steps.chain(wait(json!({"topic": TOPIC, "leader": "any", "isr": replicas}))).collect()
+}
+
+/// A scenario that takes these steps, and then expects the record to be lost or not. It has passed in
+/// the simulator.
+pub(super) fn scenario(
+    settings: &Settings,
+    title: &str,
+    steps: Vec<Value>,
+    is_lost: bool,
+) -> String {
+    let mut cluster = ClusterSetup::with_brokers(BROKERS);
+    (cluster.controllers, cluster.rules, cluster.elr) = (Some(1), settings.rules, settings.elr);
+    let mut draft = Draft::new(title, cluster);
+    let config = settings.topic_config().into_iter().filter(|(key, _)| *key != "retention.bytes");
+    let topic = json!({"topic": TOPIC, "replicas": [settings.assignment()], "config": Value::from_iter(config)});
+    draft.topics.push(serde_json::from_value(topic).unwrap());
+    draft.script = steps;
+    draft
+        .script
+        .push(json!({"expect": {"topic": TOPIC, "lost": Vec::from_iter(is_lost.then_some("a"))}}));
+    let mut errors = Vec::new();
+    for expect_violation in [false, true] {
+        draft.expect_violation = expect_violation;
+        let file = ScenarioFile::parse("loss.yaml", draft.to_yaml().as_bytes()).unwrap();
+        let mut harness = Harness::new(file.simulation(1).unwrap());
+        match file.run_on(&mut harness, &Default::default(), &mut |_| ()) {
+            Ok(_) => return draft.to_yaml(),
+            Err(error) => errors.push(error.root_cause().to_string()),
+        }
+    }
+    panic!("{errors:?}\n{}", draft.to_yaml())
+}
