@@ -6,6 +6,7 @@ mod follower;
 
 use fetcher::FetcherCore;
 use protocol::{BrokerEpoch, LeaderEpoch, NodeId, Offset, TopicPartition};
+use replication::bugs::HistoricalBug;
 use replication::internal::{expire_follower, forget_partition_epoch};
 use replication::trace::Why;
 use replication::{
@@ -266,7 +267,10 @@ impl Replica {
 
     /// Deletes the log, or sets it aside if the replica was removed while the broker was down.
     fn remove(&mut self, model: &Model) {
-        if self.state.leader_epoch() != LeaderEpoch::NONE || self.log.contents.end == Offset::ZERO {
+        if self.state.leader_epoch() != LeaderEpoch::NONE
+            || self.log.contents.end == Offset::ZERO
+            || model.settings.rules.has(HistoricalBug::StrayLogNotRestored)
+        {
             self.log = model.logs.empty();
         } else if self.has_log {
             self.change_log(model, Operation::SetAside);

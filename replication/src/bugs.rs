@@ -122,6 +122,8 @@ pub enum HistoricalBug {
     DowngradeRebalanceForgotten,
     /// Keeps share state above a truncation, as Kafka 4.4.0 does (W05).
     ShareStateSurvivesTruncation,
+    /// Does not restore a stray log, as Kafka 4.4.0 does (C07).
+    StrayLogNotRestored,
 }
 
 /// The name, origin and effect of a bug.
@@ -193,6 +195,7 @@ impl HistoricalBug {
         HistoricalBug::EmptyPolicyExpiresTier,
         HistoricalBug::DowngradeRebalanceForgotten,
         HistoricalBug::ShareStateSurvivesTruncation,
+        HistoricalBug::StrayLogNotRestored,
     ];
 
     /// Finds a bug by its current or released name.
@@ -468,6 +471,11 @@ impl HistoricalBug {
                 "share-state-survives-truncation",
                 "Kafka 4.4.0, W05",
                 "a share group never gets new records at offsets that it finished before a truncation",
+            ),
+            HistoricalBug::StrayLogNotRestored => description(
+                "stray-log-not-restored",
+                "Kafka 4.4.0, C07",
+                "a replica that was removed while its broker was down starts empty if it is added again",
             ),
         }
     }

@@ -30,6 +30,7 @@ pub const DIFFERENCES: &[(HistoricalBug, &str)] = &[
     (ReassignmentCompletesEarly, "waits until the whole target is in sync"),
     (NewTargetKeepsAddedReplicas, "removes those that no election needs at once"),
     (CancellationDropsAddedReplicas, "keeps the complete ones until the originals are in sync"),
+    (StrayLogNotRestored, "restores the log that it had set aside"),
     (RejectedIsrChangeNotFenced, "bumps the partition epoch when it rejects the change"),
     (SkippedEpochsKeepOffsets, "resets them, because the followers may have truncated"),
     (DeletedRecordsUnverified, "discards those that it cannot verify, and adopts that start first"),

@@ -157,7 +157,11 @@ fn the_rules_and_the_scenarios_cite_each_other() {
     let page = include_str!("../../docs/reference/replication-rules.md");
     for scenario in list() {
         let name = scenario.full_name();
-        assert!(page.contains(&format!("`{name}`")), "no rule cites {name}");
+        // The page of differences from Kafka lists the others.
+        assert!(
+            name.starts_with("differences/") || page.contains(&format!("`{name}`")),
+            "no rule cites {name}"
+        );
         for rule in scenario.rules {
             assert!(page.contains(&format!("\n### {rule}:")), "{name} cites unknown rule {rule}");
         }

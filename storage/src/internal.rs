@@ -29,6 +29,18 @@ pub fn load_logs(
     dir.load_logs(options, has_tier, now)
 }
 
+/// Keeps a partition's stray directory from being restored when its log is next created.
+///
+/// # Errors
+/// A storage failure.
+pub fn abandon_stray(
+    dir: &crate::LogDir,
+    id: &protocol::TopicIdPartition,
+    now: replication::time::Now,
+) -> crate::Result<()> {
+    dir.abandon_stray(id, now)
+}
+
 /// Makes a log follow `rules` instead of Highwater's.
 pub fn set_rules(log: &mut crate::Log, rules: replication::Rules) {
     log.rules = rules;

@@ -237,6 +237,21 @@ impl<D: Disk> LogDir<D> {
         Ok(())
     }
 
+    /// Renames the partition's stray directory, if there is one, so that it is never restored.
+    pub(crate) fn abandon_stray(
+        &self,
+        id: &protocol::TopicIdPartition,
+        now: Now,
+    ) -> Result<(), LogError> {
+        let stray_path = self.stray_path(&id.topic_partition, id.topic_id);
+        if !self.disk.exists(&stray_path).at("stat", &stray_path)? {
+            return Ok(());
+        }
+        let unique = format!("{:032x}", now.wall_clock_ms);
+        let path = self.path.join(retired_dir_name(&id.topic_partition, &unique, STRAY_SUFFIX));
+        self.disk.rename(&stray_path, &path).at("rename", &stray_path)
+    }
+
     /// Creates a partition's log and `partition.metadata`, or restores its stray log if the topic
     /// id matches.
     ///

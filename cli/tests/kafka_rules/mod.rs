@@ -1,4 +1,4 @@
-//! Tests that `--rules kafka` follows Apache Kafka. The ignored ones run Kafka, and are the stage
+//! Tests that `--rules kafka` follows Apache Kafka. The ignored ones are the stage
 //! `kafka-rules` of `.ci/full`.
 
 mod histories;

@@ -1,14 +1,15 @@
 //! Repeats on Apache Kafka what the manual says about its rules: each difference from Highwater that
-//! needs no held message, and each marked cell of the durability tables.
+//! needs no held message, and each marked cell of the durability tables. Also runs the differences
+//! on real Highwater nodes.
 
 use ::scenarios::catalog;
 use ::scenarios::file::{Report, ScenarioFile, Verdict};
 use anyhow::{Result, ensure};
 use testkit::harness::Harness;
-use testkit::model::{Action, BackendKind, ClusterSetup};
+use testkit::model::{Action, BackendKind, ClusterSetup, Rules};
 use testkit::real::KafkaCluster;
 
-use crate::support::{env_var, kafka, permit, workspace_root};
+use crate::support::{cluster, env_var, kafka, permit, workspace_root};
 
 /// Runs scenarios one after another, on one cluster for as long as they pass and have the same setup.
 #[derive(Default)]
@@ -83,4 +84,28 @@ fn on_kafka_durability_tables_hold() -> Result<()> {
         })?;
     }
     runs.finish()
+}
+
+fn run_on_real_nodes(rules: Rules) -> Result<()> {
+    for scenario in catalog::select("differences")? {
+        if scenario.missing_on(BackendKind::Real).is_none() {
+            let (_permit, mut setup) = (permit::shared(), scenario.cluster.clone());
+            setup.rules = rules;
+            let report = scenario.report_on(&mut Harness::real(&setup, cluster())?, &mut |_| {});
+            ensure!(report.verdict == Verdict::Passed, "{}", report.transcript);
+        }
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn real_nodes_have_each_difference_under_kafkas_rules() -> Result<()> {
+    run_on_real_nodes(Rules::KAFKA)
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn real_nodes_have_no_difference_under_highwaters_rules() -> Result<()> {
+    run_on_real_nodes(Rules::HIGHWATER)
 }

@@ -47,6 +47,7 @@ mod open_files;
 mod pauses;
 mod quorum_identity;
 mod remote;
+mod rules;
 mod scenario_applications;
 mod scenario_files;
 mod scenario_programs;

@@ -286,3 +286,38 @@ fn controller_on_the_ipv4_wildcard_serves_every_address_family_of_the_machine() 
     let _node = nodes.start(1, &[], &[&listeners, &voters]);
     wait_until_healthy(&broker);
 }
+
+#[test]
+fn controllers_with_different_rules_form_no_quorum() {
+    let _permit = permit::shared();
+    let nodes = Nodes::new();
+    let mut ours = nodes.start(1, &[1, 2], &[]);
+    let mut other = nodes.start(2, &[1, 2], &["highwater.rules=kafka"]);
+    ours.wait_for_output("this controller has highwater.rules=kafka; set the same value");
+    other.wait_for_output("this controller has highwater.rules=highwater; set the same value");
+    assert!(health(&nodes.broker(1)).is_err() && health(&nodes.broker(2)).is_err());
+    drop(ours);
+    let _same = nodes.start(1, &[1, 2], &["highwater.rules=kafka"]);
+    wait_until_healthy(&nodes.broker(1));
+    wait_until_healthy(&nodes.broker(2));
+}
+
+#[test]
+fn a_broker_joins_and_stays_only_under_the_rules_of_its_controllers() {
+    const KAFKA: &str = "highwater.rules=kafka";
+    const REJECTED: &str = "the controllers have another highwater.rules";
+    let _permit = permit::shared();
+    let nodes = Nodes::new();
+    let listeners = format!("listeners=PLAINTEXT://{}", nodes.broker(2));
+    let controller = nodes.start(1, &[1], &[]);
+    let mut broker = nodes.start(2, &[1], &["process.roles=broker", &listeners, KAFKA]);
+    broker.wait_for_output(REJECTED);
+    drop(controller);
+    let controller = nodes.start(1, &[1], &[KAFKA]);
+    wait_until_healthy(&nodes.broker(2));
+    drop(controller);
+    let _controller = nodes.start(1, &[1], &[]);
+    wait_for("the broker to be rejected again", || {
+        health(&nodes.broker(2)).is_err_and(|error| error.contains(REJECTED))
+    });
+}

@@ -100,6 +100,8 @@ scenario_tests! {
 fn every_supported_scenario_has_a_test() {
     let missing: Vec<String> = catalog::list()
         .filter(|scenario| scenario.missing_on(BackendKind::Real).is_none())
+        // `kafka_rules` runs these, under both rules.
+        .filter(|scenario| !scenario.name.starts_with("differences/"))
         .map(test_name)
         .filter(|name| !TESTED.contains(&name.as_str()))
         .collect();

@@ -255,7 +255,10 @@ impl ControllerState {
 
     fn unfence(&mut self, id: NodeId) {
         self.emit(BrokerChange { fenced: Some(false), ..self.broker_change(id) });
-        self.elect_for_leaderless_partitions();
+        for (topic, index) in self.partitions_where(|partition| !partition.has_leader()) {
+            let excluded = self.take_skipped((topic, index), id).then_some(id);
+            self.elect(topic, index, None, |builder| builder.excluded = excluded);
+        }
     }
 
     fn begin_controlled_shutdown(&mut self, id: NodeId) {

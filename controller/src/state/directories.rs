@@ -15,6 +15,7 @@ use protocol::messages::{
     AssignReplicasToDirsRequest, AssignReplicasToDirsResponse, BrokerRegistrationRequest,
 };
 use protocol::types::{NodeId, TopicId, Uuid};
+use replication::bugs::HistoricalBug;
 
 use super::ControllerState;
 use super::partition_change::Election;
@@ -144,17 +145,23 @@ impl ControllerState {
             |dir| self.image.broker(broker).is_none_or(|broker| broker.has_online_dir(dir));
         // A broker recreates no log of a failed directory (C08), so it must have moved this one in time.
         let was_moved = self.sessions.has_failed_dir(broker, recorded);
+        let mut excluded = None;
         if !has_online(dir) {
             self.leave_isr(topic_id, index, broker);
         } else if !directory_id::is_reserved(recorded) && !has_online(recorded) && !was_moved {
             // The previous directory was wiped or removed from the broker's configuration, so this
             // replica is empty unless an operator moved its files (C09).
             self.exclude_lost_replica(topic_id, index, broker);
+            if self.rules.has(HistoricalBug::LostLogStaysEligible) {
+                self.skip_next_election((topic_id, index), broker);
+                excluded = Some(broker);
+            }
         }
         // A directory assignment implies nothing about log contents, so never elect uncleanly for
         // it.
         self.elect(topic_id, index, Some(Election::Online), |builder| {
             builder.target_directory = Some((broker, dir));
+            builder.excluded = excluded;
         });
         Ok(())
     }

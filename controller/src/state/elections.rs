@@ -48,7 +48,7 @@ impl ControllerState {
         }
     }
 
-    /// Retries elections for leaderless partitions, for example after a broker is unfenced.
+    /// Retries elections for leaderless partitions, for example when a broker turns out to send no log reports.
     pub(super) fn elect_for_leaderless_partitions(&mut self) {
         for (topic, index) in self.partitions_where(|partition| !partition.has_leader()) {
             self.elect(topic, index, None, |_| {});

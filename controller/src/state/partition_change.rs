@@ -148,9 +148,10 @@ impl<'a> PartitionChangeBuilder<'a> {
         let replicas: Vec<NodeId> = self.target_replicas.iter().copied().filter(stays).collect();
         let awaits_only_added = self.rules.has(HistoricalBug::ReassignmentCompletesEarly)
             && self.target_adding.len() >= self.target_removing.len();
-        let awaited = if awaits_only_added { &self.target_adding } else { &replicas };
         let is_in_sync = |replica: &NodeId| stays(replica) && self.target_isr.contains(replica);
-        let is_complete = replicas.iter().any(is_in_sync) && awaited.iter().all(is_in_sync);
+        let is_complete = replicas.iter().any(is_in_sync)
+            && self.target_adding.iter().all(is_in_sync)
+            && (awaits_only_added || replicas.iter().all(is_in_sync));
         if is_complete {
             self.target_isr.retain(|node| replicas.contains(node));
             self.target_replicas = replicas;

@@ -52,6 +52,8 @@ struct Recovery {
     reports: BTreeMap<NodeId, Received>,
     /// Replicas whose logs were lost or replaced.
     lost: BTreeSet<NodeId>,
+    /// Replicas that their broker's unfencing does not elect.
+    skipped: BTreeSet<NodeId>,
 }
 
 /// The state of all recoveries.
@@ -81,8 +83,8 @@ impl Recoveries {
         let Self { partitions, non_reporting, emptied: _, next_warning: _ } = self;
         non_reporting.hash(hasher);
         // Each tick drops the recoveries of earlier leader epochs.
-        for Recovery { reports, lost, leader_epoch: _ } in partitions.values() {
-            lost.iter().for_each(|id| id.hash(hasher));
+        for Recovery { reports, lost, skipped, leader_epoch: _ } in partitions.values() {
+            lost.iter().chain(skipped).for_each(|id| id.hash(hasher));
             for (id, Received { log, broker_epoch, at: _ }) in reports {
                 let is_current = image.broker(*id).is_some_and(|it| it.epoch == *broker_epoch);
                 (id, is_current).hash(hasher);
@@ -188,6 +190,24 @@ impl ControllerState {
         if let Some(recovery) = self.recovery_mut((topic, index), id) {
             recovery.lost.insert(id);
         }
+    }
+
+    /// Kafka unfences a broker before it learns the broker's new directory, and learning that elects
+    /// nobody. Our brokers report the directory first, so the election at unfencing is skipped instead.
+    pub(super) fn skip_next_election(&mut self, key: Key, id: NodeId) {
+        if !self.image.is_active(id)
+            && let Some(recovery) = self.recovery_mut(key, id)
+        {
+            recovery.skipped.insert(id);
+        }
+    }
+
+    /// Whether the election that follows the unfencing of `id` must not elect it.
+    pub(super) fn take_skipped(&mut self, key: Key, id: NodeId) -> bool {
+        self.recoveries
+            .partitions
+            .get_mut(&key)
+            .is_some_and(|recovery| recovery.skipped.remove(&id))
     }
 
     /// The recovery of a leaderless partition that has a replica on `id`.

@@ -11,6 +11,7 @@ mod frames;
 mod lessons;
 mod live;
 mod overview;
+mod rules;
 mod sequence;
 mod sources;
 

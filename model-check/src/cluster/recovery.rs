@@ -4,6 +4,7 @@
 //! ever. So the search leads from every state to one that needs none of them, and only those are tried.
 //! For the same reason, a trial ends once the replicas have advanced: the search tries that state too.
 
+use ::controller::internal::Timeout;
 use testkit::sim::internal::definitions::is_recovered;
 
 use super::{BrokerStep, Choice, Id, Ids, State, Step, Stepper};
@@ -28,6 +29,9 @@ impl Stepper<'_> {
         let is_behind = |id| !start.node(id).replica.is_running || start.node(id).is_waiting();
         let mut involved = self.ids().filter(|id| !start.is_spare(*id));
         if involved.clone().any(is_behind) || involved.any(|id| self.can_be_unfenced(start, id)) {
+            return None;
+        }
+        if !start.controller.partition.has_leader() && self.rebalance_elects(start) {
             return None;
         }
         let (mut state, initial) = (*start, progress(start));
@@ -55,6 +59,12 @@ impl Stepper<'_> {
             }
         }
         Some(state)
+    }
+
+    /// Under Kafka's rules, a replica with a new disk waits for the controller's periodic election.
+    fn rebalance_elects(&mut self, state: &State) -> bool {
+        let rebalance = Input::Timeout(Timeout::Rebalance);
+        self.controller_after(state.controller, rebalance).next.partition.has_leader()
     }
 
     fn can_be_unfenced(&mut self, state: &State, id: Id) -> bool {

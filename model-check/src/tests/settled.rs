@@ -1,6 +1,6 @@
 //! Finds losses that need no held message, and writes them as scenarios that Apache Kafka can run.
 //!
-//! The search takes only writes, failures and restarts, and lets all messages arrive after each.
+//! The search takes only writes, failures, restarts and elections, and lets all messages arrive after each.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 use testkit::harness::Harness;
 use testkit::model::ClusterSetup;
 
-use crate::cluster::{BrokerStep, Budget, Model, State, Step, Stepper};
+use crate::cluster::BrokerStep::{Fetch, Halt, Heartbeat, Produce, Restart};
+use crate::cluster::{Budget, Model, State, Step, Stepper};
 use crate::internal::Settings;
 use crate::log::Shutdown;
 use crate::properties::violation;
@@ -20,24 +21,21 @@ use crate::shape::Fingerprint;
 
 /// One broker has no replica and stays up, so that Kafka can be observed.
 const BROKERS: i32 = 4;
+const PERIODIC: &str = "Kafka also holds this election by itself, every 5 minutes";
 
-type Steps = Vec<(NodeId, BrokerStep, State)>;
+type Steps = Vec<(Step, State)>;
 
 fn successors(stepper: &mut Stepper<'_>, state: &State) -> Steps {
     let mut found = Vec::new();
     for faults in [false, true] {
-        stepper.successors(state, faults, |choice, next| {
-            if let Step::Broker(id, step) = choice.step {
-                found.push((id.into(), step, next));
-            }
-        });
+        stepper.successors(state, faults, |choice, next| found.push((choice.step, next)));
     }
     found
 }
 
 fn settle(stepper: &mut Stepper<'_>, mut state: State) -> State {
-    let is_message = |step| matches!(step, BrokerStep::Fetch | BrokerStep::Heartbeat);
-    while let Some((.., next)) = successors(stepper, &state).iter().find(|it| is_message(it.1)) {
+    let is_message = |step| matches!(step, Step::Broker(_, Fetch | Heartbeat));
+    while let Some((.., next)) = successors(stepper, &state).iter().find(|it| is_message(it.0)) {
         state = *next;
     }
     state
@@ -54,14 +52,15 @@ pub(super) fn loss(settings: &Settings) -> Option<Vec<Value>> {
         if violation(&mut stepper, &state).is_some() {
             return Some(script(settings, &steps));
         }
-        for (id, step, next) in successors(&mut stepper, &state) {
-            if matches!(step, BrokerStep::Produce | BrokerStep::Halt | BrokerStep::Restart(_)) {
+        for (step, next) in successors(&mut stepper, &state) {
+            let is_election = step == Step::Rebalance && !state.controller.partition.has_leader();
+            if is_election || matches!(step, Step::Broker(_, Produce | Halt | Restart(_))) {
                 let next = settle(&mut stepper, next);
                 let key = next.fingerprint(settings, &mut Fingerprint::default());
                 let budgets = visited.entry(key).or_default();
                 if !budgets.iter().any(|budget| budget.covers(next.left)) {
                     budgets.push(next.left);
-                    queue.push_back((next, [&steps[..], &[(id, step, next)]].concat()));
+                    queue.push_back((next, [&steps[..], &[(step, next)]].concat()));
                 }
             }
         }
@@ -72,22 +71,28 @@ pub(super) fn loss(settings: &Settings) -> Option<Vec<Value>> {
 fn script(settings: &Settings, steps: &Steps) -> Vec<Value> {
     let mut script = Vec::new();
     let numbers = |ids: &[NodeId]| Vec::from_iter(ids.iter().map(|id| id.get()));
-    for (at, (id, step, state)) in steps.iter().enumerate() {
-        let shutdown = steps[at..].iter().find_map(|(other, step, _)| match step {
-            BrokerStep::Restart(outage) if other == id => Some(outage.shutdown),
-            _ => None,
-        });
-        let action = match (step, shutdown) {
-            (BrokerStep::Produce, _) => {
-                script.push(produce(settings));
-                continue;
+    for (at, (step, state)) in steps.iter().enumerate() {
+        let fault = |id| {
+            let shutdown = steps[at..].iter().find_map(|(step, _)| match step {
+                Step::Broker(other, Restart(outage)) if *other == id => Some(outage.shutdown),
+                _ => None,
+            });
+            match shutdown {
+                Some(Shutdown::Clean) => "stop",
+                Some(Shutdown::PowerLoss) => "power-loss",
+                Some(Shutdown::Wipe) => "wipe",
+                _ => "kill",
             }
-            (BrokerStep::Restart(_), _) => "start",
-            (_, Some(Shutdown::Clean)) => "stop",
-            (_, Some(Shutdown::PowerLoss)) => "power-loss",
-            (_, Some(Shutdown::Wipe)) => "wipe",
-            _ => "kill",
         };
+        match *step {
+            Step::Broker(_, Produce) => script.push(produce(settings)),
+            Step::Broker(id, Halt) => script.push(json!({fault(id): NodeId::from(id).get()})),
+            Step::Broker(id, _) => script.push(json!({"start": NodeId::from(id).get()})),
+            _ => script.extend([
+                json!({"sleep": 2000}),
+                json!({"elect": {"topic": TOPIC}, "note": PERIODIC}),
+            ]),
+        }
         let is_live =
             |id: &i32| *id > settings.brokers.into() || state.node(NodeId(*id)).replica.is_running;
         let partition = &state.controller.partition;
@@ -99,7 +104,7 @@ fn script(settings: &Settings, steps: &Steps) -> Vec<Value> {
                 (partition.leader.get().into(), numbers(&partition.isr).into());
         }
         wait["elr"] = numbers(&partition.eligible_leader_replicas).into();
-        script.extend([json!({action: id.get()}), json!({"wait": wait})]);
+        script.push(json!({"wait": wait}));
     }
     script
 }

@@ -6,7 +6,7 @@ description: |
 rules: [C07]
 variants:
   - {name: highwater, rules: highwater}
-  - {name: kafka, rules: kafka, expect_violation: true}
+  - {name: kafka, rules: kafka}
 cluster:
   brokers: 4
   controllers: 1

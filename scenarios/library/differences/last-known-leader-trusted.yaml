@@ -7,7 +7,7 @@ description: |
 rules: [C09, C06]
 variants:
   - {name: highwater, rules: highwater}
-  - {name: kafka, rules: kafka}
+  - {name: kafka, rules: kafka, expect_violation: true}
 cluster:
   brokers: 4
   controllers: 1

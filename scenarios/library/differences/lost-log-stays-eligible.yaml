@@ -2,8 +2,8 @@ version: 1
 title: the last ISR member returns with an empty disk, in a cluster without the ELR
 description: |
   Both followers stop cleanly, and the leader's disk is replaced. Without the ELR it stays the last
-  member of the ISR. Kafka elects it, and the followers truncate to its empty log. Highwater notices
-  the new directory, and compares the logs.
+  member of the ISR. Kafka's next election picks it, and the followers truncate to its empty log.
+  Highwater notices the new directory, and compares the logs.
 rules: [C09, C03]
 variants:
   - {name: highwater, rules: highwater}
@@ -27,6 +27,12 @@ steps:
   - start: 3
   - wait: {live: [2, 3, 4]}
   - start: 1
+  - wait: {live: [1, 2, 3, 4]}
+  - sleep: 2000
+    variants: [kafka]
+  - elect: {topic: t}
+    variants: [kafka]
+    note: Kafka also holds this election by itself, every 5 minutes
   - wait: {topic: t, isr: [1, 2, 3]}
   - expect: {topic: t, values: [a]}
     variants: [highwater]

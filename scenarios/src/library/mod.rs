@@ -125,6 +125,7 @@ pub(crate) static ENTRIES: &[Entry] = &[
     yaml!("differences/reassignment-completes-early"),
     yaml!("differences/new-target-keeps-added-replicas"),
     yaml!("differences/cancellation-drops-added-replicas"),
+    yaml!("differences/stray-log-not-restored"),
     yaml!("differences/rejected-isr-change-not-fenced"),
     yaml!("differences/skipped-epochs-keep-offsets"),
     yaml!("differences/deleted-records-unverified"),

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use protocol::{Offset, TopicIdPartition, TopicPartition, Uuid};
+use replication::bugs::HistoricalBug;
 use replication::partition::{LogFacts, PartitionState};
 use replication::time::Now;
 use storage::{FlushScope, Log, LogDirError, LogError};
@@ -174,6 +175,10 @@ impl LogManager {
         };
         // A deleted log of the same name must be gone for good before its name is reused.
         self.sync_renames_in(at, &dirs[&at]).map_err(|error| (at, error.into()))?;
+        if self.rules().has(HistoricalBug::StrayLogNotRestored) {
+            storage::internal::abandon_stray(&dirs[&at], id, now)
+                .map_err(|error| (at, error.into()))?;
+        }
         let (name, config) = (&id.topic_partition, settings.log.clone());
         let log = dirs[&at].create_log_unsynced(name, id.topic_id, config, now);
         log.map(|log| Some((at, log))).map_err(|error| (at, error))

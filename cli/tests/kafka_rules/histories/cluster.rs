@@ -100,7 +100,8 @@ impl<H: Host> Cluster<H> {
                 } else {
                     self.running.remove(&node);
                 }
-                if !numbers.is_empty() {
+                // The first election can give a partition a leader, and so start another race.
+                for _ in (0..2).filter(|_| !numbers.is_empty()) {
                     self.settle()?;
                     self.elect(false, numbers)?;
                 }

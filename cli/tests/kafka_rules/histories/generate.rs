@@ -107,9 +107,9 @@ impl Generator {
         format!("{fault} {node}")
     }
 
-    /// Two races in Kafka decide who leads after a start: the order in which replicas join the ISR of a
-    /// reassignment, and whether a new disk is assigned before its broker is unfenced. The start
-    /// therefore includes a preferred election for such partitions.
+    /// The order in which replicas join the ISR decides who leads when a reassignment completes. A start
+    /// therefore includes preferred elections for reassigned partitions. A replica on a new disk needs
+    /// one to lead at all.
     fn start(&mut self, node: i32, states: &[State]) -> String {
         let is_wiped = self.wiped.remove(&node);
         let racing = (0..states.len()).filter(|number| {

@@ -129,7 +129,16 @@ fn random_runs_find_an_assignment_that_is_sent_once() {
 #[test]
 #[ignore = "long sweep"]
 fn long_sweep_finds_every_bug() {
+    // Each of the other differences from Kafka has a scenario instead.
+    let reached = [
+        HistoricalBug::UncoordinatedCompaction,
+        HistoricalBug::ShareStartOffsetNotStored,
+        HistoricalBug::AssignmentSentOnce,
+        HistoricalBug::StaleMinIsrShrink,
+        HistoricalBug::MinIsrChangeStrandsPartition,
+    ];
     let mut bugs = HistoricalBug::ALL.to_vec();
+    bugs.retain(|bug| reached.contains(bug) || !replication::Rules::KAFKA.has(*bug));
     if let Some(name) = std::env::var_os("HIGHWATER_BUG") {
         bugs.retain(|bug| name == bug.name());
         let names = HistoricalBug::ALL.iter().map(|bug| bug.name()).collect::<Vec<_>>();
