@@ -235,12 +235,16 @@ impl Replica {
         };
         let may_commit_more =
             self.brokers.all != metadata.brokers || self.state.settings() != settings;
-        self.state.set_settings(settings);
+        let waits = model.settings.rules.has(HistoricalBug::HighWatermarkWaitsForAppend);
+        if !(waits && self.state.is_leader()) {
+            self.state.set_settings(settings);
+        }
         self.brokers.all.clone_from(&metadata.brokers);
         let (role, effects) =
             self.state.on_metadata_change(&metadata.partition, &facts, &self.brokers, now);
+        self.state.set_settings(settings);
         self.apply_effects(model, effects);
-        if may_commit_more {
+        if may_commit_more && !waits {
             let effects = self.state.maybe_increment_high_watermark(
                 &facts,
                 &self.brokers,

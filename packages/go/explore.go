@@ -81,6 +81,7 @@ type searchResult struct {
 		Number                              int
 		Title, Service, Explanation, Replay string
 		Faults                              []string
+		Cause                               string `json:"rules_cause"`
 	}
 	Coverage struct {
 		Plans []struct{ Description, Reason string }
@@ -92,6 +93,9 @@ func (r searchResult) describe() string {
 		return "no verdict: " + r.Error
 	}
 	lines := []string{r.Verdict}
+	if r.Rules != "" {
+		lines[0] += "\nRules: " + r.Rules
+	}
 	for _, finding := range r.Findings {
 		lines = append(lines, "", fmt.Sprintf("Finding %d: %s", finding.Number, finding.Title))
 		if finding.Service != "" {
@@ -100,6 +104,9 @@ func (r searchResult) describe() string {
 		lines = append(lines, "  "+finding.Explanation)
 		for _, fault := range finding.Faults {
 			lines = append(lines, "  Fault: "+fault)
+		}
+		if finding.Cause != "" {
+			lines = append(lines, "  Cause: "+finding.Cause)
 		}
 		lines = append(lines, "  Replay: "+finding.Replay)
 	}

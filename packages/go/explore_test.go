@@ -77,6 +77,7 @@ func TestFindingsFailTheTestAndOutlastALaterSearch(t *testing.T) {
 	must(t, err)
 	wantError(t, failure, "Finding 1: A Produce error is ignored\n  The Produce of `a`")
 	wantError(t, failure, "\n  Fault: fail the first Produce")
+	wantError(t, failure, "\nRules: highwater\n")
 	wantError(t, failure, "\n  Replay: highwater scenario run "+out+"/finding-1.yaml")
 	wantError(t, failure, "\nReport: "+out+"/report.html")
 }

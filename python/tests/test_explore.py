@@ -41,6 +41,7 @@ def test_findings_fail_the_test_and_outlast_a_later_search():
     (out,) = Path("findings").absolute().iterdir()
     assert "Finding 1: A Produce error is ignored\n  The Produce of `a`" in message
     assert "\n  Fault: fail the first Produce" in message
+    assert "\nRules: highwater\n" in message
     assert f"\n  Replay: highwater scenario run {out}/finding-1.yaml" in message
     assert message.endswith(f"\nReport: {out}/report.html")
     assert (out / "finding-1.yaml").is_file()

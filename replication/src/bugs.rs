@@ -124,6 +124,8 @@ pub enum HistoricalBug {
     ShareStateSurvivesTruncation,
     /// Does not restore a stray log, as Kafka 4.4.0 does (C07).
     StrayLogNotRestored,
+    /// Ignores new settings and fenced brokers until a log changes, as Kafka 4.4.0 does (H06).
+    HighWatermarkWaitsForAppend,
 }
 
 /// The name, origin and effect of a bug.
@@ -196,6 +198,7 @@ impl HistoricalBug {
         HistoricalBug::DowngradeRebalanceForgotten,
         HistoricalBug::ShareStateSurvivesTruncation,
         HistoricalBug::StrayLogNotRestored,
+        HistoricalBug::HighWatermarkWaitsForAppend,
     ];
 
     /// Finds a bug by its current or released name.
@@ -476,6 +479,11 @@ impl HistoricalBug {
                 "stray-log-not-restored",
                 "Kafka 4.4.0, C07",
                 "a replica that was removed while its broker was down starts empty if it is added again",
+            ),
+            HistoricalBug::HighWatermarkWaitsForAppend => description(
+                "high-watermark-waits-for-append",
+                "Kafka 4.4.0, H06",
+                "a lower min.insync.replicas commits nothing until a log or the partition changes",
             ),
         }
     }

@@ -22,6 +22,7 @@ pub const DIFFERENCES: &[(HistoricalBug, &str)] = &[
     (UncleanElectionIgnoresLogs, "elects the most complete live log instead of an empty one"),
     (UncleanElectionWaits, "holds the election at once"),
     (MinIsrChangeStrandsPartition, "keeps the ELR and the last known leader until it can commit"),
+    (HighWatermarkWaitsForAppend, "commits at once, and also when a lagging follower is fenced"),
     (StaleMinIsrShrink, "bumps the partition epoch, which fences that change"),
     (MinIsrCappedByFirstPartition, "caps it at the partition's own count, as the leader does"),
     (RemovedReplicaStaysEligible, "removes it from the ELR too"),

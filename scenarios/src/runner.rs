@@ -165,9 +165,12 @@ impl<'a> Runner<'a> {
             // Include the events leading up to the failure, if the cluster still responds.
             let _ = runner.flush();
         }
+        let elr = if runner.cluster.host().starts_with_elr() { "" } else { ", without the ELR" };
         match (runner.cluster.kind(), runner.cluster.host().rules()) {
-            (BackendKind::Kafka, _) => runner.line("ran under: Apache Kafka's own rules"),
-            (_, Some(rules)) => runner.line(&format!("ran under: {}", rules.title())),
+            (BackendKind::Kafka, _) => {
+                runner.line(&format!("ran under: Apache Kafka's own rules{elr}"));
+            }
+            (_, Some(rules)) => runner.line(&format!("ran under: {}{elr}", rules.title())),
             (_, None) => {}
         }
         let tally = if runner.omits_count { None } else { runner.print_count() };
@@ -310,11 +313,8 @@ impl<'a> Runner<'a> {
         self.cluster.host().rules().is_some_and(|rules| rules.has(difference))
     }
 
-    pub(crate) fn continue_after_violations(&mut self) {
-        let host = self.cluster.host_mut().as_any_mut();
-        if let Some(simulation) = host.and_then(|host| host.downcast_mut::<Simulation>()) {
-            simulation.continue_after_violations();
-        }
+    pub(crate) fn continue_after_violations(&mut self, continues: bool) {
+        self.cluster.continue_after_violations(continues);
     }
 
     /// Whether the run must take the same path as on Apache Kafka.

@@ -83,6 +83,7 @@ pub(super) fn cases(result: Result<&Summary, &anyhow::Error>) -> Vec<Case> {
     let verdict = if has_verdict { Verdict::Passed } else { Verdict::Error };
     let mut search = Case::not_run(LABEL, verdict, &summary.headline());
     search.report.transcript = describe_coverage(&summary.coverage) + &summary.coverage.extent();
+    search.report.transcript += &format!("\nThe cluster followed {}.", summary.rules.title());
     let plan = |plan: &PlanResult| {
         let finding = summary.findings.iter().find(|it| Some(it.number) == plan.finding);
         let (verdict, reason) = match plan.outcome {

@@ -165,6 +165,7 @@ pub(super) fn describe_finding(finding: &Finding, replay: &str) -> String {
         reruns => field("Reproduced", &format!("in {} of {reruns} reruns", finding.reproduced)),
     };
     text += &field("Rules", &finding.rules.title());
+    text.extend(finding.rules_cause.iter().map(|it| field("Cause", &it.replace("\n ", ""))));
     // A command stays on one line, so that it can be copied.
     text + &format!("  {:<12}{replay}\n", "Replay")
 }

@@ -59,7 +59,7 @@ impl Runnable {
         let mut copy = self.clone();
         match &mut copy {
             Self::BuiltIn(scenario) => scenario.cluster.rules = rules,
-            Self::File(file) => file.cluster.rules = rules,
+            Self::File(file) => *file = file.rerun_under(rules),
         }
         copy
     }

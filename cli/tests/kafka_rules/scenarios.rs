@@ -42,8 +42,10 @@ impl Runs {
             return Ok(());
         }
         self.passed += 1;
-        // A reset does not turn the feature on again.
-        self.kafka = (!report.transcript.contains("set-elr")).then(|| (setup.clone(), kafka));
+        // A reset does not turn the ELR on again. A new minimum leaves stale entries in Kafka's
+        // `BrokersToElrs`, and once their topic is deleted, those brokers cannot return from a crash.
+        let is_spent = ["set-elr", "set-config"].iter().any(|it| report.transcript.contains(it));
+        self.kafka = (!is_spent).then(|| (setup.clone(), kafka));
         Ok(())
     }
 

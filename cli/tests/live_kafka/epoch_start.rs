@@ -1,5 +1,5 @@
 //! Shows that Apache Kafka's replicas diverge when compaction removes the start of a leader epoch.
-//! docs/reference/kafka-differences.md describes it, and `testkit/tests/sim/compaction.rs` tests
+//! docs/reference/kafka-data-loss.md describes it, and `testkit/tests/sim/compaction.rs` tests
 //! that Highwater's do not.
 
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -96,6 +96,7 @@ fn transcript(scenario: &ScenarioSpec, backend: &mut Harness<impl Host>) -> Resu
         },
     };
     let lines = text.lines().skip(1).filter(|line| !line.contains(" | ") && !line.ends_with('='));
+    let lines = lines.filter(|line| !line.starts_with("ran under: "));
     let mut lines: Vec<String> = lines.map(without_variable_values).collect();
     if is_transfer {
         name_controllers(&mut lines);

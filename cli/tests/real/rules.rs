@@ -13,7 +13,9 @@ const DECIDED: [&str; 2] =
 fn failover() -> Project {
     let source = scenarios::source("differences/last-known-leader-trusted").unwrap();
     let file = scenarios::file::ScenarioFile::parse("a.yaml", source.as_bytes()).unwrap();
-    Project::new(&[("failover.yaml", &scenarios::file::Draft::of(&file.runs()[0]).to_yaml())])
+    let text = scenarios::file::Draft::of(&file.runs()[0]).to_yaml();
+    let tolerant = format!("{text}expect_violation: true\n");
+    Project::new(&[("failover.yaml", &text), ("tolerant.yaml", &tolerant)])
 }
 
 #[test]
@@ -24,6 +26,8 @@ fn a_scenario_that_fails_only_under_kafkas_rules_names_the_difference() {
     let kafkas = project.run("scenario run failover.yaml --rules kafka", None, 1);
     assert_contains(&kafkas, &["ran under: Kafka 4.4.0's rules", "result: FAILED"]);
     assert_contains(&kafkas, &DECIDED);
+    let tolerant = project.run("scenario run tolerant.yaml --rules kafka", None, 1);
+    assert_contains(&tolerant, &DECIDED);
     let seeds = project.run("sim --scenario failover.yaml --seeds 2 --rules kafka", None, 1);
     assert_contains(&seeds, &["ran under: Kafka 4.4.0's rules", DECIDED[0], DECIDED[1]]);
     assert_contains(&seeds, &["scenario run failover.yaml --seed 1 --rules kafka"]);

@@ -149,8 +149,11 @@ impl<'a> PartitionChangeBuilder<'a> {
         let awaits_only_added = self.rules.has(HistoricalBug::ReassignmentCompletesEarly)
             && self.target_adding.len() >= self.target_removing.len();
         let is_in_sync = |replica: &NodeId| stays(replica) && self.target_isr.contains(replica);
+        // A new target can leave a replica in both lists, and Kafka then waits for it forever.
+        let has_stale_list = self.rules.has(HistoricalBug::NewTargetKeepsAddedReplicas);
+        let mut added = self.target_adding.iter().filter(|it| has_stale_list || stays(it));
         let is_complete = replicas.iter().any(is_in_sync)
-            && self.target_adding.iter().all(is_in_sync)
+            && added.all(is_in_sync)
             && (awaits_only_added || replicas.iter().all(is_in_sync));
         if is_complete {
             self.target_isr.retain(|node| replicas.contains(node));

@@ -96,6 +96,18 @@ impl ControllerState {
                         ),
                     ));
                 }
+                // Kafka tries to elect such a broker, and throws because it has no directory for it.
+                let is_former = |node: &NodeId| {
+                    partition.eligible_leader_replicas.contains(node)
+                        && !partition.replicas.contains(node)
+                        && self.image.is_active(*node)
+                };
+                if self.rules.has(HistoricalBug::RemovedReplicaStaysEligible)
+                    && partition.isr.is_empty()
+                    && target.iter().any(is_former)
+                {
+                    return Err(ErrorCode::UnknownServerError.into());
+                }
                 self.begin_reassignment(topic, index, &partition, &target, &original);
                 Ok(())
             }

@@ -123,6 +123,11 @@ pub fn compensates_for_stalls(properties: &BTreeMap<String, String>) -> bool {
     value.is_ok_and(|value| value.as_bool() == Some(true))
 }
 
+/// Whether a new cluster with these properties has eligible leader replicas.
+pub fn starts_with_elr(properties: &BTreeMap<String, String>) -> bool {
+    !value_of(properties, INITIAL_ELR_KEY).is_ok_and(|value| value.as_bool() == Some(false))
+}
+
 fn missing(key: &str) -> ConfigError {
     ConfigError::Missing(key.to_owned())
 }

@@ -18,6 +18,18 @@ fn kafkas_rules_lose_a_record_to_one_power_loss_and_the_verdict_names_the_rule()
 }
 
 #[test]
+fn a_loss_despite_flush_messages_is_replayed() {
+    let settings = Settings {
+        flush: true,
+        acks: testkit::model::action::Acks::Leader,
+        records: 1,
+        ..bounded(2, 2, 1)
+    };
+    let scenario = counterexample(settings).unwrap().scenario;
+    assert!(scenario.contains("flush.messages"), "{scenario}");
+}
+
+#[test]
 fn without_the_elr_the_last_isr_member_loses_records_under_both_rules() {
     let settings = Settings {
         rules: Rules::KAFKA,

@@ -61,19 +61,22 @@ type Finding = Record<"title" | "explanation" | "replay", string> & {
   number: number;
   service: string | null;
   faults: string[];
+  rules_cause?: string | null;
 };
 type Summary = Record<"verdict" | "report", string> & {
-  rules?: "highwater" | "kafka";
+  rules?: string;
   findings: Finding[];
   coverage: { plans: { description: string; reason: string | null }[] };
 };
 
 function describe(result: Summary | { error: string }): string {
   if ("error" in result) return `no verdict: ${result.error}`;
-  const lines = [result.verdict];
-  for (const { number, title, service, explanation, faults, replay } of result.findings) {
+  const lines = [result.verdict, ...(result.rules ? [`Rules: ${result.rules}`] : [])];
+  for (const finding of result.findings) {
+    const { number, title, service, explanation, faults, rules_cause: cause, replay } = finding;
     lines.push("", `Finding ${number}: ${title}`, ...(service ? [`  Service: ${service}`] : []));
-    lines.push(`  ${explanation}`, ...faults.map((it) => `  Fault: ${it}`), `  Replay: ${replay}`);
+    lines.push(`  ${explanation}`, ...faults.map((it) => `  Fault: ${it}`));
+    lines.push(...(cause ? [`  Cause: ${cause}`] : []), `  Replay: ${replay}`);
   }
   if (result.findings.length === 0) {
     const plans = result.coverage.plans.filter((it) => it.reason).slice(0, SHOWN_PLANS);

@@ -44,6 +44,7 @@ test("findings fail the test and outlast a later search", async () => {
   const out = resolve("findings", readdirSync("findings")[0]);
   expect(message).toContain("Finding 1: A Produce error is ignored\n  The Produce of `a`");
   expect(message).toContain("\n  Fault: fail the first Produce");
+  expect(message).toContain("\nRules: highwater\n");
   expect(message).toContain(`\n  Replay: highwater scenario run ${out}/finding-1.yaml`);
   expect(message).toContain(`\nReport: ${out}/report.html`);
   expect(readdirSync(out)).toContain("finding-1.yaml");

@@ -62,10 +62,12 @@ def _describe(result: dict[str, Any]) -> str:
     if "error" in result:
         return f"no verdict: {result['error']}"
     lines = [result["verdict"]]
+    lines += [f"Rules: {result['rules']}"] if "rules" in result else []
     for finding in result["findings"]:
         lines += ["", f"Finding {finding['number']}: {finding['title']}"]
         lines += [f"  Service: {finding['service']}"] if finding.get("service") else []
         lines += [f"  {finding['explanation']}", *(f"  Fault: {it}" for it in finding["faults"])]
+        lines += [f"  Cause: {finding['rules_cause']}"] if finding.get("rules_cause") else []
         lines += [f"  Replay: {finding['replay']}"]
     if not result["findings"]:
         plans = [it for it in result["coverage"]["plans"] if it["reason"]][:_SHOWN_PLANS]

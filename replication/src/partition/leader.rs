@@ -174,6 +174,11 @@ impl PartitionState {
             });
         }
         let proposed = self.maybe_expand_isr(replica, log, brokers);
+        if before.log_end.offset == offset
+            && self.rules.has(HistoricalBug::HighWatermarkWaitsForAppend)
+        {
+            return Ok(effects.then(proposed));
+        }
         let moved =
             self.maybe_increment_high_watermark(log, brokers, fetch.at, Why::MaximalIsrHasIt);
         Ok(effects.then(proposed).then(moved))

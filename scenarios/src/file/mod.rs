@@ -181,6 +181,8 @@ pub struct ScenarioFile {
     later_bugs: Vec<HistoricalBug>,
     /// Whether the run must violate an invariant. It then continues after the violation.
     pub expect_violation: bool,
+    /// Whether the run passes without the violation that it expects.
+    is_violation_optional: bool,
     /// The words that a lesson defines.
     pub terms: Vec<Term>,
     /// The runs that the file describes, if there are several. See [`ScenarioFile::runs`].

@@ -70,6 +70,7 @@ pub(super) fn parse(origin: &str, bytes: &[u8]) -> Result<(ScenarioFile, Report)
         bugs: Vec::new(),
         later_bugs: Vec::new(),
         expect_violation: header.expect_violation,
+        is_violation_optional: false,
         terms: terms(&root, &mut report),
         variants: variants::parse(&root, &mut report),
         variant: None,

@@ -249,7 +249,9 @@ impl ScenarioFile {
     /// Fails if the file expects an invariant violation and the run had none.
     pub(super) fn check_violations(&self, simulation: &Simulation) -> Result<()> {
         ensure!(
-            !self.expect_violation || !simulation.violations().is_empty(),
+            !self.expect_violation
+                || self.is_violation_optional
+                || !simulation.violations().is_empty(),
             "no invariant was violated; remove `expect_violation`, or correct the steps"
         );
         Ok(())

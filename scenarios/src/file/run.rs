@@ -143,6 +143,7 @@ impl ScenarioFile {
             if let Some(notice) = self.cluster.ignored_notice(kind) {
                 runner.line(&notice);
             }
+            runner.continue_after_violations(self.expect_violation);
             self.create_topics(runner)?;
             Session::run(self, runner, options, state)?;
             self.report_violation(runner)
@@ -269,9 +270,7 @@ impl ScenarioFile {
         runner: &mut Runner<'_>,
         options: &RunOptions<'_>,
     ) -> Result<()> {
-        if self.expect_violation {
-            runner.continue_after_violations();
-        }
+        runner.continue_after_violations(self.expect_violation);
         Session::run(self, runner, options, &mut RunState::default())?;
         if self.expect_violation { self.report_violation(runner) } else { Ok(()) }
     }

@@ -88,6 +88,14 @@ impl ScenarioFile {
         file.runs()
     }
 
+    /// This run under other rules, which need not violate the invariant that the file expects.
+    #[doc(hidden)]
+    pub fn rerun_under(&self, rules: Rules) -> ScenarioFile {
+        let mut file = Self { is_violation_optional: true, ..self.clone() };
+        file.cluster.rules = rules;
+        file
+    }
+
     fn run_of(&self, variant: &Variant) -> ScenarioFile {
         let mut file = Self { variants: Vec::new(), ..self.clone() };
         file.variant = Some(prose(variant.title.as_ref().unwrap_or(&variant.name)));

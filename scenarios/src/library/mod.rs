@@ -117,6 +117,7 @@ pub(crate) static ENTRIES: &[Entry] = &[
     yaml!("differences/unclean-election-ignores-logs"),
     yaml!("differences/unclean-election-waits"),
     yaml!("differences/min-isr-change-strands-partition"),
+    yaml!("differences/high-watermark-waits-for-append"),
     yaml!("differences/stale-min-isr-shrink"),
     yaml!("differences/min-isr-capped-by-first-partition"),
     yaml!("differences/removed-replica-stays-eligible"),

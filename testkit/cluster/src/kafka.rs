@@ -43,6 +43,8 @@ pub struct KafkaCluster {
     ports: BTreeMap<NodeId, u16>,
     states: Mutex<BTreeMap<NodeId, NodeState>>,
     pub(crate) engine: Engine,
+    #[doc(hidden)]
+    pub starts_with_elr: bool,
     /// Runs `refkafka down` if this process dies, because the JVMs would outlive it.
     _guard: ExitGuard,
     _lease: PortLease,
@@ -124,6 +126,7 @@ impl KafkaCluster {
             states: Mutex::new(ports.keys().map(|node| (*node, NodeState::Runs)).collect()),
             ports,
             engine: Engine::default(),
+            starts_with_elr: !settings.contains(&(INITIAL_ELR_KEY, "false")),
             _guard: guard,
             _lease: lease,
         };
@@ -133,7 +136,7 @@ impl KafkaCluster {
         if controllers > 0 {
             arguments.extend(["--controllers", &dedicated]);
         }
-        if settings.contains(&(INITIAL_ELR_KEY, "false")) {
+        if !cluster.starts_with_elr {
             arguments.extend(["--feature", "eligible.leader.replicas.version=0"]);
         }
         let interval = CHECKPOINT_INTERVAL.as_millis().to_string();

@@ -88,9 +88,10 @@ impl Simulation {
             replicas.logs().set_workers(Box::new(workers.clone()));
             process.disk_jobs = Some(DiskJobs { workers, due: [now; 2], completes: [None; 2] });
         }
-        let Some(jobs) = process.disk_jobs.as_mut().filter(|_| !is_suspended) else { return NEVER };
+        let Some(jobs) = process.disk_jobs.as_mut() else { return NEVER };
         let mut next = NEVER;
-        for (at, job) in JOBS.into_iter().enumerate() {
+        // Acknowledgements wait for the first job, so it is never suspended.
+        for (at, job) in JOBS.into_iter().enumerate().take(if is_suspended { 1 } else { 2 }) {
             let woken = &jobs.workers.woken[at];
             if jobs.due[at] <= now || woken.load(Ordering::Relaxed) {
                 jobs.completes[at].get_or_insert(now + node.sync_latency);

@@ -5,7 +5,7 @@ use std::any::Any;
 use anyhow::Result;
 
 use super::{EventSummary, Harness};
-use crate::model::internal::rules_of;
+use crate::model::internal::{rules_of, starts_with_elr};
 use crate::model::{Action, Driver, Engine, Error, NodeId, Outcome, Rules, Tally};
 use crate::sim::{SimSetup, Simulation};
 
@@ -48,6 +48,12 @@ pub trait Host {
     /// The rules that the nodes follow, if they are known.
     fn rules(&self) -> Option<Rules> {
         self.simulation().map(|simulation| rules_of(&simulation.config().properties))
+    }
+
+    /// Whether the cluster was created with eligible leader replicas.
+    #[doc(hidden)]
+    fn starts_with_elr(&self) -> bool {
+        self.simulation().is_none_or(|simulation| starts_with_elr(&simulation.config().properties))
     }
 
     /// Scrapes the metrics of a real Highwater node.

@@ -95,6 +95,7 @@ pub struct Harness<H: ?Sized> {
     trace: Option<trace_tail::TraceTail>,
     #[cfg(feature = "host")]
     watcher: crate::online::Watcher,
+    continues_after_violations: bool,
     host: H,
 }
 
@@ -114,6 +115,7 @@ impl<H: Host> Harness<H> {
             trace: None,
             #[cfg(feature = "host")]
             watcher: crate::online::Watcher::new("", []),
+            continues_after_violations: false,
             host,
         }
     }
@@ -332,12 +334,26 @@ impl<H: Host + ?Sized> Harness<H> {
         events.filter_map(|it| self.formatter.format(it.at, it.node, &it.event)).collect()
     }
 
+    /// Whether the run continues after an invariant is violated. Only the simulator records violations,
+    /// and it keeps continuing once it has been told to.
+    #[doc(hidden)]
+    pub fn continue_after_violations(&mut self, continues: bool) {
+        self.continues_after_violations = continues;
+        let host = self.host.as_any_mut().filter(|_| continues);
+        if let Some(simulation) = host.and_then(|host| host.downcast_mut::<Simulation>()) {
+            simulation.continue_after_violations();
+        }
+    }
+
     /// Checks the invariants over the Kafka protocol, on the brokers that report a replica in
     /// `snapshot`. The simulator needs no such call, because it checks after every step.
     ///
     /// # Errors
     /// An invariant is violated.
     pub fn check_replicas(&mut self, snapshot: &Snapshot) -> Result<()> {
+        if self.continues_after_violations {
+            return Ok(());
+        }
         let partitions = snapshot.topics.iter().flat_map(|topic| &topic.partitions);
         let reporting = partitions.flat_map(|it| &it.replicas).filter(|it| it.role.is_some());
         let brokers: BTreeMap<NodeId, Option<String>> = reporting

@@ -9,7 +9,7 @@ use super::trace_tail::TraceTail;
 use super::{Harness, Host};
 use crate::metrics::MetricsPage;
 use crate::model::driver::DEFAULT_TIMEOUT;
-use crate::model::internal::{INITIAL_ELR_KEY, rules_of};
+use crate::model::internal::{INITIAL_ELR_KEY, rules_of, starts_with_elr};
 use crate::model::{BackendKind, ClusterSetup, Driver, Engine, NodeId, Rules};
 use crate::real::{Cluster, ClusterBuilder, ClusterDriver, KafkaCluster, KafkaDriver};
 
@@ -35,6 +35,10 @@ impl Host for Cluster {
         Some(rules_of(settings))
     }
 
+    fn starts_with_elr(&self) -> bool {
+        self.nodes().iter().filter_map(|node| self.settings(*node).ok()).all(starts_with_elr)
+    }
+
     fn scrape(&self, node: NodeId) -> Option<MetricsPage> {
         self.metrics(node).ok()
     }
@@ -47,6 +51,10 @@ impl Host for KafkaCluster {
 
     fn rules(&self) -> Option<Rules> {
         Some(Rules::KAFKA)
+    }
+
+    fn starts_with_elr(&self) -> bool {
+        self.starts_with_elr
     }
 
     fn shared_engine(&self) -> Option<&Engine> {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use controller::{ClusterImage, ConfigResourceType, ImageDelta};
 use protocol::{BrokerEpoch, LeaderEpoch, NodeId, TopicId, TopicIdPartition, TopicPartition};
+use replication::bugs::HistoricalBug;
 use replication::internal::requires_new_copies;
 use replication::partition::{BrokerMetadata, PartitionRegistration, RoleChange};
 use replication::time::Now;
@@ -176,7 +177,11 @@ impl ReplicaManager {
         let raised = is_unclean.then(|| raise_removal_offset(&mut replica.log, registration));
         // The minimum changes under the same lock as the role. Otherwise a deposed leader could
         // commit with its old ISR and a new, lower minimum (H06).
-        replica.state.set_settings(partition.settings().partition);
+        let settings = partition.settings().partition;
+        let is_late = self.logs.rules().has(HistoricalBug::HighWatermarkWaitsForAppend);
+        if !(is_late && replica.state.is_leader()) {
+            replica.state.set_settings(settings);
+        }
         let facts = replica.facts();
         let (role, effects) = replica.state.on_metadata_change(
             registration,
@@ -184,6 +189,7 @@ impl ReplicaManager {
             metadata.as_ref(),
             now.monotonic,
         );
+        replica.state.set_settings(settings);
         if let RoleChange::Leader { newly: true, .. } = role {
             // A new leader must stop fetching (T10).
             changes.stop.push(id.clone());
@@ -316,12 +322,15 @@ impl ReplicaManager {
             return;
         }
         let facts = replica.facts();
-        let effects = replica.state.maybe_increment_high_watermark(
-            &facts,
-            metadata.as_ref() as &dyn BrokerMetadata,
-            now.monotonic,
-            Why::MaximalIsrHasIt,
-        );
+        let effects = match self.logs.rules().has(HistoricalBug::HighWatermarkWaitsForAppend) {
+            true => Default::default(),
+            false => replica.state.maybe_increment_high_watermark(
+                &facts,
+                metadata.as_ref() as &dyn BrokerMetadata,
+                now.monotonic,
+                Why::MaximalIsrHasIt,
+            ),
+        };
         let deferred = replica.apply_effects(effects);
         drop(replica);
         match deferred {

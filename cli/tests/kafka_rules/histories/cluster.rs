@@ -18,13 +18,14 @@ pub const TOPICS: usize = 20;
 pub const PER_TOPIC: usize = 15;
 /// Long enough for followers to learn the high watermark, and for a checkpoint of it.
 const IDLE_MS: u64 = 1000;
+const SESSION_MS: u64 = 5000;
 const POLL_MS: u64 = 200;
 const MAX_POLLS: usize = 300;
 
 /// No session expires and no follower lags unless a step makes it, even on a slow machine.
 pub fn setup(has_elr: bool) -> ClusterSetup {
     let mut setup = ClusterSetup::with_brokers(4)
-        .set("broker.session.timeout.ms", 5000)
+        .set("broker.session.timeout.ms", SESSION_MS)
         .set("broker.heartbeat.interval.ms", 400)
         .set("replica.lag.time.max.ms", 60_000)
         .set("replica.high.watermark.checkpoint.interval.ms", 200)
@@ -74,6 +75,11 @@ fn name(number: usize) -> (String, i32) {
     (format!("t{:02}", number / PER_TOPIC), (number % PER_TOPIC) as i32)
 }
 
+/// Whether the topic of this partition has `unclean.leader.election.enable`.
+pub fn allows_unclean(number: usize) -> bool {
+    (number / PER_TOPIC).is_multiple_of(5)
+}
+
 fn nodes(digits: &str) -> Vec<i32> {
     digits.bytes().map(|digit| i32::from(digit - b'0')).collect()
 }
@@ -100,9 +106,16 @@ impl<H: Host> Cluster<H> {
                 } else {
                     self.running.remove(&node);
                 }
+                // Kafka fences a stopped broker again when its session expires, which holds elections.
+                if fault == "stop" {
+                    self.harness.perform(&Action::Sleep(SESSION_MS))?;
+                }
                 // The first election can give a partition a leader, and so start another race.
                 for _ in (0..2).filter(|_| !numbers.is_empty()) {
                     self.settle()?;
+                    // A new disk's directories can reach the controller before or after the unfencing.
+                    let is_unclean = |number: &&str| number.parse().is_ok_and(allows_unclean);
+                    self.elect(true, &Vec::from_iter(numbers.iter().copied().filter(is_unclean)))?;
                     self.elect(false, numbers)?;
                 }
                 Vec::new()

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use testkit::sim::random::SimRandom;
 
-use super::cluster::{BROKERS, PER_TOPIC, State, TOPICS, digits};
+use super::cluster::{BROKERS, PER_TOPIC, State, TOPICS, allows_unclean, digits};
 
 const RANDOM_STEPS: usize = 50;
 /// The value of the last write, which shows that a partition's records are all readable.
@@ -89,7 +89,7 @@ impl Generator {
         let topic = |at: usize| {
             let (count, min_isr) = (self.pick(&[1, 2, 2, 3, 3, 3, 3]), self.pick(&[1, 2, 2, 2, 3]));
             let replicas = Vec::from_iter((0..PER_TOPIC).map(|_| self.replicas(count)));
-            format!(" {min_isr}:{}:{}", at.is_multiple_of(5), replicas.join(","))
+            format!(" {min_isr}:{}:{}", allows_unclean(at * PER_TOPIC), replicas.join(","))
         };
         format!("create{}", String::from_iter((0..TOPICS).map(topic)))
     }

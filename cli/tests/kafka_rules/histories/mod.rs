@@ -22,6 +22,8 @@ use generate::{Generator, LAST_VALUE};
 /// The seed of each recording, and whether its cluster has the ELR.
 const RECORDINGS: [(u64, bool); 4] = [(1, true), (2, false), (3, true), (4, false)];
 
+const SEEDS: u64 = 8;
+
 type Recording = Vec<(String, Changes)>;
 
 fn path((seed, has_elr): (u64, bool)) -> PathBuf {
@@ -55,8 +57,13 @@ fn text(recording: &Recording) -> String {
 }
 
 /// Repeats the steps in the simulator. Describes the first difference of each partition.
-fn differences(recording: &Recording, has_elr: bool, rules: Rules) -> Result<Vec<String>> {
-    let mut setup = SimSetup::of(setup(has_elr), 1);
+fn differences(
+    recording: &Recording,
+    has_elr: bool,
+    rules: Rules,
+    seed: u64,
+) -> Result<BTreeMap<usize, String>> {
+    let mut setup = SimSetup::of(setup(has_elr), seed);
     setup.cluster.rules = rules;
     let mut harness = Harness::simulated(setup)?;
     harness.host_mut().continue_after_violations();
@@ -74,11 +81,20 @@ fn differences(recording: &Recording, has_elr: bool, rules: Rules) -> Result<Vec
             }
         }
     }
-    Ok(found.into_values().collect())
+    Ok(found)
 }
 
+/// Followers race to join an ISR, so a partition's whole history must recur with one of a few seeds.
 fn compare(recording: &Recording, has_elr: bool) -> Result<()> {
-    let found = differences(recording, has_elr, Rules::KAFKA)?;
+    let mut found = differences(recording, has_elr, Rules::KAFKA, 1)?;
+    for seed in 2..=SEEDS {
+        if !found.is_empty() {
+            println!("{} histories need seed {seed}: {found:#?}", found.len());
+            let again = differences(recording, has_elr, Rules::KAFKA, seed)?;
+            found.retain(|number, _| again.contains_key(number));
+        }
+    }
+    let found = Vec::from_iter(found.into_values());
     ensure!(found.is_empty(), "{} histories differ:\n{}", found.len(), found.join("\n"));
     Ok(())
 }
@@ -95,7 +111,7 @@ fn kafkas_rules_match_its_histories_without_the_elr() -> Result<()> {
 
 #[test]
 fn highwaters_rules_do_not_match_them() -> Result<()> {
-    let found = differences(&read(RECORDINGS[0])?, true, Rules::HIGHWATER)?;
+    let found = differences(&read(RECORDINGS[0])?, true, Rules::HIGHWATER, 1)?;
     println!("{} of {} histories differ", found.len(), TOPICS * PER_TOPIC);
     ensure!(found.len() >= 50, "only {} histories differ", found.len());
     Ok(())

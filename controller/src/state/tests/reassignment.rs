@@ -32,6 +32,18 @@ fn six() -> Cluster {
 }
 
 #[test]
+fn a_reassignment_that_kafkas_rules_left_stuck_completes_under_highwaters() {
+    let mut cluster = six();
+    cluster.state.rules = replication::Rules::KAFKA;
+    assert_eq!(reassign(&mut cluster, Some(&[1, 2, 3, 4])), 0);
+    assert_eq!(reassign(&mut cluster, Some(&[1, 2, 3])), 0);
+    assert_eq!(replicas(&cluster), (vec![1, 2, 3, 4], vec![4], vec![4]));
+    cluster.state.rules = replication::Rules::HIGHWATER;
+    cluster.set_isr(&[1, 2, 3, 4]);
+    assert_eq!(replicas(&cluster), (vec![1, 2, 3], vec![], vec![]));
+}
+
+#[test]
 fn completing_reassignment_returns_new_leader_elected_c07() {
     let mut cluster = six();
     assert_eq!(reassign(&mut cluster, Some(&[4, 5, 6])), 0);

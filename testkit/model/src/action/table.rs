@@ -402,7 +402,8 @@ actions! {
         ///   and `unregister-broker` removes `node`. They need no running broker, and wait for none.
         ///
         /// `suspend-maintenance` stops `node` from running checkpoints, flushes and retention by
-        /// itself, also after a restart. `repeat-alter-partition` makes its held AlterPartition request
+        /// itself, also after a restart. It still flushes for `flush.messages`.
+        /// `repeat-alter-partition` makes its held AlterPartition request
         /// time out, so that it sends a copy. The other tasks need `node` and `topic`:
         ///
         /// - `expire-followers` checks the leader's ISR as if `followers` had lagged for

@@ -58,8 +58,6 @@ impl Default for RunPlan {
 impl From<&RunPlan> for SimPlan {
     fn from(plan: &RunPlan) -> Self {
         Self {
-            rules: replication::Rules::HIGHWATER,
-            elr: true,
             duration: plan.duration,
             pause: plan.pause,
             faults: plan.faults,
@@ -80,6 +78,8 @@ impl From<&RunPlan> for SimPlan {
             operations: None,
             tiering: false,
             full_check: false,
+            rules: replication::Rules::HIGHWATER,
+            elr: true,
         }
     }
 }

@@ -90,12 +90,14 @@ public final class Explore {
             return "no verdict: " + result.get("error");
         }
         StringBuilder text = new StringBuilder().append(result.get("verdict"));
+        text.append(result.get("rules") == null ? "" : "\nRules: " + result.get("rules"));
         List<Map<?, ?>> findings = objects(result.get("findings")).toList();
         for (Map<?, ?> finding : findings) {
             text.append("\n\nFinding " + finding.get("number") + ": " + finding.get("title"));
             text.append(finding.get("service") == null ? "" : "\n  Service: " + finding.get("service"));
             text.append("\n  " + finding.get("explanation"));
             ((List<?>) finding.get("faults")).forEach(fault -> text.append("\n  Fault: " + fault));
+            text.append(finding.get("rules_cause") == null ? "" : "\n  Cause: " + finding.get("rules_cause"));
             text.append("\n  Replay: " + finding.get("replay"));
         }
         objects(((Map<?, ?>) result.get("coverage")).get("plans"))

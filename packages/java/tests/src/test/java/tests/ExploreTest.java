@@ -69,6 +69,7 @@ class ExploreTest {
         }
         assertContains("Finding 1: A Produce error is ignored\n  The Produce of `a`", message);
         assertContains("\n  Fault: fail the first Produce", message);
+        assertContains("\nRules: highwater\n", message);
         assertContains("\n  Replay: highwater scenario run " + out + "/finding-1.yaml", message);
         assertTrue(Files.exists(out.resolve("finding-1.yaml")));
     }

@@ -1,0 +1,20 @@
+version: 1
+title: "An acknowledged record is lost, with replication factor 3 and min ISR 2"
+expect_violation: true
+cluster: {brokers: 4, controllers: 1, config: {}, log_dirs: 1, racks: false, rules: kafka}
+topics:
+  orders: {replicas: [[1, 2, 3]], config: {min.insync.replicas: "2", unclean.leader.election.enable: "false"}}
+steps:
+  - produce: {topic: orders, acks: all, values: [a]}
+  - wait: {topic: orders, live: [1, 2, 3, 4], leader: 1, isr: [1, 2, 3], elr: []}
+  - kill: 1
+  - wait: {topic: orders, live: [2, 3, 4], leader: 2, isr: [2, 3], elr: []}
+  - kill: 2
+  - wait: {topic: orders, live: [3, 4], leader: 3, isr: [3], elr: [2]}
+  - power-loss: 3
+  - wait: {topic: orders, live: [4], leader: none, elr: [2, 3]}
+  - start: 2
+  - wait: {topic: orders, live: [2, 4], leader: none, elr: [3]}
+  - start: 3
+  - wait: {topic: orders, live: [2, 3, 4], leader: 3, isr: [2, 3], elr: []}
+  - expect: {topic: orders, lost: [a]}
