@@ -48,7 +48,7 @@ impl ApplicationArguments {
         if let Some(key) = GENERATED_KEYS.iter().find(|key| settings.contains_key(**key)) {
             bail!("--set {key}: each node gets its own value of this key; remove it");
         }
-        if settings.contains_key(replication::internal::RULES_KEY) {
+        if settings.contains_key(controller::internal::RULES_KEY) {
             bail!("--set highwater.rules: use --rules, which verdicts and findings record");
         }
         Ok(settings.into_iter().collect())

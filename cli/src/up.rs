@@ -7,10 +7,10 @@ use std::sync::mpsc;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
+use controller::internal::RULES_KEY;
 use controller::internal::rules_of;
 use controller::rpc::WaitLog;
 use replication::Rules;
-use replication::internal::RULES_KEY;
 use serde_json::{Map, Value, json};
 use testkit::invariants::Violation;
 use testkit::model::Preset;

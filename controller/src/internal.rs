@@ -13,7 +13,9 @@ pub use crate::remote_writers::RemoteWriters;
 pub use crate::rpc::clock::RunningClock;
 pub use crate::rules::{rules_field, rules_of};
 use crate::stand_in::{JoinRequest, JoinResponse};
-pub use crate::state::settings::{INITIAL_ELR_KEY, compensates_for_stalls, starts_with_elr};
+pub use crate::state::settings::{
+    INITIAL_ELR_KEY, RULES_KEY, compensates_for_stalls, starts_with_elr,
+};
 pub use crate::state::stepping::{Timeout, fire, hash_state};
 
 /// Whether the heartbeats of `node` must describe its log of `partition` (C09).

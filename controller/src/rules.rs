@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 
 use protocol::UnknownTaggedField;
 use replication::Rules;
-use replication::internal::RULES_KEY;
+
+use crate::state::settings::RULES_KEY;
 
 /// The tagged field of registrations and heartbeats. It is far above those that Kafka assigns.
 const TAG: u32 = 0x4852;

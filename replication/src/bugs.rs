@@ -428,7 +428,7 @@ impl HistoricalBug {
             HistoricalBug::NewTargetKeepsAddedReplicas => description(
                 "new-target-keeps-added-replicas",
                 "Kafka 4.4.0, C07",
-                "a new target takes the replicas that were being added for original ones",
+                "a new target treats the replicas that were being added as original ones",
             ),
             HistoricalBug::CancellationDropsAddedReplicas => description(
                 "cancellation-drops-added-replicas",

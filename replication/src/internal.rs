@@ -10,7 +10,7 @@ pub use crate::partition::follower::follows;
 pub use crate::partition::stepping::{
     LeaderParts, StateParts, expire_follower, forget_partition_epoch, state_parts,
 };
-pub use crate::rules::{DIFFERENCES, RULES_KEY, RulesCause, rules_cause};
+pub use crate::rules::{DIFFERENCES, RulesCause, rules_cause};
 
 /// Makes a partition follow `rules` instead of Highwater's.
 pub fn set_rules(state: &mut crate::PartitionState, rules: crate::Rules) {

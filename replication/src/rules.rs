@@ -12,16 +12,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::bugs::HistoricalBug::{self, *};
 
-/// The node setting that selects the [`Rules`].
-pub const RULES_KEY: &str = "highwater.rules";
-
 /// Each difference, with what Highwater does instead. The bug's description is what Kafka does.
 pub const DIFFERENCES: &[(HistoricalBug, &str)] = &[
     (LastKnownLeaderTrusted, "elects the most complete log"),
     (LostLogStaysEligible, "revokes that claim, and waits for the other replicas"),
     (UncleanElectionIgnoresLogs, "elects the most complete live log instead of an empty one"),
     (UncleanElectionWaits, "holds the election at once"),
-    (MinIsrChangeStrandsPartition, "keeps the ELR and the last known leader until it can commit"),
+    (MinIsrChangeStrandsPartition, "keeps the ELR and last known leader until commits resume"),
     (HighWatermarkWaitsForAppend, "commits at once, and also when a lagging follower is fenced"),
     (StaleMinIsrShrink, "bumps the partition epoch, which fences that change"),
     (MinIsrCappedByFirstPartition, "caps it at the partition's own count, as the leader does"),
@@ -214,7 +211,7 @@ impl fmt::Display for RulesCause {
             Self::Passes(rules) => rules,
             Self::Fails => return f.write_str("It also fails under Highwater's rules."),
             Self::Unknown => {
-                return f.write_str("Further runs did not show whether the rules decide it.");
+                return f.write_str("Further runs under other rules were cut short or disagreed.");
             }
         };
         let differences = rules.differences();

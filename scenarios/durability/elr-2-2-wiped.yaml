@@ -12,7 +12,7 @@ steps:
   - wipe: 2
   - wait: {topic: orders, live: [3, 4], leader: none, elr: [1, 2]}
   - start: 2
-  - wait: {topic: orders, live: [2, 3, 4], leader: none, elr: [1]}
+  - wait: {topic: orders, live: [2, 3, 4], elr: [1]}
   - start: 1
   - wait: {topic: orders, live: [1, 2, 3, 4], leader: 2, isr: [1, 2], elr: []}
   - expect: {topic: orders, lost: [a]}

@@ -14,7 +14,7 @@ steps:
   - wipe: 3
   - wait: {topic: orders, live: [4], leader: none, elr: [2, 3]}
   - start: 3
-  - wait: {topic: orders, live: [3, 4], leader: none, elr: [2]}
+  - wait: {topic: orders, live: [3, 4], elr: [2]}
   - start: 2
   - wait: {topic: orders, live: [2, 3, 4], leader: 3, isr: [2, 3], elr: []}
   - expect: {topic: orders, lost: [a]}

@@ -16,7 +16,7 @@ steps:
   - start: 1
   - wait: {topic: orders, live: [1, 4], leader: none, elr: [2, 3]}
   - start: 3
-  - wait: {topic: orders, live: [1, 3, 4], leader: none, elr: [2]}
+  - wait: {topic: orders, live: [1, 3, 4], elr: [2]}
   - start: 2
   - wait: {topic: orders, live: [1, 2, 3, 4], leader: 3, isr: [1, 2, 3], elr: []}
   - expect: {topic: orders, lost: [a]}

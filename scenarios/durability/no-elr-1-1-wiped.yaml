@@ -9,9 +9,10 @@ steps:
   - wipe: 1
   - wait: {topic: orders, live: [2, 3, 4], leader: none, elr: []}
   - start: 1
-  - wait: {topic: orders, live: [1, 2, 3, 4], leader: none, elr: []}
+  - wait: {topic: orders, live: [1, 2, 3, 4], elr: []}
   - sleep: 2000
-  - elect: {topic: orders}
-    note: "Kafka also holds this election by itself, every 5 minutes"
+  - stop: 4
+  - start: 4
+    note: "Unfencing any broker holds an election, as Kafka also does every 5 minutes"
   - wait: {topic: orders, live: [1, 2, 3, 4], leader: 1, isr: [1], elr: []}
   - expect: {topic: orders, lost: [a]}

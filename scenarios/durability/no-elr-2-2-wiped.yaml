@@ -11,7 +11,7 @@ steps:
   - wipe: 2
   - wait: {topic: orders, live: [3, 4], leader: none, elr: []}
   - start: 2
-  - wait: {topic: orders, live: [2, 3, 4], leader: none, elr: []}
+  - wait: {topic: orders, live: [2, 3, 4], elr: []}
   - start: 1
   - wait: {topic: orders, live: [1, 2, 3, 4], leader: 2, isr: [1, 2], elr: []}
   - expect: {topic: orders, lost: [a]}

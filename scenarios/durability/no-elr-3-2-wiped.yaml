@@ -13,7 +13,7 @@ steps:
   - wipe: 3
   - wait: {topic: orders, live: [4], leader: none, elr: []}
   - start: 3
-  - wait: {topic: orders, live: [3, 4], leader: none, elr: []}
+  - wait: {topic: orders, live: [3, 4], elr: []}
   - start: 1
   - wait: {topic: orders, live: [1, 3, 4], leader: 3, isr: [1, 3], elr: []}
   - expect: {topic: orders, lost: [a]}

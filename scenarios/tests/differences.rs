@@ -1,12 +1,12 @@
 //! Checks the table of differences from Kafka against its scenarios and its page.
 
-use replication::internal::DIFFERENCES;
 use scenarios::catalog::{find, select};
 use scenarios::file::{ScenarioFile, Verdict};
 use scenarios::source;
 use testkit::HistoricalBug;
 use testkit::harness::Harness;
 use testkit::model::Rules;
+use testkit::model::internal::DIFFERENCES;
 
 fn name_of(bug: HistoricalBug) -> String {
     format!("differences/{}", bug.name())

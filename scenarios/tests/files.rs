@@ -68,6 +68,14 @@ fn the_tier_fault_sample_passes() -> Result<()> {
 }
 
 #[test]
+fn the_rules_sample_passes() -> Result<()> {
+    for run in ScenarioFile::parse("rules.yaml", sample("rules.yaml")?.as_bytes())?.runs() {
+        run.run_on(&mut Harness::new(run.simulation(1)?), &RunOptions::default(), &mut |_| {})?;
+    }
+    Ok(())
+}
+
+#[test]
 fn every_step_is_in_a_stored_sample_and_in_the_manual() -> Result<()> {
     let mut all = String::new();
     for text in samples()? {

@@ -124,6 +124,7 @@ fn failed_assertion_ends_the_transcript() {
     let result = scenario.run_on(&mut backend, &mut |line| printed.push_str(&format!("{line}\n")));
     let error = result.expect_err("the assertion is false");
     let end = "   FAILED: the log is empty: got 1, expected 0\n\
+               ran under: Highwater's rules\n\
                records: 1 acknowledged, 0 lost, 0 duplicated\n\
                result: FAILED: assertion failed: the log is empty: got 1, expected 0\n";
     assert!(printed.ends_with(end), "{printed}");

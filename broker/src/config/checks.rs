@@ -5,8 +5,8 @@ use std::path::Path;
 use controller::config::ConfigLayers;
 use controller::internal::{check_local_retention, remote_dir_key};
 
+use controller::internal::RULES_KEY;
 use replication::Rules;
-use replication::internal::RULES_KEY;
 
 use super::broker_config::BrokerConfig;
 use super::reader::Reader;

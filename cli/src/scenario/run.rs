@@ -285,7 +285,7 @@ fn run_case(plan: &Plan, label: &str, runnable: &Runnable, listener: &mut dyn Fn
     let mut report =
         run_one(plan, runnable, listener).unwrap_or_else(|error| Report::error(&error));
     if report.verdict == Verdict::Failed
-        && let Some(cause) = explain(plan, runnable)
+        && let Some(cause) = explain(plan, runnable, &report.reason)
     {
         cause.lines().for_each(listener);
         report.transcript += &format!("{cause}\n");
@@ -296,7 +296,7 @@ fn run_case(plan: &Plan, label: &str, runnable: &Runnable, listener: &mut dyn Fn
 
 /// Repeats a run that failed under other rules than Highwater's, to find the differences that decide
 /// it. The simulator is faster and exact, so only a program or a step that needs them gets real nodes.
-fn explain(plan: &Plan, runnable: &Runnable) -> Option<String> {
+fn explain(plan: &Plan, runnable: &Runnable, reason: &str) -> Option<String> {
     let mut again = Plan { files: RunFiles { trace: None, history: None }, ..plan.clone() };
     again.options.captures_output = true;
     if plan.options.command.is_none() && runnable.runs_in_simulator() {
@@ -304,17 +304,22 @@ fn explain(plan: &Plan, runnable: &Runnable) -> Option<String> {
     } else if plan.backend == BackendKind::Kafka {
         return None;
     }
+    let mut other_reason = String::new();
     let cause = rules_cause(runnable.cluster().rules, |rules| {
         if INTERRUPTED.load(Ordering::SeqCst) {
             return None;
         } else if again.backend == BackendKind::Real {
             eprintln!("highwater: running it again with --rules {rules}, to find the cause");
         }
-        let verdict = run_one(&again, &runnable.under(rules), &mut |_| {}).ok()?.verdict;
+        let report = run_one(&again, &runnable.under(rules), &mut |_| {}).ok()?;
+        let verdict = report.verdict;
+        if rules == Rules::HIGHWATER && verdict == Verdict::Failed && report.reason != reason {
+            other_reason = format!(" There the failure is: {}", report.reason);
+        }
         matches!(verdict, Verdict::Passed | Verdict::Failed).then_some(verdict == Verdict::Failed)
     })?;
     let backend = if again.backend == plan.backend { "" } else { ", in the simulator" };
-    Some(format!("cause{backend}: {cause}"))
+    Some(format!("cause{backend}: {cause}{other_reason}"))
 }
 
 /// Starts a cluster, runs the scenario on it and writes the requested files.

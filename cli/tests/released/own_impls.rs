@@ -173,7 +173,8 @@ fn own_backend_gets_every_step_and_writes_the_same_transcript() -> Result<()> {
         "2 acknowledged, 0 lost, 0 duplicated",
         "cannot be counted: the own backend does not support actions",
     );
-    assert_eq!(actual, expected);
+    // The rules of a program's own backend are unknown.
+    assert_eq!(actual, expected.replace("ran under: Highwater's rules\n", ""));
     Ok(())
 }
 

@@ -10,6 +10,9 @@ use replication::quota::QuotaWindow;
 use super::eligible::ELR_FEATURE;
 use crate::config::{ConfigCatalogue, ConfigError, ConfigValue, Redacted};
 
+/// The node setting that selects the [`replication::Rules`].
+pub const RULES_KEY: &str = "highwater.rules";
+
 /// The setting that decides whether a new cluster has eligible leader replicas.
 pub const INITIAL_ELR_KEY: &str = "highwater.initial.elr.enable";
 

@@ -168,7 +168,8 @@ fn acknowledged(missing: &Missing<'_, '_>) -> Option<Match> {
                 ),
                 remedy: Some(
                     "Check the topic's settings: use 3 replicas, min.insync.replicas=2 and \
-                     unclean.leader.election.enable=false.",
+                     unclean.leader.election.enable=false. Surviving a power loss of several brokers \
+                     also takes flush.messages=1.",
                 ),
                 evidence: vec![call.position],
             });

@@ -21,7 +21,7 @@ use crate::shape::Fingerprint;
 
 /// One broker has no replica and stays up, so that Kafka can be observed.
 const BROKERS: i32 = 4;
-const PERIODIC: &str = "Kafka also holds this election by itself, every 5 minutes";
+const PERIODIC: &str = "Unfencing any broker holds an election, as Kafka also does every 5 minutes";
 
 type Steps = Vec<(Step, State)>;
 
@@ -90,7 +90,8 @@ fn script(settings: &Settings, steps: &Steps) -> Vec<Value> {
             Step::Broker(id, _) => script.push(json!({"start": NodeId::from(id).get()})),
             _ => script.extend([
                 json!({"sleep": 2000}),
-                json!({"elect": {"topic": TOPIC}, "note": PERIODIC}),
+                json!({"stop": BROKERS}),
+                json!({"start": BROKERS, "note": PERIODIC}),
             ]),
         }
         let is_live =
@@ -98,10 +99,14 @@ fn script(settings: &Settings, steps: &Steps) -> Vec<Value> {
         let partition = &state.controller.partition;
         let mut wait =
             json!({"topic": TOPIC, "live": Vec::from_iter((1..=BROKERS).filter(is_live))});
-        wait["leader"] = json!("none");
+        // Kafka elects a wiped broker at once if its new directory is known before it is unfenced.
+        let may_race =
+            matches!(step, Step::Broker(_, Restart(it)) if it.shutdown == Shutdown::Wipe);
         if partition.has_leader() {
             (wait["leader"], wait["isr"]) =
                 (partition.leader.get().into(), numbers(&partition.isr).into());
+        } else if !may_race {
+            wait["leader"] = json!("none");
         }
         wait["elr"] = numbers(&partition.eligible_leader_replicas).into();
         script.push(json!({"wait": wait}));

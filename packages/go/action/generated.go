@@ -176,7 +176,8 @@ func (Campaign) ActionName() string { return "campaign" }
 
 // PowerLoss: Crashes a node and discards every write that it has not synced.
 //
-// The node stays down until `start`.
+// The node stays down until `start`. On Apache Kafka, each log is truncated to its recovery
+// point, which the broker checkpoints five times a second.
 type PowerLoss struct {
 	// A node id or role.
 	Node Target `json:"node"`
@@ -187,7 +188,7 @@ func (PowerLoss) ActionName() string { return "power-loss" }
 
 // Wipe: Crashes a node if it is running, and replaces its disk with an empty, healthy one.
 //
-// The node stays down until `start`.
+// The node stays down until `start`. On Apache Kafka, the new disk is formatted.
 type Wipe struct {
 	// A node id or role.
 	Node Target `json:"node"`
@@ -672,6 +673,38 @@ type Reassign struct {
 
 // ActionName implements [Action].
 func (Reassign) ActionName() string { return "reassign" }
+
+// CancelReassignment: Cancels a partition's reassignment.
+type CancelReassignment struct {
+	// Topic name.
+	Topic string `json:"topic"`
+
+	// Partition index. The default is 0.
+	Partition *int `json:"partition,omitzero"`
+}
+
+// ActionName implements [Action].
+func (CancelReassignment) ActionName() string { return "cancel-reassignment" }
+
+// UnregisterBroker: Removes a broker's registration, as when it is decommissioned.
+//
+// A broker that is running registers again.
+type UnregisterBroker struct {
+	// A node id or role.
+	Node Target `json:"node"`
+}
+
+// ActionName implements [Action].
+func (UnregisterBroker) ActionName() string { return "unregister-broker" }
+
+// SetElr: Turns the feature of eligible leader replicas (KIP-966) on or off.
+type SetElr struct {
+	// Whether the feature is on.
+	Enabled bool `json:"enabled"`
+}
+
+// ActionName implements [Action].
+func (SetElr) ActionName() string { return "set-elr" }
 
 // MoveLeader: Moves a partition's leadership to another in-sync replica.
 //
@@ -1370,8 +1403,9 @@ func (Deliver) ActionName() string { return "deliver" }
 //     for none.
 //
 // `suspend-maintenance` stops `node` from running checkpoints, flushes and retention by
-// itself, also after a restart. `repeat-alter-partition` makes its held AlterPartition request
-// time out, so that it sends a copy. The other tasks need `node` and `topic`:
+// itself, also after a restart. It still flushes for `flush.messages`.
+// `repeat-alter-partition` makes its held AlterPartition request time out, so that it sends a
+// copy. The other tasks need `node` and `topic`:
 //
 //   - `expire-followers` checks the leader's ISR as if `followers` had lagged for
 //     `replica.lag.time.max.ms`.
@@ -1759,6 +1793,9 @@ func All() []Action {
 		Compact{},
 		Elect{},
 		Reassign{},
+		CancelReassignment{},
+		UnregisterBroker{},
+		SetElr{},
 		MoveLeader{},
 		LoseRecords{},
 		CorruptRecords{},

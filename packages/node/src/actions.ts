@@ -125,7 +125,8 @@ export interface Campaign {
 /**
  * Crashes a node and discards every write that it has not synced.
  *
- * The node stays down until `start`.
+ * The node stays down until `start`. On Apache Kafka, each log is truncated to its recovery
+ * point, which the broker checkpoints five times a second.
  */
 export interface PowerLoss {
   /** A node id or role. */
@@ -135,7 +136,7 @@ export interface PowerLoss {
 /**
  * Crashes a node if it is running, and replaces its disk with an empty, healthy one.
  *
- * The node stays down until `start`.
+ * The node stays down until `start`. On Apache Kafka, the new disk is formatted.
  */
 export interface Wipe {
   /** A node id or role. */
@@ -531,6 +532,30 @@ export interface Reassign {
   replicas: ReadonlyArray<number>;
   /** Partition index. The default is 0. */
   partition?: number;
+}
+
+/** Cancels a partition's reassignment. */
+export interface CancelReassignment {
+  /** Topic name. */
+  topic: string;
+  /** Partition index. The default is 0. */
+  partition?: number;
+}
+
+/**
+ * Removes a broker's registration, as when it is decommissioned.
+ *
+ * A broker that is running registers again.
+ */
+export interface UnregisterBroker {
+  /** A node id or role. */
+  node: Target;
+}
+
+/** Turns the feature of eligible leader replicas (KIP-966) on or off. */
+export interface SetElr {
+  /** Whether the feature is on. */
+  enabled: boolean;
 }
 
 /**
@@ -1101,8 +1126,9 @@ export interface Deliver {
  *   none.
  *
  * `suspend-maintenance` stops `node` from running checkpoints, flushes and retention by itself,
- * also after a restart. `repeat-alter-partition` makes its held AlterPartition request time
- * out, so that it sends a copy. The other tasks need `node` and `topic`:
+ * also after a restart. It still flushes for `flush.messages`. `repeat-alter-partition` makes
+ * its held AlterPartition request time out, so that it sends a copy. The other tasks need
+ * `node` and `topic`:
  *
  * - `expire-followers` checks the leader's ISR as if `followers` had lagged for
  *   `replica.lag.time.max.ms`.
@@ -1481,6 +1507,12 @@ export interface Actions {
   "elect": Elect;
   /** Starts to move a partition to other brokers. */
   "reassign": Reassign;
+  /** Cancels a partition's reassignment. */
+  "cancel-reassignment": CancelReassignment;
+  /** Removes a broker's registration, as when it is decommissioned. */
+  "unregister-broker": UnregisterBroker;
+  /** Turns the feature of eligible leader replicas (KIP-966) on or off. */
+  "set-elr": SetElr;
   /** Moves a partition's leadership to another in-sync replica. */
   "move-leader": MoveLeader;
   /** Makes a partition lose its last records through an unclean election. */
@@ -1584,6 +1616,9 @@ export const actionNames = [
   "compact",
   "elect",
   "reassign",
+  "cancel-reassignment",
+  "unregister-broker",
+  "set-elr",
   "move-leader",
   "lose-records",
   "corrupt-records",

@@ -193,7 +193,8 @@ class Campaign(Action):
 class PowerLoss(Action):
     """Crashes a node and discards every write that it has not synced.
 
-    The node stays down until `start`.
+    The node stays down until `start`. On Apache Kafka, each log is truncated to its recovery
+    point, which the broker checkpoints five times a second.
     """
 
     NAME: ClassVar[str] = "power-loss"
@@ -205,7 +206,7 @@ class PowerLoss(Action):
 class Wipe(Action):
     """Crashes a node if it is running, and replaces its disk with an empty, healthy one.
 
-    The node stays down until `start`.
+    The node stays down until `start`. On Apache Kafka, the new disk is formatted.
     """
 
     NAME: ClassVar[str] = "wipe"
@@ -665,6 +666,39 @@ class Reassign(Action):
     _: KW_ONLY
     partition: int | None = None
     """Partition index. The default is 0."""
+
+
+@dataclass(frozen=True)
+class CancelReassignment(Action):
+    """Cancels a partition's reassignment."""
+
+    NAME: ClassVar[str] = "cancel-reassignment"
+    topic: str
+    """Topic name."""
+    _: KW_ONLY
+    partition: int | None = None
+    """Partition index. The default is 0."""
+
+
+@dataclass(frozen=True)
+class UnregisterBroker(Action):
+    """Removes a broker's registration, as when it is decommissioned.
+
+    A broker that is running registers again.
+    """
+
+    NAME: ClassVar[str] = "unregister-broker"
+    node: Target
+    """A node id or role."""
+
+
+@dataclass(frozen=True)
+class SetElr(Action):
+    """Turns the feature of eligible leader replicas (KIP-966) on or off."""
+
+    NAME: ClassVar[str] = "set-elr"
+    enabled: bool
+    """Whether the feature is on."""
 
 
 @dataclass(frozen=True)
@@ -1308,8 +1342,9 @@ class RunTask(Action):
       for none.
 
     `suspend-maintenance` stops `node` from running checkpoints, flushes and retention by
-    itself, also after a restart. `repeat-alter-partition` makes its held AlterPartition
-    request time out, so that it sends a copy. The other tasks need `node` and `topic`:
+    itself, also after a restart. It still flushes for `flush.messages`.
+    `repeat-alter-partition` makes its held AlterPartition request time out, so that it sends
+    a copy. The other tasks need `node` and `topic`:
 
     - `expire-followers` checks the leader's ISR as if `followers` had lagged for
       `replica.lag.time.max.ms`.

@@ -30,9 +30,11 @@ steps:
   - wait: {live: [1, 2, 3, 4]}
   - sleep: 2000
     variants: [kafka]
-  - elect: {topic: t}
+  - stop: 4
     variants: [kafka]
-    note: Kafka also holds this election by itself, every 5 minutes
+  - start: 4
+    variants: [kafka]
+    note: unfencing any broker holds an election, as Kafka also does every 5 minutes
   - wait: {topic: t, isr: [1, 2, 3]}
   - expect: {topic: t, values: [a]}
     variants: [highwater]

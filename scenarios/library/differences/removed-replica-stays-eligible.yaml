@@ -1,40 +1,37 @@
 version: 1
-title: a reassignment removes a replica while the ISR is below its minimum
+title: an eligible replica is removed, misses a record, and is added again
 description: |
-  In Kafka, b1 moves to the ELR as it is removed, and deletes its log. It can never be elected, but
-  keeps the last known leader from being elected too.
+  In Kafka, b2 stays in the ELR after a reassignment has removed it. When it becomes a replica again
+  during an outage, it is elected without the record that b1 has committed meanwhile. No disk is lost.
 rules: [C06, C07]
 variants:
   - {name: highwater, rules: highwater}
-  - {name: kafka, rules: kafka}
+  - {name: kafka, rules: kafka, expect_violation: true}
 cluster:
   brokers: 4
   controllers: 1
 topics:
   t:
-    replicas: [[1, 2, 3]]
+    replicas: [[1, 2]]
     config: {min.insync.replicas: 2}
 steps:
+  - stop: 2
+  - wait: {topic: t, isr: [1], elr: [2]}
+  - reassign: {topic: t, replicas: [1]}
+  - sleep: 1000
   - produce: {topic: t, acks: all, values: [a]}
-  - kill: 2
-  - wait: {topic: t, isr: [1, 3]}
-  - kill: 3
-  - wait: {topic: t, isr: [1]}
-  - reassign: {topic: t, replicas: [4, 2, 3]}
-  - wait: {topic: t, isr: [1, 4]}
+  - stop: 1
+  - wait: {topic: t, leader: none, elr: [1]}
     variants: [highwater]
-  - wait: {topic: t, isr: [4], elr: [1, 3]}
+  - wait: {topic: t, leader: none, elr: [1, 2]}
     variants: [kafka]
-  - kill: 4
-  - wait: {live: [1]}
+  - reassign: {topic: t, replicas: [1, 2]}
   - start: 2
-  - start: 3
-  - start: 4
-  - wait: {live: [1, 2, 3, 4]}
-  - wait: {topic: t, isr: [2, 3, 4], values: [a]}
+  - wait: {live: [2, 3, 4]}
+  - start: 1
+  - wait: {topic: t, isr: [1, 2]}
+  - expect: {topic: t, values: [a]}
     variants: [highwater]
-  - sleep: 3000
+  - expect: {topic: t, leader: 2, lost: [a]}
     variants: [kafka]
-  - expect: {topic: t, leader: none, elr: [1]}
-    variants: [kafka]
-    note: every replica is up and intact, but none can lead
+    note: both brokers stopped cleanly, and a committed record is gone

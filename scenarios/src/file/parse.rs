@@ -121,15 +121,15 @@ pub(super) fn top_level(root: &Node, key: &str, report: &mut Report) -> Option<V
 
 fn header(root: &Node, report: &mut Report) -> Header {
     let mut fields = Map::new();
+    let mut ids = root.get("rules").into_iter().flat_map(|it| it.items().iter().chain([it]));
+    if let Some(id) = ids.find(|id| id.text().is_some_and(|it| it.eq_ignore_ascii_case("kafka"))) {
+        let message = "`rules` lists the ids of replication rules here, and selects none";
+        report.add(id.position, message, "write `cluster: {rules: kafka}`");
+    }
     for key in
         ["title", "description", "rules", "aliases", "services", "seed", "bugs", "expect_violation"]
     {
         fields.extend(top_level(root, key, report).map(|value| (key.to_owned(), value)));
-    }
-    let ids = root.get("rules").map_or(&[][..], Node::items);
-    if let Some(id) = ids.iter().find(|id| id.name().eq_ignore_ascii_case("kafka")) {
-        let message = "`rules` lists the ids of replication rules here, and selects none";
-        report.add(id.position, message, "write `cluster: {rules: kafka}`");
     }
     serde_json::from_value(Value::Object(fields)).unwrap_or_default()
 }

@@ -32,8 +32,9 @@ const ATTEMPTS: usize = 3;
 /// JVM options for fast startup on few cores.
 const JVM: &str = "-XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Xshare:auto -Djava.awt.headless=true";
 const HEAP: &str = "256m";
-/// The interval of the recovery point checkpoint, which shows a power loss what has been synced.
-const CHECKPOINT_INTERVAL: Duration = Duration::from_millis(200);
+/// The recovery point checkpoint shows a power loss what has been synced.
+const FREQUENT_CHECKPOINTS: [(&str, &str); 2] =
+    [("log.flush.offset.checkpoint.interval.ms", "200"), ("log.initial.task.delay.ms", "0")];
 
 /// A running Apache Kafka cluster. Dropping it stops it.
 #[derive(Debug)]
@@ -139,9 +140,10 @@ impl KafkaCluster {
         if !cluster.starts_with_elr {
             arguments.extend(["--feature", "eligible.leader.replicas.version=0"]);
         }
-        let interval = CHECKPOINT_INTERVAL.as_millis().to_string();
-        let defaults = [("log.flush.offset.checkpoint.interval.ms", interval.as_str())];
-        let settings = defaults.iter().chain(settings).map(|(key, value)| format!("{key}={value}"));
+        let settings = FREQUENT_CHECKPOINTS
+            .iter()
+            .chain(settings)
+            .map(|(key, value)| format!("{key}={value}"));
         let settings: Vec<String> = settings.collect();
         arguments.extend(settings.iter().flat_map(|setting| ["--set", setting]));
         arguments.extend(racks.then_some("--racks"));
@@ -184,14 +186,31 @@ impl KafkaCluster {
 
     fn cut_power(&self, node: NodeId) -> Result<()> {
         if self.has_process(node) {
-            // The checkpoint must include the syncs so far.
-            std::thread::sleep(3 * CHECKPOINT_INTERVAL);
+            if self.state(node) == NodeState::Runs && node < FIRST_CONTROLLER_ID {
+                // The first one may have begun before the latest sync.
+                (0..2).try_for_each(|_| self.wait_for_checkpoint(node))?;
+            }
             self.operate(node, NodeOperation::Kill)?;
         }
         if self.log_dir(node).join(".kafka_cleanshutdown").exists() {
             return Ok(());
         }
         discard_unsynced_records(&self.files(node))
+    }
+
+    fn wait_for_checkpoint(&self, node: NodeId) -> Result<()> {
+        let path = self.log_dir(node).join("recovery-point-offset-checkpoint");
+        let written = || path.metadata().and_then(|file| file.modified()).ok();
+        let (before, start) = (written(), std::time::Instant::now());
+        while written() == before {
+            ensure!(
+                start.elapsed() < Self::TIMEOUT,
+                "broker {node} writes no recovery points, so its unsynced records are unknown; \
+                 leave {FREQUENT_CHECKPOINTS:?} unchanged"
+            );
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        Ok(())
     }
 
     /// The ids of all nodes, running or not.

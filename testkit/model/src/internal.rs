@@ -12,8 +12,9 @@ pub use crate::snapshot::assemble::{assemble_reports, describe_tier_fault};
 use crate::{ClientFaultTable, CommittedRead, Driver, Engine, Error};
 use broker::core::client_faults::Verdict;
 pub use controller::config::is_sensitive;
-pub use controller::internal::{INITIAL_ELR_KEY, rules_of, starts_with_elr};
-pub use replication::internal::{RULES_KEY, RulesCause, rules_cause};
+pub use controller::internal::{INITIAL_ELR_KEY, RULES_KEY, rules_of, starts_with_elr};
+pub use protocol::messages;
+pub use replication::internal::{DIFFERENCES, RulesCause, rules_cause};
 
 /// Counts one match of a client fault, unless the fault spares the request's sender.
 pub fn decide(table: &ClientFaultTable, id: u64, sender: &Sender) -> Verdict {

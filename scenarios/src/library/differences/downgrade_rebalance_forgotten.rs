@@ -3,12 +3,12 @@
 //! no consumer. Highwater's starts the rebalance again.
 
 use anyhow::Result;
-use protocol::messages::join_group_request::JoinGroupRequestProtocol;
-use protocol::messages::{HeartbeatRequest, JoinGroupRequest};
 use testkit::HistoricalBug;
 use testkit::client::consumer_protocol::subscription;
 use testkit::harness::ErrorCode;
 use testkit::model::ClusterSetup;
+use testkit::model::internal::messages::join_group_request::JoinGroupRequestProtocol;
+use testkit::model::internal::messages::{HeartbeatRequest, JoinGroupRequest};
 
 use super::{GROUP, Member, move_coordinator};
 use crate::ScenarioSpec;

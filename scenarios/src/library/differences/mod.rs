@@ -4,8 +4,10 @@ pub(super) mod assignment_sent_once;
 pub(super) mod downgrade_rebalance_forgotten;
 
 use anyhow::{Context, Result};
-use protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use testkit::harness::ErrorCode;
+use testkit::model::internal::messages::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
+};
 use testkit::model::{Action, NodeId};
 
 use crate::runner::{Runner, TOPIC};

@@ -88,6 +88,9 @@ public abstract class Action {
         "compact",
         "elect",
         "reassign",
+        "cancel-reassignment",
+        "unregister-broker",
+        "set-elr",
         "move-leader",
         "lose-records",
         "corrupt-records",
@@ -464,7 +467,8 @@ public abstract class Action {
     /**
      * Crashes a node and discards every write that it has not synced.
      *
-     * <p>The node stays down until <code>start</code>.
+     * <p>The node stays down until <code>start</code>. On Apache Kafka, each log is truncated
+     * to its recovery point, which the broker checkpoints five times a second.
      */
     public static final class PowerLoss extends Action {
         private PowerLoss() {
@@ -497,7 +501,8 @@ public abstract class Action {
     /**
      * Crashes a node if it is running, and replaces its disk with an empty, healthy one.
      *
-     * <p>The node stays down until <code>start</code>.
+     * <p>The node stays down until <code>start</code>. On Apache Kafka, the new disk is
+     * formatted.
      */
     public static final class Wipe extends Action {
         private Wipe() {
@@ -1597,6 +1602,81 @@ public abstract class Action {
         /** Partition index. The default is 0. */
         public Reassign partition(int partition) {
             arguments.put("partition", partition);
+            return this;
+        }
+    }
+
+    /** Cancels a partition's reassignment. */
+    public static final class CancelReassignment extends Action {
+        private CancelReassignment() {
+            super("cancel-reassignment");
+        }
+
+        public CancelReassignment(String topic) {
+            this();
+            topic(topic);
+        }
+
+        /** Topic name. */
+        public CancelReassignment topic(String topic) {
+            arguments.put("topic", topic);
+            return this;
+        }
+
+        /** Partition index. The default is 0. */
+        public CancelReassignment partition(int partition) {
+            arguments.put("partition", partition);
+            return this;
+        }
+    }
+
+    /**
+     * Removes a broker's registration, as when it is decommissioned.
+     *
+     * <p>A broker that is running registers again.
+     */
+    public static final class UnregisterBroker extends Action {
+        private UnregisterBroker() {
+            super("unregister-broker");
+        }
+
+        public UnregisterBroker(long node) {
+            this();
+            node(node);
+        }
+
+        public UnregisterBroker(String node) {
+            this();
+            node(node);
+        }
+
+        /** A node id or role. */
+        public UnregisterBroker node(long node) {
+            arguments.put("node", node);
+            return this;
+        }
+
+        /** A node id or role. */
+        public UnregisterBroker node(String node) {
+            arguments.put("node", node);
+            return this;
+        }
+    }
+
+    /** Turns the feature of eligible leader replicas (KIP-966) on or off. */
+    public static final class SetElr extends Action {
+        private SetElr() {
+            super("set-elr");
+        }
+
+        public SetElr(boolean enabled) {
+            this();
+            enabled(enabled);
+        }
+
+        /** Whether the feature is on. */
+        public SetElr enabled(boolean enabled) {
+            arguments.put("enabled", enabled);
             return this;
         }
     }
@@ -3089,9 +3169,10 @@ public abstract class Action {
      * and wait for none.
      *
      * <p><code>suspend-maintenance</code> stops <code>node</code> from running checkpoints,
-     * flushes and retention by itself, also after a restart.
-     * <code>repeat-alter-partition</code> makes its held AlterPartition request time out, so
-     * that it sends a copy. The other tasks need <code>node</code> and <code>topic</code>:
+     * flushes and retention by itself, also after a restart. It still flushes for
+     * <code>flush.messages</code>. <code>repeat-alter-partition</code> makes its held
+     * AlterPartition request time out, so that it sends a copy. The other tasks need
+     * <code>node</code> and <code>topic</code>:
      *
      * <p>- <code>expire-followers</code> checks the leader's ISR as if <code>followers</code>
      * had lagged for <code>replica.lag.time.max.ms</code>.
