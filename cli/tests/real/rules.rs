@@ -95,10 +95,9 @@ fn data_opens_under_either_rules() {
 fn a_finding_records_its_rules_and_whether_they_matter() {
     let _permit = permit::heavy();
     let project = Project::new(&[]);
-    // A restart after a crash repeats the record, under any rules.
-    let script =
-        r#"echo a | "$0" produce --bootstrap-server "$KAFKA_BOOTSTRAP_SERVERS" --topic out"#;
-    let search = "explore --rules kafka --guarantee exactly-once --max-findings 1 --jobs 2";
+    // The program ignores a failed send, under any rules.
+    let script = r#"echo a | "$0" produce --bootstrap-server "$KAFKA_BOOTSTRAP_SERVERS" --topic out || true"#;
+    let search = "explore --rules kafka --max-findings 1 --jobs 2";
     let expected = ["Kafka 4.4.0's rules", "It also fails under Highwater's rules."];
     assert_contains(&project.run(search, Some(script), 1), &expected);
     let finding = project.read("findings/finding-1.yaml");

@@ -13,7 +13,10 @@ fn scenario_list_prints_every_scenario_with_its_rules_and_title() {
     let rows: Vec<&str> = listed.lines().collect();
     assert_eq!(rows.len(), scenarios::catalog::list().len());
     for (line, scenario) in rows.into_iter().zip(scenarios::catalog::list()) {
-        let columns: Vec<&str> = line.split_whitespace().collect();
+        let mut columns: Vec<&str> = line.split_whitespace().collect();
+        if scenario.rules.is_empty() {
+            columns.insert(1, "");
+        }
         assert_eq!(columns[0], scenario.name);
         assert_eq!(columns[1], scenario.rules.join(","), "{line}");
         assert_eq!(columns[2], scenario.full_name(), "{line}");
