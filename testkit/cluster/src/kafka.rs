@@ -32,9 +32,6 @@ const ATTEMPTS: usize = 3;
 /// JVM options for fast startup on few cores.
 const JVM: &str = "-XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Xshare:auto -Djava.awt.headless=true";
 const HEAP: &str = "256m";
-/// The recovery point checkpoint shows a power loss what has been synced.
-const FREQUENT_CHECKPOINTS: [(&str, &str); 2] =
-    [("log.flush.offset.checkpoint.interval.ms", "200"), ("log.initial.task.delay.ms", "0")];
 
 /// A running Apache Kafka cluster. Dropping it stops it.
 #[derive(Debug)]
@@ -140,11 +137,8 @@ impl KafkaCluster {
         if !cluster.starts_with_elr {
             arguments.extend(["--feature", "eligible.leader.replicas.version=0"]);
         }
-        let settings = FREQUENT_CHECKPOINTS
-            .iter()
-            .chain(settings)
-            .map(|(key, value)| format!("{key}={value}"));
-        let settings: Vec<String> = settings.collect();
+        let settings: Vec<String> =
+            settings.iter().map(|(key, value)| format!("{key}={value}")).collect();
         arguments.extend(settings.iter().flat_map(|setting| ["--set", setting]));
         arguments.extend(racks.then_some("--racks"));
         cluster.run("up", &arguments)?;
@@ -206,7 +200,7 @@ impl KafkaCluster {
             ensure!(
                 start.elapsed() < Self::TIMEOUT,
                 "broker {node} writes no recovery points, so its unsynced records are unknown; \
-                 leave {FREQUENT_CHECKPOINTS:?} unchanged"
+                 lower log.flush.offset.checkpoint.interval.ms and log.initial.task.delay.ms"
             );
             std::thread::sleep(Duration::from_millis(20));
         }

@@ -109,7 +109,12 @@ impl Harness<KafkaCluster> {
 
 pub(crate) fn start_kafka(setup: &ClusterSetup) -> Result<KafkaCluster> {
     anyhow::ensure!(setup.initial_voters.is_none(), "the kafka backend has a static quorum");
-    let mut settings = Vec::from_iter(setup.properties(BackendKind::Kafka));
+    // A power loss waits for the recovery point checkpoint, which shows what has been synced.
+    let mut settings = vec![
+        ("log.flush.offset.checkpoint.interval.ms", "200"),
+        ("log.initial.task.delay.ms", "0"),
+    ];
+    settings.extend(setup.properties(BackendKind::Kafka));
     settings.extend((!setup.elr).then_some((INITIAL_ELR_KEY, "false")));
     let (script, controllers) = (KafkaCluster::script()?, setup.dedicated_controllers());
     KafkaCluster::start_with_controllers(
