@@ -15,11 +15,6 @@ pub struct RulesArgument {
     pub selected: Option<Rules>,
 }
 
-/// The line with which a verdict names its rules.
-pub fn ran_under(rules: Rules, has_elr: bool) -> String {
-    format!("ran under: {}{}", rules.title(), if has_elr { "" } else { ", without the ELR" })
-}
-
 /// The `--bug` option.
 #[derive(Clone, Debug, Default, Args)]
 pub struct BugArgument {

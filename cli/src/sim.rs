@@ -24,9 +24,9 @@ use replication::bugs::HistoricalBug;
 use replication::internal::{RulesCause, rules_cause};
 use scenarios::file::{RunOptions, shell_word};
 use testkit::model::BackendKind;
+use testkit::model::internal::ran_under;
 use testkit::sim::{Coverage, RandomRun, Recording, RunFailure, Shrunk, SimPlan};
 
-use crate::bugs::ran_under;
 use crate::output;
 use crate::run_files::RunFiles;
 use crate::scenario::{Runnable, select_one};
@@ -115,7 +115,7 @@ impl Workload {
     /// The lines that name the rules.
     fn rules(&self) -> BTreeSet<String> {
         match self {
-            Workload::Run { plan, .. } => [ran_under(plan.rules, plan.elr)].into(),
+            Workload::Run { plan, .. } => [ran_under(&plan.rules.title(), plan.elr)].into(),
             Workload::Scenario { runs, .. } => runs.iter().map(Runnable::ran_under).collect(),
         }
     }

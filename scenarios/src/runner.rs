@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use testkit::HistoricalBug;
 use testkit::harness::{ErrorCode, EventSummary, Harness, Host, PendingRequest};
+use testkit::model::internal::ran_under;
 use testkit::model::snapshot::State;
 use testkit::model::{BackendKind, Ledger, NodeId, Role, Snapshot};
 use testkit::sim::Simulation;
@@ -165,12 +166,10 @@ impl<'a> Runner<'a> {
             // Include the events leading up to the failure, if the cluster still responds.
             let _ = runner.flush();
         }
-        let elr = if runner.cluster.host().starts_with_elr() { "" } else { ", without the ELR" };
+        let has_elr = runner.cluster.host().starts_with_elr();
         match (runner.cluster.kind(), runner.cluster.host().rules()) {
-            (BackendKind::Kafka, _) => {
-                runner.line(&format!("ran under: Apache Kafka's own rules{elr}"));
-            }
-            (_, Some(rules)) => runner.line(&format!("ran under: {}{elr}", rules.title())),
+            (BackendKind::Kafka, _) => runner.line(&ran_under("Apache Kafka's own rules", has_elr)),
+            (_, Some(rules)) => runner.line(&ran_under(&rules.title(), has_elr)),
             (_, None) => {}
         }
         let tally = if runner.omits_count { None } else { runner.print_count() };
@@ -311,10 +310,6 @@ impl<'a> Runner<'a> {
     /// Whether the cluster's rules have this difference from Highwater's.
     pub(crate) fn follows_kafka_in(&self, difference: HistoricalBug) -> bool {
         self.cluster.host().rules().is_some_and(|rules| rules.has(difference))
-    }
-
-    pub(crate) fn continue_after_violations(&mut self, continues: bool) {
-        self.cluster.continue_after_violations(continues);
     }
 
     /// Whether the run must take the same path as on Apache Kafka.

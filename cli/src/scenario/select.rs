@@ -9,6 +9,7 @@ use scenarios::file::{MAX_FILE_BYTES, Report, RunOptions, ScenarioFile, printabl
 use scenarios::{ScenarioSpec, TRANSCRIPT_SEED, catalog, lesson};
 use testkit::HistoricalBug;
 use testkit::harness::{Harness, Host};
+use testkit::model::internal::ran_under;
 use testkit::model::{BackendKind, ClusterSetup, Rules, did_you_mean};
 use testkit::sim::Simulation;
 use testkit::sim::bugs::enable;
@@ -66,7 +67,7 @@ impl Runnable {
 
     pub fn ran_under(&self) -> String {
         let cluster = self.cluster();
-        crate::bugs::ran_under(cluster.rules, cluster.elr)
+        ran_under(&cluster.rules.title(), cluster.elr)
     }
 
     pub(super) fn runs_in_simulator(&self) -> bool {

@@ -37,7 +37,8 @@ fn a_scenario_that_fails_only_under_kafkas_rules_names_the_difference() {
 fn real_nodes_lose_the_record_under_kafkas_rules() {
     let _permit = permit::shared();
     let run = "scenario run differences/last-known-leader-trusted --real --rules kafka";
-    assert_contains(&Project::new(&[]).run(run, None, 0), &["1 acknowledged, 1 lost"]);
+    let expected = ["1 acknowledged, 1 lost", "not checked: the invariants"];
+    assert_contains(&Project::new(&[]).run(run, None, 0), &expected);
 }
 
 #[test]

@@ -84,7 +84,7 @@ impl Recoveries {
         non_reporting.hash(hasher);
         // Each tick drops the recoveries of earlier leader epochs.
         for Recovery { reports, lost, skipped, leader_epoch: _ } in partitions.values() {
-            lost.iter().chain(skipped).for_each(|id| id.hash(hasher));
+            (lost, skipped).hash(hasher);
             for (id, Received { log, broker_epoch, at: _ }) in reports {
                 let is_current = image.broker(*id).is_some_and(|it| it.epoch == *broker_epoch);
                 (id, is_current).hash(hasher);

@@ -171,7 +171,7 @@ mod tests {
                 [BackendKind::Real, BackendKind::Kafka].map(|it| spec.missing_on(it).is_none());
             // The released Kafka backend cannot lose power, but the current one can.
             let on_kafka = match scenario.demands {
-                [Capability::LosePower] => runs[1],
+                [Capability::LosePower] => name.starts_with("differences/"),
                 demands => demands.is_empty(),
             };
             let derived = [unsupported_on_real(scenario).is_none(), on_kafka];

@@ -143,7 +143,7 @@ impl ScenarioFile {
             if let Some(notice) = self.cluster.ignored_notice(kind) {
                 runner.line(&notice);
             }
-            runner.continue_after_violations(self.expect_violation);
+            runner.cluster.continue_after_violations(self.expect_violation);
             self.create_topics(runner)?;
             Session::run(self, runner, options, state)?;
             self.report_violation(runner)
@@ -152,7 +152,11 @@ impl ScenarioFile {
 
     /// Checks that an invariant was violated if and only if the file expects that.
     fn report_violation(&self, runner: &mut Runner<'_>) -> Result<()> {
-        let Some(simulation) = runner.cluster.host().simulation() else { return Ok(()) };
+        let Some(simulation) = runner.cluster.host().simulation() else {
+            let omission = "not checked: the invariants, because of `expect_violation`";
+            runner.omissions.extend(self.expect_violation.then(|| omission.to_owned()));
+            return Ok(());
+        };
         self.check_violations(simulation)?;
         match simulation.violations().first().map(|it| format!("ok: violated {it}")) {
             Some(line) => runner.report(&printable(&line), ()),
@@ -270,7 +274,7 @@ impl ScenarioFile {
         runner: &mut Runner<'_>,
         options: &RunOptions<'_>,
     ) -> Result<()> {
-        runner.continue_after_violations(self.expect_violation);
+        runner.cluster.continue_after_violations(self.expect_violation);
         Session::run(self, runner, options, &mut RunState::default())?;
         if self.expect_violation { self.report_violation(runner) } else { Ok(()) }
     }

@@ -107,7 +107,7 @@ impl ScenarioFile {
     }
 
     /// Whether any run has a bug, or expects a violation of Highwater's rules. Other rules lead to
-    /// violations on every backend, although only the simulator checks for them.
+    /// violations on every backend, although only the simulator records them.
     pub(super) fn needs_simulator(&self) -> bool {
         let has_faults = |it: &Variant| {
             let rules = it.rules.unwrap_or(self.cluster.rules);

@@ -50,3 +50,8 @@ pub fn rule_settings(setup: &crate::ClusterSetup) -> impl Iterator<Item = (&'sta
     let elr = (!setup.elr).then(|| (INITIAL_ELR_KEY, false.to_string()));
     rules.into_iter().chain(elr)
 }
+
+/// The line with which a verdict names its rules.
+pub fn ran_under(rules: &str, has_elr: bool) -> String {
+    format!("ran under: {rules}{}", if has_elr { "" } else { ", without the ELR" })
+}

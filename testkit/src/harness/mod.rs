@@ -334,8 +334,8 @@ impl<H: Host + ?Sized> Harness<H> {
         events.filter_map(|it| self.formatter.format(it.at, it.node, &it.event)).collect()
     }
 
-    /// Whether the run continues after an invariant is violated. Only the simulator records violations,
-    /// and it keeps continuing once it has been told to.
+    /// Whether the run continues after an invariant is violated. The simulator records violations, and
+    /// cannot switch back. Other backends check no invariants meanwhile.
     #[doc(hidden)]
     pub fn continue_after_violations(&mut self, continues: bool) {
         self.continues_after_violations = continues;

@@ -2,7 +2,7 @@
 //!
 //! A recording in `testdata/kafka-histories` has each step on a line that starts with `>`. The lines
 //! after it are the partitions that changed or returned an error: their number, leader, ISR, ELR,
-//! replicas and readable records. `HIGHWATER_UPDATE_TRANSCRIPTS=1` makes the live test record anew.
+//! replicas and readable records. `HIGHWATER_UPDATE_TRANSCRIPTS=1` makes the live test record again.
 
 mod cluster;
 mod generate;
