@@ -96,7 +96,8 @@ pub(crate) struct Behavior {
 
 /// The groups and transactional ids of a run.
 fn names(history: &ClientHistory) -> BTreeSet<&String> {
-    history.groups.keys().chain(history.transactions.all.keys().map(|id| &id.0)).collect()
+    let transactional_ids = history.transactions().iter().map(|it| &it.id.transactional_id);
+ history.groups().keys().chain(transactional_ids).collect()
 }
 
 /// The partitions that a Produce writes, or of which a request gets or acknowledges records.
@@ -118,9 +119,9 @@ fn site_apis(call: Call<'_>) -> impl Iterator<Item = (Call<'_>, ApiKey)> {
 /// The sites of one run. `stable` has the names that all runs use.
 fn sites(journal: &[Entry], history: &ClientHistory, stable: &BTreeSet<&String>) -> Vec<Site> {
     let if_stable = |name: &Option<String>| name.clone().filter(|it| stable.contains(it));
-    let (mut sites, groups) = (Vec::<Site>::new(), &history.groups);
+    let (mut sites, groups) = (Vec::<Site>::new(), history.groups());
     let reader = |topic: &String| {
-        groups.iter().find(|it| it.1.topics.contains(topic)).map(|it| it.0.clone())
+        groups.iter().find(|(_, group)| group.topics.contains(topic)).map(|(id, _)| id.clone())
     };
     for (Call { entry, request, .. }, api) in program_calls(journal).flat_map(site_apis) {
         let subjects: BTreeSet<Option<String>> = match api {
@@ -247,7 +248,7 @@ impl Behavior {
             ApiKey::ConsumerGroupHeartbeat,
             ApiKey::ShareGroupHeartbeat,
         ]);
-        groups.retain(|id| histories.iter().all(|it| it.groups[id].protocol_type.is_none()));
+        groups.retain(|id| histories.iter().all(|it| it.groups()[id].protocol_type.is_none()));
         let (written, mut inputs) =
             (subjects(&[ApiKey::Produce]), subjects(&[ApiKey::Fetch, ApiKey::ShareFetch]));
         inputs.retain(|topic| {
@@ -266,7 +267,7 @@ impl Behavior {
             created_topics: creations.flat_map(|request| request.topics.clone()).collect(),
             has_random_groups: histories
                 .iter()
-                .flat_map(|it| it.groups.keys())
+                .flat_map(|it| it.groups().keys())
                 .any(|id| !stable.contains(id)),
             start_time: journals.iter().filter_map(|it| start_time(it)).min().unwrap_or_default(),
             busy_time: journals.iter().map(|it| busy_time(it)).max().unwrap_or_default(),

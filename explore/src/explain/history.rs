@@ -79,8 +79,7 @@ impl<'a> History<'a> {
         let (journal, expectation) = (&recording.journal, &recording.comparison.expectation);
         let is_own =
             |entry: &Entry| stage.service.is_none() || entry.sender.service == stage.service;
-        let mut interruptions = clients.interruptions.clone();
-        interruptions.retain(|it| is_own(&journal[it.position]));
+        let interruptions = clients.interruptions().filter(|it| is_own(&journal[it.position])).collect();
         let is_of_stage = |call: &Call<'_>| {
             let reads = |inputs: &BTreeSet<String>| {
                 call.partitions.iter().any(|it| inputs.contains(&it.topic))
@@ -107,7 +106,7 @@ impl<'a> History<'a> {
                 }
             }
         }
-        let stored: BTreeSet<usize> = clients.commits.iter().map(|it| it.position).collect();
+        let stored: BTreeSet<usize> = clients.commits().map(|it| it.position).collect();
         let commits =
             calls.iter().filter(|it| stored.contains(&it.position)).flat_map(|it| it.parts());
         let commits = commits.filter(|commit| commit.partition.applied).collect();
@@ -164,13 +163,13 @@ impl<'a> History<'a> {
 
     /// The requests of the transaction that `call` belongs to.
     pub(super) fn transaction(&self, call: Call<'a>) -> impl Iterator<Item = Call<'a>> {
-        let id = |call: Call<'_>| self.clients.transaction_of.get(&call.position);
+        let id = |call: Call<'_>| self.clients.transaction(call).map(|it| it.id.number);
         self.calls.iter().copied().filter(move |other| id(*other) == id(call))
     }
 
     /// The EndTxn that ended the transaction of `call`, or left it in doubt.
     pub(super) fn ending(&self, call: Call<'a>) -> Option<Call<'a>> {
-        let (position, _) = self.clients.transaction(call)?.ending?;
+        let position = self.clients.transaction(call)?.ending?.position;
         self.transaction(call).find(|end| end.position == position)
     }
 

@@ -244,7 +244,7 @@ fn reprocessing(history: &History<'_>, redelivery: &Redelivery<'_>, result: &str
     let interruption =
         history.interruption_after(first.started()).filter(|it| it.at <= second.ended());
     let rejoin = history.calls.iter().find(|call| {
-        let group = call.group.as_ref().and_then(|id| history.clients.groups.get(id));
+        let group = call.group.as_ref().and_then(|id| history.clients.groups().get(id));
         call.assignment.is_some()
             && group.is_none_or(|it| it.protocol_type.is_none())
             && (first.ended()..=second.ended()).contains(&call.ended())

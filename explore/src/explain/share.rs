@@ -25,7 +25,7 @@ impl Delivered<'_> {
 }
 
 fn delivered<'h>(history: &'h History<'_>) -> impl Iterator<Item = Delivered<'h>> {
-    history.clients.shares.partitions().iter().flat_map(|(partition, records)| {
+    history.clients.shares().partitions().iter().flat_map(|(partition, records)| {
         records.iter().map(move |(offset, record)| Delivered { partition, offset: *offset, record })
     })
 }

@@ -57,7 +57,7 @@ impl<'a> Flow<'a> {
     /// Whether one stage writes the topic for another. Reading back its own state makes no stage.
     fn is_intermediate(&self, topic: &String) -> bool {
         let Traffic { writes, reads } = &self.topics[topic];
-        let has_group = self.clients.groups.values().any(|it| it.topics.contains(topic));
+        let has_group = self.clients.groups().values().any(|it| it.topics.contains(topic));
         !writes.is_empty() && (has_group || !services(reads).is_subset(&services(writes)))
     }
 

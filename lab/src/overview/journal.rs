@@ -27,9 +27,9 @@ pub fn journal_overview(entries: &[Entry]) -> serde_json::Value {
             on_records(&mut partitions, call);
         }
     }
-    let has_share_group = history.groups.values().any(|it| it.is_share);
+    let has_share_group = history.groups().values().any(|it| it.is_share);
     let notes = [NOTE].into_iter().chain(has_share_group.then_some(SHARE_NOTE)).map(str::to_owned);
-    let groups = history.groups.into_iter().map(|(id, it)| (id, group(it))).collect();
+    let groups = history.groups().iter().map(|(id, it)| (id.clone(), group(it.clone()))).collect();
     serde_json::json!(Overview::new(partitions, Some(groups), notes.collect()))
 }
 

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use testkit::model::internal::ClientHistory;
+use testkit::model::internal::{ClientHistory, Commit};
 use testkit::model::journal::{Entry, ShareRecords};
 
 use super::identity::label;
@@ -186,8 +186,8 @@ fn check_end(run: &Observation, is_check_only: bool) -> Result<(), OutputError> 
 
 /// After a restart, a program that stops early would rightly write records that are not expected.
 fn check_input_is_consumed(run: &Observation, journal: &[Entry]) -> Result<(), OutputError> {
-    let commits = ClientHistory::of(journal).commits;
-    let committed = commits.iter().map(|it| ((&*it.partition.0, it.partition.1), it.offset));
+    let history = ClientHistory::of(journal);
+    let committed = history.commits().map(|Commit { partition: (topic, index), offset, .. }| ((topic.as_str(), *index), *offset));
     let committed: BTreeMap<(&str, i32), i64> = committed.collect();
     let consumed = consumed_partitions(journal);
     let input = input_records(journal);

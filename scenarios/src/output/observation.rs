@@ -170,10 +170,10 @@ pub(super) fn uses_share_group(journal: &[Entry]) -> bool {
 /// if that is so.
 pub fn skipped_share_input(journal: &[Entry]) -> Option<String> {
     let history = ClientHistory::of(journal);
-    let mut groups = history.groups.iter();
+    let mut groups = history.groups().iter();
     let (id, _) = groups.find(|(_, it)| it.share_config.is_some_and(|it| it.starts_at_latest))?;
     let group = printable(id);
-    history.shares.partitions().keys().all(|it| it.0 != *id).then(|| {
+    history.shares().partitions().keys().all(|it| it.0 != *id).then(|| {
         format!(
             "share group {group} delivered no record. It starts at the latest offset, which skips \
              input that is there before the program. Add the step `set-group-config: {{group: \

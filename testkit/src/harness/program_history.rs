@@ -11,8 +11,8 @@ use protocol::ApiKey;
 use super::recording::HistoryWriter;
 use super::{Harness, Host, host};
 use crate::history::{Action, NOT_RECORDED, Phase, Recorder, name_of};
-use crate::model::internal::{Call, Transactions, program_calls};
-use crate::model::journal::{Applied, Cursor, Data, Delivery, Journal, Partition, Request};
+use crate::model::internal::{Call, ClientHistory, Part, WriteResult, program_calls};
+use crate::model::journal::{Cursor, Data, Journal, Partition, Request};
 use crate::model::{Role, Snapshot};
 
 /// Records beyond this much memory are left out.
@@ -24,7 +24,7 @@ const FINAL_READER: &str = "final reader";
 #[derive(Debug, Default)]
 pub(super) struct ProgramHistory {
     cursor: Cursor,
-    transactions: Transactions,
+    clients: ClientHistory,
     /// One moment on the clocks of the history and of the journal.
     clocks: Option<(Duration, Duration)>,
     /// The partitions that the program has written or read.
@@ -73,12 +73,13 @@ impl ProgramHistory {
 }
 
 /// The phase and error of a write, of which the client got `error`.
-fn outcome(request: &Request, error: Option<&String>) -> (Phase, Option<String>) {
-    if request.delivery == Delivery::Delivered && error.is_none() {
-        return (Phase::Ok, None);
+fn outcome(result: WriteResult, error: Option<&String>) -> (Phase, Option<String>) {
+    let error = Some(error.map_or("no response", String::as_str).to_owned());
+    match result {
+        WriteResult::Acknowledged => (Phase::Ok, None),
+        WriteResult::Rejected => (Phase::Fail, error),
+        WriteResult::Indeterminate => (Phase::Info, error),
     }
-    let phase = if request.applied == Applied::No { Phase::Fail } else { Phase::Info };
-    (phase, Some(error.map_or("no response", String::as_str).to_owned()))
 }
 
 impl HistoryWriter {
@@ -105,22 +106,22 @@ impl HistoryWriter {
             history.insert(during.clone(), (client, &name), act, outcome);
         };
         // Every request of a transaction counts, because one without records can be ended too.
-        let transaction = self.program.transactions.add(call).zip(request.producer_id);
-        let transaction = transaction.map(|(it, producer)| format!("{producer}-{}", it.id.2));
+        let transaction = self.program.clients.add(call.position, entry).transaction;
+        let transaction = (transaction.zip(request.producer_id)).map(|((id, _), producer)| format!("{producer}-{}", id.number));
         match (call.api, request.commit.zip(transaction.clone())) {
             (_, Some((commit, transaction))) => {
                 insert(
                     None,
                     Action::End { transaction, commit },
-                    outcome(request, request.errors.first()),
+                    outcome(WriteResult::of_ending(call), request.errors.first()),
                 );
             }
             (ApiKey::Produce, _) => {
                 let mut is_whole = request.omitted_partitions == 0;
-                for batch in &request.partitions {
+                for part @ Part { partition: batch, .. } in call.parts() {
                     let send = self.program.send(request, batch, transaction.clone());
                     is_whole &= matches!(&send, Action::Send { records, .. } if records.len() == batch.record_count);
-                    insert(Some(batch), send, outcome(request, batch.error.as_ref()));
+                    insert(Some(batch), send, outcome(WriteResult::of_batch(part), batch.error.as_ref()));
                 }
                 if !is_whole {
                     self.program.mark_partial(history, entry.at());

@@ -83,11 +83,12 @@ impl Activity {
         }
         let id = entry.request().and_then(|it| it.transactional_id.as_deref());
         let open = id.and_then(|id| self.open_transaction(id));
-        if self.history.add(entry.index as usize, entry) {
+        let added = self.history.add(entry.index as usize, entry);
+        if added.is_share_progress {
             (self.last_progress, self.milestones) = (now, self.milestones + 1);
         }
         match &entry.event {
-            Event::Program { change, .. } => self.on_program(*change, now),
+            Event::Program { change, .. } => self.on_program(*change, added.interruption.is_some(), now),
             Event::Step { .. } => {
                 self.has_seen_step |= self.connected_at.is_some();
                 self.disturb(now);
@@ -106,8 +107,8 @@ impl Activity {
             _ => Call::of(entry).into_iter().for_each(|call| self.on_request(call, now)),
         }
         id.into_iter().for_each(|id| self.on_transaction(id, open.as_ref(), now));
-        for it in std::mem::take(&mut self.history.commits) {
-            self.on_offset(it.partition, &it.group, it.offset, now);
+        for commit in added.commits {
+            self.on_offset(commit.partition, &commit.group, commit.offset, now);
         }
     }
 
@@ -140,7 +141,7 @@ impl Activity {
 
     /// Whether it is known to read topics that it does not write.
     pub(super) fn consumes(&self) -> bool {
-        !self.history.groups.is_empty() || !self.fetched.is_subset(&self.written)
+        !self.history.groups().is_empty() || !self.fetched.is_subset(&self.written)
     }
 
     /// Restarts the clocks, because something was done to the program or its cluster.
@@ -161,7 +162,7 @@ impl Activity {
 
     /// Whether a transaction has records or new offsets, and the program has not ended it.
     pub(super) fn has_open_transaction(&self) -> bool {
-        self.history.transactions.all.values().any(|it| self.is_open(it))
+        self.history.transactions().iter().any(|it| self.is_open(it))
     }
 
     fn is_open(&self, transaction: &Transaction) -> bool {
@@ -175,13 +176,13 @@ impl Activity {
     }
 
     fn open_transaction(&self, id: &str) -> Option<TransactionId> {
-        self.history.transactions.latest(id).filter(|it| self.is_open(it)).map(|it| it.id.clone())
+        self.history.transactions().latest(id).filter(|it| self.is_open(it)).map(|it| it.id.clone())
     }
 
     /// Whether a transactional id's producer has died or failed for good, or `None` if the id is not
     /// the program's.
     pub(super) fn is_orphaned_transaction(&self, id: &str) -> Option<bool> {
-        let transaction = self.history.transactions.latest(id)?;
+        let transaction = self.history.transactions().latest(id)?;
         Some(
             transaction.is_abandoned
                 || transaction.connection.is_some_and(|it| self.is_orphaned(it)),
@@ -197,10 +198,10 @@ impl Activity {
             self.is_orphaned(connection)
                 || (is_blocked && !self.open_connections.contains(&connection))
         };
-        let orphans = self.history.groups.iter().flat_map(|(id, group)| {
+        let orphans = self.history.groups().iter().flat_map(|(id, group)| {
             let named = group.members.iter().filter(|(_, it)| it.connection.is_some_and(is_orphan));
             let unnamed = (group.has_lost_join && is_blocked).then_some(None);
-            named.map(|it| Some(it.0.clone())).chain(unnamed).map(|member| (id.clone(), member))
+            named.map(|(member, _)| Some(member.clone())).chain(unnamed).map(|member| (id.clone(), member))
         });
         orphans.collect()
     }
@@ -210,18 +211,10 @@ impl Activity {
         self.before_death.contains(&connection) && !self.open_connections.contains(&connection)
     }
 
-    /// Forgets a member, or all members of the group.
-    pub(super) fn forget_members(&mut self, group: &str, member: Option<&str>) {
-        let Some(group) = self.history.groups.get_mut(group) else { return };
-        group.has_lost_join &= member.is_some();
-        group.members.retain(|id, _| member.is_some_and(|member| member != id));
-    }
-
-    fn on_program(&mut self, change: ProgramChange, now: Duration) {
+    fn on_program(&mut self, change: ProgramChange, is_interruption: bool, now: Duration) {
         match change {
             ProgramChange::Started => {
-                let last = self.history.interruptions.last();
-                if self.is_replaced && last.is_some_and(|it| it.change == ProgramChange::Stopped) {
+                if self.is_replaced && is_interruption {
                     self.before_death.clone_from(&self.connections);
                 }
                 if self.alive == 0 {
@@ -234,8 +227,7 @@ impl Activity {
             }
             ProgramChange::Exited { .. } | ProgramChange::Killed => {
                 let is_clean = matches!(change, ProgramChange::Exited { status: Some(0) });
-                let last = self.history.interruptions.drain(..).next_back();
-                self.has_succeeded = last.is_none_or(|it| it.change != change);
+                self.has_succeeded = !is_interruption;
                 self.alive = self.alive.saturating_sub(1);
                 // A program that exits with 0 is responsible for its own transactions.
                 if !is_clean || self.alive > 0 {
@@ -341,7 +333,7 @@ impl Activity {
         if open.is_some() || self.open_transaction(id).is_some() {
             self.last_active = now;
         }
-        let transaction = open.and_then(|it| self.history.transactions.all.get(it));
+        let transaction = open.and_then(|it| self.history.transactions().get(it));
         match transaction.filter(|it| !it.topics.is_empty()).map(|it| it.state) {
             Some(Committed) => {
                 self.aborts.remove(id);

@@ -182,7 +182,7 @@ impl<'c, 'h> Logs<'c, 'h> {
             grouped.iter().chain(fetched).chain(&unreached).collect();
         let shared =
             Vec::from_iter(self.partitions(&shares::subscribed(history, true)).map(|(id, _)| id));
-        if inputs.is_empty() && !consumes && history.groups.is_empty() {
+        if inputs.is_empty() && !consumes && history.groups().is_empty() {
             return Ok(Input::None);
         } else if (inputs.is_empty() && shared.is_empty()) || !activity.has_fetched {
             return Ok(Input::Unread);

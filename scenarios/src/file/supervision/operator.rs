@@ -88,7 +88,7 @@ impl Supervisor<'_, '_, '_> {
         let is_alive = matches!(life, Life::Starting | Life::Running);
         for (group, member) in activity.orphaned_members(self.now).into_iter().filter(|_| is_alive)
         {
-            activity.forget_members(&group, member.as_deref());
+            activity.history.add_expiry(&group, member.as_deref());
             let mut expire = ExpireMember::default();
             (expire.group, expire.member) = (group, member);
             self.session.perform(&Action::ExpireMember(expire), None)?;
@@ -124,10 +124,10 @@ impl Supervisor<'_, '_, '_> {
         );
         // Beside running instances, only the members of dead ones are expired, as orphans.
         for group in
-            Vec::from_iter(service.activity.history.groups.keys().filter(|_| !is_running).cloned())
+            Vec::from_iter(service.activity.history.groups().keys().filter(|_| !is_running).cloned())
         {
             self.session.perform(&Action::expire_members(&group), None)?;
-            service.activity.forget_members(&group, None);
+            service.activity.history.add_expiry(&group, None);
         }
         service.futile_restarts += 1;
         for name in names {

@@ -8,22 +8,22 @@ use testkit::model::journal::{ShareConfig, ShareRecord};
 
 /// The topics that the share groups read, or else those that the other groups were assigned.
 pub(super) fn subscribed(history: &ClientHistory, is_share: bool) -> BTreeSet<String> {
-    let groups = history.groups.values().filter(|it| it.is_share == is_share);
+    let groups = history.groups().values().filter(|it| it.is_share == is_share);
     groups.flat_map(|it| it.topics.iter().cloned()).collect()
 }
 
 /// The settings of the share groups that have fetched.
 pub(super) fn configs(history: &ClientHistory) -> impl Iterator<Item = ShareConfig> {
-    history.groups.values().filter_map(|it| it.share_config)
+    history.groups().values().filter_map(|it| it.share_config)
 }
 
 /// For each share group that reads this partition: the offset from which it has delivered no record,
 /// and whether it may deliver one again. The offset is `None` if the group starts at the latest one,
 /// and has not shown where that was.
 pub(super) fn progress(history: &ClientHistory, id: &PartitionId) -> Vec<(Option<i64>, bool)> {
-    let groups = history.groups.iter().filter(|(_, it)| it.is_share && it.topics.contains(&id.0));
+    let groups = history.groups().iter().filter(|(_, it)| it.is_share && it.topics.contains(&id.0));
     let progress = groups.map(|(name, group)| {
-        let records = history.shares.partitions().get(&(name.clone(), id.0.clone(), id.1));
+        let records = history.shares().partitions().get(&(name.clone(), id.0.clone(), id.1));
         let end = records.and_then(|it| it.keys().next_back()).map(|last| last + 1);
         let is_latest = group.share_config.is_some_and(|it| it.starts_at_latest);
         let mut records = records.into_iter().flat_map(BTreeMap::values);

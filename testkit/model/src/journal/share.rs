@@ -73,7 +73,7 @@ pub struct ShareRecords {
 impl ShareRecords {
     /// Follows the program under test through a journal. Positions are indexes into `entries`.
     pub fn of_program(entries: &[Entry]) -> Self {
-        super::history::ClientHistory::of(entries).shares
+        super::history::ClientHistory::of(entries).into_shares()
     }
 
     /// The delivered records of each share partition, by offset.

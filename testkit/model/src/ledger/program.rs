@@ -12,7 +12,7 @@ use super::{Ledger, Tally};
 use crate::Record;
 use crate::action::Payload;
 use crate::internal::{
-    Batch, BatchState, Part, TransactionId, TransactionState, Transactions, program_calls,
+    Batch, BatchState, Change, ClientHistory, Part, TransactionId, TransactionState, program_calls,
 };
 use crate::journal::{self, Cursor, Data, Journal};
 
@@ -40,7 +40,7 @@ pub(super) struct Program {
     cursor: Cursor,
     /// By topic, because a record that is sent again may go to another partition.
     sent: BTreeMap<String, BTreeMap<Identity, Sent>>,
-    transactions: Transactions,
+    history: ClientHistory,
     /// The records of the transactions that have not committed.
     uncommitted: BTreeMap<TransactionId, BTreeSet<Written>>,
     acknowledged: usize,
@@ -79,14 +79,14 @@ impl Ledger {
     pub fn follow(&mut self, journal: &Journal) {
         let entries = self.program.cursor.advance(journal).entries;
         for call in program_calls(&entries) {
-            let transaction =
-                self.program.transactions.add(call).map(|it| (it.id.clone(), it.state));
+            let Change { transaction, attempts, .. } = self.program.history.add(call.position, call.entry);
             match call.api {
                 ApiKey::Produce => {
                     // Each omitted partition has at least one record.
                     self.program.unchecked += call.omitted_partitions;
-                    call.parts()
-                        .for_each(|it| self.on_batch(it, transaction.as_ref().map(|it| &it.0)));
+                    for (part, attempt) in call.parts().zip(&attempts) {
+                        self.on_batch(part, &attempt.batch, transaction.as_ref().map(|(id, _)| id));
+                    }
                 }
                 ApiKey::ShareFetch => {
                     let ranges = call.partitions.iter().flat_map(|it| &it.acquired);
@@ -111,11 +111,11 @@ impl Ledger {
         }
     }
 
-    fn on_batch(&mut self, part: Part<'_>, transaction: Option<&TransactionId>) {
+    fn on_batch(&mut self, part: Part<'_>, attempt: &Batch, transaction: Option<&TransactionId>) {
         let batch = part.partition;
         let base = batch.offset.filter(|_| part.is_acknowledged());
         let is_transactional = transaction.is_some();
-        if Batch::of(part).state >= BatchState::Appended {
+        if attempt.state >= BatchState::Appended {
             self.entry(&batch.topic, batch.partition).is_transactional |= is_transactional;
         }
         let mut unchecked = batch.record_count;
@@ -184,7 +184,7 @@ impl Ledger {
         let program = &self.program;
         let in_transactions = |is_in_doubt: bool| -> usize {
             let selected = program.uncommitted.iter().filter(|(id, _)| {
-                let state = program.transactions.all.get(*id).map(|it| it.state);
+                let state = program.history.transactions().get(id).map(|it| it.state);
                 state.is_none_or(|it| it == TransactionState::InDoubt) == is_in_doubt
             });
             selected.map(|(_, records)| records.len()).sum()

@@ -107,7 +107,7 @@ fn a_forgotten_member_is_an_orphan_once_it_holds_up_a_rebalance() {
         activity.orphaned_members(now + REBALANCE_TIME),
         [("g".to_owned(), Some("a".to_owned()))]
     );
-    activity.forget_members("g", Some("a"));
+    activity.history.add_expiry("g", Some("a"));
     let lost = on(3, json!({ "api": "JoinGroup", "group": "g", "delivery": "closed" }));
     activity.observe(&serde_json::from_value(lost).expect("valid"), now);
     assert_eq!(activity.orphaned_members(now + REBALANCE_TIME), [("g".to_owned(), None)]);

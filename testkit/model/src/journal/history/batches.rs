@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::{ClientHistory, Part, PartitionId, TransactionState};
+use super::{Call, ClientHistory, Part, PartitionId, TransactionState};
 use crate::NodeId;
 use crate::journal::{Applied, Record};
 
 /// Beyond this many batches that may be sent again, those of one partition are forgotten.
-const MAX_BATCHES: usize = 1000;
+const MAX_BATCHES: usize = 2000;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum BatchState {
@@ -16,6 +16,35 @@ pub enum BatchState {
     Appended,
     /// The whole ISR had it, so a new leader has it too.
     Replicated,
+}
+
+/// What a client's write is known to have done.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum WriteResult {
+    Acknowledged,
+    /// It had no effect.
+    Rejected,
+    /// It was not acknowledged, but has or may have had an effect.
+    Indeterminate,
+}
+
+impl WriteResult {
+    /// The result of an EndTxn.
+    pub fn of_ending(call: Call<'_>) -> Self {
+        Self::of(call.succeeded(), call.applied == Applied::No)
+    }
+
+    pub fn of_batch(part: Part<'_>) -> Self {
+        Self::of(part.is_acknowledged(), Batch::of(part).state == BatchState::Rejected)
+    }
+
+    fn of(is_acknowledged: bool, is_rejected: bool) -> Self {
+        match (is_acknowledged, is_rejected) {
+            (true, _) => Self::Acknowledged,
+            (_, true) => Self::Rejected,
+            _ => Self::Indeterminate,
+        }
+    }
 }
 
 /// One attempt to write a batch.
@@ -53,31 +82,54 @@ impl Batch {
     }
 }
 
-/// The batches of one client of which another copy may follow.
+/// A batch, and the one with the same records that ended before it.
+#[derive(Debug)]
+pub struct Attempt {
+    pub batch: Batch,
+    pub earlier: Option<Batch>,
+}
+
+/// A client and a partition that it writes.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct Writer {
+    instance: Option<String>,
+    client_id: Option<String>,
+    transactional_id: Option<String>,
+    partition: PartitionId,
+}
+
+/// The batches of which another copy may follow.
 #[derive(Debug, Default)]
-pub struct Batches(BTreeMap<PartitionId, Vec<Batch>>);
+pub(super) struct Batches(BTreeMap<Writer, Vec<Batch>>);
 
 impl Batches {
-    /// Adds an attempt. Returns it, and the attempt with the same records that ended before it.
-    pub fn add(&mut self, part: Part<'_>) -> (Batch, Option<Batch>) {
-        let (mut batch, sent, since) = (Batch::of(part), part.partition, part.call.started());
-        let all = self.0.entry(part.id()).or_default();
-        let earlier = all.iter().position(|it| {
-            it.first_record == batch.first_record
-                && it.overtook_us.map_or(sent.retry, |at_us| since.as_micros() < at_us.into())
+    pub(super) fn add(&mut self, part @ Part { call, partition: sent }: Part<'_>) -> Attempt {
+        let writer = Writer {
+            instance: call.entry.sender.named_instance().cloned(),
+            client_id: call.entry.client_id.clone(),
+            transactional_id: call.transactional_id.clone(),
+            partition: part.id(),
+        };
+        let (mut batch, since_us) = (Batch::of(part), call.started().as_micros());
+        let mut open = self.0.remove(&writer).unwrap_or_default();
+        let earlier = open.iter().position(|other| {
+            other.first_record == batch.first_record
+                && other.overtook_us.map_or(sent.retry, |at_us| since_us < at_us.into())
         });
-        let earlier = earlier.map(|index| all.remove(index));
+        let earlier = earlier.map(|index| open.remove(index));
         let overtakes = part.is_done() && sent.retry && earlier.is_none();
-        batch.overtook_us = overtakes.then_some(part.call.entry.at_us);
+        batch.overtook_us = overtakes.then_some(call.entry.at_us);
         // An attempt without an offset adds nothing to what an earlier one may have left.
         let kept =
             earlier.as_ref().filter(|it| it.state > BatchState::Rejected && batch.offset.is_none());
-        all.extend((overtakes || !part.is_done()).then(|| kept.unwrap_or(&batch).clone()));
-        self.0.retain(|_, all| !all.is_empty());
-        if self.0.values().map(Vec::len).sum::<usize>() > MAX_BATCHES {
-            self.0.pop_first();
+        open.extend((overtakes || !part.is_done()).then(|| kept.unwrap_or(&batch).clone()));
+        if !open.is_empty() {
+            self.0.insert(writer, open);
+            if self.0.values().map(Vec::len).sum::<usize>() > MAX_BATCHES {
+                self.0.pop_first();
+            }
         }
-        (batch, earlier)
+        Attempt { batch, earlier }
     }
 }
 

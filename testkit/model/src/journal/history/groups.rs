@@ -8,8 +8,11 @@ use super::{Call, PartitionId};
 use crate::NodeId;
 use crate::journal::{Assigned, ShareConfig};
 
+/// Beyond this many members of a group, arbitrary ones are forgotten.
+const MAX_MEMBERS: usize = 1000;
+
 /// A member, until it leaves or learns that it was removed.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Member {
     pub client_id: String,
     /// The connection on which it was last seen.
@@ -20,7 +23,7 @@ pub struct Member {
     pub assignment: Option<Vec<PartitionId>>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Group {
     pub is_share: bool,
     /// The protocol type of a group that is not one of consumers, such as Kafka Connect's workers.
@@ -92,6 +95,9 @@ impl Group {
             member.assignment.take_if(|_| is_new);
             member.assignment = assignment.map(|_| owned).or(member.assignment);
             member.is_current = true;
+        }
+        if self.members.len() >= MAX_MEMBERS {
+            self.members.pop_first();
         }
         self.members.insert(id.to_owned(), member);
     }

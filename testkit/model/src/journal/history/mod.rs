@@ -8,17 +8,21 @@ mod groups;
 mod tests;
 mod transactions;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 pub use protocol::ApiKey;
 
 pub use self::{batches::*, call::*, groups::*, transactions::*};
 use super::ProgramChange::{self, Exited, Frozen, Killed, Started, Stopped};
+use super::store::MAX_ENTRIES;
 use super::{Entry, Event, ShareRecords};
 
+/// Beyond this many groups, arbitrary ones are forgotten.
+const MAX_GROUPS: usize = 10_000;
+
 /// An offset that a coordinator has stored. A position is an index into the journal.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Commit {
     pub position: usize,
     pub group: String,
@@ -46,17 +50,31 @@ pub struct Interruption {
     pub change: ProgramChange,
 }
 
-/// What some clients have done.
+/// What one entry has added to a history.
+#[derive(Debug, Default)]
+pub struct Change {
+    /// The transaction that the request belongs to, and its state afterwards.
+    pub transaction: Option<(TransactionId, TransactionState)>,
+    /// One for each partition of a Produce.
+    pub attempts: Vec<Attempt>,
+    /// The commits that have taken effect.
+    pub commits: Vec<Commit>,
+    pub interruption: Option<Interruption>,
+    /// Whether a share group has delivered or finished a new record.
+    pub is_share_progress: bool,
+}
+
+/// What some clients have done. Memory is bounded, however many entries are added.
 #[derive(Debug, Default)]
 pub struct ClientHistory {
-    pub transactions: Transactions,
+    transactions: Transactions,
     /// The transaction of the request at each position.
-    pub transaction_of: BTreeMap<usize, TransactionId>,
-    /// The commits in the order in which they took effect. A transaction's do when it commits.
-    pub commits: Vec<Commit>,
-    pub groups: BTreeMap<String, Group>,
-    pub shares: ShareRecords,
-    pub interruptions: Vec<Interruption>,
+    transaction_of: BTreeMap<usize, TransactionId>,
+    batches: Batches,
+    commits: VecDeque<Commit>,
+    groups: BTreeMap<String, Group>,
+    shares: ShareRecords,
+    interruptions: VecDeque<Interruption>,
     /// The signal that each instance has been sent to end.
     signaled: BTreeMap<String, Interruption>,
 }
@@ -73,39 +91,68 @@ impl ClientHistory {
         history
     }
 
-    /// Adds the next entry. Returns whether a share group has delivered or finished a new record.
-    pub fn add(&mut self, position: usize, entry: &Entry) -> bool {
-        if let Some(call) = Call::at(position, entry) {
-            self.add_membership(call);
-            let known = self.commits.len();
-            let transaction = self.transactions.add(call);
-            self.transaction_of.extend(transaction.as_ref().map(|it| (position, it.id.clone())));
-            match transaction {
-                Some(it) if it.state == TransactionState::Committed => {
-                    self.commits.append(&mut it.offsets)
-                }
-                Some(_) => {}
-                None => self.commits.extend(Commit::of(call)),
-            }
-            for Commit { group, partition, offset, .. } in &self.commits[known..] {
-                let group = self.groups.entry(group.clone()).or_default();
-                group.offsets.insert(partition.clone(), *offset);
-            }
-        } else if let Event::Program { ref name, change } = entry.event {
-            let is_involuntary = match change {
-                Exited { status } => !self.signaled.contains_key(name) && status != Some(0),
-                _ => matches!(change, Killed | Frozen),
-            };
-            let interruption = Interruption { position, at: entry.at(), change };
-            if change == Started {
-                self.interruptions
-                    .extend(self.signaled.remove(name).filter(|it| it.change == Stopped));
-            } else if matches!(change, Killed | Stopped) {
-                self.signaled.insert(name.clone(), interruption);
-            }
-            self.interruptions.extend(is_involuntary.then_some(interruption));
+    /// Adds the next entry.
+    pub fn add(&mut self, position: usize, entry: &Entry) -> Change {
+        let mut change = Call::at(position, entry).map(|it| self.add_call(it)).unwrap_or_default();
+        if let Event::Program { ref name, change: program } = entry.event {
+            let event = Interruption { position, at: entry.at(), change: program };
+            change.interruption = self.interruption(name, event);
+            self.interruptions.extend(change.interruption);
         }
-        self.shares.add(position, entry)
+        change.is_share_progress = self.shares.add(position, entry);
+        self.forget_oldest();
+        change
+    }
+
+    fn add_call(&mut self, call: Call<'_>) -> Change {
+        self.add_membership(call);
+        let mut change = Change::default();
+        match self.transactions.add(call) {
+            Some(transaction) => {
+                self.transaction_of.insert(call.position, transaction.id.clone());
+                change.transaction = Some((transaction.id.clone(), transaction.state));
+                if transaction.state == TransactionState::Committed {
+                    change.commits = std::mem::take(&mut transaction.offsets);
+                }
+            }
+            None => change.commits.extend(Commit::of(call)),
+        }
+        for Commit { group, partition, offset, .. } in &change.commits {
+            let group = self.groups.entry(group.clone()).or_default();
+            group.offsets.insert(partition.clone(), *offset);
+        }
+        self.commits.extend(change.commits.iter().cloned());
+        if call.api == ApiKey::Produce {
+            change.attempts = call.parts().map(|part| self.batches.add(part)).collect();
+        }
+        change
+    }
+
+    /// The interruption that a change of the instance `name` is or completes. SIGTERM is one only once
+    /// the instance is replaced.
+    fn interruption(&mut self, name: &str, event: Interruption) -> Option<Interruption> {
+        if matches!(event.change, Killed | Stopped) {
+            self.signaled.insert(name.to_owned(), event);
+        }
+        match event.change {
+            Started => self.signaled.remove(name).filter(|signal| signal.change == Stopped),
+            Exited { status } if status != Some(0) && !self.signaled.contains_key(name) => {
+                Some(event)
+            }
+            Killed | Frozen => Some(event),
+            _ => None,
+        }
+    }
+
+    fn forget_oldest(&mut self) {
+        self.commits.drain(..self.commits.len().saturating_sub(MAX_ENTRIES));
+        self.interruptions.drain(..self.interruptions.len().saturating_sub(MAX_ENTRIES));
+        if self.transaction_of.len() > MAX_ENTRIES {
+            self.transaction_of.pop_first();
+        }
+        if self.groups.len() > MAX_GROUPS {
+            self.groups.pop_first();
+        }
     }
 
     /// Adds what a request shows of its group, even if it has not ended.
@@ -115,8 +162,40 @@ impl ClientHistory {
         }
     }
 
+    /// Adds that a coordinator has removed a member, or all members of a group. No client sees that.
+    pub fn add_expiry(&mut self, group: &str, member: Option<&str>) {
+        let Some(group) = self.groups.get_mut(group) else { return };
+        group.has_lost_join &= member.is_some();
+        group.members.retain(|id, _| member.is_some_and(|member| member != id));
+    }
+
     /// The transaction that a request belongs to.
     pub fn transaction(&self, call: Call<'_>) -> Option<&Transaction> {
-        self.transactions.all.get(self.transaction_of.get(&call.position)?)
+        self.transactions.get(self.transaction_of.get(&call.position)?)
+    }
+
+    pub fn transactions(&self) -> &Transactions {
+        &self.transactions
+    }
+
+    /// The commits in the order in which they took effect. A transaction's do when it commits.
+    pub fn commits(&self) -> impl Iterator<Item = &Commit> {
+        self.commits.iter()
+    }
+
+    pub fn groups(&self) -> &BTreeMap<String, Group> {
+        &self.groups
+    }
+
+    pub fn shares(&self) -> &ShareRecords {
+        &self.shares
+    }
+
+    pub(super) fn into_shares(self) -> ShareRecords {
+        self.shares
+    }
+
+    pub fn interruptions(&self) -> impl Iterator<Item = Interruption> {
+        self.interruptions.iter().copied()
     }
 }

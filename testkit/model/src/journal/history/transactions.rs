@@ -7,14 +7,29 @@ use protocol::ErrorCode::{
     ClusterAuthorizationFailed, InvalidTxnState, TransactionalIdAuthorizationFailed,
 };
 
+use self::TransactionState::{Aborted, Committed, InDoubt, Open};
 use super::{ApiKey, Call, Commit};
 use crate::journal::Applied;
 
 /// Beyond this many, only the newest open ones are kept. A full journal has no more.
 const MAX_TRANSACTIONS: usize = 50_000;
 
-/// A transactional id, a producer id and epoch, and a number that no other transaction has.
-pub type TransactionId = (String, (Option<i64>, Option<i16>), usize);
+/// Identifies a transaction. Those of one transactional id are ordered by their producer, and then by age.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub struct TransactionId {
+    pub transactional_id: String,
+    /// The producer's id and epoch.
+    producer: (Option<i64>, Option<i16>),
+    /// A number that no other transaction has.
+    pub number: usize,
+}
+
+/// The EndTxn that ended a transaction or left it in doubt.
+#[derive(Clone, Copy, Debug)]
+pub struct Ending {
+    pub position: usize,
+    arrived: Duration,
+}
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum TransactionState {
@@ -34,8 +49,7 @@ pub struct Transaction {
     pub topics: BTreeSet<String>,
     /// The offsets that it commits, until it has committed them.
     pub offsets: Vec<Commit>,
-    /// The position of the EndTxn that ended it or left it in doubt, and when that arrived.
-    pub ending: Option<(usize, Duration)>,
+    pub ending: Option<Ending>,
     /// The connection on which it was last used.
     pub connection: Option<u64>,
     /// Whether its last request got an error after which its producer cannot even abort.
@@ -44,55 +58,86 @@ pub struct Transaction {
 
 #[derive(Debug, Default)]
 pub struct Transactions {
-    pub all: BTreeMap<TransactionId, Transaction>,
+    all: BTreeMap<TransactionId, Transaction>,
     count: usize,
 }
 
 impl Transactions {
-    /// The last transaction of the newest producer with this transactional id.
-    pub fn latest(&self, id: &str) -> Option<&Transaction> {
-        let end = (id.to_owned(), (Some(i64::MAX), Some(i16::MAX)), usize::MAX);
-        self.all.range(..end).next_back().map(|it| it.1).filter(|it| it.id.0 == id)
+    pub fn get(&self, id: &TransactionId) -> Option<&Transaction> {
+        self.all.get(id)
     }
 
-    /// Adds a request, and returns the transaction that it belongs to.
-    pub fn add(&mut self, call: Call<'_>) -> Option<&mut Transaction> {
-        use TransactionState::{Aborted, Committed, InDoubt, Open};
-        let producer = (call.producer_id, call.producer_epoch);
-        let mut id = (call.transactional_id.clone()?, producer, self.count);
+    pub fn iter(&self) -> impl Iterator<Item = &Transaction> {
+        self.all.values()
+    }
+
+    /// The last transaction of the newest producer with this transactional id.
+    pub fn latest(&self, transactional_id: &str) -> Option<&Transaction> {
+        let end = TransactionId {
+            transactional_id: transactional_id.to_owned(),
+            producer: (Some(i64::MAX), Some(i16::MAX)),
+            number: usize::MAX,
+        };
+        let (id, last) = self.all.range(..end).next_back()?;
+        (id.transactional_id == transactional_id).then_some(last)
+    }
+
+    /// The id of the transaction that a request continues or begins.
+    fn id_of(&mut self, call: Call<'_>) -> Option<TransactionId> {
+        let id = TransactionId {
+            transactional_id: call.transactional_id.clone()?,
+            producer: (call.producer_id, call.producer_epoch),
+            number: self.count,
+        };
         self.count += 1;
-        if self.all.len() >= MAX_TRANSACTIONS {
-            self.all.retain(|it, kept| kept.state == Open && it.2 + MAX_TRANSACTIONS / 2 > id.2);
-        }
-        if let Some((_, last)) = self.all.range_mut(..&id).next_back().filter(|it| it.0.0 == id.0) {
+        let last = self.all.range_mut(..&id).next_back().map(|(_, last)| last);
+        if let Some(last) = last.filter(|last| last.id.transactional_id == id.transactional_id) {
             // A retried EndTxn and a late response belong to the transaction that has ended.
-            let continues =
-                call.api == ApiKey::EndTxn || last.ending.is_none_or(|(_, at)| call.started() < at);
-            if last.id.1 == producer && continues {
-                id.2 = last.id.2;
+            let continues = call.api == ApiKey::EndTxn
+                || last.ending.is_none_or(|ending| call.started() < ending.arrived);
+            if last.id.producer == id.producer && continues {
+                return Some(last.id.clone());
             } else if last.state == Open {
                 // A newer producer has fenced it.
                 last.state = Aborted;
             }
         }
-        let it = self.all.entry(id.clone()).or_insert(Transaction { id, ..Default::default() });
+        Some(id)
+    }
+
+    /// Adds a request, and returns the transaction that it belongs to.
+    pub(super) fn add(&mut self, call: Call<'_>) -> Option<&mut Transaction> {
+        if self.all.len() >= MAX_TRANSACTIONS {
+            let oldest = self.count - MAX_TRANSACTIONS / 2;
+            self.all.retain(|id, kept| kept.state == Open && id.number > oldest);
+        }
+        let id = self.id_of(call)?;
+        let new = Transaction { id: id.clone(), ..Transaction::default() };
+        let transaction = self.all.entry(id).or_insert(new);
+        transaction.add(call);
+        Some(transaction)
+    }
+}
+
+impl Transaction {
+    fn add(&mut self, call: Call<'_>) {
         let fatal =
             [TransactionalIdAuthorizationFailed, ClusterAuthorizationFailed, InvalidTxnState];
-        it.is_abandoned = fatal.into_iter().any(|error| call.has_error(error));
-        it.connection =
-            if call.applied == Applied::No { it.connection } else { call.entry.connection };
-        let written = call.parts().filter(|it| it.partition.applied && call.api == ApiKey::Produce);
-        it.topics.extend(written.map(|it| it.partition.topic.clone()));
-        it.offsets.extend(Commit::of(call));
+        self.is_abandoned = fatal.into_iter().any(|error| call.has_error(error));
+        if call.applied != Applied::No {
+            self.connection = call.entry.connection;
+        }
+        let written = call.partitions.iter().filter(|it| it.applied && call.api == ApiKey::Produce);
+        self.topics.extend(written.map(|batch| batch.topic.clone()));
+        self.offsets.extend(Commit::of(call));
         let state = match (call.commit, call.applied) {
             (Some(true), Applied::Yes) => Committed,
             (Some(false), Applied::Yes) => Aborted,
-            (Some(true), Applied::Unknown) if it.state == Open => InDoubt,
-            _ => it.state,
+            (Some(true), Applied::Unknown) if self.state == Open => InDoubt,
+            _ => self.state,
         };
-        if std::mem::replace(&mut it.state, state) != state {
-            it.ending = Some((call.position, call.started()));
+        if std::mem::replace(&mut self.state, state) != state {
+            self.ending = Some(Ending { position: call.position, arrived: call.started() });
         }
-        Some(it)
     }
 }

@@ -10,7 +10,7 @@ use super::share;
 use super::view::Role;
 use super::waits::{Leaders, MAX_TRACKED, PartitionWaits, RECENT_US, Wait};
 use crate::NodeId;
-use crate::journal::history::{Batch, BatchState, Batches, Call, Part};
+use crate::journal::history::{Attempt, Batch, BatchState, Call, Part};
 use crate::journal::{Delivery, Entry, ProgramChange, Request, ShareRecords, has_failed};
 use crate::text::quote;
 
@@ -95,7 +95,6 @@ pub(super) struct Lane {
     brokers: BTreeMap<NodeId, (u64, bool)>,
     /// The offset below which it has fetched each partition.
     positions: BTreeMap<(String, i32), i64>,
-    batches: Batches,
 }
 
 impl Lane {
@@ -184,13 +183,14 @@ impl Lane {
         (self.pending, self.in_transaction) = (Vec::new(), false);
         self.connections.clear();
         self.brokers.clear();
-        (self.batches, self.held) = Default::default();
+        self.held = ShareRecords::default();
     }
 
     /// `in_transaction` is whether the transaction of the request is open and has records.
     pub(super) fn on_request(
         &mut self,
         request: Call<'_>,
+        attempts: &[Attempt],
         in_transaction: Option<bool>,
         is_evidence: bool,
     ) {
@@ -212,12 +212,11 @@ impl Lane {
         let is_rebalancing = request.has_error(ErrorCode::RebalanceInProgress)
             && !matches!(request.api, ApiKey::OffsetCommit | ApiKey::TxnOffsetCommit);
         let is_failure = has_ended && !is_rebalancing && (has_failed(&request) || is_abandoned);
-        for part in request.parts() {
-            match request.api {
-                ApiKey::Produce => self.on_batch(part, &mut facts),
-                ApiKey::Fetch => self.on_fetched(part, &mut facts),
-                _ => {}
-            }
+        for (part, attempt) in request.parts().zip(attempts) {
+            self.on_batch(part, attempt, &mut facts);
+        }
+        if request.api == ApiKey::Fetch {
+            request.parts().for_each(|part| self.on_fetched(part, &mut facts));
         }
         if has_ended && request.session_epoch.is_some() {
             request.parts().for_each(|it| share::add_facts(it, &self.held, &mut facts));
@@ -299,12 +298,12 @@ impl Lane {
         (is_success && request.succeeded()) || facts.iter().any(is_work)
     }
 
-    fn on_batch(&mut self, part: Part<'_>, facts: &mut Vec<Fact>) {
+    fn on_batch(&mut self, part: Part<'_>, attempt: &Attempt, facts: &mut Vec<Fact>) {
         let Part { call: request, partition: batch } = part;
         let (at_us, name, records) = (request.entry.at_us, name(batch), records(batch));
-        let (is_written, (attempt, earlier)) = (part.is_done(), self.batches.add(part));
+        let (is_written, earlier, attempt) = (part.is_done(), attempt.earlier.as_ref(), &attempt.batch);
         // Without a sequence number, equal batches in flight are separate writes unless one fails.
-        let retry = match (batch.sequence, earlier.as_ref().map(|it| it.overtook_us)) {
+        let retry = match (batch.sequence, earlier.map(|it| it.overtook_us)) {
             (None, None) => None,
             (None, Some(Some(_))) => (!is_written).then(|| "before the first request ended".into()),
             _ => batch.retry.then(|| format!("on {}", request.broker())),
@@ -326,7 +325,7 @@ impl Lane {
             let amount = batch.record_count;
             facts.push(Fact { amount, ..Fact::routine(Kind::Write, at_us, text, summary) });
         }
-        facts.extend(earlier.and_then(|earlier| repetition(part, &attempt, &earlier)));
+        facts.extend(earlier.and_then(|earlier| repetition(part, attempt, earlier)));
     }
 
     fn on_fetched(&mut self, part: Part<'_>, facts: &mut Vec<Fact>) {

@@ -37,7 +37,7 @@ pub use self::fact::{Kind, Tone};
 use self::lane::{Identity, Lane, name_of};
 pub use self::view::{Client, Item, Mark, MarkKind, Role, State, Status, View};
 use self::waits::Leaders;
-use super::history::{Call, TransactionState::Open, Transactions};
+use super::history::{Call, ClientHistory, TransactionState::Open};
 use super::{Delivery, Entry, Event, has_failed};
 use crate::NodeId;
 use crate::text::quote;
@@ -56,7 +56,7 @@ pub struct Timelines {
     lanes: Vec<Lane>,
     /// The client id of each open connection.
     connections: BTreeMap<u64, String>,
-    transactions: Transactions,
+    history: ClientHistory,
     /// The groups that are not of consumers.
     worker_groups: BTreeSet<String>,
     marks: VecDeque<Mark>,
@@ -107,7 +107,7 @@ impl Timelines {
     /// Records that entries are missing from `at_us` on, so that no stall is inferred across them.
     pub fn add_gap(&mut self, at_us: u64) {
         self.connections.clear();
-        self.transactions = Transactions::default();
+        self.history = ClientHistory::default();
         self.lanes.iter_mut().for_each(|lane| lane.on_gap(at_us));
     }
 
@@ -126,7 +126,9 @@ impl Timelines {
             Event::Disconnected { reason } => self.on_disconnected(entry, name, reason),
             Event::Request(_) => {
                 let Some(request) = Call::of(entry) else { return };
-                let transaction = self.transactions.add(request);
+                let change = self.history.add(request.position, entry);
+                let transaction =
+                    change.transaction.and_then(|(id, _)| self.history.transactions().get(&id));
                 let is_open = transaction.map(|it| it.state == Open && !it.topics.is_empty());
                 if request.delivery == Delivery::Pending {
                     self.add_pending(entry);
@@ -135,7 +137,7 @@ impl Timelines {
                 let has_left = request.delivery == Delivery::ClientGone
                     && self.connections.values().all(|other| other != name);
                 if let Some(lane) = self.lane_of(request, is_notable) {
-                    lane.on_request(request, is_open, is_evidence);
+                    lane.on_request(request, &change.attempts, is_open, is_evidence);
                     if let Some(connection) = entry.connection.filter(|_| has_left) {
                         lane.on_disconnected(entry.at_us, connection, true, true);
                     }
