@@ -97,7 +97,7 @@ pub(crate) struct Behavior {
 /// The groups and transactional ids of a run.
 fn names(history: &ClientHistory) -> BTreeSet<&String> {
     let transactional_ids = history.transactions().iter().map(|it| &it.id.transactional_id);
- history.groups().keys().chain(transactional_ids).collect()
+    history.groups().keys().chain(transactional_ids).collect()
 }
 
 /// The partitions that a Produce writes, or of which a request gets or acknowledges records.

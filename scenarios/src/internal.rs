@@ -1,7 +1,7 @@
 //! Plumbing between Highwater's own crates, with no compatibility promise.
 
 #[cfg(feature = "host")]
-pub use crate::file::command::user_command;
+pub use crate::application::command::user_command;
 #[cfg(feature = "host")]
 pub use crate::file::data::{Data, prepare_search};
 pub use crate::file::source::decode_text;

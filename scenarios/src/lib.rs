@@ -19,6 +19,8 @@
 //! the crate has only the file format and the lessons, and compiles for WebAssembly.
 
 #[cfg(feature = "host")]
+mod application;
+#[cfg(feature = "host")]
 pub mod catalog;
 // Only this workspace is compiled by its own Clippy run, so users see no deprecation.
 #[cfg_attr(all(clippy, not(test)), deprecated = "use `ScenarioSpec`, the catalog and actions")]

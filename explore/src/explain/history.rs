@@ -79,7 +79,8 @@ impl<'a> History<'a> {
         let (journal, expectation) = (&recording.journal, &recording.comparison.expectation);
         let is_own =
             |entry: &Entry| stage.service.is_none() || entry.sender.service == stage.service;
-        let interruptions = clients.interruptions().filter(|it| is_own(&journal[it.position])).collect();
+        let interruptions =
+            clients.interruptions().filter(|it| is_own(&journal[it.position])).collect();
         let is_of_stage = |call: &Call<'_>| {
             let reads = |inputs: &BTreeSet<String>| {
                 call.partitions.iter().any(|it| inputs.contains(&it.topic))

@@ -25,7 +25,8 @@ fn sentence(violation: &Violation) -> String {
 pub(super) fn open_transaction(history: &History<'_>, violation: &Violation) -> Option<Match> {
     let id = violation.detail.split(", ").next()?;
     let open = &history.clients.transactions().latest(id)?.id;
-    let is_part = |call: &&Call<'_>| history.clients.transaction(**call).is_some_and(|it| it.id == *open);
+    let is_part =
+        |call: &&Call<'_>| history.clients.transaction(**call).is_some_and(|it| it.id == *open);
     let last = history.calls.iter().rfind(is_part)?;
     let mut produces = history.transaction(*last).filter(|it| it.api == ApiKey::Produce);
     let written = produces.find_map(|call| call.parts().find(|it| it.partition.applied));

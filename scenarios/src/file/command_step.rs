@@ -100,7 +100,7 @@ impl CommandStep {
     }
 
     /// The step's `name`, if it has one.
-    pub(super) fn given_name(&self) -> Option<&str> {
+    pub(crate) fn given_name(&self) -> Option<&str> {
         match self {
             Self::Start | Self::Stop => None,
             Self::StartNamed(name) | Self::StopNamed(name) => Some(name),

@@ -32,10 +32,10 @@ impl FaultUse {
 
 /// The faults of one run.
 #[derive(Debug, Default)]
-pub(super) struct Injected {
-    pub(super) client_faults: Vec<FaultUse>,
+pub(crate) struct Injected {
+    pub(crate) client_faults: Vec<FaultUse>,
     /// The ids of the network faults, including those that have been removed.
-    pub(super) network_faults: Vec<u64>,
+    pub(crate) network_faults: Vec<u64>,
     /// The triggers that have not fired, each with its index in `client_faults`.
     armed: Vec<(usize, Trigger)>,
 }

@@ -152,7 +152,7 @@ pub(super) fn is_invisible(c: char) -> bool {
 }
 
 /// Quotes text from the file for a message, shortened if it is long.
-pub(super) fn quoted(text: &str) -> String {
+pub(crate) fn quoted(text: &str) -> String {
     let text = without_secret(text);
     match text.char_indices().nth(QUOTED_CHARS) {
         Some((end, _)) => format!("`{}...`", &text[..end]),

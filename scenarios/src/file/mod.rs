@@ -36,21 +36,16 @@
 //! | `run`, `session`, `events` | run the steps, with a transcript |
 //! | `injected` | keeps the triggers until they fire, and counts the hits of client faults |
 //! | `data` | loads the input and expected output that are stored beside a file |
-//! | `command`, `launcher`, `instances`, `workload` | run the user's program |
-//! | `sockets` | finds the process behind a connection |
-//! | `supervision` | restarts the program and repairs the cluster until the output can be checked |
 //! | `report` | reaches the verdict, and names what it does not cover |
 //! | `unawaited` | finds the steps whose responses no later step reads |
 //! | `playback` | runs the steps one at a time in the simulator |
 //!
 //! `narration`, `variants`, `answer` and `challenge` add what [lessons](crate::lesson) need. `draft`
-//! writes a file.
+//! writes a file. The user's program is run by the module `application`.
 
 mod answer;
 mod backends;
 mod challenge;
-#[cfg(feature = "host")]
-pub(crate) mod command;
 mod command_step;
 mod convert;
 #[cfg(feature = "host")]
@@ -59,10 +54,6 @@ mod draft;
 mod events;
 #[cfg(feature = "host")]
 mod injected;
-#[cfg(feature = "host")]
-mod instances;
-#[cfg(feature = "host")]
-mod launcher;
 mod mistake;
 mod narration;
 mod output_step;
@@ -76,21 +67,15 @@ mod results;
 mod run;
 mod schema;
 #[cfg(feature = "host")]
-mod session;
-#[cfg(feature = "host")]
-mod sockets;
+pub(crate) mod session;
 pub(crate) mod source;
 mod spelling;
-#[cfg(feature = "host")]
-mod supervision;
 #[cfg(test)]
 mod tests;
 mod trigger;
 #[cfg(feature = "host")]
 mod unawaited;
 mod variants;
-#[cfg(feature = "host")]
-mod workload;
 mod yaml;
 
 use std::ops::Range;
@@ -102,12 +87,16 @@ use testkit::HistoricalBug;
 use testkit::model::action::CreateTopic;
 use testkit::model::{Action, BackendKind, ClusterSetup};
 
+#[cfg(feature = "host")]
+pub use crate::application::command::{BOOTSTRAP_VARIABLE, UserCommand};
+#[cfg(feature = "host")]
+pub use crate::application::instances::Instance;
+#[cfg(feature = "host")]
+pub use crate::application::supervision::OutputCheck;
 pub use answer::Answer;
 #[cfg(feature = "host")]
 pub(crate) use answer::checks_response;
 pub use challenge::Challenge;
-#[cfg(feature = "host")]
-pub use command::{BOOTSTRAP_VARIABLE, UserCommand};
 pub use command_step::{
     CommandStep, InstanceName, MAIN_INSTANCE, TerminateCommand, WaitForCommand,
 };
@@ -116,7 +105,7 @@ pub use events::{EventKind, EventStep, ExpectEvents};
 #[cfg(feature = "host")]
 pub use injected::FaultUse;
 #[cfg(feature = "host")]
-pub use instances::Instance;
+pub(crate) use mistake::quoted;
 pub use mistake::{Mistake, Mistakes, printable, shell_word};
 pub(crate) use narration::{ALL_ELEMENTS, ELEMENTS};
 pub use narration::{Choice, LessonStep, Observable, Panel, Question, Term};
@@ -130,8 +119,6 @@ pub use report::{DURABILITY_UNCHECKED, ProgramRun, Report, Verdict};
 pub use run::RunOptions;
 pub use schema::json_schema;
 use source::{Position, Source};
-#[cfg(feature = "host")]
-pub use supervision::OutputCheck;
 pub use trigger::Trigger;
 pub use variants::{Variant, bug_named};
 

@@ -77,7 +77,7 @@ impl ExpectOutput {
     }
 
     #[cfg(feature = "host")]
-    pub(super) fn timeout(&self) -> Option<std::time::Duration> {
+    pub(crate) fn timeout(&self) -> Option<std::time::Duration> {
         self.timeout_ms.map(std::time::Duration::from_millis)
     }
 }

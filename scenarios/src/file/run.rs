@@ -9,14 +9,14 @@ use testkit::harness::{Harness, Host};
 use testkit::model::{Action, BackendKind, NodeId};
 use testkit::real::ClusterBuilder;
 
-use super::command::describe;
 use super::data::Data;
-use super::instances::Instances;
 use super::mistake::printable;
 use super::report::{Finished, ProgramRun, Report};
 use super::session::{RunState, Session};
-use super::supervision::all_entries;
 use super::{ScenarioFile, Step, StepAction, UserCommand};
+use crate::application::command::describe;
+use crate::application::instances::Instances;
+use crate::application::supervision::all_entries;
 use crate::runner::{Heading, Runner, Transcript};
 
 /// What accompanies a run on real nodes.
@@ -38,7 +38,7 @@ pub struct RunOptions<'a> {
 }
 
 impl RunOptions<'_> {
-    pub(super) fn check_interruption(&self) -> Result<()> {
+    pub(crate) fn check_interruption(&self) -> Result<()> {
         let is_set = |flag: &AtomicBool| flag.load(Ordering::SeqCst);
         ensure!(!self.interrupted.is_some_and(is_set), "interrupted");
         Ok(())

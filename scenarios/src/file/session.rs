@@ -1,7 +1,5 @@
 //! Runs steps one after another, and a trigger's steps as soon as it has paused a request.
 
-mod program;
-
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,19 +10,19 @@ use testkit::model::journal::Event;
 use testkit::model::{Action, BackendKind, Condition, ErrorKind, Outcome};
 
 use super::answer::{Checker, Evidence};
-use super::command::POLL_INTERVAL;
 use super::data::Data;
 use super::injected::{FaultUse, Injected};
-use super::instances::Instances;
 use super::mistake::{excerpt, printable};
 use super::results::{Results, bind_paused};
-use super::supervision::{self, OutputCheck, Supervised};
 use super::unawaited::Unawaited;
-use super::workload::{StartUp, Workload};
 use super::{
     Challenge, CommandStep, EventStep, ExpectEvents, LessonStep, MAX_WATCHED, RunOptions,
     ScenarioFile, Step, StepAction, Trigger, partitions_of,
 };
+use crate::application::command::POLL_INTERVAL;
+use crate::application::instances::Instances;
+use crate::application::supervision::{self, OutputCheck, Supervised};
+use crate::application::workload::{StartUp, Workload};
 use crate::internal::FailedStep;
 use crate::runner::Runner;
 
@@ -40,38 +38,38 @@ const EVENT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The part of a run's state that is reported, also after a failure.
 #[derive(Debug, Default)]
-pub(super) struct RunState {
+pub(crate) struct RunState {
     /// `None` without a command.
-    pub(super) instances: Option<Instances>,
-    pub(super) workload: Workload,
+    pub(crate) instances: Option<Instances>,
+    pub(crate) workload: Workload,
     /// Whether the workload was killed, because the services made no progress.
-    pub(super) has_abandoned_workload: bool,
-    pub(super) data: Arc<Data>,
-    pub(super) injected: Injected,
+    pub(crate) has_abandoned_workload: bool,
+    pub(crate) data: Arc<Data>,
+    pub(crate) injected: Injected,
     /// The result of the last `expect-output` step.
-    pub(super) output: Option<OutputCheck>,
+    pub(crate) output: Option<OutputCheck>,
     /// When each `await-output` step ended, and how many expected records there were by then.
-    pub(super) awaited: Vec<(Duration, usize)>,
+    pub(crate) awaited: Vec<(Duration, usize)>,
 }
 
 /// The state of a run between steps.
-pub(super) struct Session<'s, 'r> {
-    pub(super) runner: &'s mut Runner<'r>,
-    pub(super) options: &'s RunOptions<'s>,
-    pub(super) state: &'s mut RunState,
+pub(crate) struct Session<'s, 'r> {
+    pub(crate) runner: &'s mut Runner<'r>,
+    pub(crate) options: &'s RunOptions<'s>,
+    pub(crate) state: &'s mut RunState,
     /// The number of triggers whose steps have run.
-    pub(super) fired: usize,
+    pub(crate) fired: usize,
     /// The fault with which the running trigger has paused a request.
-    paused: Option<u64>,
+    pub(crate) paused: Option<u64>,
     /// Whether the steps since `await-output` have only injected faults and produced records.
     is_feeding: bool,
     /// What the `await-output` steps have left for the following steps.
-    pub(super) supervised: Option<Supervised>,
+    pub(crate) supervised: Option<Supervised>,
     file: &'s ScenarioFile,
     /// The command steps that have not finished, in the order in which they will.
     commands_ahead: VecDeque<CommandStep>,
     /// The `expect-output` steps that have not finished. They deal with every exit before them.
-    outputs_ahead: usize,
+    pub(crate) outputs_ahead: usize,
     watched: usize,
     /// The position in the event stream of the last `mark` step.
     mark: usize,
@@ -278,7 +276,7 @@ impl<'s, 'r> Session<'s, 'r> {
     }
 
     /// Performs an action, and records it in the transcript and the journal.
-    pub(super) fn perform(&mut self, action: &Action, note: Option<&str>) -> Result<Outcome> {
+    pub(crate) fn perform(&mut self, action: &Action, note: Option<&str>) -> Result<Outcome> {
         if !matches!(action, Action::Wait(_) | Action::Expect(_)) {
             self.record(|| action.to_string());
         }
@@ -363,7 +361,7 @@ impl<'s, 'r> Session<'s, 'r> {
     }
 
     /// Whether a network or client fault has not been removed.
-    pub(super) fn is_active(&mut self, id: u64) -> bool {
+    pub(crate) fn is_active(&mut self, id: u64) -> bool {
         self.runner.cluster.drive(|driver| driver.hits(id)).is_some()
     }
 
@@ -375,7 +373,7 @@ impl<'s, 'r> Session<'s, 'r> {
 
     /// Runs the triggers that have paused a request. Fails if the run was interrupted, or the
     /// command has exited with a status that the steps do not expect.
-    pub(super) fn poll(&mut self) -> Result<()> {
+    pub(crate) fn poll(&mut self) -> Result<()> {
         self.options.check_interruption()?;
         self.state.instances.as_mut().map_or(Ok(()), Instances::reap)?;
         self.state.instances.as_mut().map_or(Ok(()), Instances::finish_terminations)?;
@@ -465,7 +463,7 @@ impl<'s, 'r> Session<'s, 'r> {
         self.runner.cluster.drive(|driver| driver.now())
     }
 
-    pub(super) fn sleep(&mut self, time: Duration) -> Result<()> {
+    pub(crate) fn sleep(&mut self, time: Duration) -> Result<()> {
         let end = self.now() + time;
         while let Some(left) = end.checked_sub(self.now()).filter(|left| !left.is_zero()) {
             self.runner.cluster.drive(|driver| driver.sleep(left.min(POLL_INTERVAL)))?;
@@ -501,7 +499,7 @@ impl<'s, 'r> Session<'s, 'r> {
 }
 
 /// The action that removes a fault. With `lost`, it discards what the fault holds.
-pub(super) fn release(id: u64, lost: bool) -> Action {
+pub(crate) fn release(id: u64, lost: bool) -> Action {
     let mut release = Release::default();
     (release.id, release.lost) = (Some(id), lost);
     Action::Release(release)

@@ -187,7 +187,10 @@ fn check_end(run: &Observation, is_check_only: bool) -> Result<(), OutputError> 
 /// After a restart, a program that stops early would rightly write records that are not expected.
 fn check_input_is_consumed(run: &Observation, journal: &[Entry]) -> Result<(), OutputError> {
     let history = ClientHistory::of(journal);
-    let committed = history.commits().map(|Commit { partition: (topic, index), offset, .. }| ((topic.as_str(), *index), *offset));
+    let committed =
+        history.commits().map(|Commit { partition: (topic, index), offset, .. }| {
+            ((topic.as_str(), *index), *offset)
+        });
     let committed: BTreeMap<(&str, i32), i64> = committed.collect();
     let consumed = consumed_partitions(journal);
     let input = input_records(journal);

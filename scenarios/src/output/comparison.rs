@@ -267,7 +267,9 @@ impl Expectation {
 
 /// Returns why later records may rightly have overtaken one that failed.
 fn reported_failure(observation: &Observation, journal: &[Entry]) -> Option<String> {
-    let has_failed = ClientHistory::of(journal).interruptions().any(|it| matches!(it.change, ProgramChange::Exited { status: Some(_) }));
+    let has_failed = ClientHistory::of(journal)
+        .interruptions()
+        .any(|it| matches!(it.change, ProgramChange::Exited { status: Some(_) }));
     if has_failed || observation.end == End::Failed {
         return Some("the program reported a failure".to_owned());
     }

@@ -107,7 +107,8 @@ impl HistoryWriter {
         };
         // Every request of a transaction counts, because one without records can be ended too.
         let transaction = self.program.clients.add(call.position, entry).transaction;
-        let transaction = (transaction.zip(request.producer_id)).map(|((id, _), producer)| format!("{producer}-{}", id.number));
+        let transaction = (transaction.zip(request.producer_id))
+            .map(|((id, _), producer)| format!("{producer}-{}", id.number));
         match (call.api, request.commit.zip(transaction.clone())) {
             (_, Some((commit, transaction))) => {
                 insert(
@@ -121,7 +122,11 @@ impl HistoryWriter {
                 for part @ Part { partition: batch, .. } in call.parts() {
                     let send = self.program.send(request, batch, transaction.clone());
                     is_whole &= matches!(&send, Action::Send { records, .. } if records.len() == batch.record_count);
-                    insert(Some(batch), send, outcome(WriteResult::of_batch(part), batch.error.as_ref()));
+                    insert(
+                        Some(batch),
+                        send,
+                        outcome(WriteResult::of_batch(part), batch.error.as_ref()),
+                    );
                 }
                 if !is_whole {
                     self.program.mark_partial(history, entry.at());

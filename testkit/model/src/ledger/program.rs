@@ -79,7 +79,8 @@ impl Ledger {
     pub fn follow(&mut self, journal: &Journal) {
         let entries = self.program.cursor.advance(journal).entries;
         for call in program_calls(&entries) {
-            let Change { transaction, attempts, .. } = self.program.history.add(call.position, call.entry);
+            let Change { transaction, attempts, .. } =
+                self.program.history.add(call.position, call.entry);
             match call.api {
                 ApiKey::Produce => {
                     // Each omitted partition has at least one record.

@@ -32,7 +32,11 @@ fn a_commit_with_an_unknown_outcome_is_in_doubt_until_it_is_repeated() {
         (vec![fence(), end(true, "yes")], Committed),
     ] {
         let history = history(&[vec![offsets.clone()], rest.clone()].concat());
-        assert_eq!(history.transactions.get(&history.transaction_of[&0]).unwrap().state, state, "{rest:?}");
+        assert_eq!(
+            history.transactions.get(&history.transaction_of[&0]).unwrap().state,
+            state,
+            "{rest:?}"
+        );
         assert_eq!(history.commits.len(), usize::from(state == Committed), "{rest:?}");
     }
 }

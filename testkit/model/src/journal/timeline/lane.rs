@@ -301,7 +301,8 @@ impl Lane {
     fn on_batch(&mut self, part: Part<'_>, attempt: &Attempt, facts: &mut Vec<Fact>) {
         let Part { call: request, partition: batch } = part;
         let (at_us, name, records) = (request.entry.at_us, name(batch), records(batch));
-        let (is_written, earlier, attempt) = (part.is_done(), attempt.earlier.as_ref(), &attempt.batch);
+        let (is_written, earlier, attempt) =
+            (part.is_done(), attempt.earlier.as_ref(), &attempt.batch);
         // Without a sequence number, equal batches in flight are separate writes unless one fails.
         let retry = match (batch.sequence, earlier.map(|it| it.overtook_us)) {
             (None, None) => None,

@@ -8,7 +8,7 @@ use testkit::model::journal::{Entry, Event, Page};
 
 use super::activity::Activity;
 use super::decision::{Decision, Input, Life, Situation};
-use crate::file::instances::Instances;
+use crate::application::instances::Instances;
 use crate::output::End;
 
 /// One service of the program.

@@ -7,8 +7,8 @@ use testkit::model::journal::Event;
 
 use super::logs::Logs;
 use super::{OutputCheck, Supervisor, all_entries};
-use crate::file::command::describe;
-use crate::file::instances::label;
+use crate::application::command::describe;
+use crate::application::instances::label;
 use crate::file::{MAIN_INSTANCE, printable};
 use crate::output::ViolationKind::{CheckFailed, WorkloadFailed};
 use crate::output::observation::suggest_output_topics;

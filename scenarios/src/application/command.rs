@@ -20,14 +20,14 @@ use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process_group};
 use testkit::real::ExitGuard;
 
-use super::{MAIN_INSTANCE, printable};
+use crate::file::{MAIN_INSTANCE, printable};
 
 /// The environment variable in which the program receives the brokers' addresses.
 pub const BOOTSTRAP_VARIABLE: &str = "HIGHWATER_BOOTSTRAP";
 /// The variable that many applications and frameworks already read.
 const USUAL_BOOTSTRAP_VARIABLE: &str = "KAFKA_BOOTSTRAP_SERVERS";
 const BOOTSTRAP_PLACEHOLDER: &str = "{bootstrap}";
-pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Of a process's captured output, this much of the end is kept.
 const MAX_OUTPUT_BYTES: usize = 16 << 10;
 /// A process that has left the group can keep the output pipe open indefinitely.
@@ -42,13 +42,13 @@ pub struct UserCommand {
     /// The name and the words of each service. A single command is the service `main`.
     services: Vec<(String, Vec<OsString>)>,
     instances: usize,
-    pub(super) workload: Option<String>,
+    pub(crate) workload: Option<String>,
     bootstrap: String,
-    pub(super) timeout: Duration,
+    pub(crate) timeout: Duration,
 }
 
 /// The words that run a shell command.
-pub(super) fn shell(script: &str) -> Vec<OsString> {
+pub(crate) fn shell(script: &str) -> Vec<OsString> {
     vec!["sh".into(), "-c".into(), script.into()]
 }
 
@@ -160,23 +160,23 @@ impl UserCommand {
         self
     }
 
-    pub(super) fn service_names(&self) -> impl Iterator<Item = &str> {
+    pub(crate) fn service_names(&self) -> impl Iterator<Item = &str> {
         self.services.iter().map(|(name, _)| name.as_str())
     }
 
     /// Whether it is more than one copy of one command.
-    pub(super) fn is_application(&self) -> bool {
+    pub(crate) fn is_application(&self) -> bool {
         self.instances > 1 || self.workload.is_some() || self.service_names().ne([MAIN_INSTANCE])
     }
 
     /// The instances of a service that run unless something fails: `pay`, `pay/2` and so on.
-    pub(super) fn instance_names(&self, service: &str) -> Vec<String> {
+    pub(crate) fn instance_names(&self, service: &str) -> Vec<String> {
         let further = (2..=self.instances).map(|number| format!("{service}/{number}"));
         [service.to_owned()].into_iter().chain(further).collect()
     }
 
     /// The name and the words of an instance's service. Those of a single command can have any name.
-    pub(super) fn service_of(&self, instance: &str) -> Result<&(String, Vec<OsString>)> {
+    pub(crate) fn service_of(&self, instance: &str) -> Result<&(String, Vec<OsString>)> {
         let is_single = self.service_names().eq([MAIN_INSTANCE]);
         let prefix = instance.split('/').next().unwrap_or_default();
         self.services.iter().find(|it| is_single || it.0 == prefix).with_context(|| {
@@ -185,7 +185,7 @@ impl UserCommand {
         })
     }
 
-    pub(super) fn spawn(
+    pub(crate) fn spawn(
         &self,
         words: &[OsString],
         paths: &[(&str, &Path)],
@@ -248,30 +248,30 @@ impl Capture {
 
 /// A started program. Dropping it kills its whole process group.
 #[derive(Debug)]
-pub(super) struct Process {
+pub(crate) struct Process {
     child: Child,
     /// `None` once the group has been killed, after which its id may be reused.
     guard: Option<ExitGuard>,
     /// The id of the group, until then.
-    pub(super) group: Option<Arc<u32>>,
+    pub(crate) group: Option<Arc<u32>>,
     capture: Option<Capture>,
 }
 
 impl Process {
     /// Returns the exit status, if the program has exited.
-    pub(super) fn status(&mut self) -> Result<Option<ExitStatus>> {
+    pub(crate) fn status(&mut self) -> Result<Option<ExitStatus>> {
         Ok(if self.child.try_wait()?.is_some() { Some(self.kill()?) } else { None })
     }
 
     /// Kills the group, and waits for the program to exit.
-    pub(super) fn kill(&mut self) -> std::io::Result<ExitStatus> {
+    pub(crate) fn kill(&mut self) -> std::io::Result<ExitStatus> {
         self.signal(Signal::KILL);
         (self.guard, self.group) = (None, None);
         // The program itself may have left the group.
         self.child.kill().and_then(|()| self.child.wait())
     }
 
-    pub(super) fn signal(&self, signal: Signal) {
+    pub(crate) fn signal(&self, signal: Signal) {
         if self.guard.is_some() {
             // This fails only if the group is already empty.
             let _ = kill_process_group(Pid::from_child(&self.child), signal);
@@ -279,7 +279,7 @@ impl Process {
     }
 
     /// The captured output of a program that has exited.
-    pub(super) fn output(&self) -> String {
+    pub(crate) fn output(&self) -> String {
         let Some(Capture { tail, ended }) = &self.capture else { return String::new() };
         let _ = ended.recv_timeout(END_OF_OUTPUT_TIMEOUT);
         let mut tail = tail.lock().unwrap_or_else(PoisonError::into_inner);
@@ -288,7 +288,7 @@ impl Process {
 
     /// Whether a thread of the program or its descendants is running or waiting for a processor.
     /// Always false without Linux's `/proc`.
-    pub(super) fn is_busy(&self) -> bool {
+    pub(crate) fn is_busy(&self) -> bool {
         let mut processes = vec![self.child.id().to_string()];
         while let Some(pid) = processes.pop() {
             for thread in fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten()
@@ -313,13 +313,13 @@ impl Drop for Process {
 
 /// Whether a program ended as it should after SIGTERM. Shells and the JVM exit with 128 plus the
 /// signal's number.
-pub(super) fn stopped_cleanly(status: ExitStatus) -> bool {
+pub(crate) fn stopped_cleanly(status: ExitStatus) -> bool {
     let term = Signal::TERM.as_raw();
     status.success() || status.signal() == Some(term) || status.code() == Some(128 + term)
 }
 
 /// Describes how a program ended.
-pub(super) fn describe(status: ExitStatus) -> String {
+pub(crate) fn describe(status: ExitStatus) -> String {
     match status.code() {
         Some(code) => format!("exited with status {code}"),
         None => format!("was ended by signal {}", status.signal().unwrap_or_default()),

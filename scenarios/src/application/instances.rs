@@ -10,23 +10,22 @@ use testkit::model::journal::{Journal, ProgramChange, Sender};
 
 use super::command::{POLL_INTERVAL, Process};
 use super::launcher::Launcher;
-use super::mistake::quoted;
 use super::sockets::{Holder, holders};
-use super::{MAIN_INSTANCE, UserCommand};
+use crate::file::{MAIN_INSTANCE, UserCommand, printable, quoted};
 
 /// The time between two checks of whether the instances are computing.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 /// An instance has started up once it is this old, and was not computing in this many checks.
 const START_UP: (Duration, usize) = (Duration::from_secs(1), 3);
 /// The longest time that anything waits for that.
-pub(super) const MAX_START_UP: Duration = Duration::from_secs(20);
+pub(crate) const MAX_START_UP: Duration = Duration::from_secs(20);
 /// An instance that was not computing in this many checks is waiting for something, such as a lock.
 const WAITING_SAMPLES: usize = 30;
 /// The time between SIGTERM and SIGKILL when a scenario fails or is interrupted.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The time between SIGTERM and SIGKILL that Docker allows by default.
-pub(super) const GRACE_PERIOD: Duration = Duration::from_secs(10);
+pub(crate) const GRACE_PERIOD: Duration = Duration::from_secs(10);
 
 /// One start of the user's program.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -50,13 +49,13 @@ pub struct Instance {
 
 /// An instance and its process.
 #[derive(Debug)]
-pub(super) struct Started {
-    pub(super) instance: Instance,
-    pub(super) is_frozen: bool,
+pub(crate) struct Started {
+    pub(crate) instance: Instance,
+    pub(crate) is_frozen: bool,
     /// Whether a step has accounted for its exit.
-    pub(super) is_awaited: bool,
+    pub(crate) is_awaited: bool,
     /// After `terminate-command`: when it is to be killed, and whether it is then started again.
-    pub(super) termination: Option<(Instant, bool)>,
+    pub(crate) termination: Option<(Instant, bool)>,
     /// Whether it has started up.
     is_ready: bool,
     started_at: Instant,
@@ -68,27 +67,27 @@ pub(super) struct Started {
 }
 
 impl Started {
-    pub(super) fn is_alive(&self) -> bool {
+    pub(crate) fn is_alive(&self) -> bool {
         self.instance.status.is_none()
     }
 
     /// Whether it may still be starting up. One that never stops computing is not.
-    pub(super) fn is_starting(&self) -> bool {
+    pub(crate) fn is_starting(&self) -> bool {
         !self.is_ready && self.started_at.elapsed() < MAX_START_UP
     }
 
-    pub(super) fn is_waiting(&self) -> bool {
+    pub(crate) fn is_waiting(&self) -> bool {
         self.is_frozen || self.idle_samples >= WAITING_SAMPLES
     }
 
     /// Whether it was killed, or exited with an error by itself.
-    pub(super) fn has_failed(&self) -> bool {
+    pub(crate) fn has_failed(&self) -> bool {
         let Instance { status, was_killed, was_stopped, .. } = self.instance;
         was_killed || (!was_stopped && status.is_some_and(|it| !it.success()))
     }
 
     /// Fails if it has a connection that would outlive a signal to its process group.
-    pub(super) fn check_reach(&mut self) -> Result<()> {
+    pub(crate) fn check_reach(&mut self) -> Result<()> {
         let connections = self.journal.iter().flat_map(open_connections);
         let own = connections.filter(|(_, it)| it.instance.is_none() || *it == self.sender);
         let ports = Vec::from_iter(own.map(|(ports, _)| ports));
@@ -108,7 +107,7 @@ impl Started {
         Ok(())
     }
 
-    pub(super) fn kill(&mut self) -> Result<()> {
+    pub(crate) fn kill(&mut self) -> Result<()> {
         self.termination = None;
         self.reap()?;
         if self.is_alive() {
@@ -119,7 +118,7 @@ impl Started {
         Ok(())
     }
 
-    pub(super) fn set_frozen(&mut self, is_frozen: bool) {
+    pub(crate) fn set_frozen(&mut self, is_frozen: bool) {
         if self.is_alive() && is_frozen != self.is_frozen {
             self.record(if is_frozen { ProgramChange::Frozen } else { ProgramChange::Thawed });
             self.process.signal(if is_frozen { Signal::STOP } else { Signal::CONT });
@@ -128,7 +127,7 @@ impl Started {
     }
 
     /// Sends SIGTERM, once. A frozen instance is thawed, so that it can handle the signal.
-    pub(super) fn terminate(&mut self) {
+    pub(crate) fn terminate(&mut self) {
         self.termination = None;
         if self.is_alive() && !self.instance.was_stopped {
             self.record(ProgramChange::Stopped);
@@ -159,20 +158,20 @@ impl Started {
 
 /// The user's program. Dropping it kills every instance.
 #[derive(Debug)]
-pub(super) struct Instances {
+pub(crate) struct Instances {
     /// In the order of their starts.
-    pub(super) all: Vec<Started>,
-    pub(super) launcher: Launcher,
+    pub(crate) all: Vec<Started>,
+    pub(crate) launcher: Launcher,
     captures_output: bool,
     /// `None` on Apache Kafka.
-    pub(super) journal: Option<Journal>,
+    pub(crate) journal: Option<Journal>,
     /// Whether `terminate-command` has replaced an instance.
-    pub(super) has_replaced: bool,
+    pub(crate) has_replaced: bool,
     sampled_at: Instant,
 }
 
 impl Instances {
-    pub(super) fn new(
+    pub(crate) fn new(
         command: UserCommand,
         captures_output: bool,
         journal: Option<Journal>,
@@ -188,16 +187,16 @@ impl Instances {
         })
     }
 
-    pub(super) fn command(&self) -> &UserCommand {
+    pub(crate) fn command(&self) -> &UserCommand {
         &self.launcher.command
     }
 
     /// The names of the instances that run unless something fails.
-    pub(super) fn regular(&self) -> Vec<String> {
+    pub(crate) fn regular(&self) -> Vec<String> {
         self.command().service_names().flat_map(|it| self.command().instance_names(it)).collect()
     }
 
-    pub(super) fn start(&mut self, name: &str) -> Result<()> {
+    pub(crate) fn start(&mut self, name: &str) -> Result<()> {
         self.reap()?;
         ensure!(
             !self.alive().any(|it| it.instance.name == name),
@@ -234,21 +233,21 @@ impl Instances {
     }
 
     /// The latest instance with this name.
-    pub(super) fn named(&mut self, name: &str) -> Result<&mut Started> {
+    pub(crate) fn named(&mut self, name: &str) -> Result<&mut Started> {
         let latest = self.all.iter_mut().rfind(|it| it.instance.name == name);
         latest.with_context(|| format!("{} has not been started", label(name)))
     }
 
-    pub(super) fn alive(&self) -> impl Iterator<Item = &Started> {
+    pub(crate) fn alive(&self) -> impl Iterator<Item = &Started> {
         self.all.iter().filter(|it| it.is_alive())
     }
 
-    pub(super) fn latest(&self, name: &str) -> Option<&Started> {
+    pub(crate) fn latest(&self, name: &str) -> Option<&Started> {
         self.all.iter().rfind(|it| it.instance.name == name)
     }
 
     /// Checks which instances are computing, unless that has just been done.
-    pub(super) fn sample(&mut self) {
+    pub(crate) fn sample(&mut self) {
         if self.sampled_at.elapsed() < SAMPLE_INTERVAL {
             return;
         }
@@ -261,24 +260,24 @@ impl Instances {
     }
 
     /// Whether an instance was computing or waiting for a processor at the last check.
-    pub(super) fn is_busy(&self) -> bool {
+    pub(crate) fn is_busy(&self) -> bool {
         self.alive().any(|it| it.idle_samples == 0 && !it.is_frozen)
     }
 
     /// Whether every regular instance has started up or is done. `None` until all were started.
-    pub(super) fn are_ready(&self) -> Option<bool> {
+    pub(crate) fn are_ready(&self) -> Option<bool> {
         let latest: Option<Vec<&Started>> =
             self.regular().iter().map(|it| self.latest(it)).collect();
         Some(latest?.iter().all(|it| if it.is_alive() { it.is_ready } else { !it.has_failed() }))
     }
 
     /// Notices the instances that have exited.
-    pub(super) fn reap(&mut self) -> Result<()> {
+    pub(crate) fn reap(&mut self) -> Result<()> {
         self.all.iter_mut().try_for_each(Started::reap)
     }
 
     /// Kills and replaces the instances that `terminate-command` has signaled, when that is due.
-    pub(super) fn finish_terminations(&mut self) -> Result<()> {
+    pub(crate) fn finish_terminations(&mut self) -> Result<()> {
         for index in 0..self.all.len() {
             let it = &mut self.all[index];
             let has_exited = !it.is_alive();
@@ -298,7 +297,7 @@ impl Instances {
     }
 
     /// Ends the instances that have ignored SIGTERM.
-    pub(super) fn kill_remaining(&mut self) {
+    pub(crate) fn kill_remaining(&mut self) {
         for started in self.all.iter_mut().filter(|it| it.is_alive()) {
             // The instance is reported without a status if it cannot be reaped.
             if started.process.kill().is_ok() {
@@ -308,7 +307,7 @@ impl Instances {
     }
 
     /// Ends every instance, gracefully if possible.
-    pub(super) fn end(&mut self) {
+    pub(crate) fn end(&mut self) {
         self.all.iter_mut().for_each(Started::terminate);
         let deadline = Instant::now() + ABORT_TIMEOUT;
         while self.reap().is_ok() && self.alive().next().is_some() && Instant::now() < deadline {
@@ -318,16 +317,16 @@ impl Instances {
     }
 
     /// The instances with their output, once they have ended.
-    pub(super) fn results(&self) -> Vec<Instance> {
+    pub(crate) fn results(&self) -> Vec<Instance> {
         let ended = self.all.iter();
         ended.map(|it| Instance { output: it.process.output(), ..it.instance.clone() }).collect()
     }
 }
 
 /// How messages refer to an instance.
-pub(super) fn label(name: &str) -> String {
+pub(crate) fn label(name: &str) -> String {
     match name {
         MAIN_INSTANCE => "the command".to_owned(),
-        name => format!("the command {}", super::printable(&quoted(name))),
+        name => format!("the command {}", printable(&quoted(name))),
     }
 }

@@ -8,9 +8,9 @@ use testkit::model::action::ExpireMember;
 
 use super::decision::Life;
 use super::{Supervisor, repairs};
+use crate::application::command::describe;
+use crate::application::instances::label;
 use crate::file::CommandStep;
-use crate::file::command::describe;
-use crate::file::instances::label;
 use crate::file::session::release;
 
 /// How long the program experiences an outage that the steps have left.
@@ -123,9 +123,9 @@ impl Supervisor<'_, '_, '_> {
             instances.alive().any(|it| it.instance.service == service.name),
         );
         // Beside running instances, only the members of dead ones are expired, as orphans.
-        for group in
-            Vec::from_iter(service.activity.history.groups().keys().filter(|_| !is_running).cloned())
-        {
+        for group in Vec::from_iter(
+            service.activity.history.groups().keys().filter(|_| !is_running).cloned(),
+        ) {
             self.session.perform(&Action::expire_members(&group), None)?;
             service.activity.history.add_expiry(&group, None);
         }

@@ -25,10 +25,7 @@ const WHOLE_BYTES: usize = 16 << 20;
 
 /// Writes the `read_committed` records of each topic to `TOPIC.jsonl`. A topic that lacks a leader
 /// gets no file, so that a check cannot take a part of it for the whole.
-pub(in crate::file) fn write_topics(
-    cluster: &mut Harness<dyn Host + '_>,
-    directory: &Path,
-) -> Result<()> {
+pub(crate) fn write_topics(cluster: &mut Harness<dyn Host + '_>, directory: &Path) -> Result<()> {
     let Ok(mut logs) = Logs::of(cluster) else { return Ok(()) };
     for topic in logs.snapshot.topics.clone().iter().filter(|it| !it.name.starts_with("__")) {
         let path = directory.join(format!("{}.jsonl", topic.name));

@@ -31,12 +31,12 @@ use testkit::model::journal::{Entry, Journal};
 use self::activity::Activity;
 use self::decision::{Decision, Input, Life, NO_PROGRESS_TIMEOUT, Output, Situation};
 use self::logs::Logs;
-pub(super) use self::logs::write_topics;
+pub(crate) use self::logs::write_topics;
 use self::services::{Service, Services};
-use super::ExpectOutput;
 use super::command::POLL_INTERVAL;
 use super::instances::{GRACE_PERIOD, Instances, Started};
-use super::session::Session;
+use crate::file::ExpectOutput;
+use crate::file::session::Session;
 use crate::output::{Comparison, End, Expectation, Observation};
 
 /// The time that a program has to process a record whose lock has expired.
@@ -85,21 +85,21 @@ struct Reading {
 
 /// What an `await-output` step leaves for the next one, or for `expect-output`.
 #[derive(Debug)]
-pub(super) struct Supervised {
+pub(crate) struct Supervised {
     services: Services,
     next_entry: u64,
     now: Duration,
     had_outage: bool,
     /// The Unix time at which the first such step began. Later input has it as its timestamp, so
     /// that the program's windows do not depend on how long the faults lasted.
-    pub(super) since_ms: i64,
+    pub(crate) since_ms: i64,
     /// Whether one of them ended without the records that it waited for.
-    pub(super) is_behind: bool,
+    pub(crate) is_behind: bool,
 }
 
 impl Supervised {
     /// Takes account of a step that may be a fault which no later input follows.
-    pub(super) fn disturb(&mut self) {
+    pub(crate) fn disturb(&mut self) {
         self.services.last_hit = Duration::MAX;
     }
 }
@@ -135,7 +135,7 @@ struct Supervisor<'a, 's, 'r> {
 }
 
 /// Runs the step. It fails if the output violates the guarantee.
-pub(super) fn expect_output(
+pub(crate) fn expect_output(
     session: &mut Session<'_, '_>,
     step: &ExpectOutput,
     note: Option<&str>,
@@ -147,7 +147,7 @@ pub(super) fn expect_output(
 }
 
 /// Supervises the program until it is idle and the faults have ended, and leaves it running.
-pub(super) fn await_output(
+pub(crate) fn await_output(
     session: &mut Session<'_, '_>,
     step: &ExpectOutput,
     records: usize,
@@ -174,7 +174,7 @@ pub(super) fn await_output(
 }
 
 /// The entries of the journal, followed by those of the requests that have not completed.
-pub(super) fn all_entries(journal: &Journal) -> (Vec<Entry>, u64) {
+pub(crate) fn all_entries(journal: &Journal) -> (Vec<Entry>, u64) {
     let mut page = journal.read(0);
     page.entries.append(&mut page.pending);
     (page.entries, page.dropped)

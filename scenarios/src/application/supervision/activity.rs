@@ -88,7 +88,9 @@ impl Activity {
             (self.last_progress, self.milestones) = (now, self.milestones + 1);
         }
         match &entry.event {
-            Event::Program { change, .. } => self.on_program(*change, added.interruption.is_some(), now),
+            Event::Program { change, .. } => {
+                self.on_program(*change, added.interruption.is_some(), now)
+            }
             Event::Step { .. } => {
                 self.has_seen_step |= self.connected_at.is_some();
                 self.disturb(now);
@@ -201,7 +203,10 @@ impl Activity {
         let orphans = self.history.groups().iter().flat_map(|(id, group)| {
             let named = group.members.iter().filter(|(_, it)| it.connection.is_some_and(is_orphan));
             let unnamed = (group.has_lost_join && is_blocked).then_some(None);
-            named.map(|(member, _)| Some(member.clone())).chain(unnamed).map(|member| (id.clone(), member))
+            named
+                .map(|(member, _)| Some(member.clone()))
+                .chain(unnamed)
+                .map(|member| (id.clone(), member))
         });
         orphans.collect()
     }

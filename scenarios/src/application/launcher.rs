@@ -13,15 +13,14 @@ use tempfile::TempDir;
 use testkit::model::internal::{MAIN_SERVICE, identify_senders};
 use testkit::model::journal::{Journal, Sender};
 
-use super::UserCommand;
-use super::command::{POLL_INTERVAL, Process, shell};
+use super::command::{POLL_INTERVAL, Process, UserCommand, shell};
 use super::sockets::{Holder, Ports, holders};
 
 /// The process group of each running command. An entry expires when its group is killed.
 type Groups = Vec<(Weak<u32>, Sender)>;
 
 #[derive(Debug)]
-pub(super) struct Launcher {
+pub(crate) struct Launcher {
     pub(super) command: UserCommand,
     groups: Arc<Mutex<Groups>>,
     directory: TempDir,
@@ -114,7 +113,7 @@ impl Launcher {
     }
 
     /// Runs such a command to its end, and returns its status and output.
-    pub(super) fn run(
+    pub(crate) fn run(
         &self,
         (option, script): (&str, &str),
         check_interruption: &dyn Fn() -> Result<()>,

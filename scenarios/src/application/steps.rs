@@ -7,10 +7,11 @@ use anyhow::{Context, Result, ensure};
 use testkit::model::internal::program_calls;
 use testkit::model::journal::{Entry, Event};
 
-use super::Session;
-use crate::file::command::{POLL_INTERVAL, describe, stopped_cleanly};
-use crate::file::instances::{GRACE_PERIOD, Instances, label};
-use crate::file::{CommandStep, MAIN_INSTANCE, WaitForCommand, printable, supervision};
+use super::command::{POLL_INTERVAL, describe, stopped_cleanly};
+use super::instances::{GRACE_PERIOD, Instances, label};
+use super::supervision;
+use crate::file::session::Session;
+use crate::file::{CommandStep, MAIN_INSTANCE, WaitForCommand, printable};
 use crate::output::{CheckResult, count};
 
 /// The longest time for a broker to report which request a trigger has paused.
@@ -19,19 +20,15 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 const REQUEST_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Session<'_, '_> {
-    pub(in crate::file) fn instances(&mut self) -> Result<&mut Instances> {
+    pub(crate) fn instances(&mut self) -> Result<&mut Instances> {
         self.state.instances.as_mut().context("this step needs `--real -- COMMAND`")
     }
 
-    pub(in crate::file) fn is_application(&self) -> bool {
+    pub(crate) fn is_application(&self) -> bool {
         self.state.instances.as_ref().is_some_and(|it| it.command().is_application())
     }
 
-    pub(in crate::file) fn run_command(
-        &mut self,
-        step: &CommandStep,
-        note: Option<&str>,
-    ) -> Result<()> {
+    pub(crate) fn run_command(&mut self, step: &CommandStep, note: Option<&str>) -> Result<()> {
         self.targets(step)?.iter().try_for_each(|name| self.run_on_instance(step, name, note))
     }
 
@@ -160,7 +157,7 @@ impl Session<'_, '_> {
     }
 
     /// Runs the `--check` command, if there is one.
-    pub(in crate::file) fn run_check(&mut self) -> Result<Option<CheckResult>> {
+    pub(crate) fn run_check(&mut self) -> Result<Option<CheckResult>> {
         let options = self.options;
         let Some(script) = &options.check else { return Ok(None) };
         self.runner.step("run the --check command")?;
@@ -183,7 +180,7 @@ impl Session<'_, '_> {
         all.iter().find(|it| !it.is_awaited).map(|it| it.instance.name.clone())
     }
 
-    pub(super) fn expect_status(&self, name: &str, status: ExitStatus, expected: u8) -> Result<()> {
+    pub(crate) fn expect_status(&self, name: &str, status: ExitStatus, expected: u8) -> Result<()> {
         ensure!(
             status.code() == Some(expected.into()) || self.outputs_ahead > 0,
             "{} {}; expected status {expected}",
@@ -194,7 +191,7 @@ impl Session<'_, '_> {
     }
 
     /// The request that the running trigger has paused.
-    pub(super) fn paused_entry(&self) -> Option<Entry> {
+    pub(crate) fn paused_entry(&self) -> Option<Entry> {
         let (id, instances) = self.paused.zip(self.state.instances.as_ref())?;
         let (journal, start) = (instances.journal.as_ref()?, Instant::now());
         while start.elapsed() < REPORT_TIMEOUT {
@@ -212,7 +209,7 @@ impl Session<'_, '_> {
 
     /// After the last step, waits for the workload and then stops the services, or else waits for
     /// them to exit.
-    pub(super) fn await_program(&mut self) -> Result<()> {
+    pub(crate) fn await_program(&mut self) -> Result<()> {
         if self.state.workload.is_pending() {
             let instances = self.instances()?;
             instances.all.iter_mut().for_each(|it| it.set_frozen(false));

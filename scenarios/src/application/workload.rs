@@ -12,15 +12,15 @@ use testkit::model::journal::{CoordinatorKind, Cursor};
 
 use super::command::{Process, describe};
 use super::instances::{Instances, MAX_START_UP};
-use super::session::Session;
-use super::{printable, source};
+use crate::file::session::Session;
+use crate::file::{printable, source};
 use crate::output::{CheckResult, MAX_READ_RECORDS};
 
 const MAX_ACKED_BYTES: u64 = 64 << 20;
 
 /// What the services have done before the workload.
 #[derive(Debug, Default)]
-pub(super) struct StartUp {
+pub(crate) struct StartUp {
     since: Option<Instant>,
     cursor: Cursor,
     /// The services that have turned to a group, and those that have fetched.
@@ -45,7 +45,7 @@ impl StartUp {
 }
 
 #[derive(Debug, Default)]
-pub(super) enum Workload {
+pub(crate) enum Workload {
     /// The run has none.
     #[default]
     None,
@@ -56,18 +56,18 @@ pub(super) enum Workload {
 }
 
 impl Workload {
-    pub(super) fn is_pending(&self) -> bool {
+    pub(crate) fn is_pending(&self) -> bool {
         matches!(self, Self::Waiting(_) | Self::Running(_))
     }
 
-    pub(super) fn result(&self) -> Option<(&CheckResult, &[String])> {
+    pub(crate) fn result(&self) -> Option<(&CheckResult, &[String])> {
         if let Self::Ended(result, acked) = self { Some((result, acked)) } else { None }
     }
 }
 
 impl Session<'_, '_> {
     /// Starts the workload once the services are up, and notices its end.
-    pub(super) fn poll_workload(&mut self) -> Result<()> {
+    pub(crate) fn poll_workload(&mut self) -> Result<()> {
         let Some(instances) = &self.state.instances else { return Ok(()) };
         match &mut self.state.workload {
             Workload::Waiting(start_up) => {
@@ -91,7 +91,7 @@ impl Session<'_, '_> {
     }
 
     /// Fails a workload that is still waiting for services which will not respond.
-    pub(super) fn abandon_workload(&mut self) -> Result<()> {
+    pub(crate) fn abandon_workload(&mut self) -> Result<()> {
         if let Workload::Running(process) = &mut self.state.workload {
             let status = process.kill()?;
             self.state.has_abandoned_workload = true;

@@ -1,0 +1,21 @@
+//! Runs the user's application beside a scenario, supervises it, and judges its output.
+//!
+//! | module | responsibility |
+//! |---|---|
+//! | `command` | describes the services, and starts one process |
+//! | `launcher` | gives a run's processes their directories, and their connections a sender |
+//! | `sockets` | finds the process behind a connection |
+//! | `instances` | keeps the state of each instance |
+//! | `workload` | starts and ends the workload |
+//! | `steps` | performs the `-command` steps of a file, and runs the check |
+//! | `supervision` | restarts the program and repairs the cluster until the output can be checked |
+//!
+//! The comparison itself is in [`crate::output`]. The public types are exported from [`crate::file`].
+
+pub(crate) mod command;
+pub(crate) mod instances;
+mod launcher;
+mod sockets;
+mod steps;
+pub(crate) mod supervision;
+pub(crate) mod workload;
