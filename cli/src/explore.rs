@@ -87,8 +87,8 @@ pub struct ExploreArguments {
     /// Run this many plans, not counting shrinking and reruns.
     #[arg(long, value_name = "COUNT", value_parser = at_least_one::<NonZeroUsize>)]
     runs: Option<NonZeroUsize>,
-    /// Start no plan after this time. Without --seconds and --runs, every kind of fault is tried,
-    /// and further faults until 90 seconds have passed.
+    /// End the search after this time, apart from confirming failures. Without --seconds and --runs,
+    /// every kind of fault is tried, and further faults until 90 seconds have passed.
     #[arg(long, value_parser = at_least_one::<NonZeroU32>)]
     seconds: Option<NonZeroU32>,
     /// Stop after this many findings.

@@ -7,7 +7,7 @@ use protocol::ApiKey;
 use scenarios::file::printable;
 use scenarios::internal::PAUSED_TRANSACTION;
 use testkit::model::internal::{Call, ClientHistory, program_calls};
-use testkit::model::journal::{Entry, Event, Partition, Request};
+use testkit::model::journal::{CoordinatorKind, Entry, Event, Partition, Request};
 
 /// The requests to a group coordinator that faults are aimed at.
 const GROUP_APIS: [ApiKey; 7] = [
@@ -57,6 +57,7 @@ pub(crate) struct Site {
     pub(crate) acks: Option<i16>,
     pub(crate) is_idempotent: bool,
     pub(crate) is_transactional: bool,
+    pub(crate) is_read_committed: bool,
     /// Whether it writes, reads or commits the application's records, and not a framework's own.
     pub(crate) has_data: bool,
     /// Whether it is sent before the input that is kept back.
@@ -80,6 +81,8 @@ pub(crate) struct Behavior {
     pub(crate) is_served: bool,
     /// In the order of their first requests.
     pub(crate) sites: Vec<Site>,
+    /// The APIs that it uses in any run.
+    pub(crate) apis: BTreeSet<ApiKey>,
     /// The topics that the program received records from, unless it only reads back its own.
     pub(crate) inputs: BTreeSet<String>,
     /// The consumer and share groups that it joins in every run, in that order.
@@ -145,6 +148,7 @@ fn sites(journal: &[Entry], history: &ClientHistory, stable: &BTreeSet<&String>)
                     acks: request.acks,
                     is_idempotent: request.producer_id.is_some_and(|id| id >= 0),
                     is_transactional: request.transactional_id.is_some(),
+                    is_read_committed: request.read_committed == Some(true),
                     has_data: false,
                     recurs: false,
                     transaction: request.transactional_id.as_ref().map(|_| {
@@ -205,6 +209,20 @@ impl Site {
         self.client_id.take_if(|id| other.client_id.as_ref() != Some(id));
     }
 
+    pub(crate) fn is_read(&self) -> bool {
+        matches!(self.api, ApiKey::Fetch | ApiKey::ShareFetch)
+    }
+
+    /// The coordinator that it goes to, if every run has the same group or transactional id.
+    pub(crate) fn coordinator(&self) -> Option<(CoordinatorKind, &str)> {
+        let kind = match self.api {
+            api if is_for_leader(api) => return None,
+            api if is_for_group_coordinator(api) => CoordinatorKind::Group,
+            _ => CoordinatorKind::Transaction,
+        };
+        Some((kind, self.subject.as_deref()?))
+    }
+
     /// Names the request after an ordinal: `Produce to invoices`.
     pub(crate) fn describe(&self, partition: Option<i32>) -> String {
         let api = self.api.name();
@@ -261,6 +279,7 @@ impl Behavior {
             .filter(|it| it.api == ApiKey::CreateTopics);
         let mut behavior = Self {
             inputs: inputs.into_iter().collect(),
+            apis: journals.iter().flat_map(|it| program_calls(it)).map(|call| call.api).collect(),
             service: None,
             is_served: false,
             groups,

@@ -68,6 +68,14 @@ impl Capacity {
             .map_or(elapsed, |it| it.min(elapsed))
     }
 
+    /// The percentage of the machine's processors that are in use. No run may be in progress.
+    pub(crate) fn idle_load(&mut self) -> u32 {
+        self.sample();
+        std::thread::sleep(2 * MINIMUM_CPU_UPDATE_INTERVAL);
+        self.sample();
+        self.system.global_cpu_usage() as u32
+    }
+
     /// Whether another run can start beside `running` others.
     pub(crate) fn admits(&mut self, running: usize) -> bool {
         // One run is added for each sample, which then shows its effect.

@@ -28,6 +28,10 @@ pub(crate) fn finding_file_name(number: usize) -> String {
     format!("finding-{number}.yaml")
 }
 
+pub(crate) fn unconfirmed_file_name(number: usize) -> String {
+    format!("unconfirmed-{number}.yaml")
+}
+
 /// A finding's scenario, after comments that explain it.
 pub(crate) fn finding_text(finding: &Finding, draft: &Draft) -> String {
     let Finding { reproduced, reruns, .. } = finding;
@@ -52,7 +56,8 @@ fn marker_of(name: &str) -> Option<&'static str> {
     if name == REPORT_FILE_NAME {
         return Some(REPORT_MARKER);
     }
-    let (number, extension) = name.strip_prefix("finding-")?.split_once('.')?;
+    let (number, extension) =
+        name.strip_prefix("finding-").or(name.strip_prefix("unconfirmed-"))?.split_once('.')?;
     number.parse::<usize>().ok()?;
     match extension {
         "yaml" => Some(FINDING_MARKER),

@@ -1,5 +1,6 @@
 //! The user's cluster, topics and steps, to which each plan adds its faults.
 
+mod irregular;
 mod waves;
 
 use scenarios::file::{Draft, ScenarioFile, StepAction, printable};
@@ -8,8 +9,9 @@ use serde_json::{Value, json};
 use testkit::model::action::{CreateTopic, Produce};
 use testkit::model::{Action, BackendKind, ClusterSetup, Preset};
 
+pub(crate) use self::irregular::Irregularity;
 use self::waves::Wave;
-use crate::plan::Plan;
+use crate::plan::{Moment, Plan};
 use crate::{Category, Error, Options, input_file};
 
 const START: &str = "start-command";
@@ -36,8 +38,10 @@ pub(crate) struct Input {
 /// A plan as a scenario.
 pub(crate) struct Scenario {
     pub(crate) draft: Draft,
-    /// The index of each fault's step.
-    pub(crate) fault_steps: Vec<usize>,
+    /// The index of each fault's step. A fault that only changes the input has none.
+    pub(crate) fault_steps: Vec<Option<usize>>,
+    /// The batches of each `stored-input` step.
+    pub(crate) stored: Vec<Vec<Produce>>,
 }
 
 pub(crate) fn partition_count(topic: &CreateTopic) -> i32 {
@@ -175,36 +179,60 @@ impl Input {
         self.topics.iter().find(|topic| topic.topic == name)
     }
 
+    /// Whether a step creates the topic.
+    pub(crate) fn creates_later(&self, name: &str) -> bool {
+        self.topic(name).is_some() && self.draft.topics.iter().all(|topic| topic.topic != name)
+    }
+
     /// The faults come after the first input, so that they cannot hit it. `expected` has the arguments of
     /// `expect-output`.
     pub(crate) fn scenario(&self, title: &str, plan: &Plan, expected: &Value) -> Scenario {
-        let mut draft = self.draft.clone();
+        let mut input = self.clone();
+        for fault in &plan.faults {
+            if let Moment::Input(topic, irregularity) = &fault.moment {
+                input.make_irregular(topic, *irregularity);
+            }
+        }
+        let Self { mut draft, beside, stored, waves, .. } = input;
         draft.title = title.to_owned();
-        let mut fault_steps = vec![0; plan.faults.len()];
-        draft.script.extend(plan.faults.iter().flat_map(|it| &it.setup).map(|step| json!(step)));
+        plan.placement.apply(&mut draft.topics);
+        draft.script.extend(plan.placement.moves.iter().map(|action| json!(action)));
+        let setup = plan.faults.iter().flat_map(|fault| &fault.setup).map(|step| json!(step));
+        draft.script.extend(Vec::from_iter(setup.filter(|step| !draft.script.contains(step))));
+        let mut fault_steps = vec![None; plan.faults.len()];
         let mut inject = |script: &mut Vec<Value>, wave: usize| {
             // A request that one fault hits is hidden from those injected after it, so the fault
             // that counts the most requests goes first.
-            for (index, fault) in
-                plan.faults.iter().enumerate().rev().filter(|it| it.1.wave == wave)
-            {
-                fault_steps[index] = script.len();
-                script.push(fault.effect.step());
+            for (fault, step) in plan.faults.iter().zip(&mut fault_steps).rev() {
+                let position = Some(script.len());
+                match fault.moment {
+                    Moment::Request if fault.wave == wave => script.push(fault.effect.step()),
+                    Moment::Idle if wave == 1 => {
+                        let wait = script.last().cloned();
+                        script.extend(fault.effect.sequence().chain(wait));
+                    }
+                    _ => continue,
+                }
+                *step = position;
             }
         };
         inject(&mut draft.script, 0);
-        draft.script.extend(self.beside.iter().cloned());
-        for (wave, number) in self.waves.iter().zip(1..) {
+        draft.script.extend(beside);
+        for (wave, number) in waves.into_iter().zip(1..) {
             draft.script.push(json!({AWAIT_OUTPUT: wave.awaited}));
             inject(&mut draft.script, number);
-            draft.script.extend(wave.steps.iter().cloned());
+            draft.script.extend(wave.steps);
         }
         let mut expected = expected.clone();
-        if plan.category() == Category::Outage && expected["workload"] == true {
+        let has_outage = plan.faults.iter().any(|fault| fault.category == Category::Outage);
+        if has_outage && expected["workload"] == true {
             expected["workload_may_fail"] = true.into();
         }
+        if plan.faults.iter().any(|fault| fault.effect.is_lasting) {
+            expected["leave_down"] = true.into();
+        }
         draft.script.push(json!({"expect-output": expected}));
-        Scenario { draft, fault_steps }
+        Scenario { draft, fault_steps, stored }
     }
 }
 

@@ -23,10 +23,12 @@
 //! | `input_file` | reads the records of `--input` |
 //! | `runner` | runs one plan on a fresh cluster |
 //! | `observe`, `behavior` | learn the program's output and requests from runs without faults |
+//! | `prepare` | does that within the time limit, and chooses the number of jobs |
 //! | `plan` | lists the faults for those requests, likeliest first, and combines them |
 //! | `search` | decides what runs next; shrinks, groups and confirms failures |
 //! | `session` | runs the search on threads, and reports its events |
 //! | `capacity` | decides how many runs the machine can take |
+//! | `estimate`, `deadline` | how long a search will take, and the end of its time |
 //! | `explain` | names the cause of a failure |
 //! | `summary`, `files`, `report` | the result, the output directory and `report.html` |
 //!
@@ -34,7 +36,9 @@
 
 mod behavior;
 mod capacity;
+mod deadline;
 mod error;
+mod estimate;
 pub mod explain;
 mod files;
 mod input;
@@ -42,6 +46,7 @@ mod input_file;
 mod observe;
 mod options;
 mod plan;
+mod prepare;
 mod report;
 mod runner;
 mod search;

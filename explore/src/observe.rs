@@ -6,16 +6,15 @@ use std::time::Duration;
 
 use protocol::ApiKey;
 use scenarios::file::{Instance, OutputCheck, ProgramRun, Report, Verdict, printable};
-use scenarios::internal::{awaited_output, derive_like};
+use scenarios::internal::{awaited_output, derive_like, is_outsider};
 use scenarios::output::{
     Baseline, Expectation, count, listed, skipped_share_input, written_topics,
 };
-use testkit::model::internal::program_calls;
+use testkit::model::internal::{Call, program_calls};
 use testkit::model::journal::Entry;
 
 use crate::behavior::{Behavior, Site};
 use crate::input::Input;
-use crate::plan::Plan;
 use crate::runner::{Runner, without_position};
 use crate::{Error, Options};
 
@@ -77,7 +76,7 @@ impl Observed {
             .filter(|_| is_service && options.workload.is_none());
         let inputs = Vec::from_iter(percents.map_while(|it| runner.input.in_waves(&topics, it)));
         let confirm = |input: &Input| {
-            let (report, _) = runner.report(input, &Plan::default(), options.interrupted);
+            let report = runner.report(input, options.interrupted);
             let run = report.program.filter(|_| report.verdict == Verdict::Passed)?;
             let mut input = input.clone();
             input
@@ -166,7 +165,7 @@ pub(crate) fn observe(
     jobs: usize,
 ) -> Result<Observed, Error> {
     let stop = options.interrupted;
-    let run = || runner.report(&runner.input, &Plan::default(), stop).0;
+    let run = || runner.report(&runner.input, stop);
     let is_usable = |report: &Report| usable(report, options).is_ok();
     let mut reports = Vec::new();
     if jobs > 1 {
@@ -214,6 +213,14 @@ pub(crate) fn observe(
                 .not_checked
                 .push(format!("the service {name}, which exited without connecting"));
         }
+    }
+    if !options.services.is_empty()
+        && program_calls(&first.journal)
+            .any(|call| !call.is_lookup() && call.entry.sender.service.is_none())
+    {
+        baseline
+            .not_checked
+            .push("faults on connections that close before their service is known".to_owned());
     }
     let behavior = |name| Behavior::of_service(&journals, name, options.workload.is_some());
     let mut behaviors: Vec<Behavior> = match &options.services[..] {
@@ -273,7 +280,10 @@ fn usable<'a>(
         _ => format!("the service {}", instance.name),
     };
     let mut calls = program_calls(&run.journal).filter(|it| !it.is_lookup());
-    let stray = calls.find(|it| it.entry.sender.service.is_none() && !options.services.is_empty());
+    let stray = calls.find(|Call { entry, .. }| {
+        let is_unknown = entry.sender.service.is_none() && !options.services.is_empty();
+        is_unknown && is_outsider(run, entry.client_id.as_deref().unwrap_or_default())
+    });
     let workload = run.output.as_ref().and_then(|it| it.observation.workload.as_ref());
     let problem = match (failure(instance), &run.output) {
         (None, _) if workload.is_some_and(|it| !it.passed) => {
@@ -318,7 +328,7 @@ fn has_failed_produce(report: &Report) -> bool {
     requests.any(|request| request.api == ApiKey::Produce && !request.errors.is_empty())
 }
 
-fn failure(instance: &Instance) -> Option<ExitStatus> {
+pub(crate) fn failure(instance: &Instance) -> Option<ExitStatus> {
     instance.status.filter(|it| !it.success() && !instance.was_stopped && !instance.was_killed)
 }
 
@@ -361,16 +371,20 @@ fn last_failure(journal: &[Entry]) -> String {
     line.map_or(String::new(), |line| format!("\n\nIts last failed request: {line}"))
 }
 
-fn last_lines(output: &str) -> String {
+/// The end of a program's output, escaped and shortened.
+pub(crate) fn output_lines(output: &str) -> Vec<String> {
     let lines: Vec<&str> = output.trim_end().lines().collect();
-    if lines.is_empty() {
-        return String::new();
-    }
     let shown = lines[lines.len().saturating_sub(SHOWN_LINES)..].iter().map(|line| {
-        let line: String = line.replace('\t', "    ").chars().take(SHOWN_LINE_CHARS).collect();
-        format!("\n  | {}", printable(&line))
+        printable(&String::from_iter(line.replace('\t', "    ").chars().take(SHOWN_LINE_CHARS)))
     });
-    format!("\n\nIts last output:{}", shown.collect::<String>())
+    shown.collect()
+}
+
+fn last_lines(output: &str) -> String {
+    match output_lines(output).join("\n  | ") {
+        lines if lines.is_empty() => lines,
+        lines => format!("\n\nIts last output:\n  | {lines}"),
+    }
 }
 
 fn describe(behaviors: &[Behavior], baseline: &Baseline, run: &ProgramRun) -> String {

@@ -61,7 +61,7 @@ pub struct Options<'a> {
     pub port: Option<NonZeroU16>,
     /// Number of plans to run, not counting shrinking and reruns.
     pub runs: Option<NonZeroUsize>,
-    /// The time after which no further plan starts. Without this and `runs`, a search tries
+    /// The time after which only failures are confirmed. Without this and `runs`, a search tries
     /// every kind of fault, and further faults until 90 s have passed.
     pub time: Option<Duration>,
     /// Number of findings that end the search.

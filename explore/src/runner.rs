@@ -3,19 +3,22 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
-use scenarios::file::{OutputCheck, ProgramRun, Report, RunOptions, ScenarioFile, Verdict};
-use scenarios::internal::{Data, prepare_search};
-use scenarios::output::{End, Expectation, Records};
+use scenarios::file::{ProgramRun, Report, RunOptions, ScenarioFile, Verdict};
+use scenarios::internal::{Data, final_snapshot, prepare_search};
+use scenarios::output::{Comparison, End, Expectation, Records, ViolationKind};
 use serde_json::{Value, json};
 use testkit::model::Rules;
+use testkit::model::internal::{Call, program_calls};
 use testkit::real::ClusterBuilder;
 
+use crate::behavior::Behavior;
 use crate::explain::{Explanation, Recording};
-use crate::input::{Input, MAX_INLINE_BYTES};
-use crate::plan::Plan;
+use crate::input::{Input, MAX_INLINE_BYTES, Scenario};
+use crate::plan::{Placement, Plan, Recovery, Topology};
 use crate::search::{Failure, Trial};
-use crate::{Error, Options};
+use crate::{Category, Error, Options};
 
 /// What a finding shows of a failed run.
 #[derive(Clone, Debug)]
@@ -24,11 +27,33 @@ pub(crate) struct Evidence {
     pub(crate) run: ProgramRun,
 }
 
+/// The result of one run of a plan.
+pub(crate) struct Tried {
+    pub(crate) trial: Trial<Evidence>,
+    /// What it has not checked, unless it failed.
+    pub(crate) omissions: Vec<String>,
+    /// The requests that no run without faults has, if it passed.
+    pub(crate) recoveries: Vec<Recovery>,
+}
+
+impl From<Trial<Evidence>> for Tried {
+    fn from(trial: Trial<Evidence>) -> Self {
+        Self { trial, omissions: Vec::new(), recoveries: Vec::new() }
+    }
+}
+
+/// When each of a plan's faults was hit, if it was. It is 0 for one that waits for no request.
+type Hits = Vec<Option<Duration>>;
+
 /// Starts the runs of one search. Threads share it.
 pub(crate) struct Runner {
     pub(crate) input: Input,
     /// The input in more waves, for a plan that has a fault for each.
     pub(crate) shared_input: Option<Input>,
+    /// What each service does without faults, once that is known.
+    pub(crate) behaviors: Vec<Behavior>,
+    /// Whether the user allows unclean elections, and power loss.
+    allowed_losses: (bool, bool),
     /// The arguments of `expect-output`. They gain the expected records once those are known.
     pub(crate) expected: Value,
     /// The expected records, if they are too large for a scenario file.
@@ -50,6 +75,8 @@ impl Runner {
         let mut runner = Self {
             input,
             shared_input: None,
+            behaviors: Vec::new(),
+            allowed_losses: (options.unclean_elections, options.power_loss),
             expected: Value::Null,
             stored_records: Records::new(),
             cluster,
@@ -89,10 +116,17 @@ impl Runner {
         self.shared_input.as_ref().filter(|_| is_shared).unwrap_or(&self.input)
     }
 
-    /// What is too large for a scenario file with this input.
-    pub(crate) fn data(&self, input: &Input) -> Data {
+    pub(crate) fn topologies(&self) -> Vec<Topology<'_>> {
+        let (unclean_elections, power_loss) = self.allowed_losses;
+        let topology =
+            |behavior| Topology { input: &self.input, behavior, unclean_elections, power_loss };
+        self.behaviors.iter().map(topology).collect()
+    }
+
+    /// What is too large for a scenario's file.
+    pub(crate) fn data(&self, scenario: &Scenario) -> Data {
         let mut data = Data::default();
-        (data.input, data.records) = (input.stored.clone(), self.stored_records.clone());
+        (data.input, data.records) = (scenario.stored.clone(), self.stored_records.clone());
         data
     }
 
@@ -108,14 +142,9 @@ impl Runner {
         report.program.and_then(|run| run.output?.observation.check).is_some_and(|it| !it.passed)
     }
 
-    /// Returns the report, and whether each of the plan's faults was hit.
-    pub(crate) fn report(
-        &self,
-        input: &Input,
-        plan: &Plan,
-        stop: Option<&AtomicBool>,
-    ) -> (Report, Vec<bool>) {
-        self.report_with(input, plan, input.rules(), self.options.clone(), stop)
+    /// Runs the program without faults.
+    pub(crate) fn report(&self, input: &Input, stop: Option<&AtomicBool>) -> Report {
+        self.report_with(input, &Plan::default(), input.rules(), self.options.clone(), stop).0
     }
 
     fn report_with<'a>(
@@ -125,7 +154,7 @@ impl Runner {
         rules: Rules,
         mut options: RunOptions<'a>,
         stop: Option<&'a AtomicBool>,
-    ) -> (Report, Vec<bool>) {
+    ) -> (Report, Hits) {
         let scenario = input.scenario("A run of highwater explore", plan, &self.expected);
         let mut file = match ScenarioFile::parse("plan.yaml", scenario.draft.to_yaml().as_bytes()) {
             Ok(file) => file,
@@ -134,7 +163,7 @@ impl Runner {
             }
         };
         options.interrupted = stop;
-        prepare_search(&mut options, Arc::new(self.data(input)));
+        prepare_search(&mut options, Arc::new(self.data(&scenario)));
         file.cluster =
             self.settings.iter().fold(file.cluster, |it, (key, value)| it.set(key, value));
         file.cluster.rules = rules;
@@ -146,70 +175,99 @@ impl Runner {
         if !was_started && !stop.is_some_and(|flag| flag.load(Ordering::SeqCst)) {
             report = run();
         }
-        let was_hit = |step: &usize| {
+        let hit = |step: &Option<usize>| {
+            let Some(step) = step else { return Some(Duration::ZERO) };
             let line = file.steps[*step].line();
-            report.faults.iter().any(|fault| fault.line == line && fault.hits > 0)
+            let used = report.faults.iter().find(|used| used.line == line && used.hits > 0)?;
+            let mut calls = report.program.iter().flat_map(|run| program_calls(&run.journal));
+            let call = calls.find(|call| call.faults.iter().any(|hit| hit.id == used.id));
+            Some(call.map_or(Duration::ZERO, Call::started))
         };
-        let hits = scenario.fault_steps.iter().map(was_hit).collect();
+        let hits = scenario.fault_steps.iter().map(hit).collect();
         (report, hits)
     }
 
-    /// Returns the result, and what a run that did not fail has not checked.
-    pub(crate) fn trial(
-        &self,
-        plan: &Plan,
-        rules: Rules,
-        stop: &AtomicBool,
-    ) -> (Trial<Evidence>, Vec<String>) {
+    pub(crate) fn trial(&self, plan: &Plan, rules: Rules, stop: &AtomicBool) -> Tried {
         let (report, hits) =
             self.report_with(self.input_of(plan), plan, rules, self.options.clone(), Some(stop));
-        let mut instances = report.program.iter().flat_map(|run| &run.instances);
-        if instances.any(|it| it.is_detached) {
-            return (Trial::Detached(without_position(&report.reason).to_owned()), Vec::new());
+        let reason = without_position(&report.reason).to_owned();
+        if report.program.iter().flat_map(|run| &run.instances).any(|it| it.is_detached) {
+            return Trial::Detached(reason).into();
         }
         let recording = report.program.as_ref().and_then(Recording::of);
         let (Some(run), Some(recording)) = (report.program, recording) else {
-            return (Trial::Inconclusive(without_position(&report.reason).to_owned()), Vec::new());
+            return Trial::Inconclusive(reason).into();
         };
-        let trial = match recording.explain() {
+        if let Some(phrase) = untested(plan, &run, &recording.comparison) {
+            return Tried {
+                omissions: vec![phrase.to_owned()],
+                ..Trial::NotHit(Vec::new()).into()
+            };
+        }
+        match recording.explain() {
             Some(explanation) => Trial::Failed(Failure {
                 kind: explanation.kind,
                 cause: explanation.cause,
                 service: explanation.service.clone(),
-                hits,
+                last_error: explanation.last_error.clone(),
+                hits: hits.iter().map(Option::is_some).collect(),
                 assumes_idle: run.instances.iter().any(|instance| instance.was_stopped),
+                placement: Placement::of(&run, &self.topologies()),
                 evidence: Evidence { explanation, run },
-            }),
+            })
+            .into(),
             None if hits.is_empty() && recording.comparison.end == End::Failed => {
-                Trial::Inconclusive("the program exited with an error".to_owned())
+                Trial::Inconclusive("the program exited with an error".to_owned()).into()
             }
-            None if hits.contains(&false) => Trial::NotHit,
-            None => match untested(plan, &run) {
-                Some(phrase) => return (Trial::NotHit, vec![phrase.to_owned()]),
-                None => return (Trial::Passed, recording.comparison.not_checked),
-            },
-        };
-        (trial, Vec::new())
+            None => self.without_violation(plan, &hits, &run, recording.comparison.not_checked),
+        }
+    }
+
+    /// The result of a run whose output is correct.
+    fn without_violation(
+        &self,
+        plan: &Plan,
+        hits: &Hits,
+        run: &ProgramRun,
+        mut omissions: Vec<String>,
+    ) -> Tried {
+        let (mut tested, mut is_tested) = (Vec::new(), Vec::new());
+        for (fault, hit) in plan.faults.iter().zip(hits) {
+            let missed = hit.and_then(|at| fault.untested(&run.journal, at, final_snapshot(run)));
+            omissions.extend(missed.map(String::from));
+            is_tested.push(hit.is_some() && missed.is_none());
+            tested.extend(hit.map(|at| (fault, at)));
+        }
+        let trial =
+            if is_tested.contains(&false) { Trial::NotHit(is_tested) } else { Trial::Passed };
+        Tried {
+            trial,
+            omissions,
+            recoveries: Recovery::all(&run.journal, &tested, &self.behaviors),
+        }
     }
 }
 
-/// What a run without a violation has not tested, although its requests were hit.
-fn untested(plan: &Plan, run: &ProgramRun) -> Option<&'static str> {
-    let is_unpromised = |it: &OutputCheck| {
-        it.comparison.expectation.acked
-            && it.observation.acked.is_empty()
-            && it.observation.check.is_none()
-    };
-    let workload = run.output.as_ref().and_then(|it| it.observation.workload.as_ref());
-    if workload.is_some_and(|it| !it.passed) {
-        Some("a long outage, since the workload failed during it")
-    } else if !plan.faults.iter().all(|it| it.has_signaled(&run.journal)) {
-        Some("a signal, since its target had already exited")
-    } else if !plan.faults.iter().all(|it| it.has_second_instance_worked(&run.journal)) {
-        Some("a second instance, since it did no work while the first one ran")
-    } else {
-        let is_moot = !plan.faults.is_empty() && run.output.as_ref().is_some_and(is_unpromised);
-        is_moot.then_some("loss, since the workload acknowledged no record")
+/// Why a run says nothing about any of its faults.
+fn untested(plan: &Plan, run: &ProgramRun, comparison: &Comparison) -> Option<&'static str> {
+    let observation = &run.output.as_ref().filter(|_| !plan.faults.is_empty())?.observation;
+    let kinds = Vec::from_iter(comparison.violations.iter().map(|violation| violation.kind));
+    let has_other_offsets =
+        plan.faults.iter().any(|fault| fault.category == Category::IrregularInput);
+    let is_unpromised =
+        comparison.expectation.acked && observation.acked.is_empty() && observation.check.is_none();
+    match kinds[..] {
+        [] if observation.workload.as_ref().is_some_and(|it| !it.passed) => {
+            Some("a long outage, since the workload failed during it")
+        }
+        [] if is_unpromised => Some("loss, since the workload acknowledged no record"),
+        [ViolationKind::Lost, ViolationKind::Unexpected]
+        | [ViolationKind::Unexpected, ViolationKind::NoProgress]
+            if has_other_offsets && comparison.read == comparison.expected =>
+        {
+            Some("irregular input, since the output depends on the input's offsets; see --id")
+        }
+        _ => None,
     }
 }
 

@@ -9,19 +9,21 @@ use std::time::{Duration, Instant};
 use scenarios::output::count;
 use testkit::model::internal::{RulesCause, rules_cause};
 
-use crate::behavior::Behavior;
 use crate::capacity::Capacity;
-use crate::files::{OutputDirectory, finding_file_name, finding_text};
-use crate::observe::{Observed, observe, run_count};
-use crate::plan::{Fault, Topology, single_faults};
-use crate::runner::{Evidence, Runner};
-use crate::search::{Change, Limits, Search, Trial};
+use crate::deadline::with_deadline;
+use crate::estimate::Estimate;
+use crate::files::{OutputDirectory, finding_file_name, finding_text, unconfirmed_file_name};
+use crate::observe::Observed;
+use crate::plan::{Topology, single_faults};
+use crate::prepare::prepare;
+use crate::runner::{Evidence, Runner, Tried};
+use crate::search::{CONFIRMING_RUNS, Candidate, Change, Limits, Search, Task, Trial};
 use crate::{Coverage, End, Error, Finding, Options, Outcome, PlanResult, Summary};
 
 /// The longest time between two [`Event::Progress`].
 const TICK: Duration = Duration::from_millis(200);
-
-const MAX_ESTIMATED_RUNS: usize = 100_000;
+/// Outlasts a run that ends in a stall.
+const CONFIRM_TIME: Duration = Duration::from_secs(60);
 
 /// What a search reports while it runs.
 #[derive(Clone, Copy, Debug)]
@@ -60,6 +62,8 @@ pub struct Start {
     pub kinds: usize,
     /// An estimate of the whole search's duration, if nothing fails.
     pub expected_time: Duration,
+    /// The longest time after the user's time limit in which failures are shrunk and rerun.
+    pub confirm_time: Option<Duration>,
 }
 
 /// How far a search has come.
@@ -76,6 +80,8 @@ pub struct Progress {
     pub findings: usize,
     /// Number of failures that are being shrunk or rerun.
     pub candidates: usize,
+    /// [`Start::expected_time`], at the pace of the runs so far.
+    pub expected_time: Duration,
 }
 
 /// Searches for faults that break a program, and writes the findings and the report.
@@ -84,44 +90,10 @@ pub struct Progress {
 /// The options are invalid, the runs without faults fail or disagree, or a file cannot be written.
 pub fn run(options: &Options<'_>, listener: &mut dyn FnMut(Event<'_>)) -> Result<Summary, Error> {
     let began = Instant::now();
-    let mut jobs = options.job_count()?;
-    let mut runner = Runner::new(options)?;
+    let (jobs, mut runner) = (options.job_count()?, Runner::new(options)?);
     let directory = OutputDirectory::open(&options.out)?;
-    if jobs.is_none() && options.check.is_some() && !runner.has_private_check(options.interrupted) {
-        jobs = Some(1);
-        listener(Event::Notice(
-            "The check does not depend on HIGHWATER_RUN_DIR, so only one run goes on at a time. If \
-             runs share no state, pass --jobs.",
-        ));
-    }
-    let mut capacity = Capacity::new(jobs);
-    listener(Event::Observing(run_count(*capacity.jobs.start())));
-    let mut observed = observe(&runner, options, *capacity.jobs.start())?;
-    if observed.must_run_alone {
-        capacity.jobs = 1..=1;
-        listener(Event::Notice(
-            "The program failed beside other copies of itself, so only one runs at a time.",
-        ));
-    }
-    let reads_input = observed.behaviors.iter().any(|it| it.consumes());
-    if options.workload.is_some()
-        && !(observed.baseline.expectation.acked || options.check_only || reads_input)
-    {
-        listener(Event::Notice(
-            "The workload appends nothing to $HIGHWATER_ACKED, so every record is expected. Unless \
-             it retries each failed request, append the ids of those that succeed.",
-        ));
-    }
-    let restart = observed.behaviors.iter().any(Behavior::is_restarted);
-    runner.expect(&observed.baseline.expectation, restart, options);
-    observed.run_count += observed.hold_input_back(&mut runner, options, *capacity.jobs.start());
-    let topologies = Vec::from_iter(observed.behaviors.iter().map(|behavior| Topology {
-        input: &runner.input,
-        behavior,
-        unclean_elections: options.unclean_elections,
-        power_loss: options.power_loss,
-    }));
-    let singles = single_faults(&topologies);
+    let (observed, mut capacity) = prepare(&mut runner, (options, jobs), began, listener)?;
+    let singles = single_faults(&runner.topologies());
     if singles.is_empty() {
         return Err(Error::Observation(
             "the program neither produced nor consumed, so there is no request to aim a fault at; \
@@ -139,69 +111,46 @@ pub fn run(options: &Options<'_>, listener: &mut dyn FnMut(Event<'_>)) -> Result
         is_open_ended: options.time.is_some(),
         further_waves: runner.shared_input.as_ref().map_or(0, |it| it.waves.len() - 1),
     };
-    let (kinds, expected_time) =
-        estimate(&singles, &observed, &mut capacity, options, began.elapsed());
+    let estimate = Estimate {
+        run_time: observed.run_time,
+        // A run with a fault lasts longer, and often starts the program twice.
+        busy_time: capacity.busy_time() * 5 / (2 * observed.run_count as u32),
+        jobs: capacity.jobs.clone(),
+        since: began.elapsed(),
+    };
+    let (least, most) = capacity.jobs.clone().into_inner();
+    let confirm_time = options.time.map(|_| CONFIRM_TIME * CONFIRMING_RUNS.div_ceil(least) as u32);
     listener(Event::Started(&Start {
         observed: observed.description.clone(),
         faults: singles.len(),
-        jobs: *capacity.jobs.start(),
+        jobs: least,
         time_limit: options.time_limit(),
-        max_jobs: *capacity.jobs.end(),
-        kinds,
-        expected_time,
+        max_jobs: most,
+        kinds: BTreeSet::from_iter(singles.iter().flat_map(|fault| &fault.kind)).len(),
+        expected_time: estimate.total(
+            singles.iter().map(|fault| (fault, false)),
+            options,
+            began.elapsed(),
+        ),
+        confirm_time,
     }));
-    let search = Search::new(singles, options.seed, limits);
     let mut session = Session {
         options,
         runner: &runner,
         observed: &observed,
         directory: &directory,
-        search,
+        search: Search::new(singles, options.seed, limits),
+        estimate,
         omissions: BTreeMap::new(),
         rules_causes: BTreeMap::new(),
         began,
         listener,
     };
-    session.perform_runs(&mut capacity)?;
-    session.finish(&topologies)
-}
-
-/// Returns the number of kinds of fault, and the duration of a search of which `elapsed` has passed.
-fn estimate(
-    singles: &[Fault],
-    observed: &Observed,
-    capacity: &mut Capacity,
-    options: &Options<'_>,
-    elapsed: Duration,
-) -> (usize, Duration) {
-    // A run with a fault lasts longer, and often starts the program twice.
-    let busy_time = capacity.busy_time() * 5 / (2 * observed.run_count as u32);
-    let (least, most) = (*capacity.jobs.start() as u32, *capacity.jobs.end() as u32);
-    let run_time = |fault: &Fault| observed.run_time + fault.effect.duration();
-    let total = |faults: &mut dyn Iterator<Item = &Fault>| {
-        let (sum, longest) =
-            faults.map(run_time).fold((elapsed, Duration::ZERO), |(sum, longest), time| {
-                (sum + busy_time.clamp(time / most, time / least), longest.max(time))
-            });
-        sum.max(elapsed + longest)
-    };
-    let mut kinds = BTreeSet::new();
-    let breadth = total(
-        &mut singles.iter().filter(|it| it.kind.as_ref().is_some_and(|kind| kinds.insert(kind))),
-    );
-    let depth = total(
-        &mut singles
-            .iter()
-            .cycle()
-            .take(options.runs.map_or(singles.len(), |it| it.get().min(MAX_ESTIMATED_RUNS))),
-    );
-    let limit = options.time_limit().map_or(Duration::MAX, |it| it + observed.run_time);
-    let time = match (options.runs, options.time) {
-        (None, None) => depth.min(limit).max(breadth),
-        (None, Some(_)) => limit,
-        (Some(_), _) => depth.min(limit),
-    };
-    (kinds.len(), time)
+    let limit = options.time.zip(confirm_time).map(|(time, extra)| time + extra);
+    with_deadline(options, (began, limit), |stop| {
+        session.perform_runs(&mut capacity, stop)?;
+        session.finish(&mut capacity, stop)
+    })
 }
 
 struct Session<'a> {
@@ -210,6 +159,7 @@ struct Session<'a> {
     observed: &'a Observed,
     directory: &'a OutputDirectory,
     search: Search<Evidence>,
+    estimate: Estimate,
     /// The number of runs that passed without checking each of these.
     omissions: BTreeMap<String, usize>,
     /// What the rules have to do with each finding, by its number.
@@ -219,58 +169,68 @@ struct Session<'a> {
 }
 
 impl Session<'_> {
-    /// Returns when every cluster and program has stopped.
-    fn perform_runs(&mut self, capacity: &mut Capacity) -> Result<(), Error> {
-        let (runner, cancelled) = (self.runner, &AtomicBool::new(false));
+    /// Returns when every cluster and program has stopped. Once `stop` is set, no result is awaited.
+    fn perform_runs(&mut self, capacity: &mut Capacity, stop: &AtomicBool) -> Result<(), Error> {
+        let runner = self.runner;
+        let (plans_cancelled, all_cancelled) = (&AtomicBool::new(false), &AtomicBool::new(false));
+        let flag = |task: &Task| if task.confirms() { all_cancelled } else { plans_cancelled };
         let (sender, finished) = mpsc::channel();
         std::thread::scope(|scope| {
             let mut running = 0;
             let result = loop {
+                if let Some(limit) =
+                    self.options.time_limit().filter(|it| self.began.elapsed() >= *it)
+                {
+                    self.search.stop(self.options.time.map_or(End::Covered(limit), End::Time));
+                    plans_cancelled.store(self.options.time.is_some(), Ordering::SeqCst);
+                }
                 while capacity.admits(running)
                     && let Some(task) = self.search.next_task()
                 {
                     running += 1;
-                    let sender = sender.clone();
+                    let (sender, cancelled) = (sender.clone(), flag(&task));
                     scope.spawn(move || {
                         let start = Instant::now();
                         let run = AssertUnwindSafe(|| {
                             runner.trial(&task.plan, runner.input.rules(), cancelled)
                         });
-                        let panicked =
-                            |_| (Trial::Inconclusive("Highwater panicked".into()), Vec::new());
-                        let trial = catch_unwind(run).unwrap_or_else(panicked);
-                        let _ = sender.send((task, trial, start.elapsed()));
+                        let panicked = |_| Trial::Inconclusive("Highwater panicked".into()).into();
+                        let tried = catch_unwind(run).unwrap_or_else(panicked);
+                        let _ = sender.send((task, tried, start.elapsed()));
                     });
                 }
                 if running == 0 {
                     break Ok(());
                 }
-                let received = finished.recv_timeout(TICK);
+                let received = finished.recv_timeout(TICK).ok();
                 // The signal may have reached the run's processes too, so its result is void.
-                if self.options.is_interrupted() {
+                if self.options.is_interrupted() || stop.load(Ordering::SeqCst) {
                     break Ok(());
                 }
-                if let Some(limit) =
-                    self.options.time_limit().filter(|it| self.began.elapsed() >= *it)
-                {
-                    self.search.stop(self.options.time.map_or(End::Covered(limit), End::Time));
-                }
-                if let Ok((task, (trial, omissions), time)) = received {
-                    for phrase in omissions {
-                        *self.omissions.entry(phrase).or_default() += 1;
-                    }
+                if let Some((task, tried, time)) = received {
                     running -= 1;
-                    let change = self.search.record(task, trial, time);
-                    let reported = change.map_or(Ok(()), |change| self.report(change));
+                    let is_cancelled = flag(&task).load(Ordering::SeqCst)
+                        && matches!(tried.trial, Trial::Inconclusive(_));
+                    let reported =
+                        if is_cancelled { Ok(()) } else { self.record(task, tried, time) };
                     if reported.is_err() || self.search.has_enough_findings() {
                         break reported;
                     }
                 }
                 self.report_progress();
             };
-            cancelled.store(true, Ordering::SeqCst);
+            plans_cancelled.store(true, Ordering::SeqCst);
+            all_cancelled.store(true, Ordering::SeqCst);
             result
         })
+    }
+
+    fn record(&mut self, task: Task, tried: Tried, time: Duration) -> Result<(), Error> {
+        for phrase in tried.omissions {
+            *self.omissions.entry(phrase).or_default() += 1;
+        }
+        tried.recoveries.iter().for_each(|recovery| self.search.follow_up(recovery));
+        self.search.record(task, tried.trial, time).map_or(Ok(()), |change| self.report(change))
     }
 
     fn report_progress(&mut self) {
@@ -281,6 +241,11 @@ impl Session<'_> {
             planned: self.search.planned(),
             findings: self.search.finding_count(),
             candidates: self.search.candidate_count(),
+            expected_time: self.estimate.total(
+                self.search.singles(),
+                self.options,
+                self.began.elapsed(),
+            ),
         }));
     }
 
@@ -293,8 +258,7 @@ impl Session<'_> {
                 return Err(self.observed.disagreement(&it.run, self.options));
             }
             Change::Finding(number) => {
-                if let Some(finding) = self.finding(number) {
-                    self.write(&finding)?;
+                if let Some(finding) = self.write_finding(number)? {
                     (self.listener)(Event::Finding(&finding));
                 }
             }
@@ -302,47 +266,51 @@ impl Session<'_> {
         Ok(())
     }
 
-    fn write(&self, finding: &Finding) -> Result<(), Error> {
-        let Some((best, _)) = self.search.finding(finding.number) else { return Ok(()) };
-        self.directory.write_finding(finding, &self.runner.data(self.runner.input_of(&best.plan)))
+    fn write_finding(&self, number: usize) -> Result<Option<Finding>, Error> {
+        let write = |(best, same_cause)| {
+            let mut finding = self.describe(best, number, finding_file_name(number));
+            finding.rules_cause = self.rules_causes.get(&number).map(ToString::to_string);
+            self.write(best, Finding { same_cause, ..finding })
+        };
+        self.search.finding(number).map(write).transpose()
     }
 
-    fn finding(&self, number: usize) -> Option<Finding> {
-        let (best, same_cause) = self.search.finding(number)?;
-        let Evidence { explanation, run } = best.failure.evidence.clone();
-        let file_name = finding_file_name(number);
+    /// Gives a finding its scenario, and writes its files.
+    fn write(&self, failed: &Candidate<Evidence>, mut finding: Finding) -> Result<Finding, Error> {
+        let (title, input) = (finding.explanation.heading(), self.runner.input_of(&failed.plan));
+        let scenario = input.scenario(&title, &failed.plan, &self.runner.expected);
+        finding.scenario = finding_text(&finding, &scenario.draft);
+        self.directory.write_finding(&finding, &self.runner.data(&scenario)).map(|()| finding)
+    }
+
+    fn describe(&self, failed: &Candidate<Evidence>, number: usize, file_name: String) -> Finding {
+        let Evidence { explanation, run } = failed.failure.evidence.clone();
         let path = self.options.out.join(&file_name);
-        let (input, expected) = (self.runner.input_of(&best.plan), &self.runner.expected);
-        let draft = input.scenario(&explanation.heading(), &best.plan, expected).draft;
-        let mut finding = Finding {
+        Finding {
             number,
             file_name,
             explanation,
-            faults: best.plan.faults.iter().map(ToString::to_string).collect(),
-            reruns: best.reruns,
-            reproduced: best.reproduced,
-            same_cause,
-            rules: input.rules(),
-            rules_cause: self.rules_causes.get(&number).map(ToString::to_string),
+            faults: failed.plan.faults.iter().map(ToString::to_string).collect(),
+            reruns: failed.reruns,
+            reproduced: failed.reproduced,
+            same_cause: Vec::new(),
+            rules: self.runner.input.rules(),
+            rules_cause: None,
             replay: self.options.replay_outline(&path),
             full_replay: self.options.replay(&path),
             scenario: String::new(),
             run,
-        };
-        finding.scenario = finding_text(&finding, &draft);
-        Some(finding)
+        }
     }
 
     /// Repeats a finding's plan under other rules, unless it was found under Highwater's.
-    fn compare_rules(&mut self, number: usize) {
+    fn compare_rules(&mut self, number: usize, stop: &AtomicBool) {
         let Some((best, _)) = self.search.finding(number) else { return };
-        let never = AtomicBool::new(false);
-        let stop = self.options.interrupted.unwrap_or(&never);
         let cause = rules_cause(self.runner.input.rules(), |rules| {
-            if self.options.is_interrupted() {
+            if stop.load(Ordering::SeqCst) {
                 return None;
             }
-            match self.runner.trial(&best.plan, rules, stop).0 {
+            match self.runner.trial(&best.plan, rules, stop).trial {
                 Trial::Passed => Some(false),
                 Trial::Failed(failure) if failure.kind == best.failure.kind => Some(true),
                 _ => None,
@@ -351,14 +319,14 @@ impl Session<'_> {
         self.rules_causes.extend(cause.map(|cause| (number, cause)));
     }
 
-    fn not_checked(&self, topologies: &[Topology<'_>]) -> Vec<String> {
+    fn not_checked(&self) -> Vec<String> {
         let always = &self.observed.baseline.not_checked;
         let sometimes = self.omissions.iter().filter(|(phrase, _)| !always.contains(phrase));
         let mut phrases = always.clone();
         phrases.extend(
             sometimes.map(|(phrase, runs)| format!("in {}: {phrase}", count(*runs, "run"))),
         );
-        for phrase in topologies.iter().flat_map(Topology::not_planned) {
+        for phrase in self.runner.topologies().iter().flat_map(Topology::not_planned) {
             phrases.extend((!phrases.contains(&phrase)).then_some(phrase));
         }
         let attempted =
@@ -371,15 +339,22 @@ impl Session<'_> {
         phrases
     }
 
-    fn finish(mut self, topologies: &[Topology<'_>]) -> Result<Summary, Error> {
+    fn finish(mut self, capacity: &mut Capacity, stop: &AtomicBool) -> Result<Summary, Error> {
         let (end, unreported) = self.search.finish(self.options.is_interrupted());
-        let not_checked = self.not_checked(topologies);
+        let not_checked = self.not_checked();
+        let other_load =
+            matches!(end, End::Time(_) | End::Covered(_)).then(|| capacity.idle_load());
         unreported.into_iter().try_for_each(|number| self.report(Change::Finding(number)))?;
-        let numbers = 1..=self.search.finding_count();
-        numbers.clone().for_each(|number| self.compare_rules(number));
-        let findings = Vec::from_iter(numbers.filter_map(|number| self.finding(number)));
-        // A finding may have gained a better plan since it was reported.
-        findings.iter().try_for_each(|finding| self.write(finding))?;
+        let mut findings = Vec::new();
+        for number in 1..=self.search.finding_count() {
+            self.compare_rules(number, stop);
+            // A finding may have gained a better plan since it was reported.
+            findings.extend(self.write_finding(number)?);
+        }
+        let unconfirmed = self.search.unconfirmed().zip(1..).map(|(failed, number)| {
+            self.write(failed, self.describe(failed, number, unconfirmed_file_name(number)))
+        });
+        let unconfirmed = unconfirmed.collect::<Result<_, _>>()?;
         let summary = Summary {
             command: self.options.program_name(),
             file: self.options.file.as_ref().map(|file| file.origin().to_owned()),
@@ -394,7 +369,10 @@ impl Session<'_> {
                 shared: self.search.shared,
                 has_unverified_failure: self.search.has_unverified_failure(),
                 untried: self.search.untried(),
+                untested_failures: self.search.untested_broker_failures(),
                 plans: self.search.results,
+                unconfirmed,
+                other_load,
                 end,
                 not_checked,
             },

@@ -9,7 +9,11 @@ use scenarios::output::{Guarantee, count};
 use testkit::model::Rules;
 
 use crate::Category;
-use crate::explain::Explanation;
+use crate::explain::{Cause, Explanation};
+use crate::observe::{failure, output_lines};
+
+/// From this percentage of the processors on, other processes slow a search down.
+const NOTABLE_LOAD: u32 = 25;
 
 /// The result of a search.
 #[derive(Clone, Debug)]
@@ -77,7 +81,8 @@ pub struct Coverage {
     pub runs: usize,
     /// Whether a plan failed, but the later runs without faults gave no verdict to compare with.
     pub has_unverified_failure: bool,
-    /// Every single fault, whether or not it was run, and then the combinations that were started.
+    /// Every single fault, whether or not it was run, and then the faults during recovery and
+    /// the combinations that were started.
     pub plans: Vec<PlanResult>,
     /// Why the search ended.
     pub end: End,
@@ -85,8 +90,14 @@ pub struct Coverage {
     pub not_checked: Vec<String>,
     /// The kinds of fault that neither passed nor failed on a request with the application's data.
     pub untried: Vec<Untried>,
+    /// The failures that did not recur, or could not be rerun. They have files like findings.
+    pub unconfirmed: Vec<Finding>,
     /// Number of plans that passed in the run of another.
     pub(crate) shared: usize,
+    /// What was planned for a broker but not tested, as in `killed a broker`.
+    pub(crate) untested_failures: Vec<&'static str>,
+    /// The percentage of the processors that other processes used, if time ended the search.
+    pub(crate) other_load: Option<u32>,
 }
 
 /// One category of fault on one kind of request.
@@ -180,9 +191,13 @@ impl Summary {
     /// The verdict, such as `2 findings in 41 runs` or `no finding in 40 runs, 1 more inconclusive`.
     pub fn headline(&self) -> String {
         let coverage = &self.coverage;
+        let unconfirmed = match coverage.unconfirmed.len() {
+            0 => String::new(),
+            failures => format!(", and {}", count(failures, "unconfirmed failure")),
+        };
         if !self.findings.is_empty() {
             let findings = count(self.findings.len(), "finding");
-            return format!("{findings} in {}", count(coverage.runs, "run"));
+            return format!("{findings} in {}{unconfirmed}", count(coverage.runs, "run"));
         }
         let passed = count(coverage.count(Outcome::Passed).saturating_sub(coverage.shared), "run");
         let mut text = match coverage.is_conclusive() {
@@ -194,7 +209,17 @@ impl Summary {
                 text += &format!(", {runs} more {outcome}");
             }
         }
-        text
+        text + &unconfirmed
+    }
+}
+
+impl Finding {
+    /// The last lines that the program printed before it failed, if it does so after every restart.
+    /// They may hold secrets, so the scenario file omits them.
+    pub fn last_lines(&self) -> Vec<String> {
+        let last = self.run.instances.iter().rfind(|instance| failure(instance).is_some());
+        last.filter(|_| self.explanation.cause == Cause::CrashLoop)
+            .map_or(Vec::new(), |last| output_lines(&last.output))
     }
 }
 
@@ -205,43 +230,56 @@ impl Coverage {
     }
 
     /// Whether the absence of findings means anything: more plans passed than were not hit, at
-    /// most one was inconclusive for every five that passed, no failure is unverified, signals
+    /// most one was inconclusive for every five that passed, no failure is unconfirmed, signals
     /// reach the program, and a search without limits has tried every kind of fault.
     pub fn is_conclusive(&self) -> bool {
         let passed = self.count(Outcome::Passed);
         passed > self.count(Outcome::NotHit)
             && passed >= 5 * self.count(Outcome::Inconclusive)
             && !self.has_unverified_failure
+            && self.unconfirmed.is_empty()
             && !matches!(self.end, End::Detached | End::Uncovered)
     }
 
-    /// Sentences on the share of the single faults that ran, and on the kinds that have no verdict.
+    /// Sentences on the share of the single faults that ran, on what was skipped, and on why.
     pub fn extent(&self) -> String {
         let singles = self.plans.iter().filter(|it| it.category != Category::Combination);
         let (all, ran) =
             (singles.clone().count(), singles.filter(|it| it.outcome != Outcome::NotRun).count());
         let mut text =
             format!("{ran} of {} ran ({}%).", count(all, "single fault"), 100 * ran / all.max(1));
-        let rows =
-            self.by_category().into_iter().filter(|row| row.category != Category::Combination);
-        let (none, some): (Vec<Row>, Vec<Row>) = rows.partition(|row| row.passed + row.failed == 0);
-        let is_whole = none.is_empty() && self.untried.is_empty();
-        let some = some
-            .into_iter()
-            .filter(|row| self.untried.iter().any(|it| it.category == row.category));
-        for (heading, rows) in
-            [("Not tested", none), ("Tested on only some requests", some.collect())]
-        {
-            let names = rows
-                .iter()
-                .map(|row| row.category.to_string())
-                .reduce(|all, next| format!("{all}; {next}"));
-            text.extend(names.map(|names| format!(" {heading}: {names}.")));
+        let (mut none, mut some, mut skipped) = (Vec::new(), Vec::new(), Vec::new());
+        for row @ Row { category, .. } in self.by_category() {
+            match category {
+                Category::Combination => {}
+                _ if row.passed + row.failed == 0 => none.push(category.to_string()),
+                _ if self.untried.iter().any(|it| it.category == category) => {
+                    some.push(category.to_string())
+                }
+                _ => skipped
+                    .extend((row.not_run > 0).then(|| format!("{category} ({})", row.not_run))),
+            }
         }
-        if is_whole {
+        if none.is_empty() && some.is_empty() && skipped.is_empty() {
             text += " Every kind of fault that was planned has been tested.";
         }
-        text
+        for (heading, names) in [
+            ("Not tested", none),
+            ("Tested on only some requests", some),
+            ("Tested, with further faults skipped", skipped),
+        ] {
+            text.extend((!names.is_empty()).then(|| format!(" {heading}: {}.", names.join("; "))));
+        }
+        if !self.untested_failures.is_empty() {
+            text += &format!(" No run with a verdict {}.", self.untested_failures.join(" or "));
+        }
+        text + &match self.other_load.filter(|_| ran < all) {
+            Some(load @ NOTABLE_LOAD..) => format!(
+                " Load cut the search short: other processes used {load}% of the processors at its end."
+            ),
+            Some(_) => " The time ran out without load from other processes.".to_owned(),
+            None => String::new(),
+        }
     }
 
     /// The outcomes of each category that has a plan.

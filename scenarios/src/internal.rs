@@ -21,6 +21,18 @@ pub fn awaited_output(run: &crate::file::ProgramRun) -> &[(std::time::Duration, 
     &run.awaited
 }
 
+/// Whether a process outside a run's commands has held a connection with this client id.
+#[cfg(feature = "host")]
+pub fn is_outsider(run: &crate::file::ProgramRun, client_id: &str) -> bool {
+    run.outsiders.contains(client_id)
+}
+
+/// The cluster at the end of a run.
+#[cfg(feature = "host")]
+pub fn final_snapshot(run: &crate::file::ProgramRun) -> Option<&testkit::model::Snapshot> {
+    run.snapshot.as_ref()
+}
+
 /// The wall-clock time from which the entries of a run's journal count.
 #[cfg(feature = "host")]
 pub fn journal_origin(run: &crate::file::ProgramRun) -> Option<std::time::SystemTime> {

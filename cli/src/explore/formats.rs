@@ -21,7 +21,7 @@ fn key(outcome: Outcome) -> String {
 
 /// `times` has the time at which each finding was first reported.
 pub(super) fn json(summary: &Summary, times: &[Duration], out: &Path) -> Value {
-    let finding = |finding: &Finding| {
+    let finding = |finding: &Finding, time: Option<&Duration>| {
         json!({
             "number": finding.number,
             "file": out.join(&finding.file_name).to_string_lossy(),
@@ -36,7 +36,8 @@ pub(super) fn json(summary: &Summary, times: &[Duration], out: &Path) -> Value {
             "reruns": finding.reruns,
             "reproduced": finding.reproduced,
             "replay": finding.replay,
-            "seconds": times.get(finding.number - 1).copied().map(seconds),
+            "last_lines": finding.last_lines(),
+            "seconds": time.copied().map(seconds),
         })
     };
     let plan = |plan: &PlanResult| {
@@ -67,7 +68,8 @@ pub(super) fn json(summary: &Summary, times: &[Duration], out: &Path) -> Value {
         "seconds": seconds(summary.elapsed),
         "observed": summary.observed,
         "report": out.join(REPORT_FILE_NAME).to_string_lossy(),
-        "findings": summary.findings.iter().map(finding).collect::<Value>(),
+        "findings": summary.findings.iter().map(|it| finding(it, times.get(it.number - 1))).collect::<Value>(),
+        "unconfirmed": summary.coverage.unconfirmed.iter().map(|it| finding(it, None)).collect::<Value>(),
         "coverage": coverage,
     })
 }

@@ -5,7 +5,7 @@ use crate::support::certificates::Certificates;
 use crate::support::process::text;
 use crate::support::{BINARY, load, permit};
 
-const RUN: &str = "scenario run a.yaml --real";
+pub(super) const RUN: &str = "scenario run a.yaml --real";
 /// `put TOPIC` writes its standard input, and `get TOPIC GROUP` reads and commits two records.
 /// A program that has a buffer may have read them all already, so `wait_ms` lets it give up early.
 const CLIENTS: &str = r#"
@@ -15,7 +15,7 @@ get() { "$HIGHWATER" consume --bootstrap-server "$KAFKA_BOOTSTRAP_SERVERS" --top
 wait_ms() { if [ -e buffer ]; then echo 3000; else echo 60000; fi; }
 "#;
 
-fn project(rest: &str) -> Project {
+pub(super) fn project(rest: &str) -> Project {
     let cluster = load::fast_yaml(1);
     let head = format!("version: 1\ntitle: t\ncluster: {cluster}\ntopics: {{in: , mid: , out: }}");
     Project::new(&[("a.yaml", &format!("{head}\n{rest}\n")), ("clients", CLIENTS)])
@@ -23,7 +23,7 @@ fn project(rest: &str) -> Project {
 
 /// Each of `options` is an option and its value, in which `@` loads the clients.
 #[track_caller]
-fn run(project: &Project, words: &str, options: &[(&str, &str)], status: i32) -> String {
+pub(super) fn run(project: &Project, words: &str, options: &[(&str, &str)], status: i32) -> String {
     let mut command = project.command(words, None);
     for (option, value) in options {
         command.arg(option).arg(value.replace('@', ". ./clients; "));

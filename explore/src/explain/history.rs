@@ -10,7 +10,7 @@ use testkit::model::internal::{
     Batch, ClientHistory, Interruption, TransactionState, program_calls,
 };
 pub(super) use testkit::model::internal::{Call, Part};
-use testkit::model::journal::{Entry, ProgramChange};
+use testkit::model::journal::{Entry, Event, ProgramChange};
 
 use super::Recording;
 use super::sources::{self, Source, Sources};
@@ -129,6 +129,19 @@ impl<'a> History<'a> {
 
     pub(super) fn source(&self, record: &RecordId) -> Option<&Source> {
         self.sources.of.get(record)
+    }
+
+    /// Whether the partition of an input record had records before the program first started.
+    pub(super) fn precedes_program(&self, source: &Source) -> bool {
+        let earlier = self
+            .recording
+            .journal
+            .iter()
+            .take_while(|entry| !matches!(entry.event, Event::Program { .. }));
+        earlier
+            .filter_map(Call::of)
+            .flat_map(Call::parts)
+            .any(|part| source.is_in(part) && part.partition.applied)
     }
 
     pub(super) fn interruption_after(&self, time: Duration) -> Option<Interruption> {

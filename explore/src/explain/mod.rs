@@ -11,7 +11,8 @@
 //! | `lost.rs` | rules for missing records |
 //! | `repeated.rs` | rules for duplicated, reordered and unexpected records |
 //! | `share.rs` | rules for the input of share groups |
-//! | `unfinished.rs` | open transactions, stalls, failed checks, and runs that match no rule |
+//! | `stall.rs` | stalls and crash loops |
+//! | `unfinished.rs` | open transactions, failed checks, and runs that match no rule |
 
 mod history;
 mod lost;
@@ -19,6 +20,7 @@ mod repeated;
 mod share;
 mod sources;
 mod stage;
+mod stall;
 #[cfg(test)]
 pub(crate) mod tests;
 mod unfinished;
@@ -143,6 +145,9 @@ pub struct Explanation {
     pub remedy: Option<String>,
     /// The positions of the journal entries that show it, in ascending order.
     pub evidence: Vec<usize>,
+    /// How the last request that failed has ended. Stalls with different ones are different findings.
+    #[serde(skip)]
+    pub(crate) last_error: Option<String>,
 }
 
 impl Explanation {
@@ -199,11 +204,21 @@ impl Recording {
         let (kind, Match { cause, title, text, remedy, mut evidence }, stage) = (explicable
             .find_map(|it| explain(it, apply_rules)))
         .or_else(|| explain(gravest, |history, it| Some(unfinished::unexplained(history, it))))?;
+        let last_error = stall::last_failure(&history(&stage)).map(|call| call.outcome());
         let service = stage.service.filter(|name| name != MAIN_SERVICE);
         evidence.sort_unstable();
         evidence.dedup();
         let (title, remedy) = (title.to_owned(), remedy.map(str::to_owned));
-        Some(Explanation { kind, cause, service, title, text: printable(&text), remedy, evidence })
+        Some(Explanation {
+            kind,
+            cause,
+            service,
+            title,
+            text: printable(&text),
+            remedy,
+            evidence,
+            last_error,
+        })
     }
 }
 
@@ -216,7 +231,7 @@ fn apply_rules(history: &History<'_>, violation: &Violation) -> Option<Match> {
         ViolationKind::Reordered => repeated::reordered(history, violation),
         ViolationKind::Unexpected => repeated::unexpected(history, violation),
         ViolationKind::NoProgress => lost::explain_skipped(history, violation)
-            .or_else(|| Some(unfinished::no_progress(history, violation))),
+            .or_else(|| Some(stall::no_progress(history, violation))),
         ViolationKind::CheckFailed => Some(unfinished::failed_check(history, violation)),
         ViolationKind::WorkloadFailed => Some(unfinished::failed_workload(history, violation)),
         _ => None,

@@ -215,6 +215,8 @@ fn sent_again(
             "Do not send a record again after a timeout or an error. If the program does not, the \
              client library did so after it reset its sequence numbers, which is a bug in it. A \
              transaction avoids both."
+        } else if first.batch.partition.sequence.is_none() {
+            "Do not send a record again once it has been acknowledged."
         } else {
             "Idempotence covers only the client's own retries. Do not send a record again after a \
              timeout or an error: raise delivery.timeout.ms and wait for its result, or use a transaction."
@@ -229,8 +231,9 @@ fn retry_without_idempotence(text: String, evidence: Vec<usize>) -> Match {
         title: "The producer retries without idempotence",
         text,
         remedy: Some(
-            "Enable idempotence (enable.idempotence=true), and leave retries to the client. The broker then \
-             discards duplicates and keeps the batches that are in flight in order.",
+            "If the client library supports idempotence, enable it (enable.idempotence=true), and leave \
+             retries to the client. Otherwise one request in flight keeps the order, but nothing \
+             prevents duplicates.",
         ),
         evidence,
     }

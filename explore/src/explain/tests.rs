@@ -417,3 +417,35 @@ fn a_remedy_names_the_client_library_where_that_may_be_at_fault() {
         assert_eq!(names_library(sent(lost, "abcd", 4, again).gives("abcdabcd")), expected);
     }
 }
+
+#[test]
+fn a_stall_says_what_followed_the_last_error_and_advises_no_retry_that_was_made() {
+    let failing = |run: Run, _| run.commit(2).failing("NOT_COORDINATOR");
+    let explain = |run: Run| run.recording("ab", |it| it.end = End::Stalled).explain().unwrap();
+    let advises_retry = |run| explain(run).remedy.unwrap().contains("Retry");
+    assert!(advises_retry(failing(half_done(), 0)));
+    assert!(!advises_retry((0..9).fold(half_done(), failing)));
+    assert!(!advises_retry(failing(half_done(), 0).commit(2)));
+
+    let assigned = json!({"assignment": [{"topic": "orders", "partitions": [0]}]});
+    let rejoined = || {
+        failing(half_done(), 0)
+            .request("JoinGroup", json!({}))
+            .request("SyncGroup", assigned.clone())
+    };
+    let sequel = "Its last requests were JoinGroup, SyncGroup. It joined its group, but never fetched a record";
+    assert!(explain(rejoined()).text.contains(sequel));
+    assert!(!explain(rejoined().fetch(2)).text.contains("never fetched"));
+}
+
+#[test]
+fn a_remedy_assumes_no_setting_or_feature_against_the_journal() {
+    let remedy = |recording: Recording| recording.explain().unwrap().remedy.unwrap();
+    let reset =
+        half_done().crash().input("OffsetFetch", None).input("ListOffsets", Some(4)).fetch(4);
+    assert!(!remedy(reset.gives("ab")).contains("auto.offset.reset=earliest"));
+    let sent = || Run::new().produce("abcd", 0);
+    assert!(!remedy(sent().produce("d", 4).gives("abcdd")).contains("dempotence"));
+    let retried = sent().without_response().produce("abcd", 4).gives("abcdabcd");
+    assert!(remedy(retried).starts_with("If the client library supports idempotence"));
+}

@@ -1,22 +1,18 @@
-//! Describes open transactions, stalls, failed checks, and runs that match no rule.
+//! Describes open transactions, failed checks, and runs that match no rule.
 
 use std::time::Duration;
 
 use protocol::ApiKey;
-use scenarios::output::{End, Violation, ViolationKind, count};
-use testkit::model::journal::{Applied, Entry, Event, ProgramChange};
+use scenarios::output::{Violation, ViolationKind};
 
 use super::history::{Call, History, event};
 use super::{Cause, MAX_TRIED_RECORDS, Match, has_failed};
 
-/// This many aborts after the last commit explain a lack of progress.
-const MIN_REPEATED_ABORTS: usize = 3;
-
-fn describe(call: Call<'_>) -> String {
+pub(super) fn describe(call: Call<'_>) -> String {
     format!("{} to {} {}", call.api.name(), call.broker(), call.outcome())
 }
 
-fn sentence(violation: &Violation) -> String {
+pub(super) fn sentence(violation: &Violation) -> String {
     let phrase = violation.to_string();
     let mut letters = phrase.chars();
     letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).chain(['.']).collect()
@@ -44,84 +40,15 @@ pub(super) fn open_transaction(history: &History<'_>, violation: &Violation) -> 
         cause: Cause::OpenTransaction,
         title: "A transaction is left open",
         text,
-        remedy: Some("Abort the transaction on every error path, or exit with an error."),
+        remedy: Some(match history.transaction(*last).any(|call| call.commit.is_some()) {
+            true => {
+                "The program tried to end it. Retry that or exit with an error; if the call never \
+                 returns, that is a bug in the client library."
+            }
+            false => "Abort the transaction on every error path, or exit with an error.",
+        }),
         evidence: calls.into_iter().flatten().map(|call| call.position).collect(),
     })
-}
-
-pub(super) fn no_progress(history: &History<'_>, violation: &Violation) -> Match {
-    let failure = history.calls.iter().copied().rfind(|call| has_failed(call));
-    let mut evidence: Vec<usize> = failure.iter().map(|call| call.position).collect();
-    let mut text = sentence(violation);
-    if let Some(failure) = failure {
-        let is_same =
-            |it: &Call<'_>| it.errors == failure.errors && it.delivery == failure.delivery;
-        text += &match history.requests(failure.api).filter(is_same).count() {
-            1 => format!(" The last failure: {}.", describe(failure)),
-            times => format!(" The last failure, seen {times} times: {}.", describe(failure)),
-        };
-    }
-    if history.recording.comparison.end == End::KeptFailing {
-        let is_exit = |change| matches!(change, ProgramChange::Exited { .. });
-        let exits = history.interruptions.iter().filter(|it| is_exit(it.change));
-        evidence.extend(exits.clone().map(|it| it.position));
-        text += &format!(
-            " The program exited with an error {}, and was not restarted again.",
-            count(exits.count(), "time")
-        );
-        return Match {
-            cause: Cause::CrashLoop,
-            title: "The program fails after every restart",
-            text,
-            remedy: Some(
-                "Look in the program's output for the error that a restart does not clear.",
-            ),
-            evidence,
-        };
-    }
-    let ends = history.requests(ApiKey::EndTxn).rev().filter(|it| it.applied == Applied::Yes);
-    let aborts: Vec<Call<'_>> = ends.take_while(|it| it.commit == Some(false)).collect();
-    if aborts.len() >= MIN_REPEATED_ABORTS {
-        evidence.extend(aborts.iter().take(MIN_REPEATED_ABORTS).map(|it| it.position));
-        text += &format!(" Its last {} transactions were all aborted.", aborts.len());
-        return Match {
-            cause: Cause::Stall,
-            title: "The program aborts every transaction",
-            text,
-            remedy: Some("Look for state that an abort does not reset, or exit with an error."),
-            evidence,
-        };
-    }
-    // Whatever follows SIGTERM is the shutdown, not the stall.
-    let journal = &history.recording.journal;
-    let stopped = journal.iter().rfind(|entry| {
-        matches!(entry.event, Event::Program { change: ProgramChange::Stopped, .. })
-    });
-    let until = stopped.or(journal.last()).map_or(Duration::ZERO, Entry::at);
-    let is_work = |call: &&Call<'_>| match call.api {
-        _ if has_failed(call) => true,
-        _ if call.is_fetch() => !call.is_empty_poll(),
-        ApiKey::FindCoordinator | ApiKey::Heartbeat => false,
-        _ => !call.is_lookup() && !call.is_member_heartbeat(),
-    };
-    if let Some(last) = history.calls.iter().filter(is_work).rfind(|it| it.started() <= until) {
-        evidence.push(last.position);
-        text += &format!(
-            " Apart from routine polling, its last request was {}, {} s before the run ended.",
-            last.api.name(),
-            (until - last.started()).as_secs()
-        );
-    }
-    Match {
-        cause: Cause::Stall,
-        title: "The program does not recover",
-        text,
-        remedy: Some(
-            "Retry after this failure, or exit with an error so that the program is restarted. If a \
-             framework stops a task by design, watch for that and restart the task.",
-        ),
-        evidence,
-    }
 }
 
 /// The journal does not show effects outside Kafka, so this gives the facts that usually matter.

@@ -21,6 +21,16 @@ fn length(batch: &Produce) -> usize {
     (batch.values.len() + batch.records.len()).max(1)
 }
 
+/// Whether a batch has no argument that depends on its place in the log or in the file.
+pub(super) fn is_plain(batch: &Produce) -> bool {
+    batch.transaction.is_none()
+        && batch.producer.is_none()
+        && batch.error.is_none()
+        && batch.offset.is_none()
+        && batch.node.is_none()
+        && !batch.pending
+}
+
 /// The records of `batch` from `start` to `end`, if there are any.
 fn slice(batch: &Produce, start: usize, end: usize) -> Option<Produce> {
     let mut part = batch.clone();
@@ -31,7 +41,7 @@ fn slice(batch: &Produce, start: usize, end: usize) -> Option<Produce> {
 
 impl Input {
     /// The batches of a step that does nothing but write them.
-    fn batches(&self, step: &Value) -> Option<Vec<Produce>> {
+    pub(super) fn batches(&self, step: &Value) -> Option<Vec<Produce>> {
         if let Some(index) = step[STORED_INPUT].as_u64() {
             return self.stored.get(index as usize).cloned();
         }
@@ -46,14 +56,6 @@ impl Input {
     ///
     /// Only one topic is split, because the order of two could change the result of a join.
     pub(crate) fn in_waves(&self, topics: &BTreeSet<&String>, percents: &[usize]) -> Option<Self> {
-        let is_plain = |it: &Produce| {
-            it.transaction.is_none()
-                && it.producer.is_none()
-                && it.error.is_none()
-                && it.offset.is_none()
-                && it.node.is_none()
-                && !it.pending
-        };
         let script = self.draft.script.iter().enumerate().rev();
         let last_steps = script.filter(|(_, step)| !is_named(step, "set-group-config"));
         let last_steps = last_steps.map_while(|(index, step)| {

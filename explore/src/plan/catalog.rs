@@ -7,18 +7,20 @@
 //! The number next to a fault is its rank. Lower ranks run first.
 
 mod brokers;
+mod input;
 mod instances;
 mod share;
 
 use std::time::Duration;
 
 use protocol::{ApiKey, ErrorCode};
+use scenarios::file::printable;
 use testkit::model::{Action, ClientFault};
 
 use super::Category::*;
 use super::Step::{self, Cluster, KillCommand};
-use super::step::{Effect, pause, sleep};
-use super::{Category, Fault, Topology};
+use super::step::{Effect, discard, pause, release, sleep};
+use super::{Category, Fault, Moment, Topology};
 use crate::behavior::{Behavior, Site, is_for_group_coordinator, is_for_leader};
 
 /// Faults below this rank are also aimed at the last request and at one in the middle.
@@ -59,6 +61,7 @@ pub(crate) fn single_faults(services: &[Topology<'_>]) -> Vec<Fault> {
         let is_framework =
             is_for_leader(site.api) && site.api != ApiKey::ListOffsets && !site.has_data;
         let mut catalog = Catalog {
+            services,
             topology,
             site,
             penalty: earlier * FURTHER_SITE_PENALTY + usize::from(is_framework) * FRAMEWORK_PENALTY,
@@ -89,6 +92,7 @@ pub(crate) fn single_faults(services: &[Topology<'_>]) -> Vec<Fault> {
 
 /// Collects the faults for one site. In a description, `@` stands for the request.
 struct Catalog<'a> {
+    services: &'a [Topology<'a>],
     topology: Topology<'a>,
     site: &'a Site,
     penalty: usize,
@@ -110,8 +114,10 @@ impl Catalog<'_> {
         self.crash(0, text, pause([sleep(wait_ms), KillCommand]));
         if !site.is_transactional {
             let text = "hold @ for 6 s, then crash the program and lose that request";
+            // A short run does not show whether commits follow a timer.
+            let rank = if self.topology.behavior.sends(ApiKey::OffsetCommit) { 1 } else { 10 };
             self.apart(" after a stall", |it| {
-                it.crash(10, text, pause([sleep(STALL_MS), KillCommand]))
+                it.crash(rank, text, pause([sleep(STALL_MS), KillCommand]))
             });
         }
         self.crash_after(12);
@@ -120,9 +126,7 @@ impl Catalog<'_> {
         self.add(14, Connection, text, pause([sleep(STALL_MS)]).discarded());
         if is_acknowledged {
             self.lose_response(2);
-            if site.is_idempotent && !site.is_transactional {
-                self.apart(" before errors", |it| it.lose_response_and_fail(19));
-            }
+            self.lose_response_and_fail(19, ErrorCode::NotLeaderOrFollower);
             self.fatal(3, ErrorCode::TopicAuthorizationFailed);
             let errors = [ErrorCode::NotLeaderOrFollower, ErrorCode::NotEnoughReplicas];
             self.retriable(10, errors[usize::from(is_replicated)], MANY_ERRORS);
@@ -155,6 +159,9 @@ impl Catalog<'_> {
         self.add_member(9);
         self.deploy(5);
         self.outage(16);
+        if !self.topology.behavior.consumes() {
+            self.fail_all_roles(18);
+        }
         self.freeze(if site.is_transactional { 6 } else { 11 });
         self.fail_leader(if is_replicated { 13 } else { 1 });
     }
@@ -177,6 +184,9 @@ impl Catalog<'_> {
         self.add_member(35);
         self.deploy(21);
         self.outage(12);
+        self.idle_outage(13);
+        self.vary_input(11);
+        self.fail_all_roles(18);
         self.retriable(43, ErrorCode::UnknownTopicOrPartition, FEW_ERRORS);
         self.freeze(37);
         self.fail_leader(27);
@@ -198,6 +208,10 @@ impl Catalog<'_> {
         self.expire_members(7);
         self.expire_transaction(21);
         self.lose_response(base + 16);
+        if is_plain {
+            self.lose_response_and_fail(30, ErrorCode::NotCoordinator);
+            self.fail_all_roles(25);
+        }
         self.fatal(15, ErrorCode::GroupAuthorizationFailed);
         if is_plain && self.topology.behavior.sends(ApiKey::JoinGroup) {
             self.fatal(18, ErrorCode::RebalanceInProgress);
@@ -224,6 +238,9 @@ impl Catalog<'_> {
         self.expire_members(22);
         self.deploy(13);
         self.outage(24);
+        self.outage_between_transactions(15);
+        self.lose_response_and_fail(21, ErrorCode::NotCoordinator);
+        self.fail_all_roles(25);
         self.freeze(14);
         self.fail_coordinator(20);
     }
@@ -285,12 +302,27 @@ impl Catalog<'_> {
         self.add(rank, Connection, "lose the response to @", ClientFault::drop_response().count(1));
     }
 
-    /// As when a leader steps down. The client must keep the batch's sequence number throughout.
-    fn lose_response_and_fail(&mut self, rank: usize) {
-        let error = ErrorCode::NotLeaderOrFollower;
-        let text = format!("lose the response to @, and fail its retry with {error}");
-        let steps = [sleep(300), self.fail_next(self.site, error)];
-        self.add(rank, Connection, &text, pause(steps).after().discarded());
+    /// As when a leader or coordinator steps down. The error does not mean that the request had no effect.
+    /// The retry is held so that later requests queue behind it, as they can once the program is under way.
+    fn lose_response_and_fail(&mut self, rank: usize, error: ErrorCode) {
+        let inject = |fault| {
+            Cluster(Action::ClientFault(filtered(self.topology.behavior, self.site, None, fault)))
+        };
+        let steps = [
+            sleep(300),
+            inject(ClientFault::pause().named("retry").count(1)),
+            discard("lost"),
+            sleep(1000),
+            inject(ClientFault::error(error).count(2)),
+            release("retry"),
+        ];
+        let text = format!("lose the response to @, and fail the next 2 with {error}");
+        self.apart(" before errors", |it| {
+            it.add(rank, Connection, &text, pause(steps).after().named("lost"))
+        });
+        if let Some((_, fault)) = self.ranked.last_mut() {
+            *fault = fault.skipping((fault.requests - 1) / 2);
+        }
     }
 
     fn disconnect(&mut self, rank: usize) {
@@ -394,6 +426,33 @@ impl Catalog<'_> {
         }
     }
 
+    /// Adds a fault of a kind of its own that waits for no request. `text` has no `@`.
+    fn add_at(
+        &mut self,
+        moment: Moment,
+        rank: usize,
+        (category, suffix): (Category, &str),
+        text: &str,
+        effect: Effect,
+    ) {
+        let fault = Fault {
+            id: self.ranked.len(),
+            category,
+            kind: Some(format!("{category}{suffix}")),
+            recurs: false,
+            wave: 0,
+            setup: Vec::new(),
+            moment,
+            effect,
+            requests: 1,
+            text: (printable(text), String::new()),
+        };
+        // Services can have their input in common.
+        if self.ranked.iter().all(|(_, other)| other.moment != fault.moment) {
+            self.ranked.push((rank + self.penalty, fault));
+        }
+    }
+
     fn add(&mut self, rank: usize, category: Category, text: &str, effect: impl Into<Effect>) {
         let mut effect = effect.into();
         effect.fault = filtered(self.topology.behavior, self.site, self.partition, effect.fault);
@@ -426,6 +485,7 @@ impl Catalog<'_> {
             recurs: self.site.has_data && self.site.recurs && category != Category::Freeze,
             wave: 0,
             setup: self.setup.clone(),
+            moment: Moment::Request,
             effect,
             requests: requests.max(1),
             text: (before.to_owned(), self.site.describe(self.partition) + after),

@@ -19,12 +19,13 @@ pub(crate) struct Combinations {
 }
 
 /// What a fault needs for itself. Two broker failures at once can take a partition offline or make
-/// each other's steps fail, and there is only one second instance.
+/// each other's steps fail, as one can those of irregular input. There is only one second instance.
 pub(crate) fn exclusive_resource(fault: &Fault) -> Option<&'static str> {
     match fault.category {
         Category::Leader
         | Category::Coordinator
         | Category::Outage
+        | Category::IrregularInput
         | Category::UncleanElection
         | Category::PowerLoss => Some("brokers"),
         Category::Freeze | Category::Rebalance | Category::Scaling | Category::Deployment => {
@@ -40,7 +41,10 @@ fn has_same_api(a: &Fault, b: &Fault) -> bool {
 
 fn conflict(a: &Fault, b: &Fault) -> bool {
     let is_same_request = a.effect.fault.skip == b.effect.fault.skip && has_same_api(a, b);
-    is_same_request || exclusive_resource(a).is_some_and(|it| exclusive_resource(b) == Some(it))
+    let has_same_name = a.effect.fault.name.is_some() && a.effect.fault.name == b.effect.fault.name;
+    is_same_request
+        || has_same_name
+        || exclusive_resource(a).is_some_and(|it| exclusive_resource(b) == Some(it))
 }
 
 impl Combinations {
@@ -70,7 +74,7 @@ impl Combinations {
             let key = faults.iter().map(|fault| (fault.id, fault.effect.fault.skip)).collect();
             let is_new = is_valid && self.drawn.insert(key);
             let is_wanted = !faults.iter().any(|fault| excluded.contains(&fault.id));
-            (is_new && is_wanted).then_some(Plan { faults })
+            (is_new && is_wanted).then_some(Plan::of(faults))
         })
     }
 

@@ -1,25 +1,34 @@
 //! Plans: the faults to try, aimed at the requests that the program really sends.
 //!
-//! `catalog` has the single faults for each kind of request, `topology` what the cluster allows, and
-//! `combinations` draws several faults at a time.
+//! | module | responsibility |
+//! |---|---|
+//! | `catalog` | the single faults for each kind of request |
+//! | `topology` | what the cluster allows |
+//! | `combinations` | draws several faults at a time |
+//! | `recovery` | aims a second fault at the requests that a first one has caused |
+//! | `precondition` | whether a fault that was hit has tested anything |
+//! | `placement` | makes a rerun use the brokers that the failed run used |
 
 mod catalog;
 mod combinations;
+mod placement;
+mod precondition;
+mod recovery;
 mod step;
 #[cfg(test)]
 pub(crate) mod tests;
 mod topology;
 
 use std::fmt;
-use std::time::Duration;
-
-use testkit::model::internal::program_calls;
-use testkit::model::journal::{Entry, Event, ProgramChange};
 
 pub(crate) use catalog::single_faults;
 pub(crate) use combinations::{Combinations, exclusive_resource};
+pub(crate) use placement::Placement;
+pub(crate) use recovery::Recovery;
 use step::{Effect, Step};
 pub(crate) use topology::Topology;
+
+use crate::input::Irregularity;
 
 /// A kind of fault.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -59,6 +68,10 @@ pub enum Category {
     BatchError,
     /// No broker is reachable for longer than some clients retry.
     Outage,
+    /// The input has transactions, gaps or a log start offset above 0.
+    IrregularInput,
+    /// A second fault hits a request that the program sends only to recover from the first.
+    Recovery,
 }
 
 impl fmt::Display for Category {
@@ -81,11 +94,25 @@ impl fmt::Display for Category {
             Self::Scaling => "instances joining, leaving",
             Self::BatchError => "rejected batches",
             Self::Outage => "long outages",
+            Self::IrregularInput => "irregular input logs",
+            Self::Recovery => "faults during recovery",
         })
     }
 }
 
-/// One fault, aimed at one request.
+/// When a fault takes effect.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub(crate) enum Moment {
+    /// At the request that its effect selects.
+    #[default]
+    Request,
+    /// Between two waves of the input. Its effect's steps follow its client fault.
+    Idle,
+    /// While the input of this topic is written. It has no other effect.
+    Input(String, Irregularity),
+}
+
+/// One fault.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Fault {
     /// Faults that differ only in `skip` have the same id.
@@ -99,6 +126,7 @@ pub(crate) struct Fault {
     pub(crate) wave: usize,
     /// The steps that prepare the cluster for it.
     pub(crate) setup: Vec<Step>,
+    pub(crate) moment: Moment,
     pub(crate) effect: Effect,
     /// Number of matching requests in a run without faults.
     requests: u64,
@@ -121,53 +149,13 @@ impl Fault {
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         self.id == other.id && self.effect == other.effect
     }
-
-    /// Whether each instance that it crashes, replaces or freezes was running.
-    pub(crate) fn has_signaled(&self, journal: &[Entry]) -> bool {
-        self.effect.steps.iter().all(|step| {
-            let (wanted, service) = match step {
-                Step::KillCommand => (ProgramChange::Killed, self.effect.fault.service.as_ref()),
-                Step::FreezeCommand => (ProgramChange::Frozen, self.effect.fault.service.as_ref()),
-                Step::TerminateCommand { name: None, .. } => {
-                    (ProgramChange::Stopped, self.effect.fault.service.as_ref())
-                }
-                Step::KillNamed { name } => (ProgramChange::Killed, Some(name)),
-                Step::FreezeNamed { name } => (ProgramChange::Frozen, Some(name)),
-                _ => return true,
-            };
-            let mut own = journal
-                .iter()
-                .filter(|it| service.is_none() || it.sender.service.as_ref() == service);
-            let mut has = |wanted| {
-                own.any(|it| matches!(it.event, Event::Program { change, .. } if change == wanted))
-            };
-            // Every service gets SIGTERM in the end, but is not started again.
-            has(wanted) && (wanted != ProgramChange::Stopped || has(ProgramChange::Started))
-        })
-    }
-
-    /// Whether the instance that it starts, if any, turned to a group or a partition before an
-    /// earlier one of its service ended or resumed. One that waits for a lock has not taken over.
-    pub(crate) fn has_second_instance_worked(&self, journal: &[Entry]) -> bool {
-        self.effect.steps.iter().all(|step| {
-            let Step::StartCommand { name } = step else { return true };
-            let is_second = |it: &Entry| it.sender.instance.as_ref() == Some(name);
-            let mut entries = journal.iter().skip_while(|it| !is_second(it));
-            let service = entries.next().map(|it| &it.sender.service);
-            let is_end = |it: &&Entry| {
-                matches!(it.event, Event::Program { .. })
-                    && Some(&it.sender.service) == service
-                    && !is_second(it)
-            };
-            let end = entries.find(is_end).map_or(Duration::MAX, Entry::at);
-            let mut calls = program_calls(journal).filter(|it| is_second(it.entry));
-            calls.any(|it| it.started() < end && it.is_for_group_or_partition())
-        })
-    }
 }
 
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.moment != Moment::Request {
+            return f.write_str(&self.text.0);
+        }
         let number = self.effect.fault.skip + 1;
         let ordinal = match (number % 10, number % 100) {
             _ if number == 1 => "first".to_owned(),
@@ -187,12 +175,19 @@ impl fmt::Display for Fault {
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Plan {
     pub(crate) faults: Vec<Fault>,
+    pub(crate) placement: Placement,
 }
 
 impl Plan {
+    /// A plan that leaves the placement to the cluster.
+    pub(crate) fn of(faults: impl IntoIterator<Item = Fault>) -> Self {
+        Self { faults: Vec::from_iter(faults), ..Self::default() }
+    }
+
     pub(crate) fn category(&self) -> Category {
         match self.faults.as_slice() {
             [fault] => fault.category,
+            [_, second] if second.category == Category::Recovery => Category::Recovery,
             _ => Category::Combination,
         }
     }

@@ -59,11 +59,13 @@ pub(crate) struct Effect {
     /// What happens while a pause holds the request.
     pub(super) steps: Vec<Step>,
     discard: bool,
+    /// Whether the broker that it kills stays down.
+    pub(crate) is_lasting: bool,
 }
 
 impl From<ClientFault> for Effect {
     fn from(fault: ClientFault) -> Self {
-        Self { fault, steps: Vec::new(), discard: false }
+        Self { fault, steps: Vec::new(), discard: false, is_lasting: false }
     }
 }
 
@@ -75,6 +77,13 @@ pub(super) fn pause(steps: impl IntoIterator<Item = Step>) -> Effect {
 pub(super) fn release(name: &str) -> Step {
     let mut release = Release::default();
     release.name = Some(name.to_owned());
+    Step::Cluster(Action::Release(release))
+}
+
+/// The step that removes a fault, and closes the connections of what it holds.
+pub(super) fn discard(name: &str) -> Step {
+    let mut release = Release::default();
+    (release.name, release.lost) = (Some(name.to_owned()), true);
     Step::Cluster(Action::Release(release))
 }
 
@@ -106,6 +115,27 @@ impl Effect {
 
     pub(super) fn discarded(self) -> Self {
         Self { discard: true, ..self }
+    }
+
+    pub(super) fn lasting(self) -> Self {
+        Self { is_lasting: true, ..self }
+    }
+
+    /// What it does to a broker, as a participle with its object.
+    pub(crate) fn broker_failure(&self) -> Option<&'static str> {
+        self.steps.iter().find_map(|step| match step {
+            Step::Cluster(Action::Kill(_)) => Some("killed a broker"),
+            Step::Cluster(Action::Isolate(_)) | Step::Named { .. } => Some("isolated a broker"),
+            Step::Cluster(Action::MoveLeader(_)) => Some("moved a leader"),
+            Step::Cluster(Action::MoveCoordinator(_)) => Some("moved a coordinator"),
+            _ => None,
+        })
+    }
+
+    /// Its client fault and then its steps, for a fault that waits for no request.
+    pub(crate) fn sequence(&self) -> impl Iterator<Item = Value> {
+        let fault = Self::from(self.fault.clone()).step();
+        [fault].into_iter().chain(self.steps.iter().map(|step| json!(step)))
     }
 
     /// The step that injects it.

@@ -1,6 +1,7 @@
 //! Plans for the journals of typical programs.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use protocol::ApiKey;
 use scenarios::file::ScenarioFile;
@@ -55,7 +56,9 @@ fn transactional_copier(id: &str) -> Vec<Entry> {
     for request in &mut transaction {
         (request["transactional_id"], request["producer_id"]) = (id.into(), 7.into());
     }
-    journal(&[consumer("billing"), transaction].concat())
+    let mut consumer = consumer("billing");
+    consumer[3]["read_committed"] = true.into();
+    journal(&[consumer, transaction].concat())
 }
 
 /// It acknowledges once in a ShareFetch, and once in a ShareAcknowledge.
@@ -76,6 +79,11 @@ fn share_copier() -> Vec<Entry> {
 
 fn input() -> Input {
     Input::with_steps("[{produce: {topic: orders, values: [a]}}]").unwrap()
+}
+
+fn input_in_waves() -> Input {
+    let input = Input::with_steps("[{produce: {topic: orders, values: [a, b]}}]").unwrap();
+    input.in_waves(&[&"orders".to_owned()].into(), &[50]).unwrap()
 }
 
 fn faults_with(input: &Input, runs: [&[Entry]; 2], may_lose_data: bool) -> Vec<Fault> {
@@ -108,6 +116,7 @@ fn every_plan_is_a_valid_scenario_with_its_own_description() {
         (input(), copier("a \"group\": @")),
         (Input::on_demand(), transactional_copier("copier-1")),
         (input(), share_copier()),
+        (input_in_waves(), transactional_copier("copier-1")),
     ];
     let programs = programs.map(|(input, journal)| (input, journal.clone(), journal));
     let random = (input(), transactional_copier("a"), transactional_copier("b"));
@@ -118,7 +127,7 @@ fn every_plan_is_a_valid_scenario_with_its_own_description() {
         let plans = singles
             .iter()
             .filter(|fault| fault.effect.fault.skip == 0)
-            .map(|fault| Plan { faults: vec![fault.clone()] });
+            .map(|fault| Plan::of([fault.clone()]));
         let mut descriptions = BTreeSet::new();
         for plan in plans.chain(combined) {
             let text = input.scenario("t", &plan, &json!({"restart": true})).draft.to_yaml();
@@ -155,10 +164,11 @@ fn the_likeliest_faults_come_first() {
     let faults: Vec<String> = copier_faults().iter().map(Fault::to_string).collect();
     let expected = [
         "crash the program while the first Produce to invoices is on its way, and lose that request",
+        "hold the first Produce to invoices for 6 s, then crash the program and lose that request",
         "crash the program just before the first OffsetCommit of group billing",
         "lose the response to the first Produce to invoices",
     ];
-    assert_eq!(faults[..3], expected);
+    assert_eq!(faults[..4], expected);
     for ordinal in ["3rd", "5th"] {
         assert!(
             faults.contains(&format!("lose the response to the {ordinal} Produce to invoices"))
@@ -200,7 +210,8 @@ fn each_kind_of_request_gets_each_kind_of_fault() {
         let kinds =
             [Category::Connection, Category::RetriableError, Category::FatalError, Category::Crash];
         assert!(kinds.into_iter().all(has), "{api}");
-        assert!(has(Category::Leader) != has(Category::Coordinator), "{api}");
+        assert_eq!(has(Category::Leader), ["Produce", "Fetch"].contains(&api), "{api}");
+        assert_eq!(has(Category::Coordinator), api != "Produce", "{api}");
     }
 }
 
@@ -352,4 +363,117 @@ fn a_framework_s_own_topic_comes_after_the_application_s() {
     let is_own = |it: &Fault| it.to_string().contains("configs");
     assert!(faults.iter().all(|it| it.kind.is_none() == is_own(it)));
     assert!(!faults[..20].iter().any(is_own) && faults.iter().any(is_own));
+}
+
+fn named(faults: &[Fault], text: &str) -> Fault {
+    faults.iter().find(|it| it.to_string().contains(text)).expect(text).clone()
+}
+
+/// The names of a plan's steps, with the transaction of each `produce`.
+fn outline(input: &Input, fault: Fault) -> String {
+    let script = input.scenario("t", &Plan::of([fault]), &json!({})).draft.script;
+    let name = |step: &Value| match step.as_object().and_then(|it| it.keys().next()) {
+        Some(name) => {
+            step["produce"]["transaction"].as_str().unwrap_or(name).replace("-orders", "")
+        }
+        None => step.as_str().unwrap().to_owned(),
+    };
+    let mut names = Vec::from_iter(script.iter().map(name));
+    names.dedup();
+    names.join(" ")
+}
+
+#[test]
+fn faults_that_wait_for_no_request_are_steps_around_the_input() {
+    let (input, journal) = (input_in_waves(), transactional_copier("copier-1"));
+    let faults = faults_with(&input, [&journal, &journal], false);
+    let outline = |text| outline(&input, named(&faults, text));
+    let wave = "aborted committed aborted abort commit";
+    assert_eq!(
+        outline("among aborted"),
+        format!("{wave} start-command await-output {wave} open expect-output")
+    );
+    assert!(
+        outline("after deleted")
+            .starts_with("produce delete-records produce delete-records produce start")
+    );
+    assert!(
+        outline("is idle").ends_with(
+            "await-output client-fault sleep release await-output produce expect-output"
+        )
+    );
+}
+
+#[test]
+fn a_consumer_that_reads_uncommitted_records_gets_no_aborted_ones() {
+    let outline = outline(&input(), named(&copier_faults(), "in transactions"));
+    assert_eq!(outline, "committed commit start-command expect-output");
+}
+
+#[test]
+fn a_broker_that_is_killed_has_the_roles_that_the_plan_names() {
+    let faults = faults(&transactional_copier("copier-1"));
+    let text = |fault| input().scenario("t", &Plan::of([fault]), &json!({})).draft.to_yaml();
+    let all = text(named(&faults, "both leader and coordinator"));
+    assert_eq!((all.matches("to: 3").count(), all.contains("kill: 3")), (2 + 2 + 2, true), "{all}");
+    let lasting = text(named(&faults, "EndTxn of producer copier-1, and leave it down"));
+    assert!(
+        ["transaction: copier-1, to: 3", "kill: 3", "leave_down"]
+            .iter()
+            .all(|it| lasting.contains(it)),
+        "{lasting}"
+    );
+}
+
+/// Gives the entries the times 0, 1, 2 and so on.
+fn in_sequence(entries: &[Value]) -> Vec<Entry> {
+    let mut journal = journal(entries);
+    journal.iter_mut().zip(0..).for_each(|(entry, at_us)| entry.at_us = at_us);
+    journal
+}
+
+#[test]
+fn sigterm_and_a_rebalance_test_nothing_once_the_work_is_done() {
+    let change =
+        |change| json!({"event": "program", "name": "main", "change": change, "node": null});
+    let offsets = json!([{"topic": "orders", "offset": 4, "applied": true}]);
+    let commit = json!({"api": "OffsetCommit", "group": "billing", "partitions": offsets});
+    let heartbeat =
+        json!({"api": "Heartbeat", "group": "billing", "errors": ["UNKNOWN_MEMBER_ID"]});
+    for (text, event, last_tested) in [
+        ("SIGTERM to the program just after", vec![change("stopped"), change("started")], 1),
+        ("session just before the first Fetch", vec![heartbeat], 2),
+    ] {
+        for position in 1..=3 {
+            let mut entries = vec![consumer("billing").remove(3), produce(-1), commit.clone()];
+            entries.splice(position..position, event.clone());
+            let missed = named(&copier_faults(), text).untested(
+                &in_sequence(&entries),
+                Duration::ZERO,
+                None,
+            );
+            assert_eq!(missed.is_none(), position <= last_tested, "{text} at {position}");
+        }
+    }
+}
+
+/// A consumer that validates its position after a leader has moved.
+pub(crate) fn leader_change_recovery() -> Recovery {
+    let later =
+        ["Metadata", "Heartbeat", "Fetch", "OffsetForLeaderEpoch"].map(|api| json!({"api": api}));
+    let (fault, behavior) =
+        (named(&copier_faults(), "move the leader"), Behavior::of(&[&copier("billing")]));
+    let mut all = Recovery::all(&journal(&later), &[(&fault, Duration::ZERO)], &[behavior]);
+    assert_eq!(all.len(), 1);
+    all.remove(0)
+}
+
+#[test]
+fn a_second_fault_is_aimed_at_the_request_that_the_first_has_caused() {
+    let plan = leader_change_recovery().plans().next().unwrap();
+    let second = "; fail the first OffsetForLeaderEpoch with UNKNOWN_LEADER_EPOCH";
+    assert!(
+        plan.to_string().starts_with("move the leader") && plan.to_string().ends_with(second),
+        "{plan}"
+    );
 }

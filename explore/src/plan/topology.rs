@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use protocol::ApiKey;
 use testkit::model::{BackendKind, NodeId};
 
-use crate::behavior::{Behavior, is_for_leader};
+use crate::behavior::{Behavior, Site, is_for_leader};
 use crate::input::{Input, partition_count};
 
 /// The cluster, as far as it decides what to plan.
@@ -50,9 +51,27 @@ impl Topology<'_> {
         cluster.dedicated_controllers() > 0 || cluster.initial_voters.unwrap_or(cluster.brokers) > 2
     }
 
+    /// The replicas of a group's or a transaction's coordinator, whichever has fewer.
+    fn coordinator_replicas(&self) -> usize {
+        let factor = |key| self.setting(key).unwrap_or(3);
+        factor("offsets.topic.replication.factor")
+            .min(factor("transaction.state.log.replication.factor"))
+    }
+
     pub(super) fn can_move_coordinators(&self) -> bool {
-        let keys = ["offsets.topic.replication.factor", "transaction.state.log.replication.factor"];
-        keys.into_iter().all(|key| self.setting(key) != Some(1))
+        self.coordinator_replicas() > 1
+    }
+
+    /// Whether there are several brokers, and each can be a coordinator.
+    pub(super) fn can_place_coordinators(&self) -> bool {
+        (2..=self.coordinator_replicas()).contains(&self.brokers().len())
+    }
+
+    /// Whether nothing but plain steps before the program's start writes the input of this topic.
+    pub(super) fn can_vary_input(&self, topic: &str) -> bool {
+        let is_write =
+            |site: &Site| site.api == ApiKey::Produce && site.subject.as_deref() == Some(topic);
+        self.input.is_regular(topic) && !self.behavior.sites.iter().any(is_write)
     }
 
     pub(super) fn can_move_share_coordinators(&self) -> bool {
@@ -68,7 +87,18 @@ impl Topology<'_> {
             topics.filter(|topic| self.replication_factor(topic) == Some(1)).collect();
         let single = Vec::from_iter(single).join(", ");
         let elections = format!("leader elections for topics with one replica: {single}");
+        let reads = self.behavior.sites.iter().filter(|site| site.is_read() && site.has_data);
+        let is_varied =
+            |site: &Site| site.subject.as_ref().is_some_and(|topic| self.can_vary_input(topic));
         let phrases = [
+            (
+                !reads.clone().all(is_varied),
+                "transactions and gaps in input that is not from --input or plain `produce` steps",
+            ),
+            (
+                reads.clone().any(|site| !site.is_read_committed),
+                "aborted input, since the consumer is not read_committed",
+            ),
             (!self.behavior.is_restarted(), "crashes of the program, since it consumes nothing"),
             (
                 self.behavior.has_random_groups,

@@ -11,19 +11,20 @@ use crate::summary::Finding;
 /// Further differing records of a violation are only counted.
 const MAX_RECORDS: usize = 50;
 
-pub(super) fn render(finding: &Finding) -> Markup {
+/// `label` is `Finding` or `Unconfirmed`.
+pub(super) fn render(label: &str, finding: &Finding) -> Markup {
     let Finding { number, explanation, run, .. } = finding;
     let violations = run.output.iter().flat_map(|output| &output.comparison.violations);
     let recording = finding.file_name.replace(".yaml", ".json");
     html! {
-        section id={ "finding-" (number) } {
-            h2 { span.danger { "Finding " (number) ": " } (explanation.heading()) }
+        section id={ (label.to_lowercase()) "-" (number) } {
+            h2 { span.danger { (label) " " (number) ": " } (explanation.heading()) }
             p.explanation { (explanation.text) }
             @if let Some(remedy) = &explanation.remedy { p.remedy { (remedy) } }
             dl {
                 dt { @if finding.faults.len() == 1 { "Fault" } @else { "Faults" } }
                 dd {
-                    @if finding.faults.is_empty() { "None: it also fails without faults" }
+                    @if finding.faults.is_empty() { "None was hit" }
                     ul.phrases.bare { @for fault in &finding.faults { li { (fault) } } }
                 }
                 dt { "Reproduces" }

@@ -9,7 +9,7 @@ use lab::host::Scripts;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use scenarios::output::count;
 
-use crate::summary::{Coverage, Outcome, PlanResult, Summary};
+use crate::summary::{Coverage, Finding, Outcome, PlanResult, Summary};
 
 const STYLE: &str = include_str!("report.css");
 
@@ -20,7 +20,10 @@ pub(crate) fn render(summary: &Summary) -> String {
         [] => "waiting",
         _ => "danger",
     };
-    let scripts = (!summary.findings.is_empty()).then(Scripts::for_report).and_then(Result::ok);
+    let findings = summary.findings.iter().map(|finding| ("Finding", finding));
+    let unconfirmed = summary.coverage.unconfirmed.iter().map(|failure| ("Unconfirmed", failure));
+    let failures = Vec::from_iter(findings.chain(unconfirmed));
+    let scripts = (!failures.is_empty()).then(Scripts::for_report).and_then(Result::ok);
     let sources = scripts.as_ref().map_or("'none'", |scripts| &scripts.sources);
     let page = html! {
         (DOCTYPE)
@@ -39,10 +42,10 @@ pub(crate) fn render(summary: &Summary) -> String {
                     p.muted { "highwater explore" }
                     h1 class=(tone) { (summary.headline()) }
                     (facts(summary))
-                    (contents(summary))
+                    (contents(&failures))
                 }
                 main {
-                    @for finding in &summary.findings { (finding::render(finding)) }
+                    @for (label, finding) in &failures { (finding::render(label, finding)) }
                     (tried(&summary.coverage))
                     section id="not-checked" {
                         h2 { "What this search cannot see" }
@@ -71,14 +74,14 @@ fn facts(summary: &Summary) -> Markup {
     }
 }
 
-fn contents(summary: &Summary) -> Markup {
+fn contents(failures: &[(&str, &Finding)]) -> Markup {
     html! {
         nav aria-label="Contents" {
             ul {
-                @for finding in &summary.findings {
+                @for (label, finding) in failures {
                     li {
-                        a href={ "#finding-" (finding.number) } {
-                            "Finding " (finding.number) ": " (finding.explanation.heading())
+                        a href={ "#" (label.to_lowercase()) "-" (finding.number) } {
+                            (label) " " (finding.number) ": " (finding.explanation.heading())
                         }
                     }
                 }

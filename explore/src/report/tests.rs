@@ -49,6 +49,9 @@ fn a_page_without_findings_reports_what_was_tried_and_escapes_it() {
             not_checked,
             untried: Vec::new(),
             shared: 0,
+            unconfirmed: Vec::new(),
+            untested_failures: Vec::new(),
+            other_load: None,
         },
     });
     assert!(page.contains("<h1 class=\"waiting\">no verdict"), "{page}");

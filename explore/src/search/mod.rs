@@ -4,26 +4,32 @@
 //! cause. A group reruns its candidates until one reproduces every time, and keeps the best. That
 //! work comes before any new plan, so a finding is reported early. Beside a group's first reruns, a
 //! *control* runs without faults: if that fails too, the output depends on the time or on earlier runs.
-//! A group whose controls give no verdict has no finding.
+//! A group whose controls give no verdict has no finding. Nor has a silence that does not recur; both
+//! are kept as *unconfirmed*.
 //!
 //! `E` is the evidence of a failed run, which this module only keeps.
 
+mod group;
 mod queue;
 #[cfg(test)]
 mod tests;
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use protocol::ApiKey;
 use scenarios::output::ViolationKind;
 
+pub(crate) use self::group::Candidate;
+use self::group::Group;
 use self::queue::Queue;
 use crate::explain::Cause;
-use crate::plan::{Combinations, Fault, Plan};
-use crate::{End, Outcome, PlanResult, Untried};
+use crate::plan::{Combinations, Fault, Placement, Plan, Recovery};
+use crate::{Category, End, Outcome, PlanResult, Untried};
 
 const RERUNS: usize = 3;
+/// A candidate's reruns, and its control.
+pub(crate) const CONFIRMING_RUNS: usize = RERUNS + 1;
 /// A candidate that fails in this many reruns is confirmed.
 const CONFIRMING_RERUNS: usize = 2;
 /// A control that gives no verdict is repeated, up to this many runs in all.
@@ -36,7 +42,8 @@ const DEFAULT_COMBINATIONS: usize = 24;
 /// The result of one run.
 pub(crate) enum Trial<E> {
     Passed,
-    NotHit,
+    /// With whether each of the plan's faults was tested. It is empty if none was.
+    NotHit(Vec<bool>),
     Inconclusive(String),
     /// A signal would not have reached the program, so no crash or freeze can be tested.
     Detached(String),
@@ -47,6 +54,9 @@ pub(crate) struct Failure<E> {
     pub(crate) kind: ViolationKind,
     pub(crate) cause: Cause,
     pub(crate) service: Option<String>,
+    /// See [`crate::explain::Explanation::last_error`].
+    pub(crate) last_error: Option<String>,
+    pub(crate) placement: Placement,
     /// Whether each of the plan's faults was hit.
     pub(crate) hits: Vec<bool>,
     /// Whether the verdict rests on an idle service having finished.
@@ -58,6 +68,13 @@ pub(crate) struct Failure<E> {
 pub(crate) struct Task {
     pub(crate) plan: Plan,
     purpose: Purpose,
+}
+
+impl Task {
+    /// Whether it is about a failure that has been seen.
+    pub(crate) fn confirms(&self) -> bool {
+        !matches!(self.purpose, Purpose::Share(_) | Purpose::Try(_))
+    }
 }
 
 #[derive(Clone)]
@@ -85,87 +102,6 @@ pub(crate) struct Limits {
     pub(crate) further_waves: usize,
 }
 
-pub(crate) struct Candidate<E> {
-    /// The index of the plan that it was shrunk from.
-    origin: usize,
-    pub(crate) plan: Plan,
-    pub(crate) failure: Failure<E>,
-    /// While it is shrunk, the number of leading faults that it cannot do without.
-    needed: usize,
-    pub(crate) reruns: usize,
-    pub(crate) reproduced: usize,
-}
-
-impl<E> Candidate<E> {
-    fn new(origin: usize, mut plan: Plan, failure: Failure<E>) -> Self {
-        let mut hits = failure.hits.iter();
-        plan.faults.retain(|_| hits.next() != Some(&false));
-        Self { origin, plan, failure, needed: 0, reruns: 0, reproduced: 0 }
-    }
-
-    fn is_confirmed(&self) -> bool {
-        self.reproduced >= CONFIRMING_RERUNS
-    }
-
-    fn is_credible(&self) -> bool {
-        self.reproduced >= self.reruns_to_be_credible()
-    }
-
-    /// Wrong output is a fact even if it is rare, whereas silence may be a slow machine.
-    fn reruns_to_be_credible(&self) -> usize {
-        match self.failure.kind {
-            ViolationKind::NoProgress => CONFIRMING_RERUNS,
-            ViolationKind::Lost | ViolationKind::OpenTransaction | ViolationKind::CheckFailed => {
-                usize::from(self.failure.assumes_idle)
-            }
-            // A test suite may be flaky by itself.
-            ViolationKind::WorkloadFailed => 1,
-            _ => 0,
-        }
-    }
-
-    /// Greater is better, if it were to fail in `reproduced` reruns.
-    fn merit(&self, reproduced: usize) -> impl Ord + use<E> {
-        let trust = (reproduced >= CONFIRMING_RERUNS, reproduced >= self.reruns_to_be_credible());
-        (trust, self.failure.cause.is_known(), reproduced, Reverse(self.plan.faults.len()))
-    }
-}
-
-/// The failures with one cause in one service.
-struct Group<E> {
-    kind: ViolationKind,
-    cause: Cause,
-    service: Option<String>,
-    /// The indexes of the plans that failed.
-    plans: Vec<usize>,
-    waiting: VecDeque<Candidate<E>>,
-    rerunning: Option<Candidate<E>>,
-    best: Option<Candidate<E>>,
-    /// Number of candidates whose reruns have started.
-    attempts: usize,
-    awaits_control: bool,
-    /// Number of controls that gave no verdict.
-    inconclusive_controls: usize,
-}
-
-impl<E> Group<E> {
-    /// Why `best`, the group's best candidate, is no finding.
-    fn doubt(&self, best: &Candidate<E>) -> Option<String> {
-        if self.inconclusive_controls == MAX_CONTROLS {
-            Some("the run failed, but later runs without faults gave no verdict".to_owned())
-        } else if best.is_credible() {
-            None
-        } else if best.reruns == 0 {
-            Some("the program fell silent, and the search ended before a rerun".to_owned())
-        } else {
-            Some(format!(
-                "the program fell silent before it was done, but in only {} of {} reruns",
-                best.reproduced, best.reruns
-            ))
-        }
-    }
-}
-
 /// What a call has changed.
 pub(crate) enum Change<E> {
     /// The plans with these indexes have their result.
@@ -180,7 +116,7 @@ pub(crate) struct Search<E> {
     singles: Queue,
     combinations: Combinations,
     limits: Limits,
-    /// One for each single fault, and then one for each combination that was started.
+    /// One for each single fault, and then one for each further plan.
     pub(crate) results: Vec<PlanResult>,
     /// Number of plans that were started, and of the combinations among them.
     started: usize,
@@ -192,6 +128,11 @@ pub(crate) struct Search<E> {
     /// The ids of the faults that fail alone, and so would only hide the others in a combination.
     failing: BTreeSet<usize>,
     urgent: VecDeque<Task>,
+    /// The plans for the requests that only runs with faults have shown, and those requests.
+    follow_ups: VecDeque<Task>,
+    recoveries: BTreeSet<(Option<String>, ApiKey)>,
+    /// The first run that made no progress although no fault had been hit.
+    early_stall: Option<Candidate<E>>,
     shrinking: BTreeMap<usize, Candidate<E>>,
     groups: Vec<Group<E>>,
     /// The group of each finding.
@@ -214,7 +155,7 @@ impl<E> Search<E> {
     pub(crate) fn new(singles: Vec<Fault>, seed: u64, limits: Limits) -> Self {
         Self {
             combinations: Combinations::new(&singles, seed),
-            results: singles.iter().map(|it| not_run(&Plan { faults: vec![it.clone()] })).collect(),
+            results: singles.iter().map(|it| not_run(&Plan::of([it.clone()]))).collect(),
             singles: Queue::new(singles),
             limits,
             started: 0,
@@ -223,6 +164,9 @@ impl<E> Search<E> {
             shared: 0,
             failing: BTreeSet::new(),
             urgent: VecDeque::new(),
+            follow_ups: VecDeque::new(),
+            recoveries: BTreeSet::new(),
+            early_stall: None,
             shrinking: BTreeMap::new(),
             groups: Vec::new(),
             findings: Vec::new(),
@@ -232,7 +176,8 @@ impl<E> Search<E> {
 
     /// Number of plans that will be run if time allows. `None` if only time limits them.
     pub(crate) fn planned(&self) -> Option<usize> {
-        let default = self.singles.faults.len() + DEFAULT_COMBINATIONS;
+        let singles = self.results.iter().filter(|result| result.category != Category::Combination);
+        let default = singles.count() + DEFAULT_COMBINATIONS;
         self.limits.runs.or((!self.limits.is_open_ended).then_some(default))
     }
 
@@ -272,17 +217,41 @@ impl<E> Search<E> {
         if self.end.is_some() && !only_needed {
             return None;
         }
+        if let Some(task) = self.follow_ups.pop_front() {
+            self.started += 1;
+            return Some(task);
+        }
         let indexes = self.singles.take(1 + self.limits.further_waves, only_needed);
         let faults =
             indexes.iter().zip(0..).map(|(index, wave)| self.singles.faults[*index].in_wave(wave));
         let (plan, purpose) = match indexes[..] {
             [] if only_needed => return None,
             [] => (self.next_combination()?, Purpose::Try(self.results.len() - 1)),
-            [index] => (Plan { faults: faults.collect() }, Purpose::Try(index)),
-            _ => (Plan { faults: faults.collect() }, Purpose::Share(indexes)),
+            [index] => (Plan::of(faults), Purpose::Try(index)),
+            _ => (Plan::of(faults), Purpose::Share(indexes)),
         };
         self.started += 1;
         Some(Task { plan, purpose })
+    }
+
+    /// Plans faults for a request that a run has shown, unless an earlier one has shown it too.
+    pub(crate) fn follow_up(&mut self, recovery: &Recovery) {
+        if self.recoveries.insert((recovery.service.clone(), recovery.api)) {
+            for plan in recovery.plans() {
+                let purpose = Purpose::Try(self.results.len());
+                self.results.push(not_run(&plan));
+                self.follow_ups.push_back(Task { plan, purpose });
+            }
+            self.end.take_if(|end| *end == End::Complete);
+        }
+    }
+
+    /// Each single fault, and whether it has a result.
+    pub(crate) fn singles(&self) -> impl Iterator<Item = (&Fault, bool)> + Clone {
+        self.singles
+            .faults
+            .iter()
+            .zip(self.results.iter().map(|result| result.outcome != Outcome::NotRun))
     }
 
     fn next_combination(&mut self) -> Option<Plan> {
@@ -296,6 +265,11 @@ impl<E> Search<E> {
         self.results.push(not_run(plan.as_ref()?));
         self.combined += 1;
         plan
+    }
+
+    /// What some plan does to a broker, but none with a verdict.
+    pub(crate) fn untested_broker_failures(&self) -> Vec<&'static str> {
+        self.singles.untested_broker_failures(&self.results)
     }
 
     /// The kinds of fault that have no verdict.
@@ -319,24 +293,29 @@ impl<E> Search<E> {
                 if failure.kind != ViolationKind::NoProgress || is_control {
                     return Some(Change::Disagreement(failure.evidence));
                 }
+                self.early_stall.get_or_insert(Candidate::new(0, task.plan.clone(), failure));
                 Trial::Inconclusive("the program made no progress before any fault".to_owned())
             }
             trial => trial,
         };
         match task.purpose {
             Purpose::Share(indexes) => {
-                let outcome = matches!(trial, Trial::Passed).then_some(Outcome::Passed);
-                indexes.iter().for_each(|index| self.singles.record(*index, outcome));
-                if outcome.is_some() {
-                    self.shared += indexes.len() - 1;
-                    indexes.iter().for_each(|it| {
-                        (self.results[*it].outcome, self.results[*it].time) =
-                            (Outcome::Passed, time)
-                    });
-                    return Some(Change::Plans(indexes));
+                let mut passed = Vec::new();
+                for (wave, &index) in indexes.iter().enumerate() {
+                    let has_passed = match &trial {
+                        Trial::NotHit(tested) => tested.get(wave) == Some(&true),
+                        trial => matches!(trial, Trial::Passed),
+                    };
+                    self.singles.record(index, has_passed.then_some(Outcome::Passed));
+                    if has_passed {
+                        (self.results[index].outcome, self.results[index].time) =
+                            (Outcome::Passed, time);
+                        passed.push(index);
+                    }
                 }
+                self.shared += passed.len().saturating_sub(1);
                 // The failure may need several of the faults, or a later wave.
-                let Trial::Failed(failure) = trial else { return None };
+                let Trial::Failed(failure) = trial else { return Some(Change::Plans(passed)) };
                 let index = self.results.len();
                 self.results.push(PlanResult {
                     outcome: Outcome::Failed,
@@ -349,7 +328,7 @@ impl<E> Search<E> {
             Purpose::Try(index) => {
                 let (outcome, reason) = match trial {
                     Trial::Passed => (Outcome::Passed, String::new()),
-                    Trial::NotHit => (Outcome::NotHit, String::new()),
+                    Trial::NotHit(_) => (Outcome::NotHit, String::new()),
                     Trial::Inconclusive(reason) | Trial::Detached(reason) => {
                         (Outcome::Inconclusive, reason)
                     }
@@ -416,42 +395,8 @@ impl<E> Search<E> {
         if let [fault] = faults.as_slice() {
             self.failing.insert(fault.id);
         }
-        let index = self.join_group(candidate);
+        let index = group::join(&mut self.groups, candidate);
         self.rerun_next(index);
-    }
-
-    /// A failure without a known cause most likely has that of another with the same violation.
-    fn join_group(&mut self, candidate: Candidate<E>) -> usize {
-        let Failure { kind, cause, .. } = candidate.failure;
-        let service = candidate.failure.service.clone();
-        let find = |fits: &dyn Fn(&Group<E>) -> bool| {
-            self.groups.iter().position(|it| it.service == service && fits(it))
-        };
-        let is_similar =
-            |it: &Group<E>| it.kind == kind && !(it.cause.is_known() && cause.is_known());
-        let index =
-            find(&|it| it.cause == cause).or_else(|| find(&is_similar)).unwrap_or_else(|| {
-                self.groups.push(Group {
-                    kind,
-                    cause,
-                    service,
-                    plans: Vec::new(),
-                    waiting: VecDeque::new(),
-                    rerunning: None,
-                    best: None,
-                    attempts: 0,
-                    awaits_control: false,
-                    inconclusive_controls: 0,
-                });
-                self.groups.len() - 1
-            });
-        let group = &mut self.groups[index];
-        if cause.is_known() {
-            group.cause = cause;
-        }
-        group.plans.push(candidate.origin);
-        group.waiting.push_back(candidate);
-        index
     }
 
     /// Starts the reruns of a group's next candidate that could be better than its best.
@@ -521,7 +466,7 @@ impl<E> Search<E> {
             _ => self.end.unwrap_or(End::Complete),
         };
         for candidate in std::mem::take(&mut self.shrinking).into_values() {
-            self.join_group(candidate);
+            group::join(&mut self.groups, candidate);
         }
         let reported = self.findings.len();
         for index in 0..self.groups.len() {
@@ -552,6 +497,15 @@ impl<E> Search<E> {
             if is_uncovered { End::Uncovered } else { end },
             (reported + 1..=self.findings.len()).collect(),
         )
+    }
+
+    /// Once the search has ended, the failures that are no findings because they cannot be believed.
+    pub(crate) fn unconfirmed(&self) -> impl Iterator<Item = &Candidate<E>> {
+        let doubted = self
+            .groups
+            .iter()
+            .filter_map(|group| group.best.as_ref().filter(|best| group.doubt(best).is_some()));
+        doubted.chain(&self.early_stall)
     }
 
     /// A finding's best candidate, and the descriptions of the other plans with its cause.

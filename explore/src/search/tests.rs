@@ -1,12 +1,20 @@
 //! Searches of imaginary programs, whose results are a function of the plan.
 
 use super::*;
-use crate::Category;
 use crate::plan::tests::copier_faults;
 
 fn fails(plan: &Plan, kind: ViolationKind, cause: Cause) -> Trial<()> {
     let hits = vec![true; plan.faults.len()];
-    Trial::Failed(Failure { kind, cause, service: None, hits, assumes_idle: false, evidence: () })
+    Trial::Failed(Failure {
+        kind,
+        cause,
+        service: None,
+        hits,
+        assumes_idle: false,
+        last_error: None,
+        placement: Placement::default(),
+        evidence: (),
+    })
 }
 
 fn unexplained(plan: &Plan, kind: ViolationKind) -> Trial<()> {
@@ -168,7 +176,16 @@ fn one_cause_in_two_services_is_two_findings() {
     let (search, _) = search(Limits { runs: Some(3), ..Limits::default() }, |plan| {
         let service = Some(if has(plan, &faults[0]) { "pay" } else { "ship" }.to_owned());
         let (kind, cause, hits) = (ViolationKind::Lost, Cause::CommitBeforeOutput, vec![true]);
-        Trial::Failed(Failure { kind, cause, service, hits, assumes_idle: false, evidence: () })
+        Trial::Failed(Failure {
+            kind,
+            cause,
+            service,
+            hits,
+            assumes_idle: false,
+            last_error: None,
+            placement: Placement::default(),
+            evidence: (),
+        })
     });
     assert_eq!(search.finding_count(), 2);
 }
@@ -214,7 +231,7 @@ fn a_kind_without_a_verdict_is_tried_again_and_then_keeps_the_search_from_passin
                 plan.faults[0].kind.as_deref() == Some("long outages on Produce to invoices");
             attempts += usize::from(is_target);
             if is_target && attempts == 3 && failures > 3 {
-                Trial::NotHit
+                Trial::NotHit(Vec::new())
             } else if is_target && attempts <= failures {
                 Trial::Inconclusive(String::new())
             } else {
@@ -350,7 +367,79 @@ fn the_only_fault_of_a_kind_is_tried_again_if_it_is_not_hit() {
         let is_target =
             plan.faults[0].kind.as_deref() == Some("long outages on Produce to invoices");
         attempts += usize::from(is_target);
-        if is_target && attempts == 1 { Trial::NotHit } else { Trial::Passed }
+        if is_target && attempts == 1 { Trial::NotHit(Vec::new()) } else { Trial::Passed }
     });
     assert_eq!((attempts, search.untried().len()), (2, 0));
+}
+
+fn stall(plan: &Plan, last_error: &str) -> Trial<()> {
+    match fails(plan, ViolationKind::NoProgress, Cause::Stall) {
+        Trial::Failed(it) => Trial::Failed(Failure { last_error: Some(last_error.into()), ..it }),
+        other => other,
+    }
+}
+
+#[test]
+fn stalls_are_grouped_by_their_fault_and_their_last_error() {
+    let (search, _) = search(Limits::default(), |plan| match plan.category() {
+        Category::Outage => stall(plan, "closed"),
+        Category::Connection => stall(plan, "closed"),
+        Category::FatalError if plan.to_string().contains("TOPIC_AUTH") => stall(plan, "topic"),
+        Category::FatalError if plan.to_string().contains("GROUP_AUTH") => stall(plan, "group"),
+        _ => Trial::Passed,
+    });
+    assert_eq!(search.finding_count(), 4);
+}
+
+#[test]
+fn a_stall_that_does_not_recur_is_kept_even_if_no_fault_was_hit() {
+    for is_hit in [true, false] {
+        let mut is_first = true;
+        let (search, _) = search(Limits::default(), |plan| match stall(plan, "") {
+            Trial::Failed(it) if std::mem::take(&mut is_first) => {
+                Trial::Failed(Failure { hits: vec![is_hit], ..it })
+            }
+            _ => Trial::Passed,
+        });
+        assert_eq!((search.finding_count(), search.unconfirmed().count()), (0, 1));
+    }
+}
+
+#[test]
+fn reruns_have_the_placement_of_the_run_that_failed() {
+    let mut placement = Placement::default();
+    placement.moves.push(testkit::model::Action::move_group_coordinator("billing"));
+    let mut is_first = true;
+    let (search, _) = search(Limits::default(), |plan| match stall(plan, "") {
+        Trial::Failed(it) if std::mem::take(&mut is_first) || plan.placement == placement => {
+            Trial::Failed(Failure { placement: placement.clone(), ..it })
+        }
+        _ => Trial::Passed,
+    });
+    let (best, _) = search.finding(1).unwrap();
+    assert_eq!((&best.plan.placement, best.reproduced), (&placement, RERUNS));
+}
+
+#[test]
+fn only_the_fault_of_a_shared_run_that_tested_nothing_runs_again() {
+    let mut faults = copier_faults();
+    faults.iter_mut().for_each(|it| it.recurs = it.kind.is_some());
+    let mut search = Search::<()>::new(faults, 1, Limits { further_waves: 2, ..Limits::default() });
+    let task = search.next_task().unwrap();
+    let missed = task.plan.faults[1].in_wave(0);
+    search.record(task, Trial::NotHit(vec![true, false, true]), Duration::ZERO);
+    assert_eq!(search.singles().filter(|(_, is_done)| *is_done).count(), 2);
+    assert!(
+        std::iter::from_fn(|| search.next_task()).any(|task| task.plan.faults == [missed.clone()])
+    );
+}
+
+#[test]
+fn a_request_that_only_recovery_sends_is_faulted_once_even_after_the_default_time() {
+    let mut search = Search::<()>::new(copier_faults(), 1, Limits::default());
+    search.stop(End::Covered(Duration::ZERO));
+    let recovery = crate::plan::tests::leader_change_recovery();
+    (0..2).for_each(|_| search.follow_up(&recovery));
+    let plans = std::iter::from_fn(|| search.next_task()).map(|task| task.plan);
+    assert_eq!(plans.filter(|plan| plan.category() == Category::Recovery).count(), 4);
 }

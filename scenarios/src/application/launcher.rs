@@ -1,66 +1,52 @@
 //! Starts the processes of one run in its directories, and lets the journal know whose connections
 //! are whose.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::fs;
 use std::path::PathBuf;
 use std::process::ExitStatus;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
-use testkit::model::internal::{MAIN_SERVICE, identify_senders};
+use testkit::model::internal::identify_senders;
 use testkit::model::journal::{Journal, Sender};
 
 use super::command::{POLL_INTERVAL, Process, UserCommand, shell};
-use super::sockets::{Holder, Ports, holders};
-
-/// The process group of each running command. An entry expires when its group is killed.
-type Groups = Vec<(Weak<u32>, Sender)>;
+use super::senders::Senders;
 
 #[derive(Debug)]
 pub(crate) struct Launcher {
     pub(super) command: UserCommand,
-    groups: Arc<Mutex<Groups>>,
+    senders: Arc<Mutex<Senders>>,
     directory: TempDir,
 }
 
-/// `unknown` is the sender of a connection that no group holds.
-fn identify(
-    groups: &Mutex<Groups>,
-    ports: Ports,
-    unknown: &Sender,
-    is_one_service: bool,
-) -> Sender {
-    let groups = groups.lock().unwrap_or_else(PoisonError::into_inner);
-    let running = Vec::from_iter(groups.iter().filter_map(|(id, it)| Some((*id.upgrade()?, it))));
-    let ids = Vec::from_iter(running.iter().map(|(id, _)| *id));
-    // Asking the system takes milliseconds, and would not find a client in a container.
-    let holder = match running[..] {
-        [(only, sender)] if is_one_service || sender.helper.is_some() => Holder::Member(only),
-        _ => holders(&[ports], &ids)[0],
-    };
-    let holds = |id: u32| [Holder::Member(id), Holder::Descendant(id)].contains(&holder);
-    running.into_iter().find(|(id, _)| holds(*id)).map_or(unknown, |(_, it)| it).clone()
+fn lock(senders: &Mutex<Senders>) -> MutexGuard<'_, Senders> {
+    senders.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Launcher {
     pub(super) fn new(command: UserCommand, journal: Option<&Journal>) -> Result<Self> {
         let directory = TempDir::with_prefix("highwater-run-");
         let directory = directory.context("cannot create the command's temporary directory")?;
-        let launcher = Self { command, groups: Arc::default(), directory };
+        let senders = Arc::new(Mutex::new(Senders::new(&command)));
+        let launcher = Self { command, senders: Arc::clone(&senders), directory };
         ["run", "output"].into_iter().try_for_each(|name| fs::create_dir(launcher.path(name)))?;
         fs::write(launcher.acked_file(), "")?;
         if let Some(journal) = journal {
-            let (groups, mut unknown) = (Arc::clone(&launcher.groups), Sender::default());
-            unknown.service = (!launcher.command.is_application()).then(|| MAIN_SERVICE.into());
-            let is_one_service = launcher.command.service_names().count() == 1;
-            identify_senders(journal, move |ports| {
-                identify(&groups, ports, &unknown, is_one_service)
+            identify_senders(journal, move |ports, client_id| {
+                lock(&senders).identify(ports, client_id)
             });
         }
         Ok(launcher)
+    }
+
+    /// The client ids of the connections that a process outside the run's commands has held.
+    pub(crate) fn outsiders(&self) -> BTreeSet<String> {
+        lock(&self.senders).outsiders.clone()
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -99,9 +85,11 @@ impl Launcher {
         }
         let paths = Vec::from_iter(paths.iter().map(|(name, path)| (*name, path.as_path())));
         // The lock keeps its first connection from being identified before it is listed.
-        let mut groups = self.groups.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut senders = lock(&self.senders);
         let process = self.command.spawn(words, &paths, captures)?;
-        groups.extend(process.group.as_ref().map(|id| (Arc::downgrade(id), sender.clone())));
+        senders
+            .groups
+            .extend(process.group.as_ref().map(|id| (Arc::downgrade(id), sender.clone())));
         Ok(process)
     }
 

@@ -3,7 +3,8 @@
 //! | module | responsibility |
 //! |---|---|
 //! | `command` | describes the services, and starts one process |
-//! | `launcher` | gives a run's processes their directories, and their connections a sender |
+//! | `launcher` | starts a run's processes in its directories |
+//! | `senders` | decides which command a connection belongs to |
 //! | `sockets` | finds the process behind a connection |
 //! | `instances` | keeps the state of each instance |
 //! | `workload` | starts and ends the workload |
@@ -15,6 +16,7 @@
 pub(crate) mod command;
 pub(crate) mod instances;
 mod launcher;
+mod senders;
 mod sockets;
 mod steps;
 pub(crate) mod supervision;

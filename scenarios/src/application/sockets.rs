@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::process::{Command, Stdio};
+use std::time::Duration;
+
+const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(100)];
 
 /// The broker's port and the client's.
 pub(super) type Ports = (u16, u16);
@@ -14,9 +17,9 @@ pub(super) enum Holder {
     Member(u32),
     /// A process that descends from this group, but has left it.
     Descendant(u32),
-    /// Another process, or one in a container.
+    /// Another process, one in a container, or any if this system cannot say.
     Other,
-    /// The connection has closed, or this system does not say.
+    /// The connection has closed.
     Unknown,
 }
 
@@ -25,6 +28,20 @@ pub(super) fn holders(connections: &[Ports], groups: &[u32]) -> Vec<Holder> {
     if !cfg!(target_os = "linux") {
         return connections.iter().map(|ports| from_lsof(*ports, groups)).collect();
     }
+    // The system's tables change while they are read, and a process that exits gives up its files
+    // before its sockets close. Either can make a connection look like another's for a moment.
+    let mut found = from_proc(connections, groups);
+    for delay in RETRY_DELAYS {
+        if found.contains(&Holder::Other) {
+            std::thread::sleep(delay);
+            let again = found.iter_mut().zip(from_proc(connections, groups));
+            again.filter(|(old, _)| **old == Holder::Other).for_each(|(old, new)| *old = new);
+        }
+    }
+    found
+}
+
+fn from_proc(connections: &[Ports], groups: &[u32]) -> Vec<Holder> {
     let (table, held) = (established(), sockets_of(groups));
     // A socket that closed between those two reads is in no process, but is not another's either.
     let mut later = None;
@@ -83,8 +100,8 @@ fn sockets_of(groups: &[u32]) -> BTreeMap<String, Holder> {
 fn from_lsof((broker, client): Ports, groups: &[u32]) -> Holder {
     let mut lsof = Command::new("lsof");
     lsof.args(["-nP", "-Fgn", "-sTCP:ESTABLISHED", &format!("-iTCP:{client}")]);
-    let printed = lsof.stderr(Stdio::null()).output().map(|it| it.stdout).unwrap_or_default();
-    parse_lsof(&String::from_utf8_lossy(&printed), (broker, client), groups)
+    let Ok(printed) = lsof.stderr(Stdio::null()).output() else { return Holder::Other };
+    parse_lsof(&String::from_utf8_lossy(&printed.stdout), (broker, client), groups)
 }
 
 /// Each process has a line `gGROUP`, and then a line `nHOST:PORT->HOST:PORT` for each socket.

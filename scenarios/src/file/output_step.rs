@@ -21,6 +21,9 @@ pub struct ExpectOutput {
     /// Whether the command is restarted after a failure, as one that consumes should be.
     #[serde(default)]
     pub restart: bool,
+    /// Whether a broker that is down stays down, provided that every partition can be written without it.
+    #[serde(default)]
+    pub leave_down: bool,
     /// Whether the run needs `--check COMMAND`.
     #[serde(default)]
     pub check: bool,

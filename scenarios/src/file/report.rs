@@ -59,6 +59,8 @@ pub struct ProgramRun {
     /// The result of the last `expect-output` step that reached its comparison.
     pub output: Option<OutputCheck>,
     pub(crate) awaited: Vec<(std::time::Duration, usize)>,
+    pub(crate) outsiders: std::collections::BTreeSet<String>,
+    pub(crate) snapshot: Option<testkit::model::Snapshot>,
     pub(crate) journal_origin: Option<std::time::SystemTime>,
 }
 

@@ -81,6 +81,8 @@ impl ScenarioFile {
                 instances: instances.results(),
                 output: state.output,
                 awaited: state.awaited,
+                outsiders: instances.launcher.outsiders(),
+                snapshot: cluster.snapshot(false).ok(),
             }
         });
         Report { faults: state.injected.client_faults, program, ..report }

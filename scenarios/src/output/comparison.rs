@@ -5,14 +5,16 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use testkit::harness::ErrorCode;
-use testkit::model::internal::{ApiKey, Call, ClientHistory, Part, program_calls};
+use testkit::model::internal::{
+    ApiKey, Call, ClientHistory, Part, TransactionState, program_calls,
+};
 use testkit::model::journal::{Entry, ProgramChange};
 
 use super::observation::{uses_share_group, written_batches};
 use super::text::{count, listed};
 use super::{
-    Difference, End, Expectation, Guarantee, MAX_READ_RECORDS, Observation, OutputError, Record,
-    RecordId, Violation, ViolationKind, is_fatal_produce_error, letters,
+    Difference, End, Expectation, Guarantee, Identity, MAX_READ_RECORDS, Observation, OutputError,
+    Record, RecordId, Violation, ViolationKind, is_fatal_produce_error, letters,
 };
 
 /// The partition and offset of each copy of each record.
@@ -48,7 +50,12 @@ impl Comparison {
     }
 
     /// Decides what missing records and a failed check mean, given how the run ended.
-    fn add_shortfall(&mut self, missing: Vec<Difference>, observation: &Observation) {
+    fn add_shortfall(
+        &mut self,
+        missing: Vec<Difference>,
+        observation: &Observation,
+        is_acknowledged: impl Fn(&Difference) -> bool,
+    ) {
         let failed_check = observation.check.as_ref().filter(|check| !check.passed);
         let check = failed_check.map(|check| check.output.trim().to_owned());
         let (kind, detail) = match observation.end {
@@ -64,10 +71,16 @@ impl Comparison {
                 return self.violations.extend(failed);
             }
             End::Failed => {
-                let what = if missing.is_empty() { "the failed check" } else { "missing records" };
-                return self
-                    .not_checked
-                    .push(format!("{what}, since the program reported a failure"));
+                let (lost, excused): (Vec<_>, Vec<_>) =
+                    missing.into_iter().partition(is_acknowledged);
+                let what = match excused.is_empty() {
+                    true => check.map(|_| "the failed check"),
+                    false => Some("missing records that were never acknowledged"),
+                };
+                self.not_checked.extend(
+                    what.map(|what| format!("{what}, since the program reported a failure")),
+                );
+                return self.add(ViolationKind::Lost, lost, "");
             }
             End::Stalled | End::KeptFailing => {
                 (ViolationKind::NoProgress, check.unwrap_or_default())
@@ -146,11 +159,17 @@ impl Expectation {
             missing.clear();
             comparison.not_checked.push(format!("loss, and all after {MAX_READ_RECORDS} records"));
         }
+        let acknowledged =
+            if missing.is_empty() { Copies::new() } else { self.acknowledged(journal) };
+        let is_acknowledged = |missing: &Difference| {
+            let mut locations = acknowledged.get(&missing.record).into_iter().flatten();
+            self.acked || locations.any(|location| !missing.found.contains(location))
+        };
         if let Some(failed) = observation.workload.as_ref().filter(|it| !it.passed) {
             let (kind, detail) = (ViolationKind::WorkloadFailed, failed.output.trim().to_owned());
             comparison.violations.push(Violation { kind, records: Vec::new(), detail });
             // It may have ended before it sent them.
-            missing.retain(|_| self.acked);
+            missing.retain(is_acknowledged);
         }
         let diverted = letters::remove_diverted(self, &mut missing, observation, journal);
         if diverted > 0 {
@@ -162,7 +181,7 @@ impl Expectation {
         if !observation.is_truncated && comparison.violations.is_empty() {
             missing.extend(letters::missing_unlisted(self, &observation.records));
         }
-        comparison.add_shortfall(missing, observation);
+        comparison.add_shortfall(missing, observation, is_acknowledged);
         if self.guarantee == Guarantee::ExactlyOnce {
             let mut duplicated = select(|expected, found| expected > 0 && found > expected);
             duplicated.retain(|it| !self.dead_letters.contains(&it.record.topic));
@@ -177,6 +196,26 @@ impl Expectation {
         }
         comparison.violations.sort_by_key(|violation| violation.kind);
         Ok(comparison)
+    }
+
+    /// Where brokers have acknowledged each record to the program. Those of a transaction count once
+    /// it has committed.
+    fn acknowledged(&self, journal: &[Entry]) -> Copies {
+        let (history, mut copies) = (ClientHistory::of(journal), Copies::new());
+        let is_durable = |call: &Call<'_>| {
+            history.transaction(*call).is_none_or(|it| it.state == TransactionState::Committed)
+        };
+        let produces = program_calls(journal).filter(|call| call.api == ApiKey::Produce);
+        let batches = produces
+            .filter(is_durable)
+            .flat_map(Call::parts)
+            .filter(|batch| batch.is_acknowledged());
+        for record in batches.flat_map(|batch| Record::of_batch(batch.partition)) {
+            if let Ok(id) = self.identify(&record) {
+                copies.entry(id).or_default().push((record.partition, record.offset));
+            }
+        }
+        copies
     }
 
     /// Adds one inverted pair for each key, and says which records have no order to compare.
@@ -225,6 +264,9 @@ impl Expectation {
                 }
                 _ => "order, and the records that the workload did not acknowledge".to_owned(),
             });
+        }
+        if self.id != Identity::Value && !self.records.is_empty() {
+            phrases.push(format!("wrong values, since only the ids ({}) were compared", self.id));
         }
         if self.guarantee == Guarantee::AtLeastOnce && !self.records.is_empty() {
             phrases.push("duplicates, which at-least-once allows".to_owned());

@@ -99,7 +99,7 @@ pub enum End {
     /// It exited with status 0, or became idle at the end of its input. Missing records are lost.
     #[default]
     Finished,
-    /// It exited with another status and was not restarted, so it has reported what is missing.
+    /// It exited with another status and was not restarted. That excuses records that were never acknowledged.
     Failed,
     /// It was silent until the timeout. Missing records mean that it makes no progress.
     Stalled,

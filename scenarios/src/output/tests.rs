@@ -410,3 +410,28 @@ fn a_corrupt_batch_excuses_the_order_only_if_the_client_gave_it_up() {
     assert_eq!(verdict(&journal[..1]), "");
     assert!(verdict(&journal).contains("reordered"));
 }
+
+#[test]
+fn an_error_exit_excuses_only_records_that_were_never_acknowledged() {
+    let (expectation, acknowledged) =
+        (expecting("k=a k=b k=c"), produce("app", "out", 0, "k", "b"));
+    let failed_workload = Observation { workload: Some(CheckResult::default()), ..output("k=a") };
+    for run in [ended("k=a", End::Failed), failed_workload] {
+        let found = violations(&expectation, &run, std::slice::from_ref(&acknowledged));
+        assert!(found.starts_with("1 record lost from out (b)"), "{found}");
+    }
+    let mut in_transaction = json!(acknowledged);
+    in_transaction["transactional_id"] = json!("tx");
+    let journal = [serde_json::from_value(in_transaction).unwrap()];
+    assert_eq!(violations(&expectation, &ended("k=a", End::Failed), &journal), "");
+}
+
+#[test]
+fn a_verdict_by_id_says_that_the_rest_was_not_compared() {
+    let runs = [output(r#"{"order":1,"total":5}"#), output(r#"{"order":1,"total":5}"#)];
+    let phrase = "wrong values, since only the ids (/order) were compared".to_owned();
+    let baseline = derived("/order", &runs, &[]).unwrap();
+    let wrong = baseline.expectation.compare(&output(r#"{"order":1,"total":6}"#), &[]).unwrap();
+    assert!(baseline.not_checked.contains(&phrase) && wrong.not_checked.contains(&phrase));
+    assert!(derived("value", &runs, &[]).unwrap().not_checked.iter().all(|it| !it.contains("ids")));
+}

@@ -11,7 +11,7 @@ use protocol::ApiKey;
 use super::recording::HistoryWriter;
 use super::{Harness, Host, host};
 use crate::history::{Action, NOT_RECORDED, Phase, Recorder, name_of};
-use crate::model::internal::{Call, ClientHistory, Part, WriteResult, program_calls};
+use crate::model::internal::{BatchState, Call, Change, ClientHistory, program_calls};
 use crate::model::journal::{Cursor, Data, Journal, Partition, Request};
 use crate::model::{Role, Snapshot};
 
@@ -73,13 +73,16 @@ impl ProgramHistory {
 }
 
 /// The phase and error of a write, of which the client got `error`.
-fn outcome(result: WriteResult, error: Option<&String>) -> (Phase, Option<String>) {
-    let error = Some(error.map_or("no response", String::as_str).to_owned());
-    match result {
-        WriteResult::Acknowledged => (Phase::Ok, None),
-        WriteResult::Rejected => (Phase::Fail, error),
-        WriteResult::Indeterminate => (Phase::Info, error),
+fn outcome(
+    is_acknowledged: bool,
+    is_rejected: bool,
+    error: Option<&String>,
+) -> (Phase, Option<String>) {
+    if is_acknowledged {
+        return (Phase::Ok, None);
     }
+    let phase = if is_rejected { Phase::Fail } else { Phase::Info };
+    (phase, Some(error.map_or("no response", String::as_str).to_owned()))
 }
 
 impl HistoryWriter {
@@ -106,7 +109,7 @@ impl HistoryWriter {
             history.insert(during.clone(), (client, &name), act, outcome);
         };
         // Every request of a transaction counts, because one without records can be ended too.
-        let transaction = self.program.clients.add(call.position, entry).transaction;
+        let Change { transaction, attempts, .. } = self.program.clients.add(call.position, entry);
         let transaction = (transaction.zip(request.producer_id))
             .map(|((id, _), producer)| format!("{producer}-{}", id.number));
         match (call.api, request.commit.zip(transaction.clone())) {
@@ -114,18 +117,19 @@ impl HistoryWriter {
                 insert(
                     None,
                     Action::End { transaction, commit },
-                    outcome(WriteResult::of_ending(call), request.errors.first()),
+                    outcome(call.succeeded(), call.is_rejected(), request.errors.first()),
                 );
             }
             (ApiKey::Produce, _) => {
                 let mut is_whole = request.omitted_partitions == 0;
-                for part @ Part { partition: batch, .. } in call.parts() {
+                for (batch, attempt) in request.partitions.iter().zip(attempts) {
                     let send = self.program.send(request, batch, transaction.clone());
                     is_whole &= matches!(&send, Action::Send { records, .. } if records.len() == batch.record_count);
+                    let is_rejected = attempt.batch.state == BatchState::Rejected;
                     insert(
                         Some(batch),
                         send,
-                        outcome(WriteResult::of_batch(part), batch.error.as_ref()),
+                        outcome(request.acknowledged(batch), is_rejected, batch.error.as_ref()),
                     );
                 }
                 if !is_whole {

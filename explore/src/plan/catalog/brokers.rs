@@ -1,13 +1,17 @@
 //! The single faults that take brokers away from the program: leaders, coordinators, or all of them.
 
+use std::collections::BTreeSet;
+
 use protocol::ErrorCode;
-use testkit::model::{Action, ClientFault, Target};
+use testkit::model::{Action, ClientFault, NodeId, Target};
 
 use super::{Catalog, FEW_ERRORS, MANY_ERRORS};
-use crate::behavior::is_for_group_coordinator;
+use crate::behavior::{Site, is_for_group_coordinator, is_for_leader};
 use crate::plan::Category::*;
+use crate::plan::Moment;
+use crate::plan::placement::move_coordinator;
 use crate::plan::step::Step::{self, Cluster};
-use crate::plan::step::{after_response, pause, release, sleep};
+use crate::plan::step::{Effect, after_response, discard, pause, release, sleep};
 
 /// Outlasts a broker's session with the default timeouts.
 const FAILOVER_MS: u64 = 2500;
@@ -15,19 +19,112 @@ const MAX_GATHERED_PARTITIONS: i32 = 8;
 /// Outlasts the retries of the clients that stop retrying by default.
 const OUTAGE_MS: u64 = 25_000;
 
+fn unreachable() -> ClientFault {
+    ClientFault::unreachable().named("outage")
+}
+
 impl Catalog<'_> {
     pub(super) fn outage(&mut self, rank: usize) {
-        let unreachable = Action::ClientFault(ClientFault::unreachable().named("outage"));
-        let steps = [Cluster(unreachable), sleep(OUTAGE_MS), release("outage")];
+        let steps =
+            [Cluster(Action::ClientFault(unreachable())), sleep(OUTAGE_MS), release("outage")];
         let text = "make every broker unreachable for 25 s during @";
         if self.site.has_data {
             self.add(rank, Outage, text, pause(steps).discarded());
         }
     }
 
+    /// The client has its coordinators and leaders cached, and no request of the program fails.
+    pub(super) fn idle_outage(&mut self, rank: usize) {
+        let mut effect = Effect::from(unreachable());
+        effect.steps = vec![sleep(OUTAGE_MS), release("outage")];
+        let text = "make every broker unreachable for 25 s while the program is idle";
+        if !self.topology.input.waves.is_empty() {
+            self.add_at(Moment::Idle, rank, (Outage, " while the program is idle"), text, effect);
+        }
+    }
+
+    /// The next transaction's requests are held until the outage, so that none of them is applied.
+    pub(super) fn outage_between_transactions(&mut self, rank: usize) {
+        let mut next = ClientFault::pause().named("next");
+        next.transaction.clone_from(&self.site.transaction);
+        let steps = [
+            Cluster(Action::ClientFault(next)),
+            release("response"),
+            sleep(200),
+            Cluster(Action::ClientFault(unreachable())),
+            discard("next"),
+            sleep(OUTAGE_MS),
+            release("outage"),
+        ];
+        let text = "make every broker unreachable for 25 s after the response to @";
+        let effect = pause(steps).after().named("response");
+        self.apart(" between transactions", |it| it.add(rank, Outage, text, effect));
+    }
+
+    /// Adds a fault that kills the broker to which `setup` has moved roles. That is the last one,
+    /// because a program may know only the first.
+    fn kill_last(
+        &mut self,
+        rank: usize,
+        (suffix, text): (&str, &str),
+        setup: Vec<Action>,
+        effect: fn(Effect) -> Effect,
+    ) {
+        let effect = effect(pause([Cluster(Action::kill(self.last_broker()))]));
+        let outer = std::mem::replace(&mut self.setup, setup.into_iter().map(Cluster).collect());
+        self.apart(suffix, |it| it.add(rank, Coordinator, text, effect));
+        self.setup = outer;
+    }
+
+    fn last_broker(&self) -> NodeId {
+        self.topology.brokers().end - 1
+    }
+
+    /// One broker leads the program's partitions and is its coordinators.
+    pub(super) fn fail_all_roles(&mut self, rank: usize) {
+        let (sites, last) = (&self.topology.behavior.sites, self.last_broker());
+        let data = sites.iter().filter(|site| site.has_data && is_for_leader(site.api));
+        let mut moves = Vec::new();
+        for topic in BTreeSet::from_iter(data.flat_map(|site| &site.subject)) {
+            let count = self
+                .topology
+                .partitions_on_all_brokers(topic)
+                .unwrap_or(0)
+                .min(MAX_GATHERED_PARTITIONS);
+            moves.extend((0..count).map(|index| Action::move_leader(topic, index, Some(last))));
+        }
+        let keys = BTreeSet::from_iter(sites.iter().filter_map(Site::coordinator));
+        if self.site.has_data
+            && self.topology.can_place_coordinators()
+            && !moves.is_empty()
+            && !keys.is_empty()
+        {
+            moves.extend(keys.into_iter().map(|key| move_coordinator(key, last)));
+            let text = "kill a broker that is both leader and coordinator just before @";
+            self.kill_last(rank, (" with the leader", text), moves, |effect| effect);
+        }
+    }
+
+    /// A client that only waits for its coordinator to return makes no progress.
+    fn lose_coordinator(&mut self, rank: usize) {
+        let is_possible = self.site.has_data
+            && self.topology.can_place_coordinators()
+            && self.topology.survives_a_broker();
+        if let Some(key) = self.site.coordinator().filter(|_| is_possible) {
+            let text = "kill the coordinator just before @, and leave it down";
+            self.kill_last(
+                rank,
+                (" that last", text),
+                vec![move_coordinator(key, self.last_broker())],
+                Effect::lasting,
+            );
+        }
+    }
+
     pub(super) fn fail_coordinator(&mut self, rank: usize) {
         self.retriable(rank + 4, ErrorCode::CoordinatorLoadInProgress, FEW_ERRORS);
         self.retriable(rank + 12, ErrorCode::CoordinatorNotAvailable, MANY_ERRORS);
+        self.lose_coordinator(rank + 3);
         let is_group = is_for_group_coordinator(self.site.api);
         let Some(name) = (if is_group { &self.site.subject } else { &self.site.transaction })
         else {

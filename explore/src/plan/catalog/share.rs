@@ -18,6 +18,9 @@ impl Catalog<'_> {
         self.add_member(22);
         self.deploy(19);
         self.outage(18);
+        self.idle_outage(19);
+        self.vary_input(21);
+        self.fail_all_roles(24);
         self.freeze(37);
         self.fail_leader(20);
     }

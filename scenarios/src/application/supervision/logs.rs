@@ -70,6 +70,20 @@ impl<'c, 'h> Logs<'c, 'h> {
             && partitions.all(|partition| self.leader(partition).is_some())
     }
 
+    /// Whether, in addition, every partition has enough in-sync replicas that are running.
+    pub(super) fn is_writable(&self) -> bool {
+        let is_running =
+            |node: &&i32| self.snapshot.node(**node).is_some_and(|it| it.state == State::Running);
+        let mut partitions = self.snapshot.topics.iter().flat_map(|topic| &topic.partitions);
+        self.is_available()
+            && partitions.all(|partition| {
+                let min_isr = self.leader(partition).and_then(|leader| leader.min_isr);
+                min_isr.is_some_and(|min_isr| {
+                    partition.isr.iter().filter(is_running).count() >= min_isr
+                })
+            })
+    }
+
     /// A node that has exited by itself.
     pub(super) fn failed_node(&self) -> Option<i32> {
         self.snapshot.nodes.iter().find(|node| node.state == State::Failed).map(|node| node.id)

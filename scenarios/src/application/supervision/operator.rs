@@ -7,8 +7,9 @@ use testkit::model::Action;
 use testkit::model::action::ExpireMember;
 
 use super::decision::Life;
+use super::logs::Logs;
 use super::{Supervisor, repairs};
-use crate::application::command::describe;
+use crate::application::command::{POLL_INTERVAL, describe};
 use crate::application::instances::label;
 use crate::file::CommandStep;
 use crate::file::session::release;
@@ -17,6 +18,8 @@ use crate::file::session::release;
 const OUTAGE_TIME: Duration = Duration::from_millis(1500);
 /// An outage also ends if the program does not connect, since the outage may be the reason.
 const MAX_OUTAGE_TIME: Duration = Duration::from_secs(10);
+/// Outlasts a broker's session with the default timeouts.
+const FAILOVER_TIME: Duration = Duration::from_secs(15);
 /// The time that a new instance has to fence the transaction of a dead one.
 const FENCING_TIME: Duration = Duration::from_secs(1);
 
@@ -35,7 +38,7 @@ impl Supervisor<'_, '_, '_> {
             let connected_at = self.services.activities().filter_map(|it| it.connected_at).max();
             let seen = connected_at.or((!is_alive).then_some(since));
             let due = seen.map_or(since + MAX_OUTAGE_TIME, |seen| seen.max(since) + OUTAGE_TIME);
-            if self.now >= due {
+            if self.now >= due && !self.awaits_failover()? {
                 self.end_outage()?;
             }
         }
@@ -55,10 +58,21 @@ impl Supervisor<'_, '_, '_> {
         Ok(())
     }
 
+    /// Whether the other brokers may yet take over from one that is to stay down.
+    fn awaits_failover(&mut self) -> Result<bool> {
+        let is_early = self.outage_since.is_some_and(|since| self.now < since + FAILOVER_TIME);
+        Ok(self.step.leave_down
+            && is_early
+            && !Logs::of(self.session.runner.cluster)?.is_writable())
+    }
+
     fn outage_repairs(&mut self) -> Result<Vec<Action>> {
         let mut ids = self.session.state.injected.network_faults.clone();
         ids.retain(|id| self.session.is_active(*id));
-        let nodes = repairs::node_repairs(&self.session.runner.cluster.snapshot(false)?);
+        let mut nodes = repairs::node_repairs(&self.session.runner.cluster.snapshot(false)?);
+        if self.step.leave_down && Logs::of(self.session.runner.cluster)?.is_writable() {
+            nodes.clear();
+        }
         Ok(ids.into_iter().map(|id| release(id, false)).chain(nodes).collect())
     }
 
@@ -113,7 +127,10 @@ impl Supervisor<'_, '_, '_> {
     }
 
     pub(super) fn restart(&mut self, index: usize) -> Result<()> {
-        if !self.reading.is_available {
+        if self.awaits_failover()? {
+            std::thread::sleep(POLL_INTERVAL);
+            return Ok(());
+        } else if !self.reading.is_available {
             // The members cannot be expired without their coordinator.
             self.end_outage()?;
         }

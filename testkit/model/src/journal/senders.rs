@@ -36,13 +36,13 @@ impl Sender {
     }
 }
 
-/// Finds the sender of a connection from the broker's port and the client's.
-pub(super) type Identify = Box<dyn Fn((u16, u16)) -> Sender + Send>;
+/// Finds the sender of a connection from the broker's port and the client's, and the client id.
+pub(super) type Identify = Box<dyn Fn((u16, u16), &str) -> Sender + Send>;
 
 /// Makes the journal call `identify` for each new connection, before its first response.
 pub fn identify_senders(
     journal: &Journal,
-    identify: impl Fn((u16, u16)) -> Sender + Send + 'static,
+    identify: impl Fn((u16, u16), &str) -> Sender + Send + 'static,
 ) {
     journal.store.lock().identify = Some(Box::new(identify));
 }

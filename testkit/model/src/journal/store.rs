@@ -128,7 +128,9 @@ impl Store {
         let mut entry =
             Entry { node: Some(node), connection, client_id, ..Entry::new(Event::Connected) };
         let identify = self.identify.as_ref().filter(|_| entry.is_from_program());
-        let sender = identify.map(|identify| identify(connection_ports(id))).unwrap_or_default();
+        let client_id = entry.client_id.as_deref().unwrap_or_default();
+        let sender =
+            identify.map(|identify| identify(connection_ports(id), client_id)).unwrap_or_default();
         entry.sender = sender.clone();
         self.connections.insert((node, id), entry.clone());
         self.append(entry);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Call, ClientHistory, Part, PartitionId, TransactionState};
+use super::{ClientHistory, Part, PartitionId, TransactionState};
 use crate::NodeId;
 use crate::journal::{Applied, Record};
 
@@ -16,35 +16,6 @@ pub enum BatchState {
     Appended,
     /// The whole ISR had it, so a new leader has it too.
     Replicated,
-}
-
-/// What a client's write is known to have done.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum WriteResult {
-    Acknowledged,
-    /// It had no effect.
-    Rejected,
-    /// It was not acknowledged, but has or may have had an effect.
-    Indeterminate,
-}
-
-impl WriteResult {
-    /// The result of an EndTxn.
-    pub fn of_ending(call: Call<'_>) -> Self {
-        Self::of(call.succeeded(), call.applied == Applied::No)
-    }
-
-    pub fn of_batch(part: Part<'_>) -> Self {
-        Self::of(part.is_acknowledged(), Batch::of(part).state == BatchState::Rejected)
-    }
-
-    fn of(is_acknowledged: bool, is_rejected: bool) -> Self {
-        match (is_acknowledged, is_rejected) {
-            (true, _) => Self::Acknowledged,
-            (_, true) => Self::Rejected,
-            _ => Self::Indeterminate,
-        }
-    }
 }
 
 /// One attempt to write a batch.

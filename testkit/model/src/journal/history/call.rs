@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use protocol::{ApiKey, ErrorCode};
 
-use crate::journal::{Delivery, Entry, Partition, Request};
+use crate::journal::{Applied, Delivery, Entry, Partition, Request};
 
 pub type PartitionId = (String, i32);
 
@@ -62,6 +62,11 @@ impl<'a> Call<'a> {
     /// Whether the client waited for a response that never came.
     pub fn is_lost(self) -> bool {
         matches!(self.delivery, Delivery::Closed | Delivery::BrokerStopped)
+    }
+
+    /// Whether it is known to have had no effect. Of a Produce, each batch has a state of its own.
+    pub fn is_rejected(self) -> bool {
+        self.applied == Applied::No
     }
 
     /// Whether it shows that its sender has turned to its work.

@@ -1,0 +1,90 @@
+//! Estimates how long a search takes, from its runs without faults and then from its own pace.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use crate::Options;
+use crate::plan::Fault;
+
+const MAX_ESTIMATED_RUNS: usize = 100_000;
+
+pub(crate) struct Estimate {
+    /// The duration of a run without faults.
+    pub(crate) run_time: Duration,
+    /// How long all cores need for a run with a fault.
+    pub(crate) busy_time: Duration,
+    pub(crate) jobs: RangeInclusive<usize>,
+    /// When the runs with faults began.
+    pub(crate) since: Duration,
+}
+
+impl Estimate {
+    /// The time for these faults if several run at once, and that of the longest run.
+    fn times<'a>(&self, faults: impl Iterator<Item = &'a Fault>) -> (Duration, Duration) {
+        let (least, most) = (*self.jobs.start() as u32, *self.jobs.end() as u32);
+        let times = faults.map(|fault| self.run_time + fault.effect.duration());
+        times.fold(Default::default(), |(sum, longest): (Duration, Duration), time| {
+            (sum + self.busy_time.clamp(time / most, time / least), longest.max(time))
+        })
+    }
+
+    /// The duration of the whole search. `singles` has each fault with whether it has a result.
+    pub(crate) fn total<'a>(
+        &self,
+        singles: impl Iterator<Item = (&'a Fault, bool)> + Clone,
+        options: &Options<'_>,
+        elapsed: Duration,
+    ) -> Duration {
+        let select = |wanted| {
+            singles.clone().filter(move |(_, is_done)| *is_done == wanted).map(|(fault, _)| fault)
+        };
+        let ((done, _), (_, longest)) = (self.times(select(true)), self.times(select(false)));
+        // The longest run's time counts as being on schedule, so that the first results move it little.
+        let pace = (elapsed.saturating_sub(self.since) + longest)
+            .div_duration_f64((done + longest).max(Duration::from_secs(1)));
+        let end = |(sum, longest): (Duration, Duration)| {
+            (elapsed + sum.mul_f64(pace)).max(self.since + longest)
+        };
+        let mut kinds = BTreeSet::from_iter(select(true).flat_map(|fault| &fault.kind));
+        let needed = select(false)
+            .filter(|fault| fault.kind.as_ref().is_some_and(|kind| kinds.insert(kind)));
+        let breadth = end(self.times(needed));
+        let runs =
+            options.runs.map_or(singles.clone().count(), |runs| runs.get().min(MAX_ESTIMATED_RUNS));
+        let left = select(false).chain(singles.clone().map(|(fault, _)| fault).cycle());
+        let depth = end(self.times(left.take(runs.saturating_sub(select(true).count()))));
+        match (options.runs, options.time) {
+            (None, None) => options
+                .time_limit()
+                .map_or(depth, |limit| depth.min(limit + self.run_time))
+                .max(breadth),
+            (None, Some(limit)) => limit,
+            (Some(_), limit) => depth.min(limit.unwrap_or(depth)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use testkit::real::ClusterBuilder;
+
+    use super::*;
+    use crate::plan::tests::copier_faults;
+
+    #[test]
+    fn the_estimate_follows_the_pace_of_the_finished_runs() {
+        let (second, faults) = (Duration::from_secs(1), copier_faults());
+        let estimate = Estimate { run_time: second, busy_time: second, jobs: 1..=1, since: second };
+        let mut options = Options::new(Vec::new(), ClusterBuilder::default());
+        options.runs = faults.len().try_into().ok();
+        let total = |done: usize, elapsed| {
+            let singles =
+                faults.iter().enumerate().map(move |(index, fault)| (fault, index < done));
+            estimate.total(singles, &options, elapsed)
+        };
+        let (first, (half, _)) = (total(0, second), estimate.times(faults[..50].iter()));
+        assert!(total(50, second + half).abs_diff(first) < second);
+        assert!(total(50, second + 4 * half) > 3 * first);
+    }
+}

@@ -1,0 +1,138 @@
+//! Describes a program that makes no progress. The journal shows what it did last, but never why.
+
+use std::time::Duration;
+
+use protocol::ApiKey;
+use scenarios::output::{End, Violation, count};
+use testkit::model::journal::{Applied, Entry, Event, ProgramChange};
+
+use super::history::{Call, History};
+use super::unfinished::{describe, sentence};
+use super::{Cause, Match, has_failed};
+
+/// This many aborts after the last commit explain a lack of progress.
+const MIN_REPEATED_ABORTS: usize = 3;
+/// A stall names this many of the last APIs.
+const SHOWN_APIS: usize = 5;
+
+/// When the stall ended. Whatever follows SIGTERM is the shutdown.
+fn end_time(history: &History<'_>) -> Duration {
+    let journal = &history.recording.journal;
+    let mut since_start = journal.iter().rev().take_while(|entry| {
+        !matches!(entry.event, Event::Program { change: ProgramChange::Started, .. })
+    });
+    let stopped = since_start
+        .find(|entry| matches!(entry.event, Event::Program { change: ProgramChange::Stopped, .. }));
+    stopped.or(journal.last()).map_or(Duration::ZERO, Entry::at)
+}
+
+pub(super) fn last_failure<'a>(history: &History<'a>) -> Option<Call<'a>> {
+    let until = end_time(history);
+    history.calls.iter().copied().rfind(|call| has_failed(call) && call.started() <= until)
+}
+
+pub(super) fn no_progress(history: &History<'_>, violation: &Violation) -> Match {
+    let failure = last_failure(history);
+    let mut evidence: Vec<usize> = failure.iter().map(|call| call.position).collect();
+    let mut text = sentence(violation);
+    if let Some(failure) = failure {
+        let is_same =
+            |it: &Call<'_>| it.errors == failure.errors && it.delivery == failure.delivery;
+        text += &match history.requests(failure.api).filter(is_same).count() {
+            1 => format!(" The last failure: {}.", describe(failure)),
+            times => format!(" The last failure, seen {times} times: {}.", describe(failure)),
+        };
+    }
+    if history.recording.comparison.end == End::KeptFailing {
+        let is_exit = |change| matches!(change, ProgramChange::Exited { .. });
+        let exits = history.interruptions.iter().filter(|it| is_exit(it.change));
+        evidence.extend(exits.clone().map(|it| it.position));
+        text += &format!(
+            " The program exited with an error {}, and was not restarted again.",
+            count(exits.count(), "time")
+        );
+        return Match {
+            cause: Cause::CrashLoop,
+            title: "The program fails after every restart",
+            text,
+            remedy: Some(
+                "Look in the program's output for the error that a restart does not clear.",
+            ),
+            evidence,
+        };
+    }
+    let ends = history.requests(ApiKey::EndTxn).rev().filter(|it| it.applied == Applied::Yes);
+    let aborts: Vec<Call<'_>> = ends.take_while(|it| it.commit == Some(false)).collect();
+    if aborts.len() >= MIN_REPEATED_ABORTS {
+        evidence.extend(aborts.iter().take(MIN_REPEATED_ABORTS).map(|it| it.position));
+        text += &format!(" Its last {} transactions were all aborted.", aborts.len());
+        return Match {
+            cause: Cause::Stall,
+            title: "The program aborts every transaction",
+            text,
+            remedy: Some("Look for state that an abort does not reset, or exit with an error."),
+            evidence,
+        };
+    }
+    let until = end_time(history);
+    let before_end = history.calls.iter().copied().filter(|call| call.started() <= until);
+    let since = failure.map_or(Duration::ZERO, Call::started);
+    let later = Vec::from_iter(before_end.clone().filter(|call| call.started() > since));
+    text += &sequel(&later);
+    let is_work = |call: &Call<'_>| match call.api {
+        _ if has_failed(call) => true,
+        _ if call.is_fetch() => !call.is_empty_poll(),
+        ApiKey::FindCoordinator | ApiKey::Heartbeat => false,
+        _ => !call.is_lookup() && !call.is_member_heartbeat(),
+    };
+    if let Some(last) = before_end.clone().rfind(is_work) {
+        evidence.push(last.position);
+        text += &format!(
+            " Apart from routine polling, its last request was {}, {} s before the run ended.",
+            last.api.name(),
+            (until - last.started()).as_secs()
+        );
+    }
+    let remedy = failure.and_then(|failure| {
+        let mut earlier = before_end.filter(|call| call.api == failure.api && call.started() < since);
+        match earlier.next_back().is_some_and(|call| has_failed(&call)) {
+            true => Some(
+                "The client has already retried. Exit with an error when it gives up or keeps \
+                 failing, so that the program is restarted.",
+            ),
+            false if later.iter().any(|call| call.api == failure.api) => None,
+            false => Some(
+                "The request was not sent again. Retry it, or exit with an error so that the program \
+                 is restarted. If a framework stops a task by design, watch for that and restart the task.",
+            ),
+        }
+    });
+    let remedy = remedy.or(Some(
+        "Look in the program's output for why it stopped. Exiting with an error when it makes no \
+         progress gets it restarted.",
+    ));
+    Match { cause: Cause::Stall, title: "The program does not recover", text, remedy, evidence }
+}
+
+/// Sentences on the last of these requests. The journal folds idle polls, so it cannot show that there were none.
+fn sequel(calls: &[Call<'_>]) -> String {
+    let mut apis: Vec<&str> = Vec::new();
+    for call in calls.iter().rev().filter(|call| call.api != ApiKey::ApiVersions && !call.is_idle())
+    {
+        if apis.len() < SHOWN_APIS && !apis.contains(&call.api.name()) {
+            apis.insert(0, call.api.name());
+        }
+    }
+    let mut text = String::new();
+    text.extend(
+        (!apis.is_empty()).then(|| format!(" Its last requests were {}.", apis.join(", "))),
+    );
+    let is_assigned = |call: &Call<'_>| {
+        call.succeeded() && call.assignment.as_ref().is_some_and(|all| !all.is_empty())
+    };
+    let has_records = |call: &Call<'_>| call.is_fetch() && !call.is_empty_poll();
+    if calls.iter().rposition(is_assigned).is_some_and(|at| !calls[at..].iter().any(has_records)) {
+        text += " It joined its group, but never fetched a record afterwards.";
+    }
+    text
+}

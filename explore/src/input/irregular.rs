@@ -1,0 +1,88 @@
+//! Writes the same input as real logs have it, so that its offsets are not 0, 1, 2 and so on.
+
+use scenarios::internal::STORED_INPUT;
+use serde_json::{Value, json};
+use testkit::model::action::{Acks, Produce};
+
+use super::waves::is_plain;
+use super::{Input, is_named, partition_count};
+
+/// The number of records that are deleted from each partition.
+const DELETED: usize = 3;
+/// A file has a limited number of steps, and each partition takes some.
+const MAX_PARTITIONS: i32 = 32;
+
+/// How the log of an input topic differs. A consumer gets the same records.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub(crate) enum Irregularity {
+    /// Its log start offset is above 0.
+    LogStart,
+    /// The records are in committed transactions, whose markers leave gaps.
+    Markers,
+    /// Aborted records surround them too, and an open transaction follows.
+    Aborts,
+}
+
+impl Input {
+    /// Whether plain batches before the program's start are all that a declared topic gets.
+    pub(crate) fn is_regular(&self, name: &str) -> bool {
+        let topic = self.draft.topics.iter().find(|topic| topic.topic == name);
+        let steps = self.draft.script.iter().filter(|step| !is_named(step, "set-group-config"));
+        let batches: Option<Vec<Vec<Produce>>> = steps.map(|step| self.batches(step)).collect();
+        let batches = batches.unwrap_or_default().concat();
+        topic.is_some_and(|topic| {
+            partition_count(topic) <= MAX_PARTITIONS && !topic.config.contains_key("cleanup.policy")
+        }) && self.beside.len() == 1
+            && batches.iter().any(|batch| batch.topic == name)
+            && batches.iter().all(|batch| is_plain(batch) && batch.acks == Acks::All)
+    }
+
+    /// `topic` must be [regular](Self::is_regular).
+    pub(super) fn make_irregular(&mut self, topic: &str, irregularity: Irregularity) {
+        let partitions = 0..self.topic(topic).map_or(1, partition_count);
+        // One record for each partition, which the program must not get.
+        let hidden = |state: &str| {
+            let batch = |partition| {
+                json!({"produce": {
+                    "topic": topic, "partition": partition, "values": [state], "transaction": format!("{state}-{topic}"),
+                }})
+            };
+            Vec::from_iter(
+                partitions.clone().map(batch).filter(|_| irregularity == Irregularity::Aborts),
+            )
+        };
+        if irregularity == Irregularity::LogStart {
+            let steps = partitions.clone().flat_map(|partition| [
+                json!({"produce": {"topic": topic, "partition": partition, "values": vec!["deleted"; DELETED]}}),
+                json!({"delete-records": {"topic": topic, "partition": partition, "before": DELETED}}),
+            ]);
+            self.draft.script.splice(..0, steps);
+            return;
+        }
+        let transaction = format!("committed-{topic}");
+        let later =
+            self.waves.iter_mut().filter(|wave| wave.topic == topic).map(|wave| &mut wave.steps);
+        let mut waves = Vec::from_iter([&mut self.draft.script].into_iter().chain(later));
+        for steps in &mut waves {
+            steps.iter_mut().for_each(|step| join(step, &mut self.stored, topic, &transaction));
+            steps.splice(..0, hidden("aborted"));
+            steps.extend(hidden("aborted"));
+            steps.extend(
+                (irregularity == Irregularity::Aborts)
+                    .then(|| json!({"abort": {"transaction": format!("aborted-{topic}")}})),
+            );
+            steps.push(json!({"commit": {"transaction": transaction}}));
+        }
+        waves.last_mut().into_iter().for_each(|steps| steps.extend(hidden("open")));
+    }
+}
+
+/// Puts the batches that a step writes to `topic` into a transaction.
+fn join(step: &mut Value, stored: &mut [Vec<Produce>], topic: &str, transaction: &str) {
+    if let Some(index) = step[STORED_INPUT].as_u64() {
+        let batches = stored[index as usize].iter_mut().filter(|batch| batch.topic == topic);
+        batches.for_each(|batch| batch.transaction = Some(transaction.to_owned()));
+    } else if step["produce"]["topic"] == topic {
+        step["produce"]["transaction"] = transaction.into();
+    }
+}

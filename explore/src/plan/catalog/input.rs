@@ -1,0 +1,33 @@
+//! The single faults that give the program the same records in another log.
+
+use scenarios::file::printable;
+
+use super::Catalog;
+use crate::input::Irregularity;
+use crate::plan::step::pause;
+use crate::plan::{Category, Moment};
+
+impl Catalog<'_> {
+    pub(super) fn vary_input(&mut self, rank: usize) {
+        let topic = self.site.subject.as_ref().filter(|topic| self.topology.can_vary_input(topic));
+        let Some(topic) = topic.filter(|_| self.site.has_data) else { return };
+        // Another service may read the topic too, and must not get aborted records either.
+        let mut reads = self
+            .services
+            .iter()
+            .flat_map(|service| &service.behavior.sites)
+            .filter(|site| site.is_read() && site.subject.as_ref() == Some(topic));
+        let transactions = match reads.all(|site| site.is_read_committed) {
+            true => (Irregularity::Aborts, "in transactions, among aborted and open ones"),
+            false => (Irregularity::Markers, "in transactions"),
+        };
+        for (irregularity, manner) in
+            [transactions, (Irregularity::LogStart, "after deleted records")]
+        {
+            let suffix = format!(": {} {manner}", printable(topic));
+            let text = format!("write the input of {topic} {manner}");
+            let moment = Moment::Input(topic.clone(), irregularity);
+            self.add_at(moment, rank, (Category::IrregularInput, &suffix), &text, pause([]));
+        }
+    }
+}

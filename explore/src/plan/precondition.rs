@@ -1,0 +1,184 @@
+//! Whether a fault that was hit has tested anything. On a busy machine, a signal or a rebalance can
+//! come after the program has finished the work that it was meant to interrupt.
+
+use std::collections::{BTreeSet, HashSet};
+use std::time::Duration;
+
+use protocol::{ApiKey, ErrorCode};
+use scenarios::output::MAX_READ_RECORDS;
+use testkit::model::internal::{Call, ClientHistory, Part, program_calls};
+use testkit::model::journal::{Entry, Event, ProgramChange};
+use testkit::model::snapshot::{Snapshot, State};
+
+use super::{Category, Fault, Step};
+
+/// The errors from which a member learns of a rebalance.
+const REBALANCE_ERRORS: [ErrorCode; 5] = [
+    ErrorCode::RebalanceInProgress,
+    ErrorCode::UnknownMemberId,
+    ErrorCode::IllegalGeneration,
+    ErrorCode::FencedMemberEpoch,
+    ErrorCode::StaleMemberEpoch,
+];
+
+impl Fault {
+    /// What it has not tested, as a phrase. `hit` is when its request arrived, and `end` is the
+    /// cluster after the run.
+    pub(crate) fn untested(
+        &self,
+        journal: &[Entry],
+        hit: Duration,
+        end: Option<&Snapshot>,
+    ) -> Option<&'static str> {
+        let is_down =
+            || end.is_some_and(|end| end.nodes.iter().any(|node| node.state == State::Down));
+        if !self.has_signaled(journal) {
+            Some("a signal, since its target had already exited")
+        } else if !self.has_second_instance_worked(journal) {
+            Some("a second instance, since it did no work while the first one ran")
+        } else if self.effect.is_lasting && !is_down() {
+            Some("a broker that stays down, since a partition needed it")
+        } else if self.kind.is_none() {
+            None
+        } else {
+            self.missed_work(journal, hit)
+        }
+    }
+
+    /// Describes a SIGTERM or a rebalance that came while no records were in progress.
+    fn missed_work(&self, journal: &[Entry], hit: Duration) -> Option<&'static str> {
+        let service = self.effect.fault.service.as_ref();
+        let is_own = |entry: &&Entry| service.is_none() || entry.sender.service.as_ref() == service;
+        let own = || Vec::from_iter(journal.iter().filter(is_own).cloned());
+        match self.category {
+            Category::Deployment => {
+                let own = own();
+                let is_stop = |entry: &&Entry| {
+                    matches!(entry.event, Event::Program { change: ProgramChange::Stopped, .. })
+                };
+                let at = own.iter().find(is_stop)?.at();
+                let has_work = is_writing(&own, at)
+                    || lacks_output(&own, at).unwrap_or_else(|| is_uncommitted(&own, at));
+                (!has_work).then_some("SIGTERM, since it came when no records were in progress")
+            }
+            Category::Rebalance | Category::Scaling => {
+                let own = own();
+                let has_work = |at| is_writing(&own, at) || is_uncommitted(&own, at);
+                let is_tested = self.rebalance_time(&own, hit).is_some_and(has_work);
+                (!is_tested).then_some(
+                    "a rebalance, since the consumer noticed none while records were uncommitted",
+                )
+            }
+            _ => None,
+        }
+    }
+
+    /// When a member other than the second instance first learned of a rebalance.
+    fn rebalance_time(&self, journal: &[Entry], since: Duration) -> Option<Duration> {
+        let is_second = |call: Call<'_>| {
+            let instance = call.entry.sender.instance.as_ref();
+            self.effect
+                .steps
+                .iter()
+                .any(|step| matches!(step, Step::StartCommand { name } if Some(name) == instance))
+        };
+        let shows_rebalance = |call: &Call<'_>| {
+            let is_news = call.api == ApiKey::JoinGroup
+                || call.assignment.is_some()
+                || REBALANCE_ERRORS.into_iter().any(|error| call.has_error(error));
+            is_news && call.started() >= since && !is_second(*call)
+        };
+        program_calls(journal).filter(shows_rebalance).map(Call::started).min()
+    }
+
+    /// Whether each instance that it crashes, replaces or freezes was running.
+    fn has_signaled(&self, journal: &[Entry]) -> bool {
+        self.effect.steps.iter().all(|step| {
+            let (wanted, service) = match step {
+                Step::KillCommand => (ProgramChange::Killed, self.effect.fault.service.as_ref()),
+                Step::FreezeCommand => (ProgramChange::Frozen, self.effect.fault.service.as_ref()),
+                Step::TerminateCommand { name: None, .. } => {
+                    (ProgramChange::Stopped, self.effect.fault.service.as_ref())
+                }
+                Step::KillNamed { name } => (ProgramChange::Killed, Some(name)),
+                Step::FreezeNamed { name } => (ProgramChange::Frozen, Some(name)),
+                _ => return true,
+            };
+            let mut own = journal
+                .iter()
+                .filter(|it| service.is_none() || it.sender.service.as_ref() == service);
+            let mut has = |wanted| {
+                own.any(|it| matches!(it.event, Event::Program { change, .. } if change == wanted))
+            };
+            // Every service gets SIGTERM in the end, but is not started again.
+            has(wanted) && (wanted != ProgramChange::Stopped || has(ProgramChange::Started))
+        })
+    }
+
+    /// Whether the instance that it starts, if any, turned to a group or a partition before an
+    /// earlier one of its service ended or resumed. One that waits for a lock has not taken over.
+    pub(super) fn has_second_instance_worked(&self, journal: &[Entry]) -> bool {
+        self.effect.steps.iter().all(|step| {
+            let Step::StartCommand { name } = step else { return true };
+            let is_second = |it: &Entry| it.sender.instance.as_ref() == Some(name);
+            let mut entries = journal.iter().skip_while(|it| !is_second(it));
+            let service = entries.next().map(|it| &it.sender.service);
+            let is_end = |it: &&Entry| {
+                matches!(it.event, Event::Program { .. })
+                    && Some(&it.sender.service) == service
+                    && !is_second(it)
+            };
+            let end = entries.find(is_end).map_or(Duration::MAX, Entry::at);
+            let mut calls = program_calls(journal).filter(|it| is_second(it.entry));
+            calls.any(|it| it.started() < end && it.is_for_group_or_partition())
+        })
+    }
+}
+
+fn until(journal: &[Entry], at: Duration) -> &[Entry] {
+    &journal[..journal.iter().take_while(|entry| entry.at() <= at).count()]
+}
+
+fn deliveries(journal: &[Entry]) -> impl Iterator<Item = Part<'_>> {
+    let fetched = program_calls(journal).filter(|call| call.is_fetch()).flat_map(Call::parts);
+    fetched.filter(|part| part.is_acknowledged() && !part.offsets().is_empty())
+}
+
+/// Whether the program was waiting for the response to a write, a commit or an acknowledgement.
+fn is_writing(journal: &[Entry], at: Duration) -> bool {
+    use ApiKey::{EndTxn, OffsetCommit, Produce, TxnOffsetCommit};
+    program_calls(journal).any(|call| {
+        let acknowledges = call.partitions.iter().any(|part| !part.acknowledgements.is_empty());
+        (matches!(call.api, Produce | OffsetCommit | TxnOffsetCommit | EndTxn) || acknowledges)
+            && (call.started()..=call.ended()).contains(&at)
+    })
+}
+
+/// Whether the program had records that its group would deliver again.
+fn is_uncommitted(journal: &[Entry], at: Duration) -> bool {
+    let (earlier, history) = (until(journal, at), ClientHistory::of(until(journal, at)));
+    let is_committed = |part: Part<'_>| {
+        let mut offsets =
+            history.groups().values().filter_map(|group| group.offsets.get(&part.id()));
+        offsets.any(|offset| *offset >= part.offsets().end)
+    };
+    let mut shared = history.shares().partitions().values().flat_map(|records| records.values());
+    deliveries(earlier).any(|part| part.call.api == ApiKey::Fetch && !is_committed(part))
+        || shared.any(|record| record.is_in_flight())
+}
+
+/// Whether the program had fetched a larger share of its input than it had written of its output.
+/// Returns `None` if it writes nothing to Kafka.
+fn lacks_output(journal: &[Entry], at: Duration) -> Option<bool> {
+    let read = |journal| {
+        let offsets = deliveries(journal)
+            .flat_map(|part| part.offsets().map(move |offset| (part.id(), offset)));
+        BTreeSet::from_iter(offsets.take(MAX_READ_RECORDS)).len()
+    };
+    let written = |journal| {
+        let batches = program_calls(journal).flat_map(Call::parts).filter(|part| part.is_done());
+        HashSet::<_>::from_iter(batches.flat_map(|part| &part.partition.records)).len()
+    };
+    let (earlier, output) = (until(journal, at), written(journal));
+    (output > 0).then(|| written(earlier) * read(journal) < read(earlier) * output)
+}
