@@ -176,7 +176,7 @@ fn sites(journal: &[Entry], history: &ClientHistory, stable: &BTreeSet<&String>)
 }
 
 /// The entries from the program's start on.
-fn since_start(journal: &[Entry]) -> &[Entry] {
+pub(crate) fn since_start(journal: &[Entry]) -> &[Entry] {
     let start = journal.iter().position(|entry| matches!(entry.event, Event::Program { .. }));
     &journal[start.unwrap_or(0)..]
 }

@@ -3,6 +3,8 @@
 mod irregular;
 mod waves;
 
+use std::collections::BTreeSet;
+
 use scenarios::file::{Draft, ScenarioFile, StepAction, printable};
 use scenarios::internal::{AWAIT_OUTPUT, STORED_INPUT};
 use serde_json::{Value, json};
@@ -33,6 +35,8 @@ pub(crate) struct Input {
     pub(crate) stored: Vec<Vec<Produce>>,
     /// The input that follows the program's start.
     pub(crate) waves: Vec<Wave>,
+    /// The topics that anyone writes while the program runs, once that has been observed.
+    pub(crate) live_topics: BTreeSet<String>,
 }
 
 /// A plan as a scenario.
@@ -110,6 +114,7 @@ impl Input {
             topics: Vec::new(),
             stored: Vec::new(),
             waves: Vec::new(),
+            live_topics: BTreeSet::new(),
         }
     }
 
@@ -168,6 +173,7 @@ impl Input {
             topics: file.topics.iter().chain(created).cloned().collect(),
             stored,
             waves: Vec::new(),
+            live_topics: BTreeSet::new(),
         })
     }
 

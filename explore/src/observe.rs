@@ -13,7 +13,7 @@ use scenarios::output::{
 use testkit::model::internal::{Call, program_calls};
 use testkit::model::journal::Entry;
 
-use crate::behavior::{Behavior, Site};
+use crate::behavior::{Behavior, Site, since_start};
 use crate::input::Input;
 use crate::runner::{Runner, without_position};
 use crate::{Error, Options};
@@ -49,6 +49,15 @@ pub(crate) struct Observed {
 }
 
 impl Observed {
+    /// The topics that a service, the workload or a step writes while the program runs.
+    pub(crate) fn live_topics(&self) -> BTreeSet<String> {
+        let writes = since_start(&self.first.journal)
+            .iter()
+            .filter_map(Call::of)
+            .filter(|call| call.api == ApiKey::Produce);
+        writes.flat_map(Call::parts).map(|part| part.partition.topic.clone()).collect()
+    }
+
     /// Keeps a part of a service's input back until the faults have ended, provided that a run without
     /// faults then has the same output. Returns the number of runs that this took.
     pub(crate) fn hold_input_back(

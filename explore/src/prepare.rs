@@ -69,6 +69,7 @@ fn observe_all(
     let restart = observed.behaviors.iter().any(Behavior::is_restarted);
     runner.expect(&observed.baseline.expectation, restart, options);
     observed.run_count += observed.hold_input_back(runner, options, *capacity.jobs.start());
+    runner.input.live_topics = observed.live_topics();
     runner.behaviors.clone_from(&observed.behaviors);
     Ok((observed, capacity))
 }

@@ -236,7 +236,9 @@ impl Runner {
             let missed = hit.and_then(|at| fault.untested(&run.journal, at, final_snapshot(run)));
             omissions.extend(missed.map(String::from));
             is_tested.push(hit.is_some() && missed.is_none());
-            tested.extend(hit.map(|at| (fault, at)));
+            tested.extend(
+                hit.filter(|_| fault.category != Category::IrregularInput).map(|at| (fault, at)),
+            );
         }
         let trial =
             if is_tested.contains(&false) { Trial::NotHit(is_tested) } else { Trial::Passed };
@@ -262,6 +264,7 @@ fn untested(plan: &Plan, run: &ProgramRun, comparison: &Comparison) -> Option<&'
         }
         [] if is_unpromised => Some("loss, since the workload acknowledged no record"),
         [ViolationKind::Lost, ViolationKind::Unexpected]
+        | [ViolationKind::Lost, ViolationKind::Unexpected, ViolationKind::CheckFailed]
         | [ViolationKind::Unexpected, ViolationKind::NoProgress]
             if has_other_offsets && comparison.read == comparison.expected =>
         {

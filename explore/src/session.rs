@@ -369,7 +369,6 @@ impl Session<'_> {
                 shared: self.search.shared,
                 has_unverified_failure: self.search.has_unverified_failure(),
                 untried: self.search.untried(),
-                untested_failures: self.search.untested_broker_failures(),
                 plans: self.search.results,
                 unconfirmed,
                 other_load,

@@ -94,8 +94,6 @@ pub struct Coverage {
     pub unconfirmed: Vec<Finding>,
     /// Number of plans that passed in the run of another.
     pub(crate) shared: usize,
-    /// What was planned for a broker but not tested, as in `killed a broker`.
-    pub(crate) untested_failures: Vec<&'static str>,
     /// The percentage of the processors that other processes used, if time ended the search.
     pub(crate) other_load: Option<u32>,
 }
@@ -270,14 +268,11 @@ impl Coverage {
         ] {
             text.extend((!names.is_empty()).then(|| format!(" {heading}: {}.", names.join("; "))));
         }
-        if !self.untested_failures.is_empty() {
-            text += &format!(" No run with a verdict {}.", self.untested_failures.join(" or "));
-        }
         text + &match self.other_load.filter(|_| ran < all) {
             Some(load @ NOTABLE_LOAD..) => format!(
                 " Load cut the search short: other processes used {load}% of the processors at its end."
             ),
-            Some(_) => " The time ran out without load from other processes.".to_owned(),
+            Some(_) => " Other processes were nearly idle at its end.".to_owned(),
             None => String::new(),
         }
     }

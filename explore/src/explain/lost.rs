@@ -232,7 +232,7 @@ fn reset_to_latest(missing: &Missing<'_, '_>) -> Option<Match> {
                 end.offset()
             ),
             // It has read such input in the runs without faults.
-            remedy: Some(match source.is_some_and(|source| history.precedes_program(source)) {
+            remedy: Some(match lookup.error().is_none() && source.is_some_and(|source| history.precedes_program(source)) {
                 true => "The consumer normally starts at the earliest offset, so auto.offset.reset is not \
                      the cause. Look for a seek to the end, or for a bug in the client library.",
                 false => "Unless it is set already, set auto.offset.reset=earliest.",

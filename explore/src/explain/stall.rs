@@ -94,7 +94,8 @@ pub(super) fn no_progress(history: &History<'_>, violation: &Violation) -> Match
         );
     }
     let remedy = failure.and_then(|failure| {
-        let mut earlier = before_end.filter(|call| call.api == failure.api && call.started() < since);
+        let is_same = |call: &Call<'_>| call.parts().any(|part| failure.parts().any(|other| part.has_partition_of(other))) || failure.partitions.is_empty();
+        let mut earlier = before_end.filter(|call| call.api == failure.api && call.ended() < since && is_same(call));
         match earlier.next_back().is_some_and(|call| has_failed(&call)) {
             true => Some(
                 "The client has already retried. Exit with an error when it gives up or keeps \

@@ -419,7 +419,7 @@ fn a_remedy_names_the_client_library_where_that_may_be_at_fault() {
 }
 
 #[test]
-fn a_stall_says_what_followed_the_last_error_and_advises_no_retry_that_was_made() {
+fn a_stall_reports_what_followed_the_last_error_and_advises_no_retry_that_was_made() {
     let failing = |run: Run, _| run.commit(2).failing("NOT_COORDINATOR");
     let explain = |run: Run| run.recording("ab", |it| it.end = End::Stalled).explain().unwrap();
     let advises_retry = |run| explain(run).remedy.unwrap().contains("Retry");

@@ -33,6 +33,7 @@ impl Input {
         topic.is_some_and(|topic| {
             partition_count(topic) <= MAX_PARTITIONS && !topic.config.contains_key("cleanup.policy")
         }) && self.beside.len() == 1
+            && !self.live_topics.contains(name)
             && batches.iter().any(|batch| batch.topic == name)
             && batches.iter().all(|batch| is_plain(batch) && batch.acks == Acks::All)
     }

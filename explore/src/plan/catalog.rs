@@ -435,18 +435,9 @@ impl Catalog<'_> {
         text: &str,
         effect: Effect,
     ) {
-        let fault = Fault {
-            id: self.ranked.len(),
-            category,
-            kind: Some(format!("{category}{suffix}")),
-            recurs: false,
-            wave: 0,
-            setup: Vec::new(),
-            moment,
-            effect,
-            requests: 1,
-            text: (printable(text), String::new()),
-        };
+        let fault =
+            Fault::new(self.ranked.len(), category, effect, (printable(text), String::new()));
+        let fault = Fault { kind: Some(format!("{category}{suffix}")), moment, ..fault };
         // Services can have their input in common.
         if self.ranked.iter().all(|(_, other)| other.moment != fault.moment) {
             self.ranked.push((rank + self.penalty, fault));
@@ -477,18 +468,14 @@ impl Catalog<'_> {
         let sender = self.topology.behavior.service.as_ref().map(|name| format!(" by {name}"));
         let kind =
             format!("{category} on {}{}", self.site.describe(None), sender.unwrap_or_default());
+        let text = (before.to_owned(), self.site.describe(self.partition) + after);
         let fault = Fault {
-            id: self.ranked.len(),
-            category,
             kind: self.site.has_data.then_some(kind),
             // The instance that a freeze adds keeps running, and would take other faults' requests.
             recurs: self.site.has_data && self.site.recurs && category != Category::Freeze,
-            wave: 0,
             setup: self.setup.clone(),
-            moment: Moment::Request,
-            effect,
             requests: requests.max(1),
-            text: (before.to_owned(), self.site.describe(self.partition) + after),
+            ..Fault::new(self.ranked.len(), category, effect, text)
         };
         let last = fault.requests - 1;
         let mut positions = vec![(0, 0)];

@@ -19,13 +19,12 @@ pub(crate) struct Combinations {
 }
 
 /// What a fault needs for itself. Two broker failures at once can take a partition offline or make
-/// each other's steps fail, as one can those of irregular input. There is only one second instance.
+/// each other's steps fail, and there is only one second instance.
 pub(crate) fn exclusive_resource(fault: &Fault) -> Option<&'static str> {
     match fault.category {
         Category::Leader
         | Category::Coordinator
         | Category::Outage
-        | Category::IrregularInput
         | Category::UncleanElection
         | Category::PowerLoss => Some("brokers"),
         Category::Freeze | Category::Rebalance | Category::Scaling | Category::Deployment => {
@@ -49,8 +48,12 @@ fn conflict(a: &Fault, b: &Fault) -> bool {
 
 impl Combinations {
     pub(crate) fn new(singles: &[Fault], seed: u64) -> Self {
-        // A long outage outlasts whatever another fault would add.
-        let is_drawn = |it: &&Fault| it.effect.fault.skip == 0 && it.category != Category::Outage;
+        // A long outage outlasts whatever another fault would add. Beside another fault, output that
+        // holds the offsets of irregular input could not be told from wrong output.
+        let is_drawn = |fault: &&Fault| {
+            fault.effect.fault.skip == 0
+                && !matches!(fault.category, Category::Outage | Category::IrregularInput)
+        };
         let faults = singles.iter().filter(is_drawn).cloned().collect();
         Self { faults, rng: Xoshiro256PlusPlus::seed_from_u64(seed), drawn: BTreeSet::new() }
     }

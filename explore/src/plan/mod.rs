@@ -101,10 +101,9 @@ impl fmt::Display for Category {
 }
 
 /// When a fault takes effect.
-#[derive(Clone, PartialEq, Debug, Default)]
+#[derive(Clone, PartialEq, Debug)]
 pub(crate) enum Moment {
     /// At the request that its effect selects.
-    #[default]
     Request,
     /// Between two waves of the input. Its effect's steps follow its client fault.
     Idle,
@@ -135,6 +134,23 @@ pub(crate) struct Fault {
 }
 
 impl Fault {
+    /// A fault of no kind, for the first request that its effect selects.
+    fn new(id: usize, category: Category, effect: Effect, text: (String, String)) -> Self {
+        let (setup, moment) = (Vec::new(), Moment::Request);
+        Self {
+            id,
+            category,
+            kind: None,
+            recurs: false,
+            wave: 0,
+            setup,
+            moment,
+            effect,
+            requests: 1,
+            text,
+        }
+    }
+
     fn skipping(&self, skip: u64) -> Self {
         let mut fault = self.clone();
         (fault.effect.fault.skip, fault.recurs) = (skip, self.recurs && skip == 0);

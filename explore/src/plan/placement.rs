@@ -7,7 +7,7 @@ use protocol::ApiKey;
 use scenarios::file::ProgramRun;
 use scenarios::internal::final_snapshot;
 use testkit::model::action::{CreateTopic, MoveCoordinator};
-use testkit::model::internal::program_calls;
+use testkit::model::internal::{Call, program_calls};
 use testkit::model::journal::CoordinatorKind;
 use testkit::model::snapshot::Partition;
 use testkit::model::{Action, NodeId};
@@ -38,13 +38,16 @@ pub(super) fn move_coordinator((kind, key): (CoordinatorKind, &str), to: NodeId)
 }
 
 impl Placement {
-    /// The placement with which a run began, except for the topics that the program or a step creates.
+    /// The placement with which a run began, except for the topics that a command or a step creates.
     pub(crate) fn of(run: &ProgramRun, services: &[Topology<'_>]) -> Self {
-        let creations = program_calls(&run.journal).filter(|call| call.api == ApiKey::CreateTopics);
+        let creations =
+            run.journal.iter().filter_map(Call::of).filter(|call| call.api == ApiKey::CreateTopics);
         let created = BTreeSet::from_iter(creations.flat_map(|call| &call.request.topics));
         let topics =
             final_snapshot(run).into_iter().flat_map(|snapshot| &snapshot.topics).filter(|topic| {
-                let is_free = !topic.name.starts_with("__") && !created.contains(&topic.name);
+                let is_free = !topic.name.starts_with("__")
+                    && !created.contains(&topic.name)
+                    && run.dropped_entries == 0;
                 is_free
                     && topic.partitions.len() <= MAX_PARTITIONS
                     && services.iter().all(|it| !it.input.creates_later(&topic.name))

@@ -8,7 +8,7 @@ use testkit::model::ClientFault;
 use testkit::model::internal::{Call, program_calls};
 use testkit::model::journal::Entry;
 
-use super::{Category, Fault, Moment, Plan};
+use super::{Category, Fault, Plan};
 use crate::behavior::Behavior;
 
 /// Any run that lasts long enough has these, or ends with them.
@@ -70,19 +70,9 @@ impl Recovery {
         let sender = self.service.as_ref().map_or(String::new(), |name| format!(" by {name}"));
         failed.chain([lost]).map(move |(verb, manner, mut fault)| {
             fault.service.clone_from(&self.service);
-            let second = Fault {
-                id: usize::MAX,
-                category: Category::Recovery,
-                kind: None,
-                recurs: false,
-                wave: 0,
-                setup: Vec::new(),
-                moment: Moment::Request,
-                effect: fault.api(self.api.name()).count(1).into(),
-                requests: 1,
-                text: (verb.to_owned(), format!("{}{sender}{manner}", self.api.name())),
-            };
-            Plan::of([self.cause.clone(), second])
+            let effect = fault.api(self.api.name()).count(1).into();
+            let text = (verb.to_owned(), format!("{}{sender}{manner}", self.api.name()));
+            Plan::of([self.cause.clone(), Fault::new(usize::MAX, Category::Recovery, effect, text)])
         })
     }
 }

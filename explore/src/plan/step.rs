@@ -121,17 +121,6 @@ impl Effect {
         Self { is_lasting: true, ..self }
     }
 
-    /// What it does to a broker, as a participle with its object.
-    pub(crate) fn broker_failure(&self) -> Option<&'static str> {
-        self.steps.iter().find_map(|step| match step {
-            Step::Cluster(Action::Kill(_)) => Some("killed a broker"),
-            Step::Cluster(Action::Isolate(_)) | Step::Named { .. } => Some("isolated a broker"),
-            Step::Cluster(Action::MoveLeader(_)) => Some("moved a leader"),
-            Step::Cluster(Action::MoveCoordinator(_)) => Some("moved a coordinator"),
-            _ => None,
-        })
-    }
-
     /// Its client fault and then its steps, for a fault that waits for no request.
     pub(crate) fn sequence(&self) -> impl Iterator<Item = Value> {
         let fault = Self::from(self.fault.clone()).step();

@@ -411,6 +411,14 @@ fn a_consumer_that_reads_uncommitted_records_gets_no_aborted_ones() {
 }
 
 #[test]
+fn input_that_has_another_writer_stays_regular() {
+    let (mut input, journal) = (input(), copier("billing"));
+    input.live_topics.insert("orders".into());
+    let faults = faults_with(&input, [&journal, &journal], false);
+    assert!(faults.iter().all(|it| it.category != Category::IrregularInput));
+}
+
+#[test]
 fn a_broker_that_is_killed_has_the_roles_that_the_plan_names() {
     let faults = faults(&transactional_copier("copier-1"));
     let text = |fault| input().scenario("t", &Plan::of([fault]), &json!({})).draft.to_yaml();

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use protocol::ApiKey;
 use testkit::model::{BackendKind, NodeId};
 
 use crate::behavior::{Behavior, Site, is_for_leader};
@@ -67,13 +66,6 @@ impl Topology<'_> {
         (2..=self.coordinator_replicas()).contains(&self.brokers().len())
     }
 
-    /// Whether nothing but plain steps before the program's start writes the input of this topic.
-    pub(super) fn can_vary_input(&self, topic: &str) -> bool {
-        let is_write =
-            |site: &Site| site.api == ApiKey::Produce && site.subject.as_deref() == Some(topic);
-        self.input.is_regular(topic) && !self.behavior.sites.iter().any(is_write)
-    }
-
     pub(super) fn can_move_share_coordinators(&self) -> bool {
         self.setting("share.coordinator.state.topic.replication.factor") != Some(1)
     }
@@ -89,11 +81,15 @@ impl Topology<'_> {
         let elections = format!("leader elections for topics with one replica: {single}");
         let reads = self.behavior.sites.iter().filter(|site| site.is_read() && site.has_data);
         let is_varied =
-            |site: &Site| site.subject.as_ref().is_some_and(|topic| self.can_vary_input(topic));
+            |site: &Site| site.subject.as_ref().is_some_and(|topic| self.input.is_regular(topic));
         let phrases = [
             (
+                self.behavior.is_served && self.input.waves.is_empty(),
+                "an outage while the program is idle, since no input can follow it",
+            ),
+            (
                 !reads.clone().all(is_varied),
-                "transactions and gaps in input that is not from --input or plain `produce` steps",
+                "transactions and gaps in the input, since this input cannot be written in another way",
             ),
             (
                 reads.clone().any(|site| !site.is_read_committed),

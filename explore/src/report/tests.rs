@@ -50,13 +50,38 @@ fn a_page_without_findings_reports_what_was_tried_and_escapes_it() {
             untried: Vec::new(),
             shared: 0,
             unconfirmed: Vec::new(),
-            untested_failures: Vec::new(),
             other_load: None,
         },
     });
     assert!(page.contains("<h1 class=\"waiting\">no verdict"), "{page}");
     assert_eq!(page.matches("&lt;img src=&quot;x&quot;&gt;").count(), 6);
     assert!(!page.contains("<img") && !page.contains("<script") && !page.contains("url("));
+}
+
+#[test]
+fn the_extent_names_what_was_skipped_and_the_load() {
+    let plan = |outcome| PlanResult {
+        description: String::new(),
+        category: Category::Leader,
+        outcome,
+        finding: None,
+        reason: String::new(),
+        time: Duration::ZERO,
+    };
+    let coverage = Coverage {
+        runs: 1,
+        has_unverified_failure: false,
+        plans: [Outcome::Passed, Outcome::NotRun, Outcome::NotRun].map(plan).into(),
+        end: End::Covered(Duration::ZERO),
+        not_checked: Vec::new(),
+        untried: Vec::new(),
+        shared: 0,
+        unconfirmed: Vec::new(),
+        other_load: Some(90),
+    };
+    let expected = "1 of 3 single faults ran (33%). Tested, with further faults skipped: leader failures (2). \
+        Load cut the search short: other processes used 90% of the processors at its end.";
+    assert_eq!(coverage.extent(), expected);
 }
 
 #[test]

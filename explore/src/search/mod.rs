@@ -183,6 +183,8 @@ impl<E> Search<E> {
 
     /// Starts no further plan. Shrinking and reruns go on.
     pub(crate) fn stop(&mut self, end: End) {
+        // The time limit also cancels the last plans that `--runs` has started.
+        self.end.take_if(|earlier| matches!((earlier, end), (End::Runs(_), End::Time(_))));
         self.end.get_or_insert(end);
     }
 
@@ -267,11 +269,6 @@ impl<E> Search<E> {
         plan
     }
 
-    /// What some plan does to a broker, but none with a verdict.
-    pub(crate) fn untested_broker_failures(&self) -> Vec<&'static str> {
-        self.singles.untested_broker_failures(&self.results)
-    }
-
     /// The kinds of fault that have no verdict.
     pub(crate) fn untried(&self) -> Vec<Untried> {
         self.singles.untried(&self.results)
@@ -296,6 +293,14 @@ impl<E> Search<E> {
                 self.early_stall.get_or_insert(Candidate::new(0, task.plan.clone(), failure));
                 Trial::Inconclusive("the program made no progress before any fault".to_owned())
             }
+            // Wrong output is no mere absence of the stall that was being confirmed.
+            Trial::Failed(failure)
+                if failure.kind != ViolationKind::NoProgress
+                    && self.is_about_stall(&task, &failure) =>
+            {
+                self.add_failure(task.plan.clone(), failure, time);
+                Trial::NotHit(Vec::new())
+            }
             trial => trial,
         };
         match task.purpose {
@@ -316,14 +321,7 @@ impl<E> Search<E> {
                 self.shared += passed.len().saturating_sub(1);
                 // The failure may need several of the faults, or a later wave.
                 let Trial::Failed(failure) = trial else { return Some(Change::Plans(passed)) };
-                let index = self.results.len();
-                self.results.push(PlanResult {
-                    outcome: Outcome::Failed,
-                    time,
-                    ..not_run(&task.plan)
-                });
-                self.shrink(Candidate::new(index, task.plan, failure));
-                Some(Change::Plans(vec![index]))
+                Some(Change::Plans(vec![self.add_failure(task.plan, failure, time)]))
             }
             Purpose::Try(index) => {
                 let (outcome, reason) = match trial {
@@ -382,6 +380,26 @@ impl<E> Search<E> {
         }
     }
 
+    /// Whether a task shrinks or reruns a stall whose cause is not that of `failure`.
+    fn is_about_stall(&self, task: &Task, failure: &Failure<E>) -> bool {
+        let candidate = match task.purpose {
+            Purpose::Shrink(index) => self.shrinking.get(&index),
+            Purpose::Rerun(index) => self.groups[index].rerunning.as_ref(),
+            _ => None,
+        };
+        candidate.is_some_and(|it| {
+            it.failure.kind == ViolationKind::NoProgress && it.failure.cause != failure.cause
+        })
+    }
+
+    /// Adds a failed plan that has no result of its own yet, and returns its index.
+    fn add_failure(&mut self, plan: Plan, failure: Failure<E>, time: Duration) -> usize {
+        let index = self.results.len();
+        self.results.push(PlanResult { outcome: Outcome::Failed, time, ..not_run(&plan) });
+        self.shrink(Candidate::new(index, plan, failure));
+        index
+    }
+
     /// Tries the candidate without its next fault, or groups it if every fault is needed.
     fn shrink(&mut self, candidate: Candidate<E>) {
         let faults = &candidate.plan.faults;
@@ -418,7 +436,8 @@ impl<E> Search<E> {
         let task = || Task { plan: candidate.plan.clone(), purpose: Purpose::Rerun(index) };
         self.urgent.extend(std::iter::repeat_with(task).take(RERUNS));
         if group.attempts == 0 {
-            self.urgent.push_back(Task { plan: Plan::default(), purpose: Purpose::Control(index) });
+            let plan = Plan { placement: candidate.plan.placement.clone(), ..Plan::default() };
+            self.urgent.push_back(Task { plan, purpose: Purpose::Control(index) });
             group.awaits_control = true;
         }
         group.attempts += 1;
@@ -474,6 +493,8 @@ impl<E> Search<E> {
             let group = &mut self.groups[index];
             let unfinished = group.rerunning.take().or_else(|| group.waiting.pop_front());
             let Some(best) = group.best.take().or(unfinished) else { continue };
+            group.lacks_control =
+                matches!(end, End::Time(_)) && (group.awaits_control || group.attempts == 0);
             let doubt = group.doubt(&best);
             if is_wanted && doubt.is_none() {
                 self.findings.push(index);

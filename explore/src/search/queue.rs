@@ -114,19 +114,6 @@ impl Queue {
         self.waiting.is_empty() && self.kinds.values().all(|it| it.running == 0)
     }
 
-    pub(super) fn untested_broker_failures(&self, results: &[PlanResult]) -> Vec<&'static str> {
-        let mut outcomes: BTreeMap<&str, Vec<Outcome>> = BTreeMap::new();
-        for (fault, result) in self.faults.iter().zip(results) {
-            fault
-                .effect
-                .broker_failure()
-                .into_iter()
-                .for_each(|failure| outcomes.entry(failure).or_default().push(result.outcome));
-        }
-        outcomes.retain(|_, outcomes| !has_verdict(outcomes));
-        outcomes.into_keys().collect()
-    }
-
     /// The kinds without a verdict in `results`, likeliest first.
     pub(super) fn untried(&self, results: &[PlanResult]) -> Vec<Untried> {
         let mut outcomes: BTreeMap<&String, Vec<Outcome>> = BTreeMap::new();

@@ -443,3 +443,25 @@ fn a_request_that_only_recovery_sends_is_faulted_once_even_after_the_default_tim
     let plans = std::iter::from_fn(|| search.next_task()).map(|task| task.plan);
     assert_eq!(plans.filter(|plan| plan.category() == Category::Recovery).count(), 4);
 }
+
+#[test]
+fn a_loss_in_the_rerun_of_a_stall_is_a_finding() {
+    let mut kinds = [ViolationKind::NoProgress, ViolationKind::Lost].into_iter();
+    let (search, _) = search(Limits::default(), |plan| match kinds.next() {
+        Some(ViolationKind::NoProgress) => stall(plan, ""),
+        kind => kind.map_or(Trial::Passed, |kind| unexplained(plan, kind)),
+    });
+    assert_eq!(search.finding(1).map(|(best, _)| best.failure.kind), Some(ViolationKind::Lost));
+}
+
+#[test]
+fn a_failure_whose_control_the_time_limit_has_ended_is_unconfirmed() {
+    let limits = Limits { runs: Some(1), ..Limits::default() };
+    let mut search = Search::new(copier_faults(), 1, limits);
+    let (task, limit) = (search.next_task().unwrap(), End::Time(Duration::ZERO));
+    assert!(search.next_task().is_none());
+    search.stop(limit);
+    let trial = unexplained(&task.plan, ViolationKind::Unexpected);
+    search.record(task, trial, Duration::ZERO);
+    assert_eq!((search.finish(false), search.unconfirmed().count()), ((limit, Vec::new()), 1));
+}

@@ -7,7 +7,7 @@ use testkit::model::internal::MAIN_SERVICE;
 use testkit::model::journal::Sender;
 
 use super::command::UserCommand;
-use super::sockets::{Holder, Ports, holders};
+use super::sockets::{Holder, Ports, holders, likely_holders};
 
 /// The commands of one run, and what their connections have shown.
 #[derive(Debug, Default)]
@@ -41,6 +41,7 @@ impl Senders {
             [only] if self.only_service.is_some() || running[&only].helper.is_some() => {
                 Holder::Member(only)
             }
+            _ if self.outsiders.contains(client_id) => likely_holders(&[ports], &ids)[0],
             _ => holders(&[ports], &ids)[0],
         };
         match holder {

@@ -25,23 +25,24 @@ pub(super) enum Holder {
 
 /// The holder of each connection, in terms of these process groups.
 pub(super) fn holders(connections: &[Ports], groups: &[u32]) -> Vec<Holder> {
-    if !cfg!(target_os = "linux") {
-        return connections.iter().map(|ports| from_lsof(*ports, groups)).collect();
-    }
     // The system's tables change while they are read, and a process that exits gives up its files
     // before its sockets close. Either can make a connection look like another's for a moment.
-    let mut found = from_proc(connections, groups);
+    let mut found = likely_holders(connections, groups);
     for delay in RETRY_DELAYS {
         if found.contains(&Holder::Other) {
             std::thread::sleep(delay);
-            let again = found.iter_mut().zip(from_proc(connections, groups));
+            let again = found.iter_mut().zip(likely_holders(connections, groups));
             again.filter(|(old, _)| **old == Holder::Other).for_each(|(old, new)| *old = new);
         }
     }
     found
 }
 
-fn from_proc(connections: &[Ports], groups: &[u32]) -> Vec<Holder> {
+/// Like [`holders`], but may mistake a connection for another process's.
+pub(super) fn likely_holders(connections: &[Ports], groups: &[u32]) -> Vec<Holder> {
+    if !cfg!(target_os = "linux") {
+        return connections.iter().map(|ports| from_lsof(*ports, groups)).collect();
+    }
     let (table, held) = (established(), sockets_of(groups));
     // A socket that closed between those two reads is in no process, but is not another's either.
     let mut later = None;

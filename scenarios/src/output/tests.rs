@@ -427,7 +427,7 @@ fn an_error_exit_excuses_only_records_that_were_never_acknowledged() {
 }
 
 #[test]
-fn a_verdict_by_id_says_that_the_rest_was_not_compared() {
+fn a_verdict_by_id_reports_that_the_rest_was_not_compared() {
     let runs = [output(r#"{"order":1,"total":5}"#), output(r#"{"order":1,"total":5}"#)];
     let phrase = "wrong values, since only the ids (/order) were compared".to_owned();
     let baseline = derived("/order", &runs, &[]).unwrap();

@@ -9,7 +9,8 @@ use crate::plan::{Category, Moment};
 
 impl Catalog<'_> {
     pub(super) fn vary_input(&mut self, rank: usize) {
-        let topic = self.site.subject.as_ref().filter(|topic| self.topology.can_vary_input(topic));
+        let topic =
+            self.site.subject.as_ref().filter(|topic| self.topology.input.is_regular(topic));
         let Some(topic) = topic.filter(|_| self.site.has_data) else { return };
         // Another service may read the topic too, and must not get aborted records either.
         let mut reads = self

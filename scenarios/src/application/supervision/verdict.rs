@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use testkit::model::journal::Event;
 
 use super::logs::Logs;
@@ -45,7 +45,13 @@ impl Supervisor<'_, '_, '_> {
     /// Compares the observation with the expectation, and reports the result.
     pub(super) fn conclude(self, observation: Observation) -> Result<()> {
         let Self { session, expectation, journal, services, had_outage, step, .. } = self;
-        let entries = all_entries(&journal).0;
+        let (entries, dropped) = all_entries(&journal);
+        ensure!(
+            dropped == 0
+                || observation.end != End::Failed
+                || expectation.is_complete(&observation.records),
+            "the command failed, and the journal is too long to show whether its missing records were acknowledged; give it less input"
+        );
         let mut comparison = expectation.compare(&observation, &entries)?;
         let is_excused = step.workload_may_fail && !session.state.has_abandoned_workload;
         if is_excused && observation.workload.as_ref().is_some_and(|it| !it.passed) {
