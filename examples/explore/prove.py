@@ -133,9 +133,9 @@ def input_options(file: str, key: str) -> tuple[str, ...]:
 
 STAGES = {"pay": "pay.py", "ship": "ship.py"}
 PROGRAMS = [
-    Program("commit_before_flush.py", violation="lost", deep_runs=130),
+    Program("commit_before_flush.py", violation="lost", deep_runs=155),
     Program("auto_commit.py", violation="lost"),
-    Program("ignored_delivery_errors.py", file=None, violation="lost", deep_runs=60),
+    Program("ignored_delivery_errors.py", file=None, violation="lost", deep_runs=65),
     Program("acks_one.py", file=None, violation="lost"),
     Program("database_after_commit.py", violation="check-failed", has_database=True),
     Program("OffsetsOutsideTransaction.java", guarantee="exactly-once", violation="duplicated"),
@@ -152,8 +152,8 @@ PROGRAMS = [
     Program("librdkafka_copier.py", guarantee="exactly-once"),
     Program("aiokafka_copier.py", guarantee="exactly-once"),
     Program("kafkajs_copier.js", guarantee="exactly-once"),
-    Program("franz_copier.go", guarantee="exactly-once", deep_runs=175),
-    Program("franz_share_copier.go", file="share.yaml", deep_runs=140),
+    Program("franz_copier.go", guarantee="exactly-once", deep_runs=210),
+    Program("franz_share_copier.go", file="share.yaml", deep_runs=165),
     Program("dead_letter_copier.py", id="/order"),
     Application("http", services={"api": "order_api.py"}, workload="post_orders.py"),
     Application(

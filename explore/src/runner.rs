@@ -245,7 +245,7 @@ impl Runner {
         Tried {
             trial,
             omissions,
-            recoveries: Recovery::all(&run.journal, &tested, &self.behaviors),
+            recoveries: Recovery::all(&run.journal, &tested, &self.topologies()),
         }
     }
 }

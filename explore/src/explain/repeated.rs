@@ -232,8 +232,8 @@ fn retry_without_idempotence(text: String, evidence: Vec<usize>) -> Match {
         text,
         remedy: Some(
             "If the client library supports idempotence, enable it (enable.idempotence=true), and leave \
-             retries to the client. Otherwise one request in flight keeps the order, but nothing \
-             prevents duplicates.",
+             retries to the client. Without it, a retry can duplicate records, or fall behind a \
+             batch that was sent later.",
         ),
         evidence,
     }

@@ -118,16 +118,17 @@ pub(super) fn no_progress(history: &History<'_>, violation: &Violation) -> Match
 /// Sentences on the last of these requests. The journal folds idle polls, so it cannot show that there were none.
 fn sequel(calls: &[Call<'_>]) -> String {
     let mut apis: Vec<&str> = Vec::new();
-    for call in calls.iter().rev().filter(|call| call.api != ApiKey::ApiVersions && !call.is_idle())
+    for call in calls
+        .iter()
+        .rev()
+        .filter(|call| call.api != ApiKey::ApiVersions && !call.is_idle() && !call.is_empty_poll())
     {
         if apis.len() < SHOWN_APIS && !apis.contains(&call.api.name()) {
             apis.insert(0, call.api.name());
         }
     }
     let mut text = String::new();
-    text.extend(
-        (!apis.is_empty()).then(|| format!(" Its last requests were {}.", apis.join(", "))),
-    );
+    text.extend((!apis.is_empty()).then(|| format!(" Its last requests: {}.", apis.join(", "))));
     let is_assigned = |call: &Call<'_>| {
         call.succeeded() && call.assignment.as_ref().is_some_and(|all| !all.is_empty())
     };

@@ -433,7 +433,8 @@ fn a_stall_reports_what_followed_the_last_error_and_advises_no_retry_that_was_ma
             .request("JoinGroup", json!({}))
             .request("SyncGroup", assigned.clone())
     };
-    let sequel = "Its last requests were JoinGroup, SyncGroup. It joined its group, but never fetched a record";
+    let sequel =
+        "Its last requests: JoinGroup, SyncGroup. It joined its group, but never fetched a record";
     assert!(explain(rejoined()).text.contains(sequel));
     assert!(!explain(rejoined().fetch(2)).text.contains("never fetched"));
 }

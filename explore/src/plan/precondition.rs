@@ -61,12 +61,19 @@ impl Fault {
                     || lacks_output(&own, at).unwrap_or_else(|| is_uncommitted(&own, at));
                 (!has_work).then_some("SIGTERM, since it came when no records were in progress")
             }
+            // A commit that is held keeps the member from hearing of the rebalance, which is the test.
+            Category::Scaling if self.effect.fault.group.is_some() => None,
             Category::Rebalance | Category::Scaling => {
                 let own = own();
-                let has_work = |at| is_writing(&own, at) || is_uncommitted(&own, at);
+                let is_held = |at| {
+                    program_calls(&own).any(|call| {
+                        !call.faults.is_empty() && (call.started()..=call.ended()).contains(&at)
+                    })
+                };
+                let has_work = |at| is_held(at) || is_writing(&own, at) || is_uncommitted(&own, at);
                 let is_tested = self.rebalance_time(&own, hit).is_some_and(has_work);
                 (!is_tested).then_some(
-                    "a rebalance, since the consumer noticed none while records were uncommitted",
+                    "a rebalance, since the consumer noticed none while records were in progress",
                 )
             }
             _ => None,

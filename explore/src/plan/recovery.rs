@@ -8,8 +8,8 @@ use testkit::model::ClientFault;
 use testkit::model::internal::{Call, program_calls};
 use testkit::model::journal::Entry;
 
-use super::{Category, Fault, Plan};
-use crate::behavior::Behavior;
+use super::step::{Effect, Step, pause};
+use super::{Category, Fault, Plan, Topology};
 
 /// Any run that lasts long enough has these, or ends with them.
 const ROUTINE_APIS: [ApiKey; 3] = [ApiKey::Heartbeat, ApiKey::LeaveGroup, ApiKey::PushTelemetry];
@@ -19,20 +19,36 @@ pub(crate) struct Recovery {
     pub(crate) service: Option<String>,
     pub(crate) api: ApiKey,
     cause: Fault,
-    /// The retriable errors that Kafka can return for it.
-    errors: &'static [ErrorCode],
+    /// What can happen to it, each with a description in which `@` stands for the request.
+    effects: Vec<(String, Effect)>,
 }
 
-fn errors(call: Call<'_>) -> &'static [ErrorCode] {
-    use ErrorCode::{FencedLeaderEpoch, NotCoordinator, NotLeaderOrFollower, UnknownLeaderEpoch};
-    match call.api {
-        ApiKey::OffsetForLeaderEpoch => {
-            &[UnknownLeaderEpoch, FencedLeaderEpoch, NotLeaderOrFollower]
+fn effects(call: Call<'_>, topology: &Topology<'_>) -> Vec<(String, Effect)> {
+    let is_for_leader = matches!(call.api, ApiKey::OffsetForLeaderEpoch | ApiKey::ListOffsets);
+    let moves =
+        topology.behavior.inputs.iter().flat_map(|topic| topology.leader_moves(topic, None));
+    let moves = Vec::from_iter(
+        moves.filter(|_| is_for_leader && topology.brokers().len() > 1).map(Step::Cluster),
+    );
+    let errors: &[ErrorCode] = match call.api {
+        _ if is_for_leader => &[ErrorCode::UnknownLeaderEpoch, ErrorCode::NotLeaderOrFollower],
+        _ if call.group.is_some() || call.transactional_id.is_some() => {
+            &[ErrorCode::NotCoordinator]
         }
-        ApiKey::ListOffsets => &[NotLeaderOrFollower],
-        _ if call.group.is_some() || call.transactional_id.is_some() => &[NotCoordinator],
         _ => &[],
-    }
+    };
+    let mut effects = Vec::new();
+    effects.extend(
+        (!moves.is_empty())
+            .then(|| ("move the input's leaders just before @".into(), pause(moves))),
+    );
+    effects.extend(
+        errors.iter().map(|error| {
+            (format!("fail @ with {error}"), ClientFault::error(*error).count(1).into())
+        }),
+    );
+    effects.push(("lose the response to @".into(), ClientFault::drop_response().count(1).into()));
+    effects
 }
 
 impl Recovery {
@@ -40,19 +56,18 @@ impl Recovery {
     pub(crate) fn all(
         journal: &[Entry],
         hits: &[(&Fault, Duration)],
-        behaviors: &[Behavior],
+        services: &[Topology<'_>],
     ) -> Vec<Self> {
         let new = |call: Call<'_>| {
-            let sender = call.entry.sender.named_service();
-            let behavior =
-                behaviors.iter().find(|behavior| behavior.service.as_deref() == sender)?;
+            let service = call.entry.sender.named_service().map(String::from);
+            let topology = services.iter().find(|topology| topology.behavior.service == service)?;
             let earlier = hits.iter().filter(|(_, at)| *at <= call.started());
             let (cause, _) = earlier.max_by_key(|(_, at)| *at)?;
-            (!behavior.apis.contains(&call.api)).then(|| Self {
-                service: behavior.service.clone(),
+            (!topology.behavior.apis.contains(&call.api)).then(|| Self {
+                service,
                 api: call.api,
                 cause: cause.in_wave(0),
-                errors: errors(call),
+                effects: effects(call, topology),
             })
         };
         let calls = program_calls(journal)
@@ -62,16 +77,12 @@ impl Recovery {
 
     /// The plans that repeat the first fault, and add one for the new request.
     pub(crate) fn plans(&self) -> impl Iterator<Item = Plan> {
-        let lost = ("lose the response to ", String::new(), ClientFault::drop_response());
-        let failed = self
-            .errors
-            .iter()
-            .map(|error| ("fail ", format!(" with {error}"), ClientFault::error(*error)));
         let sender = self.service.as_ref().map_or(String::new(), |name| format!(" by {name}"));
-        failed.chain([lost]).map(move |(verb, manner, mut fault)| {
-            fault.service.clone_from(&self.service);
-            let effect = fault.api(self.api.name()).count(1).into();
-            let text = (verb.to_owned(), format!("{}{sender}{manner}", self.api.name()));
+        self.effects.iter().cloned().map(move |(text, mut effect)| {
+            (effect.fault.api, effect.fault.service) =
+                (Some(self.api.name().into()), self.service.clone());
+            let (before, after) = text.split_once('@').unwrap_or_default();
+            let text = (before.to_owned(), format!("{}{sender}{after}", self.api.name()));
             Plan::of([self.cause.clone(), Fault::new(usize::MAX, Category::Recovery, effect, text)])
         })
     }

@@ -471,7 +471,9 @@ pub(crate) fn leader_change_recovery() -> Recovery {
         ["Metadata", "Heartbeat", "Fetch", "OffsetForLeaderEpoch"].map(|api| json!({"api": api}));
     let (fault, behavior) =
         (named(&copier_faults(), "move the leader"), Behavior::of(&[&copier("billing")]));
-    let mut all = Recovery::all(&journal(&later), &[(&fault, Duration::ZERO)], &[behavior]);
+    let (input, behavior) = (&input(), &behavior);
+    let topology = Topology { input, behavior, unclean_elections: false, power_loss: false };
+    let mut all = Recovery::all(&journal(&later), &[(&fault, Duration::ZERO)], &[topology]);
     assert_eq!(all.len(), 1);
     all.remove(0)
 }
@@ -479,7 +481,7 @@ pub(crate) fn leader_change_recovery() -> Recovery {
 #[test]
 fn a_second_fault_is_aimed_at_the_request_that_the_first_has_caused() {
     let plan = leader_change_recovery().plans().next().unwrap();
-    let second = "; fail the first OffsetForLeaderEpoch with UNKNOWN_LEADER_EPOCH";
+    let second = "; move the input's leaders just before the first OffsetForLeaderEpoch";
     assert!(
         plan.to_string().starts_with("move the leader") && plan.to_string().ends_with(second),
         "{plan}"

@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use testkit::model::{BackendKind, NodeId};
+use testkit::model::{Action, BackendKind, NodeId};
 
 use crate::behavior::{Behavior, Site, is_for_leader};
 use crate::input::{Input, partition_count};
+
+pub(super) const MAX_GATHERED_PARTITIONS: i32 = 8;
 
 /// The cluster, as far as it decides what to plan.
 #[derive(Clone, Copy)]
@@ -42,6 +44,12 @@ impl Topology<'_> {
         let declared = self.input.topic(topic)?;
         let is_on_all = self.replication_factor(topic) == Some(self.brokers().len());
         is_on_all.then(|| partition_count(declared))
+    }
+
+    /// The steps that move the leaders of a topic's first partitions, if every broker has them.
+    pub(super) fn leader_moves(&self, topic: &str, to: Option<NodeId>) -> Vec<Action> {
+        let count = self.partitions_on_all_brokers(topic).unwrap_or(0).min(MAX_GATHERED_PARTITIONS);
+        (0..count).map(|index| Action::move_leader(topic, index, to)).collect()
     }
 
     /// Whether the controllers keep their quorum without one broker.

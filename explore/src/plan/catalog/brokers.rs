@@ -12,10 +12,10 @@ use crate::plan::Moment;
 use crate::plan::placement::move_coordinator;
 use crate::plan::step::Step::{self, Cluster};
 use crate::plan::step::{Effect, after_response, discard, pause, release, sleep};
+use crate::plan::topology::MAX_GATHERED_PARTITIONS;
 
 /// Outlasts a broker's session with the default timeouts.
 const FAILOVER_MS: u64 = 2500;
-const MAX_GATHERED_PARTITIONS: i32 = 8;
 /// Outlasts the retries of the clients that stop retrying by default.
 const OUTAGE_MS: u64 = 25_000;
 
@@ -84,15 +84,9 @@ impl Catalog<'_> {
     pub(super) fn fail_all_roles(&mut self, rank: usize) {
         let (sites, last) = (&self.topology.behavior.sites, self.last_broker());
         let data = sites.iter().filter(|site| site.has_data && is_for_leader(site.api));
-        let mut moves = Vec::new();
-        for topic in BTreeSet::from_iter(data.flat_map(|site| &site.subject)) {
-            let count = self
-                .topology
-                .partitions_on_all_brokers(topic)
-                .unwrap_or(0)
-                .min(MAX_GATHERED_PARTITIONS);
-            moves.extend((0..count).map(|index| Action::move_leader(topic, index, Some(last))));
-        }
+        let topics = BTreeSet::from_iter(data.flat_map(|site| &site.subject)).into_iter();
+        let mut moves =
+            Vec::from_iter(topics.flat_map(|topic| self.topology.leader_moves(topic, Some(last))));
         let keys = BTreeSet::from_iter(sites.iter().filter_map(Site::coordinator));
         if self.site.has_data
             && self.topology.can_place_coordinators()

@@ -11,6 +11,8 @@ use crate::plan::step::{Effect, pause, release, sleep};
 
 /// How long two instances share the work before the second leaves.
 const SHARED_MS: u64 = 1000;
+/// Outlasts the default heartbeat interval, after which a member has heard of a rebalance.
+const HEARTBEAT_MS: u64 = 4000;
 /// How long a request is held after SIGTERM.
 const SHUTDOWN_MS: u64 = 1500;
 
@@ -63,17 +65,17 @@ impl Catalog<'_> {
     }
 
     /// The steps that start a second instance, and give it the time that the first worked for.
-    fn second_instance(&self) -> [Step; 3] {
+    fn second_instance(&self, min_ms: u64) -> [Step; 3] {
         let Behavior { busy_time, start_time, .. } = self.topology.behavior;
         let busy_ms = busy_time.saturating_sub(*start_time).as_millis() as u64;
-        let sleep_ms = (busy_ms * 3 / 2).next_multiple_of(1000).clamp(2000, 20_000);
+        let sleep_ms = (busy_ms * 3 / 2).next_multiple_of(1000).clamp(min_ms, 20_000);
         let name = || self.second_name();
         [Step::StartCommand { name: name() }, Step::AwaitCommand { name: name() }, sleep(sleep_ms)]
     }
 
     pub(super) fn add_member(&mut self, rank: usize) {
         if self.group().is_some() {
-            let [start, join, wait] = self.second_instance();
+            let [start, join, wait] = self.second_instance(HEARTBEAT_MS);
             let leave = Step::TerminateCommand { name: Some(self.second_name()), replace: false };
             let steps = [start, join, wait, release("scaling"), sleep(SHARED_MS), leave];
             let text = "start a second instance during @, and stop it later";
@@ -107,7 +109,7 @@ impl Catalog<'_> {
             return self.add(rank + 30, Freeze, text, pause(steps));
         };
         let ([start, join, sleep], expire) =
-            (self.second_instance(), Action::expire_members(&group));
+            (self.second_instance(2000), Action::expire_members(&group));
         let steps = [FreezeCommand, Cluster(expire), start, join, sleep, ThawCommand];
         let text = "freeze the program at @ until a second instance has taken over";
         self.add(rank, Freeze, text, pause(steps));
