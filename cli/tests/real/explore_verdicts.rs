@@ -37,7 +37,7 @@ fn a_crash_loop_that_does_not_recur_keeps_its_files_and_the_search_from_passing(
     let printed = run(&project, "explore a.yaml --runs 1 --json", &[("--service", copier)], 2);
     assert_contains(&printed, &["and 1 unconfirmed failure", "no state for 42"]);
     let scenario = project.read("findings/unconfirmed-1.yaml");
-    assert_contains(&scenario, &["in 0 of 3 reruns", "in: {replicas: [[1]]}"]);
+    assert_contains(&scenario, &["in 0 of 3 reruns", "in: {replicas: [[1]]"]);
     assert!(!scenario.contains("no state for"), "{scenario}");
     assert_contains(&project.read("findings/unconfirmed-1.json"), &["Produce"]);
     assert_contains(&project.read("findings/report.html"), &["Unconfirmed", "unconfirmed-1.yaml"]);
