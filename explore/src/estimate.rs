@@ -9,6 +9,14 @@ use crate::plan::Fault;
 
 const MAX_ESTIMATED_RUNS: usize = 100_000;
 
+/// A duration, rounded as befits an estimate.
+pub fn about(time: Duration) -> String {
+    match time.as_secs() {
+        seconds @ ..115 => format!("{} s", seconds.max(1).next_multiple_of(5)),
+        seconds => format!("{} minutes", (seconds + 30) / 60),
+    }
+}
+
 pub(crate) struct Estimate {
     /// The duration of a run without faults.
     pub(crate) run_time: Duration,

@@ -15,6 +15,9 @@ use crate::{Error, Finding, Summary, report};
 
 /// The name of the report in the output directory.
 pub const REPORT_FILE_NAME: &str = "report.html";
+/// How the names of a failure's files start.
+pub(crate) const FINDING: &str = "finding-";
+pub(crate) const UNCONFIRMED: &str = "unconfirmed-";
 const EARLIER: &str = "earlier";
 /// The start of a finding's file, by which a later search recognizes it.
 const FINDING_MARKER: &str = "# Found by highwater explore.";
@@ -23,14 +26,6 @@ const DATA_MARKER: &str = r#"{"version":1,"input":"#;
 const REPORT_MARKER: &str = r#"<meta name="generator" content="highwater explore">"#;
 const MARKER_WITHIN_BYTES: u64 = 1024;
 const COMMENT_WIDTH: usize = 100;
-
-pub(crate) fn finding_file_name(number: usize) -> String {
-    format!("finding-{number}.yaml")
-}
-
-pub(crate) fn unconfirmed_file_name(number: usize) -> String {
-    format!("unconfirmed-{number}.yaml")
-}
 
 /// A finding's scenario, after comments that explain it.
 pub(crate) fn finding_text(finding: &Finding, draft: &Draft) -> String {
@@ -61,7 +56,7 @@ fn marker_of(name: &str) -> Option<&'static str> {
         return Some(REPORT_MARKER);
     }
     let (number, extension) =
-        name.strip_prefix("finding-").or(name.strip_prefix("unconfirmed-"))?.split_once('.')?;
+        name.strip_prefix(FINDING).or(name.strip_prefix(UNCONFIRMED))?.split_once('.')?;
     number.parse::<usize>().ok()?;
     match extension {
         "yaml" => Some(FINDING_MARKER),

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use testkit::model::action::{CreateTopic, Produce};
 use testkit::model::{Action, BackendKind, ClusterSetup, Preset};
 
-pub(crate) use self::irregular::Irregularity;
+pub(crate) use self::irregular::{HIDDEN, Irregularity};
 use self::waves::Wave;
 use crate::plan::{Moment, Plan};
 use crate::{Category, Error, Options, input_file};

@@ -23,12 +23,11 @@
 //! | `input_file` | reads the records of `--input` |
 //! | `runner` | runs one plan on a fresh cluster |
 //! | `observe`, `behavior` | learn the program's output and requests from runs without faults |
-//! | `prepare` | does that within the time limit, and chooses the number of jobs |
 //! | `plan` | lists the faults for those requests, likeliest first, and combines them |
 //! | `search` | decides what runs next; shrinks, groups and confirms failures |
 //! | `session` | runs the search on threads, and reports its events |
 //! | `capacity` | decides how many runs the machine can take |
-//! | `estimate`, `deadline` | how long a search will take, and the end of its time |
+//! | `estimate` | predicts how long a search takes |
 //! | `explain` | names the cause of a failure |
 //! | `summary`, `files`, `report` | the result, the output directory and `report.html` |
 //!
@@ -36,7 +35,6 @@
 
 mod behavior;
 mod capacity;
-mod deadline;
 mod error;
 mod estimate;
 pub mod explain;
@@ -46,12 +44,18 @@ mod input_file;
 mod observe;
 mod options;
 mod plan;
-mod prepare;
 mod report;
 mod runner;
 mod search;
 mod session;
 mod summary;
+
+/// Plumbing for Highwater's own crates, with no compatibility promise.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::estimate::about;
+    pub use crate::observe::crash_loop_output;
+}
 
 pub use error::Error;
 pub use files::REPORT_FILE_NAME;

@@ -14,9 +14,11 @@ use testkit::model::internal::{Call, program_calls};
 use testkit::model::journal::Entry;
 
 use crate::behavior::{Behavior, Site, since_start};
+use crate::capacity::Capacity;
+use crate::explain::Cause;
 use crate::input::Input;
-use crate::runner::{Runner, without_position};
-use crate::{Error, Options};
+use crate::runner::{Runner, has_passed, without_position};
+use crate::{End, Error, Event, Finding, Options};
 
 const MAX_REPLACED_RUNS: usize = 3;
 /// How much of the input precedes each later wave, in a run with one fault and in a shared run.
@@ -33,13 +35,9 @@ Each run has its own cluster. Give the program its address in one of these ways:
 
 /// What the runs without faults have shown.
 pub(crate) struct Observed {
-    /// One for each service.
-    pub(crate) behaviors: Vec<Behavior>,
     pub(crate) baseline: Baseline,
     /// A predicate for the program: `reads orders, ...`.
     pub(crate) description: String,
-    /// Whether the program fails next to another copy of itself.
-    pub(crate) must_run_alone: bool,
     /// Whether a journal has lost its oldest entries.
     pub(crate) is_partial: bool,
     /// The duration of a run.
@@ -49,41 +47,28 @@ pub(crate) struct Observed {
 }
 
 impl Observed {
-    /// The topics that a service, the workload or a step writes while the program runs.
-    pub(crate) fn live_topics(&self) -> BTreeSet<String> {
-        let writes = since_start(&self.first.journal)
-            .iter()
-            .filter_map(Call::of)
-            .filter(|call| call.api == ApiKey::Produce);
-        writes.flat_map(Call::parts).map(|part| part.partition.topic.clone()).collect()
-    }
-
     /// Keeps a part of a service's input back until the faults have ended, provided that a run without
-    /// faults then has the same output. Returns the number of runs that this took.
-    pub(crate) fn hold_input_back(
-        &mut self,
-        runner: &mut Runner,
-        options: &Options<'_>,
-        jobs: usize,
-    ) -> usize {
+    /// faults then has the same output.
+    fn hold_input_back(&mut self, runner: &mut Runner, options: &Options<'_>, jobs: usize) {
         let is_service = self.first.instances.iter().all(|it| it.was_stopped);
         let is_written = |topic: &&String| {
-            let mut sites = self.behaviors.iter().flat_map(|it| &it.sites);
+            let mut sites = runner.behaviors.iter().flat_map(|it| &it.sites);
             sites.any(|it| it.api == ApiKey::Produce && it.subject.as_ref() == Some(topic))
         };
         let topics = BTreeSet::from_iter(
-            self.behaviors.iter().flat_map(|it| &it.inputs).filter(|it| !is_written(it)),
+            runner.behaviors.iter().flat_map(|it| &it.inputs).filter(|it| !is_written(it)),
         );
         let has_service = self.first.instances.iter().any(|it| it.was_stopped);
-        if !(has_service && self.behaviors.iter().any(Behavior::consumes)) {
-            return 0;
+        if !(has_service && runner.behaviors.iter().any(Behavior::consumes)) {
+            return;
         }
         let shares_runs =
-            options.runs.is_none() && self.behaviors.iter().any(|it| it.start_time >= SLOW_START);
+            options.runs.is_none() && runner.behaviors.iter().any(|it| it.start_time >= SLOW_START);
         let percents = WAVE_PERCENTS[..1 + usize::from(shares_runs)]
             .iter()
             .filter(|_| is_service && options.workload.is_none());
         let inputs = Vec::from_iter(percents.map_while(|it| runner.input.in_waves(&topics, it)));
+        self.run_count += inputs.len();
         let confirm = |input: &Input| {
             let report = runner.report(input, options.interrupted);
             let run = report.program.filter(|_| report.verdict == Verdict::Passed)?;
@@ -106,7 +91,7 @@ impl Observed {
             self.baseline
                 .not_checked
                 .push(format!("input that arrives after a fault, since {reason}"));
-            return inputs.len();
+            return;
         };
         let others =
             topics.iter().filter(|topic| input.waves.iter().all(|it| it.topic != ***topic));
@@ -116,7 +101,7 @@ impl Observed {
         (runner.input, runner.shared_input) = (input, confirmed.next().flatten().map(|it| it.0));
         let end = awaited_output(&run).first().map_or(Duration::MAX, |it| it.0);
         run.journal.retain(|it| it.at() <= end);
-        for behavior in &mut self.behaviors {
+        for behavior in &mut runner.behaviors {
             behavior.limit_to(&Behavior::of_service(
                 &[&run.journal],
                 behavior.service.as_deref(),
@@ -131,7 +116,6 @@ impl Observed {
             };
             self.baseline.not_checked.extend(late.map(phrase));
         }
-        inputs.len()
     }
 
     /// Explains why `later`, a run in which no fault was hit, has failed.
@@ -156,7 +140,7 @@ impl Observed {
 }
 
 /// Number of runs without faults. A third is free if it runs beside the others.
-pub(crate) fn run_count(jobs: usize) -> usize {
+fn run_count(jobs: usize) -> usize {
     jobs.clamp(2, 3)
 }
 
@@ -168,11 +152,60 @@ fn in_parallel<T: Send>(tasks: impl Iterator<Item = impl FnOnce() -> T + Send>) 
     })
 }
 
-pub(crate) fn observe(
-    runner: &Runner,
+/// Observes the program, and gives `runner` what later runs need. `jobs` is [`Options::job_count`].
+pub(crate) fn prepare(
+    runner: &mut Runner,
     options: &Options<'_>,
-    jobs: usize,
-) -> Result<Observed, Error> {
+    mut jobs: Option<usize>,
+    listener: &mut dyn FnMut(Event<'_>),
+) -> Result<(Observed, Capacity), Error> {
+    if jobs.is_none() && options.check.is_some() && !runner.has_private_check(options.interrupted) {
+        jobs = Some(1);
+        listener(Event::Notice(
+            "The check does not depend on HIGHWATER_RUN_DIR, so only one run goes on at a time. If \
+             runs share no state, pass --jobs.",
+        ));
+    }
+    let mut capacity = Capacity::new(jobs);
+    listener(Event::Observing(run_count(*capacity.jobs.start())));
+    let (reports, must_run_alone) = run_without_faults(runner, options, *capacity.jobs.start());
+    check_time(runner, options)?;
+    let mut observed = observe(runner, options, &reports)?;
+    if must_run_alone {
+        capacity.jobs = 1..=1;
+        listener(Event::Notice(
+            "The program failed beside other copies of itself, so only one runs at a time.",
+        ));
+    }
+    let reads_input = runner.behaviors.iter().any(Behavior::consumes);
+    if options.workload.is_some()
+        && !(observed.baseline.expectation.acked || options.check_only || reads_input)
+    {
+        listener(Event::Notice(
+            "The workload appends nothing to $HIGHWATER_ACKED, so every record is expected. Unless \
+             it retries each failed request, append the ids of those that succeed.",
+        ));
+    }
+    let restart = runner.behaviors.iter().any(Behavior::is_restarted);
+    runner.expect(&observed.baseline.expectation, restart, options);
+    observed.hold_input_back(runner, options, *capacity.jobs.start());
+    check_time(runner, options).map(|()| (observed, capacity))
+}
+
+/// Fails if an interruption or the time limit has ended the runs without faults.
+fn check_time(runner: &Runner, options: &Options<'_>) -> Result<(), Error> {
+    match options.time.filter(|_| has_passed(runner.deadline)) {
+        _ if options.is_interrupted() => Err(Error::Interrupted),
+        Some(limit) => Err(Error::Observation(format!(
+            "{} during the runs without faults, so no fault was tried; raise it",
+            End::Time(limit)
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Returns the runs, and whether the program fails next to another copy of itself.
+fn run_without_faults(runner: &Runner, options: &Options<'_>, jobs: usize) -> (Vec<Report>, bool) {
     let stop = options.interrupted;
     let run = || runner.report(&runner.input, stop);
     let is_usable = |report: &Report| usable(report, options).is_ok();
@@ -204,9 +237,14 @@ pub(crate) fn observe(
             reports.push(run());
         }
     }
-    if options.is_interrupted() {
-        return Err(Error::Interrupted);
-    }
+    (reports, must_run_alone)
+}
+
+fn observe(
+    runner: &mut Runner,
+    options: &Options<'_>,
+    reports: &[Report],
+) -> Result<Observed, Error> {
     let runs: Result<Vec<_>, String> = reports.iter().map(|it| usable(it, options)).collect();
     let runs = runs.map_err(Error::Observation)?;
     let journals: Vec<&[Entry]> = runs.iter().map(|(run, _)| run.journal.as_slice()).collect();
@@ -223,13 +261,9 @@ pub(crate) fn observe(
                 .push(format!("the service {name}, which exited without connecting"));
         }
     }
-    if !options.services.is_empty()
-        && program_calls(&first.journal)
-            .any(|call| !call.is_lookup() && call.entry.sender.service.is_none())
-    {
-        baseline
-            .not_checked
-            .push("faults on connections that close before their service is known".to_owned());
+    if unattributed(first, options).next().is_some() {
+        let phrase = "faults on connections that close before their service is known";
+        baseline.not_checked.push(phrase.to_owned());
     }
     let behavior = |name| Behavior::of_service(&journals, name, options.workload.is_some());
     let mut behaviors: Vec<Behavior> = match &options.services[..] {
@@ -238,19 +272,18 @@ pub(crate) fn observe(
     };
     let data = data_topics(&behaviors, &baseline, first);
     behaviors.iter_mut().for_each(|it| it.select_data(|topic| data.contains(topic)));
+    runner.behaviors = behaviors;
+    let calls = since_start(&first.journal).iter().filter_map(Call::of);
+    let batches = calls.filter(|call| call.api == ApiKey::Produce).flat_map(Call::parts);
+    runner.input.live_topics = batches.map(|batch| batch.partition.topic.clone()).collect();
+    let run_times = journals.iter().filter_map(|journal| journal.iter().map(Entry::at).max());
     Ok(Observed {
-        run_time: journals
-            .iter()
-            .filter_map(|it| it.iter().map(Entry::at).max())
-            .min()
-            .unwrap_or_default(),
+        run_time: run_times.min().unwrap_or_default(),
         run_count: reports.len(),
-        description: describe(&behaviors, &baseline, runs[0].0),
+        description: describe(&runner.behaviors, &baseline, first),
         is_partial: runs.iter().any(|(run, _)| run.dropped_entries > 0),
-        first: runs[0].0.clone(),
-        behaviors,
+        first: first.clone(),
         baseline,
-        must_run_alone,
     })
 }
 
@@ -267,6 +300,16 @@ fn data_topics(behaviors: &[Behavior], baseline: &Baseline, run: &ProgramRun) ->
         data.extend(read_in_group.flat_map(|it| &it.subject).chain(&behavior.inputs).cloned());
     }
     data
+}
+
+/// The client ids of the requests that belong to none of the named services.
+fn unattributed<'a>(run: &'a ProgramRun, options: &Options<'_>) -> impl Iterator<Item = &'a str> {
+    let has_services = !options.services.is_empty();
+    program_calls(&run.journal)
+        .filter(move |call| {
+            has_services && !call.is_lookup() && call.entry.sender.service.is_none()
+        })
+        .map(|call| call.entry.client_id.as_deref().unwrap_or_default())
 }
 
 /// Fails with an explanation unless the program connected, did something visible and finished.
@@ -288,11 +331,7 @@ fn usable<'a>(
         [] => "the program".to_owned(),
         _ => format!("the service {}", instance.name),
     };
-    let mut calls = program_calls(&run.journal).filter(|it| !it.is_lookup());
-    let stray = calls.find(|Call { entry, .. }| {
-        let is_unknown = entry.sender.service.is_none() && !options.services.is_empty();
-        is_unknown && is_outsider(run, entry.client_id.as_deref().unwrap_or_default())
-    });
+    let stray = unattributed(run, options).find(|client_id| is_outsider(run, client_id));
     let workload = run.output.as_ref().and_then(|it| it.observation.workload.as_ref());
     let problem = match (failure(instance), &run.output) {
         (None, _) if workload.is_some_and(|it| !it.passed) => {
@@ -306,7 +345,7 @@ fn usable<'a>(
             "the client `{}` is in no service's process group, so faults cannot be aimed at it; \
              start each service directly, not through setsid, a daemon or a container. \
              Except on Linux, telling the services apart needs lsof.",
-            printable(stray.and_then(|it| it.entry.client_id.as_deref()).unwrap_or_default())
+            printable(stray.unwrap_or_default())
         ),
         (status, _) if !has_connected => {
             let what = status.map_or("never connected".to_owned(), |status| {
@@ -337,7 +376,7 @@ fn has_failed_produce(report: &Report) -> bool {
     requests.any(|request| request.api == ApiKey::Produce && !request.errors.is_empty())
 }
 
-pub(crate) fn failure(instance: &Instance) -> Option<ExitStatus> {
+fn failure(instance: &Instance) -> Option<ExitStatus> {
     instance.status.filter(|it| !it.success() && !instance.was_stopped && !instance.was_killed)
 }
 
@@ -380,8 +419,16 @@ fn last_failure(journal: &[Entry]) -> String {
     line.map_or(String::new(), |line| format!("\n\nIts last failed request: {line}"))
 }
 
+/// The last lines that a program printed before it failed, if it does so after every restart. They may
+/// hold secrets, so the scenario file omits them.
+pub fn crash_loop_output(finding: &Finding) -> Vec<String> {
+    let last = finding.run.instances.iter().rfind(|instance| failure(instance).is_some());
+    last.filter(|_| finding.explanation.cause == Cause::CrashLoop)
+        .map_or(Vec::new(), |last| output_lines(&last.output))
+}
+
 /// The end of a program's output, escaped and shortened.
-pub(crate) fn output_lines(output: &str) -> Vec<String> {
+fn output_lines(output: &str) -> Vec<String> {
     let lines: Vec<&str> = output.trim_end().lines().collect();
     let shown = lines[lines.len().saturating_sub(SHOWN_LINES)..].iter().map(|line| {
         printable(&String::from_iter(line.replace('\t', "    ").chars().take(SHOWN_LINE_CHARS)))

@@ -3,22 +3,24 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use scenarios::file::{ProgramRun, Report, RunOptions, ScenarioFile, Verdict};
+use scenarios::file::{OutputCheck, ProgramRun, Report, RunOptions, ScenarioFile, Verdict};
 use scenarios::internal::{Data, final_snapshot, prepare_search};
-use scenarios::output::{Comparison, End, Expectation, Records, ViolationKind};
+use scenarios::output::{Comparison, End, Expectation, Records};
 use serde_json::{Value, json};
 use testkit::model::Rules;
+use testkit::model::action::Produce;
 use testkit::model::internal::{Call, program_calls};
+use testkit::model::journal::has_failed;
 use testkit::real::ClusterBuilder;
 
 use crate::behavior::Behavior;
 use crate::explain::{Explanation, Recording};
-use crate::input::{Input, MAX_INLINE_BYTES, Scenario};
-use crate::plan::{Placement, Plan, Recovery, Topology};
+use crate::input::{Input, MAX_INLINE_BYTES};
+use crate::plan::{Fault, Placement, Plan, Topology, recovery_faults};
 use crate::search::{Failure, Trial};
-use crate::{Category, Error, Options};
+use crate::{Error, Options};
 
 /// What a finding shows of a failed run.
 #[derive(Clone, Debug)]
@@ -28,18 +30,24 @@ pub(crate) struct Evidence {
 }
 
 /// The result of one run of a plan.
+#[derive(Default)]
 pub(crate) struct Tried {
-    pub(crate) trial: Trial<Evidence>,
+    /// `None` if the run has missed its deadline.
+    pub(crate) trial: Option<Trial<Evidence>>,
     /// What it has not checked, unless it failed.
     pub(crate) omissions: Vec<String>,
-    /// The requests that no run without faults has, if it passed.
-    pub(crate) recoveries: Vec<Recovery>,
+    /// The faults for the requests that no run without faults has, if it passed.
+    pub(crate) recoveries: Vec<Fault>,
 }
 
 impl From<Trial<Evidence>> for Tried {
     fn from(trial: Trial<Evidence>) -> Self {
-        Self { trial, omissions: Vec::new(), recoveries: Vec::new() }
+        Self { trial: Some(trial), ..Self::default() }
     }
+}
+
+pub(crate) fn has_passed(deadline: Option<Instant>) -> bool {
+    deadline.is_some_and(|deadline| Instant::now() >= deadline)
 }
 
 /// When each of a plan's faults was hit, if it was. It is 0 for one that waits for no request.
@@ -52,6 +60,8 @@ pub(crate) struct Runner {
     pub(crate) shared_input: Option<Input>,
     /// What each service does without faults, once that is known.
     pub(crate) behaviors: Vec<Behavior>,
+    /// The end of the user's time limit.
+    pub(crate) deadline: Option<Instant>,
     /// Whether the user allows unclean elections, and power loss.
     allowed_losses: (bool, bool),
     /// The arguments of `expect-output`. They gain the expected records once those are known.
@@ -64,7 +74,7 @@ pub(crate) struct Runner {
 }
 
 impl Runner {
-    pub(crate) fn new(options: &Options<'_>) -> Result<Self, Error> {
+    pub(crate) fn new(options: &Options<'_>, began: Instant) -> Result<Self, Error> {
         let mut run = RunOptions::default();
         run.command = Some(options.user_command()?);
         run.check.clone_from(&options.check);
@@ -76,6 +86,7 @@ impl Runner {
             input,
             shared_input: None,
             behaviors: Vec::new(),
+            deadline: options.time.and_then(|time| began.checked_add(time)),
             allowed_losses: (options.unclean_elections, options.power_loss),
             expected: Value::Null,
             stored_records: Records::new(),
@@ -124,9 +135,9 @@ impl Runner {
     }
 
     /// What is too large for a scenario's file.
-    pub(crate) fn data(&self, scenario: &Scenario) -> Data {
+    pub(crate) fn data(&self, input: Vec<Vec<Produce>>) -> Data {
         let mut data = Data::default();
-        (data.input, data.records) = (scenario.stored.clone(), self.stored_records.clone());
+        (data.input, data.records) = (input, self.stored_records.clone());
         data
     }
 
@@ -135,25 +146,30 @@ impl Runner {
     pub(crate) fn has_private_check(&self, stop: Option<&AtomicBool>) -> bool {
         let hide =
             r#"HIGHWATER_RUN_DIR="$HIGHWATER_RUN_DIR/.empty"; mkdir -p "$HIGHWATER_RUN_DIR""#;
-        let mut options = self.options.clone();
+        let (input, plan, mut options) = (&self.input, &Plan::default(), self.options(stop));
         options.check = options.check.map(|check| format!("{hide}\n{check}"));
-        let (report, _) =
-            self.report_with(&self.input, &Plan::default(), self.input.rules(), options, stop);
+        let (report, _) = self.run(input, plan, input.rules(), options, self.deadline);
         report.program.and_then(|run| run.output?.observation.check).is_some_and(|it| !it.passed)
     }
 
     /// Runs the program without faults.
     pub(crate) fn report(&self, input: &Input, stop: Option<&AtomicBool>) -> Report {
-        self.report_with(input, &Plan::default(), input.rules(), self.options.clone(), stop).0
+        self.run(input, &Plan::default(), input.rules(), self.options(stop), self.deadline).0
     }
 
-    fn report_with<'a>(
+    fn options<'a>(&self, stop: Option<&'a AtomicBool>) -> RunOptions<'a> {
+        let mut options: RunOptions<'a> = self.options.clone();
+        options.interrupted = stop;
+        options
+    }
+
+    fn run(
         &self,
         input: &Input,
         plan: &Plan,
         rules: Rules,
-        mut options: RunOptions<'a>,
-        stop: Option<&'a AtomicBool>,
+        mut options: RunOptions<'_>,
+        deadline: Option<Instant>,
     ) -> (Report, Hits) {
         let scenario = input.scenario("A run of highwater explore", plan, &self.expected);
         let mut file = match ScenarioFile::parse("plan.yaml", scenario.draft.to_yaml().as_bytes()) {
@@ -162,8 +178,7 @@ impl Runner {
                 return (Report::not_run(Verdict::Error, &mistakes.to_string()), Vec::new());
             }
         };
-        options.interrupted = stop;
-        prepare_search(&mut options, Arc::new(self.data(&scenario)));
+        prepare_search(&mut options, Arc::new(self.data(scenario.stored)), deadline);
         file.cluster =
             self.settings.iter().fold(file.cluster, |it, (key, value)| it.set(key, value));
         file.cluster.rules = rules;
@@ -172,7 +187,8 @@ impl Runner {
         // Another process may have taken a port that the cluster had chosen, or a loaded machine may
         // have shrunk an ISR while the input was written.
         let was_started = report.program.as_ref().is_some_and(|run| !run.instances.is_empty());
-        if !was_started && !stop.is_some_and(|flag| flag.load(Ordering::SeqCst)) {
+        let is_stopped = options.interrupted.is_some_and(|flag| flag.load(Ordering::SeqCst));
+        if !was_started && !is_stopped && !has_passed(deadline) {
             report = run();
         }
         let hit = |step: &Option<usize>| {
@@ -187,40 +203,46 @@ impl Runner {
         (report, hits)
     }
 
-    pub(crate) fn trial(&self, plan: &Plan, rules: Rules, stop: &AtomicBool) -> Tried {
+    pub(crate) fn trial(
+        &self,
+        plan: &Plan,
+        rules: Rules,
+        stop: Option<&AtomicBool>,
+        deadline: Option<Instant>,
+    ) -> Tried {
         let (report, hits) =
-            self.report_with(self.input_of(plan), plan, rules, self.options.clone(), Some(stop));
+            self.run(self.input_of(plan), plan, rules, self.options(stop), deadline);
         let reason = without_position(&report.reason).to_owned();
         if report.program.iter().flat_map(|run| &run.instances).any(|it| it.is_detached) {
             return Trial::Detached(reason).into();
         }
         let recording = report.program.as_ref().and_then(Recording::of);
+        if recording.is_none() && has_passed(deadline) {
+            let omissions = vec!["everything, since --seconds ended the run".to_owned()];
+            return Tried { omissions, ..Tried::default() };
+        }
         let (Some(run), Some(recording)) = (report.program, recording) else {
             return Trial::Inconclusive(reason).into();
         };
-        if let Some(phrase) = untested(plan, &run, &recording.comparison) {
-            return Tried {
-                omissions: vec![phrase.to_owned()],
-                ..Trial::NotHit(Vec::new()).into()
-            };
+        let untested = |it: &OutputCheck| plan.untested(&it.observation, &it.comparison);
+        if let Some(phrase) = run.output.as_ref().and_then(untested) {
+            return Tried { omissions: vec![phrase.into()], ..Trial::NotHit(Vec::new()).into() };
         }
-        match recording.explain() {
-            Some(explanation) => Trial::Failed(Failure {
-                kind: explanation.kind,
-                cause: explanation.cause,
-                service: explanation.service.clone(),
-                last_error: explanation.last_error.clone(),
-                hits: hits.iter().map(Option::is_some).collect(),
-                assumes_idle: run.instances.iter().any(|instance| instance.was_stopped),
-                placement: Placement::of(&run, &self.topologies()),
-                evidence: Evidence { explanation, run },
-            })
-            .into(),
-            None if hits.is_empty() && recording.comparison.end == End::Failed => {
-                Trial::Inconclusive("the program exited with an error".to_owned()).into()
-            }
-            None => self.without_violation(plan, &hits, &run, recording.comparison.not_checked),
-        }
+        let Some(explanation) = recording.explain() else {
+            return self.without_violation(plan, &hits, &run, recording.comparison);
+        };
+        let mut shown = explanation.evidence.iter().filter_map(|at| Call::of(&run.journal[*at]));
+        let failure = Failure {
+            kind: explanation.kind,
+            cause: explanation.cause,
+            service: explanation.service.clone(),
+            last_error: shown.rfind(|call| has_failed(call)).map(Call::outcome),
+            hits: hits.iter().map(Option::is_some).collect(),
+            assumes_idle: run.instances.iter().any(|instance| instance.was_stopped),
+            placement: Placement::of(&run, &self.topologies()),
+            evidence: Evidence { explanation, run },
+        };
+        Trial::Failed(failure).into()
     }
 
     /// The result of a run whose output is correct.
@@ -229,48 +251,21 @@ impl Runner {
         plan: &Plan,
         hits: &Hits,
         run: &ProgramRun,
-        mut omissions: Vec<String>,
+        Comparison { end, not_checked: mut omissions, .. }: Comparison,
     ) -> Tried {
-        let (mut tested, mut is_tested) = (Vec::new(), Vec::new());
+        if hits.is_empty() && end == End::Failed {
+            return Trial::Inconclusive("the program exited with an error".to_owned()).into();
+        }
+        let (mut causes, mut tested) = (Vec::new(), Vec::new());
         for (fault, hit) in plan.faults.iter().zip(hits) {
             let missed = hit.and_then(|at| fault.untested(&run.journal, at, final_snapshot(run)));
             omissions.extend(missed.map(String::from));
-            is_tested.push(hit.is_some() && missed.is_none());
-            tested.extend(
-                hit.filter(|_| fault.category != Category::IrregularInput).map(|at| (fault, at)),
-            );
+            tested.push(hit.is_some() && missed.is_none());
+            causes.extend(hit.map(|at| (fault, at)));
         }
-        let trial =
-            if is_tested.contains(&false) { Trial::NotHit(is_tested) } else { Trial::Passed };
-        Tried {
-            trial,
-            omissions,
-            recoveries: Recovery::all(&run.journal, &tested, &self.topologies()),
-        }
-    }
-}
-
-/// Why a run says nothing about any of its faults.
-fn untested(plan: &Plan, run: &ProgramRun, comparison: &Comparison) -> Option<&'static str> {
-    let observation = &run.output.as_ref().filter(|_| !plan.faults.is_empty())?.observation;
-    let kinds = Vec::from_iter(comparison.violations.iter().map(|violation| violation.kind));
-    let has_other_offsets =
-        plan.faults.iter().any(|fault| fault.category == Category::IrregularInput);
-    let is_unpromised =
-        comparison.expectation.acked && observation.acked.is_empty() && observation.check.is_none();
-    match kinds[..] {
-        [] if observation.workload.as_ref().is_some_and(|it| !it.passed) => {
-            Some("a long outage, since the workload failed during it")
-        }
-        [] if is_unpromised => Some("loss, since the workload acknowledged no record"),
-        [ViolationKind::Lost, ViolationKind::Unexpected]
-        | [ViolationKind::Lost, ViolationKind::Unexpected, ViolationKind::CheckFailed]
-        | [ViolationKind::Unexpected, ViolationKind::NoProgress]
-            if has_other_offsets && comparison.read == comparison.expected =>
-        {
-            Some("irregular input, since the output depends on the input's offsets; see --id")
-        }
-        _ => None,
+        let recoveries = recovery_faults(&run.journal, &causes, &self.topologies());
+        let trial = if tested.contains(&false) { Trial::NotHit(tested) } else { Trial::Passed };
+        Tried { trial: Some(trial), omissions, recoveries }
     }
 }
 

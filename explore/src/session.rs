@@ -10,13 +10,11 @@ use scenarios::output::count;
 use testkit::model::internal::{RulesCause, rules_cause};
 
 use crate::capacity::Capacity;
-use crate::deadline::with_deadline;
-use crate::estimate::Estimate;
-use crate::files::{OutputDirectory, finding_file_name, finding_text, unconfirmed_file_name};
-use crate::observe::Observed;
+use crate::estimate::{Estimate, about};
+use crate::files::{FINDING, OutputDirectory, UNCONFIRMED, finding_text};
+use crate::observe::{Observed, prepare};
 use crate::plan::{Topology, single_faults};
-use crate::prepare::prepare;
-use crate::runner::{Evidence, Runner, Tried};
+use crate::runner::{Evidence, Runner, Tried, has_passed};
 use crate::search::{CONFIRMING_RUNS, Candidate, Change, Limits, Search, Task, Trial};
 use crate::{Coverage, End, Error, Finding, Options, Outcome, PlanResult, Summary};
 
@@ -62,8 +60,6 @@ pub struct Start {
     pub kinds: usize,
     /// An estimate of the whole search's duration, if nothing fails.
     pub expected_time: Duration,
-    /// The longest time after the user's time limit in which failures are shrunk and rerun.
-    pub confirm_time: Option<Duration>,
 }
 
 /// How far a search has come.
@@ -80,8 +76,6 @@ pub struct Progress {
     pub findings: usize,
     /// Number of failures that are being shrunk or rerun.
     pub candidates: usize,
-    /// [`Start::expected_time`], at the pace of the runs so far.
-    pub expected_time: Duration,
 }
 
 /// Searches for faults that break a program, and writes the findings and the report.
@@ -90,9 +84,9 @@ pub struct Progress {
 /// The options are invalid, the runs without faults fail or disagree, or a file cannot be written.
 pub fn run(options: &Options<'_>, listener: &mut dyn FnMut(Event<'_>)) -> Result<Summary, Error> {
     let began = Instant::now();
-    let (jobs, mut runner) = (options.job_count()?, Runner::new(options)?);
+    let (jobs, mut runner) = (options.job_count()?, Runner::new(options, began)?);
     let directory = OutputDirectory::open(&options.out)?;
-    let (observed, mut capacity) = prepare(&mut runner, (options, jobs), began, listener)?;
+    let (observed, mut capacity) = prepare(&mut runner, options, jobs, listener)?;
     let singles = single_faults(&runner.topologies());
     if singles.is_empty() {
         return Err(Error::Observation(
@@ -111,46 +105,47 @@ pub fn run(options: &Options<'_>, listener: &mut dyn FnMut(Event<'_>)) -> Result
         is_open_ended: options.time.is_some(),
         further_waves: runner.shared_input.as_ref().map_or(0, |it| it.waves.len() - 1),
     };
+    let (least, most) = capacity.jobs.clone().into_inner();
+    let kinds = BTreeSet::from_iter(singles.iter().flat_map(|fault| &fault.kind)).len();
+    let (faults, search) = (singles.len(), Search::new(singles, options.seed, limits));
     let estimate = Estimate {
         run_time: observed.run_time,
         // A run with a fault lasts longer, and often starts the program twice.
         busy_time: capacity.busy_time() * 5 / (2 * observed.run_count as u32),
-        jobs: capacity.jobs.clone(),
+        jobs: least..=most,
         since: began.elapsed(),
     };
-    let (least, most) = capacity.jobs.clone().into_inner();
-    let confirm_time = options.time.map(|_| CONFIRM_TIME * CONFIRMING_RUNS.div_ceil(least) as u32);
+    let expected_time = estimate.total(search.singles(), options, estimate.since);
     listener(Event::Started(&Start {
         observed: observed.description.clone(),
-        faults: singles.len(),
+        faults,
         jobs: least,
         time_limit: options.time_limit(),
         max_jobs: most,
-        kinds: BTreeSet::from_iter(singles.iter().flat_map(|fault| &fault.kind)).len(),
-        expected_time: estimate.total(
-            singles.iter().map(|fault| (fault, false)),
-            options,
-            began.elapsed(),
-        ),
-        confirm_time,
+        kinds,
+        expected_time,
     }));
+    let confirm_time = CONFIRM_TIME * CONFIRMING_RUNS.div_ceil(least) as u32;
+    if options.time.is_some() {
+        let notice = format!("Confirming a failure can take {} more.", about(confirm_time));
+        listener(Event::Notice(&notice));
+    }
     let mut session = Session {
         options,
         runner: &runner,
         observed: &observed,
         directory: &directory,
-        search: Search::new(singles, options.seed, limits),
+        search,
         estimate,
+        expected_time,
+        last_deadline: runner.deadline.map(|deadline| deadline + confirm_time),
         omissions: BTreeMap::new(),
         rules_causes: BTreeMap::new(),
         began,
         listener,
     };
-    let limit = options.time.zip(confirm_time).map(|(time, extra)| time + extra);
-    with_deadline(options, (began, limit), |stop| {
-        session.perform_runs(&mut capacity, stop)?;
-        session.finish(&mut capacity, stop)
-    })
+    session.perform_runs(&mut capacity)?;
+    session.finish(&mut capacity)
 }
 
 struct Session<'a> {
@@ -160,6 +155,10 @@ struct Session<'a> {
     directory: &'a OutputDirectory,
     search: Search<Evidence>,
     estimate: Estimate,
+    /// The last estimate that was reported.
+    expected_time: Duration,
+    /// The deadline of the runs that confirm a failure.
+    last_deadline: Option<Instant>,
     /// The number of runs that passed without checking each of these.
     omissions: BTreeMap<String, usize>,
     /// What the rules have to do with each finding, by its number.
@@ -169,11 +168,9 @@ struct Session<'a> {
 }
 
 impl Session<'_> {
-    /// Returns when every cluster and program has stopped. Once `stop` is set, no result is awaited.
-    fn perform_runs(&mut self, capacity: &mut Capacity, stop: &AtomicBool) -> Result<(), Error> {
-        let runner = self.runner;
-        let (plans_cancelled, all_cancelled) = (&AtomicBool::new(false), &AtomicBool::new(false));
-        let flag = |task: &Task| if task.confirms() { all_cancelled } else { plans_cancelled };
+    /// Returns when every cluster and program has stopped.
+    fn perform_runs(&mut self, capacity: &mut Capacity) -> Result<(), Error> {
+        let (runner, cancelled) = (self.runner, &AtomicBool::new(false));
         let (sender, finished) = mpsc::channel();
         std::thread::scope(|scope| {
             let mut running = 0;
@@ -182,17 +179,23 @@ impl Session<'_> {
                     self.options.time_limit().filter(|it| self.began.elapsed() >= *it)
                 {
                     self.search.stop(self.options.time.map_or(End::Covered(limit), End::Time));
-                    plans_cancelled.store(self.options.time.is_some(), Ordering::SeqCst);
                 }
                 while capacity.admits(running)
                     && let Some(task) = self.search.next_task()
                 {
                     running += 1;
-                    let (sender, cancelled) = (sender.clone(), flag(&task));
+                    let sender = sender.clone();
+                    let deadline =
+                        if task.confirms() { self.last_deadline } else { runner.deadline };
                     scope.spawn(move || {
                         let start = Instant::now();
                         let run = AssertUnwindSafe(|| {
-                            runner.trial(&task.plan, runner.input.rules(), cancelled)
+                            runner.trial(
+                                &task.plan,
+                                runner.input.rules(),
+                                Some(cancelled),
+                                deadline,
+                            )
                         });
                         let panicked = |_| Trial::Inconclusive("Highwater panicked".into()).into();
                         let tried = catch_unwind(run).unwrap_or_else(panicked);
@@ -204,23 +207,19 @@ impl Session<'_> {
                 }
                 let received = finished.recv_timeout(TICK).ok();
                 // The signal may have reached the run's processes too, so its result is void.
-                if self.options.is_interrupted() || stop.load(Ordering::SeqCst) {
+                if self.options.is_interrupted() || has_passed(self.last_deadline) {
                     break Ok(());
                 }
                 if let Some((task, tried, time)) = received {
                     running -= 1;
-                    let is_cancelled = flag(&task).load(Ordering::SeqCst)
-                        && matches!(tried.trial, Trial::Inconclusive(_));
-                    let reported =
-                        if is_cancelled { Ok(()) } else { self.record(task, tried, time) };
+                    let reported = self.record(task, tried, time);
                     if reported.is_err() || self.search.has_enough_findings() {
                         break reported;
                     }
                 }
                 self.report_progress();
             };
-            plans_cancelled.store(true, Ordering::SeqCst);
-            all_cancelled.store(true, Ordering::SeqCst);
+            cancelled.store(true, Ordering::SeqCst);
             result
         })
     }
@@ -229,8 +228,16 @@ impl Session<'_> {
         for phrase in tried.omissions {
             *self.omissions.entry(phrase).or_default() += 1;
         }
-        tried.recoveries.iter().for_each(|recovery| self.search.follow_up(recovery));
-        self.search.record(task, tried.trial, time).map_or(Ok(()), |change| self.report(change))
+        tried.recoveries.into_iter().for_each(|fault| self.search.add(fault));
+        let change = tried.trial.and_then(|trial| self.search.record(task, trial, time));
+        change.map_or(Ok(()), |change| self.report(change))?;
+        let total = self.estimate.total(self.search.singles(), self.options, self.began.elapsed());
+        if total > self.expected_time * 4 / 3 + Duration::from_secs(5) {
+            self.expected_time = total;
+            let notice = format!("At this pace, the search takes about {} in all.", about(total));
+            (self.listener)(Event::Notice(&notice));
+        }
+        Ok(())
     }
 
     fn report_progress(&mut self) {
@@ -241,11 +248,6 @@ impl Session<'_> {
             planned: self.search.planned(),
             findings: self.search.finding_count(),
             candidates: self.search.candidate_count(),
-            expected_time: self.estimate.total(
-                self.search.singles(),
-                self.options,
-                self.began.elapsed(),
-            ),
         }));
     }
 
@@ -267,12 +269,10 @@ impl Session<'_> {
     }
 
     fn write_finding(&self, number: usize) -> Result<Option<Finding>, Error> {
-        let write = |(best, same_cause)| {
-            let mut finding = self.describe(best, number, finding_file_name(number));
-            finding.rules_cause = self.rules_causes.get(&number).map(ToString::to_string);
-            self.write(best, Finding { same_cause, ..finding })
-        };
-        self.search.finding(number).map(write).transpose()
+        let Some((best, same_cause)) = self.search.finding(number) else { return Ok(None) };
+        let mut finding = self.describe(best, FINDING, number);
+        finding.rules_cause = self.rules_causes.get(&number).map(ToString::to_string);
+        self.write(best, Finding { same_cause, ..finding }).map(Some)
     }
 
     /// Gives a finding its scenario, and writes its files.
@@ -280,10 +280,11 @@ impl Session<'_> {
         let (title, input) = (finding.explanation.heading(), self.runner.input_of(&failed.plan));
         let scenario = input.scenario(&title, &failed.plan, &self.runner.expected);
         finding.scenario = finding_text(&finding, &scenario.draft);
-        self.directory.write_finding(&finding, &self.runner.data(&scenario)).map(|()| finding)
+        self.directory.write_finding(&finding, &self.runner.data(scenario.stored)).map(|()| finding)
     }
 
-    fn describe(&self, failed: &Candidate<Evidence>, number: usize, file_name: String) -> Finding {
+    fn describe(&self, failed: &Candidate<Evidence>, prefix: &str, number: usize) -> Finding {
+        let file_name = format!("{prefix}{number}.yaml");
         let Evidence { explanation, run } = failed.failure.evidence.clone();
         let path = self.options.out.join(&file_name);
         Finding {
@@ -304,13 +305,14 @@ impl Session<'_> {
     }
 
     /// Repeats a finding's plan under other rules, unless it was found under Highwater's.
-    fn compare_rules(&mut self, number: usize, stop: &AtomicBool) {
+    fn compare_rules(&mut self, number: usize) {
         let Some((best, _)) = self.search.finding(number) else { return };
+        let stop = self.options.interrupted;
         let cause = rules_cause(self.runner.input.rules(), |rules| {
-            if stop.load(Ordering::SeqCst) {
+            if self.options.is_interrupted() || has_passed(self.last_deadline) {
                 return None;
             }
-            match self.runner.trial(&best.plan, rules, stop).trial {
+            match self.runner.trial(&best.plan, rules, stop, self.last_deadline).trial? {
                 Trial::Passed => Some(false),
                 Trial::Failed(failure) if failure.kind == best.failure.kind => Some(true),
                 _ => None,
@@ -339,7 +341,7 @@ impl Session<'_> {
         phrases
     }
 
-    fn finish(mut self, capacity: &mut Capacity, stop: &AtomicBool) -> Result<Summary, Error> {
+    fn finish(mut self, capacity: &mut Capacity) -> Result<Summary, Error> {
         let (end, unreported) = self.search.finish(self.options.is_interrupted());
         let not_checked = self.not_checked();
         let other_load =
@@ -347,14 +349,13 @@ impl Session<'_> {
         unreported.into_iter().try_for_each(|number| self.report(Change::Finding(number)))?;
         let mut findings = Vec::new();
         for number in 1..=self.search.finding_count() {
-            self.compare_rules(number, stop);
+            self.compare_rules(number);
             // A finding may have gained a better plan since it was reported.
             findings.extend(self.write_finding(number)?);
         }
-        let unconfirmed = self.search.unconfirmed().zip(1..).map(|(failed, number)| {
-            self.write(failed, self.describe(failed, number, unconfirmed_file_name(number)))
-        });
-        let unconfirmed = unconfirmed.collect::<Result<_, _>>()?;
+        let unconfirmed = (self.search.unconfirmed().zip(1..))
+            .map(|(failed, number)| self.write(failed, self.describe(failed, UNCONFIRMED, number)))
+            .collect::<Result<_, _>>()?;
         let summary = Summary {
             command: self.options.program_name(),
             file: self.options.file.as_ref().map(|file| file.origin().to_owned()),

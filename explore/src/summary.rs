@@ -1,6 +1,6 @@
 //! The result of a search: its findings, and what it did and did not cover.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::time::Duration;
 
@@ -9,8 +9,7 @@ use scenarios::output::{Guarantee, count};
 use testkit::model::Rules;
 
 use crate::Category;
-use crate::explain::{Cause, Explanation};
-use crate::observe::{failure, output_lines};
+use crate::explain::Explanation;
 
 /// From this percentage of the processors on, other processes slow a search down.
 const NOTABLE_LOAD: u32 = 25;
@@ -211,16 +210,6 @@ impl Summary {
     }
 }
 
-impl Finding {
-    /// The last lines that the program printed before it failed, if it does so after every restart.
-    /// They may hold secrets, so the scenario file omits them.
-    pub fn last_lines(&self) -> Vec<String> {
-        let last = self.run.instances.iter().rfind(|instance| failure(instance).is_some());
-        last.filter(|_| self.explanation.cause == Cause::CrashLoop)
-            .map_or(Vec::new(), |last| output_lines(&last.output))
-    }
-}
-
 impl Coverage {
     /// Number of plans with this outcome.
     pub fn count(&self, outcome: Outcome) -> usize {
@@ -234,7 +223,6 @@ impl Coverage {
         let passed = self.count(Outcome::Passed);
         passed > self.count(Outcome::NotHit)
             && passed >= 5 * self.count(Outcome::Inconclusive)
-            && !self.has_unverified_failure
             && self.unconfirmed.is_empty()
             && !matches!(self.end, End::Detached | End::Uncovered)
     }
@@ -279,12 +267,9 @@ impl Coverage {
 
     /// The outcomes of each category that has a plan.
     pub fn by_category(&self) -> Vec<Row> {
-        let mut outcomes = BTreeMap::<Category, Vec<Outcome>>::new();
-        for plan in &self.plans {
-            outcomes.entry(plan.category).or_default().push(plan.outcome);
-        }
-        let row = |(category, outcomes): (Category, Vec<Outcome>)| {
-            let count = |outcome| outcomes.iter().filter(|it| **it == outcome).count();
+        let row = |category: Category| {
+            let own = self.plans.iter().filter(|plan| plan.category == category);
+            let count = |outcome| own.clone().filter(|plan| plan.outcome == outcome).count();
             Row {
                 category,
                 passed: count(Outcome::Passed),
@@ -294,7 +279,8 @@ impl Coverage {
                 not_run: count(Outcome::NotRun),
             }
         };
-        let mut rows = Vec::from_iter(outcomes.into_iter().map(row));
+        let categories = BTreeSet::from_iter(self.plans.iter().map(|plan| plan.category));
+        let mut rows = Vec::from_iter(categories.into_iter().map(row));
         rows.sort_by_key(|row| row.category == Category::Combination);
         rows
     }

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use explore::internal::crash_loop_output;
 use explore::{Finding, Outcome, PlanResult, REPORT_FILE_NAME, Summary};
 use scenarios::file::Verdict;
 use serde_json::{Value, json};
@@ -36,7 +37,7 @@ pub(super) fn json(summary: &Summary, times: &[Duration], out: &Path) -> Value {
             "reruns": finding.reruns,
             "reproduced": finding.reproduced,
             "replay": finding.replay,
-            "last_lines": finding.last_lines(),
+            "last_lines": crash_loop_output(finding),
             "seconds": time.copied().map(seconds),
         })
     };

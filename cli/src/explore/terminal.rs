@@ -3,6 +3,7 @@
 use std::io::Write;
 use std::time::{Duration, Instant};
 
+use explore::internal::{about, crash_loop_output};
 use explore::{
     Coverage, End, Event, Finding, Options, Outcome, PlanResult, Progress, REPORT_FILE_NAME, Start,
     Summary,
@@ -24,8 +25,6 @@ pub(super) struct Terminal<'a> {
     is_verbose: bool,
     status: StatusLine,
     began: Instant,
-    /// The last estimate that was printed.
-    expected_time: Duration,
     /// When each finding was first reported.
     pub(super) finding_times: Vec<Duration>,
 }
@@ -41,15 +40,7 @@ fn paragraph(prefix: &str, text: &str) -> String {
 impl<'a> Terminal<'a> {
     pub(super) fn new(options: &'a Options<'a>, uses_stderr: bool, is_verbose: bool) -> Self {
         let (status, began) = (StatusLine::default(), Instant::now());
-        Self {
-            options,
-            uses_stderr,
-            is_verbose,
-            status,
-            began,
-            expected_time: Duration::MAX,
-            finding_times: Vec::new(),
-        }
+        Self { options, uses_stderr, is_verbose, status, began, finding_times: Vec::new() }
     }
 
     /// Write errors are ignored, so that a closed pipe neither leaves clusters behind nor changes the
@@ -67,21 +58,8 @@ impl<'a> Terminal<'a> {
                 self.print(&format!("Running the program {runs} times without faults.\n"));
             }
             Event::Notice(notice) => self.print(&paragraph("", notice)),
-            Event::Started(start) => {
-                self.expected_time = start.expected_time;
-                self.print(&describe_start(start, self.options));
-            }
-            Event::Progress(progress) => {
-                // A log has no status line.
-                if progress.expected_time * 2 / 3 > self.expected_time {
-                    self.expected_time = progress.expected_time;
-                    self.print(&format!(
-                        "At this pace, the search takes about {} in all.\n",
-                        about(self.expected_time)
-                    ));
-                }
-                self.status.show(&describe_progress(progress));
-            }
+            Event::Started(start) => self.print(&describe_start(start, self.options)),
+            Event::Progress(progress) => self.status.show(&describe_progress(progress)),
             Event::Plan(plan) if self.is_verbose => self.print(&describe_plan(plan)),
             Event::Finding(finding) => {
                 if finding.number > self.finding_times.len() {
@@ -114,15 +92,12 @@ impl<'a> Terminal<'a> {
             && !coverage.is_conclusive()
             && coverage.end != End::Interrupted
         {
-            text += match coverage.has_unverified_failure {
-                _ if coverage.end == End::Detached => {
-                    "Start the program directly, not through setsid, a daemon or a container.\n"
-                }
-                true => "A run failed, but the program no longer finishes without faults either.\n",
-                false if !coverage.unconfirmed.is_empty() => {
-                    "A run failed, so the search has not passed. Read its journal, or replay it.\n"
-                }
-                false => "Too few runs passed to rely on. If the machine is busy, lower --jobs.\n",
+            text += if coverage.end == End::Detached {
+                "Start the program directly, not through setsid, a daemon or a container.\n"
+            } else if coverage.unconfirmed.is_empty() {
+                "Too few runs passed to rely on. If the machine is busy, lower --jobs.\n"
+            } else {
+                "A run failed, so the search has not passed. Read its journal, or replay it.\n"
             };
         }
         let not_run = coverage.count(Outcome::NotRun);
@@ -131,13 +106,6 @@ impl<'a> Terminal<'a> {
             text += &format!("To try the remaining {left} too, pass --runs {all}.\n");
         }
         self.print(&format!("{text}Report: {}\n", out.join(REPORT_FILE_NAME).display()));
-    }
-}
-
-fn about(time: Duration) -> String {
-    match time.as_secs() {
-        seconds @ ..115 => format!("{} s", seconds.max(1).next_multiple_of(5)),
-        seconds => format!("{} minutes", (seconds + 30) / 60),
     }
 }
 
@@ -152,12 +120,9 @@ fn describe_start(start: &Start, options: &Options<'_>) -> String {
         (least, most) => format!("{least} to {most}"),
     };
     let time = about(start.expected_time);
-    let extra = start.confirm_time.map_or(String::new(), |time| {
-        format!(", and up to {} more to confirm a failure", about(time))
-    });
     let search = format!(
         "Checking {subject} under {} of {} and their combinations, one of each kind first and {jobs} \
-         at a time. This should take about {time}{extra}.",
+         at a time. This should take about {time}.",
         count(start.faults, "fault"),
         count(start.kinds, "kind"),
     );
@@ -174,12 +139,7 @@ fn describe_progress(progress: Progress) -> String {
         candidates => format!(", confirming {}", count(candidates, "failure")),
     };
     let (seconds, findings) = (progress.elapsed.as_secs(), count(progress.findings, "finding"));
-    let total = about(progress.expected_time.max(progress.elapsed));
-    format!(
-        "[{}:{:02} of about {total}] {plans}, {findings}{confirming}",
-        seconds / 60,
-        seconds % 60
-    )
+    format!("[{}:{:02}] {plans}, {findings}{confirming}", seconds / 60, seconds % 60)
 }
 
 fn describe_plan(plan: &PlanResult) -> String {
@@ -198,7 +158,7 @@ pub(super) fn describe_finding(finding: &Finding, replay: &str) -> String {
     if let Some(output) = &finding.run.output {
         text += &field("Result", &output.comparison.to_string());
     }
-    for (index, line) in finding.last_lines().iter().enumerate() {
+    for (index, line) in crash_loop_output(finding).iter().enumerate() {
         text += &format!("  {:<12}| {line}\n", if index == 0 { "Last lines" } else { "" });
     }
     text += &match finding.reruns {

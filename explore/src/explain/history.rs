@@ -7,10 +7,10 @@ use std::time::Duration;
 use protocol::ApiKey;
 use scenarios::output::{Record, RecordId};
 use testkit::model::internal::{
-    Batch, ClientHistory, Interruption, TransactionState, program_calls,
+    Batch, ClientHistory, Interruption, TransactionState, deliveries, is_change, program_calls,
 };
 pub(super) use testkit::model::internal::{Call, Part};
-use testkit::model::journal::{Entry, Event, ProgramChange};
+use testkit::model::journal::{Entry, ProgramChange};
 
 use super::Recording;
 use super::sources::{self, Source, Sources};
@@ -133,15 +133,10 @@ impl<'a> History<'a> {
 
     /// Whether the partition of an input record had records before the program first started.
     pub(super) fn precedes_program(&self, source: &Source) -> bool {
-        let earlier = self
-            .recording
-            .journal
-            .iter()
-            .take_while(|entry| !matches!(entry.event, Event::Program { .. }));
-        earlier
-            .filter_map(Call::of)
-            .flat_map(Call::parts)
-            .any(|part| source.is_in(part) && part.partition.applied)
+        let journal = &self.recording.journal;
+        let earlier = journal.iter().take_while(|entry| !is_change(entry, ProgramChange::Started));
+        let mut batches = earlier.filter_map(Call::of).flat_map(Call::parts);
+        batches.any(|batch| source.is_in(batch) && batch.partition.applied)
     }
 
     pub(super) fn interruption_after(&self, time: Duration) -> Option<Interruption> {
@@ -150,13 +145,10 @@ impl<'a> History<'a> {
 
     /// The fetches that gave the program `source`, or any records if it is unknown.
     pub(super) fn deliveries(&self, source: Option<&Source>) -> Vec<Part<'a>> {
-        let has_source = |part: &Part<'_>| match source {
-            Some(source) => source.is_in(*part) && part.has_offset(source.offset),
-            None => !part.offsets().is_empty(),
+        let has_source = |part: &Part<'_>| {
+            source.is_none_or(|source| source.is_in(*part) && part.has_offset(source.offset))
         };
-        let fetches =
-            self.calls.iter().filter(|call| call.is_fetch()).flat_map(|call| call.parts());
-        fetches.filter(|part| part.is_acknowledged() && has_source(part)).collect()
+        deliveries(self.calls.iter().copied()).filter(has_source).collect()
     }
 
     /// The first time since `time` that the program fetched `source` again, or any input.

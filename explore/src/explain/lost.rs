@@ -224,6 +224,14 @@ fn reset_to_latest(missing: &Missing<'_, '_>) -> Option<Match> {
             skipped if skipped.is_empty() => missing.total(),
             skipped => format!("The output for {} was never written.", offsets(skipped)),
         };
+        // The runs without faults have read such input.
+        let is_early = source.is_some_and(|source| history.precedes_program(source));
+        let remedy = if is_early && lookup.error().is_none() {
+            "The consumer normally starts at the earliest offset, so auto.offset.reset is not the \
+             cause. Look for a seek to the end, or for a bug in the client library."
+        } else {
+            "Unless it is set already, set auto.offset.reset=earliest."
+        };
         Some(Match {
             cause: Cause::ResetToLatest,
             title: "The consumer skips to the end of its input",
@@ -231,12 +239,7 @@ fn reset_to_latest(missing: &Missing<'_, '_>) -> Option<Match> {
                 "{reason}, so the consumer reset its position to offset {}. {skipped}",
                 end.offset()
             ),
-            // It has read such input in the runs without faults.
-            remedy: Some(match lookup.error().is_none() && source.is_some_and(|source| history.precedes_program(source)) {
-                true => "The consumer normally starts at the earliest offset, so auto.offset.reset is not \
-                     the cause. Look for a seek to the end, or for a bug in the client library.",
-                false => "Unless it is set already, set auto.offset.reset=earliest.",
-            }),
+            remedy: Some(remedy),
             evidence: vec![lookup.call.position, end.call.position, fetch.call.position],
         })
     })

@@ -145,9 +145,6 @@ pub struct Explanation {
     pub remedy: Option<String>,
     /// The positions of the journal entries that show it, in ascending order.
     pub evidence: Vec<usize>,
-    /// How the last request that failed has ended. Stalls with different ones are different findings.
-    #[serde(skip)]
-    pub(crate) last_error: Option<String>,
 }
 
 impl Explanation {
@@ -204,21 +201,11 @@ impl Recording {
         let (kind, Match { cause, title, text, remedy, mut evidence }, stage) = (explicable
             .find_map(|it| explain(it, apply_rules)))
         .or_else(|| explain(gravest, |history, it| Some(unfinished::unexplained(history, it))))?;
-        let last_error = stall::last_failure(&history(&stage)).map(|call| call.outcome());
         let service = stage.service.filter(|name| name != MAIN_SERVICE);
         evidence.sort_unstable();
         evidence.dedup();
         let (title, remedy) = (title.to_owned(), remedy.map(str::to_owned));
-        Some(Explanation {
-            kind,
-            cause,
-            service,
-            title,
-            text: printable(&text),
-            remedy,
-            evidence,
-            last_error,
-        })
+        Some(Explanation { kind, cause, service, title, text: printable(&text), remedy, evidence })
     }
 }
 

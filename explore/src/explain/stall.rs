@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use protocol::ApiKey;
 use scenarios::output::{End, Violation, count};
-use testkit::model::journal::{Applied, Entry, Event, ProgramChange};
+use testkit::model::internal::is_change;
+use testkit::model::journal::{Applied, Entry, ProgramChange};
 
-use super::history::{Call, History};
+use super::history::{Call, History, Part};
 use super::unfinished::{describe, sentence};
 use super::{Cause, Match, has_failed};
 
@@ -15,24 +16,15 @@ const MIN_REPEATED_ABORTS: usize = 3;
 /// A stall names this many of the last APIs.
 const SHOWN_APIS: usize = 5;
 
-/// When the stall ended. Whatever follows SIGTERM is the shutdown.
-fn end_time(history: &History<'_>) -> Duration {
-    let journal = &history.recording.journal;
-    let mut since_start = journal.iter().rev().take_while(|entry| {
-        !matches!(entry.event, Event::Program { change: ProgramChange::Started, .. })
-    });
-    let stopped = since_start
-        .find(|entry| matches!(entry.event, Event::Program { change: ProgramChange::Stopped, .. }));
-    stopped.or(journal.last()).map_or(Duration::ZERO, Entry::at)
-}
-
-pub(super) fn last_failure<'a>(history: &History<'a>) -> Option<Call<'a>> {
-    let until = end_time(history);
-    history.calls.iter().copied().rfind(|call| has_failed(call) && call.started() <= until)
-}
-
 pub(super) fn no_progress(history: &History<'_>, violation: &Violation) -> Match {
-    let failure = last_failure(history);
+    // Whatever follows the last SIGTERM is the shutdown.
+    let journal = &history.recording.journal;
+    let stop = (journal.iter().rev())
+        .take_while(|entry| !is_change(entry, ProgramChange::Started))
+        .find(|entry| is_change(entry, ProgramChange::Stopped));
+    let until = stop.or(journal.last()).map_or(Duration::ZERO, Entry::at);
+    let calls = &history.calls[..history.calls.partition_point(|call| call.started() <= until)];
+    let failure = calls.iter().copied().rfind(|call| has_failed(call));
     let mut evidence: Vec<usize> = failure.iter().map(|call| call.position).collect();
     let mut text = sentence(violation);
     if let Some(failure) = failure {
@@ -74,18 +66,16 @@ pub(super) fn no_progress(history: &History<'_>, violation: &Violation) -> Match
             evidence,
         };
     }
-    let until = end_time(history);
-    let before_end = history.calls.iter().copied().filter(|call| call.started() <= until);
     let since = failure.map_or(Duration::ZERO, Call::started);
-    let later = Vec::from_iter(before_end.clone().filter(|call| call.started() > since));
-    text += &sequel(&later);
-    let is_work = |call: &Call<'_>| match call.api {
+    let (earlier, later) = calls.split_at(calls.partition_point(|call| call.started() <= since));
+    text += &sequel(later);
+    let is_work = |call: &&Call<'_>| match call.api {
         _ if has_failed(call) => true,
         _ if call.is_fetch() => !call.is_empty_poll(),
         ApiKey::FindCoordinator | ApiKey::Heartbeat => false,
         _ => !call.is_lookup() && !call.is_member_heartbeat(),
     };
-    if let Some(last) = before_end.clone().rfind(is_work) {
+    if let Some(last) = calls.iter().rfind(is_work) {
         evidence.push(last.position);
         text += &format!(
             " Apart from routine polling, its last request was {}, {} s before the run ended.",
@@ -93,36 +83,40 @@ pub(super) fn no_progress(history: &History<'_>, violation: &Violation) -> Match
             (until - last.started()).as_secs()
         );
     }
-    let remedy = failure.and_then(|failure| {
-        let is_same = |call: &Call<'_>| call.parts().any(|part| failure.parts().any(|other| part.has_partition_of(other))) || failure.partitions.is_empty();
-        let mut earlier = before_end.filter(|call| call.api == failure.api && call.ended() < since && is_same(call));
-        match earlier.next_back().is_some_and(|call| has_failed(&call)) {
-            true => Some(
-                "The client has already retried. Exit with an error when it gives up or keeps \
-                 failing, so that the program is restarted.",
-            ),
-            false if later.iter().any(|call| call.api == failure.api) => None,
-            false => Some(
-                "The request was not sent again. Retry it, or exit with an error so that the program \
-                 is restarted. If a framework stops a task by design, watch for that and restart the task.",
-            ),
+    let remedy = Some(match failure {
+        Some(failure) if is_failed_retry(failure, earlier) => {
+            "The client has already retried. Exit with an error when it gives up or keeps failing, \
+             so that the program is restarted."
+        }
+        Some(failure) if later.iter().all(|call| call.api != failure.api) => {
+            "The request was not sent again. Retry it, or exit with an error so that the program is \
+             restarted. If a framework stops a task by design, watch for that and restart the task."
+        }
+        _ => {
+            "Look in the program's output for why it stopped. Exiting with an error when it makes no \
+             progress gets it restarted."
         }
     });
-    let remedy = remedy.or(Some(
-        "Look in the program's output for why it stopped. Exiting with an error when it makes no \
-         progress gets it restarted.",
-    ));
     Match { cause: Cause::Stall, title: "The program does not recover", text, remedy, evidence }
+}
+
+/// Whether the same request had failed just before.
+fn is_failed_retry(failure: Call<'_>, earlier: &[Call<'_>]) -> bool {
+    let is_failed_part = |part: Part<'_>| failure.parts().any(|other| part.has_partition_of(other));
+    let is_same = |call: &&Call<'_>| {
+        call.api == failure.api
+            && call.ended() < failure.started()
+            && (failure.partitions.is_empty() || call.parts().any(is_failed_part))
+    };
+    earlier.iter().rfind(is_same).is_some_and(|call| has_failed(call))
 }
 
 /// Sentences on the last of these requests. The journal folds idle polls, so it cannot show that there were none.
 fn sequel(calls: &[Call<'_>]) -> String {
     let mut apis: Vec<&str> = Vec::new();
-    for call in calls
-        .iter()
-        .rev()
-        .filter(|call| call.api != ApiKey::ApiVersions && !call.is_idle() && !call.is_empty_poll())
-    {
+    let is_routine =
+        |call: &Call<'_>| call.api == ApiKey::ApiVersions || call.is_idle() || call.is_empty_poll();
+    for call in calls.iter().rev().filter(|call| !is_routine(call)) {
         if apis.len() < SHOWN_APIS && !apis.contains(&call.api.name()) {
             apis.insert(0, call.api.name());
         }

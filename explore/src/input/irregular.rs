@@ -7,6 +7,8 @@ use testkit::model::action::{Acks, Produce};
 use super::waves::is_plain;
 use super::{Input, is_named, partition_count};
 
+/// How the values of the records that a program must not get start.
+pub(crate) const HIDDEN: &str = "hidden-by-highwater";
 /// The number of records that are deleted from each partition.
 const DELETED: usize = 3;
 /// A file has a limited number of steps, and each partition takes some.
@@ -41,40 +43,42 @@ impl Input {
     /// `topic` must be [regular](Self::is_regular).
     pub(super) fn make_irregular(&mut self, topic: &str, irregularity: Irregularity) {
         let partitions = 0..self.topic(topic).map_or(1, partition_count);
-        // One record for each partition, which the program must not get.
-        let hidden = |state: &str| {
-            let batch = |partition| {
-                json!({"produce": {
-                    "topic": topic, "partition": partition, "values": [state], "transaction": format!("{state}-{topic}"),
-                }})
-            };
-            Vec::from_iter(
-                partitions.clone().map(batch).filter(|_| irregularity == Irregularity::Aborts),
-            )
+        let produce = |partition: i32, state: &str, count: usize| {
+            let values = vec![format!("{HIDDEN}-{state}"); count];
+            json!({"produce": {"topic": topic, "partition": partition, "values": values}})
         };
         if irregularity == Irregularity::LogStart {
-            let steps = partitions.clone().flat_map(|partition| [
-                json!({"produce": {"topic": topic, "partition": partition, "values": vec!["deleted"; DELETED]}}),
-                json!({"delete-records": {"topic": topic, "partition": partition, "before": DELETED}}),
-            ]);
-            self.draft.script.splice(..0, steps);
+            for partition in partitions {
+                let delete = json!({"topic": topic, "partition": partition, "before": DELETED});
+                let steps =
+                    [produce(partition, "deleted", DELETED), json!({"delete-records": delete})];
+                self.draft.script.splice(..0, steps);
+            }
             return;
         }
+        let in_transaction = |state: &str| {
+            let mut steps =
+                Vec::from_iter(partitions.clone().map(|index| produce(index, state, 1)));
+            let transaction = format!("{state}-{topic}");
+            steps.iter_mut().for_each(|step| join(step, &mut [], topic, &transaction));
+            steps
+        };
         let transaction = format!("committed-{topic}");
         let later =
             self.waves.iter_mut().filter(|wave| wave.topic == topic).map(|wave| &mut wave.steps);
         let mut waves = Vec::from_iter([&mut self.draft.script].into_iter().chain(later));
         for steps in &mut waves {
             steps.iter_mut().for_each(|step| join(step, &mut self.stored, topic, &transaction));
-            steps.splice(..0, hidden("aborted"));
-            steps.extend(hidden("aborted"));
-            steps.extend(
-                (irregularity == Irregularity::Aborts)
-                    .then(|| json!({"abort": {"transaction": format!("aborted-{topic}")}})),
-            );
+            if irregularity == Irregularity::Aborts {
+                steps.splice(..0, in_transaction("aborted"));
+                steps.extend(in_transaction("aborted"));
+                steps.push(json!({"abort": {"transaction": format!("aborted-{topic}")}}));
+            }
             steps.push(json!({"commit": {"transaction": transaction}}));
         }
-        waves.last_mut().into_iter().for_each(|steps| steps.extend(hidden("open")));
+        if let (Irregularity::Aborts, Some(steps)) = (irregularity, waves.last_mut()) {
+            steps.extend(in_transaction("open"));
+        }
     }
 }
 

@@ -14,7 +14,6 @@ mod share;
 use std::time::Duration;
 
 use protocol::{ApiKey, ErrorCode};
-use scenarios::file::printable;
 use testkit::model::{Action, ClientFault};
 
 use super::Category::*;
@@ -305,17 +304,9 @@ impl Catalog<'_> {
     /// As when a leader or coordinator steps down. The error does not mean that the request had no effect.
     /// The retry is held so that later requests queue behind it, as they can once the program is under way.
     fn lose_response_and_fail(&mut self, rank: usize, error: ErrorCode) {
-        let inject = |fault| {
-            Cluster(Action::ClientFault(filtered(self.topology.behavior, self.site, None, fault)))
-        };
-        let steps = [
-            sleep(300),
-            inject(ClientFault::pause().named("retry").count(1)),
-            discard("lost"),
-            sleep(1000),
-            inject(ClientFault::error(error).count(2)),
-            release("retry"),
-        ];
+        let hold = self.inject(self.site, ClientFault::pause().named("retry").count(1));
+        let fail = self.inject(self.site, ClientFault::error(error).count(2));
+        let steps = [sleep(300), hold, discard("lost"), sleep(1000), fail, release("retry")];
         let text = format!("lose the response to @, and fail the next 2 with {error}");
         self.apart(" before errors", |it| {
             it.add(rank, Connection, &text, pause(steps).after().named("lost"))
@@ -362,17 +353,12 @@ impl Catalog<'_> {
     fn fail_pipelined(&mut self, rank: usize) {
         let error = ErrorCode::NotLeaderOrFollower;
         let text = format!("fail @ with {error}, and accept those sent after it");
-        self.add(
-            rank,
-            RetriableError,
-            &text,
-            pause([sleep(300), self.fail_next(self.site, error)]),
-        );
+        let fail = self.inject(self.site, ClientFault::error(error).count(1));
+        self.add(rank, RetriableError, &text, pause([sleep(300), fail]));
     }
 
-    /// The step that fails the next request of `site`.
-    fn fail_next(&self, site: &Site, error: ErrorCode) -> Step {
-        let fault = ClientFault::error(error).count(1);
+    /// The step that aims `fault` at the next requests of `site`.
+    fn inject(&self, site: &Site, fault: ClientFault) -> Step {
         Cluster(Action::ClientFault(filtered(self.topology.behavior, site, None, fault)))
     }
 
@@ -426,21 +412,13 @@ impl Catalog<'_> {
         }
     }
 
-    /// Adds a fault of a kind of its own that waits for no request. `text` has no `@`.
-    fn add_at(
-        &mut self,
-        moment: Moment,
-        rank: usize,
-        (category, suffix): (Category, &str),
-        text: &str,
-        effect: Effect,
-    ) {
-        let fault =
-            Fault::new(self.ranked.len(), category, effect, (printable(text), String::new()));
-        let fault = Fault { kind: Some(format!("{category}{suffix}")), moment, ..fault };
+    /// Adds a fault that waits for no request, and is a kind of its own.
+    fn add_at(&mut self, moment: Moment, rank: usize, fault: Fault) {
         // Services can have their input in common.
-        if self.ranked.iter().all(|(_, other)| other.moment != fault.moment) {
-            self.ranked.push((rank + self.penalty, fault));
+        if self.ranked.iter().all(|(_, other)| other.moment != moment) {
+            let (id, kind) =
+                (self.ranked.len(), Some(format!("{}: {}", fault.category, fault.text.0)));
+            self.ranked.push((rank + self.penalty, Fault { id, kind, moment, ..fault }));
         }
     }
 
@@ -452,7 +430,6 @@ impl Catalog<'_> {
             Some(name) => text.replace('@', &format!("@ by {name}")),
             None => text.to_owned(),
         };
-        let (before, after) = text.split_once('@').unwrap_or((&text, ""));
         let requests = match self.partition {
             Some(partition) => self.site.partitions.get(&partition).copied().unwrap_or(0),
             // The journal folds plain heartbeats, so their number is unknown.
@@ -468,14 +445,14 @@ impl Catalog<'_> {
         let sender = self.topology.behavior.service.as_ref().map(|name| format!(" by {name}"));
         let kind =
             format!("{category} on {}{}", self.site.describe(None), sender.unwrap_or_default());
-        let text = (before.to_owned(), self.site.describe(self.partition) + after);
         let fault = Fault {
+            id: self.ranked.len(),
             kind: self.site.has_data.then_some(kind),
             // The instance that a freeze adds keeps running, and would take other faults' requests.
             recurs: self.site.has_data && self.site.recurs && category != Category::Freeze,
             setup: self.setup.clone(),
             requests: requests.max(1),
-            ..Fault::new(self.ranked.len(), category, effect, text)
+            ..Fault::new(category, effect, &text, &self.site.describe(self.partition))
         };
         let last = fault.requests - 1;
         let mut positions = vec![(0, 0)];

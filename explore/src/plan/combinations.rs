@@ -49,12 +49,12 @@ fn conflict(a: &Fault, b: &Fault) -> bool {
 impl Combinations {
     pub(crate) fn new(singles: &[Fault], seed: u64) -> Self {
         // A long outage outlasts whatever another fault would add. Beside another fault, output that
-        // holds the offsets of irregular input could not be told from wrong output.
-        let is_drawn = |fault: &&Fault| {
-            fault.effect.fault.skip == 0
-                && !matches!(fault.category, Category::Outage | Category::IrregularInput)
-        };
-        let faults = singles.iter().filter(is_drawn).cloned().collect();
+        // holds the offsets of irregular input could not be distinguished from wrong output.
+        let is_drawn =
+            |fault: &&Fault| !matches!(fault.category, Category::Outage | Category::IrregularInput);
+        let mut ids = BTreeSet::new();
+        let faults =
+            singles.iter().filter(is_drawn).filter(|it| ids.insert(it.id)).cloned().collect();
         Self { faults, rng: Xoshiro256PlusPlus::seed_from_u64(seed), drawn: BTreeSet::new() }
     }
 

@@ -24,7 +24,7 @@ use std::fmt;
 pub(crate) use catalog::single_faults;
 pub(crate) use combinations::{Combinations, exclusive_resource};
 pub(crate) use placement::Placement;
-pub(crate) use recovery::Recovery;
+pub(crate) use recovery::recovery_faults;
 use step::{Effect, Step};
 pub(crate) use topology::Topology;
 
@@ -125,6 +125,8 @@ pub(crate) struct Fault {
     pub(crate) wave: usize,
     /// The steps that prepare the cluster for it.
     pub(crate) setup: Vec<Step>,
+    /// The faults that make the program send its request.
+    causes: Vec<Fault>,
     pub(crate) moment: Moment,
     pub(crate) effect: Effect,
     /// Number of matching requests in a run without faults.
@@ -134,20 +136,21 @@ pub(crate) struct Fault {
 }
 
 impl Fault {
-    /// A fault of no kind, for the first request that its effect selects.
-    fn new(id: usize, category: Category, effect: Effect, text: (String, String)) -> Self {
-        let (setup, moment) = (Vec::new(), Moment::Request);
+    /// A fault of no kind, for the first request that its effect selects. In `text`, `@` stands for `request`.
+    fn new(category: Category, effect: Effect, text: &str, request: &str) -> Self {
+        let (before, after) = text.split_once('@').unwrap_or((text, ""));
         Self {
-            id,
+            id: usize::MAX,
             category,
             kind: None,
             recurs: false,
             wave: 0,
-            setup,
-            moment,
+            setup: Vec::new(),
+            causes: Vec::new(),
+            moment: Moment::Request,
             effect,
             requests: 1,
-            text,
+            text: (before.to_owned(), format!("{request}{after}")),
         }
     }
 
@@ -195,15 +198,16 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// A plan that leaves the placement to the cluster.
+    /// These faults and their causes. It leaves the placement to the cluster.
     pub(crate) fn of(faults: impl IntoIterator<Item = Fault>) -> Self {
-        Self { faults: Vec::from_iter(faults), ..Self::default() }
+        let with_causes = |fault: Fault| [fault.causes.clone(), vec![fault]].concat();
+        Self { faults: faults.into_iter().flat_map(with_causes).collect(), ..Self::default() }
     }
 
     pub(crate) fn category(&self) -> Category {
         match self.faults.as_slice() {
             [fault] => fault.category,
-            [_, second] if second.category == Category::Recovery => Category::Recovery,
+            [.., last] if last.category == Category::Recovery => Category::Recovery,
             _ => Category::Combination,
         }
     }

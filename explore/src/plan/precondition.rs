@@ -5,12 +5,13 @@ use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
 
 use protocol::{ApiKey, ErrorCode};
-use scenarios::output::MAX_READ_RECORDS;
-use testkit::model::internal::{Call, ClientHistory, Part, program_calls};
+use scenarios::output::{Comparison, MAX_READ_RECORDS, Observation, Record, ViolationKind};
+use testkit::model::internal::{Call, ClientHistory, Part, deliveries, is_change, program_calls};
 use testkit::model::journal::{Entry, Event, ProgramChange};
 use testkit::model::snapshot::{Snapshot, State};
 
-use super::{Category, Fault, Step};
+use super::{Category, Fault, Plan, Step};
+use crate::input::HIDDEN;
 
 /// The errors from which a member learns of a rebalance.
 const REBALANCE_ERRORS: [ErrorCode; 5] = [
@@ -20,6 +21,32 @@ const REBALANCE_ERRORS: [ErrorCode; 5] = [
     ErrorCode::FencedMemberEpoch,
     ErrorCode::StaleMemberEpoch,
 ];
+
+impl Plan {
+    /// Why a run says nothing about any of its faults, as a phrase.
+    pub(crate) fn untested(&self, run: &Observation, result: &Comparison) -> Option<&'static str> {
+        let is_correct = result.violations.is_empty() && !self.faults.is_empty();
+        let has_other_values = result.read == result.expected
+            && result
+                .violations
+                .iter()
+                .any(|violation| violation.kind == ViolationKind::Unexpected);
+        let is_irregular = self.category() == Category::IrregularInput;
+        if is_correct && run.workload.as_ref().is_some_and(|workload| !workload.passed) {
+            Some("a long outage, since the workload failed during it")
+        } else if is_correct
+            && result.expectation.acked
+            && run.acked.is_empty()
+            && run.check.is_none()
+        {
+            Some("loss, since the workload acknowledged no record")
+        } else if is_irregular && has_other_values && !run.records.iter().any(quotes_hidden_input) {
+            Some("irregular input, since the output depends on the input's offsets; see --id")
+        } else {
+            None
+        }
+    }
+}
 
 impl Fault {
     /// What it has not tested, as a phrase. `hit` is when its request arrived, and `end` is the
@@ -47,17 +74,13 @@ impl Fault {
 
     /// Describes a SIGTERM or a rebalance that came while no records were in progress.
     fn missed_work(&self, journal: &[Entry], hit: Duration) -> Option<&'static str> {
-        let service = self.effect.fault.service.as_ref();
-        let is_own = |entry: &&Entry| service.is_none() || entry.sender.service.as_ref() == service;
-        let own = || Vec::from_iter(journal.iter().filter(is_own).cloned());
+        let own =
+            || Vec::from_iter(entries_of(journal, self.effect.fault.service.as_ref()).cloned());
         match self.category {
             Category::Deployment => {
                 let own = own();
-                let is_stop = |entry: &&Entry| {
-                    matches!(entry.event, Event::Program { change: ProgramChange::Stopped, .. })
-                };
-                let at = own.iter().find(is_stop)?.at();
-                let has_work = is_writing(&own, at)
+                let at = own.iter().find(|entry| is_change(entry, ProgramChange::Stopped))?.at();
+                let has_work = is_waiting(&own, at, is_work)
                     || lacks_output(&own, at).unwrap_or_else(|| is_uncommitted(&own, at));
                 (!has_work).then_some("SIGTERM, since it came when no records were in progress")
             }
@@ -65,14 +88,9 @@ impl Fault {
             Category::Scaling if self.effect.fault.group.is_some() => None,
             Category::Rebalance | Category::Scaling => {
                 let own = own();
-                let is_held = |at| {
-                    program_calls(&own).any(|call| {
-                        !call.faults.is_empty() && (call.started()..=call.ended()).contains(&at)
-                    })
-                };
-                let has_work = |at| is_held(at) || is_writing(&own, at) || is_uncommitted(&own, at);
-                let is_tested = self.rebalance_time(&own, hit).is_some_and(has_work);
-                (!is_tested).then_some(
+                let is_held = |call: Call<'_>| is_work(call) || !call.faults.is_empty();
+                let has_work = |at| is_waiting(&own, at, is_held) || is_uncommitted(&own, at);
+                (!self.rebalance_time(&own, hit).is_some_and(has_work)).then_some(
                     "a rebalance, since the consumer noticed none while records were in progress",
                 )
             }
@@ -80,15 +98,19 @@ impl Fault {
         }
     }
 
+    /// The name of the instance that it starts.
+    fn second_instance(&self) -> Option<&String> {
+        self.effect.steps.iter().find_map(|step| match step {
+            Step::StartCommand { name } => Some(name),
+            _ => None,
+        })
+    }
+
     /// When a member other than the second instance first learned of a rebalance.
     fn rebalance_time(&self, journal: &[Entry], since: Duration) -> Option<Duration> {
-        let is_second = |call: Call<'_>| {
-            let instance = call.entry.sender.instance.as_ref();
-            self.effect
-                .steps
-                .iter()
-                .any(|step| matches!(step, Step::StartCommand { name } if Some(name) == instance))
-        };
+        let second = self.second_instance();
+        let is_second =
+            |call: Call<'_>| second.is_some() && call.entry.sender.instance.as_ref() == second;
         let shows_rebalance = |call: &Call<'_>| {
             let is_news = call.api == ApiKey::JoinGroup
                 || call.assignment.is_some()
@@ -100,23 +122,18 @@ impl Fault {
 
     /// Whether each instance that it crashes, replaces or freezes was running.
     fn has_signaled(&self, journal: &[Entry]) -> bool {
+        let own = self.effect.fault.service.as_ref();
         self.effect.steps.iter().all(|step| {
             let (wanted, service) = match step {
-                Step::KillCommand => (ProgramChange::Killed, self.effect.fault.service.as_ref()),
-                Step::FreezeCommand => (ProgramChange::Frozen, self.effect.fault.service.as_ref()),
-                Step::TerminateCommand { name: None, .. } => {
-                    (ProgramChange::Stopped, self.effect.fault.service.as_ref())
-                }
+                Step::KillCommand => (ProgramChange::Killed, own),
+                Step::FreezeCommand => (ProgramChange::Frozen, own),
+                Step::TerminateCommand { name: None, .. } => (ProgramChange::Stopped, own),
                 Step::KillNamed { name } => (ProgramChange::Killed, Some(name)),
                 Step::FreezeNamed { name } => (ProgramChange::Frozen, Some(name)),
                 _ => return true,
             };
-            let mut own = journal
-                .iter()
-                .filter(|it| service.is_none() || it.sender.service.as_ref() == service);
-            let mut has = |wanted| {
-                own.any(|it| matches!(it.event, Event::Program { change, .. } if change == wanted))
-            };
+            let mut entries = entries_of(journal, service);
+            let mut has = |wanted| entries.any(|entry| is_change(entry, wanted));
             // Every service gets SIGTERM in the end, but is not started again.
             has(wanted) && (wanted != ProgramChange::Stopped || has(ProgramChange::Started))
         })
@@ -125,40 +142,50 @@ impl Fault {
     /// Whether the instance that it starts, if any, turned to a group or a partition before an
     /// earlier one of its service ended or resumed. One that waits for a lock has not taken over.
     pub(super) fn has_second_instance_worked(&self, journal: &[Entry]) -> bool {
-        self.effect.steps.iter().all(|step| {
-            let Step::StartCommand { name } = step else { return true };
-            let is_second = |it: &Entry| it.sender.instance.as_ref() == Some(name);
-            let mut entries = journal.iter().skip_while(|it| !is_second(it));
-            let service = entries.next().map(|it| &it.sender.service);
-            let is_end = |it: &&Entry| {
-                matches!(it.event, Event::Program { .. })
-                    && Some(&it.sender.service) == service
-                    && !is_second(it)
-            };
-            let end = entries.find(is_end).map_or(Duration::MAX, Entry::at);
-            let mut calls = program_calls(journal).filter(|it| is_second(it.entry));
-            calls.any(|it| it.started() < end && it.is_for_group_or_partition())
-        })
+        let Some(name) = self.second_instance() else { return true };
+        let is_second = |it: &Entry| it.sender.instance.as_ref() == Some(name);
+        let mut entries = journal.iter().skip_while(|it| !is_second(it));
+        let service = entries.next().map(|it| &it.sender.service);
+        let is_end = |it: &&Entry| {
+            matches!(it.event, Event::Program { .. })
+                && Some(&it.sender.service) == service
+                && !is_second(it)
+        };
+        let end = entries.find(is_end).map_or(Duration::MAX, Entry::at);
+        let mut calls = program_calls(journal).filter(|it| is_second(it.entry));
+        calls.any(|it| it.started() < end && it.is_for_group_or_partition())
     }
+}
+
+/// The entries of a service, or of the whole program.
+fn entries_of<'a>(
+    journal: &'a [Entry],
+    service: Option<&String>,
+) -> impl Iterator<Item = &'a Entry> {
+    journal
+        .iter()
+        .filter(move |entry| service.is_none() || entry.sender.service.as_ref() == service)
+}
+
+fn quotes_hidden_input(record: &Record) -> bool {
+    String::from_utf8_lossy(record.value.as_deref().unwrap_or_default())
+        .to_lowercase()
+        .contains(HIDDEN)
 }
 
 fn until(journal: &[Entry], at: Duration) -> &[Entry] {
     &journal[..journal.iter().take_while(|entry| entry.at() <= at).count()]
 }
 
-fn deliveries(journal: &[Entry]) -> impl Iterator<Item = Part<'_>> {
-    let fetched = program_calls(journal).filter(|call| call.is_fetch()).flat_map(Call::parts);
-    fetched.filter(|part| part.is_acknowledged() && !part.offsets().is_empty())
+/// Whether the program was waiting for the response to a request of this kind.
+fn is_waiting(journal: &[Entry], at: Duration, is_wanted: fn(Call<'_>) -> bool) -> bool {
+    program_calls(journal)
+        .any(|call| is_wanted(call) && (call.started()..=call.ended()).contains(&at))
 }
 
-/// Whether the program was waiting for the response to a write, a commit or an acknowledgement.
-fn is_writing(journal: &[Entry], at: Duration) -> bool {
-    use ApiKey::{EndTxn, OffsetCommit, Produce, TxnOffsetCommit};
-    program_calls(journal).any(|call| {
-        let acknowledges = call.partitions.iter().any(|part| !part.acknowledgements.is_empty());
-        (matches!(call.api, Produce | OffsetCommit | TxnOffsetCommit | EndTxn) || acknowledges)
-            && (call.started()..=call.ended()).contains(&at)
-    })
+/// Whether it is a write, a commit or an acknowledgement.
+fn is_work(call: Call<'_>) -> bool {
+    call.is_write() || call.partitions.iter().any(|part| !part.acknowledgements.is_empty())
 }
 
 /// Whether the program had records that its group would deliver again.
@@ -170,7 +197,8 @@ fn is_uncommitted(journal: &[Entry], at: Duration) -> bool {
         offsets.any(|offset| *offset >= part.offsets().end)
     };
     let mut shared = history.shares().partitions().values().flat_map(|records| records.values());
-    deliveries(earlier).any(|part| part.call.api == ApiKey::Fetch && !is_committed(part))
+    deliveries(program_calls(earlier))
+        .any(|part| part.call.api == ApiKey::Fetch && !is_committed(part))
         || shared.any(|record| record.is_in_flight())
 }
 
@@ -178,7 +206,7 @@ fn is_uncommitted(journal: &[Entry], at: Duration) -> bool {
 /// Returns `None` if it writes nothing to Kafka.
 fn lacks_output(journal: &[Entry], at: Duration) -> Option<bool> {
     let read = |journal| {
-        let offsets = deliveries(journal)
+        let offsets = deliveries(program_calls(journal))
             .flat_map(|part| part.offsets().map(move |offset| (part.id(), offset)));
         BTreeSet::from_iter(offsets.take(MAX_READ_RECORDS)).len()
     };

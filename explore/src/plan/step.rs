@@ -75,15 +75,17 @@ pub(super) fn pause(steps: impl IntoIterator<Item = Step>) -> Effect {
 
 /// The step that removes a fault, and resumes what it holds.
 pub(super) fn release(name: &str) -> Step {
-    let mut release = Release::default();
-    release.name = Some(name.to_owned());
-    Step::Cluster(Action::Release(release))
+    remove(name, false)
 }
 
 /// The step that removes a fault, and closes the connections of what it holds.
 pub(super) fn discard(name: &str) -> Step {
+    remove(name, true)
+}
+
+fn remove(name: &str, lost: bool) -> Step {
     let mut release = Release::default();
-    (release.name, release.lost) = (Some(name.to_owned()), true);
+    (release.name, release.lost) = (Some(name.to_owned()), lost);
     Step::Cluster(Action::Release(release))
 }
 
@@ -115,10 +117,6 @@ impl Effect {
 
     pub(super) fn discarded(self) -> Self {
         Self { discard: true, ..self }
-    }
-
-    pub(super) fn lasting(self) -> Self {
-        Self { is_lasting: true, ..self }
     }
 
     /// Its client fault and then its steps, for a fault that waits for no request.

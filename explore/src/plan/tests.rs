@@ -466,24 +466,59 @@ fn sigterm_and_a_rebalance_test_nothing_once_the_work_is_done() {
 }
 
 /// A consumer that validates its position after a leader has moved.
-pub(crate) fn leader_change_recovery() -> Recovery {
+pub(crate) fn leader_change_recovery() -> Vec<Fault> {
     let later =
         ["Metadata", "Heartbeat", "Fetch", "OffsetForLeaderEpoch"].map(|api| json!({"api": api}));
     let (fault, behavior) =
         (named(&copier_faults(), "move the leader"), Behavior::of(&[&copier("billing")]));
     let (input, behavior) = (&input(), &behavior);
     let topology = Topology { input, behavior, unclean_elections: false, power_loss: false };
-    let mut all = Recovery::all(&journal(&later), &[(&fault, Duration::ZERO)], &[topology]);
-    assert_eq!(all.len(), 1);
-    all.remove(0)
+    recovery_faults(&journal(&later), &[(&fault, Duration::ZERO)], &[topology])
 }
 
 #[test]
 fn a_second_fault_is_aimed_at_the_request_that_the_first_has_caused() {
-    let plan = leader_change_recovery().plans().next().unwrap();
+    let plan = Plan::of([leader_change_recovery().remove(0)]);
     let second = "; move the input's leaders just before the first OffsetForLeaderEpoch";
     assert!(
         plan.to_string().starts_with("move the leader") && plan.to_string().ends_with(second),
         "{plan}"
     );
+}
+
+#[test]
+fn other_values_under_irregular_input_are_a_failure_if_they_come_from_a_hidden_record() {
+    let plan = Plan::of([named(&copier_faults(), "in transactions")]);
+    let comparison =
+        json!({"expected": 1, "read": 1, "violations": [{"kind": "lost"}, {"kind": "unexpected"}]});
+    let comparison = serde_json::from_value(comparison).unwrap();
+    for (value, is_tested) in [("a at offset 3", false), ("HIDDEN-BY-HIGHWATER-ABORTED", true)] {
+        let mut run = scenarios::output::Observation::default();
+        run.records.push(Default::default());
+        run.records[0].value = Some(value.into());
+        assert_eq!(plan.untested(&run, &comparison).is_none(), is_tested, "{value}");
+        assert_eq!(Plan::of([copier_faults().remove(0)]).untested(&run, &comparison), None);
+    }
+}
+
+#[test]
+fn a_fault_that_starts_at_a_later_request_is_combined_too() {
+    let (faults, text) = (copier_faults(), "Produce to invoices, and fail the next 2");
+    assert!(named(&faults, text).effect.fault.skip > 0);
+    let mut combinations = Combinations::new(&faults, 1);
+    assert!(
+        (0..500).any(|_| combinations.next(&BTreeSet::new()).unwrap().to_string().contains(text))
+    );
+}
+
+#[test]
+fn an_outage_between_transactions_lets_the_response_pass_and_loses_the_next_request() {
+    let fault = named(&faults(&transactional_copier("copier-1")), "25 s after the response to");
+    let trigger = &fault.effect.step()["trigger"];
+    assert_eq!((&trigger["api"], &trigger["when"]), (&json!("EndTxn"), &json!("after")));
+    let steps = trigger["steps"].as_array().unwrap();
+    assert_eq!(steps[0]["client-fault"]["transaction"], "copier-1");
+    let releases = steps.iter().filter_map(|step| step.get("release"));
+    let releases = releases.map(|it| (it["name"].as_str().unwrap(), it["lost"] == true));
+    assert_eq!(Vec::from_iter(releases), [("response", false), ("next", true), ("outage", false)]);
 }

@@ -76,8 +76,6 @@ pub(super) struct Group<E> {
     /// Number of candidates whose reruns have started.
     pub(super) attempts: usize,
     pub(super) awaits_control: bool,
-    /// Whether the time ran out before its control ended.
-    pub(super) lacks_control: bool,
     /// Number of controls that gave no verdict.
     pub(super) inconclusive_controls: usize,
 }
@@ -107,7 +105,6 @@ pub(super) fn join<E>(groups: &mut Vec<Group<E>>, candidate: Candidate<E>) -> us
                 best: None,
                 attempts: 0,
                 awaits_control: false,
-                lacks_control: false,
                 inconclusive_controls: 0,
             });
             groups.len() - 1
@@ -125,9 +122,7 @@ impl<E> Group<E> {
     /// Why `best`, the group's best candidate, is no finding.
     pub(super) fn doubt(&self, best: &Candidate<E>) -> Option<String> {
         if self.inconclusive_controls == MAX_CONTROLS {
-            Some("the run failed, but later runs without faults gave no verdict".to_owned())
-        } else if self.lacks_control {
-            Some("the run failed, and the time ran out before that was confirmed".to_owned())
+            Some("the run failed, but no later run without faults gave a verdict".to_owned())
         } else if best.is_credible() {
             None
         } else if best.reruns == 0 {

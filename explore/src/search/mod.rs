@@ -17,14 +17,13 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use protocol::ApiKey;
 use scenarios::output::ViolationKind;
 
 pub(crate) use self::group::Candidate;
 use self::group::Group;
 use self::queue::Queue;
 use crate::explain::Cause;
-use crate::plan::{Combinations, Fault, Placement, Plan, Recovery};
+use crate::plan::{Combinations, Fault, Placement, Plan};
 use crate::{Category, End, Outcome, PlanResult, Untried};
 
 const RERUNS: usize = 3;
@@ -54,7 +53,7 @@ pub(crate) struct Failure<E> {
     pub(crate) kind: ViolationKind,
     pub(crate) cause: Cause,
     pub(crate) service: Option<String>,
-    /// See [`crate::explain::Explanation::last_error`].
+    /// How the last request that failed has ended.
     pub(crate) last_error: Option<String>,
     pub(crate) placement: Placement,
     /// Whether each of the plan's faults was hit.
@@ -116,7 +115,7 @@ pub(crate) struct Search<E> {
     singles: Queue,
     combinations: Combinations,
     limits: Limits,
-    /// One for each single fault, and then one for each further plan.
+    /// One for each plan, starting with the single faults.
     pub(crate) results: Vec<PlanResult>,
     /// Number of plans that were started, and of the combinations among them.
     started: usize,
@@ -128,9 +127,6 @@ pub(crate) struct Search<E> {
     /// The ids of the faults that fail alone, and so would only hide the others in a combination.
     failing: BTreeSet<usize>,
     urgent: VecDeque<Task>,
-    /// The plans for the requests that only runs with faults have shown, and those requests.
-    follow_ups: VecDeque<Task>,
-    recoveries: BTreeSet<(Option<String>, ApiKey)>,
     /// The first run that made no progress although no fault had been hit.
     early_stall: Option<Candidate<E>>,
     shrinking: BTreeMap<usize, Candidate<E>>,
@@ -153,10 +149,10 @@ fn not_run(plan: &Plan) -> PlanResult {
 
 impl<E> Search<E> {
     pub(crate) fn new(singles: Vec<Fault>, seed: u64, limits: Limits) -> Self {
-        Self {
+        let mut search = Self {
             combinations: Combinations::new(&singles, seed),
-            results: singles.iter().map(|it| not_run(&Plan::of([it.clone()]))).collect(),
-            singles: Queue::new(singles),
+            results: Vec::new(),
+            singles: Queue::default(),
             limits,
             started: 0,
             combined: 0,
@@ -164,13 +160,23 @@ impl<E> Search<E> {
             shared: 0,
             failing: BTreeSet::new(),
             urgent: VecDeque::new(),
-            follow_ups: VecDeque::new(),
-            recoveries: BTreeSet::new(),
             early_stall: None,
             shrinking: BTreeMap::new(),
             groups: Vec::new(),
             findings: Vec::new(),
             end: None,
+        };
+        singles.into_iter().for_each(|fault| search.add(fault));
+        search
+    }
+
+    /// Adds a single fault. One for a request of a recovery is added once, whichever faults cause that.
+    pub(crate) fn add(&mut self, fault: Fault) {
+        let is_known = || self.singles.faults.values().any(|other| other.kind == fault.kind);
+        if fault.category != Category::Recovery || !is_known() {
+            self.results.push(not_run(&Plan::of([fault.clone()])));
+            self.singles.add(self.results.len() - 1, fault);
+            self.end.take_if(|end| *end == End::Complete);
         }
     }
 
@@ -219,13 +225,9 @@ impl<E> Search<E> {
         if self.end.is_some() && !only_needed {
             return None;
         }
-        if let Some(task) = self.follow_ups.pop_front() {
-            self.started += 1;
-            return Some(task);
-        }
         let indexes = self.singles.take(1 + self.limits.further_waves, only_needed);
         let faults =
-            indexes.iter().zip(0..).map(|(index, wave)| self.singles.faults[*index].in_wave(wave));
+            indexes.iter().zip(0..).map(|(index, wave)| self.singles.faults[index].in_wave(wave));
         let (plan, purpose) = match indexes[..] {
             [] if only_needed => return None,
             [] => (self.next_combination()?, Purpose::Try(self.results.len() - 1)),
@@ -236,24 +238,10 @@ impl<E> Search<E> {
         Some(Task { plan, purpose })
     }
 
-    /// Plans faults for a request that a run has shown, unless an earlier one has shown it too.
-    pub(crate) fn follow_up(&mut self, recovery: &Recovery) {
-        if self.recoveries.insert((recovery.service.clone(), recovery.api)) {
-            for plan in recovery.plans() {
-                let purpose = Purpose::Try(self.results.len());
-                self.results.push(not_run(&plan));
-                self.follow_ups.push_back(Task { plan, purpose });
-            }
-            self.end.take_if(|end| *end == End::Complete);
-        }
-    }
-
     /// Each single fault, and whether it has a result.
     pub(crate) fn singles(&self) -> impl Iterator<Item = (&Fault, bool)> + Clone {
-        self.singles
-            .faults
-            .iter()
-            .zip(self.results.iter().map(|result| result.outcome != Outcome::NotRun))
+        let faults = self.singles.faults.iter();
+        faults.map(|(index, fault)| (fault, self.results[*index].outcome != Outcome::NotRun))
     }
 
     fn next_combination(&mut self) -> Option<Plan> {
@@ -340,7 +328,7 @@ impl<E> Search<E> {
                 if (result.outcome, outcome) != (Outcome::Inconclusive, Outcome::NotHit) {
                     (result.outcome, result.reason, result.time) = (outcome, reason, time);
                 }
-                if index < self.singles.faults.len() {
+                if self.singles.faults.contains_key(&index) {
                     self.singles.record(index, Some(outcome));
                 }
                 Some(Change::Plans(vec![index]))
@@ -493,8 +481,9 @@ impl<E> Search<E> {
             let group = &mut self.groups[index];
             let unfinished = group.rerunning.take().or_else(|| group.waiting.pop_front());
             let Some(best) = group.best.take().or(unfinished) else { continue };
-            group.lacks_control =
-                matches!(end, End::Time(_)) && (group.awaits_control || group.attempts == 0);
+            if matches!(end, End::Time(_)) && (group.awaits_control || group.attempts == 0) {
+                group.inconclusive_controls = MAX_CONTROLS;
+            }
             let doubt = group.doubt(&best);
             if is_wanted && doubt.is_none() {
                 self.findings.push(index);
@@ -534,7 +523,7 @@ impl<E> Search<E> {
         let group = &self.groups[*self.findings.get(number.checked_sub(1)?)?];
         let best = group.best.as_ref()?;
         let is_best = |plan: usize| {
-            let single = self.singles.faults.get(plan);
+            let single = self.singles.faults.get(&plan);
             plan == best.origin
                 || matches!((&best.plan.faults[..], single), ([a], Some(b)) if a.is_same(b))
         };

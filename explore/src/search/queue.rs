@@ -33,8 +33,10 @@ fn interfere(a: &Fault, b: &Fault) -> bool {
         || exclusive_resource(a).is_some_and(|it| exclusive_resource(b) == Some(it))
 }
 
+#[derive(Default)]
 pub(super) struct Queue {
-    pub(super) faults: Vec<Fault>,
+    /// By the index of their results.
+    pub(super) faults: BTreeMap<usize, Fault>,
     /// The indexes of the faults that have yet to run.
     waiting: BTreeSet<usize>,
     /// Those that have shared a run which did not pass.
@@ -43,22 +45,18 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    pub(super) fn new(faults: Vec<Fault>) -> Self {
-        let kinds = faults.iter().filter_map(|it| Some((it.kind.clone()?, Attempts::default())));
-        Self {
-            waiting: (0..faults.len()).collect(),
-            separated: BTreeSet::new(),
-            kinds: kinds.collect(),
-            faults,
-        }
+    pub(super) fn add(&mut self, index: usize, fault: Fault) {
+        self.kinds.extend(fault.kind.clone().map(|kind| (kind, Attempts::default())));
+        self.waiting.insert(index);
+        self.faults.insert(index, fault);
     }
 
     fn attempts(&mut self, index: usize) -> Option<&mut Attempts> {
-        self.kinds.get_mut(self.faults[index].kind.as_ref()?)
+        self.kinds.get_mut(self.faults[&index].kind.as_ref()?)
     }
 
     fn is_needed(&self, index: usize) -> bool {
-        let attempts = self.faults[index].kind.as_ref().map(|kind| &self.kinds[kind]);
+        let attempts = self.faults[&index].kind.as_ref().map(|kind| &self.kinds[kind]);
         attempts.is_some_and(|it| {
             it.running == 0 && !has_verdict(&it.outcomes) && it.outcomes.len() < MAX_ATTEMPTS
         })
@@ -70,9 +68,9 @@ impl Queue {
         let mut taken: Vec<usize> = Vec::new();
         while taken.len() < room {
             let can_share =
-                |index: &usize| self.faults[*index].recurs && !self.separated.contains(index);
+                |index: &usize| self.faults[index].recurs && !self.separated.contains(index);
             let fitting = self.waiting.iter().copied().filter(|index| {
-                let fits = |other: &usize| !interfere(&self.faults[*other], &self.faults[*index]);
+                let fits = |other: &usize| !interfere(&self.faults[other], &self.faults[index]);
                 taken.iter().all(|other| can_share(other) && can_share(index) && fits(other))
             });
             let needed = fitting.clone().find(|index| self.is_needed(*index));
@@ -83,7 +81,7 @@ impl Queue {
             self.attempts(index).into_iter().for_each(|it| it.running += 1);
             taken.push(index);
         }
-        taken.sort_by_key(|index| !starts_instance(&self.faults[*index]));
+        taken.sort_by_key(|index| !starts_instance(&self.faults[index]));
         taken
     }
 
@@ -94,7 +92,7 @@ impl Queue {
             attempts.outcomes.extend(outcome);
         }
         let has_another =
-            || self.waiting.iter().any(|it| self.faults[*it].kind == self.faults[index].kind);
+            || self.waiting.iter().any(|it| self.faults[it].kind == self.faults[&index].kind);
         if outcome.is_none() || (self.is_needed(index) && !has_another()) {
             self.waiting.insert(index);
             self.separated.insert(index);
@@ -103,7 +101,7 @@ impl Queue {
 
     /// Takes `fault`, which has failed alone after a plan was shrunk, as the run of a waiting one.
     pub(super) fn claim(&mut self, fault: &Fault) -> Option<usize> {
-        let index = *self.waiting.iter().find(|it| self.faults[**it].is_same(fault))?;
+        let index = *self.waiting.iter().find(|it| self.faults[*it].is_same(fault))?;
         self.waiting.remove(&index);
         self.attempts(index).into_iter().for_each(|it| it.outcomes.push(Outcome::Failed));
         Some(index)
@@ -117,10 +115,11 @@ impl Queue {
     /// The kinds without a verdict in `results`, likeliest first.
     pub(super) fn untried(&self, results: &[PlanResult]) -> Vec<Untried> {
         let mut outcomes: BTreeMap<&String, Vec<Outcome>> = BTreeMap::new();
-        for (fault, result) in self.faults.iter().zip(results) {
+        for (index, fault) in &self.faults {
+            let result = &results[*index];
             fault.kind.iter().for_each(|it| outcomes.entry(it).or_default().push(result.outcome));
         }
-        let untried = self.faults.iter().filter_map(|fault| {
+        let untried = self.faults.values().filter_map(|fault| {
             let (kind, outcomes) = outcomes.remove_entry(fault.kind.as_ref()?)?;
             let mut worst = [Outcome::Inconclusive, Outcome::NotHit].into_iter();
             let outcome = worst.find(|it| outcomes.contains(it)).unwrap_or(Outcome::NotRun);

@@ -1,7 +1,7 @@
 //! Searches of imaginary programs, whose results are a function of the plan.
 
 use super::*;
-use crate::plan::tests::copier_faults;
+use crate::plan::tests::{copier_faults, leader_change_recovery};
 
 fn fails(plan: &Plan, kind: ViolationKind, cause: Cause) -> Trial<()> {
     let hits = vec![true; plan.faults.len()];
@@ -334,7 +334,7 @@ fn faults_share_a_run_and_are_separated_if_it_fails() {
     }
     search.finish(false);
     assert!(shared > count / 3, "{shared} of {count}");
-    for (result, fault) in search.results.iter().zip(&search.singles.faults) {
+    for (result, fault) in search.results.iter().zip(search.singles.faults.values()) {
         let expected = if fault.id == culprit.id { Outcome::Failed } else { Outcome::Passed };
         assert_eq!(result.outcome, expected, "{fault}");
     }
@@ -438,8 +438,7 @@ fn only_the_fault_of_a_shared_run_that_tested_nothing_runs_again() {
 fn a_request_that_only_recovery_sends_is_faulted_once_even_after_the_default_time() {
     let mut search = Search::<()>::new(copier_faults(), 1, Limits::default());
     search.stop(End::Covered(Duration::ZERO));
-    let recovery = crate::plan::tests::leader_change_recovery();
-    (0..2).for_each(|_| search.follow_up(&recovery));
+    (0..2).flat_map(|_| leader_change_recovery()).for_each(|fault| search.add(fault));
     let plans = std::iter::from_fn(|| search.next_task()).map(|task| task.plan);
     assert_eq!(plans.filter(|plan| plan.category() == Category::Recovery).count(), 4);
 }
@@ -464,4 +463,16 @@ fn a_failure_whose_control_the_time_limit_has_ended_is_unconfirmed() {
     let trial = unexplained(&task.plan, ViolationKind::Unexpected);
     search.record(task, trial, Duration::ZERO);
     assert_eq!((search.finish(false), search.unconfirmed().count()), ((limit, Vec::new()), 1));
+}
+
+#[test]
+fn a_fault_during_recovery_that_is_not_hit_is_tried_again_and_then_reported() {
+    let mut search = Search::<()>::new(Vec::new(), 1, Limits::default());
+    search.add(leader_change_recovery().remove(0));
+    while let Some(task) = search.next_task() {
+        assert_eq!(task.plan.faults.len(), 2);
+        search.record(task, Trial::NotHit(vec![true, false]), Duration::ZERO);
+    }
+    assert_eq!(search.runs, 3);
+    assert!(search.untried()[0].description.ends_with("the first OffsetForLeaderEpoch"));
 }

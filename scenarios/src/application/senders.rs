@@ -51,7 +51,7 @@ impl Senders {
                 sender
             }
             Holder::Unknown => self.infer(ports, client_id),
-            Holder::Other => {
+            Holder::Other | Holder::Unavailable => {
                 self.outsiders.insert(client_id.to_owned());
                 of_service((!self.is_application).then(|| MAIN_SERVICE.to_owned()))
             }

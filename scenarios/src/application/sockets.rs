@@ -17,8 +17,10 @@ pub(super) enum Holder {
     Member(u32),
     /// A process that descends from this group, but has left it.
     Descendant(u32),
-    /// Another process, one in a container, or any if this system cannot say.
+    /// Another process, or one in a container.
     Other,
+    /// This system cannot say.
+    Unavailable,
     /// The connection has closed.
     Unknown,
 }
@@ -41,7 +43,7 @@ pub(super) fn holders(connections: &[Ports], groups: &[u32]) -> Vec<Holder> {
 /// Like [`holders`], but may mistake a connection for another process's.
 pub(super) fn likely_holders(connections: &[Ports], groups: &[u32]) -> Vec<Holder> {
     if !cfg!(target_os = "linux") {
-        return connections.iter().map(|ports| from_lsof(*ports, groups)).collect();
+        return connections.iter().map(|ports| from_lsof("lsof", *ports, groups)).collect();
     }
     let (table, held) = (established(), sockets_of(groups));
     // A socket that closed between those two reads is in no process, but is not another's either.
@@ -98,10 +100,10 @@ fn sockets_of(groups: &[u32]) -> BTreeMap<String, Holder> {
     held
 }
 
-fn from_lsof((broker, client): Ports, groups: &[u32]) -> Holder {
-    let mut lsof = Command::new("lsof");
+fn from_lsof(program: &str, (broker, client): Ports, groups: &[u32]) -> Holder {
+    let mut lsof = Command::new(program);
     lsof.args(["-nP", "-Fgn", "-sTCP:ESTABLISHED", &format!("-iTCP:{client}")]);
-    let Ok(printed) = lsof.stderr(Stdio::null()).output() else { return Holder::Other };
+    let Ok(printed) = lsof.stderr(Stdio::null()).output() else { return Holder::Unavailable };
     parse_lsof(&String::from_utf8_lossy(&printed.stdout), (broker, client), groups)
 }
 
@@ -120,6 +122,11 @@ fn parse_lsof(printed: &str, (broker, client): Ports, groups: &[u32]) -> Holder 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn without_lsof_no_connection_is_taken_for_another_process_s() {
+        assert_eq!(from_lsof("/no/lsof", (9092, 5000), &[1]), Holder::Unavailable);
+    }
 
     #[test]
     fn lsof_names_the_group_at_the_client_s_end() {

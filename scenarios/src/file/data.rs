@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io::{BufReader, Read};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
@@ -51,7 +52,7 @@ impl Data {
     }
 }
 
-/// Gives a run its data without a file, and omits the closing count, which reads every log.
-pub fn prepare_search(options: &mut RunOptions<'_>, data: Arc<Data>) {
-    (options.data, options.omits_count) = (Some(data), true);
+/// Gives a run its data without a file and a deadline, and omits the closing count, which reads every log.
+pub fn prepare_search(options: &mut RunOptions<'_>, data: Arc<Data>, deadline: Option<Instant>) {
+    (options.data, options.omits_count, options.deadline) = (Some(data), true, deadline);
 }

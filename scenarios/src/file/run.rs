@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::SystemTime;
+use std::time::{Instant, SystemTime};
 
 use anyhow::{Result, ensure};
 use testkit::harness::{Harness, Host};
@@ -35,12 +35,14 @@ pub struct RunOptions<'a> {
     pub captures_output: bool,
     pub(super) data: Option<Arc<Data>>,
     pub(super) omits_count: bool,
+    pub(super) deadline: Option<Instant>,
 }
 
 impl RunOptions<'_> {
     pub(crate) fn check_interruption(&self) -> Result<()> {
         let is_set = |flag: &AtomicBool| flag.load(Ordering::SeqCst);
         ensure!(!self.interrupted.is_some_and(is_set), "interrupted");
+        ensure!(self.deadline.is_none_or(|at| Instant::now() < at), "the time ran out");
         Ok(())
     }
 }

@@ -242,6 +242,7 @@ impl<'s, 'r> Session<'s, 'r> {
     fn act(&mut self, step: &Step, action: &Action, note: Option<&str>) -> Result<Outcome> {
         let (state, engine) = (&*self.state, self.runner.cluster.engine());
         let polls = self.options.interrupted.is_some()
+            || self.options.deadline.is_some()
             || state.instances.is_some()
             || state.injected.is_armed();
         let is_oldest = !engine

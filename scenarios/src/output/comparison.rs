@@ -1,6 +1,6 @@
 //! Compares the output of one run with the expectation.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -8,7 +8,7 @@ use testkit::harness::ErrorCode;
 use testkit::model::internal::{
     ApiKey, Call, ClientHistory, Part, TransactionState, program_calls,
 };
-use testkit::model::journal::{Entry, ProgramChange};
+use testkit::model::journal::{self, Data, Entry, Partition, ProgramChange};
 
 use super::observation::{uses_share_group, written_batches};
 use super::text::{count, listed};
@@ -159,11 +159,16 @@ impl Expectation {
             missing.clear();
             comparison.not_checked.push(format!("loss, and all after {MAX_READ_RECORDS} records"));
         }
-        let acknowledged =
-            if missing.is_empty() { Copies::new() } else { self.acknowledged(journal) };
+        let batches = if missing.is_empty() { Vec::new() } else { durable_batches(journal) };
+        let mut acknowledged = Copies::new();
+        for record in batches.iter().flat_map(|batch| Record::of_batch(batch)) {
+            let id = self.identify(&record).unwrap_or_default();
+            acknowledged.entry(id).or_default().push((record.partition, record.offset));
+        }
+        let excuses_none = self.acked || self.lacks_unidentified(&batches, observation);
         let is_acknowledged = |missing: &Difference| {
             let mut locations = acknowledged.get(&missing.record).into_iter().flatten();
-            self.acked || locations.any(|location| !missing.found.contains(location))
+            excuses_none || locations.any(|location| !missing.found.contains(location))
         };
         if let Some(failed) = observation.workload.as_ref().filter(|it| !it.passed) {
             let (kind, detail) = (ViolationKind::WorkloadFailed, failed.output.trim().to_owned());
@@ -198,24 +203,21 @@ impl Expectation {
         Ok(comparison)
     }
 
-    /// Where brokers have acknowledged each record to the program. Those of a transaction count once
-    /// it has committed.
-    fn acknowledged(&self, journal: &[Entry]) -> Copies {
-        let (history, mut copies) = (ClientHistory::of(journal), Copies::new());
-        let is_durable = |call: &Call<'_>| {
-            history.transaction(*call).is_none_or(|it| it.state == TransactionState::Committed)
-        };
-        let produces = program_calls(journal).filter(|call| call.api == ApiKey::Produce);
-        let batches = produces
-            .filter(is_durable)
-            .flat_map(Call::parts)
-            .filter(|batch| batch.is_acknowledged());
-        for record in batches.flat_map(|batch| Record::of_batch(batch.partition)) {
-            if let Ok(id) = self.identify(&record) {
-                copies.entry(id).or_default().push((record.partition, record.offset));
-            }
+    /// Whether a record of `batches` is not at its offset, and the journal cannot identify it because
+    /// it is too large. It may then be any of the missing ones.
+    fn lacks_unidentified(&self, batches: &[&Partition], observation: &Observation) -> bool {
+        let present = observation.records.iter().map(|it| (&it.topic, it.partition, it.offset));
+        let (mut present, mut written) = (HashSet::<_>::from_iter(present), Vec::new());
+        for batch in batches.iter().filter(|batch| self.records.contains_key(&batch.topic)) {
+            let locations =
+                (batch.offset.unwrap_or(0)..).map(|at| (&batch.topic, batch.partition, at));
+            let records = (0..batch.record_count).map(|index| batch.records.get(index));
+            written.extend(locations.zip(records));
         }
-        copies
+        let is_whole = |record: &journal::Record| record.value.as_ref().is_none_or(Data::is_whole);
+        // Two records can have been acknowledged with one offset.
+        written.iter().any(|(_, record)| !record.is_some_and(is_whole))
+            && HashSet::<_>::from_iter(written).iter().any(|(at, _)| !present.remove(at))
     }
 
     /// Adds one inverted pair for each key, and says which records have no order to compare.
@@ -305,6 +307,18 @@ impl Expectation {
         }
         phrases
     }
+}
+
+/// The batches that brokers have acknowledged to the program. Those of a transaction count once it has
+/// committed.
+fn durable_batches(journal: &[Entry]) -> Vec<&Partition> {
+    let history = ClientHistory::of(journal);
+    let is_durable = |call: &Call<'_>| {
+        call.api == ApiKey::Produce
+            && history.transaction(*call).is_none_or(|it| it.state == TransactionState::Committed)
+    };
+    let batches = program_calls(journal).filter(is_durable).flat_map(Call::parts);
+    batches.filter(|batch| batch.is_acknowledged()).map(|batch| batch.partition).collect()
 }
 
 /// Returns why later records may rightly have overtaken one that failed.

@@ -435,3 +435,22 @@ fn a_verdict_by_id_reports_that_the_rest_was_not_compared() {
     assert!(baseline.not_checked.contains(&phrase) && wrong.not_checked.contains(&phrase));
     assert!(derived("value", &runs, &[]).unwrap().not_checked.iter().all(|it| !it.contains("ids")));
 }
+
+#[test]
+fn an_error_exit_excuses_no_acknowledged_record_that_is_too_large_for_the_journal() {
+    let [a, b] = ["a", "b"].map(|letter| letter.repeat(20_000));
+    let acknowledged = |value: &str, offset: i64| {
+        let value = testkit::model::journal::Data::from(value.as_bytes());
+        let batch = json!({"topic": "out", "applied": true, "offset": offset, "record_count": 1,
+            "records": [{"value": value}]});
+        request("app", "Produce", batch)
+    };
+    let (expectation, run) = (expecting(&format!("{a} {b}")), ended(&a, End::Failed));
+    // The second batch was taken for a duplicate of the first, or was truncated.
+    for offset in [0, 1] {
+        let journal = [acknowledged(&a, 0), acknowledged(&b, offset)];
+        let found = violations(&expectation, &run, &journal);
+        assert!(found.starts_with("1 record lost from out (bbb"), "{found}");
+    }
+    assert_eq!(violations(&expectation, &run, &[acknowledged(&a, 0), acknowledged(&a, 0)]), "");
+}

@@ -73,12 +73,8 @@ impl ProgramHistory {
 }
 
 /// The phase and error of a write, of which the client got `error`.
-fn outcome(
-    is_acknowledged: bool,
-    is_rejected: bool,
-    error: Option<&String>,
-) -> (Phase, Option<String>) {
-    if is_acknowledged {
+fn outcome(is_done: bool, is_rejected: bool, error: Option<&String>) -> (Phase, Option<String>) {
+    if is_done {
         return (Phase::Ok, None);
     }
     let phase = if is_rejected { Phase::Fail } else { Phase::Info };
@@ -114,11 +110,8 @@ impl HistoryWriter {
             .map(|((id, _), producer)| format!("{producer}-{}", id.number));
         match (call.api, request.commit.zip(transaction.clone())) {
             (_, Some((commit, transaction))) => {
-                insert(
-                    None,
-                    Action::End { transaction, commit },
-                    outcome(call.succeeded(), call.is_rejected(), request.errors.first()),
-                );
+                let outcome = outcome(call.succeeded(), call.is_rejected(), request.errors.first());
+                insert(None, Action::End { transaction, commit }, outcome);
             }
             (ApiKey::Produce, _) => {
                 let mut is_whole = request.omitted_partitions == 0;
@@ -126,11 +119,9 @@ impl HistoryWriter {
                     let send = self.program.send(request, batch, transaction.clone());
                     is_whole &= matches!(&send, Action::Send { records, .. } if records.len() == batch.record_count);
                     let is_rejected = attempt.batch.state == BatchState::Rejected;
-                    insert(
-                        Some(batch),
-                        send,
-                        outcome(request.acknowledged(batch), is_rejected, batch.error.as_ref()),
-                    );
+                    let outcome =
+                        outcome(request.acknowledged(batch), is_rejected, batch.error.as_ref());
+                    insert(Some(batch), send, outcome);
                 }
                 if !is_whole {
                     self.program.mark_partial(history, entry.at());

@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 
 use protocol::ErrorCode;
-use testkit::model::{Action, ClientFault, NodeId, Target};
+use testkit::model::{Action, ClientFault, Target};
 
 use super::{Catalog, FEW_ERRORS, MANY_ERRORS};
 use crate::behavior::{Site, is_for_group_coordinator, is_for_leader};
 use crate::plan::Category::*;
-use crate::plan::Moment;
 use crate::plan::placement::move_coordinator;
 use crate::plan::step::Step::{self, Cluster};
 use crate::plan::step::{Effect, after_response, discard, pause, release, sleep};
 use crate::plan::topology::MAX_GATHERED_PARTITIONS;
+use crate::plan::{Fault, Moment};
 
 /// Outlasts a broker's session with the default timeouts.
 const FAILOVER_MS: u64 = 2500;
@@ -39,7 +39,7 @@ impl Catalog<'_> {
         effect.steps = vec![sleep(OUTAGE_MS), release("outage")];
         let text = "make every broker unreachable for 25 s while the program is idle";
         if !self.topology.input.waves.is_empty() {
-            self.add_at(Moment::Idle, rank, (Outage, " while the program is idle"), text, effect);
+            self.add_at(Moment::Idle, rank, Fault::new(Outage, effect, text, ""));
         }
     }
 
@@ -61,28 +61,10 @@ impl Catalog<'_> {
         self.apart(" between transactions", |it| it.add(rank, Outage, text, effect));
     }
 
-    /// Adds a fault that kills the broker to which `setup` has moved roles. That is the last one,
-    /// because a program may know only the first.
-    fn kill_last(
-        &mut self,
-        rank: usize,
-        (suffix, text): (&str, &str),
-        setup: Vec<Action>,
-        effect: fn(Effect) -> Effect,
-    ) {
-        let effect = effect(pause([Cluster(Action::kill(self.last_broker()))]));
-        let outer = std::mem::replace(&mut self.setup, setup.into_iter().map(Cluster).collect());
-        self.apart(suffix, |it| it.add(rank, Coordinator, text, effect));
-        self.setup = outer;
-    }
-
-    fn last_broker(&self) -> NodeId {
-        self.topology.brokers().end - 1
-    }
-
-    /// One broker leads the program's partitions and is its coordinators.
+    /// One broker leads the program's partitions and is its coordinators. It is the last one, because a
+    /// program may know only the first.
     pub(super) fn fail_all_roles(&mut self, rank: usize) {
-        let (sites, last) = (&self.topology.behavior.sites, self.last_broker());
+        let (sites, last) = (&self.topology.behavior.sites, self.topology.brokers().end - 1);
         let data = sites.iter().filter(|site| site.has_data && is_for_leader(site.api));
         let topics = BTreeSet::from_iter(data.flat_map(|site| &site.subject)).into_iter();
         let mut moves =
@@ -94,25 +76,27 @@ impl Catalog<'_> {
             && !keys.is_empty()
         {
             moves.extend(keys.into_iter().map(|key| move_coordinator(key, last)));
+            self.setup = moves.into_iter().map(Cluster).collect();
             let text = "kill a broker that is both leader and coordinator just before @";
-            self.kill_last(rank, (" with the leader", text), moves, |effect| effect);
+            let effect = pause([Cluster(Action::kill(last))]);
+            self.apart(" with the leader", |it| it.add(rank, Coordinator, text, effect));
+            self.setup.clear();
         }
     }
 
     /// A client that only waits for its coordinator to return makes no progress.
     fn lose_coordinator(&mut self, rank: usize) {
-        let is_possible = self.site.has_data
-            && self.topology.can_place_coordinators()
-            && self.topology.survives_a_broker();
-        if let Some(key) = self.site.coordinator().filter(|_| is_possible) {
-            let text = "kill the coordinator just before @, and leave it down";
-            self.kill_last(
-                rank,
-                (" that last", text),
-                vec![move_coordinator(key, self.last_broker())],
-                Effect::lasting,
-            );
-        }
+        let is_possible =
+            self.topology.can_place_coordinators() && self.topology.survives_a_broker();
+        let key = self.site.coordinator().filter(|_| is_possible && self.site.has_data);
+        let Some(key) = key else { return };
+        let last = self.topology.brokers().end - 1;
+        self.setup = vec![Cluster(move_coordinator(key, last))];
+        let mut effect = pause([Cluster(Action::kill(last))]);
+        effect.is_lasting = true;
+        let text = "kill the coordinator just before @, and leave it down";
+        self.apart(" that last", |it| it.add(rank, Coordinator, text, effect));
+        self.setup.clear();
     }
 
     pub(super) fn fail_coordinator(&mut self, rank: usize) {
@@ -142,12 +126,10 @@ impl Catalog<'_> {
     /// Limits the next faults to requests that one known leader receives, and returns a partition
     /// that it leads. If the client picks partitions at random, one broker is made to lead them all.
     pub(super) fn aim_at_leader(&mut self, topic: &str) -> i32 {
-        let partitions = self.topology.partitions_on_all_brokers(topic);
-        if let (true, Some(count @ 2..=MAX_GATHERED_PARTITIONS)) =
-            (self.site.has_unkeyed_records, partitions)
-        {
-            let to = Some(self.topology.brokers().start);
-            self.setup = (0..count).map(|it| Cluster(Action::move_leader(topic, it, to))).collect();
+        let count = self.topology.partitions_on_all_brokers(topic).unwrap_or(0);
+        if self.site.has_unkeyed_records && (2..=MAX_GATHERED_PARTITIONS).contains(&count) {
+            let moves = self.topology.leader_moves(topic, Some(self.topology.brokers().start));
+            self.setup = moves.into_iter().map(Cluster).collect();
             return 0;
         }
         let busiest = self.site.partitions.iter().rev().max_by_key(|(_, requests)| **requests);

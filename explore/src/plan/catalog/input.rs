@@ -5,7 +5,7 @@ use scenarios::file::printable;
 use super::Catalog;
 use crate::input::Irregularity;
 use crate::plan::step::pause;
-use crate::plan::{Category, Moment};
+use crate::plan::{Category, Fault, Moment};
 
 impl Catalog<'_> {
     pub(super) fn vary_input(&mut self, rank: usize) {
@@ -25,10 +25,9 @@ impl Catalog<'_> {
         for (irregularity, manner) in
             [transactions, (Irregularity::LogStart, "after deleted records")]
         {
-            let suffix = format!(": {} {manner}", printable(topic));
-            let text = format!("write the input of {topic} {manner}");
-            let moment = Moment::Input(topic.clone(), irregularity);
-            self.add_at(moment, rank, (Category::IrregularInput, &suffix), &text, pause([]));
+            let text = printable(&format!("write the input of {topic} {manner}"));
+            let fault = Fault::new(Category::IrregularInput, pause([]), &text, "");
+            self.add_at(Moment::Input(topic.clone(), irregularity), rank, fault);
         }
     }
 }

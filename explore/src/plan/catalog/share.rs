@@ -49,7 +49,8 @@ impl Catalog<'_> {
         };
         let error = ErrorCode::TopicAuthorizationFailed;
         let text = format!("fail the Produce that follows @ with {error}");
-        self.add(rank, FatalError, &text, pause([self.fail_next(output, error)]));
+        let fail = self.inject(output, ClientFault::error(error).count(1));
+        self.add(rank, FatalError, &text, pause([fail]));
     }
 
     /// This comes last for a site, because it narrows the filter.

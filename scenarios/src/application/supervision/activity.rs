@@ -11,8 +11,6 @@ use testkit::model::journal::{Entry, Event, ProgramChange};
 
 use crate::output::is_fatal_produce_error;
 
-/// The requests that a client repeats if it has not seen them succeed.
-const WRITES: [ApiKey; 4] = [Produce, OffsetCommit, TxnOffsetCommit, EndTxn];
 /// The requests that an idle program does not send.
 const WORK: [ApiKey; 6] =
     [Produce, JoinGroup, SyncGroup, LeaveGroup, InitProducerId, AddPartitionsToTxn];
@@ -60,8 +58,8 @@ pub(super) struct Activity {
     pub(super) written: BTreeSet<String>,
     /// The topics whose traffic is neither activity nor progress, such as heartbeats.
     pub(super) ignored: BTreeSet<String>,
-    /// The APIs in [`WRITES`] whose last request failed, and whether the error was retriable. Produce
-    /// has an entry for each partition.
+    /// The writing APIs whose last request failed, and whether the error was retriable. Produce has
+    /// an entry for each partition.
     unretried: BTreeMap<(ApiKey, Option<PartitionId>), bool>,
     last_write: Option<Duration>,
     /// The highest position and the highest committed offset in the whole run.
@@ -125,7 +123,7 @@ impl Activity {
         for call in calls {
             self.has_fetched |= call.is_fetch();
             self.history.add_membership(call);
-            is_writing |= WRITES.contains(&call.api);
+            is_writing |= call.is_write();
             is_joining |= self.alive > 0 && matches!(call.api, JoinGroup | SyncGroup);
             // An idle program may commit the same offsets so often that one commit is always pending.
             if self.is_work(call) {
@@ -255,7 +253,7 @@ impl Activity {
         if self.is_work(call) || moves_records || call.assignment.is_some() || has_failed {
             self.last_active = now;
         }
-        if call.api != Produce && WRITES.contains(&call.api) {
+        if call.api != Produce && call.is_write() {
             self.on_write(call, None, call.errors.first());
         }
         self.on_partitions(call, now);

@@ -50,7 +50,8 @@ impl Supervisor<'_, '_, '_> {
             dropped == 0
                 || observation.end != End::Failed
                 || expectation.is_complete(&observation.records),
-            "the command failed, and the journal is too long to show whether its missing records were acknowledged; give it less input"
+            "the command failed, and the journal is too long to show whether its missing records \
+             were acknowledged; give it less input"
         );
         let mut comparison = expectation.compare(&observation, &entries)?;
         let is_excused = step.workload_may_fail && !session.state.has_abandoned_workload;

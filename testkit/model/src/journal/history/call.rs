@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use protocol::{ApiKey, ErrorCode};
 
-use crate::journal::{Applied, Delivery, Entry, Partition, Request};
+use crate::journal::{Applied, Delivery, Entry, Event, Partition, ProgramChange, Request};
 
 pub type PartitionId = (String, i32);
 
@@ -14,6 +14,17 @@ pub type PartitionId = (String, i32);
 pub fn program_calls(entries: &[Entry]) -> impl DoubleEndedIterator<Item = Call<'_>> + Clone {
     let own = entries.iter().enumerate().filter(|(_, entry)| entry.is_from_program());
     own.filter_map(|(position, entry)| Call::at(position, entry))
+}
+
+/// The parts of these requests that gave their client records.
+pub fn deliveries<'a>(calls: impl Iterator<Item = Call<'a>>) -> impl Iterator<Item = Part<'a>> {
+    let fetched = calls.filter(|call| call.is_fetch()).flat_map(Call::parts);
+    fetched.filter(|part| part.is_acknowledged() && !part.offsets().is_empty())
+}
+
+/// Whether an entry is this change of an instance.
+pub fn is_change(entry: &Entry, wanted: ProgramChange) -> bool {
+    matches!(entry.event, Event::Program { change, .. } if change == wanted)
 }
 
 /// The error that the journal lists under this name.
@@ -67,6 +78,12 @@ impl<'a> Call<'a> {
     /// Whether it is known to have had no effect. Of a Produce, each batch has a state of its own.
     pub fn is_rejected(self) -> bool {
         self.applied == Applied::No
+    }
+
+    /// Whether it writes records or offsets, or ends a transaction. A client repeats these until they succeed.
+    pub fn is_write(self) -> bool {
+        use ApiKey::{EndTxn, OffsetCommit, Produce, TxnOffsetCommit};
+        matches!(self.api, Produce | OffsetCommit | TxnOffsetCommit | EndTxn)
     }
 
     /// Whether it shows that its sender has turned to its work.
