@@ -46,6 +46,9 @@ impl From<Trial<Evidence>> for Tried {
     }
 }
 
+/// What ends a run early: a flag, and a deadline.
+pub(crate) type Stop<'a> = (Option<&'a AtomicBool>, Option<Instant>);
+
 pub(crate) fn has_passed(deadline: Option<Instant>) -> bool {
     deadline.is_some_and(|deadline| Instant::now() >= deadline)
 }
@@ -146,30 +149,25 @@ impl Runner {
     pub(crate) fn has_private_check(&self, stop: Option<&AtomicBool>) -> bool {
         let hide =
             r#"HIGHWATER_RUN_DIR="$HIGHWATER_RUN_DIR/.empty"; mkdir -p "$HIGHWATER_RUN_DIR""#;
-        let (input, plan, mut options) = (&self.input, &Plan::default(), self.options(stop));
-        options.check = options.check.map(|check| format!("{hide}\n{check}"));
-        let (report, _) = self.run(input, plan, input.rules(), options, self.deadline);
+        let check = self.options.check.as_ref().map(|check| format!("{hide}\n{check}"));
+        let (input, stop) = (&self.input, (stop, self.deadline));
+        let (report, _) = self.run(input, &Plan::default(), input.rules(), check, stop);
         report.program.and_then(|run| run.output?.observation.check).is_some_and(|it| !it.passed)
     }
 
     /// Runs the program without faults.
     pub(crate) fn report(&self, input: &Input, stop: Option<&AtomicBool>) -> Report {
-        self.run(input, &Plan::default(), input.rules(), self.options(stop), self.deadline).0
+        self.run(input, &Plan::default(), input.rules(), None, (stop, self.deadline)).0
     }
 
-    fn options<'a>(&self, stop: Option<&'a AtomicBool>) -> RunOptions<'a> {
-        let mut options: RunOptions<'a> = self.options.clone();
-        options.interrupted = stop;
-        options
-    }
-
+    /// `check` replaces the user's.
     fn run(
         &self,
         input: &Input,
         plan: &Plan,
         rules: Rules,
-        mut options: RunOptions<'_>,
-        deadline: Option<Instant>,
+        check: Option<String>,
+        (stop, deadline): Stop<'_>,
     ) -> (Report, Hits) {
         let scenario = input.scenario("A run of highwater explore", plan, &self.expected);
         let mut file = match ScenarioFile::parse("plan.yaml", scenario.draft.to_yaml().as_bytes()) {
@@ -178,6 +176,8 @@ impl Runner {
                 return (Report::not_run(Verdict::Error, &mistakes.to_string()), Vec::new());
             }
         };
+        let mut options: RunOptions<'_> = self.options.clone();
+        (options.check, options.interrupted) = (check.or(options.check), stop);
         prepare_search(&mut options, Arc::new(self.data(scenario.stored)), deadline);
         file.cluster =
             self.settings.iter().fold(file.cluster, |it, (key, value)| it.set(key, value));
@@ -187,7 +187,7 @@ impl Runner {
         // Another process may have taken a port that the cluster had chosen, or a loaded machine may
         // have shrunk an ISR while the input was written.
         let was_started = report.program.as_ref().is_some_and(|run| !run.instances.is_empty());
-        let is_stopped = options.interrupted.is_some_and(|flag| flag.load(Ordering::SeqCst));
+        let is_stopped = stop.is_some_and(|flag| flag.load(Ordering::SeqCst));
         if !was_started && !is_stopped && !has_passed(deadline) {
             report = run();
         }
@@ -203,22 +203,15 @@ impl Runner {
         (report, hits)
     }
 
-    pub(crate) fn trial(
-        &self,
-        plan: &Plan,
-        rules: Rules,
-        stop: Option<&AtomicBool>,
-        deadline: Option<Instant>,
-    ) -> Tried {
-        let (report, hits) =
-            self.run(self.input_of(plan), plan, rules, self.options(stop), deadline);
+    pub(crate) fn trial(&self, plan: &Plan, rules: Rules, stop @ (_, deadline): Stop<'_>) -> Tried {
+        let (report, hits) = self.run(self.input_of(plan), plan, rules, None, stop);
         let reason = without_position(&report.reason).to_owned();
         if report.program.iter().flat_map(|run| &run.instances).any(|it| it.is_detached) {
             return Trial::Detached(reason).into();
         }
         let recording = report.program.as_ref().and_then(Recording::of);
         if recording.is_none() && has_passed(deadline) {
-            let omissions = vec!["everything, since --seconds ended the run".to_owned()];
+            let omissions = vec!["the outcome, since --seconds ended the run first".to_owned()];
             return Tried { omissions, ..Tried::default() };
         }
         let (Some(run), Some(recording)) = (report.program, recording) else {

@@ -184,19 +184,12 @@ impl Session<'_> {
                     && let Some(task) = self.search.next_task()
                 {
                     running += 1;
-                    let sender = sender.clone();
                     let deadline =
                         if task.confirms() { self.last_deadline } else { runner.deadline };
+                    let (sender, stop) = (sender.clone(), (Some(cancelled), deadline));
                     scope.spawn(move || {
-                        let start = Instant::now();
-                        let run = AssertUnwindSafe(|| {
-                            runner.trial(
-                                &task.plan,
-                                runner.input.rules(),
-                                Some(cancelled),
-                                deadline,
-                            )
-                        });
+                        let (start, rules) = (Instant::now(), runner.input.rules());
+                        let run = AssertUnwindSafe(|| runner.trial(&task.plan, rules, stop));
                         let panicked = |_| Trial::Inconclusive("Highwater panicked".into()).into();
                         let tried = catch_unwind(run).unwrap_or_else(panicked);
                         let _ = sender.send((task, tried, start.elapsed()));
@@ -270,24 +263,21 @@ impl Session<'_> {
 
     fn write_finding(&self, number: usize) -> Result<Option<Finding>, Error> {
         let Some((best, same_cause)) = self.search.finding(number) else { return Ok(None) };
-        let mut finding = self.describe(best, FINDING, number);
-        finding.rules_cause = self.rules_causes.get(&number).map(ToString::to_string);
-        self.write(best, Finding { same_cause, ..finding }).map(Some)
+        self.write(best, FINDING, number).map(|finding| Some(Finding { same_cause, ..finding }))
     }
 
-    /// Gives a finding its scenario, and writes its files.
-    fn write(&self, failed: &Candidate<Evidence>, mut finding: Finding) -> Result<Finding, Error> {
-        let (title, input) = (finding.explanation.heading(), self.runner.input_of(&failed.plan));
-        let scenario = input.scenario(&title, &failed.plan, &self.runner.expected);
-        finding.scenario = finding_text(&finding, &scenario.draft);
-        self.directory.write_finding(&finding, &self.runner.data(scenario.stored)).map(|()| finding)
-    }
-
-    fn describe(&self, failed: &Candidate<Evidence>, prefix: &str, number: usize) -> Finding {
+    /// Describes a failure, and writes its files.
+    fn write(
+        &self,
+        failed: &Candidate<Evidence>,
+        prefix: &str,
+        number: usize,
+    ) -> Result<Finding, Error> {
         let file_name = format!("{prefix}{number}.yaml");
+        let rules_cause = self.rules_causes.get(&number).filter(|_| prefix == FINDING);
         let Evidence { explanation, run } = failed.failure.evidence.clone();
         let path = self.options.out.join(&file_name);
-        Finding {
+        let mut finding = Finding {
             number,
             file_name,
             explanation,
@@ -296,23 +286,27 @@ impl Session<'_> {
             reproduced: failed.reproduced,
             same_cause: Vec::new(),
             rules: self.runner.input.rules(),
-            rules_cause: None,
+            rules_cause: rules_cause.map(ToString::to_string),
             replay: self.options.replay_outline(&path),
             full_replay: self.options.replay(&path),
             scenario: String::new(),
             run,
-        }
+        };
+        let (title, input) = (finding.explanation.heading(), self.runner.input_of(&failed.plan));
+        let scenario = input.scenario(&title, &failed.plan, &self.runner.expected);
+        finding.scenario = finding_text(&finding, &scenario.draft);
+        self.directory.write_finding(&finding, &self.runner.data(scenario.stored)).map(|()| finding)
     }
 
     /// Repeats a finding's plan under other rules, unless it was found under Highwater's.
     fn compare_rules(&mut self, number: usize) {
         let Some((best, _)) = self.search.finding(number) else { return };
-        let stop = self.options.interrupted;
+        let stop = (self.options.interrupted, self.last_deadline);
         let cause = rules_cause(self.runner.input.rules(), |rules| {
             if self.options.is_interrupted() || has_passed(self.last_deadline) {
                 return None;
             }
-            match self.runner.trial(&best.plan, rules, stop, self.last_deadline).trial? {
+            match self.runner.trial(&best.plan, rules, stop).trial? {
                 Trial::Passed => Some(false),
                 Trial::Failed(failure) if failure.kind == best.failure.kind => Some(true),
                 _ => None,
@@ -354,7 +348,7 @@ impl Session<'_> {
             findings.extend(self.write_finding(number)?);
         }
         let unconfirmed = (self.search.unconfirmed().zip(1..))
-            .map(|(failed, number)| self.write(failed, self.describe(failed, UNCONFIRMED, number)))
+            .map(|(failed, number)| self.write(failed, UNCONFIRMED, number))
             .collect::<Result<_, _>>()?;
         let summary = Summary {
             command: self.options.program_name(),

@@ -50,7 +50,7 @@ pub struct Finding {
     pub explanation: Explanation,
     /// The faults that it needs, one phrase each.
     pub faults: Vec<String>,
-    /// Number of further runs of these faults. It is 0 only after an interruption.
+    /// Number of further runs of these faults. It is 0 if the search ended first, or none was hit.
     pub reruns: usize,
     /// Number of those runs that failed in the same way.
     pub reproduced: usize,
@@ -135,8 +135,8 @@ pub enum Outcome {
     Passed,
     /// The output was wrong.
     Failed,
-    /// The output was correct, but the program never sent a request that a fault was aimed at, or the
-    /// fault had no effect. [`Coverage::not_checked`] then says why.
+    /// The program never sent a request that a fault was aimed at, or the run says nothing about the
+    /// fault. [`Coverage::not_checked`] then says why.
     NotHit,
     /// The run gave no verdict.
     Inconclusive,

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
 
 use protocol::{ApiKey, ErrorCode};
-use scenarios::output::{Comparison, MAX_READ_RECORDS, Observation, Record, ViolationKind};
+use scenarios::output::{Comparison, MAX_READ_RECORDS, Observation, ViolationKind};
 use testkit::model::internal::{Call, ClientHistory, Part, deliveries, is_change, program_calls};
 use testkit::model::journal::{Entry, Event, ProgramChange};
 use testkit::model::snapshot::{Snapshot, State};
@@ -26,12 +26,6 @@ impl Plan {
     /// Why a run says nothing about any of its faults, as a phrase.
     pub(crate) fn untested(&self, run: &Observation, result: &Comparison) -> Option<&'static str> {
         let is_correct = result.violations.is_empty() && !self.faults.is_empty();
-        let has_other_values = result.read == result.expected
-            && result
-                .violations
-                .iter()
-                .any(|violation| violation.kind == ViolationKind::Unexpected);
-        let is_irregular = self.category() == Category::IrregularInput;
         if is_correct && run.workload.as_ref().is_some_and(|workload| !workload.passed) {
             Some("a long outage, since the workload failed during it")
         } else if is_correct
@@ -40,7 +34,7 @@ impl Plan {
             && run.check.is_none()
         {
             Some("loss, since the workload acknowledged no record")
-        } else if is_irregular && has_other_values && !run.records.iter().any(quotes_hidden_input) {
+        } else if self.category() == Category::IrregularInput && may_hold_offsets(run, result) {
             Some("irregular input, since the output depends on the input's offsets; see --id")
         } else {
             None
@@ -167,10 +161,20 @@ fn entries_of<'a>(
         .filter(move |entry| service.is_none() || entry.sender.service.as_ref() == service)
 }
 
-fn quotes_hidden_input(record: &Record) -> bool {
-    String::from_utf8_lossy(record.value.as_deref().unwrap_or_default())
-        .to_lowercase()
-        .contains(HIDDEN)
+/// Whether the only wrong thing is that records have other values, none of them from hidden input.
+fn may_hold_offsets(run: &Observation, result: &Comparison) -> bool {
+    let (mut missing, mut unexpected) = (0, 0);
+    for violation in &result.violations {
+        match violation.kind {
+            ViolationKind::Lost | ViolationKind::NoProgress => missing += violation.copies(),
+            ViolationKind::Unexpected => unexpected += violation.copies(),
+            ViolationKind::CheckFailed => {}
+            _ => return false,
+        }
+    }
+    let is_hidden = |value| String::from_utf8_lossy(value).to_lowercase().contains(HIDDEN);
+    let mut values = run.records.iter().filter_map(|record| record.value.as_deref());
+    unexpected > 0 && unexpected == missing && !values.any(is_hidden)
 }
 
 fn until(journal: &[Entry], at: Duration) -> &[Entry] {

@@ -51,7 +51,8 @@ fn faults_for(call: Call<'_>, topology: &Topology<'_>, cause: &Fault) -> Vec<Fau
     if matches!(call.api, ApiKey::OffsetForLeaderEpoch | ApiKey::ListOffsets) {
         let moves = behavior.inputs.iter().flat_map(|topic| topology.leader_moves(topic, None));
         let effect = pause(moves.map(Step::Cluster));
-        if !effect.steps.is_empty() && topology.brokers().len() > 1 {
+        // The first fault may have taken a broker away.
+        if !effect.steps.is_empty() && topology.brokers().len() > 2 {
             add("move the input's leaders just before @", effect);
         }
         errors.extend([ErrorCode::UnknownLeaderEpoch, ErrorCode::NotLeaderOrFollower]);

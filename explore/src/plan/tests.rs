@@ -467,10 +467,13 @@ fn sigterm_and_a_rebalance_test_nothing_once_the_work_is_done() {
 
 /// A consumer that validates its position after a leader has moved.
 pub(crate) fn leader_change_recovery() -> Vec<Fault> {
+    recovery_after("move the leader")
+}
+
+pub(crate) fn recovery_after(cause: &str) -> Vec<Fault> {
     let later =
         ["Metadata", "Heartbeat", "Fetch", "OffsetForLeaderEpoch"].map(|api| json!({"api": api}));
-    let (fault, behavior) =
-        (named(&copier_faults(), "move the leader"), Behavior::of(&[&copier("billing")]));
+    let (fault, behavior) = (named(&copier_faults(), cause), Behavior::of(&[&copier("billing")]));
     let (input, behavior) = (&input(), &behavior);
     let topology = Topology { input, behavior, unclean_elections: false, power_loss: false };
     recovery_faults(&journal(&later), &[(&fault, Duration::ZERO)], &[topology])
@@ -487,12 +490,20 @@ fn a_second_fault_is_aimed_at_the_request_that_the_first_has_caused() {
 }
 
 #[test]
-fn other_values_under_irregular_input_are_a_failure_if_they_come_from_a_hidden_record() {
+fn only_other_values_that_are_not_from_hidden_records_leave_irregular_input_untested() {
     let plan = Plan::of([named(&copier_faults(), "in transactions")]);
-    let comparison =
-        json!({"expected": 1, "read": 1, "violations": [{"kind": "lost"}, {"kind": "unexpected"}]});
-    let comparison = serde_json::from_value(comparison).unwrap();
-    for (value, is_tested) in [("a at offset 3", false), ("HIDDEN-BY-HIGHWATER-ABORTED", true)] {
+    let wrong = |kind, expected: usize, found: usize| json!({"kind": kind, "records": [{"expected": expected, "found": vec![(0, 0); found]}]});
+    for (value, further, is_tested) in [
+        ("a at offset 3", None, false),
+        ("HIDDEN-BY-HIGHWATER-ABORTED", None, true),
+        ("a at offset 3", Some(wrong("duplicated", 1, 2)), true),
+        ("a at offset 3", Some(wrong("no-progress", 1, 0)), true),
+    ] {
+        let violations =
+            [wrong("lost", 1, 0), wrong("unexpected", 0, 1)].into_iter().chain(further);
+        let comparison =
+            json!({"expected": 1, "read": 1, "violations": Vec::from_iter(violations)});
+        let comparison = serde_json::from_value(comparison).unwrap();
         let mut run = scenarios::output::Observation::default();
         run.records.push(Default::default());
         run.records[0].value = Some(value.into());

@@ -170,9 +170,13 @@ impl<E> Search<E> {
         search
     }
 
-    /// Adds a single fault. One for a request of a recovery is added once, whichever faults cause that.
+    /// Adds a single fault. One during a recovery gets another cause only if it was not hit.
     pub(crate) fn add(&mut self, fault: Fault) {
-        let is_known = || self.singles.faults.values().any(|other| other.kind == fault.kind);
+        let is_known = || {
+            let mut alike =
+                self.singles.faults.iter().filter(|(_, other)| other.kind == fault.kind);
+            alike.any(|(at, other)| *other == fault || self.results[*at].outcome != Outcome::NotHit)
+        };
         if fault.category != Category::Recovery || !is_known() {
             self.results.push(not_run(&Plan::of([fault.clone()])));
             self.singles.add(self.results.len() - 1, fault);
@@ -499,10 +503,12 @@ impl<E> Search<E> {
             group.best = Some(best);
         }
         // A failure that is no finding has just become inconclusive.
+        let is_gap =
+            |it: &Untried| it.outcome != Outcome::NotHit && it.category != Category::Recovery;
         let is_uncovered = self.limits.runs.is_none()
             && !self.limits.is_open_ended
             && matches!(end, End::Complete | End::Covered(_))
-            && self.untried().iter().any(|it| it.outcome != Outcome::NotHit);
+            && self.untried().iter().any(is_gap);
         (
             if is_uncovered { End::Uncovered } else { end },
             (reported + 1..=self.findings.len()).collect(),

@@ -46,7 +46,7 @@ pub(super) struct Queue {
 
 impl Queue {
     pub(super) fn add(&mut self, index: usize, fault: Fault) {
-        self.kinds.extend(fault.kind.clone().map(|kind| (kind, Attempts::default())));
+        fault.kind.iter().for_each(|kind| _ = self.kinds.entry(kind.clone()).or_default());
         self.waiting.insert(index);
         self.faults.insert(index, fault);
     }

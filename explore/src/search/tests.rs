@@ -1,7 +1,7 @@
 //! Searches of imaginary programs, whose results are a function of the plan.
 
 use super::*;
-use crate::plan::tests::{copier_faults, leader_change_recovery};
+use crate::plan::tests::{copier_faults, leader_change_recovery, recovery_after};
 
 fn fails(plan: &Plan, kind: ViolationKind, cause: Cause) -> Trial<()> {
     let hits = vec![true; plan.faults.len()];
@@ -475,4 +475,32 @@ fn a_fault_during_recovery_that_is_not_hit_is_tried_again_and_then_reported() {
     }
     assert_eq!(search.runs, 3);
     assert!(search.untried()[0].description.ends_with("the first OffsetForLeaderEpoch"));
+}
+
+#[test]
+fn a_fault_during_recovery_gets_another_cause_if_it_was_not_hit() {
+    let mut search = Search::<()>::new(Vec::new(), 1, Limits::default());
+    search.add(leader_change_recovery().remove(0));
+    let task = search.next_task().unwrap();
+    search.record(task, Trial::NotHit(vec![true, false]), Duration::ZERO);
+    search.add(recovery_after("kill the leader").remove(0));
+    while let Some(task) = search.next_task() {
+        let is_hit = task.plan.to_string().starts_with("kill");
+        search.record(
+            task,
+            if is_hit { Trial::Passed } else { Trial::NotHit(Vec::new()) },
+            Duration::ZERO,
+        );
+    }
+    assert!(search.untried().is_empty());
+}
+
+#[test]
+fn a_fault_during_recovery_that_cannot_be_staged_leaves_the_search_its_verdict() {
+    let mut search = Search::<()>::new(Vec::new(), 1, Limits::default());
+    search.add(leader_change_recovery().remove(0));
+    while let Some(task) = search.next_task() {
+        search.record(task, Trial::Inconclusive("no other replica".into()), Duration::ZERO);
+    }
+    assert_eq!((search.finish(false).0, search.untried().len()), (End::Complete, 1));
 }

@@ -1,6 +1,6 @@
 //! Compares the output of one run with the expectation.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -159,18 +159,22 @@ impl Expectation {
             missing.clear();
             comparison.not_checked.push(format!("loss, and all after {MAX_READ_RECORDS} records"));
         }
-        let batches = if missing.is_empty() { Vec::new() } else { durable_batches(journal) };
+        let failed_workload = observation.workload.as_ref().filter(|it| !it.passed);
+        let has_excuse =
+            !self.acked && (observation.end == End::Failed || failed_workload.is_some());
+        let batches =
+            if has_excuse && !missing.is_empty() { durable_batches(journal) } else { Vec::new() };
         let mut acknowledged = Copies::new();
         for record in batches.iter().flat_map(|batch| Record::of_batch(batch)) {
             let id = self.identify(&record).unwrap_or_default();
             acknowledged.entry(id).or_default().push((record.partition, record.offset));
         }
-        let excuses_none = self.acked || self.lacks_unidentified(&batches, observation);
+        let excuses_none = !has_excuse || self.lacks_unidentified(&batches, observation)?;
         let is_acknowledged = |missing: &Difference| {
             let mut locations = acknowledged.get(&missing.record).into_iter().flatten();
             excuses_none || locations.any(|location| !missing.found.contains(location))
         };
-        if let Some(failed) = observation.workload.as_ref().filter(|it| !it.passed) {
+        if let Some(failed) = failed_workload {
             let (kind, detail) = (ViolationKind::WorkloadFailed, failed.output.trim().to_owned());
             comparison.violations.push(Violation { kind, records: Vec::new(), detail });
             // It may have ended before it sent them.
@@ -203,21 +207,35 @@ impl Expectation {
         Ok(comparison)
     }
 
-    /// Whether a record of `batches` is not at its offset, and the journal cannot identify it because
-    /// it is too large. It may then be any of the missing ones.
-    fn lacks_unidentified(&self, batches: &[&Partition], observation: &Observation) -> bool {
-        let present = observation.records.iter().map(|it| (&it.topic, it.partition, it.offset));
-        let (mut present, mut written) = (HashSet::<_>::from_iter(present), Vec::new());
+    /// Whether a record of `batches` that is too large for the journal is not at its offset. It may then
+    /// be any of the missing ones.
+    fn lacks_unidentified(
+        &self,
+        batches: &[&Partition],
+        run: &Observation,
+    ) -> Result<bool, OutputError> {
+        let mut written = BTreeMap::<_, Vec<Option<&journal::Record>>>::new();
         for batch in batches.iter().filter(|batch| self.records.contains_key(&batch.topic)) {
-            let locations =
-                (batch.offset.unwrap_or(0)..).map(|at| (&batch.topic, batch.partition, at));
-            let records = (0..batch.record_count).map(|index| batch.records.get(index));
-            written.extend(locations.zip(records));
+            for (index, offset) in (0..batch.record_count).zip(batch.offset.unwrap_or(0)..) {
+                let location = (&batch.topic, batch.partition, offset);
+                written.entry(location).or_default().push(batch.records.get(index));
+            }
         }
         let is_whole = |record: &journal::Record| record.value.as_ref().is_none_or(Data::is_whole);
-        // Two records can have been acknowledged with one offset.
-        written.iter().any(|(_, record)| !record.is_some_and(is_whole))
-            && HashSet::<_>::from_iter(written).iter().any(|(at, _)| !present.remove(at))
+        written.retain(|_, records| !records.iter().all(|record| record.is_some_and(is_whole)));
+        let present =
+            BTreeSet::from_iter(run.records.iter().map(|it| (&it.topic, it.partition, it.offset)));
+        let is_lost = written.iter().any(|(location, records)| {
+            !present.contains(location) || records.iter().any(|record| *record != records[0])
+        });
+        if !is_lost && written.values().any(|records| records.len() > 1) {
+            return Err(OutputError(
+                "one offset was acknowledged twice, for records that are too large to show whether \
+                 they differ; use values of at most 16 KiB"
+                    .into(),
+            ));
+        }
+        Ok(is_lost)
     }
 
     /// Adds one inverted pair for each key, and says which records have no order to compare.

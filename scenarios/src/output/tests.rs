@@ -452,5 +452,8 @@ fn an_error_exit_excuses_no_acknowledged_record_that_is_too_large_for_the_journa
         let found = violations(&expectation, &run, &journal);
         assert!(found.starts_with("1 record lost from out (bbb"), "{found}");
     }
-    assert_eq!(violations(&expectation, &run, &[acknowledged(&a, 0), acknowledged(&a, 0)]), "");
+    // A small record that is not at its offset says nothing about the large ones.
+    assert_eq!(violations(&expectation, &run, &[acknowledged(&a, 0), acknowledged("c", 1)]), "");
+    let error = expectation.compare(&run, &[acknowledged(&a, 0), acknowledged(&a, 0)]).unwrap_err();
+    assert!(error.to_string().contains("acknowledged twice"), "{error}");
 }
