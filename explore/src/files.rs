@@ -34,13 +34,16 @@ pub(crate) fn finding_text(finding: &Finding, draft: &Draft) -> String {
     let rules = [format!("It was found under {}.", finding.rules.title())];
     let causes = finding.rules_cause.iter().flat_map(|it| it.lines()).map(|it| it.trim().into());
     let facts = faults.into_iter().chain(rules).chain(causes);
-    let status = match reproduced {
-        0 => "This command may need many runs to fail:",
-        _ => {
-            "This command exits with 1 while the program has the bug, and with 0 once it is repaired:"
-        }
+    let reruns = match (reproduced, reruns) {
+        (_, 0) => "It was not rerun. This command replays it:".to_owned(),
+        (0, _) => format!(
+            "It failed again in 0 of {reruns} reruns. This command may need many runs to fail:"
+        ),
+        _ => format!(
+            "It failed again in {reproduced} of {reruns} reruns. This command exits with 1 while the \
+             program has the bug, and with 0 once it is repaired:"
+        ),
     };
-    let reruns = format!("It failed again in {reproduced} of {reruns} reruns. {status}");
     let paragraphs = [finding.explanation.to_string()].into_iter().chain(facts).chain([reruns]);
     let layout = textwrap::Options::new(COMMENT_WIDTH).initial_indent("# ").subsequent_indent("# ");
     let mut text = format!("{FINDING_MARKER}\n");

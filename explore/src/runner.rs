@@ -218,7 +218,12 @@ impl Runner {
             return Trial::Inconclusive(reason).into();
         };
         let untested = |it: &OutputCheck| plan.untested(&it.observation, &it.comparison);
-        if let Some(phrase) = run.output.as_ref().and_then(untested) {
+        // Output that stays the same when the input's offsets are shifted does not hold them.
+        let passes = |plan| matches!(self.trial(&plan, rules, stop).trial, Some(Trial::Passed));
+        if let Some(phrase) = run.output.as_ref().and_then(untested)
+            && (recording.comparison.violations.is_empty()
+                || !plan.with_shifted_input().is_some_and(passes))
+        {
             return Tried { omissions: vec![phrase.into()], ..Trial::NotHit(Vec::new()).into() };
         }
         let Some(explanation) = recording.explain() else {

@@ -92,17 +92,20 @@ impl<'a> Terminal<'a> {
             && !coverage.is_conclusive()
             && coverage.end != End::Interrupted
         {
-            text += if coverage.end == End::Detached {
-                "Start the program directly, not through setsid, a daemon or a container.\n"
-            } else if coverage.unconfirmed.is_empty() {
-                "Too few runs passed to rely on. If the machine is busy, lower --jobs.\n"
-            } else {
-                "A run failed, so the search has not passed. Read its journal, or replay it.\n"
+            text += match coverage.end {
+                End::Detached => {
+                    "Start the program directly, not through setsid, a daemon or a container.\n"
+                }
+                _ if !coverage.unconfirmed.is_empty() => {
+                    "A run failed, so the search has not passed. Read its journal, or replay it.\n"
+                }
+                End::Time(_) => "Too few runs passed to rely on. Raise --seconds.\n",
+                _ => "Too few runs passed to rely on. If the machine is busy, lower --jobs.\n",
             };
         }
         let not_run = coverage.count(Outcome::NotRun);
         if not_run > 0 && matches!(coverage.end, End::Time(_) | End::Covered(_)) {
-            let (left, all) = (count(not_run, "less likely fault"), coverage.plans.len());
+            let (left, all) = (count(not_run, "fault"), coverage.plans.len());
             text += &format!("To try the remaining {left} too, pass --runs {all}.\n");
         }
         self.print(&format!("{text}Report: {}\n", out.join(REPORT_FILE_NAME).display()));

@@ -32,6 +32,8 @@ fn a_finding_fails_until_the_program_is_repaired() {
     let search = "explore copier.yaml --runs 8 --jobs 2 --max-findings 1 --junit junit.xml";
     assert_contains(&project.run(search, Some(&faulty), 1), &["billing", "finding-1.yaml"]);
     assert_contains(&project.read("findings/report.html"), &["billing", "OffsetCommit"]);
+    let pinned = ["orders: {replicas: [[", "move-coordinator: {group: billing, to: "];
+    assert_contains(&project.read("findings/finding-1.yaml"), &pinned);
     assert_contains(&project.read("junit.xml"), &["<failure"]);
 
     let replay = "scenario run findings/finding-1.yaml --real";

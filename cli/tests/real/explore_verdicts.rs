@@ -2,7 +2,7 @@
 
 use super::scenario_applications::{RUN, project, run};
 use super::scenario_files::{Project, assert_contains};
-use crate::support::{load, permit};
+use crate::support::{load, permit, workspace_root};
 
 const INPUT: &str = "steps: [produce: {topic: in, values: [a, b]}]";
 
@@ -59,5 +59,37 @@ fn a_broker_is_left_down_only_if_every_partition_can_do_without_it() {
         let write = r#"a=echo a | "$HIGHWATER" produce --bootstrap-server "$KAFKA_BOOTSTRAP_SERVERS" --topic out"#;
         let printed = run(&project, RUN, &[("--service", write), ("--check", "true")], 0);
         assert_eq!(printed.contains("repair: start"), is_repaired, "{printed}");
+    }
+}
+
+/// Copies two records. Its output has their offsets, or has a wrong value after a gap.
+const GAP_COPIER: &str = r#"
+import os, sys
+from confluent_kafka import Consumer, Producer, TopicPartition, OFFSET_BEGINNING
+brokers = {"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]}
+consumer, producer = Consumer(brokers | {"group.id": "g", "enable.auto.commit": False}), Producer(brokers)
+position, _ = consumer.get_watermark_offsets(TopicPartition("in", 0))
+consumer.assign([TopicPartition("in", 0, OFFSET_BEGINNING)])
+for record in (consumer.poll(), consumer.poll()):
+    suffix = record.offset() if sys.argv[1] == "offsets" else record.offset() == position
+    errors, position = [], record.offset() + 1
+    producer.produce("out", f"{record.value()} {suffix}", on_delivery=lambda e, _: errors.append(e))
+    producer.flush()
+    assert errors == [None]
+"#;
+
+#[test]
+#[ignore = "needs confluent-kafka"]
+fn other_values_after_a_gap_are_a_finding_unless_the_output_holds_offsets() {
+    let _permit = permit::heavy();
+    let python = workspace_root().join("target/python-clients/bin/python");
+    for (mode, status, expected) in
+        [("gap", 1, "among aborted and open ones"), ("offsets", 0, "if they held its offsets")]
+    {
+        let input = project(INPUT).read("a.yaml");
+        let project = Project::new(&[("a.yaml", &input), ("copier.py", GAP_COPIER)]);
+        let script = format!("exec '{}' copier.py {mode}", python.display());
+        let printed = project.run("explore a.yaml --runs 12 --jobs 4", Some(&script), status);
+        assert_contains(&printed, &[expected]);
     }
 }

@@ -346,5 +346,13 @@ pub(super) fn unexpected(history: &History<'_>, violation: &Violation) -> Option
     );
     let mut found = reprocessing(history, &redelivery, &result);
     found.evidence.push(written.call.position);
+    // The journal does not show whether the program had processed the first delivery.
+    if found.cause == Cause::Reprocessing {
+        found.title = "The output changes after input is fetched again";
+        found.remedy = Some(
+            "Restore any state in memory after a restart or a rebalance, so that it matches the \
+             committed offsets. A transaction can commit them together with the output.",
+        );
+    }
     Some(found)
 }

@@ -31,8 +31,10 @@ pub(super) fn no_progress(history: &History<'_>, violation: &Violation) -> Match
         let is_same =
             |it: &Call<'_>| it.errors == failure.errors && it.delivery == failure.delivery;
         text += &match history.requests(failure.api).filter(is_same).count() {
-            1 => format!(" The last failure: {}.", describe(failure)),
-            times => format!(" The last failure, seen {times} times: {}.", describe(failure)),
+            1 => format!(" The last failed request: {}.", describe(failure)),
+            times => {
+                format!(" The last failed request, seen {times} times: {}.", describe(failure))
+            }
         };
     }
     if history.recording.comparison.end == End::KeptFailing {

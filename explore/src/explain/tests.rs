@@ -342,7 +342,7 @@ fn unfinished_runs_say_what_the_client_did_last() {
     assert_explains(&open, "open-transaction", text);
 
     let failed = || half_done().commit(2).failing("NOT_COORDINATOR");
-    let start = "No progress, with 2 records missing from invoices (c and d). The last failure: \
+    let start = "No progress, with 2 records missing from invoices (c and d). The last failed request: \
                  OffsetCommit to broker 1 failed with NOT_COORDINATOR.";
     let run = failed().request("Heartbeat", json!({})).program(json!("stopped")).commit(2);
     let text = format!(

@@ -10,8 +10,8 @@ use testkit::model::internal::{Call, ClientHistory, Part, deliveries, is_change,
 use testkit::model::journal::{Entry, Event, ProgramChange};
 use testkit::model::snapshot::{Snapshot, State};
 
-use super::{Category, Fault, Plan, Step};
-use crate::input::HIDDEN;
+use super::{Category, Fault, Moment, Plan, Step};
+use crate::input::{HIDDEN, Irregularity};
 
 /// The errors from which a member learns of a rebalance.
 const REBALANCE_ERRORS: [ErrorCode; 5] = [
@@ -23,6 +23,17 @@ const REBALANCE_ERRORS: [ErrorCode; 5] = [
 ];
 
 impl Plan {
+    /// If it puts the input into transactions, the plan that only shifts the input's offsets.
+    pub(crate) fn with_shifted_input(&self) -> Option<Self> {
+        let [fault @ Fault { moment: Moment::Input(topic, irregularity), .. }] = &self.faults[..]
+        else {
+            return None;
+        };
+        let moment = Moment::Input(topic.clone(), Irregularity::LogStart);
+        (*irregularity != Irregularity::LogStart)
+            .then(|| Self::of([Fault { moment, ..fault.clone() }]))
+    }
+
     /// Why a run says nothing about any of its faults, as a phrase.
     pub(crate) fn untested(&self, run: &Observation, result: &Comparison) -> Option<&'static str> {
         let is_correct = result.violations.is_empty() && !self.faults.is_empty();
@@ -35,7 +46,7 @@ impl Plan {
         {
             Some("loss, since the workload acknowledged no record")
         } else if self.category() == Category::IrregularInput && may_hold_offsets(run, result) {
-            Some("irregular input, since the output depends on the input's offsets; see --id")
+            Some("irregular input, since values changed, as they would if they held its offsets")
         } else {
             None
         }

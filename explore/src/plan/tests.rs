@@ -492,7 +492,7 @@ fn a_second_fault_is_aimed_at_the_request_that_the_first_has_caused() {
 #[test]
 fn only_other_values_that_are_not_from_hidden_records_leave_irregular_input_untested() {
     let plan = Plan::of([named(&copier_faults(), "in transactions")]);
-    let wrong = |kind, expected: usize, found: usize| json!({"kind": kind, "records": [{"expected": expected, "found": vec![(0, 0); found]}]});
+    let wrong = |kind, expected: usize, found: usize| json!({"kind": kind, "records": [{"topic": "out", "id": "a", "expected": expected, "found": vec![(0, 0); found]}]});
     for (value, further, is_tested) in [
         ("a at offset 3", None, false),
         ("HIDDEN-BY-HIGHWATER-ABORTED", None, true),

@@ -126,10 +126,10 @@ impl<E> Group<E> {
         } else if best.is_credible() {
             None
         } else if best.reruns == 0 {
-            Some("the program fell silent, and the search ended before a rerun".to_owned())
+            Some("the run failed, and the search ended before a rerun".to_owned())
         } else {
             Some(format!(
-                "the program fell silent before it was done, but in only {} of {} reruns",
+                "the run failed, and so did {} of {} reruns",
                 best.reproduced, best.reruns
             ))
         }
