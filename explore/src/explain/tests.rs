@@ -450,3 +450,11 @@ fn a_remedy_assumes_no_setting_or_feature_against_the_journal() {
     let retried = sent().without_response().produce("abcd", 4).gives("abcdabcd");
     assert!(remedy(retried).starts_with("If the client library supports idempotence"));
 }
+
+#[test]
+fn other_output_after_a_second_fetch_is_not_blamed_on_processing_input_twice() {
+    let run = Run::new().fetch(0).produce("ab", 0).crash().fetch(0).produce("cdx", 2);
+    let explanation = run.gives("abcdx").explain().unwrap();
+    assert_eq!(explanation.cause, Cause::Reprocessing);
+    assert_eq!(explanation.title, "The output changes after input is fetched again");
+}
