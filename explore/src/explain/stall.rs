@@ -85,7 +85,8 @@ pub(super) fn no_progress(history: &History<'_>, violation: &Violation) -> Match
             (until - last.started()).as_secs()
         );
     }
-    let remedy = Some(match failure {
+    // An instance that was crashed had no chance to retry.
+    let remedy = Some(match failure.filter(|_| history.interruption_after(since).is_none()) {
         Some(failure) if is_failed_retry(failure, earlier) => {
             "The client has already retried. Exit with an error when it gives up or keeps failing, \
              so that the program is restarted."

@@ -426,6 +426,7 @@ fn a_stall_reports_what_followed_the_last_error_and_advises_no_retry_that_was_ma
     assert!(advises_retry(failing(half_done(), 0)));
     assert!(!advises_retry((0..9).fold(half_done(), failing)));
     assert!(!advises_retry(failing(half_done(), 0).commit(2)));
+    assert!(!advises_retry(failing(half_done(), 0).crash()));
 
     let assigned = json!({"assignment": [{"topic": "orders", "partitions": [0]}]});
     let rejoined = || {
