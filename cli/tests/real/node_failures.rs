@@ -4,6 +4,7 @@
 use std::process::{Command, Output};
 use std::time::Duration;
 
+use protocol::ErrorCode;
 use rustix::process::Signal;
 use testkit::client::{Client, batch_of, new_topic_request};
 use testkit::model::Action;
@@ -12,7 +13,7 @@ use testkit::real::{free_port_range, free_ports};
 
 use crate::support::process::{Process, highwater, text};
 use crate::support::volume::Volume;
-use crate::support::{BINARY, Presets, TIMEOUT, cluster, permit, wait_for};
+use crate::support::{BINARY, Presets, TIMEOUT, cluster, permit, retry, wait_for};
 
 /// Makes every broker write to disk, so that it notices a full volume.
 fn create_topics(address: &str, count: usize) {
@@ -50,12 +51,23 @@ fn a_failed_node_is_reported_and_the_others_in_the_process_keep_running() {
     let address = format!("127.0.0.1:{port}");
     create_topics(&address, 3);
     // Two brokers and a controller majority remain, so the cluster stays available.
-    let mut producer = RetryingProducer::new(&address, "created-2", 0).expect("a producer");
+    let failed = format!("127.0.0.1:{}", port + 2);
+    wait_for("node 2 to stop listening", || Client::connect(&failed, TIMEOUT).is_err());
+    // Any of the earlier topics is missing if node 2 was the active controller when it failed.
+    retry("a new topic", || {
+        let response =
+            Client::connect(&address, TIMEOUT)?.call(5, new_topic_request("after", 1, 2))?;
+        let error = ErrorCode::from_code(response.topics[0].error_code);
+        anyhow::ensure!(
+            matches!(error, ErrorCode::None | ErrorCode::TopicAlreadyExists),
+            "{error}"
+        );
+        Ok(())
+    });
+    let mut producer = RetryingProducer::new(&address, "after", 0).expect("a producer");
     for _ in 0..20 {
         producer.send(b"after", TIMEOUT).expect("acknowledged");
     }
-    let failed = format!("127.0.0.1:{}", port + 2);
-    wait_for("node 2 to stop listening", || Client::connect(&failed, TIMEOUT).is_err());
     let (code, text) = (child.stop(Signal::INT).code(), child.stderr());
     assert_eq!(code, Some(1), "{text}");
     assert!(text.contains("node 2 failed and is stopped"), "{text}");
