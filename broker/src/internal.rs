@@ -10,6 +10,8 @@ pub use crate::core::replica_manager::view::NodeReport;
 #[cfg(feature = "host")]
 pub use crate::host::agent::tier::{TIER_FAULTS_KEY, TierFaults};
 #[cfg(feature = "host")]
+pub use crate::host::kafka_proxy::KafkaProxy;
+#[cfg(feature = "host")]
 use crate::host::{Node, NodeOptions, StartError};
 
 /// Like [`Node::start`]. The broker adds `registration_fields` to each BrokerRegistration request.

@@ -248,7 +248,7 @@ impl ClientFaults {
     }
 
     /// Drops all held requests, now and later, so that none reaches a broker that has stopped.
-    pub(super) fn close(&self) {
+    pub(crate) fn close(&self) {
         let mut state = self.state.lock();
         state.is_closed = true;
         let held = std::mem::take(&mut state.held);

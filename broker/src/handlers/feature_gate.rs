@@ -3,11 +3,10 @@
 
 use std::sync::Arc;
 
-use protocol::{ApiKey, ErrorCode, RequestBody};
+use protocol::{ApiKey, RequestBody};
 
-use super::authorization;
-use super::entries::{self, Selection};
-use crate::core::reply::{Outcome, Responder};
+use super::{authorization, client_service};
+use crate::core::reply::Responder;
 use crate::core::share_settings::share_groups_enabled;
 use crate::core::{Broker, CallContext};
 
@@ -15,7 +14,7 @@ use crate::core::{Broker, CallContext};
 pub(super) fn dispatch(
     core: &Arc<Broker>,
     context: CallContext,
-    mut request: RequestBody,
+    request: RequestBody,
     reply: Responder,
 ) {
     use ApiKey::*;
@@ -33,8 +32,7 @@ pub(super) fn dispatch(
     if !is_gated || share_groups_enabled(&core.metadata().image) {
         return authorization::dispatch(core, context, request, reply);
     }
-    let mut all = Selection::new(core, &context, ErrorCode::UnsupportedVersion, Box::new(|_| true));
-    all.message =
+    let message =
         has_message.then_some("share groups are disabled; upgrade the feature share.version to 1");
-    reply(entries::fail(&mut request, &mut all).map_or(Outcome::Close, Outcome::Response));
+    reply(client_service::unsupported(&**core, &context, request, message));
 }

@@ -6,6 +6,7 @@ mod alter_replica_log_dirs;
 mod api_versions;
 mod authorization;
 mod client_faults;
+pub(crate) mod client_service;
 mod create_topics;
 mod delete_records;
 mod describe_acls;
@@ -51,6 +52,8 @@ use protocol::{ApiKey, RequestBody, ResponseBody};
 
 #[doc(hidden)]
 pub use self::client_faults::FilterScope;
+#[cfg(feature = "host")]
+pub(crate) use self::{client_faults::failed_partition, journal::keeps_alive};
 #[doc(hidden)]
 #[allow(deprecated)]
 pub use crate::compat::core::reply::handle;
@@ -148,16 +151,8 @@ pub fn handle_request(
     request: RequestBody,
     reply: Responder,
 ) {
-    let has_faults = core.client_faults.is_active();
-    let is_observed =
-        (has_faults || core.journal.is_on()) && journal::is_from_client(&context, &request);
-    let (context, reply) = if is_observed {
-        journal::observe(core, context, &request, reply)
-    } else {
-        (context, reply)
-    };
-    if has_faults {
-        client_faults::intercept(core, context, request, reply);
+    if core.client_faults.is_active() || core.journal.is_on() {
+        client_service::handle(core.clone(), context, request, reply);
     } else {
         serve(core, context, request, reply);
     }
@@ -165,7 +160,6 @@ pub fn handle_request(
 
 /// Handles a request that has passed the client faults.
 fn serve(core: &Arc<Broker>, context: CallContext, request: RequestBody, reply: Responder) {
-    let reply = journal::observe_handler(core, &context, reply);
     if core.quotas.is_on() {
         metering::dispatch_metered(core, context, request, reply);
     } else {

@@ -35,6 +35,7 @@ use crate::config::{BrokerConfig, ListenerAddress};
 use crate::core::Broker;
 use crate::core::host::Host;
 use crate::core::log_manager::OpenReplicas;
+use crate::handlers::client_service::ClientService;
 use crate::metrics::Observer;
 use crate::network::{BoundListeners, ListenError, NetworkServer};
 use crate::{assembly, open_files};
@@ -127,8 +128,9 @@ impl RunningBroker {
         let controller = controller.map(ControllerHost::handle);
         let health = Arc::new(Health { client: client.clone(), controller });
         if let Some(agent) = services.agent {
-            super::client_faults::attach(agent, &core, listeners.resetter());
-            super::agent::attach_journal(agent, &core);
+            let service: Arc<dyn ClientService> = core.clone();
+            super::client_faults::attach(agent, &service, listeners.resetter());
+            super::agent::attach_journal(agent, &service);
             super::agent::tier::attach_tier_faults(agent, &core);
         }
         let service = CoreService(core.clone(), health.clone());

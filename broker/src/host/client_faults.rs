@@ -9,9 +9,9 @@ use serde_json::json;
 use tokio::runtime::Handle;
 
 use super::agent::Agent;
-use crate::core::Broker;
 use crate::core::client_faults::rule::RuleSet;
 use crate::core::client_faults::{Arbiter, CLAIM_CALL, METADATA_CALL, RULES_KEY, Verdict};
+use crate::handlers::client_service::ClientService;
 use crate::network::ConnectionResetter;
 
 /// Gets verdicts over the agent link.
@@ -57,7 +57,11 @@ impl Arbiter for RemoteArbiter {
 }
 
 /// Installs the published faults, now and whenever they change. Call it before serving requests.
-pub(super) fn attach(agent: &Agent, core: &Arc<Broker>, connections: ConnectionResetter) {
+pub(super) fn attach(
+    agent: &Agent,
+    core: &Arc<dyn ClientService>,
+    connections: ConnectionResetter,
+) {
     let (runtime, group) = (Handle::current(), TaskGroup::current());
     let takes_connection = AtomicBool::new(false);
     let remote = Arc::new(RemoteArbiter { agent: agent.clone(), runtime, group, takes_connection });
@@ -65,8 +69,8 @@ pub(super) fn attach(agent: &Agent, core: &Arc<Broker>, connections: ConnectionR
     agent.subscribe(RULES_KEY, move |Published { rules, takes_connection }| {
         remote.takes_connection.store(takes_connection, Ordering::Relaxed);
         let Some(broker) = broker.upgrade() else { return };
-        for filter in broker.client_faults.set_rules(rules, &arbiter) {
-            connections.reset(&|client_id| filter.matches_connection(broker.node.get(), client_id));
+        for filter in broker.client_faults().set_rules(rules, &arbiter) {
+            connections.reset(&|client_id| filter.matches_connection(broker.node(), client_id));
         }
     });
     let broker = Arc::downgrade(core);

@@ -19,6 +19,7 @@
 //! | `security.rs`, `users.rs` | TLS, SASL and certificate reloading; the first SCRAM users |
 //! | `observability.rs` | metrics, the request log and the trace file |
 //! | `agent/`, `client_faults.rs` | the link to the supervisor of a test cluster; faults sent over it |
+//! | `kafka_proxy/` | client faults and the journal before an Apache Kafka broker |
 
 #[doc(hidden)]
 pub mod agent;
@@ -36,6 +37,7 @@ mod gated_disk;
 mod health;
 mod initial_voters;
 mod kafka_data;
+pub(crate) mod kafka_proxy;
 mod links;
 mod log_dirs;
 mod node;

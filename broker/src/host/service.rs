@@ -11,9 +11,9 @@ use security::Principal;
 use security::scram::{ScramCredential, ScramMechanism};
 
 use super::health::Health;
-use crate::core::reply::Outcome;
+use crate::core::reply::{Outcome, Responder};
 use crate::core::{Broker, CallContext, ClientGone};
-use crate::handlers;
+use crate::handlers::{self, client_service::ClientService};
 use crate::internal::connection_id;
 use crate::network::{Cancellation, ConnectionInfo, Reply, RequestContext, RequestService};
 
@@ -63,6 +63,38 @@ fn partitions_accessed(body: &RequestBody) -> usize {
     }
 }
 
+/// Converts the network layer's view of a request to that of the handlers.
+pub(super) fn adapt(
+    service: &dyn ClientService,
+    principal: &Principal,
+    context: RequestContext,
+    reply: Reply,
+) -> (CallContext, Responder) {
+    let context = CallContext {
+        api_version: context.api_version,
+        client_id: context.client_id,
+        listener: context.connection.listener.clone(),
+        peer: context.connection.peer.ip().to_string(),
+        request_bytes: context.size_bytes,
+        meter: None,
+        gone: Box::new(ClientConnection {
+            id: connection_id(&context.connection),
+            cancellation: context.cancellation,
+            principal: principal.clone(),
+        }),
+    };
+    let client_id = context.client_id.as_deref().unwrap_or_default();
+    let is_unreachable = service.client_faults().is_unreachable(service.node(), client_id);
+    let responder = Box::new(move |outcome| match outcome {
+        Outcome::Response(response) => reply.send(response),
+        Outcome::Throttled(response, throttle) => reply.send_and_mute(response, throttle),
+        Outcome::NoResponse => reply.no_response(),
+        Outcome::Close if is_unreachable => reply.reset(),
+        Outcome::Close => reply.close(),
+    });
+    (context, responder)
+}
+
 impl RequestService for CoreService {
     fn serves(&self, _listener: &str, api_key: ApiKey, api_version: i16) -> bool {
         handlers::serves(api_key, api_version)
@@ -86,28 +118,7 @@ impl RequestService for CoreService {
         if let Some(response) = self.1.respond(&self.0, &body) {
             return reply.send(response);
         }
-        let context = CallContext {
-            api_version: context.api_version,
-            client_id: context.client_id,
-            listener: context.connection.listener.clone(),
-            peer: context.connection.peer.ip().to_string(),
-            request_bytes: context.size_bytes,
-            meter: None,
-            gone: Box::new(ClientConnection {
-                id: connection_id(&context.connection),
-                cancellation: context.cancellation,
-                principal: principal.clone(),
-            }),
-        };
-        let client_id = context.client_id.as_deref().unwrap_or_default();
-        let is_unreachable = self.0.client_faults.is_unreachable(self.0.node.get(), client_id);
-        let responder = Box::new(move |outcome| match outcome {
-            Outcome::Response(response) => reply.send(response),
-            Outcome::Throttled(response, throttle) => reply.send_and_mute(response, throttle),
-            Outcome::NoResponse => reply.no_response(),
-            Outcome::Close if is_unreachable => reply.reset(),
-            Outcome::Close => reply.close(),
-        });
+        let (context, responder) = adapt(&*self.0, principal, context, reply);
         if partitions_accessed(&body) > MAX_INLINE_PARTITIONS {
             run_blocking(|| handlers::handle_request(&self.0, context, body, responder));
         } else {

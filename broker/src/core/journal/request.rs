@@ -87,6 +87,9 @@ pub struct Request {
     /// The number of acquired and acknowledged ranges beyond the first 1,000, which are not listed.
     #[serde(skip_serializing_if = "is_default")]
     pub omitted_ranges: usize,
+    /// The name and version of the client's library, from ApiVersions version 3 on (KIP-511).
+    #[serde(skip_serializing_if = "is_default")]
+    pub client_software: Option<String>,
 }
 
 impl Request {

@@ -8,24 +8,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::messages::FetchRequest;
-use protocol::{ErrorCode, SessionEpoch, SessionId, Uuid};
+use protocol::{SessionEpoch, SessionId, Uuid};
 use replication::fetch_session::{FetchContext, SessionRequest};
 
-use super::selection::matches;
-use crate::core::client_faults::rule::Filter;
 use crate::core::replica_manager::{FetchResult, error_result};
 use crate::core::reply::Responder;
 use crate::core::{Broker, CallContext};
-use crate::handlers::entries::Entry;
+use crate::handlers::client_service::FetchErrors;
 use crate::handlers::{fetch, respond};
 
-/// Serves a fetch in which each partition gets the first of `errors` that matches it. As with any
+/// Serves a fetch in which the partitions that have `errors` fail. As with any
 /// partition error, it responds without waiting for data (F02).
-pub(super) fn handle(
+pub(in crate::handlers) fn handle(
     core: &Arc<Broker>,
     context: &CallContext,
     request: FetchRequest,
-    errors: &[(Filter, ErrorCode)],
+    errors: &FetchErrors,
     reply: Responder,
 ) {
     let version = context.api_version;
@@ -39,12 +37,11 @@ pub(super) fn handle(
     let metadata = core.metadata();
     session.for_each(&|id: Uuid| metadata.image.topic_name(id).cloned(), |slot, partition| {
         let name = partition.topic.as_deref().unwrap_or_default();
-        let entry = Entry::partition(name, partition.key.partition);
-        let Some((_, error)) = errors.iter().find(|(filter, _)| matches(filter, entry)) else {
+        let Some(error) = errors(name, partition.key.partition) else {
             slots.insert(partition.key.clone(), slot);
             return healthy.push((partition.key.clone(), partition.fetch));
         };
-        failed.push(error_result(slot, partition, *error));
+        failed.push(error_result(slot, partition, error));
     });
     let read = SessionRequest {
         session_id: SessionId::NONE,

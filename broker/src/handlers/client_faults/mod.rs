@@ -16,7 +16,7 @@
 //!
 //! The errors themselves are built and merged by [`super::entries`].
 
-mod fetch;
+pub(super) mod fetch;
 mod response;
 mod selection;
 mod share;
@@ -31,29 +31,28 @@ use std::time::Duration;
 use protocol::{ApiKey, ErrorCode, RequestBody, ResponseBody};
 
 use self::response::Responding;
+#[cfg(feature = "host")]
+pub(crate) use self::response::failed_partition;
 pub use self::selection::FilterScope;
 use self::selection::select;
 use self::versions::VersionLimit;
-use super::entries;
-use super::journal::is_from_client;
+use super::client_service::{self, ClientService};
+use super::entries::{self, Entry};
+use crate::core::CallContext;
 use crate::core::client_faults::rule::{Effect, Filter, Phase};
 use crate::core::client_faults::{InstalledRule, Resume};
 use crate::core::reply::{Outcome, Responder, throttled};
-use crate::core::{Broker, CallContext};
 
-/// Handles a request while client faults are active.
+/// Handles a client's request while client faults are active.
 pub(super) fn intercept(
-    core: &Arc<Broker>,
+    core: Arc<dyn ClientService>,
     context: CallContext,
     request: RequestBody,
     reply: Responder,
 ) {
-    if !is_from_client(&context, &request) {
-        return super::serve(core, context, request, reply);
-    }
-    let rules = core.client_faults.rules().into_iter();
+    let rules = core.client_faults().rules().into_iter();
     let plan = Plan::default();
-    Box::new(Intercepted { core: core.clone(), context, request, reply, rules, plan }).advance();
+    Box::new(Intercepted { core, context, request, reply, rules, plan }).advance();
 }
 
 /// An error that has hit a request.
@@ -85,7 +84,7 @@ struct Plan {
 
 /// A request on its way through the faults.
 struct Intercepted {
-    core: Arc<Broker>,
+    core: Arc<dyn ClientService>,
     context: CallContext,
     request: RequestBody,
     reply: Responder,
@@ -105,7 +104,7 @@ impl Intercepted {
                 self.plan.deferred.push(rule);
                 continue;
             }
-            let (faults, claimed) = (self.core.client_faults.clone(), rule.clone());
+            let (faults, claimed) = (self.core.client_faults().clone(), rule.clone());
             let connection = self.context.gone.connection();
             let resume = move |is_hit| if is_hit { self.apply(&rule) } else { self.advance() };
             return faults.claim(claimed, connection, Box::new(resume));
@@ -117,7 +116,7 @@ impl Intercepted {
         let (filter, effect) = (&installed.rule.filter, &installed.rule.effect);
         let api = self.request.api_key();
         let client_id = self.context.client_id.as_deref().unwrap_or_default();
-        let node = self.core.node.get();
+        let node = self.core.node();
         if let Some(limit) = VersionLimit::of(&installed.rule, node) {
             return filter.matches_client(client_id)
                 && limit.affects(api, self.context.api_version);
@@ -146,7 +145,7 @@ impl Intercepted {
             _ if earlier.is_empty() && !selection::names_entries(filter) => return true,
             _ => ErrorCode::UnknownServerError,
         };
-        let mut selection = select(&self.core, &self.context, filter, earlier, error);
+        let mut selection = select(&*self.core, &self.context, filter, earlier, error);
         entries::fail(&mut self.request, &mut selection);
         selection.selected > 0
     }
@@ -160,7 +159,7 @@ impl Intercepted {
             // It is deferred to `Responding`.
             Effect::PauseAfter => {}
             Effect::MaxVersion(_) => {
-                let limit = VersionLimit::of(&installed.rule, self.core.node.get());
+                let limit = VersionLimit::of(&installed.rule, self.core.node());
                 let (api, version) = (self.request.api_key(), self.context.api_version);
                 if let Some(outcome) = limit.and_then(|limit| limit.reject(api, version)) {
                     return (self.reply)(outcome);
@@ -170,14 +169,14 @@ impl Intercepted {
             Effect::BlackHole => return self.black_hole(id),
             Effect::DelayBefore(delay) => {
                 let core = self.core.clone();
-                return hold_for(&core, id, delay, Box::new(move |_| self.advance()));
+                return hold_for(&*core, id, delay, Box::new(move |_| self.advance()));
             }
             Effect::DelayAfter(delay) => self.plan.delays.push((id, delay)),
             Effect::Throttle(time) => self.plan.throttle = self.plan.throttle.max(time),
             Effect::DropResponse => self.plan.drops_response = true,
             Effect::ErrorBefore(code) | Effect::ErrorAfter(code) => {
                 let (error, earlier) = (ErrorCode::from_code(code), &self.plan.failures);
-                let mut selection = select(&self.core, &self.context, filter, earlier, error);
+                let mut selection = select(&*self.core, &self.context, filter, earlier, error);
                 let response = entries::fail(&mut self.request, &mut selection);
                 let is_whole = selection.is_whole;
                 drop(selection);
@@ -187,7 +186,8 @@ impl Intercepted {
                 self.plan.failures.extend(response.map(failure));
             }
             Effect::StaleMetadata(_) => {
-                let respond = |old| stale::response(&self.core, &self.context, &self.request, old);
+                let respond =
+                    |old| stale::response(self.core.broker()?, &self.context, &self.request, old);
                 let response = installed.stale.as_ref().and_then(respond);
                 self.plan.stale.extend(response.map(|response| (filter.clone(), response)));
             }
@@ -199,12 +199,12 @@ impl Intercepted {
     /// meanwhile too. Closing the connection instead also drops the requests behind it.
     fn pause(mut self: Box<Self>, installed: &InstalledRule) {
         let (faults, id, order) =
-            (self.core.client_faults.clone(), installed.rule.id, installed.rule.order());
+            (self.core.client_faults().clone(), installed.rule.id, installed.rule.order());
         let resume = move |_| {
-            if self.core.client_faults.is_discarded(id) {
+            if self.core.client_faults().is_discarded(id) {
                 return (self.reply)(Outcome::Close);
             }
-            let mut rules = self.core.client_faults.rules();
+            let mut rules = self.core.client_faults().rules();
             rules.retain(|later| later.rule.order() > order);
             self.rules = rules.into_iter();
             self.advance();
@@ -215,7 +215,7 @@ impl Intercepted {
     /// A connection cannot skip a response, so it is closed when the fault is removed.
     fn black_hole(self: Box<Self>, id: u64) {
         let Intercepted { core, context, reply, .. } = *self;
-        let faults = core.client_faults.clone();
+        let faults = core.client_faults().clone();
         if let Some(key) = faults.hold(id, Box::new(move |_| reply(Outcome::Close))) {
             context.gone.on_gone(Box::new(move || faults.resume(key, false)));
         }
@@ -224,11 +224,11 @@ impl Intercepted {
     /// Passes what is left of the request to its handler, and applies the plan to the outcome.
     fn serve(self: Box<Self>) {
         let Intercepted { core, context, mut request, reply, mut plan, .. } = *self;
-        let reply = share::closing_lost_session(&core, &request, reply);
+        let reply = share::closing_lost_session(&core, &context, &request, reply);
         let mut skips_handler = false;
         for (index, failure) in plan.failures.iter().enumerate().filter(|(_, one)| one.is_before) {
             let earlier = &plan.failures[..index];
-            let mut selection = select(&core, &context, &failure.filter, earlier, failure.error);
+            let mut selection = select(&*core, &context, &failure.filter, earlier, failure.error);
             selection.removes = true;
             entries::fail(&mut request, &mut selection);
             skips_handler |= failure.is_whole || selection.kept == 0;
@@ -255,9 +255,14 @@ impl Intercepted {
         match request {
             _ if skips_handler => finish(Outcome::NoResponse),
             RequestBody::Fetch(request) if !errors.is_empty() => {
-                fetch::handle(&core, &context, request, &errors, Box::new(finish));
+                let error_of = move |topic: &str, index| {
+                    let entry = Entry::partition(topic, index);
+                    let first = errors.iter().find(|(filter, _)| selection::matches(filter, entry));
+                    first.map(|(_, error)| *error)
+                };
+                core.serve_failing_fetch(context, request, Box::new(error_of), Box::new(finish));
             }
-            request => super::serve(&core, context, request, Box::new(finish)),
+            request => client_service::serve(core, context, request, Box::new(finish)),
         }
     }
 }
@@ -297,9 +302,9 @@ impl Plan {
 }
 
 /// Calls `resume` after `delay`, or as soon as the fault `id` is removed.
-fn hold_for(core: &Broker, id: u64, delay: Duration, resume: Resume) {
-    let faults = core.client_faults.clone();
+fn hold_for(core: &dyn ClientService, id: u64, delay: Duration, resume: Resume) {
+    let faults = core.client_faults().clone();
     if let Some(key) = faults.hold(id, resume) {
-        core.scheduler.after(delay, move || faults.resume(key, true));
+        core.after(delay, Box::new(move || faults.resume(key, true)));
     }
 }

@@ -10,16 +10,22 @@ use protocol::{ErrorCode, Records, ResponseBody};
 
 use super::hold_for;
 use super::selection::matches;
-use crate::core::Broker;
 use crate::core::client_faults::InstalledRule;
 use crate::core::client_faults::rule::{Effect, Filter};
 use crate::core::journal::Observation;
 use crate::core::reply::{Outcome, Responder};
+use crate::handlers::client_service::ClientService;
 use crate::handlers::entries::{Entry, is_session_error, is_share_request_error};
+
+/// A partition of a Fetch response that has an error.
+pub(crate) fn failed_partition(partition_index: i32, error_code: i16) -> PartitionData {
+    let records = Some(Records::empty());
+    PartitionData { partition_index, error_code, high_watermark: -1, records, ..Default::default() }
+}
 
 /// An outcome on its way to the client.
 pub(super) struct Responding {
-    pub(super) core: Arc<Broker>,
+    pub(super) core: Arc<dyn ClientService>,
     pub(super) connection: Option<u64>,
     pub(super) observation: Observation,
     /// The faults that matched the request and have not been claimed yet.
@@ -38,11 +44,11 @@ impl Responding {
             if self.matches(&rule) {
                 let (claimed, connection) = (rule.clone(), self.connection);
                 let resume = move |is_hit| if is_hit { self.apply(&rule) } else { self.advance() };
-                return core.client_faults.claim(claimed, connection, Box::new(resume));
+                return core.client_faults().claim(claimed, connection, Box::new(resume));
             }
         }
         match self.delays.pop() {
-            Some((id, delay)) => hold_for(&core, id, delay, Box::new(move |_| self.advance())),
+            Some((id, delay)) => hold_for(&*core, id, delay, Box::new(move |_| self.advance())),
             None => (self.reply)(self.outcome),
         }
     }
@@ -71,9 +77,9 @@ impl Responding {
     }
 
     fn pause(self: Box<Self>, id: u64) {
-        let faults = self.core.client_faults.clone();
+        let faults = self.core.client_faults().clone();
         let resume = move |_| {
-            if self.core.client_faults.is_discarded(id) {
+            if self.core.client_faults().is_discarded(id) {
                 (self.reply)(Outcome::Close);
             } else {
                 self.advance();
@@ -102,13 +108,7 @@ impl Responding {
             self.outcome = Outcome::Response(response.into());
         }
         for partition in self.partitions_with_records(filter) {
-            *partition = PartitionData {
-                partition_index: partition.partition_index,
-                error_code,
-                high_watermark: -1,
-                records: Some(Records::empty()),
-                ..PartitionData::default()
-            };
+            *partition = failed_partition(partition.partition_index, error_code);
         }
     }
 

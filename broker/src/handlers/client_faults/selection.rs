@@ -4,9 +4,10 @@ use protocol::{ApiKey, ErrorCode, RequestBody};
 use security::acl::ResourceType;
 
 use super::Failure;
+use crate::core::CallContext;
 use crate::core::client_faults::rule::Filter;
-use crate::core::{Broker, CallContext};
 use crate::handlers::authorization::resource_name;
+use crate::handlers::client_service::ClientService;
 use crate::handlers::entries::{Entry, Selection, TRANSACTION_KEY};
 
 /// The filters and effects that can match requests of one API.
@@ -125,7 +126,7 @@ pub(super) fn names_entries(filter: &Filter) -> bool {
 
 /// Selects the entries that match `filter`, except those that an `earlier` fault has failed.
 pub(super) fn select<'a>(
-    core: &'a Broker,
+    core: &'a dyn ClientService,
     context: &'a CallContext,
     filter: &'a Filter,
     earlier: &'a [Failure],

@@ -5,19 +5,28 @@ use std::sync::Arc;
 
 use protocol::{ErrorCode, RequestBody, ResponseBody};
 
-use crate::core::Broker;
+use crate::core::CallContext;
 use crate::core::reply::Responder;
-use crate::handlers::entries::share_session;
+use crate::handlers::client_service::{ClientService, ShareIds};
 use crate::handlers::journal::response_of;
 
 /// Returns a responder that closes the request's session if the response denies that it exists.
 pub(super) fn closing_lost_session(
-    core: &Arc<Broker>,
+    core: &Arc<dyn ClientService>,
+    context: &CallContext,
     request: &RequestBody,
     reply: Responder,
 ) -> Responder {
-    let Some(session) = share_session(core, request) else { return reply };
-    let fetches = core.share_fetches.clone();
+    let ids = match request {
+        RequestBody::ShareFetch(request) => ShareIds::new(&request.group_id, &request.member_id),
+        RequestBody::ShareAcknowledge(request) => {
+            ShareIds::new(&request.group_id, &request.member_id)
+        }
+        _ => None,
+    };
+    let Some(close) = ids.and_then(|ids| core.clone().share_session_closer(context, ids)) else {
+        return reply;
+    };
     Box::new(move |outcome| {
         let error_code = match response_of(&outcome) {
             Some(ResponseBody::ShareFetch(response)) => response.error_code,
@@ -25,7 +34,7 @@ pub(super) fn closing_lost_session(
             _ => 0,
         };
         if error_code == ErrorCode::ShareSessionNotFound.code() {
-            fetches.close_session(&session);
+            close();
         }
         reply(outcome);
     })

@@ -438,7 +438,8 @@ fn log_dirs(request: &DescribeLogDirsRequest, s: &mut Selection<'_>) -> Describe
         return response!(DescribeLogDirsResponse, error_code = s.error.code());
     }
     let no_topics = DescribeLogDirsRequest { topics: Some(Vec::new()), ..Default::default() };
-    let mut response = describe_log_dirs::handle(s.core, &no_topics);
+    let described = s.core.broker().map(|core| describe_log_dirs::handle(core, &no_topics));
+    let mut response = described.unwrap_or_default();
     for dir in &mut response.results {
         (dir.error_code, dir.total_bytes, dir.usable_bytes) = (s.error.code(), -1, -1);
     }

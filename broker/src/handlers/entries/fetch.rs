@@ -30,7 +30,7 @@ pub(super) fn fail(request: &FetchRequest, s: &mut Selection<'_>) -> FetchRespon
         return FetchResponse::default();
     }
     let session = SessionRequest::from_fetch(request, s.version, false);
-    for key in s.core.replicas.sessions().peek(&session).into_iter().flatten() {
+    for key in s.core.fetch_partitions(s.context, &session) {
         let name = match key.topic {
             TopicKey::Id(id) => s.topic_name("", Some(id)),
             TopicKey::Name(name) => name,

@@ -62,7 +62,8 @@ macro_rules! merge_topic {
 /// The topics that the client would get by requesting all of them.
 fn all_topics(s: &Selection<'_>) -> Vec<Arc<str>> {
     let mut names: Vec<_> = s.metadata.image.topics_by_name().map(|one| one.name.clone()).collect();
-    if let Some(access) = s.core.access(s.context, ApiKey::Metadata) {
+    if let Some(access) = s.core.broker().and_then(|core| core.access(s.context, ApiKey::Metadata))
+    {
         names.retain(|name| access.allows(Operation::Describe, ResourceType::Topic, name));
     }
     names

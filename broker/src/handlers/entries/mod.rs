@@ -19,9 +19,10 @@ use protocol::{ErrorCode, Uuid};
 pub(super) use self::errors::{TRANSACTION_KEY, fail};
 pub(super) use self::fetch::is_session_error;
 pub(super) use self::merge::{merge, upsert};
-pub(super) use self::share_session::{is_share_request_error, share_session};
+pub(super) use self::share_session::is_share_request_error;
+use super::client_service::ClientService;
+use crate::core::CallContext;
 use crate::core::metadata_cache::MetadataCache;
-use crate::core::{Broker, CallContext};
 
 /// What one entry of a request names.
 #[derive(Clone, Copy, Debug, Default)]
@@ -53,7 +54,7 @@ pub(super) type Selector<'a> = Box<dyn Fn(Entry<'_>) -> bool + 'a>;
 
 /// One pass over the entries of a request.
 pub(super) struct Selection<'a> {
-    core: &'a Broker,
+    core: &'a dyn ClientService,
     context: &'a CallContext,
     metadata: Arc<MetadataCache>,
     version: i16,
@@ -78,7 +79,7 @@ pub(super) struct Selection<'a> {
 
 impl<'a> Selection<'a> {
     pub(super) fn new(
-        core: &'a Broker,
+        core: &'a dyn ClientService,
         context: &'a CallContext,
         error: ErrorCode,
         selects: Selector<'a>,

@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use protocol::messages::{
     ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareFetchRequest, ShareFetchResponse,
 };
-use protocol::{ErrorCode, Records, RequestBody, SessionEpoch, Uuid};
-use replication::fetch_session::{ShareContext, SharePartitionId};
+use protocol::{ErrorCode, Records, SessionEpoch};
+use replication::fetch_session::SharePartitionId;
 
 use super::merge::upsert;
 use super::{Entry, Selection, append};
-use crate::core::Broker;
 use crate::core::journal::Withheld;
+use crate::handlers::client_service::ShareIds;
 
 /// The acknowledge types of an offset without a record, and of a record that is released.
 const GAP: i8 = 0;
@@ -38,25 +38,6 @@ pub(in crate::handlers) fn is_share_request_error(error: ErrorCode) -> bool {
 fn has_lost_locks(error: ErrorCode) -> bool {
     use ErrorCode::*;
     matches!(error, InvalidRecordState | NotLeaderOrFollower | FencedLeaderEpoch | FencedStateEpoch)
-}
-
-/// The open session of the member that sent `request`. Looking it up does not change it.
-pub(in crate::handlers) fn share_session(
-    core: &Broker,
-    request: &RequestBody,
-) -> Option<ShareContext> {
-    match request {
-        RequestBody::ShareFetch(it) => session(core, &it.group_id, &it.member_id),
-        RequestBody::ShareAcknowledge(it) => session(core, &it.group_id, &it.member_id),
-        _ => None,
-    }
-}
-
-fn session(core: &Broker, group: &Option<String>, member: &Option<String>) -> Option<ShareContext> {
-    core.share_fetches
-        .sessions()
-        .resume(group.as_deref()?, member.as_deref()?, SessionEpoch::FINAL)
-        .ok()
 }
 
 /// What a request does with one partition.
@@ -138,11 +119,10 @@ fn uses_of_fetch(request: &ShareFetchRequest, s: &Selection<'_>) -> Uses {
     let epoch = SessionEpoch(request.share_session_epoch);
     let reads = !request.is_renew_ack && epoch != SessionEpoch::FINAL;
     let mut uses = listed!(request, reads);
-    let session = session(s.core, &request.group_id, &request.member_id);
-    if let Some(session) = session.filter(|_| reads && epoch != SessionEpoch::INITIAL) {
-        let names = |id: Uuid| s.metadata.image.topic_name(id).cloned();
-        for partition in session.partitions(&names, false) {
-            uses.entry(partition.id).or_default().reads = true;
+    let ids = ShareIds::new(&request.group_id, &request.member_id);
+    if let Some(ids) = ids.filter(|_| reads && epoch != SessionEpoch::INITIAL) {
+        for id in s.core.share_partitions(s.context, ids) {
+            uses.entry(id).or_default().reads = true;
         }
         for topic in &request.forgotten_topics_data {
             for index in &topic.partitions {

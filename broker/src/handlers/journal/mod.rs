@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `requests.rs`, `responses.rs` | the fields of each API that the journal lists |
 //! | `share.rs` | those of ShareFetch and ShareAcknowledge |
+//! | `wire.rs` | what the response of an Apache Kafka broker shows of a request's effect |
 //! | `trace.rs` | trace events and log lines for the effects of client faults |
 
 mod requests;
@@ -13,6 +14,7 @@ mod share;
 #[cfg(test)]
 pub(super) mod tests;
 mod trace;
+mod wire;
 
 use std::borrow::Cow;
 use std::sync::{Arc, Weak};
@@ -20,11 +22,14 @@ use std::sync::{Arc, Weak};
 use protocol::{RequestBody, ResponseBody, Uuid};
 use security::Principal;
 
+#[cfg(feature = "host")]
+pub(crate) use self::requests::keeps_alive;
+use super::client_service::ClientService;
 use crate::core::client_faults::{is_client_api, is_internal_client};
 use crate::core::journal::{Delivery, Observation};
 use crate::core::metadata_cache::MetadataCache;
 use crate::core::reply::{Outcome, Responder};
-use crate::core::{Broker, CallContext, ClientGone};
+use crate::core::{CallContext, ClientGone};
 
 /// Whether a request comes from an application, and not from a broker or one of our tools.
 pub(super) fn is_from_client(context: &CallContext, request: &RequestBody) -> bool {
@@ -37,17 +42,17 @@ pub(super) fn is_from_client(context: &CallContext, request: &RequestBody) -> bo
 
 /// Begins to observe a request. Returns the context and the responder with which to handle it.
 pub(super) fn observe(
-    core: &Arc<Broker>,
+    core: &Arc<dyn ClientService>,
     context: CallContext,
     request: &RequestBody,
     reply: Responder,
 ) -> (CallContext, Responder) {
     let (connection, client_id) = (Arc::<dyn ClientGone>::from(context.gone), &context.client_id);
     let mut summary =
-        requests::summarize(request, context.api_version, &core.metadata(), core.journal.is_on());
-    share::note_request(&mut summary, core, request);
+        requests::summarize(request, context.api_version, &core.metadata(), core.journal().is_on());
+    share::note_request(&mut summary, &**core, request);
     let origin = (connection.connection(), client_id.as_deref());
-    let observation = Observation::begin(&core.journal, core.host.clock.clone(), origin, summary);
+    let observation = Observation::begin(core.journal(), core.clock(), origin, summary);
     let gone =
         Box::new(Observed { connection: connection.clone(), observation: observation.clone() });
     let (core, client_id) = (Arc::downgrade(core), client_id.clone());
@@ -58,7 +63,7 @@ pub(super) fn observe(
 
 /// Returns a responder that notes the handler's own outcome, if the request is observed.
 pub(super) fn observe_handler(
-    core: &Arc<Broker>,
+    core: &Arc<dyn ClientService>,
     context: &CallContext,
     reply: Responder,
 ) -> Responder {
@@ -67,9 +72,14 @@ pub(super) fn observe_handler(
         return reply;
     }
     observation.on_reaching_handler();
-    let metadata = core.metadata();
+    let (metadata, is_own) = (core.metadata(), core.broker().is_some());
     Box::new(move |outcome| {
-        observation.update(|it| responses::note_own(it, response_of(&outcome), &metadata));
+        observation.update(|summary| {
+            responses::note_own(summary, response_of(&outcome), &metadata);
+            if !is_own {
+                wire::note(summary, response_of(&outcome), &metadata);
+            }
+        });
         reply(outcome);
     })
 }
@@ -121,7 +131,7 @@ impl ClientGone for Observed {
 
 /// Reports the end of a request, also if its responder is dropped without an outcome.
 struct Ending {
-    core: Weak<Broker>,
+    core: Weak<dyn ClientService>,
     client_id: Option<String>,
     connection: Arc<dyn ClientGone>,
     /// Empty once the end is reported.
@@ -147,7 +157,9 @@ impl Ending {
                 responses::note_sent(&mut summary, response, &core.metadata());
             }
             let is_closed = matches!(outcome, Outcome::Close);
-            trace::emit(&core, &mut summary, self.client_id.as_deref(), is_closed);
+            if let Some(core) = core.broker() {
+                trace::emit(core, &mut summary, self.client_id.as_deref(), is_closed);
+            }
         }
         let respond = result.map(|(outcome, reply)| Box::new(move || reply(outcome)) as _);
         observation.report(summary.request, respond);

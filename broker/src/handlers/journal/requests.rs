@@ -86,6 +86,14 @@ pub(super) fn summarize(
     summary
 }
 
+/// The id of the member whose session a request renews, or of the transaction that it ends.
+#[cfg(feature = "host")]
+pub(crate) fn keeps_alive(body: &RequestBody) -> Option<String> {
+    let mut request = Request::default();
+    note_fields(&mut request, body);
+    if request.commit.is_some() { request.transactional_id } else { request.member }
+}
+
 /// Copies the fields that describe the whole request.
 fn note_fields(request: &mut Request, body: &RequestBody) {
     match body {
@@ -100,6 +108,10 @@ fn note_fields(request: &mut Request, body: &RequestBody) {
         }
         RequestBody::CreateTopics(it) => {
             request.topics = names(it.topics.iter().map(|it| &it.name))
+        }
+        RequestBody::ApiVersions(it) if !it.client_software_name.is_empty() => {
+            let software = format!("{} {}", it.client_software_name, it.client_software_version);
+            request.client_software = Some(clipped(&software));
         }
         RequestBody::FindCoordinator(it) => request.coordinators = coordinators(it),
         RequestBody::JoinGroup(it) => {

@@ -100,7 +100,7 @@ pub(super) fn note_sent(summary: &mut Summary, response: &ResponseBody, metadata
 }
 
 /// The distinct errors of a response.
-fn errors(response: &ResponseBody) -> Vec<ErrorCode> {
+pub(super) fn errors(response: &ResponseBody) -> Vec<ErrorCode> {
     let mut errors = Vec::new();
     let mut note = |error: ErrorCode| {
         if !error.is_none() && !errors.contains(&error) {

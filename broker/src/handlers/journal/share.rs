@@ -6,14 +6,13 @@ use protocol::{ErrorCode, RequestBody, ResponseBody, Uuid};
 
 use super::requests::note_member;
 use super::topic_name;
-use crate::core::Broker;
 use crate::core::journal::{
-    AcknowledgeType, Acknowledgement, Acquired, Applied, MAX_ITEMS, Partition, ShareConfig, Summary,
+    AcknowledgeType, Acknowledgement, Acquired, Applied, MAX_ITEMS, Partition, Summary,
 };
 use crate::core::metadata_cache::MetadataCache;
-use crate::core::share_settings::OffsetReset;
+use crate::handlers::client_service::ClientService;
 
-pub(super) fn note_request(summary: &mut Summary, core: &Broker, body: &RequestBody) {
+pub(super) fn note_request(summary: &mut Summary, core: &dyn ClientService, body: &RequestBody) {
     let metadata = core.metadata();
     macro_rules! note {
         ($request:ident) => {{
@@ -38,12 +37,7 @@ pub(super) fn note_request(summary: &mut Summary, core: &Broker, body: &RequestB
         RequestBody::ShareFetch(request) => {
             note!(request);
             let group = request.group_id.as_deref().unwrap_or_default();
-            let settings = core.share_settings.group(&metadata.image, group);
-            summary.request.share_config = Some(ShareConfig {
-                starts_at_latest: settings.offset_reset == OffsetReset::Latest,
-                delivery_count_limit: settings.delivery_count_limit,
-                record_lock_duration_ms: settings.record_lock_duration.as_millis() as u64,
-            });
+            summary.request.share_config = core.share_config(group);
         }
         RequestBody::ShareAcknowledge(request) => note!(request),
         _ => {}

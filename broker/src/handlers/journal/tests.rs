@@ -7,6 +7,7 @@ use protocol::messages::{
 use protocol::{Records, ResponseBody};
 
 use super::*;
+use crate::core::Broker;
 use crate::core::journal::{Applied, JournalSink, Report, Request};
 use crate::handlers::testing::{Inbox, TestBroker, keyed_batch, produce};
 use crate::handlers::{authorization, handle_request};

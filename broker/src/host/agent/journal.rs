@@ -13,8 +13,8 @@ use tokio::sync::oneshot;
 
 use super::Agent;
 use super::link::{Link, encode};
-use crate::core::Broker;
 use crate::core::journal::{JournalSink, Report};
+use crate::handlers::client_service::ClientService;
 
 /// The key under which the supervisor publishes whether the journal is on. Also the name of the
 /// node's requests, which carry a [`Report`] and the number of reports lost since the last one.
@@ -52,13 +52,13 @@ impl JournalSink for RemoteJournal {
 }
 
 /// Follows the supervisor's setting, now and whenever it changes. Call it before serving requests.
-pub(in crate::host) fn attach_journal(agent: &Agent, core: &Arc<Broker>) {
+pub(in crate::host) fn attach_journal(agent: &Agent, core: &Arc<dyn ClientService>) {
     let (link, runtime) = (agent.link.clone(), Handle::current());
     let sink: Arc<dyn JournalSink> = Arc::new(RemoteJournal { link, runtime, lost: 0.into() });
     let broker = Arc::downgrade(core);
     agent.subscribe(JOURNAL, move |is_on: bool| {
         if let Some(broker) = broker.upgrade() {
-            broker.journal.set_sink(is_on.then(|| sink.clone()));
+            broker.journal().set_sink(is_on.then(|| sink.clone()));
         }
     });
 }

@@ -88,8 +88,12 @@ impl AgentTask {
     /// Connects to the supervisor, if one is configured. If it cannot be reached, the node logs a
     /// warning and runs without it.
     pub async fn connect(config: &BrokerConfig) -> Option<AgentTask> {
-        let address = config.properties.get(ADDRESS_KEY).filter(|address| !address.is_empty())?;
-        let token = config.properties.get(TOKEN_KEY).map_or("", String::as_str);
+        Self::connect_with(&config.properties).await
+    }
+
+    pub(super) async fn connect_with(properties: &BTreeMap<String, String>) -> Option<AgentTask> {
+        let address = properties.get(ADDRESS_KEY).filter(|address| !address.is_empty())?;
+        let token = properties.get(TOKEN_KEY).map_or("", String::as_str);
         let mut cause = String::new();
         for _ in 0..HANDSHAKE_ATTEMPTS {
             match tokio::time::timeout(TIMEOUT, handshake(address, token)).await {
