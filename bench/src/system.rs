@@ -132,8 +132,11 @@ impl System {
         let data = tempfile::tempdir()?;
         let directory = data.path();
         let first = free_port_range(2 * nodes as u16)?;
+        // Without a binary the script calls Cargo, whose time would count as Kafka's.
+        let launcher = std::env::current_exe()?.with_file_name("highwater");
         let up = || {
             let mut command = Command::new(script);
+            command.env("HIGHWATER_BIN", if launcher.exists() { &launcher } else { Path::new("") });
             command.args(["up", "--port", &first.to_string(), "--dir"]).arg(directory).args(flags);
             command.arg(format!("--brokers={nodes}")).stdin(Stdio::null()).stdout(Stdio::null());
             command

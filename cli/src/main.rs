@@ -22,6 +22,7 @@ mod log_dirs;
 mod logging;
 mod model_check;
 mod progress;
+mod refkafka;
 mod run_files;
 mod scenario;
 mod serve;
@@ -83,6 +84,9 @@ enum Command {
     ModelCheck(model_check::ModelCheckArguments),
     /// Print a shell completion script.
     Completions(completions::CompletionsArguments),
+    /// Run Apache Kafka for tools/reference-kafka/refkafka.
+    #[command(hide = true)]
+    Refkafka(refkafka::RefkafkaArguments),
 }
 
 /// The whole command line, including the subcommands that `tools` runs.
@@ -127,6 +131,7 @@ fn run() -> anyhow::Result<ExitCode> {
         Some(Command::Sim(arguments)) => sim::run(&arguments),
         Some(Command::ModelCheck(arguments)) => return Ok(model_check::run(&arguments)),
         Some(Command::Completions(arguments)) => completions::run(&arguments, command()),
+        Some(Command::Refkafka(arguments)) => refkafka::run(&arguments),
     }?;
     Ok(ExitCode::SUCCESS)
 }

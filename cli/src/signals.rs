@@ -2,10 +2,12 @@
 
 use std::io;
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::mpsc;
 use std::time::Duration;
 
+/// Whether a signal has arrived since [`catch_interruptions`].
+pub use testkit::real::internal::INTERRUPTED;
 use tokio::signal::unix::{SignalKind, signal};
 
 /// After a signal, a run gets this long to stop its command and remove its cluster. If the process
@@ -13,9 +15,6 @@ use tokio::signal::unix::{SignalKind, signal};
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The shell's status for a command that Ctrl-C ended.
 const INTERRUPTED_STATUS: i32 = 130;
-
-/// Whether a signal has arrived since [`catch_interruptions`].
-pub static INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
 /// Installs the handlers immediately, and returns a future that resolves on the first signal.
 pub fn shutdown() -> io::Result<impl Future<Output = ()>> {

@@ -39,6 +39,18 @@ pub fn journal_origin(run: &crate::file::ProgramRun) -> Option<std::time::System
     run.journal_origin
 }
 
+/// Like [`ScenarioFile::report_real`](crate::file::ScenarioFile::report_real), on Apache Kafka.
+#[cfg(feature = "host")]
+pub fn report_on_kafka(
+    file: &crate::file::ScenarioFile,
+    first_port: Option<u16>,
+    options: &crate::file::RunOptions<'_>,
+) -> crate::file::Report {
+    use testkit::real::{KafkaCluster, internal::start_kafka};
+    let cluster = start_kafka(&file.cluster, first_port).map(testkit::harness::Harness::new);
+    file.report_on_new(cluster, KafkaCluster::bootstrap, options, &mut |_| {})
+}
+
 /// The context of an error that a step of a file has caused.
 #[derive(Debug)]
 pub struct FailedStep {

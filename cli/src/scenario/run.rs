@@ -16,8 +16,10 @@ use scenarios::file::{Report, RunOptions, Verdict};
 use scenarios::internal::user_command;
 use testkit::harness::{Harness, Host};
 use testkit::history::Recorder;
-use testkit::model::{BackendKind, Progress, Rules};
+use testkit::model::internal::check_kafka_setup;
+use testkit::model::{BackendKind, ClusterSetup, Progress, Rules};
 use testkit::real::Cluster;
+use testkit::real::internal::{Installation, start_kafka};
 
 use super::junit::{self, Case, count};
 use super::select::{Readiness, Runnable, Selected, has_yaml_extension, select};
@@ -30,6 +32,7 @@ use crate::signals::{self, INTERRUPTED};
 /// Options of `scenario run`.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("program").args(["command", "services"])))]
+#[command(group(ArgGroup::new("sockets").args(["real", "kafka"])))]
 pub struct RunArguments {
     /// A name or subject from `scenario list`, a name from `lesson list`, a scenario file, or a
     /// directory of them.
@@ -38,8 +41,7 @@ pub struct RunArguments {
     /// Run on local Highwater processes.
     #[arg(long, conflicts_with = "seed")]
     real: bool,
-    /// Run on Apache Kafka (requires Java and tools/reference-kafka/refkafka, or its path in
-    /// REFKAFKA).
+    /// Run on Apache Kafka (requires Java, and KAFKA_HOME set to a directory with Kafka's `libs`).
     #[arg(long, conflicts_with_all = ["real", "trace", "seed", "rules"])]
     kafka: bool,
     #[command(flatten)]
@@ -55,9 +57,9 @@ pub struct RunArguments {
     seed: Option<u64>,
     #[command(flatten)]
     bug: BugArgument,
-    /// With --real, the first broker's port, for a program with a fixed address. The default is a
-    /// free one.
-    #[arg(long, requires = "real", value_parser = clap::value_parser!(u16).range(1..))]
+    /// With --real or --kafka, the first broker's port, for a program with a fixed address. The
+    /// default is a free one.
+    #[arg(long, requires = "sockets", value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
     #[command(flatten)]
     application: ApplicationArguments,
@@ -91,6 +93,12 @@ struct Plan {
     options: RunOptions<'static>,
 }
 
+impl Plan {
+    fn with_settings(&self, setup: ClusterSetup) -> ClusterSetup {
+        self.settings.iter().fold(setup, |setup, (key, value)| setup.set(key, value))
+    }
+}
+
 pub(super) fn run(arguments: &RunArguments, out: &mut dyn Write) -> Result<()> {
     let plan = arguments.plan()?;
     let rules = arguments.kafka.then_some(Rules::KAFKA).or(arguments.application.rules.selected);
@@ -110,6 +118,11 @@ pub(super) fn run(arguments: &RunArguments, out: &mut dyn Write) -> Result<()> {
             plan.options.check.is_some() || !file.needs_check(plan.backend),
             "{label}: `expect-output` has `check: true`; pass the command with --check"
         );
+    }
+    if arguments.kafka && selected.iter().all(|one| !matches!(one.state, Readiness::Invalid(_))) {
+        check_kafka_setup(&plan.with_settings(ClusterSetup::default()))
+            .map_err(anyhow::Error::msg)?;
+        eprintln!("highwater: using {}", Installation::find()?);
     }
     let junit = arguments
         .junit
@@ -135,7 +148,7 @@ impl RunArguments {
             _ => BackendKind::Simulated,
         };
         let (services, settings) = (self.application.services()?, self.application.settings()?);
-        ensure!(settings.is_empty() || self.real, "--set needs --real");
+        ensure!(settings.is_empty() || self.real || self.kafka, "--set needs --real or --kafka");
         ensure!(
             (self.command.is_empty() && services.is_empty()) || backend != BackendKind::Simulated,
             "a command cannot connect to the simulator; add --real before `--`"
@@ -330,13 +343,10 @@ fn run_one(plan: &Plan, runnable: &Runnable, listener: &mut dyn FnMut(&str)) -> 
         options.command = options.command.map(|command| command.with_bootstrap(bootstrap));
         options
     };
+    let setup = plan.with_settings(runnable.cluster());
     let (mut report, written) = match plan.backend {
         BackendKind::Real => {
             let builder = Cluster::builder().binary(std::env::current_exe()?).first_port(plan.port);
-            let setup = plan
-                .settings
-                .iter()
-                .fold(runnable.cluster(), |it, (key, value)| it.set(key, value));
             let mut backend = Harness::real(&setup, builder)?;
             backend.record_history(history.clone());
             let options = options(backend.host().bootstrap());
@@ -349,11 +359,10 @@ fn run_one(plan: &Plan, runnable: &Runnable, listener: &mut dyn FnMut(&str)) -> 
             (report, written)
         }
         BackendKind::Kafka => {
-            let mut backend = Harness::kafka(&runnable.cluster())?;
+            let mut backend = Harness::new(start_kafka(&setup, plan.port)?);
             backend.record_history(history.clone());
-            let cluster = backend.host();
-            let brokers = cluster.responsive().into_iter().map(|node| cluster.address(node));
-            let options = options(brokers.collect::<Vec<_>>().join(","));
+            listener(&format!("Apache Kafka {} is running", backend.host().version()));
+            let options = options(backend.host().bootstrap());
             let report = run_in_real_time(runnable, &mut backend, &options, listener);
             let written = plan.files.write(&history, |_| Ok(()));
             (report, written)

@@ -435,7 +435,7 @@ func (Drop) ActionName() string { return "drop" }
 //   - `stale-metadata` serves the Metadata and DescribeTopicPartitions responses from when the
 //     fault was injected. With `topic` or `partition`, only those entries are stale, and the
 //     old brokers stay listed; without them, newer topics are unknown. Leader hints in Produce
-//     and Fetch responses (KIP-951) are never stale.
+//     and Fetch responses (KIP-951) are never stale. Not on Apache Kafka.
 //
 // A request must match every filter that is set: `api`, `topic`, `partition`, `group`,
 // `transaction`, `with_records`, `with_acknowledgements`, `client_id`, `service` and `node`.
@@ -832,6 +832,8 @@ func (MoveCoordinator) ActionName() string { return "move-coordinator" }
 // remaining members rebalance, and a removed one gets `UNKNOWN_MEMBER_ID`, also for a
 // JoinGroup or SyncGroup that is waiting. The outcome's `expired` has the member ids, and the
 // action succeeds if there are none.
+//
+// On Apache Kafka, the members' requests are held until their sessions have timed out.
 type ExpireMember struct {
 	// The group id.
 	Group string `json:"group"`
@@ -852,6 +854,8 @@ func (ExpireMember) ActionName() string { return "expire-member" }
 // The coordinator bumps the epoch, which fences the producer. Returns when the markers are
 // written, or with a `warning` if a partition delays them. The outcome's `expired` has the id,
 // and the action succeeds without it if no transaction is open.
+//
+// On Apache Kafka, EndTxn is held until the transaction has timed out.
 type ExpireTransaction struct {
 	// The producer's `transactional.id`. For `commit` and `abort`, an earlier `produce` must have
 	// used it.

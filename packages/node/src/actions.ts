@@ -349,7 +349,7 @@ export interface Drop {
  * - `stale-metadata` serves the Metadata and DescribeTopicPartitions responses from when the
  *   fault was injected. With `topic` or `partition`, only those entries are stale, and the old
  *   brokers stay listed; without them, newer topics are unknown. Leader hints in Produce and
- *   Fetch responses (KIP-951) are never stale.
+ *   Fetch responses (KIP-951) are never stale. Not on Apache Kafka.
  *
  * A request must match every filter that is set: `api`, `topic`, `partition`, `group`,
  * `transaction`, `with_records`, `with_acknowledgements`, `client_id`, `service` and `node`.
@@ -667,6 +667,8 @@ export interface MoveCoordinator {
  * remaining members rebalance, and a removed one gets `UNKNOWN_MEMBER_ID`, also for a JoinGroup
  * or SyncGroup that is waiting. The outcome's `expired` has the member ids, and the action
  * succeeds if there are none.
+ *
+ * On Apache Kafka, the members' requests are held until their sessions have timed out.
  */
 export interface ExpireMember {
   /** The group id. */
@@ -683,6 +685,8 @@ export interface ExpireMember {
  * The coordinator bumps the epoch, which fences the producer. Returns when the markers are
  * written, or with a `warning` if a partition delays them. The outcome's `expired` has the id,
  * and the action succeeds without it if no transaction is open.
+ *
+ * On Apache Kafka, EndTxn is held until the transaction has timed out.
  */
 export interface ExpireTransaction {
   /**

@@ -38,9 +38,13 @@ impl ScenarioFile {
     }
 
     pub(super) fn check_steps(&self, backend: BackendKind, has_command: bool, report: &mut Report) {
+        let has_own_members = self.actions().any(|action| matches!(action, Action::JoinGroup(_)));
         for step in self.steps_on(backend) {
             let is_kafka = backend == BackendKind::Kafka;
             let (message, only) = match &step.action {
+                StepAction::Cluster(Action::ExpireMember(_)) if is_kafka && has_own_members => {
+                    ("would wait 30 minutes to expire a member of `join-group`", "simulated, real")
+                }
                 StepAction::Cluster(action) => {
                     let Err(error) = backend.check(action) else { continue };
                     let able = BackendKind::ALL.into_iter().filter(|other| other.supports(action));
@@ -54,16 +58,8 @@ impl ScenarioFile {
                     report.add(step.position, message, format!("omit --{backend}"));
                     continue;
                 }
-                StepAction::Trigger(_) if is_kafka => ("cannot pause a request", "simulated, real"),
                 StepAction::Events(EventStep::Expect(_)) if is_kafka => {
                     ("reports no events", "simulated, real")
-                }
-                StepAction::Output(_)
-                | StepAction::AwaitOutput(_)
-                | StepAction::Command(CommandStep::Await(_))
-                    if is_kafka =>
-                {
-                    ("does not record a client's requests", "real")
                 }
                 StepAction::Command(_) | StepAction::Output(_) if !has_command => {
                     let help = "run the file with `--real -- COMMAND`, or skip the step with `only: [real]`";

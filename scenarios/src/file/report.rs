@@ -50,7 +50,7 @@ pub struct Report {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ProgramRun {
-    /// The client journal, followed by the requests that had not completed. Empty on Apache Kafka.
+    /// The client journal, followed by the requests that had not completed.
     pub journal: Vec<Entry>,
     /// The number of entries that the journal lacks.
     pub dropped_entries: u64,

@@ -7,7 +7,7 @@ use std::time::{Instant, SystemTime};
 use anyhow::{Result, ensure};
 use testkit::harness::{Harness, Host};
 use testkit::model::{Action, BackendKind, NodeId};
-use testkit::real::ClusterBuilder;
+use testkit::real::{Cluster, ClusterBuilder};
 
 use super::data::Data;
 use super::mistake::printable;
@@ -98,12 +98,24 @@ impl ScenarioFile {
         options: &RunOptions<'_>,
         listener: &mut dyn FnMut(&str),
     ) -> Report {
-        let mut cluster = match Harness::real(&self.cluster, builder) {
+        let cluster = Harness::real(&self.cluster, builder);
+        self.report_on_new(cluster, Cluster::bootstrap, options, listener)
+    }
+
+    /// Like [`ScenarioFile::report_on`], on a cluster whose addresses the command receives.
+    pub(crate) fn report_on_new<H: Host>(
+        &self,
+        cluster: Result<Harness<H>>,
+        bootstrap: fn(&H) -> String,
+        options: &RunOptions<'_>,
+        listener: &mut dyn FnMut(&str),
+    ) -> Report {
+        let mut cluster = match cluster {
             Ok(cluster) => cluster,
             Err(error) => return Report::error(&error),
         };
         let command =
-            options.command.clone().map(|it| it.with_bootstrap(cluster.host().bootstrap()));
+            options.command.clone().map(|it| it.with_bootstrap(bootstrap(cluster.host())));
         self.report_on(&mut cluster, &RunOptions { command, ..options.clone() }, listener)
     }
 

@@ -169,7 +169,7 @@ fn mistakes_in_the_document() {
 
 #[test]
 fn all_mistakes_are_reported_together() {
-    let text = with_steps("- kil: 1\n- isolate: 1\n- start: 9\n- wait-for-command") + "titel: x";
+    let text = with_steps("- kil: 1\n- full-disk: 1\n- start: 9\n- wait-for-command") + "titel: x";
     let error = ScenarioFile::parse_for("f", text.as_bytes(), BackendKind::Kafka, false);
     let list = error.unwrap_err().list;
     assert_eq!(list.iter().map(|it| it.line).collect::<Vec<_>>(), [6, 7, 8, 9, 10]);

@@ -140,7 +140,10 @@ pub struct Observation {
 /// The batches that the program got into a log.
 pub(super) fn written_batches(journal: &[Entry]) -> impl Iterator<Item = &Partition> {
     let produces = program_calls(journal).filter(|call| call.api == ApiKey::Produce);
-    produces.flat_map(|call| &call.request.partitions).filter(|batch| batch.applied)
+    produces
+        .flat_map(|call| call.parts())
+        .filter(|batch| batch.is_written())
+        .map(|batch| batch.partition)
 }
 
 /// Kafka Streams keeps state in these topics, and may write them differently after a failure.

@@ -101,6 +101,31 @@ pub(crate) enum RemovedFault {
 }
 
 impl Faults {
+    /// Injects a fault into matching client requests and returns its id. When this returns, every
+    /// running broker applies it, and so will any broker that starts later.
+    pub(crate) fn add_client_fault(
+        &self,
+        fault: &ClientFault,
+        agents: &Agents,
+        brokers: &[NodeId],
+    ) -> Result<u64> {
+        let metadata = || newest_metadata(agents, brokers);
+        self.client.connect(agents);
+        let id = self.client.table.insert(fault, brokers, &metadata, &mut || self.next_id().0)?;
+        if let Err(error) = self.client.publish() {
+            // Brokers that did get the rule drop it at its first match, which finds no fault.
+            self.client.table.remove(id);
+            return Err(error);
+        }
+        Ok(id)
+    }
+
+    /// The number of messages that a network or client fault has affected, if it is active.
+    pub(crate) fn hits(&self, id: u64) -> Option<u64> {
+        let network = self.find(FaultId(id)).map(|fault| fault.hits);
+        network.or_else(|| self.client.table.get(id).map(|fault| fault.hits))
+    }
+
     /// Removes the network or client fault with this id, if there is one. The messages or
     /// requests that it holds are delivered, unless `discard` is set.
     pub(crate) fn remove_any(&self, id: FaultId, discard: bool) -> Result<Option<RemovedFault>> {
@@ -118,21 +143,9 @@ impl Faults {
 }
 
 impl Cluster {
-    /// Injects a fault into matching client requests and returns its id. When this returns, every
-    /// running broker applies it, and so will any broker that starts later.
     pub(crate) fn add_client_fault(&self, fault: &ClientFault) -> Result<u64> {
-        let (faults, agents) = (self.faults()?, self.supervisor.agents()?);
         let brokers: Vec<NodeId> = self.plan.brokers().map(|node| node.id).collect();
-        let metadata = || newest_metadata(agents, &brokers);
-        faults.client.connect(agents);
-        let id =
-            faults.client.table.insert(fault, &brokers, &metadata, &mut || faults.next_id().0)?;
-        if let Err(error) = faults.client.publish() {
-            // Brokers that did get the rule drop it at its first match, which finds no fault.
-            faults.client.table.remove(id);
-            return Err(error);
-        }
-        Ok(id)
+        self.faults()?.add_client_fault(fault, self.supervisor.agents()?, &brokers)
     }
 
     /// The client fault with this id, and its hit count.

@@ -1,4 +1,4 @@
-//! Performs the model's actions on a real Highwater or Apache Kafka cluster.
+//! Performs the model's actions on a real Highwater cluster.
 
 use std::sync::LazyLock;
 use std::time::{Duration, Instant, SystemTime};
@@ -8,7 +8,6 @@ use broker::host::agent::EXPIRE;
 use parking_lot::Mutex;
 use protocol::ResponseBody;
 use storage::{DynDisk, RealDisk};
-use testkit_client::ClientSecurity;
 use testkit_model::driver::{
     Expiry, LinkFault, NodeFiles, NodeOperation, Pending, Process, Request,
 };
@@ -18,14 +17,14 @@ use testkit_model::{
 };
 
 use crate::exchange::{receive, send, send_behind};
-use crate::{Cluster, FaultId, Faults, KafkaCluster, LinkFilter, NodeId, NodeState, Supervisor};
+use crate::{Cluster, FaultId, Faults, LinkFilter, NodeId, NodeState, Supervisor};
 
 /// A sleep checks this often whether the cluster is shutting down.
 const SLEEP_SLICE: Duration = Duration::from_millis(50);
 /// The time that a coordinator gets to fire a timeout, before the engine tries again.
 const EXPIRE_TIMEOUT: Duration = Duration::from_secs(5);
 
-static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+pub(crate) static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 impl Cluster {
     /// Performs an action. Network, disk and client faults need
@@ -51,21 +50,6 @@ impl Cluster {
     }
 
     /// The engine that [`Cluster::perform`] uses.
-    pub fn engine(&self) -> &Engine {
-        &self.engine
-    }
-}
-
-impl KafkaCluster {
-    /// Performs an action. Of the faults, Apache Kafka supports only those on processes and files.
-    ///
-    /// # Errors
-    /// See [`ErrorKind`].
-    pub fn perform(&mut self, action: &Action) -> Result<Outcome, Error> {
-        self.engine.perform(&mut KafkaDriver(&*self), action)
-    }
-
-    /// The engine that [`KafkaCluster::perform`] uses.
     pub fn engine(&self) -> &Engine {
         &self.engine
     }
@@ -363,8 +347,7 @@ impl Driver for ClusterDriver<'_> {
     }
 
     fn hits(&mut self, id: u64) -> Option<u64> {
-        let network = self.faults().ok()?.find(FaultId(id)).map(|fault| fault.hits);
-        network.or_else(|| self.with(|cluster| cluster.client_fault(id)).map(|fault| fault.hits))
+        self.faults().ok()?.hits(id)
     }
 
     fn remove_fault(&mut self, id: u64, lost: bool) -> Result<()> {
@@ -376,75 +359,6 @@ impl Driver for ClusterDriver<'_> {
     }
 }
 
-/// The primitives of a [`KafkaCluster`]: process control and the Kafka protocol.
-#[derive(Debug)]
-pub struct KafkaDriver<'a>(pub &'a KafkaCluster);
-
-pub(crate) fn unsupported_on_kafka<T>() -> Result<T> {
-    Err(rejected(ErrorKind::Unsupported, "the kafka backend does not support this fault"))
-}
-
-impl Driver for KafkaDriver<'_> {
-    fn kind(&self) -> BackendKind {
-        BackendKind::Kafka
-    }
-
-    fn now(&self) -> Duration {
-        START.elapsed()
-    }
-
-    fn wall_clock_ms(&self) -> i64 {
-        wall_clock_ms()
-    }
-
-    fn timeout(&self) -> Duration {
-        KafkaCluster::TIMEOUT
-    }
-
-    fn sleep(&mut self, duration: Duration) -> Result<()> {
-        std::thread::sleep(duration);
-        Ok(())
-    }
-
-    fn processes(&mut self) -> Vec<Process> {
-        self.0.processes()
-    }
-
-    fn snapshot(&mut self, internal: bool) -> Result<Snapshot> {
-        Ok(self.0.snapshot(internal))
-    }
-
-    fn send(&mut self, request: Request) -> Result<Pending> {
-        self.send_as(testkit_client::CLIENT_ID, request)
-    }
-
-    fn send_as(&mut self, client_id: &str, request: Request) -> Result<Pending> {
-        let is_running = self.0.state(request.node) == NodeState::Runs;
-        let address = self.0.address(request.node);
-        send(&address, &ClientSecurity::default(), client_id, request, &mut || is_running)
-    }
-
-    fn receive(&mut self, pending: Pending) -> Result<Option<ResponseBody>> {
-        receive(pending)
-    }
-
-    fn send_behind(&mut self, first: &Pending, request: Request) -> Result<Pending> {
-        send_behind(first, request)
-    }
-
-    fn keep_connection(&mut self, pending: &Pending) -> Option<Pending> {
-        crate::exchange::keep_connection(pending)
-    }
-
-    fn files(&mut self, node: NodeId) -> Result<NodeFiles> {
-        Ok(self.0.files(node))
-    }
-
-    fn operate(&mut self, node: NodeId, operation: NodeOperation) -> Result<()> {
-        self.0.operate(node, operation)
-    }
-}
-
-fn wall_clock_ms() -> i64 {
+pub(crate) fn wall_clock_ms() -> i64 {
     SystemTime::UNIX_EPOCH.elapsed().map_or(0, |elapsed| elapsed.as_millis() as i64)
 }

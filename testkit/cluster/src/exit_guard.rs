@@ -13,10 +13,16 @@ impl ExitGuard {
     /// Starts the guard. The script receives `arguments` as `$1`, `$2` and so on.
     pub fn new(script: &str, arguments: &[&OsStr]) -> ExitGuard {
         let mut shell = Command::new("sh");
-        shell.args(["-c", &format!("read end; {script}"), "sh"]).args(arguments);
+        // A group with a stopped process gets SIGHUP when its parent dies.
+        shell.args(["-c", &format!("trap '' HUP; read end; {script}"), "sh"]).args(arguments);
         // Its own process group keeps Ctrl-C from reaching it.
         shell.process_group(0).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
         ExitGuard(shell.spawn().ok())
+    }
+
+    /// The guard's process group, which other processes can join, or 0 if it has none.
+    pub(crate) fn process_group(&self) -> i32 {
+        self.0.as_ref().map_or(0, |shell| shell.id() as i32)
     }
 }
 

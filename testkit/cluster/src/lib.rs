@@ -62,9 +62,9 @@ pub use cluster::{Cluster, NodeId};
 #[doc(hidden)]
 #[allow(deprecated)]
 pub use compat::root::*;
-pub use driver::{ClusterDriver, KafkaDriver};
+pub use driver::ClusterDriver;
 pub use encryption::Encryption;
-pub use kafka::KafkaCluster;
+pub use kafka::{KafkaCluster, KafkaDriver};
 pub use mesh::Mesh;
 pub use namespaces::NetworkNamespaces;
 pub use ports::{free_port_range, free_ports};
@@ -81,3 +81,9 @@ pub use thread::NodeThread;
 // Shared with other crates of this workspace; not part of the API.
 #[doc(hidden)]
 pub use {exit_guard::ExitGuard, observe::partitions_of, task::error_chain};
+
+/// Plumbing for Highwater's own crates, with no compatibility promise.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::kafka::{INTERRUPTED, Installation, Launcher, Layout, start_kafka};
+}

@@ -67,7 +67,7 @@ impl KafkaCluster {
     pub(crate) fn wait_for_metadata(&self, what: &str, check: MetadataCheck<'_>) -> Result<()> {
         let brokers = self.responsive_brokers();
         Ok(until(&mut KafkaDriver(self), what, |_| {
-            brokers.keys().try_for_each(|node| self.check_alive(*node))?;
+            self.check_alive()?;
             Ok(check_each(&brokers, &ClientSecurity::default(), Self::TIMEOUT, check))
         })?)
     }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::text::{quote, suggestion};
-use crate::{Action, Error, ErrorKind};
+use crate::{Action, ClientFaultAction, Error, ErrorKind};
 
 /// A kind of cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
@@ -41,7 +41,7 @@ impl BackendKind {
     /// use testkit_model::{Action, BackendKind};
     ///
     /// assert!(BackendKind::Kafka.supports(&Action::kill(1)));
-    /// assert!(!BackendKind::Kafka.supports(&Action::isolate(1)));
+    /// assert!(!BackendKind::Kafka.supports(&Action::RepairDisk(1.into())));
     /// ```
     pub fn supports(self, action: &Action) -> bool {
         self.check(action).is_ok()
@@ -52,6 +52,15 @@ impl BackendKind {
     /// # Errors
     /// [`ErrorKind::Unsupported`], with the field if only one argument is unsupported.
     pub fn check(self, action: &Action) -> Result<(), Error> {
+        if let (Self::Kafka, Action::ClientFault(fault)) = (self, action)
+            && fault.action == ClientFaultAction::StaleMetadata
+        {
+            let message = "the kafka backend does not support client-fault with stale-metadata";
+            return Err(Error {
+                field: Some("action"),
+                ..Error::new(ErrorKind::Unsupported, message)
+            });
+        }
         let is_set = |argument: &str| action.arguments().contains_key(argument);
         let mut lacking = action.spec().unsupported.iter().filter(|(kind, _)| *kind == self);
         let Some(&(_, field)) = lacking.find(|(_, field)| field.is_none_or(is_set)) else {

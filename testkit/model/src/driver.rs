@@ -304,6 +304,13 @@ pub trait Driver {
         unsupported(self.kind(), "expiring members and transactions")
     }
 
+    /// Holds the requests that would keep the members or transactions with these ids from expiring,
+    /// and passes on those that were held for other ids.
+    #[doc(hidden)]
+    fn withhold(&mut self, _ids: &[String]) -> Result<()> {
+        unsupported(self.kind(), "expiring members and transactions")
+    }
+
     /// Performs the `deliver` action for messages of this type.
     fn deliver(&mut self, _message: MessageType, _deliver: &Deliver) -> Result<()> {
         unsupported(self.kind(), "delivering single messages")

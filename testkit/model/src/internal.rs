@@ -8,6 +8,7 @@ pub use crate::journal::senders::{
 pub use crate::journal::timeline::waits::{LeaderState, Leaders};
 use crate::journal::timeline::{Timelines, View};
 pub use crate::log_files::discard_unsynced_records;
+pub use crate::setup::check_kafka_setup;
 pub use crate::snapshot::assemble::{assemble_reports, describe_tier_fault};
 use crate::{ClientFaultTable, CommittedRead, Driver, Engine, Error};
 use broker::core::client_faults::Verdict;

@@ -29,6 +29,15 @@ const TIMEOUTS: [(&str, &str, &str); 8] = [
     ("controller.quorum.fetch.timeout.ms", "800", "600"),
 ];
 
+/// Replaces the preset's timeouts on Apache Kafka. It does not compensate for stalls, and a JVM on a
+/// busy machine would be fenced.
+const KAFKA_PRESET: [(&str, &str); 4] = [
+    ("broker.session.timeout.ms", "2000"),
+    (LAG_TIME, "4000"),
+    ("controller.quorum.election.timeout.ms", "1000"),
+    ("controller.quorum.fetch.timeout.ms", "2000"),
+];
+
 /// The simulator's further defaults. Real nodes keep Kafka's, which real clients expect.
 const SIMULATED: [(&str, &str); 15] = [
     (SOCKET_TIMEOUT, "1500"),
@@ -203,6 +212,11 @@ impl ClusterSetup {
             properties.extend(INTERNAL_TOPIC_KEYS.map(|key| (key, factor)));
         }
         properties.extend(settings);
+        if backend == BackendKind::Kafka && self.preset.is_some() {
+            properties.extend(
+                KAFKA_PRESET.into_iter().filter(|(key, _)| !self.config.contains_key(*key)),
+            );
+        }
         properties.retain(|key, _| backend != BackendKind::Kafka || !is_ignored(key, backend));
         properties
     }
@@ -235,4 +249,23 @@ fn simulated_defaults<'a>(settings: &BTreeMap<&str, &'a str>) -> BTreeMap<&'a st
         defaults.insert(SOCKET_TIMEOUT, wait);
     }
     defaults
+}
+
+/// Checks that Apache Kafka can have this set-up behind the proxies, which speak only plaintext.
+///
+/// # Errors
+/// Names what it cannot have.
+pub fn check_kafka_setup(setup: &ClusterSetup) -> Result<(), String> {
+    const WORDS: [&str; 6] = ["listener", "listeners", "ssl", "sasl", "security", "authorizer"];
+    let is_secured = |key: &&String| key.split('.').any(|word| WORDS.contains(&word));
+    match setup.config.keys().find(is_secured) {
+        Some(key) => Err(format!(
+            "the kafka backend has only plaintext listeners without ACLs, so it cannot set {}",
+            quote(key)
+        )),
+        None if setup.initial_voters.is_some() => {
+            Err("the kafka backend has a static quorum".into())
+        }
+        None => Ok(()),
+    }
 }

@@ -61,8 +61,6 @@ pub(crate) use fetch::{as_text, leader_hint};
 pub(crate) use host::Delegate;
 pub use host::Host;
 pub use protocol::{ErrorCode, Uuid};
-#[cfg(feature = "host")]
-pub(crate) use real::start_kafka;
 use recording::HistoryWriter;
 
 const NOT_PENDING: &str = "the request is not pending";

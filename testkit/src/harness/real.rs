@@ -9,8 +9,9 @@ use super::trace_tail::TraceTail;
 use super::{Harness, Host};
 use crate::metrics::MetricsPage;
 use crate::model::driver::DEFAULT_TIMEOUT;
-use crate::model::internal::{INITIAL_ELR_KEY, rules_of, starts_with_elr};
-use crate::model::{BackendKind, ClusterSetup, Driver, Engine, NodeId, Rules};
+use crate::model::internal::{rules_of, starts_with_elr};
+use crate::model::{ClusterSetup, Driver, Engine, NodeId, Rules};
+use crate::real::internal::start_kafka;
 use crate::real::{Cluster, ClusterBuilder, ClusterDriver, KafkaCluster, KafkaDriver};
 
 impl Host for Cluster {
@@ -97,31 +98,12 @@ impl<H: Host> Harness<H> {
 }
 
 impl Harness<KafkaCluster> {
-    /// Starts Apache Kafka, with one log directory per broker, and waits until every broker is
-    /// live.
+    /// Starts the Apache Kafka in `KAFKA_HOME` with fault injection and one log directory per
+    /// broker, and waits until every broker is live.
     ///
     /// # Errors
     /// Kafka or Java is not installed, or the cluster does not start.
     pub fn kafka(setup: &ClusterSetup) -> Result<Self> {
-        start_kafka(setup).map(Self::new)
+        start_kafka(setup, None).map(Self::new)
     }
-}
-
-pub(crate) fn start_kafka(setup: &ClusterSetup) -> Result<KafkaCluster> {
-    anyhow::ensure!(setup.initial_voters.is_none(), "the kafka backend has a static quorum");
-    // A power loss waits for the recovery point checkpoint, which shows what has been synced.
-    let mut settings = vec![
-        ("log.flush.offset.checkpoint.interval.ms", "200"),
-        ("log.initial.task.delay.ms", "0"),
-    ];
-    settings.extend(setup.properties(BackendKind::Kafka));
-    settings.extend((!setup.elr).then_some((INITIAL_ELR_KEY, "false")));
-    let (script, controllers) = (KafkaCluster::script()?, setup.dedicated_controllers());
-    KafkaCluster::start_with_controllers(
-        &script,
-        setup.brokers,
-        controllers,
-        setup.racks,
-        &settings,
-    )
 }

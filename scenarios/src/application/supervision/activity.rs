@@ -279,7 +279,7 @@ impl Activity {
                 Produce => {
                     self.written.insert(it.topic.clone());
                     self.on_write(call, Some(id), it.error.as_ref());
-                    if it.applied && !self.ignored.contains(&it.topic) {
+                    if part.is_written() && !self.ignored.contains(&it.topic) {
                         let pause = now.saturating_sub(self.last_write.replace(now).unwrap_or(now));
                         self.longest_pause = self.longest_pause.max(pause);
                         if !is_futile {

@@ -506,7 +506,7 @@ impl<'a, 's, 'r> Supervisor<'a, 's, 'r> {
     /// Waits until the logs are final. Of `left_open`, keeps the transactions that are still open.
     /// Any other was interrupted by the end of the program, and is expired.
     fn settle(&mut self, left_open: &mut Vec<String>) -> Result<()> {
-        let deadline = Instant::now() + SETTLE_TIMEOUT;
+        let mut deadline = Instant::now() + SETTLE_TIMEOUT;
         loop {
             self.tick()?;
             self.repair()?;
@@ -516,7 +516,10 @@ impl<'a, 's, 'r> Supervisor<'a, 's, 'r> {
             if *is_available {
                 left_open.retain(|id| open.contains(id));
                 for id in open.iter().filter(|id| !left_open.contains(id)) {
+                    // On Apache Kafka, this lasts as long as the transaction's timeout.
+                    let began = Instant::now();
                     self.expire_transaction(id)?;
+                    deadline += began.elapsed();
                 }
                 let is_settled = self.reading.is_settled || !left_open.is_empty();
                 if is_settled && open.len() == left_open.len() && !self.has_write_in_flight {

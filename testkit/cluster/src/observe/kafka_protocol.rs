@@ -8,9 +8,12 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
+use protocol::messages::describe_configs_request::DescribeConfigsResource;
 use protocol::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
 use protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
-use protocol::messages::{DescribeTopicPartitionsRequest, MetadataResponse};
+use protocol::messages::{
+    DescribeConfigsRequest, DescribeTopicPartitionsRequest, MetadataResponse,
+};
 use testkit_client::{Client, describe_quorum_request};
 use testkit_model::snapshot::{HighWatermarkWait, Node, Partition, Replica, State, Topic};
 use testkit_model::{Role, Snapshot};
@@ -20,6 +23,7 @@ use super::{TIMEOUT, fetch_metadata, live_nodes};
 use crate::NodeId;
 
 const PARTITIONS_PER_PAGE: i32 = 2000;
+const TOPIC_RESOURCE: i8 = 2;
 
 /// What the brokers report about their topics and about each other.
 #[derive(Default)]
@@ -234,6 +238,33 @@ fn query_elr(client: &mut Client, topics: &mut [Topic]) -> Result<()> {
         request.cursor = Some(Cursor { topic_name, partition_index, ..Default::default() });
     }
     Ok(())
+}
+
+/// Gives each leader its effective `min.insync.replicas`.
+pub(super) fn query_min_isr(snapshot: &mut Snapshot) -> Option<()> {
+    let responds = |node: &&Node| {
+        node.state == State::Running && node.live && !snapshot.unresponsive.contains_key(&node.id)
+    };
+    let address = snapshot.nodes.iter().find(responds)?.address.as_ref()?;
+    let resources = snapshot.topics.iter().map(|topic| DescribeConfigsResource {
+        resource_type: TOPIC_RESOURCE,
+        resource_name: topic.name.clone(),
+        configuration_keys: Some(vec!["min.insync.replicas".to_owned()]),
+        ..Default::default()
+    });
+    let request = DescribeConfigsRequest { resources: resources.collect(), ..Default::default() };
+    for result in Client::connect(address, TIMEOUT).ok()?.internal().call(4, request).ok()?.results
+    {
+        let value = result.configs.first().and_then(|config| config.value.as_ref()?.parse().ok());
+        let topic = snapshot.topics.iter_mut().find(|topic| topic.name == result.resource_name)?;
+        for partition in &mut topic.partitions {
+            let min_isr = value.map(|value: usize| value.min(partition.replicas.len()));
+            let leaders =
+                partition.replicas.iter_mut().filter(|replica| replica.role == Some(Role::Leader));
+            leaders.for_each(|leader| leader.min_isr = min_isr);
+        }
+    }
+    Some(())
 }
 
 /// Returns the active controller, and the broker that reached it first.

@@ -110,6 +110,9 @@ impl KafkaCluster {
             node.address = node.broker.then(|| self.address(process.id));
             node
         });
-        kafka_protocol::snapshot(nodes.collect(), internal)
+        let mut snapshot = kafka_protocol::snapshot(nodes.collect(), internal);
+        // If no broker responds, they stay unknown.
+        let _ = kafka_protocol::query_min_isr(&mut snapshot);
+        snapshot
     }
 }

@@ -90,6 +90,14 @@ pub(super) struct Endpoints {
     pub(super) address: String,
     /// `None` for a link that is not encrypted.
     pub(super) tls: Option<LinkTls>,
+    /// Whether the nodes are Apache Kafka's.
+    pub(super) is_kafka: bool,
+}
+
+impl Endpoints {
+    pub(super) fn has_kafka_protocol(&self) -> bool {
+        self.plane == Plane::Data || self.is_kafka
+    }
 }
 
 /// The state shared by a connection's readers and writers.
@@ -204,9 +212,9 @@ impl Connection {
         first: Option<Bytes>,
         mut source: BufReader<Reader>,
     ) {
-        let read = match self.endpoints.plane {
-            Plane::Data => kafka::read(self, direction, first, &mut source).await,
-            Plane::Control => match kafka::read_sasl_exchange(self, direction, &mut source).await {
+        let read = match self.endpoints.has_kafka_protocol() {
+            true => kafka::read(self, direction, first, &mut source).await,
+            false => match kafka::read_sasl_exchange(self, direction, &mut source).await {
                 Ok(()) => http2::read(self, direction, &mut source).await,
                 Err(error) => Err(error),
             },
@@ -276,7 +284,7 @@ impl Connection {
     /// it.
     fn discard(&self, direction: Direction, item: &Item) {
         self.uncount_held(std::slice::from_ref(item));
-        if self.endpoints.plane == Plane::Data {
+        if self.endpoints.has_kafka_protocol() {
             return self.broken.notify_one();
         }
         self.refund_window(direction, item.window);

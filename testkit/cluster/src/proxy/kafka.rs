@@ -143,12 +143,16 @@ fn session_of(frame: &Bytes) -> Option<FollowerSession> {
 }
 
 /// Identifies the sending node by its client id. Kafka and Highwater followers both use the form
-/// `broker-3-fetcher-0`. Returns `None` for other clients.
-pub(super) fn dialer(frame: &[u8]) -> Option<NodeId> {
+/// `broker-3-fetcher-0`. Kafka's other links use `3` and `raft-client-3`. Returns `None` for other
+/// clients.
+pub(super) fn dialer(frame: &[u8], is_kafka: bool) -> Option<NodeId> {
     let at = SIZE_PREFIX_BYTES + 8;
     let length = usize::try_from(read_i16(frame, at)?).ok()?;
     let client_id = std::str::from_utf8(frame.get(at + 2..at + 2 + length)?).ok()?;
-    let (node, _) = client_id.strip_prefix("broker-")?.split_once('-')?;
+    let node = match client_id.strip_prefix("broker-") {
+        Some(rest) => rest.split_once('-')?.0,
+        None => client_id.rsplit("-client-").next().filter(|_| is_kafka)?,
+    };
     node.parse().ok()
 }
 
@@ -167,9 +171,9 @@ mod tests {
 
     #[test]
     fn identifies_followers_by_client_id_and_responses_by_correlation_id() {
-        assert_eq!(dialer(&fetch(Some("broker-12-fetcher-0"))), Some(12));
+        assert_eq!(dialer(&fetch(Some("broker-12-fetcher-0")), false), Some(12));
         for other in [None, Some("broker-x-fetcher-0"), Some("broker-1"), Some("rdkafka")] {
-            assert_eq!(dialer(&fetch(other)), None);
+            assert_eq!(dialer(&fetch(other), false), None);
         }
         let mut in_flight = InFlight::new();
         let message = classify_request(&fetch(None), &mut in_flight);
@@ -188,7 +192,7 @@ mod tests {
         for end in 0..whole.len().min(20) {
             classify_request(&whole[..end], &mut InFlight::new());
             classify_response(&whole[..end], &mut InFlight::new());
-            assert_eq!(dialer(&whole[..end]), None);
+            assert_eq!(dialer(&whole[..end], false), None);
         }
     }
 }

@@ -8,6 +8,8 @@
 //!   it advertises as its inter-broker address. The client id of the first request
 //!   (`broker-3-fetcher-0`) identifies the sender, and only then is the target dialed.
 //!
+//! Apache Kafka's nodes use its protocol on both planes, so their client ids identify them on both.
+//!
 //! Clients connect to brokers directly. TLS links are terminated and re-encrypted (`tls.rs`).
 
 mod connection;
@@ -110,7 +112,14 @@ impl Proxy {
         tls: Option<LinkTls>,
     ) -> Result<SocketAddr> {
         let address = address.to_owned();
-        self.open(Endpoints { plane: Plane::Data, dialer: None, target, address, tls })
+        self.open(Endpoints {
+            plane: Plane::Data,
+            dialer: None,
+            target,
+            address,
+            tls,
+            is_kafka: false,
+        })
     }
 
     /// Opens the listener through which node `from` reaches controller `to` at `address`.
@@ -125,7 +134,14 @@ impl Proxy {
         tls: Option<LinkTls>,
     ) -> Result<SocketAddr> {
         let address = address.to_owned();
-        self.open(Endpoints { plane: Plane::Control, dialer: Some(from), target: to, address, tls })
+        self.open(Endpoints {
+            plane: Plane::Control,
+            dialer: Some(from),
+            target: to,
+            address,
+            tls,
+            is_kafka: false,
+        })
     }
 
     /// Like [`Proxy::to_broker`] without TLS, in the place of the broker's own listener `public`.
@@ -138,10 +154,23 @@ impl Proxy {
         let listener = self.runtime()?.block_on(broker::network::bind(&public.host, public.port));
         let listener = listener.with_context(|| format!("cannot listen on {public}"))?;
         let (plane, address) = (Plane::Data, address.to_owned());
-        self.serve(listener, Endpoints { plane, dialer: None, target, address, tls: None })
+        self.serve(
+            listener,
+            Endpoints { plane, dialer: None, target, address, tls: None, is_kafka: false },
+        )
     }
 
-    fn runtime(&self) -> Result<&Runtime> {
+    /// Opens the listener through which all nodes of an Apache Kafka cluster reach one of `target`.
+    pub(crate) fn to_kafka(
+        &self,
+        plane: Plane,
+        target: NodeId,
+        address: String,
+    ) -> Result<SocketAddr> {
+        self.open(Endpoints { plane, dialer: None, target, address, tls: None, is_kafka: true })
+    }
+
+    pub(crate) fn runtime(&self) -> Result<&Runtime> {
         self.runtime.as_ref().context("the proxy has shut down")
     }
 
@@ -210,10 +239,10 @@ async fn serve_connection(
     let (reads, writes) = tokio::io::split(stream);
     let mut reads = BufReader::new(reads);
     let mut first = None;
-    if endpoints.plane == Plane::Data {
+    if endpoints.has_kafka_protocol() {
         match kafka::read_frame(&mut reads).await {
             Ok(Some(frame)) => {
-                endpoints.dialer = kafka::dialer(&frame);
+                endpoints.dialer = kafka::dialer(&frame, endpoints.is_kafka);
                 first = Some(frame);
             }
             Ok(None) => return,

@@ -107,13 +107,13 @@ actions! {
         /// Partitions a node from all other nodes, but not from clients.
         ///
         /// This is a `cut` of both planes in both directions.
-        Isolate(Target) = "isolate", not_on(Kafka);
+        Isolate(Target) = "isolate";
         /// Partitions the network between nodes.
         ///
         /// Connections stall silently, and resume when the fault is removed. Each direction is a
         /// fault with its own id.
         Cut(Cut) = "cut" where Cut::validate,
-            positional(&["from", "to"]), switch("one-way", "both_ways", false), not_on(Kafka);
+            positional(&["from", "to"]), switch("one-way", "both_ways", false);
         /// Adds latency or limits bandwidth between nodes.
         ///
         /// Requires `latency_ms`, `bytes_per_second` or both. Each direction is a fault with its
@@ -159,7 +159,7 @@ actions! {
         /// - `stale-metadata` serves the Metadata and DescribeTopicPartitions responses from when
         ///   the fault was injected. With `topic` or `partition`, only those entries are stale, and
         ///   the old brokers stay listed; without them, newer topics are unknown. Leader hints in
-        ///   Produce and Fetch responses (KIP-951) are never stale.
+        ///   Produce and Fetch responses (KIP-951) are never stale. Not on Apache Kafka.
         ///
         /// A request must match every filter that is set: `api`, `topic`, `partition`, `group`,
         /// `transaction`, `with_records`, `with_acknowledgements`, `client_id`, `service` and `node`. Without
@@ -178,7 +178,7 @@ actions! {
         /// from all later faults. `unreachable` and `max-version` come before all others, and a
         /// `pause` with `when: after` and faults `with_records` come last.
         ClientFault(ClientFault) = "client-fault" where validate::client_fault,
-            alias("client"), positional(&["action"]), not_on(Kafka);
+            alias("client"), positional(&["action"]);
         /// Removes one network or client fault, given either its `name` or its `id`.
         ///
         /// Its held messages are delivered in order, the connections that it black-holes close, and
@@ -187,7 +187,7 @@ actions! {
         /// With `lost`, a paused connection closes instead. A request that was paused before it
         /// took effect is then never applied, nor are those behind it.
         Release(Release) = "release" where Release::validate,
-            positional(&["name"]), switch("discard", "lost", true), not_on(Kafka);
+            positional(&["name"]), switch("discard", "lost", true);
         /// Removes all network and client faults, and delivers held messages and paused requests.
         ///
         /// Nodes, disks and the remote tier are not affected.
@@ -286,15 +286,19 @@ actions! {
         /// remaining members rebalance, and a removed one gets `UNKNOWN_MEMBER_ID`, also for a
         /// JoinGroup or SyncGroup that is waiting. The outcome's `expired` has the member ids, and
         /// the action succeeds if there are none.
+        ///
+        /// On Apache Kafka, the members' requests are held until their sessions have timed out.
         ExpireMember(ExpireMember) = "expire-member" where ExpireMember::validate,
-            positional(&["group"]), not_on(Kafka);
+            positional(&["group"]);
         /// Aborts an open transaction, as if its `transaction.timeout.ms` had passed.
         ///
         /// The coordinator bumps the epoch, which fences the producer. Returns when the markers are
         /// written, or with a `warning` if a partition delays them. The outcome's `expired` has the
         /// id, and the action succeeds without it if no transaction is open.
+        ///
+        /// On Apache Kafka, EndTxn is held until the transaction has timed out.
         ExpireTransaction(Transaction) = "expire-transaction",
-            positional(&["transaction"]), not_on(Kafka);
+            positional(&["transaction"]);
         /// Deletes a group's committed offsets, as if `offsets.retention.minutes` had passed.
         ///
         /// An empty group is deleted with its last offset. As in Kafka, an offset does not expire
@@ -425,7 +429,7 @@ actions! {
         /// `read-replica` does, unless `read_committed` is set. They fetch the records that are only
         /// in the remote tier, and do not hold while that fails.
         Wait(Condition) = "wait" where Condition::validate,
-            positional(&["topic"]), argument_not_on("fault", Kafka),
+            positional(&["topic"]),
             argument_not_on("delayed_fetches", Kafka), argument_not_on("own_isr", Kafka);
         /// Fails unless a condition holds.
         ///
@@ -434,7 +438,7 @@ actions! {
         /// 250 ms. In the simulator these times are 1 s and zero, and on Apache Kafka both are 3 s.
         /// `timeout_ms` overrides them.
         Expect(Condition) = "expect" where Condition::validate,
-            positional(&["topic"]), argument_not_on("fault", Kafka),
+            positional(&["topic"]),
             argument_not_on("delayed_fetches", Kafka), argument_not_on("own_isr", Kafka);
     }
     "The whole cluster" {

@@ -16,10 +16,13 @@ use crate::action::ExpireMember;
 use crate::driver::Expiry;
 use crate::error::{Error, Result};
 use crate::text::{count, list, quote};
-use crate::{NodeId, Outcome};
+use crate::{BackendKind, NodeId, Outcome};
 
 impl Run<'_> {
     fn fire(&mut self, node: NodeId, expiry: &Expiry) -> Result<Observed<Vec<String>>> {
+        if self.driver.kind() == BackendKind::Kafka {
+            return self.await_expiry(node, expiry);
+        }
         match self.driver.expire(node, expiry) {
             Ok(expired) => Ok(Ok(expired)),
             Err(error) if error.is::<Error>() => Err(error.into()),

@@ -81,7 +81,7 @@ impl Run<'_> {
     pub(super) fn client_fault(&mut self, fault: &ClientFault) -> Result<Outcome> {
         self.check_unused(&fault.name)?;
         if fault.service.is_some() && !self.driver.journal().is_some_and(|it| it.knows_senders()) {
-            let message = "only `scenario run --real --service` knows services; match by client_id";
+            let message = "only `scenario run --service` knows services; match by client_id";
             return Err(Error::invalid("service", message));
         }
         let node = self.resolve_optional(&fault.node)?;

@@ -41,6 +41,7 @@ mod coordinators;
 mod corruption;
 mod expiry;
 mod faults;
+mod kafka_expiry;
 mod leaders;
 mod members;
 mod metadata;

@@ -9,10 +9,11 @@ use super::adapter::Adapted;
 use super::without_actions::WithoutActions;
 use super::{ClusterRequirements, Node, PartitionView, Process, ReplicaView};
 use crate::compat::Released;
-use crate::harness::{Harness, Host, as_text, start_kafka};
+use crate::harness::{Harness, Host, as_text};
 use crate::history::Recorder;
 use crate::metrics::MetricsPage;
 use crate::model::{Action, ClusterSetup, Driver, Engine};
+use crate::real::internal::start_kafka;
 use crate::real::{
     Cluster, ClusterBuilder, FaultId, FaultKind, KafkaCluster, NodeState, RealCluster,
     partitions_of,
@@ -76,7 +77,7 @@ impl RealBackend<KafkaCluster> {
 
     /// Starts an Apache Kafka cluster, with one log directory per broker.
     pub fn kafka_from_setup(setup: &ClusterSetup) -> Result<Self> {
-        start_kafka(setup).map(Self::on)
+        start_kafka(setup, None).map(Self::on)
     }
 
     /// Restarts or resumes every node and deletes all topics, ready for the next scenario.

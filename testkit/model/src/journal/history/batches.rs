@@ -36,6 +36,7 @@ impl Batch {
         let is_appended = partition.applied || part.is_acknowledged();
         let state = match call.applied {
             Applied::Yes if is_appended && call.acks == Some(-1) => BatchState::Replicated,
+            _ if part.is_acknowledged() && call.acks == Some(-1) => BatchState::Replicated,
             _ if is_appended => BatchState::Appended,
             applied if applied == Applied::Unknown || part.is_done() => BatchState::InDoubt,
             _ => BatchState::Rejected,

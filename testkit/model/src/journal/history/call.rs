@@ -171,6 +171,12 @@ impl<'a> Part<'a> {
         error_named(self.partition.error.as_deref()?)
     }
 
+    /// Whether its batch was appended. With `acks=0`, Apache Kafka only shows that it has got it.
+    pub fn is_written(self) -> bool {
+        let is_passed_on = self.call.delivery == Delivery::NotExpected;
+        self.partition.applied || (is_passed_on && self.call.applied == Applied::Unknown)
+    }
+
     /// Whether the client got a response without an error for it.
     pub fn is_acknowledged(self) -> bool {
         self.call.acknowledged(self.partition)

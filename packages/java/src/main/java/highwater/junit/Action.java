@@ -1107,7 +1107,7 @@ public abstract class Action {
      * responses from when the fault was injected. With <code>topic</code> or
      * <code>partition</code>, only those entries are stale, and the old brokers stay listed;
      * without them, newer topics are unknown. Leader hints in Produce and Fetch responses
-     * (KIP-951) are never stale.
+     * (KIP-951) are never stale. Not on Apache Kafka.
      *
      * <p>A request must match every filter that is set: <code>api</code>, <code>topic</code>,
      * <code>partition</code>, <code>group</code>, <code>transaction</code>,
@@ -1912,6 +1912,8 @@ public abstract class Action {
      * The remaining members rebalance, and a removed one gets <code>UNKNOWN_MEMBER_ID</code>,
      * also for a JoinGroup or SyncGroup that is waiting. The outcome's <code>expired</code> has
      * the member ids, and the action succeeds if there are none.
+     *
+     * <p>On Apache Kafka, the members' requests are held until their sessions have timed out.
      */
     public static final class ExpireMember extends Action {
         private ExpireMember() {
@@ -1952,6 +1954,8 @@ public abstract class Action {
      * are written, or with a <code>warning</code> if a partition delays them. The outcome's
      * <code>expired</code> has the id, and the action succeeds without it if no transaction is
      * open.
+     *
+     * <p>On Apache Kafka, EndTxn is held until the transaction has timed out.
      */
     public static final class ExpireTransaction extends Action {
         private ExpireTransaction() {
