@@ -107,6 +107,10 @@ pub struct ExploreArguments {
     /// Also try power loss, in which Kafka loses records that it has not synced.
     #[arg(long)]
     power_loss: bool,
+    /// Replay each finding on Apache Kafka, and report how many runs reproduce it there (requires
+    /// Java, and KAFKA_HOME set to a directory with Kafka's `libs`).
+    #[arg(long, value_name = "SYSTEM", value_parser = ["kafka"])]
+    confirm: Option<String>,
     /// The longest time that COMMAND may keep working in one run.
     #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = at_least_one::<NonZeroU32>)]
     command_timeout: NonZeroU32,
@@ -229,6 +233,7 @@ impl ExploreArguments {
         options.seed = self.seed;
         options.unclean_elections = self.unclean_elections;
         options.power_loss = self.power_loss;
+        options.confirm_on_kafka = self.confirm.is_some();
         options.command_timeout = seconds(self.command_timeout);
         options.out.clone_from(&self.out);
         options.interrupted = Some(&signals::INTERRUPTED);

@@ -27,7 +27,7 @@ pub(crate) struct Capacity {
     system: System,
     sampled_at: Instant,
     /// The memory that was available without any run.
-    initial_bytes: u64,
+    pub(crate) initial_bytes: u64,
     load: Load,
 }
 

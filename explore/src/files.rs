@@ -1,4 +1,4 @@
-//! The output directory: a scenario file and a recording for each finding, and the report.
+//! The output directory: a scenario file, a recording and a Markdown file for each finding, and the report.
 //!
 //! A user may still need an earlier finding, or may have edited it, so earlier findings are moved to
 //! `earlier/N` and never deleted. A file that no search wrote is never touched.
@@ -11,6 +11,7 @@ use scenarios::file::{Draft, printable};
 use scenarios::internal::Data;
 
 use crate::explain::Recording;
+use crate::upstream::{self, Versions};
 use crate::{Error, Finding, Summary, report};
 
 /// The name of the report in the output directory.
@@ -33,7 +34,9 @@ pub(crate) fn finding_text(finding: &Finding, draft: &Draft) -> String {
     let faults: Vec<String> = finding.faults.iter().map(|it| format!("Fault: {it}.")).collect();
     let rules = [format!("It was found under {}.", finding.rules.title())];
     let causes = finding.rules_cause.iter().flat_map(|it| it.lines()).map(|it| it.trim().into());
-    let facts = faults.into_iter().chain(rules).chain(causes);
+    let kafka = finding.kafka.iter().map(|kafka| format!("It was {kafka}."));
+    let versions = [format!("Versions: {}.", Versions::of(finding))];
+    let facts = faults.into_iter().chain(rules).chain(causes).chain(kafka).chain(versions);
     let reruns = match (reproduced, reruns) {
         (_, 0) => "It was not rerun. This command replays it:".to_owned(),
         (0, _) => format!(
@@ -64,6 +67,7 @@ fn marker_of(name: &str) -> Option<&'static str> {
     match extension {
         "yaml" => Some(FINDING_MARKER),
         Data::EXTENSION => Some(DATA_MARKER),
+        "md" => Some(upstream::MARKER),
         "json" => Some(RECORDING_MARKER),
         _ => None,
     }
@@ -133,13 +137,20 @@ impl OutputDirectory {
         Ok(Some(target))
     }
 
-    pub(crate) fn write_finding(&self, finding: &Finding, data: &Data) -> Result<(), Error> {
+    pub(crate) fn write_finding(
+        &self,
+        finding: &Finding,
+        data: &Data,
+        markdown: &str,
+    ) -> Result<(), Error> {
         let path = self.path.join(&finding.file_name);
         if !data.input.is_empty() || !data.records.is_empty() {
             let (path, bytes) = (path.with_extension(Data::EXTENSION), serde_json::to_vec(data));
             at(&path, bytes.map_err(io::Error::from).and_then(|bytes| fs::write(&path, bytes)))?;
         }
         at(&path, fs::write(&path, &finding.scenario))?;
+        let path = path.with_extension("md");
+        at(&path, fs::write(&path, markdown))?;
         let path = path.with_extension("json");
         let recording = serde_json::to_vec(&Recording::of(&finding.run)).map_err(io::Error::from);
         at(&path, recording.and_then(|bytes| fs::write(&path, bytes)))

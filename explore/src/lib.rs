@@ -29,12 +29,15 @@
 //! | `capacity` | decides how many runs the machine can take |
 //! | `estimate` | predicts how long a search takes |
 //! | `explain` | names the cause of a failure |
+//! | `confirm` | replays the findings on Apache Kafka |
+//! | `upstream`, `paths` | a finding's Markdown report; no absolute path in any file |
 //! | `summary`, `files`, `report` | the result, the output directory and `report.html` |
 //!
 //! `behavior`, `plan`, `search` and `explain` are pure.
 
 mod behavior;
 mod capacity;
+mod confirm;
 mod error;
 mod estimate;
 pub mod explain;
@@ -43,20 +46,24 @@ mod input;
 mod input_file;
 mod observe;
 mod options;
+mod paths;
 mod plan;
 mod report;
 mod runner;
 mod search;
 mod session;
 mod summary;
+mod upstream;
 
 /// Plumbing for Highwater's own crates, with no compatibility promise.
 #[doc(hidden)]
 pub mod internal {
     pub use crate::estimate::about;
     pub use crate::observe::crash_loop_output;
+    pub use crate::upstream::Versions;
 }
 
+pub use confirm::Confirmation;
 pub use error::Error;
 pub use files::REPORT_FILE_NAME;
 pub use options::Options;

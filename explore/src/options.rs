@@ -10,10 +10,12 @@ use std::time::Duration;
 use scenarios::file::{ScenarioFile, UserCommand, printable, shell_word};
 use scenarios::internal::user_command;
 use scenarios::output::{Expectation, Guarantee, Identity, listed};
+use testkit::model::BackendKind;
 use testkit::model::internal::is_sensitive;
 use testkit::real::ClusterBuilder;
 
 use crate::Error;
+use crate::paths::relative;
 
 /// After this time, a search without limits of the user's only tries the kinds of fault that are left.
 const DEFAULT_TIME: Duration = Duration::from_secs(90);
@@ -74,6 +76,8 @@ pub struct Options<'a> {
     pub unclean_elections: bool,
     /// Whether to try power loss, which loses records that were not synced.
     pub power_loss: bool,
+    /// Whether to replay the findings on the Apache Kafka in `KAFKA_HOME`, after the search.
+    pub confirm_on_kafka: bool,
     /// The longest time that the program may keep working in one run.
     pub command_timeout: Duration,
     /// The directory for the findings and the report.
@@ -111,6 +115,7 @@ impl Options<'_> {
             seed: 1,
             unclean_elections: false,
             power_loss: false,
+            confirm_on_kafka: false,
             command_timeout: DEFAULT_COMMAND_TIMEOUT,
             out: "findings".into(),
             interrupted: None,
@@ -170,24 +175,32 @@ impl Options<'_> {
         }
         let files = self.command.iter().skip(1).take_while(|word| Path::new(word).is_file());
         let (shown, hidden) = self.command.split_at((1 + files.count()).min(self.command.len()));
-        quote(shown) + if hidden.is_empty() { "" } else { " ..." }
+        let shown = Vec::from_iter(shown.iter().map(|word| relative(word.as_ref()).into()));
+        quote(&shown) + if hidden.is_empty() { "" } else { " ..." }
     }
 
     /// The shell command that replays `file`.
     pub(crate) fn replay(&self, file: &Path) -> String {
-        self.replay_with(file, |text, _| shell_word(text), &quote(&self.command))
+        self.replay_with(file, BackendKind::Real, |text, _| shell_word(text), &quote(&self.command))
     }
 
     /// Like [`Options::replay`], but without the user's commands and settings, which may hold passwords.
-    pub(crate) fn replay_outline(&self, file: &Path) -> String {
+    pub(crate) fn replay_outline(&self, file: &Path, backend: BackendKind) -> String {
         self.replay_with(
             file,
+            backend,
             |_, option| if option == "set" { "VALUE" } else { "COMMAND" }.to_owned(),
             "PROGRAM",
         )
     }
 
-    fn replay_with(&self, file: &Path, show: fn(&str, &str) -> String, program: &str) -> String {
+    fn replay_with(
+        &self,
+        file: &Path,
+        backend: BackendKind,
+        show: fn(&str, &str) -> String,
+        program: &str,
+    ) -> String {
         let timeout = Some(self.command_timeout).filter(|it| *it != DEFAULT_COMMAND_TIMEOUT);
         let path = shell_word(&file.to_string_lossy());
         let pair = |option, (name, value): (&String, &String)| {
@@ -211,7 +224,7 @@ impl Options<'_> {
             false => pair("set", (key, value)),
         });
         let words = Vec::from_iter(services.chain(settings).chain(words.into_iter().flatten()));
-        format!("highwater scenario run {path} --real {}", words.join(" "))
+        format!("highwater scenario run {path} --{backend} {}", words.join(" "))
     }
 }
 
@@ -238,7 +251,7 @@ mod tests {
             format!(r"{start} --check 'psql secret' --port 9092 -- app 'it'\''s' ''")
         );
         assert_eq!(
-            options.replay_outline(file),
+            options.replay_outline(file, BackendKind::Real),
             format!("{start} --check COMMAND --port 9092 -- PROGRAM")
         );
     }
@@ -257,7 +270,7 @@ mod tests {
         let full = "'pay --password x' --set ssl.key.password=VALUE --instances 2 --workload post";
         assert_eq!(options.replay(Path::new("f.yaml")), replay(full));
         let outline = "COMMAND --set ssl.key.password=VALUE --instances 2 --workload COMMAND";
-        assert_eq!(options.replay_outline(Path::new("f.yaml")), replay(outline));
+        assert_eq!(options.replay_outline(Path::new("f.yaml"), BackendKind::Real), replay(outline));
         assert_eq!(
             (options.program_name().as_str(), options.job_count().unwrap()),
             ("pay", Some(1))

@@ -5,22 +5,27 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use scenarios::file::{OutputCheck, ProgramRun, Report, RunOptions, ScenarioFile, Verdict};
-use scenarios::internal::{Data, final_snapshot, prepare_search};
+use scenarios::file::{
+    Mistakes, OutputCheck, ProgramRun, Report, RunOptions, ScenarioFile, Verdict,
+};
+use scenarios::internal::{Data, final_snapshot, prepare_search, report_on_kafka};
 use scenarios::output::{Comparison, End, Expectation, Records};
 use serde_json::{Value, json};
-use testkit::model::Rules;
 use testkit::model::action::Produce;
-use testkit::model::internal::{Call, program_calls};
+use testkit::model::internal::{Call, check_kafka_setup, program_calls};
 use testkit::model::journal::has_failed;
+use testkit::model::{BackendKind, Rules};
 use testkit::real::ClusterBuilder;
 
 use crate::behavior::Behavior;
 use crate::explain::{Explanation, Recording};
-use crate::input::{Input, MAX_INLINE_BYTES};
+use crate::input::{Input, MAX_INLINE_BYTES, Scenario};
+use crate::paths::shorten_output;
 use crate::plan::{Fault, Placement, Plan, Topology, recovery_faults};
 use crate::search::{Failure, Trial};
 use crate::{Error, Options};
+
+const TITLE: &str = "A run of highwater explore";
 
 /// What a finding shows of a failed run.
 #[derive(Clone, Debug)]
@@ -44,6 +49,13 @@ impl From<Trial<Evidence>> for Tried {
     fn from(trial: Trial<Evidence>) -> Self {
         Self { trial: Some(trial), ..Self::default() }
     }
+}
+
+/// The cluster of a run.
+#[derive(Clone, Copy)]
+pub(crate) enum Backend {
+    Highwater(Rules),
+    Kafka,
 }
 
 /// What ends a run early: a flag, and a deadline.
@@ -72,6 +84,7 @@ pub(crate) struct Runner {
     /// The expected records, if they are too large for a scenario file.
     stored_records: Records,
     cluster: ClusterBuilder,
+    first_port: Option<u16>,
     settings: BTreeMap<String, String>,
     options: RunOptions<'static>,
 }
@@ -84,7 +97,7 @@ impl Runner {
         run.reset.clone_from(&options.reset);
         run.captures_output = true;
         let (expectation, input) = (options.expectation()?, Input::new(options)?);
-        let cluster = options.cluster.clone().first_port(options.port.map(Into::into));
+        let first_port = options.port.map(Into::into);
         let mut runner = Self {
             input,
             shared_input: None,
@@ -93,7 +106,8 @@ impl Runner {
             allowed_losses: (options.unclean_elections, options.power_loss),
             expected: Value::Null,
             stored_records: Records::new(),
-            cluster,
+            cluster: options.cluster.clone().first_port(first_port),
+            first_port,
             settings: options.settings.clone(),
             options: run,
         };
@@ -151,13 +165,37 @@ impl Runner {
             r#"HIGHWATER_RUN_DIR="$HIGHWATER_RUN_DIR/.empty"; mkdir -p "$HIGHWATER_RUN_DIR""#;
         let check = self.options.check.as_ref().map(|check| format!("{hide}\n{check}"));
         let (input, stop) = (&self.input, (stop, self.deadline));
-        let (report, _) = self.run(input, &Plan::default(), input.rules(), check, stop);
+        let (report, _) = self.run(input, &Plan::default(), self.backend(), check, stop);
         report.program.and_then(|run| run.output?.observation.check).is_some_and(|it| !it.passed)
     }
 
     /// Runs the program without faults.
     pub(crate) fn report(&self, input: &Input, stop: Option<&AtomicBool>) -> Report {
-        self.run(input, &Plan::default(), input.rules(), None, (stop, self.deadline)).0
+        self.run(input, &Plan::default(), self.backend(), None, (stop, self.deadline)).0
+    }
+
+    /// The cluster of the search.
+    pub(crate) fn backend(&self) -> Backend {
+        Backend::Highwater(self.input.rules())
+    }
+
+    /// A plan's scenario as a file, with the user's settings.
+    fn parse(&self, scenario: &Scenario) -> Result<ScenarioFile, Mistakes> {
+        let mut file = ScenarioFile::parse("plan.yaml", scenario.draft.to_yaml().as_bytes())?;
+        file.cluster =
+            self.settings.iter().fold(file.cluster, |setup, (key, value)| setup.set(key, value));
+        Ok(file)
+    }
+
+    /// Returns why Apache Kafka cannot stage a plan, if it cannot.
+    pub(crate) fn check_kafka(&self, plan: &Plan) -> Result<(), String> {
+        let file = self.parse(&self.input_of(plan).scenario(TITLE, plan, &self.expected));
+        let staged =
+            file.and_then(|file| file.check_backend(BackendKind::Kafka, true).map(|()| file));
+        let first = |mistakes: Mistakes| {
+            mistakes.list.into_iter().take(1).map(|mistake| mistake.message).collect::<String>()
+        };
+        check_kafka_setup(&staged.map_err(first)?.cluster)
     }
 
     /// `check` replaces the user's.
@@ -165,12 +203,12 @@ impl Runner {
         &self,
         input: &Input,
         plan: &Plan,
-        rules: Rules,
+        backend: Backend,
         check: Option<String>,
         (stop, deadline): Stop<'_>,
     ) -> (Report, Hits) {
-        let scenario = input.scenario("A run of highwater explore", plan, &self.expected);
-        let mut file = match ScenarioFile::parse("plan.yaml", scenario.draft.to_yaml().as_bytes()) {
+        let scenario = input.scenario(TITLE, plan, &self.expected);
+        let mut file = match self.parse(&scenario) {
             Ok(file) => file,
             Err(mistakes) => {
                 return (Report::not_run(Verdict::Error, &mistakes.to_string()), Vec::new());
@@ -179,10 +217,13 @@ impl Runner {
         let mut options: RunOptions<'_> = self.options.clone();
         (options.check, options.interrupted) = (check.or(options.check), stop);
         prepare_search(&mut options, Arc::new(self.data(scenario.stored)), deadline);
-        file.cluster =
-            self.settings.iter().fold(file.cluster, |it, (key, value)| it.set(key, value));
-        file.cluster.rules = rules;
-        let run = || file.report_real(self.cluster.clone(), &options, &mut |_| {});
+        if let Backend::Highwater(rules) = backend {
+            file.cluster.rules = rules;
+        }
+        let run = || match backend {
+            Backend::Highwater(_) => file.report_real(self.cluster.clone(), &options, &mut |_| {}),
+            Backend::Kafka => report_on_kafka(&file, self.first_port, &options),
+        };
         let mut report = run();
         // Another process may have taken a port that the cluster had chosen, or a loaded machine may
         // have shrunk an ISR while the input was written.
@@ -203,8 +244,14 @@ impl Runner {
         (report, hits)
     }
 
-    pub(crate) fn trial(&self, plan: &Plan, rules: Rules, stop @ (_, deadline): Stop<'_>) -> Tried {
-        let (report, hits) = self.run(self.input_of(plan), plan, rules, None, stop);
+    pub(crate) fn trial(
+        &self,
+        plan: &Plan,
+        backend: Backend,
+        stop @ (_, deadline): Stop<'_>,
+    ) -> Tried {
+        let (mut report, hits) = self.run(self.input_of(plan), plan, backend, None, stop);
+        report.program.iter_mut().for_each(shorten_output);
         let reason = without_position(&report.reason).to_owned();
         if report.program.iter().flat_map(|run| &run.instances).any(|it| it.is_detached) {
             return Trial::Detached(reason).into();
@@ -218,13 +265,24 @@ impl Runner {
             return Trial::Inconclusive(reason).into();
         };
         let untested = |it: &OutputCheck| plan.untested(&it.observation, &it.comparison);
-        // Output that stays the same when the input's offsets are shifted does not hold them.
-        let passes = |plan| matches!(self.trial(&plan, rules, stop).trial, Some(Trial::Passed));
-        if let Some(phrase) = run.output.as_ref().and_then(untested)
-            && (recording.comparison.violations.is_empty()
-                || !plan.with_shifted_input().is_some_and(passes))
-        {
-            return Tried { omissions: vec![phrase.into()], ..Trial::NotHit(Vec::new()).into() };
+        if let Some(phrase) = run.output.as_ref().and_then(untested) {
+            // Output that stays the same when the input's offsets are shifted does not hold them.
+            let shifted =
+                plan.with_shifted_input().filter(|_| !recording.comparison.violations.is_empty());
+            match shifted.map(|shifted| self.trial(&shifted, backend, stop)) {
+                Some(Tried { trial: Some(Trial::Passed), .. }) => {}
+                None | Some(Tried { trial: Some(Trial::NotHit(_) | Trial::Failed(_)), .. }) => {
+                    return Tried {
+                        omissions: vec![phrase.into()],
+                        ..Trial::NotHit(Vec::new()).into()
+                    };
+                }
+                Some(_) => {
+                    let reason =
+                        "the output differs, and the run with shifted offsets gave no verdict";
+                    return Trial::Inconclusive(reason.to_owned()).into();
+                }
+            }
         }
         let Some(explanation) = recording.explain() else {
             return self.without_violation(plan, &hits, &run, recording.comparison);

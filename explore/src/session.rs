@@ -7,16 +7,20 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use scenarios::output::count;
+use testkit::model::BackendKind;
 use testkit::model::internal::{RulesCause, rules_cause};
+use testkit::real::internal::Installation;
 
 use crate::capacity::Capacity;
+use crate::confirm::{Confirmation, Replayer};
 use crate::estimate::{Estimate, about};
 use crate::files::{FINDING, OutputDirectory, UNCONFIRMED, finding_text};
 use crate::observe::{Observed, prepare};
+use crate::paths::relative;
 use crate::plan::{Topology, single_faults};
-use crate::runner::{Evidence, Runner, Tried, has_passed};
+use crate::runner::{Backend, Evidence, Runner, Tried, has_passed};
 use crate::search::{CONFIRMING_RUNS, Candidate, Change, Limits, Search, Task, Trial};
-use crate::{Coverage, End, Error, Finding, Options, Outcome, PlanResult, Summary};
+use crate::{Coverage, End, Error, Finding, Options, Outcome, PlanResult, Summary, upstream};
 
 /// The longest time between two [`Event::Progress`].
 const TICK: Duration = Duration::from_millis(200);
@@ -85,6 +89,8 @@ pub struct Progress {
 pub fn run(options: &Options<'_>, listener: &mut dyn FnMut(Event<'_>)) -> Result<Summary, Error> {
     let began = Instant::now();
     let (jobs, mut runner) = (options.job_count()?, Runner::new(options, began)?);
+    let kafka = options.confirm_on_kafka.then(Installation::find).transpose();
+    let kafka = kafka.map_err(|error| Error::Input(format!("--confirm kafka: {error:#}")))?;
     let directory = OutputDirectory::open(&options.out)?;
     let (observed, mut capacity) = prepare(&mut runner, options, jobs, listener)?;
     let singles = single_faults(&runner.topologies());
@@ -141,11 +147,12 @@ pub fn run(options: &Options<'_>, listener: &mut dyn FnMut(Event<'_>)) -> Result
         last_deadline: runner.deadline.map(|deadline| deadline + confirm_time),
         omissions: BTreeMap::new(),
         rules_causes: BTreeMap::new(),
+        confirmations: Vec::new(),
         began,
         listener,
     };
     session.perform_runs(&mut capacity)?;
-    session.finish(&mut capacity)
+    session.finish(&mut capacity, kafka.as_ref())
 }
 
 struct Session<'a> {
@@ -163,6 +170,8 @@ struct Session<'a> {
     omissions: BTreeMap<String, usize>,
     /// What the rules have to do with each finding, by its number.
     rules_causes: BTreeMap<usize, RulesCause>,
+    /// What Apache Kafka has shown of each finding.
+    confirmations: Vec<Confirmation>,
     began: Instant,
     listener: &'a mut dyn FnMut(Event<'_>),
 }
@@ -188,8 +197,8 @@ impl Session<'_> {
                         if task.confirms() { self.last_deadline } else { runner.deadline };
                     let (sender, stop) = (sender.clone(), (Some(cancelled), deadline));
                     scope.spawn(move || {
-                        let (start, rules) = (Instant::now(), runner.input.rules());
-                        let run = AssertUnwindSafe(|| runner.trial(&task.plan, rules, stop));
+                        let (start, backend) = (Instant::now(), runner.backend());
+                        let run = AssertUnwindSafe(|| runner.trial(&task.plan, backend, stop));
                         let panicked = |_| Trial::Inconclusive("Highwater panicked".into()).into();
                         let tried = catch_unwind(run).unwrap_or_else(panicked);
                         let _ = sender.send((task, tried, start.elapsed()));
@@ -287,7 +296,8 @@ impl Session<'_> {
             same_cause: Vec::new(),
             rules: self.runner.input.rules(),
             rules_cause: rules_cause.map(ToString::to_string),
-            replay: self.options.replay_outline(&path),
+            replay: self.options.replay_outline(relative(&path), BackendKind::Real),
+            kafka: self.confirmations.get(number - 1).filter(|_| prefix == FINDING).cloned(),
             full_replay: self.options.replay(&path),
             scenario: String::new(),
             run,
@@ -295,7 +305,27 @@ impl Session<'_> {
         let (title, input) = (finding.explanation.heading(), self.runner.input_of(&failed.plan));
         let scenario = input.scenario(&title, &failed.plan, &self.runner.expected);
         finding.scenario = finding_text(&finding, &scenario.draft);
-        self.directory.write_finding(&finding, &self.runner.data(scenario.stored)).map(|()| finding)
+        let markdown = upstream::render(&finding, &scenario.draft, &failed.plan, self.options);
+        self.directory.write_finding(&finding, &self.runner.data(scenario.stored), &markdown)?;
+        Ok(finding)
+    }
+
+    fn confirm(&mut self, kafka: &Installation, capacity: &Capacity) {
+        let numbers = 1..=self.search.finding_count();
+        let findings =
+            Vec::from_iter(numbers.filter_map(|number| Some(self.search.finding(number)?.0)));
+        let notice = match findings.len() {
+            0 => "Nothing ran on Apache Kafka, because there is no finding.".to_owned(),
+            number => format!(
+                "Replaying {} on {kafka}. A run can take a minute.",
+                count(number, "finding")
+            ),
+        };
+        let notify = &mut |notice: &str| (self.listener)(Event::Notice(notice));
+        notify(&notice);
+        let (runner, interrupted) = (self.runner, self.options.interrupted);
+        self.confirmations =
+            Replayer { runner, kafka, capacity, interrupted }.confirm(&findings, notify);
     }
 
     /// Repeats a finding's plan under other rules, unless it was found under Highwater's.
@@ -306,7 +336,7 @@ impl Session<'_> {
             if self.options.is_interrupted() || has_passed(self.last_deadline) {
                 return None;
             }
-            match self.runner.trial(&best.plan, rules, stop).trial? {
+            match self.runner.trial(&best.plan, Backend::Highwater(rules), stop).trial? {
                 Trial::Passed => Some(false),
                 Trial::Failed(failure) if failure.kind == best.failure.kind => Some(true),
                 _ => None,
@@ -335,15 +365,20 @@ impl Session<'_> {
         phrases
     }
 
-    fn finish(mut self, capacity: &mut Capacity) -> Result<Summary, Error> {
+    fn finish(
+        mut self,
+        capacity: &mut Capacity,
+        kafka: Option<&Installation>,
+    ) -> Result<Summary, Error> {
         let (end, unreported) = self.search.finish(self.options.is_interrupted());
         let not_checked = self.not_checked();
         let other_load =
             matches!(end, End::Time(_) | End::Covered(_)).then(|| capacity.idle_load());
         unreported.into_iter().try_for_each(|number| self.report(Change::Finding(number)))?;
+        (1..=self.search.finding_count()).for_each(|number| self.compare_rules(number));
+        kafka.iter().for_each(|kafka| self.confirm(kafka, capacity));
         let mut findings = Vec::new();
         for number in 1..=self.search.finding_count() {
-            self.compare_rules(number);
             // A finding may have gained a better plan since it was reported.
             findings.extend(self.write_finding(number)?);
         }
@@ -352,7 +387,11 @@ impl Session<'_> {
             .collect::<Result<_, _>>()?;
         let summary = Summary {
             command: self.options.program_name(),
-            file: self.options.file.as_ref().map(|file| file.origin().to_owned()),
+            file: self
+                .options
+                .file
+                .as_ref()
+                .map(|file| relative(file.origin().as_ref()).display().to_string()),
             guarantee: self.options.guarantee,
             rules: self.runner.input.rules(),
             seed: self.options.seed,

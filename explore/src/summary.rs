@@ -8,8 +8,8 @@ use scenarios::file::ProgramRun;
 use scenarios::output::{Guarantee, count};
 use testkit::model::Rules;
 
-use crate::Category;
 use crate::explain::Explanation;
+use crate::{Category, Confirmation};
 
 /// From this percentage of the processors on, other processes slow a search down.
 const NOTABLE_LOAD: u32 = 25;
@@ -61,6 +61,9 @@ pub struct Finding {
     /// Whether it also fails under Highwater's rules, or which differences decide it. This is set at
     /// the end of a search under other rules.
     pub rules_cause: Option<String>,
+    /// What Apache Kafka showed of it. This is set at the end of a search with
+    /// [`Options::confirm_on_kafka`](crate::Options::confirm_on_kafka).
+    pub kafka: Option<Confirmation>,
     /// The shell command that replays it, with placeholders for the user's commands. Those may hold
     /// passwords, so they are written to no file.
     pub replay: String,

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use explore::internal::crash_loop_output;
+use explore::internal::{Versions, crash_loop_output};
 use explore::{Finding, Outcome, PlanResult, REPORT_FILE_NAME, Summary};
 use scenarios::file::Verdict;
 use serde_json::{Value, json};
@@ -36,6 +36,13 @@ pub(super) fn json(summary: &Summary, times: &[Duration], out: &Path) -> Value {
             "rules_cause": finding.rules_cause,
             "reruns": finding.reruns,
             "reproduced": finding.reproduced,
+            "kafka": finding.kafka.as_ref().map(|kafka| json!({
+                "version": kafka.version,
+                "runs": kafka.runs,
+                "reproduced": kafka.reproduced,
+                "reasons": kafka.reasons,
+            })),
+            "versions": Versions::of(finding),
             "replay": finding.replay,
             "last_lines": crash_loop_output(finding),
             "seconds": time.copied().map(seconds),

@@ -79,7 +79,7 @@ impl<'a> Terminal<'a> {
         text += &format!("{headline} ({} s; {}).\n", summary.elapsed.as_secs(), coverage.end);
         text += &paragraph("", &coverage.extent());
         text += &format!("The cluster followed {}.\n", summary.rules.title());
-        for Finding { file_name, explanation, reproduced, reruns, rules_cause, .. } in
+        for Finding { file_name, explanation, reproduced, reruns, rules_cause, kafka, .. } in
             summary.findings.iter().chain(&coverage.unconfirmed)
         {
             let (path, title) = (out.join(file_name), printable(&explanation.heading()));
@@ -87,6 +87,7 @@ impl<'a> Terminal<'a> {
             text.extend(
                 rules_cause.iter().map(|cause| paragraph("    ", &cause.replace("\n ", ""))),
             );
+            text.extend(kafka.iter().map(|kafka| paragraph("    ", &format!("It was {kafka}."))));
         }
         if summary.findings.is_empty()
             && !coverage.is_conclusive()
@@ -170,6 +171,7 @@ pub(super) fn describe_finding(finding: &Finding, replay: &str) -> String {
     };
     text += &field("Rules", &finding.rules.title());
     text.extend(finding.rules_cause.iter().map(|it| field("Cause", &it.replace("\n ", ""))));
+    text.extend(finding.kafka.iter().map(|kafka| field("On Kafka", &kafka.to_string())));
     // A command stays on one line, so that it can be copied.
     text + &format!("  {:<12}{replay}\n", "Replay")
 }

@@ -4,6 +4,7 @@
 mod admin_tools;
 mod epoch_start;
 mod group_tools;
+mod replay;
 mod scenario_files;
 mod scenarios;
 mod share_groups;

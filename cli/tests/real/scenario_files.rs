@@ -13,10 +13,10 @@ use crate::support::{BINARY, load, permit, wait_for, workspace_root};
 const PASSING: &str = "version: 1\ntitle: t\ncluster: {brokers: 1}\ntopics: {t: }\nsteps:\n";
 
 /// A working directory with some files in it.
-pub(super) struct Project(pub(super) TempDir);
+pub(crate) struct Project(pub(crate) TempDir);
 
 impl Project {
-    pub(super) fn new(files: &[(&str, &str)]) -> Project {
+    pub(crate) fn new(files: &[(&str, &str)]) -> Project {
         let project = Project(tempfile::tempdir().expect("a directory"));
         for (name, contents) in files {
             let path = project.0.path().join(name);
@@ -26,7 +26,7 @@ impl Project {
         project
     }
 
-    pub(super) fn command(&self, words: &str, script: Option<&str>) -> Command {
+    pub(crate) fn command(&self, words: &str, script: Option<&str>) -> Command {
         let mut command = Command::new(BINARY);
         command.current_dir(&self.0).args(words.split(' '));
         command.args(script.iter().flat_map(|script| ["--", "sh", "-c", script, BINARY]));
@@ -36,19 +36,19 @@ impl Project {
     /// Runs `highwater`, checks its exit status, and returns stdout followed by stderr. In `script`,
     /// `$0` is the binary.
     #[track_caller]
-    pub(super) fn run(&self, words: &str, script: Option<&str>, status: i32) -> String {
+    pub(crate) fn run(&self, words: &str, script: Option<&str>, status: i32) -> String {
         let output = self.command(words, script).output().expect("highwater runs");
         let printed = text(&output.stdout) + &text(&output.stderr);
         assert_eq!(output.status.code(), Some(status), "{printed}");
         printed
     }
 
-    pub(super) fn read(&self, name: &str) -> String {
+    pub(crate) fn read(&self, name: &str) -> String {
         fs::read_to_string(self.0.path().join(name)).unwrap_or_default()
     }
 
     /// Waits until the processes whose ids are in the file `pid` have ended.
-    pub(super) fn wait_for_exit(&self) {
+    pub(crate) fn wait_for_exit(&self) {
         let pids = self.read("pid");
         assert!(!pids.trim().is_empty(), "the command did not start");
         for pid in pids.lines() {
@@ -73,7 +73,7 @@ fn with_steps(steps: &str) -> String {
 }
 
 #[track_caller]
-pub(super) fn assert_contains(printed: &str, expected: &[&str]) {
+pub(crate) fn assert_contains(printed: &str, expected: &[&str]) {
     let mut rest = printed;
     for part in expected {
         let found = rest.split_once(part);

@@ -111,7 +111,7 @@ fn steps(faults: &[Fault]) -> String {
 }
 
 #[test]
-fn every_plan_is_a_valid_scenario_with_its_own_description() {
+fn every_plan_is_a_valid_scenario_on_highwater_and_kafka_with_its_own_description() {
     let programs = [
         (input(), copier("a \"group\": @")),
         (Input::on_demand(), transactional_copier("copier-1")),
@@ -136,6 +136,12 @@ fn every_plan_is_a_valid_scenario_with_its_own_description() {
             {
                 panic!("{error}\n{text}");
             }
+            // Only an unclean election, which is not tried by default, needs Highwater's nodes.
+            let on_kafka =
+                ScenarioFile::parse_for("plan.yaml", text.as_bytes(), BackendKind::Kafka, true);
+            let loses_records =
+                plan.faults.iter().any(|fault| fault.category == Category::UncleanElection);
+            assert_eq!(on_kafka.is_err(), loses_records, "{plan}: {:?}", on_kafka.err());
             assert!(descriptions.insert(plan.to_string()), "{plan} is planned twice");
         }
     }

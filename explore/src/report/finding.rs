@@ -7,6 +7,7 @@ use scenarios::output::{Difference, Violation, ViolationKind, count, listed};
 
 use super::views;
 use crate::summary::Finding;
+use crate::upstream::Versions;
 
 /// Further differing records of a violation are only counted.
 const MAX_RECORDS: usize = 50;
@@ -15,7 +16,7 @@ const MAX_RECORDS: usize = 50;
 pub(super) fn render(label: &str, finding: &Finding) -> Markup {
     let Finding { number, explanation, run, .. } = finding;
     let violations = run.output.iter().flat_map(|output| &output.comparison.violations);
-    let recording = finding.file_name.replace(".yaml", ".json");
+    let [recording, markdown] = [".json", ".md"].map(|end| finding.file_name.replace(".yaml", end));
     html! {
         section id={ (label.to_lowercase()) "-" (number) } {
             h2 { span.danger { (label) " " (number) ": " } (explanation.heading()) }
@@ -35,6 +36,9 @@ pub(super) fn render(label: &str, finding: &Finding) -> Markup {
                         "In " (finding.reproduced) " of " (count(finding.reruns, "further run"))
                     }
                 }
+                @if let Some(kafka) = &finding.kafka { dt { "On Kafka" } dd { "It was " (kafka) "." } }
+                dt { "Versions" }
+                dd { (Versions::of(finding)) }
                 dt { "Rules" }
                 dd { (finding.rules.title()) ". " (finding.rules_cause.as_deref().unwrap_or_default()) }
                 dt { "Replay" }
@@ -42,7 +46,8 @@ pub(super) fn render(label: &str, finding: &Finding) -> Markup {
                 dt { "Files" }
                 dd {
                     a href=(finding.file_name) { (finding.file_name) } " (scenario), "
-                    a href=(recording) { (recording) } " (journal)"
+                    a href=(recording) { (recording) } " (journal), "
+                    a href=(markdown) { (markdown) } " (to send upstream)"
                 }
             }
             @if !finding.same_cause.is_empty() {
