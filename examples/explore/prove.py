@@ -10,6 +10,9 @@ The parts are:
                 services, and checks which service each finding blames
   frameworks    searches the quick-start copiers of frameworks with the default options, and
                 compares the findings with those expected; most run only if they are named
+  clients       runs the reproducer of each bug in a client; it runs only if it is named
+
+With --kafka, every finding must also reproduce on Apache Kafka, and the replays run there.
 """
 
 import argparse
@@ -32,6 +35,8 @@ from typing import Any
 HERE = Path(__file__).resolve().parent
 PARTS = ("bugs", "correct", "busy", "deep", "applications", "frameworks")
 REPLAYS = 3
+# Two of the bugs in clients are races, which about half of the runs meet.
+REPRODUCER_RUNS = 8
 VIOLATION = re.compile(r"FAILED: .*; read \d+ record", re.DOTALL)
 
 
@@ -197,6 +202,8 @@ class Workspace:
 
     binary: Path
     directory: Path
+    # The option of `scenario run` that selects the cluster of a replay.
+    backend: str
 
     def at(self, name: str) -> "Workspace":
         """An empty subdirectory."""
@@ -214,19 +221,21 @@ class Workspace:
     def explore(self, program: Program, options: list[str], *, repaired: bool) -> dict[str, Any]:
         file = [str(HERE / program.file)] if program.file else []
         options = [*file, "--guarantee", program.guarantee, "--id", program.id, "--json", *options]
-        options += program.options
+        options += [*program.options, *(["--confirm=kafka"] if self.backend == "--kafka" else [])]
         status = self.run(["explore", *options, *program.command(repaired=repaired)])
         if status not in (0, 1):
             raise ProofError(f"the search exited with {status}")
         summary: dict[str, Any] = json.loads((self.directory / "stdout").read_text())
         if status != bool(summary["findings"]):
             raise ProofError(f"exit status {status} with {len(summary['findings'])} findings")
+        for finding in summary["findings"]:
+            if self.backend == "--kafka" and not finding["kafka"]["reproduced"]:
+                raise ProofError(f"Kafka does not confirm '{finding['title']}': {finding['kafka']}")
         return summary
 
-    def fails(self, file: Path, program: Program, *, repaired: bool) -> bool:
+    def fails(self, file: Path, command: list[str]) -> bool:
         """Replays a finding. A run that fails for another reason than its output is an error."""
-        command = program.command(repaired=repaired)
-        status = self.run(["scenario", "run", str(file), "--real", *command])
+        status = self.run(["scenario", "run", str(file), self.backend, *command])
         printed = (self.directory / "stdout").read_text(errors="replace")
         if status != 0 and (status != 1 or not VIOLATION.search(printed)):
             raise ProofError(f"{self.directory.name} ended without a verdict on the output")
@@ -257,7 +266,7 @@ def replay(workspace: Workspace, program: Program, finding: str) -> int:
 
     def fails(attempt: int) -> bool:
         name = f"replay-{attempt}" if attempt else "repaired"
-        return workspace.at(f"{finding}-{name}").fails(file, program, repaired=not attempt)
+        return workspace.at(f"{finding}-{name}").fails(file, program.command(repaired=not attempt))
 
     with ThreadPoolExecutor(REPLAYS + 1) as pool:
         repair_fails, *results = pool.map(fails, range(REPLAYS + 1))
@@ -266,6 +275,18 @@ def replay(workspace: Workspace, program: Program, finding: str) -> int:
     if repair_fails:
         raise ProofError(f"{finding} also fails with the repair")
     return sum(results)
+
+
+def run_reproducers(root: Workspace) -> int:
+    """Returns the number of reproducers that pass every time. Their first lines have the commands."""
+    failures = 0
+    for file in sorted((HERE / "reproducers").glob("*.yaml")):
+        _, *arguments = file.read_text().splitlines()[0].split(" -- ")[1].split()
+        workspace, command = root.at(f"clients/{file.stem}"), ["--", str(HERE / "run"), *arguments]
+        is_reproduced = any(workspace.fails(file, command) for _ in range(REPRODUCER_RUNS))
+        failures += not is_reproduced
+        print(f"clients {file.stem}: {'reproduced' if is_reproduced else 'FAILED'}", flush=True)
+    return failures
 
 
 def find_nothing(workspace: Workspace, program: Program, runs: int) -> tuple[str, list[str]]:
@@ -371,19 +392,21 @@ def main() -> None:
     parser.add_argument("--out", type=Path, default=HERE.parents[1] / "target/explore/proof")
     parser.add_argument("--runs", type=int, default=300, help="per part that divides runs")
     parser.add_argument("--first", action="store_true", help="end a search at its first finding")
+    parser.add_argument("--kafka", action="store_true", help="replay on Apache Kafka")
     args = parser.parse_intermixed_args()
-    known = [*PARTS, *(program.name for program in PROGRAMS)]
+    known = [*PARTS, "clients", *(program.name for program in PROGRAMS)]
     if unknown := [name for name in args.names if name not in known]:
         parser.error(f"unknown name {unknown[0]}; the names are: {' '.join(known)}")
 
-    root = Workspace(args.binary.resolve(), args.out.resolve())
+    root = Workspace(args.binary.resolve(), args.out.resolve(), "--kafka" if args.kafka else "--real")
     selected = [program for program in PROGRAMS if program.name in args.names]
     selected = selected or [program for program in PROGRAMS if program.is_default]
-    parts = [part for part in PARTS if part in args.names] or list(PARTS)
+    has_clients = "clients" in args.names
+    parts = [part for part in PARTS if part in args.names] or ([] if has_clients else list(PARTS))
     parts = [part for part in parts if any(program.is_in(part) for program in selected)]
-    if not parts:
+    if not parts and not has_clients:
         parser.error("none of these programs is in these parts")
-    failures = 0
+    failures = run_reproducers(root) if has_clients else 0
     for part in parts:
         programs = [program for program in selected if program.is_in(part)]
         if part == "applications":

@@ -2,6 +2,7 @@ import java.time.Duration;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.locks.LockSupport;
 import org.apache.kafka.clients.consumer.Consumer;
 import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.producer.ProducerRecord;
@@ -26,6 +27,10 @@ public final class AbortWithoutRewind {
                         producer.send(new ProducerRecord<>("invoices", order.key(), order.value()));
                     }
                     var polledOnly = List.of(arguments).contains("--polled-offsets");
+                    if (polledOnly) {
+                        // The client's bug needs a batch that is in flight before the offsets are sent.
+                        LockSupport.parkNanos(Duration.ofMillis(300).toNanos());
+                    }
                     var offsets = polledOnly ? orders.nextOffsets() : positions(consumer);
                     producer.sendOffsetsToTransaction(offsets, consumer.groupMetadata());
                     producer.commitTransaction();

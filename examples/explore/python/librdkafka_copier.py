@@ -1,10 +1,13 @@
 """A service that copies orders to invoices exactly once, with confluent-kafka."""
 
+import sys
+
 from common import BOOTSTRAP, is_record, subscribe
 from confluent_kafka import OFFSET_BEGINNING, KafkaException, Producer, TopicPartition
 
 # After an outage, the default "rebootstrap" can stall `send_offsets_to_transaction`.
-config = {"bootstrap.servers": BOOTSTRAP, "metadata.recovery.strategy": "none"}
+recovery = "rebootstrap" if "--rebootstrap" in sys.argv else "none"
+config = {"bootstrap.servers": BOOTSTRAP, "metadata.recovery.strategy": recovery}
 producer = Producer({**config, "transactional.id": "billing"})
 producer.init_transactions()
 consumer = subscribe("orders")
