@@ -398,7 +398,9 @@ def main() -> None:
     if unknown := [name for name in args.names if name not in known]:
         parser.error(f"unknown name {unknown[0]}; the names are: {' '.join(known)}")
 
-    root = Workspace(args.binary.resolve(), args.out.resolve(), "--kafka" if args.kafka else "--real")
+    root = Workspace(
+        args.binary.resolve(), args.out.resolve(), "--kafka" if args.kafka else "--real"
+    )
     selected = [program for program in PROGRAMS if program.name in args.names]
     selected = selected or [program for program in PROGRAMS if program.is_default]
     has_clients = "clients" in args.names

@@ -145,8 +145,9 @@ fn a_live_member_and_an_open_transaction_expire_after_their_timeouts() {
     let script =
         format!("exec '{}/target/python-clients/bin/python' app.py", workspace_root().display());
     let replay = command(&project, &kafka::home(), "scenario run a.yaml --kafka", Some(&script));
-    let expected = ["expired 1 member of group g", "aborted x and fenced", "not committed:"];
-    assert_contains(&run(replay, 0).0, &expected);
+    let (out, _) = run(replay, 0);
+    assert_contains(&out, &["expired 1 member of group g", "aborted x and fenced"]);
+    assert_contains(&out, &["not committed:"]);
 }
 
 /// Searches a program whose bug needs a group, and returns its project and its finding.
