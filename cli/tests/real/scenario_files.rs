@@ -142,7 +142,7 @@ fn mistakes_in_all_files_are_reported_before_anything_starts() {
     let project = Project::new(&[
         ("s/a.yaml", &with_steps("- heal")),
         ("s/b.yaml", &with_steps("- kil: 1")),
-        ("s/c.yaml", &with_steps("- isolate: 1")),
+        ("s/c.yaml", &with_steps("- full-disk: 1")),
     ]);
     let printed = project.run("scenario run s missing.yaml --kafka --junit r.xml", None, 1);
     let lines = ["s/b.yaml:6:3", "s/c.yaml:6:3", "cannot read missing.yaml", "3 of 4 scenarios"];
