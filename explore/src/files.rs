@@ -53,7 +53,7 @@ pub(crate) fn finding_text(finding: &Finding, draft: &Draft) -> String {
     for paragraph in paragraphs {
         text += &format!("#\n{}\n", textwrap::fill(&printable(&paragraph), &layout));
     }
-    format!("{text}#\n#   {}\n{}", printable(&finding.replay), draft.to_yaml())
+    format!("{text}#\n#   {}\n{}", printable(&finding.relative_replay), draft.to_yaml())
 }
 
 /// The marker that a search puts in a file of this name, if it writes such files.

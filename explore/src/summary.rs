@@ -69,6 +69,8 @@ pub struct Finding {
     pub replay: String,
     /// The same with the user's commands.
     pub full_replay: String,
+    /// Like `replay`, without an absolute path, for the files that are sent to other people.
+    pub(crate) relative_replay: String,
     /// The text of its scenario file.
     pub scenario: String,
     /// The run that the explanation describes.

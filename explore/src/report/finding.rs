@@ -42,7 +42,7 @@ pub(super) fn render(label: &str, finding: &Finding) -> Markup {
                 dt { "Rules" }
                 dd { (finding.rules.title()) ". " (finding.rules_cause.as_deref().unwrap_or_default()) }
                 dt { "Replay" }
-                dd { pre.command { (finding.replay) } }
+                dd { pre.command { (finding.relative_replay) } }
                 dt { "Files" }
                 dd {
                     a href=(finding.file_name) { (finding.file_name) } " (scenario), "
