@@ -128,16 +128,20 @@ impl Replayer<'_> {
         let mut runs = Vec::from_iter((!staged.is_empty()).then_some((None, &control)));
         runs.extend(staged.iter().flat_map(|&index| [(Some(index), &findings[index].plan); RUNS]));
         let mut broken = Some(INTERRUPTED.to_owned());
-        self.run_all(&runs, &mut |finding, trial| match finding {
-            Some(index) => {
+        // What a run has shown is reported only once the run without faults has passed.
+        let mut unreported = Vec::new();
+        self.run_all(&runs, &mut |finding, trial| {
+            if let Some(index) = finding {
                 let outcome = results[index].add(findings[index], trial);
-                notify(&format!("  Finding {}: {outcome}.", index + 1));
-            }
-            None => {
+                unreported.push(format!("  Finding {}: {outcome}.", index + 1));
+            } else {
                 let outcome = describe(&trial, &control);
                 notify(&format!("  Without faults: {outcome}."));
                 broken =
                     (!matches!(trial, Trial::Passed)).then(|| format!("without faults, {outcome}"));
+            }
+            if broken.is_none() {
+                unreported.drain(..).for_each(|notice| notify(&notice));
             }
         });
         for index in staged {

@@ -1,6 +1,7 @@
 //! Runs one plan on a fresh cluster.
 
 use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -244,7 +245,13 @@ impl Runner {
         (report, hits)
     }
 
-    pub(crate) fn trial(
+    /// Runs a plan. A panic costs this run its verdict, but not the search its report.
+    pub(crate) fn trial(&self, plan: &Plan, backend: Backend, stop: Stop<'_>) -> Tried {
+        catch_unwind(AssertUnwindSafe(|| self.run_and_explain(plan, backend, stop)))
+            .unwrap_or_else(|_| Trial::Inconclusive("Highwater panicked".into()).into())
+    }
+
+    fn run_and_explain(
         &self,
         plan: &Plan,
         backend: Backend,

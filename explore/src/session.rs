@@ -1,7 +1,6 @@
 //! Runs a search: observes the program, performs the runs on threads, and writes the results.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
@@ -197,10 +196,8 @@ impl Session<'_> {
                         if task.confirms() { self.last_deadline } else { runner.deadline };
                     let (sender, stop) = (sender.clone(), (Some(cancelled), deadline));
                     scope.spawn(move || {
-                        let (start, backend) = (Instant::now(), runner.backend());
-                        let run = AssertUnwindSafe(|| runner.trial(&task.plan, backend, stop));
-                        let panicked = |_| Trial::Inconclusive("Highwater panicked".into()).into();
-                        let tried = catch_unwind(run).unwrap_or_else(panicked);
+                        let start = Instant::now();
+                        let tried = runner.trial(&task.plan, runner.backend(), stop);
                         let _ = sender.send((task, tried, start.elapsed()));
                     });
                 }

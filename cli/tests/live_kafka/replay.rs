@@ -104,6 +104,32 @@ fn every_address_that_a_client_learns_is_that_of_a_proxy() -> Result<()> {
     Ok(())
 }
 
+const WITHOUT_ACKS: &str = "
+version: 1
+title: Output that no response acknowledges is still checked
+cluster: {brokers: 1, preset: fast, config: {broker.session.timeout.ms: 30000}}
+topics: {out: }
+steps:
+  - start-command
+  - wait-for-command
+  - expect-output: {records: {out: [{ids: [a, b]}]}}
+";
+
+#[test]
+#[ignore = "needs Java and Apache Kafka"]
+fn output_without_acknowledgements_is_checked() {
+    let _permit = permit::exclusive();
+    let project = Project::new(&[("a.yaml", WITHOUT_ACKS)]);
+    for (lines, status, expected) in [("a b", 0, "result: PASSED"), ("a", 1, "1 record lost")] {
+        let script = format!(
+            r#"printf '%s\n' {lines} | "$0" produce --bootstrap-server "$KAFKA_BOOTSTRAP_SERVERS" --topic out --request-required-acks 0"#
+        );
+        let replay =
+            command(&project, &kafka::home(), "scenario run a.yaml --kafka", Some(&script));
+        assert_contains(&run(replay, status).0, &[expected]);
+    }
+}
+
 const EXPIRY: &str = "
 version: 1
 title: Kafka's own timeouts expire a live member and its transaction
@@ -162,6 +188,7 @@ fn confirm(home: &Path, script: &str) -> (Project, Value) {
     let (out, err) = run(command(&project, home, &words, Some(script)), 1);
     let finding = serde_json::from_str::<Value>(&out).expect("JSON")["findings"][0].take();
     assert_contains(&err, &["on Apache Kafka", "    It was "]);
+    assert_eq!(err.contains("  Finding 1: "), finding["kafka"]["runs"] != 0, "{err}");
     (project, finding)
 }
 

@@ -29,12 +29,20 @@ fn a_finding_fails_until_the_program_is_repaired() {
     let faulty = format!("exec '{}/run' commit_before_flush.py", examples.display());
     let repaired = format!("{faulty} --repaired");
 
-    let search = "explore copier.yaml --runs 8 --jobs 2 --max-findings 1 --junit junit.xml";
+    let search = "explore copier.yaml --runs 8 --jobs 2 --max-findings 1 --junit junit.xml \
+                  --set ssl.key.password=hush-hush";
     assert_contains(&project.run(search, Some(&faulty), 1), &["billing", "finding-1.yaml"]);
     assert_contains(&project.read("findings/report.html"), &["billing", "OffsetCommit"]);
     let pinned = ["orders: {replicas: [[", "move-coordinator: {group: billing, to: "];
     assert_contains(&project.read("findings/finding-1.yaml"), &pinned);
     assert_contains(&project.read("junit.xml"), &["<failure"]);
+    for file in fs::read_dir(project.0.path().join("findings")).expect("the findings") {
+        let path = file.expect("a file").path();
+        let text = fs::read_to_string(&path).expect("text");
+        for private in ["hush-hush", &examples.to_string_lossy()] {
+            assert!(!text.contains(private), "{} has {private}", path.display());
+        }
+    }
 
     let replay = "scenario run findings/finding-1.yaml --real";
     assert_contains(&project.run(replay, Some(&faulty), 1), &["lost"]);

@@ -31,6 +31,17 @@ fn a_missing_or_unusable_installation_is_reported_with_what_to_get() {
 }
 
 #[test]
+fn without_a_checkout_an_unset_kafka_home_is_reported_with_what_to_get() {
+    let project = Project::new(&[("a.yaml", &format!("{FILE}  - sleep: 1\n"))]);
+    let mut command = project.command("scenario run a.yaml --kafka", None);
+    // An empty path hides the checkout's script.
+    let output = command.env_remove("KAFKA_HOME").env("REFKAFKA", "").output().expect("it runs");
+    assert!(!output.status.success());
+    let expected = ["KAFKA_HOME is not set", "Java 17", "kafka.apache.org/downloads"];
+    assert_contains(&text(&output.stderr), &expected);
+}
+
+#[test]
 fn what_kafka_cannot_stage_is_refused_by_name() {
     for (options, step, name) in [
         ("", "client-fault: {action: stale-metadata}", "stale-metadata"),
