@@ -88,7 +88,7 @@ install_python_clients() {
     python3 -c 'import ensurepip' 2>/dev/null || apt_install python3-venv
     [ -x "$PYTHON_BIN/pip" ] || python3 -m venv target/python-clients
     pip_install 'kafka-python==3.0.*' 'confluent-kafka==2.16.*' 'aiokafka==0.14.*' \
-        lz4 zstandard python-snappy
+        lz4 zstandard python-snappy 'fastavro==1.*'
 }
 
 # The external programs that ignored tests run, except Java.

@@ -2,6 +2,7 @@
 
 #[cfg(feature = "host")]
 use crate::config::BrokerConfig;
+pub use crate::core::journal::data::short_hex;
 pub use crate::core::replica_manager::remote::{
     RemoteBatches, RemoteStorageFault, read_remote, set_remote_disk, set_remote_storage_fault,
 };

@@ -1,4 +1,4 @@
-//! The options with which `explore` and `scenario run` describe an application and its cluster.
+//! The options with which `explore` and `scenario run` describe an application, its cluster and its CI.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
@@ -27,6 +27,12 @@ pub struct ApplicationArguments {
     /// Set a Kafka configuration key on every node, such as those for SASL or TLS (repeatable).
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub sets: Vec<String>,
+    /// List the finding with this id or title, but do not fail because of it (repeatable).
+    #[arg(long, value_name = "TEXT")]
+    pub accept: Vec<String>,
+    /// Do one machine's part of the work, such as 2/4. The parts together cover all of it.
+    #[arg(long, value_name = "N/COUNT")]
+    pub shard: Option<explore::Shard>,
     #[command(flatten)]
     pub rules: RulesArgument,
 }

@@ -34,7 +34,7 @@ const AFTER_HELP: &str = "\
 COMMAND finds the brokers in HIGHWATER_BOOTSTRAP, in KAFKA_BOOTSTRAP_SERVERS, or in an argument that
 contains {bootstrap}. It may be a job that exits, or a service, which is stopped once it is idle.
 
-Exit status: 0 for no finding, 1 for findings, 2 if there is no verdict.
+Exit status: 0 for no finding or only accepted ones, 1 for findings, 2 if there is no verdict.
 
 Examples:
   highwater explore -- ./producer
@@ -51,8 +51,8 @@ pub struct ExploreArguments {
     file: Option<PathBuf>,
     #[command(flatten)]
     application: ApplicationArguments,
-    /// Write the records of FILE to TOPIC before the program starts: JSON Lines, CSV with a header
-    /// (*.csv), or plain lines (repeatable).
+    /// Write the records of FILE to TOPIC before the program starts: JSON, CSV with a header
+    /// (*.csv), plain lines, or the output of `highwater consume --sample` (repeatable).
     #[arg(long = "input", value_name = "TOPIC=FILE")]
     inputs: Vec<String>,
     /// The column, field or JSON pointer that holds the keys of --input.
@@ -68,9 +68,13 @@ pub struct ExploreArguments {
     /// What the program promises: at-least-once or exactly-once.
     #[arg(long, default_value_t)]
     guarantee: Guarantee,
-    /// What identifies an output record: value, key, header:NAME or a JSON pointer such as /order/id.
-    #[arg(long, default_value_t)]
-    id: Identity,
+    /// Compare JSON values without the field at this pointer, such as /at (repeatable).
+    #[arg(long, value_name = "POINTER")]
+    ignore: Vec<String>,
+    /// What identifies an output record: value (the default), key, header:NAME or a JSON pointer such
+    /// as /order/id. With TOPIC=, it applies to that topic only (repeatable).
+    #[arg(long = "id", value_name = "[TOPIC=]SELECTOR", value_parser = parse_id)]
+    ids: Vec<(Option<String>, Identity)>,
     /// A shell command that checks the effects outside Kafka after each run, and exits with 0 if
     /// they are right. Each topic's records are in $HIGHWATER_OUTPUT/TOPIC.jsonl.
     #[arg(long, value_name = "COMMAND")]
@@ -188,6 +192,15 @@ fn read_input(path: &Path) -> Result<ScenarioFile> {
     Ok(ScenarioFile::parse_for(&path.to_string_lossy(), &bytes, BackendKind::Real, true)?)
 }
 
+/// A header's name or a pointer may have `=` too, but a topic's name has neither `:` nor `/`.
+fn parse_id(text: &str) -> Result<(Option<String>, Identity)> {
+    let is_topic = |name: &str| !name.is_empty() && !name.contains([':', '/']);
+    Ok(match text.split_once('=').filter(|(name, _)| is_topic(name)) {
+        Some((topic, selector)) => (Some(topic.to_owned()), selector.parse()?),
+        None => (None, text.parse()?),
+    })
+}
+
 pub fn at_least_one<T: std::str::FromStr<Err = ParseIntError>>(text: &str) -> Result<T, String> {
     text.parse().map_err(|error: ParseIntError| match error.kind() {
         IntErrorKind::Zero => "it must be at least 1".to_owned(),
@@ -222,7 +235,17 @@ impl ExploreArguments {
         options.dead_letters.clone_from(&self.dead_letters);
         options.check_only = self.check_only;
         options.guarantee = self.guarantee;
-        options.id = self.id.clone();
+        for (index, (topic, id)) in self.ids.iter().enumerate() {
+            let is_repeated = self.ids[..index].iter().any(|(earlier, _)| earlier == topic);
+            let subject = topic.as_deref().unwrap_or("all topics");
+            ensure!(!is_repeated, "--id is given twice for {subject}; a record has one id");
+            match topic {
+                Some(topic) => _ = options.id_by_topic.insert(topic.clone(), id.clone()),
+                None => options.id = id.clone(),
+            }
+        }
+        options.ignore.clone_from(&self.ignore);
+        (options.accept, options.shard) = (application.accept.clone(), application.shard);
         options.check.clone_from(&self.check);
         options.reset.clone_from(&self.reset);
         options.port = self.port;

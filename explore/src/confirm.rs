@@ -206,6 +206,8 @@ mod tests {
             cause,
             service: Some(service.to_owned()),
             last_error: None,
+            title: String::new(),
+            also_accepted: Vec::new(),
             hits: hits.to_vec(),
             assumes_idle: false,
             placement: Default::default(),

@@ -35,7 +35,7 @@ pub(crate) fn finding_text(finding: &Finding, draft: &Draft) -> String {
     let rules = [format!("It was found under {}.", finding.rules.title())];
     let causes = finding.rules_cause.iter().flat_map(|it| it.lines()).map(|it| it.trim().into());
     let kafka = finding.kafka.iter().map(|kafka| format!("It was {kafka}."));
-    let versions = [format!("Versions: {}.", Versions::of(finding))];
+    let versions = [format!("Versions: {}.", Versions::of(finding)), format!("Id: {}", finding.id)];
     let facts = faults.into_iter().chain(rules).chain(causes).chain(kafka).chain(versions);
     let reruns = match (reproduced, reruns) {
         (_, 0) => "It was not rerun. This command replays it:".to_owned(),

@@ -37,6 +37,8 @@ pub(crate) struct Input {
     pub(crate) waves: Vec<Wave>,
     /// The topics that anyone writes while the program runs, once that has been observed.
     pub(crate) live_topics: BTreeSet<String>,
+    /// A sentence for each guess about a file.
+    pub(crate) notices: Vec<String>,
 }
 
 /// A plan as a scenario.
@@ -80,8 +82,12 @@ impl Input {
                 input.topics.push(created);
             }
             let partitions = input.topic(topic).map_or(1, partition_count) as usize;
-            let batches =
-                input_file::batches(path, options.input_key.as_deref(), (topic, partitions))?;
+            let batches = input_file::batches(
+                path,
+                options.input_key.as_deref(),
+                (topic, partitions),
+                &mut input.notices,
+            )?;
             let steps = input.steps(batches);
             input.draft.script.extend(steps);
         }
@@ -115,6 +121,7 @@ impl Input {
             stored: Vec::new(),
             waves: Vec::new(),
             live_topics: BTreeSet::new(),
+            notices: Vec::new(),
         }
     }
 
@@ -174,6 +181,7 @@ impl Input {
             stored,
             waves: Vec::new(),
             live_topics: BTreeSet::new(),
+            notices: Vec::new(),
         })
     }
 

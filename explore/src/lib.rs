@@ -29,12 +29,15 @@
 //! | `capacity` | decides how many runs the machine can take |
 //! | `estimate` | predicts how long a search takes |
 //! | `explain` | names the cause of a failure |
+//! | `accept` | the stable id of a finding, and `--accept` |
+//! | `shard` | one machine's part of a search |
 //! | `confirm` | replays the findings on Apache Kafka |
 //! | `upstream`, `paths` | a finding's Markdown report; no absolute path in any file |
 //! | `summary`, `files`, `report` | the result, the output directory and `report.html` |
 //!
 //! `behavior`, `plan`, `search` and `explain` are pure.
 
+mod accept;
 mod behavior;
 mod capacity;
 mod confirm;
@@ -52,12 +55,14 @@ mod report;
 mod runner;
 mod search;
 mod session;
+mod shard;
 mod summary;
 mod upstream;
 
 /// Plumbing for Highwater's own crates, with no compatibility promise.
 #[doc(hidden)]
 pub mod internal {
+    pub use crate::accept::{Accepted, describe_unmatched};
     pub use crate::estimate::about;
     pub use crate::observe::crash_loop_output;
     pub use crate::upstream::Versions;
@@ -69,4 +74,5 @@ pub use files::REPORT_FILE_NAME;
 pub use options::Options;
 pub use plan::Category;
 pub use session::{Event, Progress, Start, run};
+pub use shard::Shard;
 pub use summary::{Coverage, End, Finding, Outcome, PlanResult, Row, Summary, Untried};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use protocol::ApiKey;
 use scenarios::file::{Instance, OutputCheck, ProgramRun, Report, Verdict, printable};
-use scenarios::internal::{awaited_output, derive_like, is_outsider};
+use scenarios::internal::{CONTAINER_HELP, awaited_output, derive_like, is_outsider};
 use scenarios::output::{
     Baseline, Expectation, count, listed, skipped_share_input, written_topics,
 };
@@ -344,7 +344,7 @@ fn usable<'a>(
         (None, _) if stray.is_some() => format!(
             "the client `{}` is in no service's process group, so faults cannot be aimed at it; \
              start each service directly, not through setsid, a daemon or a container. \
-             Except on Linux, telling the services apart needs lsof.",
+             Except on Linux, telling the services apart needs lsof. {CONTAINER_HELP}.",
             printable(stray.unwrap_or_default())
         ),
         (status, _) if !has_connected => {
@@ -355,7 +355,9 @@ fn usable<'a>(
                 format!("The first broker listens on 127.0.0.1:{port}, without TLS or SASL unless --set adds them.")
             });
             let name = if status.is_some() { &name } else { "the program" };
-            format!("{name} {what} to the cluster.\n\n{help}")
+            format!(
+                "{name} {what} to the cluster.\n\n{help}\n\nThe cluster listens on loopback only. {CONTAINER_HELP}."
+            )
         }
         (Some(status), _) => format!("{name} failed ({status}) in a run without faults."),
         (None, Some(_)) if skipped.is_some() => {

@@ -8,14 +8,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use scenarios::file::{ScenarioFile, UserCommand, printable, shell_word};
-use scenarios::internal::user_command;
+use scenarios::internal::{check_pointer, user_command};
 use scenarios::output::{Expectation, Guarantee, Identity, listed};
 use testkit::model::BackendKind;
 use testkit::model::internal::is_sensitive;
 use testkit::real::ClusterBuilder;
 
-use crate::Error;
 use crate::paths::relative;
+use crate::{Error, Shard};
 
 /// After this time, a search without limits of the user's only tries the kinds of fault that are left.
 const DEFAULT_TIME: Duration = Duration::from_secs(90);
@@ -39,7 +39,7 @@ pub struct Options<'a> {
     pub dead_letters: Vec<String>,
     /// Whether `check` alone decides.
     pub check_only: bool,
-    /// Topics, each with a file of its input: JSON Lines, CSV or plain lines.
+    /// Topics, each with a file of its input: JSON, CSV, plain lines or whole records.
     pub inputs: Vec<(String, PathBuf)>,
     /// The column, field or JSON pointer that holds the keys of that input.
     pub input_key: Option<String>,
@@ -55,6 +55,14 @@ pub struct Options<'a> {
     pub guarantee: Guarantee,
     /// The part of an output record that identifies it.
     pub id: Identity,
+    /// What identifies a record in these topics instead.
+    pub id_by_topic: BTreeMap<String, Identity>,
+    /// The JSON pointers of the fields that are left out where whole values are compared.
+    pub ignore: Vec<String>,
+    /// The ids or titles of known findings. They go to [`Summary::accepted`](crate::Summary::accepted).
+    pub accept: Vec<String>,
+    /// The part of the faults to run. A shard has no default time limit.
+    pub shard: Option<Shard>,
     /// A shell command that checks the effects outside Kafka after each run.
     pub check: Option<String>,
     /// A shell command that removes those effects before each run.
@@ -105,6 +113,10 @@ impl Options<'_> {
             file: None,
             guarantee: Guarantee::default(),
             id: Identity::default(),
+            id_by_topic: BTreeMap::new(),
+            ignore: Vec::new(),
+            accept: Vec::new(),
+            shard: None,
             check: None,
             reset: None,
             port: None,
@@ -140,14 +152,27 @@ impl Options<'_> {
                 "{topic} is both --output-topic and --dead-letter; remove one"
             )));
         }
+        let pointers = self.ignore.iter().try_for_each(|pointer| check_pointer(pointer));
+        pointers.map_err(|error| Error::Input(format!("--ignore: {error}")))?;
+        let mut identities = self.id_by_topic.values().chain([&self.id]);
+        if !self.ignore.is_empty()
+            && (self.check_only || !identities.any(|id| *id == Identity::Value))
+        {
+            return Err(Error::Input(
+                "--ignore applies to whole values, which --id and --check-only do not compare; remove \
+                 one, or limit the id to its topic with --id TOPIC=SELECTOR"
+                    .into(),
+            ));
+        }
         let mut it = Expectation::default();
+        (it.id_by_topic, it.ignore) = (self.id_by_topic.clone(), self.ignore.clone());
         (it.guarantee, it.id, it.check_only) = (self.guarantee, self.id.clone(), self.check_only);
         (it.topics, it.dead_letters) = (self.output_topics.clone(), self.dead_letters.clone());
         Ok(it)
     }
 
     pub(crate) fn time_limit(&self) -> Option<Duration> {
-        self.time.or(self.runs.is_none().then_some(DEFAULT_TIME))
+        self.time.or((self.runs.is_none() && self.shard.is_none()).then_some(DEFAULT_TIME))
     }
 
     /// The number of runs at a time, or `None` if only the machine limits it. Runs that share a port

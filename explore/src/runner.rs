@@ -14,10 +14,10 @@ use scenarios::output::{Comparison, End, Expectation, Records};
 use serde_json::{Value, json};
 use testkit::model::action::Produce;
 use testkit::model::internal::{Call, check_kafka_setup, program_calls};
-use testkit::model::journal::has_failed;
 use testkit::model::{BackendKind, Rules};
 use testkit::real::ClusterBuilder;
 
+use crate::accept::{Accepted, last_error};
 use crate::behavior::Behavior;
 use crate::explain::{Explanation, Recording};
 use crate::input::{Input, MAX_INLINE_BYTES, Scenario};
@@ -78,6 +78,7 @@ pub(crate) struct Runner {
     pub(crate) behaviors: Vec<Behavior>,
     /// The end of the user's time limit.
     pub(crate) deadline: Option<Instant>,
+    pub(crate) accepted: Accepted,
     /// Whether the user allows unclean elections, and power loss.
     allowed_losses: (bool, bool),
     /// The arguments of `expect-output`. They gain the expected records once those are known.
@@ -104,6 +105,7 @@ impl Runner {
             shared_input: None,
             behaviors: Vec::new(),
             deadline: options.time.and_then(|time| began.checked_add(time)),
+            accepted: Accepted::new(&options.accept, options.services.len()),
             allowed_losses: (options.unclean_elections, options.power_loss),
             expected: Value::Null,
             stored_records: Records::new(),
@@ -291,15 +293,16 @@ impl Runner {
                 }
             }
         }
-        let Some(explanation) = recording.explain() else {
+        let Some((explanation, also_accepted)) = self.accepted.explain(&recording) else {
             return self.without_violation(plan, &hits, &run, recording.comparison);
         };
-        let mut shown = explanation.evidence.iter().filter_map(|at| Call::of(&run.journal[*at]));
         let failure = Failure {
             kind: explanation.kind,
             cause: explanation.cause,
             service: explanation.service.clone(),
-            last_error: shown.rfind(|call| has_failed(call)).map(Call::outcome),
+            last_error: last_error(&explanation, &run.journal),
+            also_accepted,
+            title: explanation.title.clone(),
             hits: hits.iter().map(Option::is_some).collect(),
             assumes_idle: run.instances.iter().any(|instance| instance.was_stopped),
             placement: Placement::of(&run, &self.topologies()),

@@ -91,6 +91,7 @@ pub fn run(options: &Options<'_>, listener: &mut dyn FnMut(Event<'_>)) -> Result
     let kafka = options.confirm_on_kafka.then(Installation::find).transpose();
     let kafka = kafka.map_err(|error| Error::Input(format!("--confirm kafka: {error:#}")))?;
     let directory = OutputDirectory::open(&options.out)?;
+    runner.input.notices.iter().for_each(|notice| listener(Event::Notice(notice)));
     let (observed, mut capacity) = prepare(&mut runner, options, jobs, listener)?;
     let singles = single_faults(&runner.topologies());
     if singles.is_empty() {
@@ -109,10 +110,13 @@ pub fn run(options: &Options<'_>, listener: &mut dyn FnMut(Event<'_>)) -> Result
         findings: options.max_findings.map(Into::into),
         is_open_ended: options.time.is_some(),
         further_waves: runner.shared_input.as_ref().map_or(0, |it| it.waves.len() - 1),
+        shard: options.shard,
     };
     let (least, most) = capacity.jobs.clone().into_inner();
-    let kinds = BTreeSet::from_iter(singles.iter().flat_map(|fault| &fault.kind)).len();
-    let (faults, search) = (singles.len(), Search::new(singles, options.seed, limits));
+    let (all_faults, mut search) = (singles.len(), Search::new(singles, options.seed, limits));
+    search.accepted = runner.accepted.clone();
+    let faults = search.singles().count();
+    let kinds = BTreeSet::from_iter(search.singles().flat_map(|(fault, _)| &fault.kind)).len();
     let estimate = Estimate {
         run_time: observed.run_time,
         // A run with a fault lasts longer, and often starts the program twice.
@@ -144,6 +148,7 @@ pub fn run(options: &Options<'_>, listener: &mut dyn FnMut(Event<'_>)) -> Result
         estimate,
         expected_time,
         last_deadline: runner.deadline.map(|deadline| deadline + confirm_time),
+        other_shards: all_faults - faults,
         omissions: BTreeMap::new(),
         rules_causes: BTreeMap::new(),
         confirmations: Vec::new(),
@@ -165,6 +170,8 @@ struct Session<'a> {
     expected_time: Duration,
     /// The deadline of the runs that confirm a failure.
     last_deadline: Option<Instant>,
+    /// The number of single faults that other shards run.
+    other_shards: usize,
     /// The number of runs that passed without checking each of these.
     omissions: BTreeMap<String, usize>,
     /// What the rules have to do with each finding, by its number.
@@ -245,7 +252,7 @@ impl Session<'_> {
             elapsed: self.began.elapsed(),
             finished: results.filter(|result| result.outcome != Outcome::NotRun).count(),
             planned: self.search.planned(),
-            findings: self.search.finding_count(),
+            findings: self.search.unaccepted_count(),
             candidates: self.search.candidate_count(),
         }));
     }
@@ -285,6 +292,8 @@ impl Session<'_> {
         let path = self.options.out.join(&file_name);
         let mut finding = Finding {
             number,
+            id: failed.id(),
+            is_accepted: prefix == FINDING && self.search.is_accepted(number),
             file_name,
             explanation,
             faults: failed.plan.faults.iter().map(ToString::to_string).collect(),
@@ -356,6 +365,11 @@ impl Session<'_> {
         let attempted =
             self.search.untried().into_iter().filter(|it| it.outcome != Outcome::NotRun);
         phrases.extend(attempted.map(|it| format!("{} ({})", it.description, it.outcome)));
+        let others = count(self.other_shards, "single fault");
+        phrases.extend(self.options.shard.map(|_| format!("the {others} of the other shards")));
+        if self.search.unaccepted_count() < self.search.finding_count() {
+            phrases.push("further bugs in the runs that failed with an accepted finding".into());
+        }
         if self.observed.is_partial {
             phrases.push("the program's first requests, which did not fit in the journal".into());
         }
@@ -375,11 +389,15 @@ impl Session<'_> {
         unreported.into_iter().try_for_each(|number| self.report(Change::Finding(number)))?;
         (1..=self.search.finding_count()).for_each(|number| self.compare_rules(number));
         kafka.iter().for_each(|kafka| self.confirm(kafka, capacity));
-        let mut findings = Vec::new();
+        let mut findings: Vec<Finding> = Vec::new();
         for number in 1..=self.search.finding_count() {
             // A finding may have gained a better plan since it was reported.
             findings.extend(self.write_finding(number)?);
         }
+        let (accepted, findings): (Vec<_>, _) =
+            findings.into_iter().partition(|finding| finding.is_accepted);
+        let explained = self.search.results.iter().filter_map(|plan| plan.finding);
+        let accepted_plans = explained.filter(|number| self.search.is_accepted(*number)).count();
         let unconfirmed = (self.search.unconfirmed().zip(1..))
             .map(|(failed, number)| self.write(failed, UNCONFIRMED, number))
             .collect::<Result<_, _>>()?;
@@ -396,7 +414,11 @@ impl Session<'_> {
             elapsed: self.began.elapsed(),
             observed: self.observed.description.clone(),
             findings,
+            accepted,
+            unmatched: self.search.unmatched(),
             coverage: Coverage {
+                shard: self.options.shard,
+                accepted_plans,
                 runs: self.search.runs,
                 shared: self.search.shared,
                 has_unverified_failure: self.search.has_unverified_failure(),

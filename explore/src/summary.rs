@@ -8,8 +8,9 @@ use scenarios::file::ProgramRun;
 use scenarios::output::{Guarantee, count};
 use testkit::model::Rules;
 
+use crate::accept::describe_unmatched;
 use crate::explain::Explanation;
-use crate::{Category, Confirmation};
+use crate::{Category, Confirmation, Shard};
 
 /// From this percentage of the processors on, other processes slow a search down.
 const NOTABLE_LOAD: u32 = 25;
@@ -34,6 +35,11 @@ pub struct Summary {
     pub observed: String,
     /// One finding per cause, in the order of their numbers.
     pub findings: Vec<Finding>,
+    /// The findings that [`Options::accept`](crate::Options::accept) names. They are not among
+    /// `findings`, and are numbered with them.
+    pub accepted: Vec<Finding>,
+    /// The entries of that option that name no finding.
+    pub unmatched: Vec<String>,
     /// What was tried.
     pub coverage: Coverage,
 }
@@ -44,6 +50,10 @@ pub struct Summary {
 pub struct Finding {
     /// Counted from 1.
     pub number: usize,
+    /// Its cause and its service, which are the same in every search, as in `weak-acks@pay`.
+    pub id: String,
+    /// Whether [`Options::accept`](crate::Options::accept) names it.
+    pub is_accepted: bool,
     /// The name of its scenario file in the output directory.
     pub file_name: String,
     /// The cause and the remedy.
@@ -96,6 +106,10 @@ pub struct Coverage {
     pub untried: Vec<Untried>,
     /// The failures that did not recur, or could not be rerun. They have files like findings.
     pub unconfirmed: Vec<Finding>,
+    /// The part of the search that this was.
+    pub shard: Option<Shard>,
+    /// Number of plans that failed with an accepted finding.
+    pub(crate) accepted_plans: usize,
     /// Number of plans that passed in the run of another.
     pub(crate) shared: usize,
     /// The percentage of the processors that other processes used, if time ended the search.
@@ -193,17 +207,22 @@ impl Summary {
     /// The verdict, such as `2 findings in 41 runs` or `no finding in 40 runs, 1 more inconclusive`.
     pub fn headline(&self) -> String {
         let coverage = &self.coverage;
-        let unconfirmed = match coverage.unconfirmed.len() {
-            0 => String::new(),
-            failures => format!(", and {}", count(failures, "unconfirmed failure")),
-        };
+        let others = [
+            (self.accepted.len(), "accepted finding"),
+            (coverage.unconfirmed.len(), "unconfirmed failure"),
+        ];
+        let others = others.iter().filter(|(number, _)| *number > 0);
+        let others = String::from_iter(
+            others.map(|(number, noun)| format!(", and {}", count(*number, noun))),
+        );
         if !self.findings.is_empty() {
             let findings = count(self.findings.len(), "finding");
-            return format!("{findings} in {}{unconfirmed}", count(coverage.runs, "run"));
+            return format!("{findings} in {}{others}", count(coverage.runs, "run"));
         }
         let passed = count(coverage.count(Outcome::Passed).saturating_sub(coverage.shared), "run");
         let mut text = match coverage.is_conclusive() {
-            true => format!("no finding in {passed}"),
+            true if self.accepted.is_empty() => format!("no finding in {passed}"),
+            true => format!("no new finding in {}", count(coverage.runs, "run")),
             false => format!("no verdict: {passed} passed"),
         };
         for outcome in [Outcome::NotHit, Outcome::Inconclusive] {
@@ -211,7 +230,18 @@ impl Summary {
                 text += &format!(", {runs} more {outcome}");
             }
         }
-        text + &unconfirmed
+        text + &others
+    }
+
+    /// A sentence for each accepted finding, and for each entry that matched none.
+    pub fn notices(&self) -> Vec<String> {
+        let accepted = self.accepted.iter().map(|Finding { number, id, explanation, .. }| {
+            format!("Finding {number} is accepted as {id}: {}.", explanation.heading())
+        });
+        let is_shard = self.coverage.shard.is_some();
+        accepted
+            .chain(self.unmatched.iter().map(|entry| describe_unmatched(entry, is_shard)))
+            .collect()
     }
 }
 
@@ -223,9 +253,10 @@ impl Coverage {
 
     /// Whether the absence of findings means anything: more plans passed than were not hit, at
     /// most one was inconclusive for every five that passed, no failure is unconfirmed, signals
-    /// reach the program, and a search without limits has tried every kind of fault.
+    /// reach the program, and a search without limits has tried every kind of fault. A plan that
+    /// failed with an accepted finding counts as passed here.
     pub fn is_conclusive(&self) -> bool {
-        let passed = self.count(Outcome::Passed);
+        let passed = self.count(Outcome::Passed) + self.accepted_plans;
         passed > self.count(Outcome::NotHit)
             && passed >= 5 * self.count(Outcome::Inconclusive)
             && self.unconfirmed.is_empty()
@@ -237,8 +268,9 @@ impl Coverage {
         let singles = self.plans.iter().filter(|it| it.category != Category::Combination);
         let (all, ran) =
             (singles.clone().count(), singles.filter(|it| it.outcome != Outcome::NotRun).count());
-        let mut text =
-            format!("{ran} of {} ran ({}%).", count(all, "single fault"), 100 * ran / all.max(1));
+        let (faults, percent) = (count(all, "single fault"), 100 * ran / all.max(1));
+        let scope = self.shard.map_or(String::new(), |shard| format!(" in shard {shard}"));
+        let mut text = format!("{ran} of {faults}{scope} ran ({percent}%).");
         let (mut none, mut some, mut skipped) = (Vec::new(), Vec::new(), Vec::new());
         for row @ Row { category, .. } in self.by_category() {
             match category {
@@ -252,7 +284,7 @@ impl Coverage {
             }
         }
         if none.is_empty() && some.is_empty() && skipped.is_empty() {
-            text += " Every kind of fault that was planned has been tested.";
+            text += &format!(" Every kind of fault that was planned{scope} has been tested.");
         }
         for (heading, names) in [
             ("Not tested", none),

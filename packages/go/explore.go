@@ -68,7 +68,11 @@ func Explore(t testing.TB, args ...string) {
 	case status < 0 || status > 2 || json.Unmarshal(stdout, &result) != nil:
 		// Standard error is left out, because its replay lines have the user's commands.
 		t.Fatalf("highwater explore ended without a result (%v)", process.ProcessState)
-	case status != 0:
+	}
+	for _, notice := range result.Notices {
+		t.Log("highwater explore: " + notice)
+	}
+	if !process.ProcessState.Success() {
 		t.Fatalf("highwater explore: %s", result.describe())
 	}
 	_ = os.RemoveAll(out)
@@ -77,9 +81,11 @@ func Explore(t testing.TB, args ...string) {
 type searchResult struct {
 	Error, Verdict, Report string
 	Rules                  string
+	Notices                []string
 	Findings               []struct {
 		Number                              int
 		Title, Service, Explanation, Replay string
+		ID                                  string
 		Faults                              []string
 		Cause                               string `json:"rules_cause"`
 	}
@@ -107,6 +113,9 @@ func (r searchResult) describe() string {
 		}
 		if finding.Cause != "" {
 			lines = append(lines, "  Cause: "+finding.Cause)
+		}
+		if finding.ID != "" {
+			lines = append(lines, "  Id: "+finding.ID)
 		}
 		lines = append(lines, "  Replay: "+finding.Replay)
 	}

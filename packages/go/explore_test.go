@@ -134,3 +134,19 @@ func TestACancelledTestStopsTheProgram(t *testing.T) {
 		t.Errorf("the program ran to its end: %v", err)
 	}
 }
+
+type loggingTest struct {
+	testing.TB
+	logged string
+}
+
+func (l *loggingTest) Log(args ...any) { l.logged += fmt.Sprint(args...) }
+
+func TestASearchThatPassesLogsItsNotices(t *testing.T) {
+	_, program := newSearchTest(t)
+	test := &loggingTest{TB: t}
+	Explore(test, program(produceScript, "--runs=1", "--accept=resend")...)
+	if test.logged != "highwater explore: --accept resend matched no finding." {
+		t.Fatalf("logged %q", test.logged)
+	}
+}

@@ -47,6 +47,14 @@ def test_findings_fail_the_test_and_outlast_a_later_search():
     assert (out / "finding-1.yaml").is_file()
 
 
+def test_an_accepted_finding_passes_and_is_printed(capsys):
+    args = ["--runs=8", "--max-findings=1", *program(f"{PRODUCE}; true")]
+    assert "\n  Id: failed-send-ignored\n" in failure(AssertionError, args)
+    explore(["--accept", "failed-send-ignored", "--accept", "resend", *args])
+    printed = capsys.readouterr().err
+    assert "Finding 1 is accepted" in printed and "--accept resend matched no finding" in printed
+
+
 def test_a_chosen_directory_is_kept():
     explore(["--runs=1", "--out", Path("mine"), *program(PRODUCE)])
     assert Path("mine/report.html").is_file()

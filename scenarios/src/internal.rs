@@ -7,6 +7,9 @@ pub use crate::file::data::{Data, prepare_search};
 pub use crate::file::source::decode_text;
 pub use crate::lesson::library::{TRACKS, Track};
 pub use crate::output::baseline::derive_like;
+pub use crate::output::fields::check_pointer;
+pub use crate::output::identity::shown;
+use crate::output::{Expectation, Record};
 
 /// The name of the step that produces an entry of the data file's input.
 pub const STORED_INPUT: &str = "stored-input";
@@ -65,3 +68,12 @@ impl std::fmt::Display for FailedStep {
         write!(f, "{}:{}", self.origin, self.line)
     }
 }
+
+/// The id that a record would have in `topic`, if it has the field.
+pub fn id_in(expectation: &Expectation, topic: &str, record: &Record) -> Option<String> {
+    expectation.id_in(topic, record).ok()
+}
+
+/// What to do instead of starting a program with `docker run`.
+pub const CONTAINER_HELP: &str =
+    "Instead of `docker run`, run Highwater inside the image; see docs/testing/explore-in-ci.md";

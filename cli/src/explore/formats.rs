@@ -25,6 +25,7 @@ pub(super) fn json(summary: &Summary, times: &[Duration], out: &Path) -> Value {
     let finding = |finding: &Finding, time: Option<&Duration>| {
         json!({
             "number": finding.number,
+            "id": finding.id,
             "file": out.join(&finding.file_name).to_string_lossy(),
             "kind": finding.explanation.kind,
             "cause": finding.explanation.cause,
@@ -48,6 +49,9 @@ pub(super) fn json(summary: &Summary, times: &[Duration], out: &Path) -> Value {
             "seconds": time.copied().map(seconds),
         })
     };
+    let timed = |findings: &[Finding]| {
+        Value::from_iter(findings.iter().map(|one| finding(one, times.get(one.number - 1))))
+    };
     let plan = |plan: &PlanResult| {
         json!({
             "description": plan.description,
@@ -64,6 +68,7 @@ pub(super) fn json(summary: &Summary, times: &[Duration], out: &Path) -> Value {
         coverage[key(outcome)] = summary.coverage.count(outcome).into();
     }
     coverage["not_checked"] = json!(summary.coverage.not_checked);
+    coverage["shard"] = json!(summary.coverage.shard.map(|shard| shard.to_string()));
     coverage["extent"] = json!(summary.coverage.extent());
     coverage["untried"] =
         summary.coverage.untried.iter().map(|it| it.description.clone()).collect();
@@ -76,7 +81,10 @@ pub(super) fn json(summary: &Summary, times: &[Duration], out: &Path) -> Value {
         "seconds": seconds(summary.elapsed),
         "observed": summary.observed,
         "report": out.join(REPORT_FILE_NAME).to_string_lossy(),
-        "findings": summary.findings.iter().map(|it| finding(it, times.get(it.number - 1))).collect::<Value>(),
+        "findings": timed(&summary.findings),
+        "accepted": timed(&summary.accepted),
+        "unmatched": summary.unmatched,
+        "notices": summary.notices(),
         "unconfirmed": summary.coverage.unconfirmed.iter().map(|it| finding(it, None)).collect::<Value>(),
         "coverage": coverage,
     })
@@ -94,9 +102,15 @@ pub(super) fn cases(result: Result<&Summary, &anyhow::Error>) -> Vec<Case> {
     let mut search = Case::not_run(LABEL, verdict, &summary.headline());
     search.report.transcript = describe_coverage(&summary.coverage) + &summary.coverage.extent();
     search.report.transcript += &format!("\nThe cluster followed {}.", summary.rules.title());
+    search.report.transcript.extend(summary.notices().iter().map(|notice| format!("\n{notice}")));
     let plan = |plan: &PlanResult| {
-        let finding = summary.findings.iter().find(|it| Some(it.number) == plan.finding);
+        let mut findings = summary.findings.iter().chain(&summary.accepted);
+        let finding = findings.find(|it| Some(it.number) == plan.finding);
+        let accepted = finding.filter(|finding| finding.is_accepted).map(|finding| &finding.id);
         let (verdict, reason) = match plan.outcome {
+            _ if accepted.is_some() => {
+                (Verdict::Skipped, format!("accepted: {}", String::from_iter(accepted.cloned())))
+            }
             Outcome::Passed => (Verdict::Passed, String::new()),
             Outcome::Failed => (
                 Verdict::Failed,

@@ -9,6 +9,7 @@ use explore::{
     Summary,
 };
 use scenarios::file::printable;
+use scenarios::internal::CONTAINER_HELP;
 use scenarios::output::count;
 
 use crate::output::Stdout;
@@ -65,7 +66,9 @@ impl<'a> Terminal<'a> {
                 if finding.number > self.finding_times.len() {
                     self.finding_times.push(self.began.elapsed());
                 }
-                self.print(&format!("\n{}", describe_finding(finding, &finding.full_replay)));
+                if !finding.is_accepted {
+                    self.print(&format!("\n{}", describe_finding(finding, &finding.full_replay)));
+                }
             }
             _ => {}
         }
@@ -80,7 +83,7 @@ impl<'a> Terminal<'a> {
         text += &paragraph("", &coverage.extent());
         text += &format!("The cluster followed {}.\n", summary.rules.title());
         for Finding { file_name, explanation, reproduced, reruns, rules_cause, kafka, .. } in
-            summary.findings.iter().chain(&coverage.unconfirmed)
+            summary.findings.iter().chain(&coverage.unconfirmed).chain(&summary.accepted)
         {
             let (path, title) = (out.join(file_name), printable(&explanation.heading()));
             text += &format!("  {}  {title} (reproduced {reproduced}/{reruns})\n", path.display());
@@ -89,14 +92,16 @@ impl<'a> Terminal<'a> {
             );
             text.extend(kafka.iter().map(|kafka| paragraph("    ", &format!("It was {kafka}."))));
         }
+        text.extend(summary.notices().iter().map(|notice| paragraph("", notice)));
         if summary.findings.is_empty()
             && !coverage.is_conclusive()
             && coverage.end != End::Interrupted
         {
+            let detached = format!(
+                "Start the program directly, not through setsid or a daemon.\n{CONTAINER_HELP}.\n"
+            );
             text += match coverage.end {
-                End::Detached => {
-                    "Start the program directly, not through setsid, a daemon or a container.\n"
-                }
+                End::Detached => &detached,
                 _ if !coverage.unconfirmed.is_empty() => {
                     "A run failed, so the search has not passed. Read its journal, or replay it.\n"
                 }
@@ -172,6 +177,7 @@ pub(super) fn describe_finding(finding: &Finding, replay: &str) -> String {
     text += &field("Rules", &finding.rules.title());
     text.extend(finding.rules_cause.iter().map(|it| field("Cause", &it.replace("\n ", ""))));
     text.extend(finding.kafka.iter().map(|kafka| field("On Kafka", &kafka.to_string())));
+    text += &field("Id", &finding.id);
     // A command stays on one line, so that it can be copied.
     text + &format!("  {:<12}{replay}\n", "Replay")
 }

@@ -14,13 +14,15 @@ pub(crate) struct Case {
     pub(crate) label: String,
     pub(crate) report: Report,
     pub(crate) time: Duration,
+    /// The entries of `--accept` that name its failure. It then counts as skipped.
+    pub(crate) accepted_by: Vec<String>,
 }
 
 impl Case {
     /// A scenario that did not run.
     pub(crate) fn not_run(label: &str, verdict: Verdict, reason: &str) -> Self {
         let report = Report::not_run(verdict, reason);
-        Self { label: label.to_owned(), report, time: Duration::ZERO }
+        Self { label: label.to_owned(), report, time: Duration::ZERO, accepted_by: Vec::new() }
     }
 }
 

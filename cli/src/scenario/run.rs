@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::{ArgGroup, Args};
+use explore::internal::{Accepted, describe_unmatched};
 use replication::bugs::HistoricalBug;
 use replication::internal::rules_cause;
 use scenarios::file::{Report, RunOptions, Verdict};
@@ -89,6 +90,7 @@ struct Plan {
     files: RunFiles,
     port: Option<u16>,
     settings: BTreeMap<String, String>,
+    accepted: Accepted,
     /// The command lacks the brokers' addresses.
     options: RunOptions<'static>,
 }
@@ -107,8 +109,14 @@ pub(super) fn run(arguments: &RunArguments, out: &mut dyn Write) -> Result<()> {
         let found = select(argument, plan.backend, plan.options.command.is_some())?;
         selected.extend(found.into_iter().flat_map(|found| found.with_variants(rules)));
     }
+    let shard = arguments.application.shard;
+    if let Some(shard) = shard {
+        let (total, mut positions) = (selected.len(), 0..);
+        selected.retain(|_| positions.next().is_some_and(|position| shard.contains(position)));
+        eprintln!("highwater: shard {shard} has {} of the {total} scenarios", selected.len());
+    }
     ensure!(
-        selected.len() == 1 || !plan.files.any_requested(),
+        selected.len() <= 1 || !plan.files.any_requested(),
         "--trace and --history apply to a single scenario, but {} are selected",
         selected.len()
     );
@@ -132,6 +140,10 @@ pub(super) fn run(arguments: &RunArguments, out: &mut dyn Write) -> Result<()> {
     let mut cases = Vec::new();
     let result = check_all(&selected, &mut cases)
         .and_then(|()| run_all(&plan, &selected, arguments.verbose, &mut cases, out));
+    let matched = Vec::from_iter(cases.iter().flat_map(|case| case.accepted_by.clone()));
+    for entry in plan.accepted.unmatched(&matched) {
+        eprintln!("highwater: {}", describe_unmatched(&entry, shard.is_some()));
+    }
     if let Some(file) = junit {
         junit::write(&cases, plan.backend, &mut BufWriter::new(file))
             .context("cannot write the JUnit report")?;
@@ -188,6 +200,7 @@ impl RunArguments {
             files: self.files.clone(),
             port: self.port,
             settings,
+            accepted: Accepted::new(&self.application.accept, services.len()),
             options,
         })
     }
@@ -257,6 +270,7 @@ fn run_all(
     {
         return match (case.report.verdict, runnable) {
             (Verdict::Passed, _) => Ok(()),
+            _ if !case.accepted_by.is_empty() => Ok(()),
             (Verdict::Failed, Runnable::BuiltIn(scenario)) => {
                 bail!("scenario {} failed", scenario.full_name())
             }
@@ -271,9 +285,16 @@ fn run_all(
         _ => None,
     });
     BTreeSet::from_iter(rules).iter().for_each(|line| drop(writeln!(out, "{line}")));
-    let _ = writeln!(out, "{passed} passed, {failed} failed, {skipped} skipped");
+    let accepted = cases.iter().filter(|case| !case.accepted_by.is_empty()).count();
+    let reason = if accepted > 0 { format!(" ({accepted} accepted)") } else { String::new() };
+    let _ = writeln!(out, "{passed} passed, {failed} failed, {skipped} skipped{reason}");
     ensure!(failed == 0, "{failed} of {} scenarios failed", cases.len());
-    ensure!(passed > 0, "no scenario runs on the {} backend", plan.backend);
+    // A shard may have no scenario.
+    ensure!(
+        passed + accepted > 0 || cases.is_empty(),
+        "no scenario runs on the {} backend",
+        plan.backend
+    );
     Ok(())
 }
 
@@ -297,6 +318,13 @@ fn run_case(plan: &Plan, label: &str, runnable: &Runnable, listener: &mut dyn Fn
     let start = Instant::now();
     let mut report =
         run_one(plan, runnable, listener).unwrap_or_else(|error| Report::error(&error));
+    let failed = report.program.as_ref().filter(|_| report.verdict == Verdict::Failed);
+    let (heading, accepted_by) =
+        failed.and_then(|run| plan.accepted.of_replay(run)).unwrap_or_default();
+    if !accepted_by.is_empty() {
+        (report.verdict, report.reason) = (Verdict::Skipped, format!("accepted: {heading}"));
+        listener(&report.reason);
+    }
     if report.verdict == Verdict::Failed
         && let Some(cause) = explain(plan, runnable, &report.reason)
     {
@@ -304,7 +332,7 @@ fn run_case(plan: &Plan, label: &str, runnable: &Runnable, listener: &mut dyn Fn
         report.transcript += &format!("{cause}\n");
     }
     report.omissions.iter().for_each(|omission| eprintln!("highwater: {label}: {omission}"));
-    Case { label: label.to_owned(), report, time: start.elapsed() }
+    Case { label: label.to_owned(), report, time: start.elapsed(), accepted_by }
 }
 
 /// Repeats a run that failed under other rules than Highwater's, to find the differences that decide
@@ -419,6 +447,7 @@ mod tests {
             files,
             port: None,
             settings: BTreeMap::new(),
+            accepted: Accepted::default(),
             options,
         };
         let state = Readiness::Ready(Runnable::BuiltIn(scenario));

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use scenarios::internal::{id_in, shown};
 use scenarios::output::{Comparison, Record, RecordId, ViolationKind, input_records, listed};
 use testkit::model::internal::Part;
 use testkit::model::journal::Entry;
@@ -63,7 +64,7 @@ pub(super) fn trace(comparison: &Comparison, journal: &[Entry], flow: &Flow) -> 
     let mut sources = Sources::default();
     for (topic, expected) in &topics {
         let ways = |input: &[Record]| {
-            let ids = Vec::from_iter(input.iter().map(|it| expectation.id.of(it).ok()));
+            let ids = Vec::from_iter(input.iter().map(|it| id_in(expectation, topic, it)));
             [Way::SameId, Way::QuotedValue, Way::RankInKey]
                 .map(|way| way.matches(expected, input, &ids))
         };
@@ -170,6 +171,7 @@ pub(super) fn offsets(offsets: impl IntoIterator<Item = i64>) -> String {
 
 /// A record's id, shortened and in backquotes.
 pub(super) fn name(record: &RecordId) -> String {
-    let shown: String = record.id.chars().take(MAX_NAME_CHARS).collect();
-    format!("`{shown}{}`", if shown.len() < record.id.len() { "..." } else { "" })
+    let id = shown(&record.id);
+    let start: String = id.chars().take(MAX_NAME_CHARS).collect();
+    format!("`{start}{}`", if start.len() < id.len() { "..." } else { "" })
 }

@@ -156,6 +156,24 @@ fn a_run_that_passed_has_no_explanation() {
 }
 
 #[test]
+fn an_accepted_cause_gives_way_to_another_in_the_same_run() {
+    let retried = half_done().without_response().produce("ab", 2);
+    let recording = retried.commit(4).crash().input("OffsetFetch", Some(4)).gives("abab");
+    let (lost, duplicated) = ("commit-before-output", "retry-without-idempotence");
+    for (entries, cause, others) in [
+        (&[][..], lost, &[][..]),
+        (&[lost], duplicated, &[lost]),
+        (&[lost, duplicated], lost, &[duplicated]),
+    ] {
+        let entries = Vec::from_iter(entries.iter().map(|it| it.to_string()));
+        let (explanation, matched) =
+            crate::accept::Accepted::new(&entries, 0).explain(&recording).unwrap();
+        assert_eq!(explanation.cause.to_string(), cause);
+        assert_eq!(matched, others);
+    }
+}
+
+#[test]
 fn a_commit_before_the_output_is_found_however_the_output_fails() {
     let cause = "commit-before-output";
     let recording = half_done().commit(4).crash().input("OffsetFetch", Some(4)).gives("ab");

@@ -27,6 +27,7 @@ pub(crate) use placement::Placement;
 pub(crate) use recovery::recovery_faults;
 use step::{Effect, Step};
 pub(crate) use topology::Topology;
+use twox_hash::XxHash3_64;
 
 use crate::input::Irregularity;
 
@@ -116,6 +117,9 @@ pub(crate) enum Moment {
 pub(crate) struct Fault {
     /// Faults that differ only in `skip` have the same id.
     pub(crate) id: usize,
+    /// Decides its shard. It depends on nothing that another machine could observe differently,
+    /// such as the number of requests or the name of a client.
+    pub(crate) hash: u64,
     pub(crate) category: Category,
     /// What a search must try at least once, such as `leader failures on Produce to invoices`.
     pub(crate) kind: Option<String>,
@@ -139,8 +143,11 @@ impl Fault {
     /// A fault of no kind, for the first request that its effect selects. In `text`, `@` stands for `request`.
     fn new(category: Category, effect: Effect, text: &str, request: &str) -> Self {
         let (before, after) = text.split_once('@').unwrap_or((text, ""));
+        let [api, service] = [&effect.fault.api, &effect.fault.service]
+            .map(|name| name.as_deref().unwrap_or_default());
         Self {
             id: usize::MAX,
+            hash: XxHash3_64::oneshot(format!("{text} {api} {service}").as_bytes()),
             category,
             kind: None,
             recurs: false,

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use scenarios::file::{Instance, printable};
-use scenarios::internal::journal_origin;
+use scenarios::internal::{journal_origin, shown};
 use scenarios::output::{Difference, Violation, ViolationKind, count, listed};
 
 use super::views;
@@ -19,7 +19,10 @@ pub(super) fn render(label: &str, finding: &Finding) -> Markup {
     let [recording, markdown] = [".json", ".md"].map(|end| finding.file_name.replace(".yaml", end));
     html! {
         section id={ (label.to_lowercase()) "-" (number) } {
-            h2 { span.danger { (label) " " (number) ": " } (explanation.heading()) }
+            h2 {
+                span.danger[!finding.is_accepted] { (label) " " (number) ": " } (explanation.heading())
+                @if finding.is_accepted { " (accepted)" }
+            }
             p.explanation { (explanation.text) }
             @if let Some(remedy) = &explanation.remedy { p.remedy { (remedy) } }
             dl {
@@ -37,6 +40,8 @@ pub(super) fn render(label: &str, finding: &Finding) -> Markup {
                     }
                 }
                 @if let Some(kafka) = &finding.kafka { dt { "On Kafka" } dd { "It was " (kafka) "." } }
+                dt { "Id" }
+                dd { code { (finding.id) } }
                 dt { "Versions" }
                 dd { (Versions::of(finding)) }
                 dt { "Rules" }
@@ -106,8 +111,8 @@ fn row(difference: &Difference, has_keys: bool) -> Markup {
     html! {
         tr {
             td { (record.topic) }
-            @if has_keys { td { code { (record.key.as_deref().unwrap_or_default()) } } }
-            td { code { (record.id) } }
+            @if has_keys { td { code { (shown(record.key.as_deref().unwrap_or_default())) } } }
+            td { code { (shown(&record.id)) } }
             td { (expected) }
             td { (found.len()) @if !found.is_empty() { span.muted { ", at " (listed(locations)) } } }
         }

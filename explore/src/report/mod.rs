@@ -22,7 +22,8 @@ pub(crate) fn render(summary: &Summary) -> String {
     };
     let findings = summary.findings.iter().map(|finding| ("Finding", finding));
     let unconfirmed = summary.coverage.unconfirmed.iter().map(|failure| ("Unconfirmed", failure));
-    let failures = Vec::from_iter(findings.chain(unconfirmed));
+    let accepted = summary.accepted.iter().map(|finding| ("Finding", finding));
+    let failures = Vec::from_iter(findings.chain(unconfirmed).chain(accepted));
     let scripts = (!failures.is_empty()).then(Scripts::for_report).and_then(Result::ok);
     let sources = scripts.as_ref().map_or("'none'", |scripts| &scripts.sources);
     let page = html! {
@@ -70,6 +71,10 @@ fn facts(summary: &Summary) -> Markup {
             dt { "Search" }
             dd { (summary.elapsed.as_secs()) " s with seed " (summary.seed) "; " (summary.coverage.end) }
             dt { "Coverage" } dd { (summary.coverage.extent()) }
+            @if !summary.notices().is_empty() {
+                dt { "Accepted" }
+                dd { ul.phrases.bare { @for notice in summary.notices() { li { (notice) } } } }
+            }
         }
     }
 }
@@ -83,6 +88,7 @@ fn contents(failures: &[(&str, &Finding)]) -> Markup {
                         a href={ "#" (label.to_lowercase()) "-" (finding.number) } {
                             (label) " " (finding.number) ": " (finding.explanation.heading())
                         }
+                        @if finding.is_accepted { " (accepted)" }
                     }
                 }
                 li { a href="#tried" { "What was tried" } }

@@ -41,6 +41,8 @@ fn a_page_without_findings_reports_what_was_tried_and_escapes_it() {
         elapsed: Duration::ZERO,
         observed: MARKUP.into(),
         findings: Vec::new(),
+        accepted: Vec::new(),
+        unmatched: vec![MARKUP.into()],
         coverage: Coverage {
             runs: 1,
             has_unverified_failure: false,
@@ -49,12 +51,14 @@ fn a_page_without_findings_reports_what_was_tried_and_escapes_it() {
             not_checked,
             untried: Vec::new(),
             shared: 0,
+            shard: None,
+            accepted_plans: 0,
             unconfirmed: Vec::new(),
             other_load: None,
         },
     });
     assert!(page.contains("<h1 class=\"waiting\">no verdict"), "{page}");
-    assert_eq!(page.matches("&lt;img src=&quot;x&quot;&gt;").count(), 6);
+    assert_eq!(page.matches("&lt;img src=&quot;x&quot;&gt;").count(), 7);
     assert!(!page.contains("<img") && !page.contains("<script") && !page.contains("url("));
 }
 
@@ -78,6 +82,8 @@ fn the_extent_names_what_was_skipped_and_the_load() {
         shared: 0,
         unconfirmed: Vec::new(),
         other_load: Some(90),
+        shard: None,
+        accepted_plans: 0,
     };
     let expected = "1 of 3 single faults ran (33%). Tested, with further faults skipped: leader failures (2). \
         Load cut the search short: other processes used 90% of the processors at its end.";

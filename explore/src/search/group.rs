@@ -6,8 +6,9 @@ use std::collections::VecDeque;
 use scenarios::output::ViolationKind;
 
 use super::{CONFIRMING_RERUNS, Failure, MAX_CONTROLS};
+use crate::accept::{Accepted, Circumstances, finding_id};
 use crate::explain::Cause;
-use crate::plan::{Category, Plan};
+use crate::plan::Plan;
 
 pub(crate) struct Candidate<E> {
     /// The index of the plan that it was shrunk from.
@@ -28,10 +29,14 @@ impl<E> Candidate<E> {
         Self { origin, plan, failure, needed: 0, reruns: 0, reproduced: 0 }
     }
 
-    /// What distinguishes one stall from another, since their journals show no cause.
-    fn circumstances(&self) -> Option<(Category, Option<String>)> {
-        let is_stall = matches!(self.failure.cause, Cause::Stall | Cause::CrashLoop);
-        is_stall.then(|| (self.plan.category(), self.failure.last_error.clone()))
+    fn circumstances(&self) -> Option<Circumstances> {
+        let Failure { cause, last_error, .. } = &self.failure;
+        Circumstances::of(*cause, Some(self.plan.category()), last_error.clone())
+    }
+
+    pub(crate) fn id(&self) -> String {
+        let Failure { cause, service, .. } = &self.failure;
+        finding_id(*cause, service.as_deref(), self.circumstances().as_ref())
     }
 
     pub(super) fn is_confirmed(&self) -> bool {
@@ -67,7 +72,11 @@ pub(super) struct Group<E> {
     pub(super) kind: ViolationKind,
     cause: Cause,
     service: Option<String>,
-    circumstances: Option<(Category, Option<String>)>,
+    circumstances: Option<Circumstances>,
+    /// Whether `--accept` names one of its failures.
+    pub(super) is_accepted: bool,
+    /// The entries of `--accept` that name anything in its runs.
+    pub(super) matched: Vec<String>,
     /// The indexes of the plans that failed.
     pub(super) plans: Vec<usize>,
     pub(super) waiting: VecDeque<Candidate<E>>,
@@ -81,8 +90,12 @@ pub(super) struct Group<E> {
 }
 
 /// Adds a candidate to its group, and returns the group's index. A failure without a known cause most
-/// likely has that of another with the same violation.
-pub(super) fn join<E>(groups: &mut Vec<Group<E>>, candidate: Candidate<E>) -> usize {
+/// likely has that of another with the same violation, but that guess must not get it accepted.
+pub(super) fn join<E>(
+    groups: &mut Vec<Group<E>>,
+    candidate: Candidate<E>,
+    accepted: &Accepted,
+) -> usize {
     let Failure { kind, cause, .. } = candidate.failure;
     let (service, circumstances) = (candidate.failure.service.clone(), candidate.circumstances());
     let find = |fits: &dyn Fn(&Group<E>) -> bool| {
@@ -90,8 +103,9 @@ pub(super) fn join<E>(groups: &mut Vec<Group<E>>, candidate: Candidate<E>) -> us
             group.service == service && group.circumstances == circumstances && fits(group)
         })
     };
-    let is_similar =
-        |group: &Group<E>| group.kind == kind && !(group.cause.is_known() && cause.is_known());
+    let is_similar = |group: &Group<E>| {
+        accepted.is_empty() && group.kind == kind && !(group.cause.is_known() && cause.is_known())
+    };
     let index =
         find(&|group| group.cause == cause).or_else(|| find(&is_similar)).unwrap_or_else(|| {
             groups.push(Group {
@@ -99,6 +113,8 @@ pub(super) fn join<E>(groups: &mut Vec<Group<E>>, candidate: Candidate<E>) -> us
                 cause,
                 service,
                 circumstances,
+                is_accepted: false,
+                matched: Vec::new(),
                 plans: Vec::new(),
                 waiting: VecDeque::new(),
                 rerunning: None,
@@ -113,6 +129,10 @@ pub(super) fn join<E>(groups: &mut Vec<Group<E>>, candidate: Candidate<E>) -> us
     if cause.is_known() {
         group.cause = cause;
     }
+    let Failure { title, service, also_accepted, .. } = &candidate.failure;
+    let entries = accepted.matching(&candidate.id(), title, service.as_deref());
+    group.is_accepted |= !entries.is_empty();
+    group.matched.extend(entries.iter().chain(also_accepted).cloned());
     group.plans.push(candidate.origin);
     group.waiting.push_back(candidate);
     index
@@ -123,7 +143,7 @@ impl<E> Group<E> {
     pub(super) fn doubt(&self, best: &Candidate<E>) -> Option<String> {
         if self.inconclusive_controls == MAX_CONTROLS {
             Some("the run failed, but no later run without faults gave a verdict".to_owned())
-        } else if best.is_credible() {
+        } else if best.is_credible() || self.is_accepted {
             None
         } else if best.reruns == 0 {
             Some("the run failed, and the search ended before a rerun".to_owned())

@@ -22,9 +22,10 @@ use scenarios::output::ViolationKind;
 pub(crate) use self::group::Candidate;
 use self::group::Group;
 use self::queue::Queue;
+use crate::accept::Accepted;
 use crate::explain::Cause;
 use crate::plan::{Combinations, Fault, Placement, Plan};
-use crate::{Category, End, Outcome, PlanResult, Untried};
+use crate::{Category, End, Outcome, PlanResult, Shard, Untried};
 
 const RERUNS: usize = 3;
 /// A candidate's reruns, and its control.
@@ -53,6 +54,9 @@ pub(crate) struct Failure<E> {
     pub(crate) kind: ViolationKind,
     pub(crate) cause: Cause,
     pub(crate) service: Option<String>,
+    pub(crate) title: String,
+    /// The entries of `--accept` that name another cause in the same run.
+    pub(crate) also_accepted: Vec<String>,
     /// How the last request that failed has ended.
     pub(crate) last_error: Option<String>,
     pub(crate) placement: Placement,
@@ -99,6 +103,14 @@ pub(crate) struct Limits {
     pub(crate) is_open_ended: bool,
     /// The number of further single faults that can share a run with one.
     pub(crate) further_waves: usize,
+    pub(crate) shard: Option<Shard>,
+}
+
+impl Limits {
+    /// The number of combinations if the user sets no limit.
+    fn default_combinations(&self) -> usize {
+        DEFAULT_COMBINATIONS.div_ceil(self.shard.map_or(1, |shard| shard.count as usize))
+    }
 }
 
 /// What a call has changed.
@@ -115,6 +127,7 @@ pub(crate) struct Search<E> {
     singles: Queue,
     combinations: Combinations,
     limits: Limits,
+    pub(crate) accepted: Accepted,
     /// One for each plan, starting with the single faults.
     pub(crate) results: Vec<PlanResult>,
     /// Number of plans that were started, and of the combinations among them.
@@ -149,7 +162,10 @@ fn not_run(plan: &Plan) -> PlanResult {
 
 impl<E> Search<E> {
     pub(crate) fn new(singles: Vec<Fault>, seed: u64, limits: Limits) -> Self {
+        // Each shard draws its own combinations, from the faults of all.
+        let seed = seed ^ limits.shard.map_or(0, |shard| shard.index.reverse_bits());
         let mut search = Self {
+            accepted: Accepted::default(),
             combinations: Combinations::new(&singles, seed),
             results: Vec::new(),
             singles: Queue::default(),
@@ -166,7 +182,8 @@ impl<E> Search<E> {
             findings: Vec::new(),
             end: None,
         };
-        singles.into_iter().for_each(|fault| search.add(fault));
+        let is_own = |fault: &Fault| limits.shard.is_none_or(|shard| shard.contains(fault.hash));
+        singles.into_iter().filter(is_own).for_each(|fault| search.add(fault));
         search
     }
 
@@ -187,7 +204,7 @@ impl<E> Search<E> {
     /// Number of plans that will be run if time allows. `None` if only time limits them.
     pub(crate) fn planned(&self) -> Option<usize> {
         let singles = self.results.iter().filter(|result| result.category != Category::Combination);
-        let default = singles.count() + DEFAULT_COMBINATIONS;
+        let default = singles.count() + self.limits.default_combinations();
         self.limits.runs.or((!self.limits.is_open_ended).then_some(default))
     }
 
@@ -200,7 +217,22 @@ impl<E> Search<E> {
 
     /// Whether the runs in progress are of no more use.
     pub(crate) fn has_enough_findings(&self) -> bool {
-        self.limits.findings.is_some_and(|limit| self.findings.len() >= limit)
+        self.limits.findings.is_some_and(|limit| self.unaccepted_count() >= limit)
+    }
+
+    pub(crate) fn unaccepted_count(&self) -> usize {
+        (1..=self.findings.len()).filter(|number| !self.is_accepted(*number)).count()
+    }
+
+    /// Whether `--accept` names the finding with this number.
+    pub(crate) fn is_accepted(&self, number: usize) -> bool {
+        self.groups[self.findings[number - 1]].is_accepted
+    }
+
+    /// The entries of `--accept` that name no failure.
+    pub(crate) fn unmatched(&self) -> Vec<String> {
+        let matched = self.groups.iter().flat_map(|group| group.matched.clone());
+        self.accepted.unmatched(&Vec::from_iter(matched))
     }
 
     pub(crate) fn finding_count(&self) -> usize {
@@ -251,7 +283,7 @@ impl<E> Search<E> {
     fn next_combination(&mut self) -> Option<Plan> {
         let is_wanted = self.limits.runs.is_some()
             || self.limits.is_open_ended
-            || self.combined < DEFAULT_COMBINATIONS;
+            || self.combined < self.limits.default_combinations();
         let plan = is_wanted.then(|| self.combinations.next(&self.failing)).flatten();
         if plan.is_none() && self.singles.is_done() {
             self.stop(End::Complete);
@@ -285,11 +317,7 @@ impl<E> Search<E> {
                 self.early_stall.get_or_insert(Candidate::new(0, task.plan.clone(), failure));
                 Trial::Inconclusive("the program made no progress before any fault".to_owned())
             }
-            // Wrong output is no mere absence of the stall that was being confirmed.
-            Trial::Failed(failure)
-                if failure.kind != ViolationKind::NoProgress
-                    && self.is_about_stall(&task, &failure) =>
-            {
+            Trial::Failed(failure) if self.is_separate(&task, &failure) => {
                 self.add_failure(task.plan.clone(), failure, time);
                 Trial::NotHit(Vec::new())
             }
@@ -372,16 +400,20 @@ impl<E> Search<E> {
         }
     }
 
-    /// Whether a task shrinks or reruns a stall whose cause is not that of `failure`.
-    fn is_about_stall(&self, task: &Task, failure: &Failure<E>) -> bool {
+    /// Whether the run that shrinks or reruns a candidate has shown another failure. Wrong output is no
+    /// mere absence of a stall, and no cause may disappear in one that is accepted.
+    fn is_separate(&self, task: &Task, failure: &Failure<E>) -> bool {
         let candidate = match task.purpose {
             Purpose::Shrink(index) => self.shrinking.get(&index),
             Purpose::Rerun(index) => self.groups[index].rerunning.as_ref(),
             _ => None,
         };
-        candidate.is_some_and(|it| {
-            it.failure.kind == ViolationKind::NoProgress && it.failure.cause != failure.cause
-        })
+        let Some(Candidate { failure: first, .. }) = candidate else { return false };
+        let is_stall = |failure: &Failure<E>| failure.kind == ViolationKind::NoProgress;
+        let are_known = first.cause.is_known() && failure.cause.is_known();
+        let differs = first.cause != failure.cause || first.service != failure.service;
+        (is_stall(first) && !is_stall(failure) && first.cause != failure.cause)
+            || (!self.accepted.is_empty() && are_known && differs)
     }
 
     /// Adds a failed plan that has no result of its own yet, and returns its index.
@@ -405,7 +437,7 @@ impl<E> Search<E> {
         if let [fault] = faults.as_slice() {
             self.failing.insert(fault.id);
         }
-        let index = group::join(&mut self.groups, candidate);
+        let index = group::join(&mut self.groups, candidate, &self.accepted);
         self.rerun_next(index);
     }
 
@@ -418,7 +450,9 @@ impl<E> Search<E> {
         let is_out_of_time = matches!(self.end, Some(End::Time(_) | End::Covered(_)));
         let best = group.best.as_ref();
         let has_finding = best.is_some_and(Candidate::is_credible);
-        if group.attempts == MAX_CANDIDATES || (is_out_of_time && has_finding) {
+        if group.attempts == MAX_CANDIDATES
+            || ((is_out_of_time || group.is_accepted) && has_finding)
+        {
             group.waiting.clear();
         }
         group
@@ -477,11 +511,12 @@ impl<E> Search<E> {
             _ => self.end.unwrap_or(End::Complete),
         };
         for candidate in std::mem::take(&mut self.shrinking).into_values() {
-            group::join(&mut self.groups, candidate);
+            group::join(&mut self.groups, candidate, &self.accepted);
         }
         let reported = self.findings.len();
         for index in 0..self.groups.len() {
-            let is_wanted = !self.has_enough_findings() && !self.findings.contains(&index);
+            let is_wanted = (!self.has_enough_findings() || self.groups[index].is_accepted)
+                && !self.findings.contains(&index);
             let group = &mut self.groups[index];
             let unfinished = group.rerunning.take().or_else(|| group.waiting.pop_front());
             let Some(best) = group.best.take().or(unfinished) else { continue };

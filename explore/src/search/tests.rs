@@ -12,6 +12,8 @@ fn fails(plan: &Plan, kind: ViolationKind, cause: Cause) -> Trial<()> {
         hits,
         assumes_idle: false,
         last_error: None,
+        title: String::new(),
+        also_accepted: Vec::new(),
         placement: Placement::default(),
         evidence: (),
     })
@@ -26,8 +28,17 @@ fn has(plan: &Plan, fault: &Fault) -> bool {
 }
 
 /// Performs every run, one at a time. Controls pass. Returns the search, and why it ended.
-fn search(limits: Limits, mut program: impl FnMut(&Plan) -> Trial<()>) -> (Search<()>, End) {
+fn search(limits: Limits, program: impl FnMut(&Plan) -> Trial<()>) -> (Search<()>, End) {
+    search_accepting(&[], limits, program)
+}
+
+fn search_accepting(
+    entries: &[&str],
+    limits: Limits,
+    mut program: impl FnMut(&Plan) -> Trial<()>,
+) -> (Search<()>, End) {
     let mut search = Search::new(copier_faults(), 1, limits);
+    search.accepted = Accepted::new(&Vec::from_iter(entries.iter().map(|it| it.to_string())), 0);
     while !search.has_enough_findings()
         && let Some(task) = search.next_task()
     {
@@ -183,6 +194,8 @@ fn one_cause_in_two_services_is_two_findings() {
             hits,
             assumes_idle: false,
             last_error: None,
+            title: String::new(),
+            also_accepted: Vec::new(),
             placement: Placement::default(),
             evidence: (),
         })
@@ -503,4 +516,73 @@ fn a_fault_during_recovery_that_cannot_be_staged_leaves_the_search_its_verdict()
         search.record(task, Trial::Inconclusive("no other replica".into()), Duration::ZERO);
     }
     assert_eq!((search.finish(false).0, search.untried().len()), (End::Complete, 1));
+}
+
+/// The id of each finding, with a `+` if it is accepted.
+fn ids(search: &Search<()>) -> Vec<String> {
+    let id = |number| {
+        search.finding(number).unwrap().0.id() + if search.is_accepted(number) { "+" } else { "" }
+    };
+    (1..=search.finding_count()).map(id).collect()
+}
+
+#[test]
+fn an_accepted_finding_does_not_end_the_search_or_absorb_an_unexplained_failure() {
+    let (faults, lost) = (copier_faults(), ViolationKind::Lost);
+    let limits = Limits { findings: Some(1), ..Limits::default() };
+    let (search, end) = search_accepting(&["weak-acks", "resend"], limits, |plan| {
+        if has(plan, &faults[0]) {
+            fails(plan, lost, Cause::WeakAcks)
+        } else if has(plan, &faults[9]) {
+            unexplained(plan, lost)
+        } else {
+            Trial::Passed
+        }
+    });
+    assert_eq!(ids(&search), ["weak-acks+", "unexplained-lost"]);
+    assert_eq!((end, search.unmatched()), (End::Findings(1), vec!["resend".to_owned()]));
+}
+
+#[test]
+fn another_cause_in_a_rerun_of_an_accepted_finding_is_a_finding() {
+    let mut causes = [Cause::WeakAcks, Cause::SequenceReused].into_iter();
+    let (search, _) = search_accepting(&["weak-acks"], Limits::default(), |plan| {
+        causes.next().map_or(Trial::Passed, |cause| fails(plan, ViolationKind::Lost, cause))
+    });
+    assert_eq!(ids(&search), ["weak-acks+", "sequence-reused"]);
+}
+
+#[test]
+fn an_accepted_stall_need_not_recur() {
+    let id = format!("stall/{}", copier_faults()[0].category).replace(' ', "-");
+    let mut is_first = true;
+    let (search, _) =
+        search_accepting(&[&id], Limits::default(), |plan| match std::mem::take(&mut is_first) {
+            true => fails(plan, ViolationKind::NoProgress, Cause::Stall),
+            false => Trial::Passed,
+        });
+    assert_eq!((ids(&search), search.unconfirmed().count()), (vec![id + "+"], 0));
+}
+
+#[test]
+fn shards_with_any_seeds_run_each_single_fault_once_and_different_combinations() {
+    let (mut singles, mut combinations) = (Vec::new(), BTreeSet::new());
+    let mut all = Vec::from_iter(copier_faults().iter().map(Fault::to_string));
+    for number in 1..=4 {
+        let limits = Limits { shard: format!("{number}/4").parse().ok(), ..Limits::default() };
+        let (search, end) = search(limits, |_| Trial::Passed);
+        let (drawn, own): (Vec<_>, Vec<_>) =
+            search.results.iter().partition(|it| it.category == Category::Combination);
+        assert!(
+            end == End::Complete && own.len().abs_diff(all.len() / 4) < all.len() / 8,
+            "{}",
+            own.len()
+        );
+        assert_eq!(Search::<()>::new(copier_faults(), number, limits).results.len(), own.len());
+        singles.extend(own.iter().map(|it| it.description.clone()));
+        combinations.extend(drawn.iter().map(|it| it.description.clone()));
+    }
+    singles.sort();
+    all.sort();
+    assert_eq!((singles, combinations.len()), (all, DEFAULT_COMBINATIONS));
 }

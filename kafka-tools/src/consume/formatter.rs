@@ -2,6 +2,8 @@
 
 use anyhow::{Result, bail, ensure};
 use protocol::records::{BatchHeader, Record, TimestampType};
+use testkit_model::action::{Header, Payload};
+use testkit_model::internal::record_line;
 
 use crate::settings::Properties;
 
@@ -13,6 +15,8 @@ enum Field {
     Headers,
     Key,
     Value,
+    /// All of the record, as a line of JSON.
+    Json,
 }
 
 /// The fields in output order, with the properties that select them.
@@ -79,6 +83,11 @@ impl Formatter {
         })
     }
 
+    /// Prints the lines that `explore --input` reads.
+    pub(super) fn json() -> Result<Formatter> {
+        Ok(Formatter { fields: vec![Field::Json], ..Formatter::new(&Properties::default())? })
+    }
+
     /// Replaces the contents of `line` with the record's text.
     pub(super) fn format(
         &self,
@@ -117,6 +126,20 @@ impl Formatter {
                 }
                 Field::Key => self.append(self.key, record.key, line)?,
                 Field::Value => self.append(self.value, record.value, line)?,
+                Field::Json => {
+                    let headers = Vec::from_iter(record.headers.map(|header| {
+                        let value = header.value.map(|bytes| Payload(bytes.into()));
+                        Header::new(Payload::text_of(header.key), value)
+                    }));
+                    let json = record_line(
+                        partition,
+                        record.offset.get(),
+                        record.key,
+                        record.value,
+                        &headers,
+                    );
+                    line.extend(json.to_string().bytes());
+                }
             }
         }
         if !self.fields.is_empty() {

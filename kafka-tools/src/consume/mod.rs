@@ -8,7 +8,7 @@ mod member;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::{ArgGroup, Args};
 
 use self::consumer::{Consumer, Start, Subscription};
@@ -23,6 +23,8 @@ use crate::topics::whole_name_pattern;
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// How long a failure must last before it is reported.
 const REPORT_AFTER: Duration = Duration::from_secs(2);
+/// A sample of a short topic ends after this time without a record.
+const SAMPLE_TIMEOUT_MS: i32 = 5000;
 
 /// Print the records of a topic (kafka-console-consumer).
 #[derive(Debug, Args)]
@@ -51,6 +53,12 @@ pub(crate) struct Options {
     /// Start at the earliest record, unless the group has a committed offset
     #[arg(long)]
     from_beginning: bool,
+    /// Print the first N committed records as lines of JSON for `highwater explore --input`, with
+    /// their keys and headers. It joins no group and creates no topic
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(conflicts_with_all = ["include", "group", "max_messages", "isolation_level", "formatter"])]
+    #[arg(conflicts_with_all = ["formatter_property", "formatter_config", "key_deserializer", "value_deserializer"])]
+    sample: Option<u64>,
     /// Exit after this many records
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     max_messages: Option<i64>,
@@ -84,12 +92,18 @@ pub(crate) struct Options {
     value_deserializer: Option<String>,
 }
 
+impl Options {
+    fn timeout(&self) -> Option<Duration> {
+        let ms = self.timeout_ms.or(self.sample.map(|_| SAMPLE_TIMEOUT_MS))?;
+        u64::try_from(ms).ok().map(Duration::from_millis)
+    }
+}
+
 pub(crate) fn run(options: &Options, context: &mut Context<'_>) -> Result<()> {
-    let formatter = formatter(options)?;
+    let formatter = if options.sample.is_some() { Formatter::json() } else { formatter(options) }?;
     let mut consumer = consumer(options, context)?;
-    let limit = options.max_messages.and_then(|count| u64::try_from(count).ok());
-    let timeout =
-        options.timeout_ms.and_then(|ms| u64::try_from(ms).ok()).map(Duration::from_millis);
+    let limit = options.sample.or(options.max_messages.and_then(|count| u64::try_from(count).ok()));
+    let timeout = options.timeout();
     let mut count = 0;
     let (mut last_record, mut failing_since) = (Instant::now(), None::<(Instant, bool)>);
     let result = loop {
@@ -103,6 +117,13 @@ pub(crate) fn run(options: &Options, context: &mut Context<'_>) -> Result<()> {
         }
         let is_timed_out = timeout.is_some_and(|timeout| last_record.elapsed() >= timeout);
         match polled {
+            Ok(()) if is_timed_out && options.sample.is_some() => {
+                break if count > 0 {
+                    Ok(())
+                } else {
+                    Err(anyhow!("the topic has no committed record to sample"))
+                };
+            }
             Ok(()) if is_timed_out && count == before => {
                 eprintln!("TimeoutException: no record within --timeout-ms");
                 break Ok(());
@@ -156,11 +177,20 @@ fn consumer(options: &Options, context: &Context<'_>) -> Result<Consumer> {
     properties.set("group.id", options.group.as_ref());
     properties.set("isolation.level", options.isolation_level.as_ref());
     properties.set_default("client.id", "console-consumer");
+    if options.sample.is_some() {
+        // The properties may be an application's own, whose group must not be disturbed.
+        properties.0.remove("group.id");
+        properties.set("allow.auto.create.topics", Some(false));
+        properties.set("auto.offset.reset", Some("earliest"));
+        properties.set("isolation.level", Some("read_committed"));
+    }
     let subscription = match (&options.topic, options.partition) {
         (Some(topic), None) => Subscription::Topic(topic.clone()),
         (Some(topic), Some(index)) => {
             let start = match options.offset.as_deref().map(str::to_lowercase).as_deref() {
-                None if options.from_beginning => Start::Timestamp(EARLIEST),
+                None if options.from_beginning || options.sample.is_some() => {
+                    Start::Timestamp(EARLIEST)
+                }
                 Some("earliest") => Start::Timestamp(EARLIEST),
                 None | Some("latest") => Start::Timestamp(LATEST),
                 Some(text) => {
@@ -177,8 +207,8 @@ fn consumer(options: &Options, context: &Context<'_>) -> Result<Consumer> {
         }
     };
     let mut cluster = Cluster::new(&properties, context)?;
-    if let Some(ms) = options.timeout_ms.and_then(|ms| u64::try_from(ms).ok()) {
-        cluster.timeout = cluster.timeout.min(Duration::from_millis(ms));
+    if let Some(timeout) = options.timeout() {
+        cluster.timeout = cluster.timeout.min(timeout);
     }
     Consumer::new(cluster, subscription, &properties)
 }

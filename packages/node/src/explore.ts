@@ -50,8 +50,11 @@ export async function explore(args: readonly string[], options?: ExploreOptions)
     // Standard error is left out, because its replay lines have the user's commands.
     const end = child.signalCode ?? `exit status ${status}`;
     throw new HighwaterError(`highwater explore ended without a result (${end})`);
-  } else if (status !== 0) {
-    const message = `highwater explore: ${describe(JSON.parse(stdout))}`;
+  }
+  const result = JSON.parse(stdout);
+  for (const notice of result.notices ?? []) console.warn(`highwater explore: ${notice}`);
+  if (status !== 0) {
+    const message = `highwater explore: ${describe(result)}`;
     throw status === 1 ? new AssertionError({ message }) : new HighwaterError(message);
   }
   rmSync(out, { recursive: true, force: true });
@@ -59,6 +62,7 @@ export async function explore(args: readonly string[], options?: ExploreOptions)
 
 type Finding = Record<"title" | "explanation" | "replay", string> & {
   number: number;
+  id?: string;
   service: string | null;
   faults: string[];
   rules_cause?: string | null;
@@ -76,7 +80,8 @@ function describe(result: Summary | { error: string }): string {
     const { number, title, service, explanation, faults, rules_cause: cause, replay } = finding;
     lines.push("", `Finding ${number}: ${title}`, ...(service ? [`  Service: ${service}`] : []));
     lines.push(`  ${explanation}`, ...faults.map((it) => `  Fault: ${it}`));
-    lines.push(...(cause ? [`  Cause: ${cause}`] : []), `  Replay: ${replay}`);
+    lines.push(...(cause ? [`  Cause: ${cause}`] : []));
+    lines.push(...(finding.id ? [`  Id: ${finding.id}`] : []), `  Replay: ${replay}`);
   }
   if (result.findings.length === 0) {
     const plans = result.coverage.plans.filter((it) => it.reason).slice(0, SHOWN_PLANS);

@@ -45,6 +45,7 @@ test("findings fail the test and outlast a later search", async () => {
   expect(message).toContain("Finding 1: A Produce error is ignored\n  The Produce of `a`");
   expect(message).toContain("\n  Fault: fail the first Produce");
   expect(message).toContain("\nRules: highwater\n");
+  expect(message).toContain("\n  Id: failed-send-ignored\n");
   expect(message).toContain(`\n  Replay: highwater scenario run ${out}/finding-1.yaml`);
   expect(message).toContain(`\nReport: ${out}/report.html`);
   expect(readdirSync(out)).toContain("finding-1.yaml");
@@ -101,4 +102,11 @@ test("numbers are arguments, and other types are named", async () => {
     expect(await failure(explore(args, { binary: "./mock" }))).toBe(expected);
     expect(await failure(Cluster.start({ args, binary: "./mock" }).then())).toBe(expected);
   }
+});
+
+test("a search that passes prints its notices", async () => {
+  const warn = vi.spyOn(console, "warn").mockImplementation(() => {});
+  await explore(["--runs=1", "--accept=resend", ...program(PRODUCE)]);
+  expect(warn).toHaveBeenCalledWith("highwater explore: --accept resend matched no finding.");
+  warn.mockRestore();
 });

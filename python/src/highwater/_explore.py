@@ -6,6 +6,7 @@ import re
 import secrets
 import shutil
 import subprocess
+import sys
 from itertools import takewhile
 from typing import Any
 
@@ -52,8 +53,11 @@ def explore(args: Arguments, *, binary: str | os.PathLike[str] | None = None) ->
         # Standard error is left out, because its replay lines have the user's commands.
         end = f"signal {-status}" if status < 0 else f"exit status {status}"
         raise HighwaterError(f"highwater explore ended without a result ({end})")
+    result = json.loads(stdout)
+    for notice in result.get("notices", []):
+        print(f"highwater explore: {notice}", file=sys.stderr)
     if status != 0:
-        message = f"highwater explore: {_describe(json.loads(stdout))}"
+        message = f"highwater explore: {_describe(result)}"
         raise AssertionError(message) if status == 1 else HighwaterError(message)
     shutil.rmtree(out, ignore_errors=True)
 
@@ -68,6 +72,7 @@ def _describe(result: dict[str, Any]) -> str:
         lines += [f"  Service: {finding['service']}"] if finding.get("service") else []
         lines += [f"  {finding['explanation']}", *(f"  Fault: {it}" for it in finding["faults"])]
         lines += [f"  Cause: {finding['rules_cause']}"] if finding.get("rules_cause") else []
+        lines += [f"  Id: {finding['id']}"] if "id" in finding else []
         lines += [f"  Replay: {finding['replay']}"]
     if not result["findings"]:
         plans = [it for it in result["coverage"]["plans"] if it["reason"]][:_SHOWN_PLANS]

@@ -12,6 +12,7 @@ use super::command::{POLL_INTERVAL, Process};
 use super::launcher::Launcher;
 use super::sockets::{Holder, holders};
 use crate::file::{MAIN_INSTANCE, UserCommand, printable, quoted};
+use crate::internal::CONTAINER_HELP;
 
 /// The time between two checks of whether the instances are computing.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
@@ -101,7 +102,7 @@ impl Started {
             !self.instance.is_detached,
             "{} cannot be crashed or frozen, because its connections belong to a process outside \
              its process group, which may still be running; start the program directly, not \
-             through setsid, a daemon or a container",
+             through setsid, a daemon or a container. {CONTAINER_HELP}",
             label(&self.instance.name)
         );
         Ok(())

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use serde::Deserialize;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer};
 use utoipa::ToSchema;
 
+use crate::output::fields::check_pointer;
 use crate::output::{Guarantee, Identity, KeyRecords};
 
 /// Supervises the command until it has finished, and then checks its `read_committed` output.
@@ -18,6 +20,12 @@ pub struct ExpectOutput {
     /// What identifies a record: `value` (the default), `key`, `header:NAME` or a JSON pointer.
     #[serde(default)]
     pub id: Identity,
+    /// What identifies a record in these topics instead.
+    #[serde(default)]
+    pub id_by_topic: BTreeMap<String, Identity>,
+    /// The JSON pointers of the fields that are left out where whole values are compared.
+    #[serde(default, deserialize_with = "pointers")]
+    pub ignore: Vec<String>,
     /// Whether the command is restarted after a failure, as one that consumes should be.
     #[serde(default)]
     pub restart: bool,
@@ -59,6 +67,12 @@ pub struct ExpectOutput {
     pub records: BTreeMap<String, Vec<KeyRecords>>,
 }
 
+fn pointers<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
+    let pointers = Vec::<String>::deserialize(deserializer)?;
+    pointers.iter().try_for_each(|pointer| check_pointer(pointer)).map_err(D::Error::custom)?;
+    Ok(pointers)
+}
+
 impl ExpectOutput {
     pub(super) const NAME: &str = "expect-output";
 
@@ -70,6 +84,8 @@ impl ExpectOutput {
         crate::output::Expectation {
             guarantee,
             id,
+            id_by_topic: self.id_by_topic.clone(),
+            ignore: self.ignore.clone(),
             records,
             topics,
             dead_letters,

@@ -6,16 +6,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use testkit::model::internal::{ClientHistory, Commit};
 use testkit::model::journal::{Entry, ShareRecords};
 
-use super::identity::label;
+use super::identity::{label, shown};
 use super::letters::letters;
 use super::observation::{consumed_partitions, suggest_output_topics, written_topics};
 use super::order::{Sources, is_traceable};
 use super::text::{count, last_line, listed};
 use super::{
     End, Expectation, Guarantee, Identity, KeyRecords, MAX_READ_RECORDS, Observation, OutputError,
-    Record, Records, ViolationKind, input_records,
+    Record, Records, ViolationKind, fields, input_records,
 };
-use crate::file::printable;
+use crate::file::{printable, shell_word};
+
+/// If more fields differ between runs, their names most likely do.
+const MAX_SUGGESTED_FIELDS: usize = 10;
 
 /// What the runs without faults have in common.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -83,15 +86,18 @@ fn check_topics(
     run: &Observation,
     journal: &[Entry],
 ) -> Result<(), OutputError> {
-    let unwritten =
-        template.topics.iter().find(|topic| run.records.iter().all(|it| it.topic != **topic));
+    let with_ids = template.id_by_topic.keys().filter(|it| !template.dead_letters.contains(it));
+    let selected = template.topics.iter().map(|topic| ("--output-topic", topic));
+    let unwritten = selected
+        .chain(with_ids.map(|topic| ("the topic of --id", topic)))
+        .find(|(_, topic)| run.records.iter().all(|it| it.topic != **topic));
     Err(OutputError(match unwritten {
         _ if run.is_truncated => format!(
             "the output is too large to compare: it has more than {MAX_READ_RECORDS} records. Give \
              the program less input; a few dozen records are enough"
         ),
-        Some(topic) => format!(
-            "without faults, the program wrote nothing to --output-topic {}; it wrote to {}",
+        Some((option, topic)) => format!(
+            "without faults, the program wrote nothing to {option} {}; it wrote to {}",
             printable(topic),
             printable(&listed(written_topics(journal)))
         ),
@@ -108,15 +114,15 @@ fn derive_records(
     let topics: BTreeSet<&String> =
         runs.iter().flat_map(|(run, _)| &run.records).map(|record| &record.topic).collect();
     let (sources, mut records, mut failure) = (Sources::of(first, journal), Records::new(), None);
-    for topic in topics {
+    for topic in &topics {
         let outputs = runs
             .iter()
-            .map(|(run, _)| run.records.iter().filter(|it| it.topic == *topic).collect());
+            .map(|(run, _)| run.records.iter().filter(|it| it.topic == **topic).collect());
         let is_letters = template.dead_letters.contains(topic);
-        match derive_topic(topic, template, &Vec::from_iter(outputs), &sources) {
+        match derive_topic(topic, template, &Vec::from_iter(outputs), &sources, topics.len() > 1) {
             Ok(mut groups) => {
                 groups.iter_mut().for_each(|it| it.ordered &= !is_letters);
-                records.insert(topic.clone(), groups);
+                records.insert((*topic).clone(), groups);
             }
             // Letters often hold a timestamp or a stack trace. They are then only counted.
             Err(_) if is_letters => {}
@@ -135,20 +141,17 @@ fn acked_topics(
     runs: &[(&Observation, &[Entry])],
 ) -> Result<Vec<String>, OutputError> {
     let problem = |id: &Identity, topic: &String| {
-        let one = Expectation {
-            id: id.clone(),
-            topics: vec![topic.clone()],
-            acked: true,
-            ..template.clone()
-        };
+        let topics = vec![topic.clone()];
+        let one = Expectation { topics, acked: true, ..template.with_identity(topic, id.clone()) };
         runs.iter().find_map(|(run, journal)| {
             one.compare(run, journal).ok()?.violations.into_iter().next()
         })
     };
     let records = || runs.iter().flat_map(|(run, _)| &run.records);
     let written = records().map(|it| &it.topic).filter(|it| !template.dead_letters.contains(it));
-    let problems =
-        BTreeSet::from_iter(written).into_iter().map(|topic| (topic, problem(&template.id, topic)));
+    let problems = BTreeSet::from_iter(written)
+        .into_iter()
+        .map(|topic| (topic, problem(template.identity(topic), topic)));
     let (good, bad): (Vec<_>, Vec<_>) = problems.partition(|(_, problem)| problem.is_none());
     let is_fatal =
         |kind| kind != ViolationKind::Lost || good.is_empty() || !template.topics.is_empty();
@@ -160,7 +163,7 @@ fn acked_topics(
     let mut alternatives =
         records().filter(|it| it.topic == **topic).take(1).flat_map(Identity::alternatives);
     let remedy = match alternatives.find(|id| problem(id, topic).is_none()) {
-        Some(id) => format!("They match with `--id {}`", printable(&id.to_string())),
+        Some(id) => format!("They match with `{}`", id_option(topic, &id, template, false)),
         None => "Append each id as --id selects it, on a line of its own".to_owned(),
     };
     Err(OutputError(format!(
@@ -270,42 +273,79 @@ fn disagreement(runs: &[ByKey]) -> Option<(&str, [usize; 2])> {
     })
 }
 
+/// The records of each run, which are those of one topic.
+fn group(
+    expectation: &Expectation,
+    outputs: &[Vec<&Record>],
+    with_keys: bool,
+) -> Result<Vec<ByKey>, OutputError> {
+    outputs.iter().map(|records| by_key(expectation, records, with_keys)).collect()
+}
+
+/// The option that gives `topic` an identity. It leaves the other topics alone if there are any.
+fn id_option(topic: &str, id: &Identity, template: &Expectation, has_others: bool) -> String {
+    let is_scoped = has_others || !template.id_by_topic.is_empty() || !template.ignore.is_empty();
+    let scope = if is_scoped { format!("{topic}=") } else { String::new() };
+    format!("--id {scope}{}", shell_word(&id.to_string()))
+}
+
+/// A sentence on how to make runs agree that wrote different records to `topic`.
+fn remedy(
+    topic: &str,
+    template: &Expectation,
+    outputs: &[Vec<&Record>],
+    has_others: bool,
+) -> String {
+    let distinct_ids = |expectation: &Expectation| {
+        let runs = group(expectation, outputs, false).ok()?;
+        disagreement(&runs).is_none().then(|| BTreeSet::from_iter(runs[0].values().flatten()).len())
+    };
+    let mut unstable = fields::unstable(outputs);
+    unstable.retain(|pointer| !template.ignore.contains(pointer));
+    let ignoring =
+        Expectation { ignore: [&template.ignore[..], &unstable].concat(), ..template.clone() };
+    let options = unstable.iter().map(|pointer| format!("--ignore {}", shell_word(pointer)));
+    let ignore = (unstable.len() <= MAX_SUGGESTED_FIELDS && distinct_ids(&ignoring).is_some())
+        .then(|| Vec::from_iter(options).join(" "));
+    let alternatives = outputs[0].iter().take(1).flat_map(|record| Identity::alternatives(record));
+    let stable = alternatives
+        .filter_map(|id| Some((distinct_ids(&template.with_identity(topic, id.clone()))?, id)));
+    let best = stable.min_by_key(|(distinct, _)| Reverse(*distinct));
+    match (ignore, best.map(|(_, id)| id_option(topic, &id, template, has_others))) {
+        (Some(ignore), Some(id)) => format!(
+            "They agree with `{ignore}`. They also agree with `{id}`, which compares nothing else"
+        ),
+        (Some(option), None) | (None, Some(option)) => format!("They agree with `{option}`"),
+        _ if outputs.iter().all(|records| records.len() == outputs[0].len()) => {
+            "If records hold timestamps or random data, leave those fields out with `--ignore \
+             /json/pointer`, or select a stable part with `--id key`, `--id header:NAME` or `--id \
+             /json/pointer`"
+                .to_owned()
+        }
+        _ => "The program must write the same records in every run; if it keeps state outside \
+              Kafka, clear that with --reset COMMAND"
+            .to_owned(),
+    }
+}
+
 fn derive_topic(
     topic: &str,
     template: &Expectation,
     outputs: &[Vec<&Record>],
     sources: &Sources,
+    has_others: bool,
 ) -> Result<Vec<KeyRecords>, OutputError> {
-    let group = |id: &Identity, with_keys: bool| -> Result<Vec<ByKey>, OutputError> {
-        let expectation = Expectation { id: id.clone(), ..template.clone() };
-        outputs.iter().map(|records| by_key(&expectation, records, with_keys)).collect()
-    };
-    let id = &template.id;
-    let mut runs = group(id, true)?;
+    let mut runs = group(template, outputs, true)?;
     if disagreement(&runs).is_some() {
         // The keys may be random, while the ids are not.
-        runs = group(id, false)?;
+        runs = group(template, outputs, false)?;
     }
     if let Some((example, [one, other])) = disagreement(&runs) {
-        let sizes: Vec<usize> = outputs.iter().map(Vec::len).collect();
-        let alternatives = outputs[0].first().map(|it| Identity::alternatives(it));
-        let stable = alternatives.into_iter().flatten().filter_map(|id| {
-            let runs = group(&id, false).ok().filter(|runs| disagreement(runs).is_none())?;
-            Some((Reverse(runs[0].values().flatten().collect::<BTreeSet<_>>().len()), id))
-        });
-        let remedy = match stable.min_by_key(|(distinct, _)| *distinct) {
-            Some((_, id)) => format!("They agree with `--id {}`", printable(&id.to_string())),
-            None if sizes.iter().all(|size| *size == sizes[0]) => "If records hold timestamps or \
-                random data, select a stable part with `--id key`, `--id header:NAME` or `--id /json/pointer`"
-                .to_owned(),
-            None => "The program must write the same records in every run; if it keeps state \
-                     outside Kafka, clear that with --reset COMMAND"
-                .to_owned(),
-        };
+        let (example, remedy) = (shown(example), remedy(topic, template, outputs, has_others));
         return Err(OutputError(format!(
             "the runs without faults disagree: they wrote {} records to {topic}, and {example} \
              appears {} in one and {} in another. {remedy}",
-            listed(sizes),
+            listed(outputs.iter().map(Vec::len)),
             count(one, "time"),
             count(other, "time"),
         )));

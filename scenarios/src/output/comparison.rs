@@ -16,6 +16,7 @@ use super::{
     Difference, End, Expectation, Guarantee, Identity, MAX_READ_RECORDS, Observation, OutputError,
     Record, RecordId, Violation, ViolationKind, is_fatal_produce_error, letters,
 };
+use crate::file::printable;
 
 /// The partition and offset of each copy of each record.
 type Copies = BTreeMap<RecordId, Vec<(i32, i64)>>;
@@ -142,7 +143,13 @@ impl Expectation {
                     || Difference { record: id.clone(), expected, found: found.clone() };
                 is_wrong(expected, found.len()).then(difference)
             });
-            wrong.collect()
+            let mut wrong = Vec::from_iter(wrong);
+            // Ids with a hash are kept in the order of that.
+            wrong.sort_by_cached_key(|it| {
+                let RecordId { topic, key, id } = it.record.clone();
+                (topic, key, id)
+            });
+            wrong
         };
         let mut comparison = Comparison {
             expectation: self.clone(),
@@ -285,8 +292,18 @@ impl Expectation {
                 _ => "order, and the records that the workload did not acknowledge".to_owned(),
             });
         }
-        if self.id != Identity::Value && !self.records.is_empty() {
-            phrases.push(format!("wrong values, since only the ids ({}) were compared", self.id));
+        for topic in self.records.keys() {
+            let phrase = match self.identity(topic) {
+                Identity::Value if self.ignore.is_empty() => continue,
+                Identity::Value => {
+                    format!("the ignored fields ({})", printable(&self.ignore.join(", ")))
+                }
+                id if self.id_by_topic.is_empty() => {
+                    format!("wrong values, since only the ids ({id}) were compared")
+                }
+                id => format!("wrong values in {topic}, since only the ids ({id}) were compared"),
+            };
+            phrases.extend((!phrases.contains(&phrase)).then_some(phrase));
         }
         if self.guarantee == Guarantee::AtLeastOnce && !self.records.is_empty() {
             phrases.push("duplicates, which at-least-once allows".to_owned());

@@ -1,5 +1,6 @@
 //! The expected output of a program, as a scenario file stores it.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
@@ -7,8 +8,8 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::identity::label;
-use super::{Identity, OutputError, Record};
+use super::identity::{fingerprint, label};
+use super::{Identity, OutputError, Record, fields};
 use crate::file::printable;
 
 /// How often a program promises to write each record.
@@ -74,7 +75,7 @@ impl Default for KeyRecords {
 pub type Records = BTreeMap<String, Vec<KeyRecords>>;
 
 /// What all copies of a record have in common. Long and binary parts are shortened with a hash.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Eq, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct RecordId {
     /// The topic.
@@ -83,6 +84,30 @@ pub struct RecordId {
     pub key: Option<String>,
     /// The part that the [`Identity`] selects.
     pub id: String,
+}
+
+impl RecordId {
+    fn fingerprints(&self) -> (&str, Option<&str>, &str) {
+        (&self.topic, self.key.as_deref().map(fingerprint), fingerprint(&self.id))
+    }
+}
+
+impl Ord for RecordId {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.fingerprints().cmp(&other.fingerprints())
+    }
+}
+
+impl PartialOrd for RecordId {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for RecordId {
+    fn eq(&self, other: &Self) -> bool {
+        self.fingerprints() == other.fingerprints()
+    }
 }
 
 /// What a program must write, whatever fails.
@@ -94,6 +119,12 @@ pub struct Expectation {
     pub guarantee: Guarantee,
     /// What identifies a record.
     pub id: Identity,
+    /// What identifies a record in these topics instead.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub id_by_topic: BTreeMap<String, Identity>,
+    /// The JSON pointers of the fields that are left out where whole values are compared.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub ignore: Vec<String>,
     /// The output of a run without faults. Other topics are not compared.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub records: Records,
@@ -115,12 +146,40 @@ pub struct Expectation {
 }
 
 impl Expectation {
+    pub(crate) fn identity(&self, topic: &str) -> &Identity {
+        self.id_by_topic.get(topic).unwrap_or(&self.id)
+    }
+
+    /// The same with another identity for one topic.
+    pub(super) fn with_identity(&self, topic: &str, identity: Identity) -> Self {
+        let mut changed = self.clone();
+        changed.id_by_topic.insert(topic.to_owned(), identity);
+        changed
+    }
+
+    /// The id of `value` in a topic whose values are compared without some fields.
+    fn reduced(&self, topic: &str, value: &[u8]) -> Option<String> {
+        let applies = !self.ignore.is_empty() && *self.identity(topic) == Identity::Value;
+        applies.then(|| fields::without(value, &self.ignore))?.map(|json| label(json.as_bytes()))
+    }
+
+    /// The id that a record would have in `topic`.
+    pub(crate) fn id_in(&self, topic: &str, record: &Record) -> Result<String, OutputError> {
+        let whole = record.value.as_deref().filter(|_| record.shortened.is_none());
+        let reduced = whole.and_then(|value| self.reduced(topic, value));
+        reduced.map_or_else(|| self.identity(topic).of(record), Ok)
+    }
+
+    pub(crate) fn id_of(&self, record: &Record) -> Result<String, OutputError> {
+        self.id_in(&record.topic, record)
+    }
+
     /// Returns what identifies a record. Fails if it lacks the id field.
     pub fn identify(&self, record: &Record) -> Result<RecordId, OutputError> {
         let mut groups = self.records.get(&record.topic).into_iter().flatten();
         let compares_keys = groups.any(|group| group.key.is_some());
         let key = record.key.as_deref().filter(|_| compares_keys).map(label);
-        let id = match self.id.of(record) {
+        let id = match self.id_of(record) {
             // What cannot be processed may well lack the field.
             Err(_) if self.dead_letters.contains(&record.topic) => Identity::Value.of(record)?,
             id => id?,
@@ -149,7 +208,7 @@ impl Expectation {
         }
         let ids: BTreeSet<String> = acked.iter().map(|id| label(id.as_bytes())).collect();
         let output = || output.iter().filter(|it| !self.dead_letters.contains(&it.topic));
-        let matching = output().filter(|it| self.id.of(it).is_ok_and(|id| ids.contains(&id)));
+        let matching = output().filter(|it| self.id_of(it).is_ok_and(|id| ids.contains(&id)));
         let topics = |records: &mut dyn Iterator<Item = &Record>| {
             records.map(|it| it.topic.clone()).collect()
         };
@@ -188,7 +247,7 @@ impl Expectation {
             let record = |id: &String| RecordId {
                 topic: topic.clone(),
                 key: key.clone(),
-                id: label(id.as_bytes()),
+                id: self.reduced(topic, id.as_bytes()).unwrap_or_else(|| label(id.as_bytes())),
             };
             (group.ids.iter().map(record).collect(), group.ordered && key.is_some())
         })

@@ -5,18 +5,20 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use testkit::model::internal::short_hex;
 use twox_hash::XxHash3_64;
 use utoipa::openapi::RefOr;
 use utoipa::openapi::schema::Schema;
 use utoipa::{PartialSchema, ToSchema};
 
-use super::{OutputError, Record};
+use super::{OutputError, Record, fields};
 use crate::file::printable;
 
 /// A longer id or key is shortened to this size.
 const MAX_LABEL_BYTES: usize = 100;
 /// The size of `...#` and the hash.
 const SUFFIX_BYTES: usize = 20;
+const HASH_MARK: &str = "...#";
 const NULL: &str = "<null>";
 const EMPTY: &str = "<empty>";
 
@@ -77,17 +79,8 @@ impl Identity {
     /// The other identities that `record` has.
     pub(super) fn alternatives(record: &Record) -> Vec<Self> {
         const MAX_POINTERS: usize = 50;
-        let json = record.value.as_deref().and_then(|it| serde_json::from_slice::<Value>(it).ok());
-        let mut fields: Vec<(String, &Value)> = json.iter().map(|it| (String::new(), it)).collect();
-        let mut next = 0;
-        while next < fields.len().min(MAX_POINTERS) {
-            let (parent, value) = fields[next].clone();
-            fields.extend(value.as_object().into_iter().flatten().map(|(name, inner)| {
-                (format!("{parent}/{}", name.replace('~', "~0").replace('/', "~1")), inner)
-            }));
-            next += 1;
-        }
-        let leaves = fields.into_iter().take(MAX_POINTERS).skip(1).filter(|it| !it.1.is_object());
+        let json = record.json().unwrap_or_default();
+        let leaves = fields::leaves(&json, false).into_iter().take(MAX_POINTERS);
         let pointers = leaves.map(|(pointer, _)| Self::Pointer(pointer));
         let headers = record.headers.iter().map(|(name, _)| Self::Header(name.clone()));
         pointers.chain(headers).chain([Self::Key]).collect()
@@ -95,19 +88,44 @@ impl Identity {
 }
 
 /// Returns short, printable text as it is, and anything else as a prefix with a hash of the whole.
+/// The prefix of binary data is in hex.
 /// A label is its own label, so a file may hold either form.
 pub(super) fn label(bytes: &[u8]) -> String {
     let start = &bytes[..bytes.len().min(MAX_LABEL_BYTES)];
-    let mut prefix = match std::str::from_utf8(bytes) {
-        Ok("") => return EMPTY.to_owned(),
-        Ok(text) if text.len() <= MAX_LABEL_BYTES && printable(text) == text => return text.into(),
-        Ok(_) => printable(&String::from_utf8_lossy(start)),
-        Err(_) => start.escape_ascii().to_string(),
+    let mut prefix = match (std::str::from_utf8(bytes), short_hex(bytes)) {
+        (_, Some(hex)) => hex.trim_end_matches('.').to_owned(),
+        (Ok(""), _) => return EMPTY.to_owned(),
+        (Ok(text), _) if text.len() <= MAX_LABEL_BYTES && printable(text) == text => {
+            return text.into();
+        }
+        _ => printable(&String::from_utf8_lossy(start)),
     };
     while prefix.len() > MAX_LABEL_BYTES - SUFFIX_BYTES {
         prefix.pop();
     }
-    format!("{prefix}...#{:016x}", XxHash3_64::oneshot(bytes))
+    format!("{prefix}{HASH_MARK}{:016x}", XxHash3_64::oneshot(bytes))
+}
+
+/// The start of a label, and its hash if it has one.
+fn split_label(label: &str) -> Option<(&str, &str)> {
+    let (prefix, suffix) = label.split_at_checked(label.len().checked_sub(SUFFIX_BYTES)?)?;
+    let is_hash = suffix.strip_prefix(HASH_MARK)?.bytes().all(|digit| digit.is_ascii_hexdigit());
+    is_hash.then_some((prefix, suffix))
+}
+
+/// The part of a label by which it is compared. That is the hash, if it has one, because files of
+/// earlier releases spell the start of binary data in another way.
+pub(super) fn fingerprint(label: &str) -> &str {
+    split_label(label).map_or(label, |(_, hash)| hash)
+}
+
+/// A label for people. Binary data needs no hash if all of it is shown.
+pub fn shown(label: &str) -> &str {
+    let is_whole = |prefix: &&str| {
+        let bytes = prefix.strip_prefix("0x").and_then(|digits| hex::decode(digits).ok());
+        bytes.is_some_and(|bytes| self::label(&bytes) == label)
+    };
+    split_label(label).map(|(prefix, _)| prefix).filter(is_whole).unwrap_or(label)
 }
 
 impl FromStr for Identity {

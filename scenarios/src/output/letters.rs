@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use testkit::model::journal::Entry;
 
+use super::identity::fingerprint;
 use super::observation::{is_internal, written_batches};
 use super::{Difference, Expectation, Identity, Observation, Record, RecordId, input_records};
 
@@ -31,8 +32,8 @@ pub(super) fn letters(
     });
     // Two letters about one record may differ in a timestamp.
     let (mut seen, input) = (BTreeSet::new(), input_records(journal));
-    let subject = |it: &Record| match (expectation.id.of(it), &it.quoted(&input)[..]) {
-        (Ok(id), _) if expectation.id != Identity::Value => Some(id.into_bytes()),
+    let subject = |it: &Record| match (expectation.id_of(it), &it.quoted(&input)[..]) {
+        (Ok(id), _) if *expectation.identity(&it.topic) != Identity::Value => Some(id.into_bytes()),
         (_, [quoted]) => quoted.value.clone(),
         _ => it.value.clone(),
     };
@@ -77,12 +78,15 @@ pub(super) fn remove_diverted(
     let (before, input) = (missing.len(), input_records(journal));
     let outputs =
         expectation.copies().into_keys().filter(|it| !expectation.dead_letters.contains(&it.topic));
-    let known: BTreeSet<String> = outputs.map(|it| it.id).collect();
+    let known: BTreeSet<String> = outputs.map(|it| fingerprint(&it.id).to_owned()).collect();
     let (mut unmatched, mut poison) = (Vec::new(), expectation.unlisted_letters);
     for letter in &letters(expectation, observation, journal) {
-        let id = expectation.id.of(letter).ok();
-        let is_same = |it: &Difference| id.as_ref() == Some(&it.record.id);
-        let is_known = id.as_ref().is_some_and(|id| known.contains(id));
+        // A letter can hold a record of any output topic, or have an id of its own that names one.
+        let topics = expectation.checked_topics().into_iter().chain([letter.topic.clone()]);
+        let ids = topics.filter_map(|topic| expectation.id_in(&topic, letter).ok());
+        let ids = BTreeSet::from_iter(ids.map(|id| fingerprint(&id).to_owned()));
+        let is_same = |it: &Difference| ids.contains(fingerprint(&it.record.id));
+        let is_known = !ids.is_disjoint(&known);
         let fit = |it: &Difference| match is_known {
             true => is_same(it).then_some(0),
             false => mentions(letter, &it.record.id).then_some(it.record.id.len()),

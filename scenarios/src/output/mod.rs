@@ -22,7 +22,8 @@
 pub(crate) mod baseline;
 mod comparison;
 mod expectation;
-mod identity;
+pub(crate) mod fields;
+pub(crate) mod identity;
 mod letters;
 pub(crate) mod observation;
 mod order;

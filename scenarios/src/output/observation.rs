@@ -58,10 +58,11 @@ impl Record {
     /// Replaces each part that is longer than `max_bytes` with its start and a hash. Returns the
     /// size that is left.
     #[cfg(feature = "host")]
-    pub(crate) fn shorten(&mut self, id: &Identity, max_bytes: usize) -> usize {
+    pub(crate) fn shorten(&mut self, expectation: &super::Expectation, max_bytes: usize) -> usize {
         let parts = [&self.key, &self.value].into_iter().chain(self.headers.iter().map(|it| &it.1));
         if parts.flatten().any(|it| it.len() > max_bytes) {
-            self.shortened = Some(Box::new((id.clone(), id.of(self))));
+            let identity = expectation.identity(&self.topic).clone();
+            self.shortened = Some(Box::new((identity, expectation.id_of(self))));
         }
         let headers = self.headers.iter_mut().map(|it| &mut it.1);
         let shorten = |part: &mut Vec<u8>| {
@@ -84,6 +85,10 @@ impl Record {
         let longest = quoted.iter().map(|it| it.bytes().len()).max();
         quoted.retain(|it| Some(it.bytes().len()) == longest);
         quoted
+    }
+
+    pub(super) fn json(&self) -> Option<serde_json::Value> {
+        serde_json::from_slice(self.bytes()).ok()
     }
 
     fn bytes(&self) -> &[u8] {

@@ -178,7 +178,7 @@ fn runs_that_disagree_suggest_an_id_and_random_keys_are_ignored() {
     };
     let runs = [run(1), run(2)];
     let error = derived("value", &runs, &[]).unwrap_err();
-    assert!(error.ends_with("They agree with `--id /o/id`"), "{error}");
+    assert!(error.contains("also agree with `--id /o/id`"), "{error}");
     let expectation = derived("/o/id", &runs, &[]).unwrap().expectation;
     assert_eq!(json!(expectation.records), json!({"out": [{"ids": ["7", "8"], "ordered": false}]}));
     assert_eq!(violations(&expectation, &run(3), &[]), "");
@@ -220,7 +220,55 @@ fn ids_are_short_printable_distinct_and_stable() {
         assert_eq!(identity::label(label.as_bytes()), *label);
     }
     // Findings that users have stored contain these hashes.
-    assert_eq!(labels[2], "\\xff...#d6bcec3c6b29d72e");
+    assert_eq!(labels[2], "0xff...#d6bcec3c6b29d72e");
+    assert_eq!([&labels[2], &labels[0]].map(|it| identity::shown(it)), ["0xff", &labels[0]]);
+}
+
+#[test]
+fn binary_ids_and_keys_match_those_that_earlier_releases_have_stored() {
+    let stored = "\\xff...#d6bcec3c6b29d72e";
+    let records = json!({"records": {"out": [{"key": stored, "ids": [stored]}]}});
+    let expectation: Expectation = serde_json::from_value(records).unwrap();
+    let mut run = output("k=a");
+    (run.records[0].key, run.records[0].value) = (Some(vec![0xff]), Some(vec![0xff]));
+    assert_eq!(violations(&expectation, &run, &[]), "");
+    run.records[0].value = Some(b"\x0a\x02o1".into());
+    assert!(
+        violations(&expectation, &run, &[]).ends_with("1 unexpected record in out (0x0a026f31)")
+    );
+}
+
+#[test]
+fn ignored_fields_are_left_out_of_both_sides_and_nothing_else_is() {
+    let expected = r#"{"total": 5, "at": 1, "a/b": 1, "items": [{"n": 1, "at": 1}]}"#;
+    let file = json!({"ignore": ["/at", "/a~1b", "/items/*/at"], "records": {"out": [{"ids": [expected, "text"]}]}});
+    let expectation: Expectation = serde_json::from_value(file).unwrap();
+    for (found, is_same) in [
+        (r#"{"items":[{"at":2,"n":1}],"a/b":2,"at":2,"total":5} text"#, true),
+        (r#"{"items":[{"n":1}],"total":5} text"#, true),
+        (r#"{"items":[{"n":1}],"total":6} text"#, false),
+        (r#"{"items":[{"n":2}],"total":5} text"#, false),
+        (r#"{"items":[{"n":1}],"total":5} other"#, false),
+    ] {
+        let mut run = output(found);
+        assert_eq!(violations(&expectation, &run, &[]).is_empty(), is_same, "{found}");
+        run.records.iter_mut().for_each(|record| _ = record.shorten(&expectation, 8));
+        assert_eq!(violations(&expectation, &run, &[]).is_empty(), is_same, "{found}");
+    }
+}
+
+#[test]
+fn the_fields_that_differ_between_runs_are_suggested_unless_all_do() {
+    let remedy = |text: &str| {
+        let runs = ["1", "2"].map(|run| output(&text.replace('?', run)));
+        derived("value", &runs, &[]).unwrap_err()
+    };
+    let error = remedy(r#"{"id":7,"at":?,"items":[{"at":?}]}"#);
+    assert!(
+        error.contains("`--ignore /at --ignore '/items/*/at'`. They also agree with `--id /id`"),
+        "{error}"
+    );
+    assert!(!remedy(r#"{"at":?}"#).contains("They agree"));
 }
 
 #[test]
@@ -393,7 +441,9 @@ fn a_large_record_is_shortened_and_keeps_its_id() {
         let whole =
             output(&format!(r#"{{"text":"{}","id":7}}"#, "x".repeat(100_000))).records.remove(0);
         let mut short = whole.clone();
-        assert!(short.shorten(&id, 1000) <= 100);
+        assert!(
+            short.shorten(&Expectation { id: id.clone(), ..Expectation::default() }, 1000) <= 100
+        );
         assert_eq!(id.of(&short), id.of(&whole));
     }
     let truncated = Observation { is_truncated: true, ..output("a b") };

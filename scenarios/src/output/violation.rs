@@ -6,6 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use super::RecordId;
+use super::identity::shown;
 use super::text::last_line;
 use super::text::{count, listed};
 use crate::file::printable;
@@ -78,7 +79,7 @@ impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let topics =
             listed(self.records.iter().map(|it| &it.record.topic).collect::<BTreeSet<_>>());
-        let ids = listed(self.records.iter().map(|it| &it.record.id));
+        let ids = listed(self.records.iter().map(|it| shown(&it.record.id)));
         let records = count(self.copies(), "record");
         match (self.kind, &self.records[..]) {
             (ViolationKind::OpenTransaction, _) => {
@@ -93,7 +94,8 @@ impl fmt::Display for Violation {
                 write!(
                     f,
                     "{keys} reordered in {topics} ({} before {})",
-                    early.record.id, late.record.id
+                    shown(&early.record.id),
+                    shown(&late.record.id)
                 )
             }
             (ViolationKind::Reordered, _) => f.write_str("records reordered"),

@@ -1,5 +1,8 @@
 //! Plumbing between Highwater's own crates, with no compatibility promise.
 
+use serde_json::json;
+
+use crate::action::{Header, Payload};
 use crate::journal::Sender;
 pub use crate::journal::history::*;
 pub use crate::journal::senders::{
@@ -12,6 +15,7 @@ pub use crate::setup::check_kafka_setup;
 pub use crate::snapshot::assemble::{assemble_reports, describe_tier_fault};
 use crate::{ClientFaultTable, CommittedRead, Driver, Engine, Error};
 use broker::core::client_faults::Verdict;
+pub use broker::internal::short_hex;
 pub use controller::config::is_sensitive;
 pub use controller::internal::{INITIAL_ELR_KEY, RULES_KEY, rules_of, starts_with_elr};
 pub use protocol::messages;
@@ -55,4 +59,16 @@ pub fn rule_settings(setup: &crate::ClusterSetup) -> impl Iterator<Item = (&'sta
 /// The line with which a verdict names its rules.
 pub fn ran_under(rules: &str, has_elr: bool) -> String {
     format!("ran under: {rules}{}", if has_elr { "" } else { ", without the ELR" })
+}
+
+/// A record as a line of `$HIGHWATER_OUTPUT`, which `explore --input` reads.
+pub fn record_line(
+    partition: i32,
+    offset: i64,
+    key: Option<&[u8]>,
+    value: Option<&[u8]>,
+    headers: &[Header],
+) -> serde_json::Value {
+    let [key, value] = [key, value].map(|bytes| bytes.map(|bytes| Payload(bytes.into())));
+    json!({"partition": partition, "offset": offset, "key": key, "value": value, "headers": headers})
 }

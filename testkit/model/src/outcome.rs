@@ -53,6 +53,17 @@ impl Record {
         Some(bytes_of(self.value_text()?, self.value_hex.is_some()))
     }
 
+    /// The memory that it takes.
+    pub(crate) fn size_bytes(&self) -> usize {
+        let texts = [&self.key, &self.value, &self.key_hex, &self.value_hex].into_iter().flatten();
+        let headers = self.headers.iter().map(|header| {
+            size_of::<Header>()
+                + header.key.len()
+                + header.value.as_ref().map_or(0, |value| value.0.len())
+        });
+        size_of::<Self>() + texts.map(String::len).chain(headers).sum::<usize>()
+    }
+
     /// Decodes the data records of `batches` at or after offset `from`.
     pub(crate) fn decode_all(
         batches: &[BatchView<'_>],

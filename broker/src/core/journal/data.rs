@@ -9,6 +9,21 @@ use serde::{Deserialize, Serialize};
 /// Of longer data, the journal keeps this prefix.
 const MAX_BYTES: usize = 16 << 10;
 const MAX_DISPLAYED_CHARS: usize = 40;
+const MAX_HEX_BYTES: usize = 20;
+
+/// The start of binary data as `0x` and hexadecimal digits, and `...` if there is more. It is `None`
+/// for text. Avro and Protobuf are often valid UTF-8, but have control characters.
+pub fn short_hex(bytes: &[u8]) -> Option<String> {
+    let is_control = |byte: &u8| byte.is_ascii_control() && !b"\t\n\r\x1b".contains(byte);
+    // Truncated text can end within a character.
+    let is_invalid = str::from_utf8(bytes)
+        .is_err_and(|error| error.error_len().is_some() || bytes.len() != MAX_BYTES);
+    (is_invalid || bytes.iter().any(is_control)).then(|| {
+        let digits = bytes.iter().take(MAX_HEX_BYTES).map(|byte| format!("{byte:02x}"));
+        let end = if bytes.len() > MAX_HEX_BYTES { "..." } else { "" };
+        format!("0x{}{end}", String::from_iter(digits))
+    })
+}
 
 /// A key, a value or a header value, truncated to 16 KiB.
 ///
@@ -50,8 +65,11 @@ impl From<&[u8]> for Data {
 }
 
 impl fmt::Display for Data {
-    /// The start of the data, quoted and escaped.
+    /// The start of the data, quoted and escaped, or in hex if it is binary.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(hex) = short_hex(&self.bytes) {
+            return f.write_str(&hex);
+        }
         let text = String::from_utf8_lossy(&self.bytes);
         let shown: String = text.chars().take(MAX_DISPLAYED_CHARS).collect();
         write!(f, "{shown:?}{}", if shown.len() < text.len() { "..." } else { "" })

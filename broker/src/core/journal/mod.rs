@@ -4,7 +4,7 @@
 //! request when it arrives and when it ends, and responds only once the second report is stored.
 //! A crash therefore cannot lose anything that a client has received.
 
-mod data;
+pub(crate) mod data;
 mod observation;
 mod request;
 mod share;

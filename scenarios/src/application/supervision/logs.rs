@@ -6,10 +6,8 @@ use std::io::{BufWriter, Write};
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use serde_json::json;
 use testkit::harness::{Harness, Host};
-use testkit::model::action::Payload;
-use testkit::model::internal::{PartitionId, read_page};
+use testkit::model::internal::{PartitionId, read_page, record_line};
 use testkit::model::snapshot::{Partition, Replica, State};
 use testkit::model::{self, Role, Snapshot};
 
@@ -17,7 +15,7 @@ use super::activity::Activity;
 use super::decision::Input;
 use super::repairs::has_tier_fault;
 use super::shares;
-use crate::output::{Identity, MAX_READ_RECORDS, Record};
+use crate::output::{Expectation, MAX_READ_RECORDS, Record};
 
 /// The most that is kept of a key or value, before and after [`WHOLE_BYTES`] have been kept in all.
 const RECORD_BYTES: [usize; 2] = [16 << 10, 128];
@@ -40,8 +38,14 @@ pub(crate) fn write_topics(cluster: &mut Harness<dyn Host + '_>, directory: &Pat
             BufWriter::new(File::create(path).context("cannot write to $HIGHWATER_OUTPUT")?);
         for partition in topic.partitions.iter().map(|it| it.partition) {
             logs.visit(&(topic.name.clone(), partition), |it| {
-                let [key, value] = [it.key_bytes(), it.value_bytes()].map(|it| it.map(|it| Payload(it.into())));
-                let line = json!({"partition": partition, "offset": it.offset, "key": key, "value": value, "headers": it.headers});
+                let (key, value) = (it.key_bytes(), it.value_bytes());
+                let line = record_line(
+                    partition,
+                    it.offset,
+                    key.as_deref(),
+                    value.as_deref(),
+                    &it.headers,
+                );
                 Ok(writeln!(file, "{line}").map(|()| true)?)
             })?;
         }
@@ -138,11 +142,11 @@ impl<'c, 'h> Logs<'c, 'h> {
     }
 
     /// Returns the `read_committed` records of those topics that exist, and whether there are more
-    /// than the limit. Large ones are shortened, and keep their `id`.
+    /// than the limit. Large ones are shortened, and keep their id.
     pub(super) fn read(
         &mut self,
         topics: &BTreeSet<String>,
-        id: &Identity,
+        expectation: &Expectation,
     ) -> Result<(Vec<Record>, bool)> {
         let (mut records, mut size_bytes) = (Vec::new(), 0);
         for partition in Vec::from_iter(self.partitions(topics).map(|(id, _)| id)) {
@@ -160,8 +164,8 @@ impl<'c, 'h> Logs<'c, 'h> {
                         .collect(),
                     shortened: None,
                 };
-                size_bytes +=
-                    record.shorten(id, RECORD_BYTES[usize::from(size_bytes > WHOLE_BYTES)]);
+                size_bytes += record
+                    .shorten(expectation, RECORD_BYTES[usize::from(size_bytes > WHOLE_BYTES)]);
                 records.push(record);
                 Ok(records.len() <= MAX_READ_RECORDS)
             })?;

@@ -363,7 +363,7 @@ impl<'a, 's, 'r> Supervisor<'a, 's, 'r> {
         }
         let offsets = Some(logs.offsets(&expected));
         if offsets != reading.offsets {
-            let records = logs.read(&expected, &self.expectation.id)?.0;
+            let records = logs.read(&expected, &self.expectation)?.0;
             (reading.found, reading.offsets) = (self.expectation.found(&records), offsets);
             reading.is_complete = match self.awaited {
                 Some(awaited) => reading.found >= awaited,

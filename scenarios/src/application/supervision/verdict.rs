@@ -36,7 +36,7 @@ impl Supervisor<'_, '_, '_> {
         }
         topics.extend(self.expectation.dead_letters.iter().cloned());
         let mut logs = Logs::of(self.session.runner.cluster)?;
-        let (records, is_truncated) = logs.read(&topics, &self.expectation.id)?;
+        let (records, is_truncated) = logs.read(&topics, &self.expectation)?;
         let (workload, acked) = self.session.state.workload.result().unzip();
         let (workload, acked) = (workload.cloned(), acked.unwrap_or_default().to_vec());
         Ok(Observation { records, is_truncated, workload, acked, ..observation })

@@ -48,6 +48,17 @@ pub(super) fn decode(
     from: i64,
     records: &mut Vec<Record>,
 ) -> anyhow::Result<i64> {
+    decode_up_to(data, from, usize::MAX, records)
+}
+
+/// Like [`decode`], but stops after the batch with which the records reach `max_bytes`. Compressed
+/// records can be a thousand times as large as their response.
+pub(super) fn decode_up_to(
+    data: &PartitionData,
+    from: i64,
+    max_bytes: usize,
+    records: &mut Vec<Record>,
+) -> anyhow::Result<i64> {
     ensure!(data.error_code == 0, "fetch failed: error {}", error_name(data.error_code));
     let bytes = data.records.clone().unwrap_or_default().read()?;
     let (mut batches, damage) = intact_batches(&bytes, from);
@@ -57,7 +68,16 @@ pub(super) fn decode(
     let next = batches.last().map_or(from, |last| last.next_offset().get());
     let mut aborted = Aborted::new(data.aborted_transactions.clone());
     batches.retain(|batch| !aborted.covers(batch));
-    Record::decode_all(&batches, from, |record| records.push(record))?;
+    let mut size_bytes = 0;
+    for batch in batches.chunks(1) {
+        Record::decode_all(batch, from, |record| {
+            size_bytes += record.size_bytes();
+            records.push(record);
+        })?;
+        if size_bytes >= max_bytes {
+            return Ok(batch[0].next_offset().get());
+        }
+    }
     Ok(next)
 }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::ErrorCode;
 use testkit_client::{fetch_partition, fetch_request};
 
-use super::consume::decode;
+use super::consume::decode_up_to;
 use super::coordinators::{Offsets, check_code, serving_node};
 use super::state::{Observed, partition};
 use super::topics::{MAX_RECORDS, log_start, too_many_records};
@@ -14,6 +14,9 @@ use crate::action::FETCH_BY_NAME;
 use crate::error::{Error, Result};
 use crate::ledger::Findings;
 use crate::{Condition, Driver, NodeId, Record, Snapshot};
+
+/// The most that is decoded of one response, apart from its last batch.
+const PAGE_BYTES: usize = 16 << 20;
 
 /// The records of a partition that a `read_committed` consumer gets.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -57,7 +60,7 @@ impl Engine {
         self.read_committed_up_to(driver, (topic, partition), from, Some(limit))
     }
 
-    /// Without a `limit`, reads what one Fetch returns.
+    /// Without a `limit`, reads what one Fetch returns, up to [`PAGE_BYTES`].
     pub(crate) fn read_committed_up_to(
         &self,
         driver: &mut dyn Driver,
@@ -107,9 +110,10 @@ impl Run<'_> {
             let (last_stable_offset, high_watermark) =
                 *ends.get_or_insert((data.last_stable_offset, data.high_watermark));
             let offset = next_offset;
-            next_offset = decode(&data, offset, &mut records).map_err(|error| {
-                Error::wrong_state(format!("{topic}-{index} on node {node}: {error:#}"))
-            })?;
+            next_offset =
+                decode_up_to(&data, offset, PAGE_BYTES, &mut records).map_err(|error| {
+                    Error::wrong_state(format!("{topic}-{index} on node {node}: {error:#}"))
+                })?;
             let is_full = limit.map_or(next_offset > offset, |limit| records.len() > limit);
             let is_done = is_full || next_offset >= last_stable_offset;
             if let Some(limit) = limit.filter(|_| is_full) {

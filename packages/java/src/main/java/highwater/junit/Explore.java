@@ -76,8 +76,13 @@ public final class Explore {
         } else if (!json.startsWith("{")) {
             // Standard error is left out, because its replay lines have the user's commands.
             throw new HighwaterException("highwater explore ended without a result (exit status " + status + ")");
-        } else if (status != 0) {
-            String message = "highwater explore: " + describe((Map<?, ?>) ControlClient.decode(json));
+        }
+        Map<?, ?> result = (Map<?, ?>) ControlClient.decode(json);
+        if (result.get("notices") instanceof List<?> notices) {
+            notices.forEach(notice -> System.err.println("highwater explore: " + notice));
+        }
+        if (status != 0) {
+            String message = "highwater explore: " + describe(result);
             if (status == 1) {
                 throw new AssertionError(message);
             }
@@ -98,6 +103,7 @@ public final class Explore {
             text.append("\n  " + finding.get("explanation"));
             ((List<?>) finding.get("faults")).forEach(fault -> text.append("\n  Fault: " + fault));
             text.append(finding.get("rules_cause") == null ? "" : "\n  Cause: " + finding.get("rules_cause"));
+            text.append(finding.get("id") == null ? "" : "\n  Id: " + finding.get("id"));
             text.append("\n  Replay: " + finding.get("replay"));
         }
         objects(((Map<?, ?>) result.get("coverage")).get("plans"))

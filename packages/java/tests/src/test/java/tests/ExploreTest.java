@@ -10,7 +10,9 @@ import static tests.Run.assertContains;
 import highwater.junit.Cluster;
 import highwater.junit.Explore;
 import highwater.junit.HighwaterException;
+import java.io.ByteArrayOutputStream;
 import java.io.IOException;
+import java.io.PrintStream;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.List;
@@ -115,5 +117,18 @@ class ExploreTest {
         assertContains("the thread was interrupted", search.get());
         assertTrue(ProcessHandle.of(Long.parseLong(Files.readString(temporary.resolve("pid")).strip())).isEmpty());
         assertFalse(Files.exists(temporary.resolve("finished")));
+    }
+
+    @Test
+    void aSearchThatPassesPrintsItsNotices() {
+        PrintStream original = System.err;
+        ByteArrayOutputStream printed = new ByteArrayOutputStream();
+        System.setErr(new PrintStream(printed, true));
+        try {
+            explore(PRODUCE, "--runs=1", "--accept=resend");
+        } finally {
+            System.setErr(original);
+        }
+        assertContains(printed.toString(), "highwater explore: --accept resend matched no finding.");
     }
 }

@@ -1,0 +1,158 @@
+//! Accepted findings, shards, ignored fields, and binary input and output.
+
+use serde_json::Value;
+
+use super::scenario_applications::{RUN, project, run};
+use super::scenario_files::{Project, assert_contains};
+use crate::support::{permit, workspace_root};
+
+/// Ignores every error of its one Produce.
+const CARELESS: &str = "@echo a | put out --sync; true";
+
+#[test]
+fn an_accepted_finding_passes_the_search_and_its_replay_but_hides_no_other_service() {
+    let _permit = permit::heavy();
+    let (project, pay) = (project(""), &*format!("pay={CARELESS}"));
+    let id = "failed-send-ignored@pay";
+    let search = |options: &str, status| {
+        let words = format!("explore a.yaml --runs 8 --max-findings 1 --junit junit.xml{options}");
+        run(&project, &words, &[("--service", pay)], status)
+    };
+    assert_contains(&search("", 1), &[&format!("Id          {id}\n")]);
+
+    let printed = search(&format!(" --accept {id} --accept resend"), 0);
+    let notices =
+        [&*format!("Finding 1 is accepted as {id}"), "--accept resend matched no finding"];
+    assert_contains(&printed, &[&["--runs 8 was reached"], &notices[..]].concat());
+    assert_contains(&project.read("findings/report.html"), &notices);
+    assert_contains(&project.read("junit.xml"), &["failures=\"0\"", &format!("accepted: {id}")]);
+
+    let replay = |entry: &str, status| {
+        let words = format!("scenario run findings/finding-1.yaml --real --accept {entry}");
+        run(&project, &words, &[("--service", pay)], status)
+    };
+    assert_contains(&replay(id, 0), &["accepted: "]);
+    assert_contains(&replay(&id.replace("pay", "ship"), 1), &["matched no finding"]);
+
+    let ship = format!("ship={}", CARELESS.replace("out", "mid"));
+    let words = format!("explore a.yaml --max-findings 1 --accept {id}");
+    let printed = run(&project, &words, &[("--service", pay), ("--service", &ship)], 1);
+    assert_contains(&printed, &["Id          failed-send-ignored@ship"]);
+}
+
+#[test]
+fn shards_divide_the_scenarios_and_may_be_empty() {
+    let file = "version: 1\ntitle: t\nsteps: [sleep: 1]";
+    let project = Project::new(&[("all/a.yaml", file), ("all/b.yaml", file), ("all/c.yaml", file)]);
+    let shard =
+        |shard, status| project.run(&format!("scenario run all --shard {shard}"), None, status);
+    assert_contains(&shard("1/2", 0), &["a.yaml", "c.yaml", "2 passed"]);
+    assert_contains(&shard("2/2", 0), &["result: PASSED", "has 1 of the 3"]);
+    assert_contains(&shard("4/4", 0), &["0 passed", "has 0 of the 3"]);
+    for invalid in ["0/4", "5/4", "1/33", "2", "1/0"] {
+        assert_contains(&shard(invalid, 2), &["as in 2/4"]);
+    }
+}
+
+#[test]
+fn a_wrong_total_is_a_finding_although_a_field_is_ignored() {
+    let _permit = permit::heavy();
+    let project = project("");
+    let service = r#"a=@write() { echo "{\"order\": 1, \"total\": $1, \"at\": $$}" | put out --sync; }
+        echo "{\"order\": 1, \"at\": $$}" | put mid --sync && { write 10 || write 11; }"#;
+    let search = |options, status| {
+        run(
+            &project,
+            &format!("explore a.yaml --max-findings 1{options}"),
+            &[("--service", service)],
+            status,
+        )
+    };
+    let suggestion = "They agree with `--ignore /at`. They also agree with `--id mid=/order`";
+    assert_contains(&search("", 2), &[suggestion]);
+    let printed = search(" --ignore /at --id mid=/order", 1);
+    assert_contains(
+        &printed,
+        &[r#"{"order":1,"total":11}"#, "wrong values in mid", "ignored fields (/at)"],
+    );
+    let replay = "scenario run findings/finding-1.yaml --real";
+    run(&project, replay, &[("--service", service)], 1);
+    run(&project, replay, &[("--service", &service.replace("write 11", "write 10"))], 0);
+    for (options, message) in [
+        (" --ignore at", "`at` is not a JSON pointer"),
+        (" --ignore /at --id key", "--id TOPIC=SELECTOR"),
+        (" --id out=key --id out=value", "twice for out"),
+        (" --id owt=key", "wrote nothing to the topic of --id owt"),
+    ] {
+        assert_contains(&search(options, 2), &[message]);
+    }
+}
+
+#[test]
+fn records_pass_unchanged_from_an_input_file_to_a_sample_and_to_the_check() {
+    let _permit = permit::heavy();
+    let lines = concat!(
+        r#"{"partition":0,"offset":0,"key":{"hex":"ff"},"value":"\n\u0002o1\u0018\n","headers":[{"key":"h","value":null},{"key":"h","value":{"hex":"fe"}}]}"#,
+        "\n",
+        r#"{"partition":0,"offset":1,"key":null,"value":"","headers":[]}"#,
+        "\n",
+        r#"{"partition":0,"offset":2,"key":"k","value":null,"headers":[]}"#,
+        "\n",
+    );
+    let project = project("");
+    std::fs::write(project.0.path().join("in.jsonl"), lines).expect("a file");
+    let check = r#"sample() { "$HIGHWATER" consume --sample $* --command-property group.id=app; }
+        sample 9 --topic in --timeout-ms 3000 > all; sample 1 --topic in > first
+        sample 1 --topic typo --timeout-ms 1000 2> errors; "$HIGHWATER" topics --list > topics
+        "$HIGHWATER" groups --list > groups; cp "$HIGHWATER_OUTPUT/in.jsonl" output; false"#;
+    let options = [("--service", "a=@echo a | put out"), ("--check", check)];
+    run(&project, "explore a.yaml --jobs 1 --input in=in.jsonl", &options, 2);
+    assert_eq!([project.read("all"), project.read("output")], [lines; 2]);
+    assert_eq!(
+        project.read("first").lines().collect::<Vec<_>>(),
+        lines.lines().take(1).collect::<Vec<_>>()
+    );
+    assert_contains(&project.read("errors"), &["topic typo"]);
+    assert_eq!([project.read("topics"), project.read("groups")], ["in\nmid\nout\n", ""]);
+}
+
+#[test]
+#[ignore = "needs confluent-kafka and fastavro"]
+fn the_avro_example_has_a_finding_in_hex_until_it_is_repaired() {
+    let _permit = permit::heavy();
+    let examples = workspace_root().join("examples/explore");
+    let input = std::fs::read_to_string(examples.join("avro_orders.jsonl")).expect("the input");
+    let project = Project::new(&[("orders.jsonl", &input)]);
+    let faulty = format!("exec '{}/run' avro_copier.py", examples.display());
+    let search = "explore --input orders=orders.jsonl --runs 8 --jobs 2 --max-findings 1 --json";
+    let output = project.command(search, Some(&faulty)).output().expect("highwater runs");
+    let result: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    assert_eq!(result["findings"][0]["id"], "commit-before-output", "{result}");
+    // Schema 2, the order o1, and 2500 cents.
+    let invoice = "0x0000000002046f318827";
+    assert_contains(&project.read("findings/report.html"), &[&format!("<code>{invoice}</code>")]);
+    let replay = "scenario run findings/finding-1.yaml --real";
+    assert_contains(&project.run(replay, Some(&faulty), 1), &[invoice]);
+    project.run(replay, Some(&format!("{faulty} --repaired")), 0);
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn compressed_output_is_read_in_bounded_memory() {
+    let _permit = permit::heavy();
+    let project = project("steps: [start-command, expect-output: {check: true, check_only: true}]");
+    let service = "a=@value=$(head -c 900000 /dev/zero | tr '\\0' a)
+        for _ in $(seq 300); do echo $value; done | put out --compression-codec zstd";
+    // The check is a child of the process that has just read the output.
+    let check =
+        r#"grep VmHWM /proc/$PPID/status > peak; wc -l < "$HIGHWATER_OUTPUT/out.jsonl" > lines"#;
+    run(
+        &project,
+        &format!("{RUN} --command-timeout 300"),
+        &[("--service", service), ("--check", check)],
+        0,
+    );
+    let peak = project.read("peak");
+    let peak_kb: u64 = peak.split_whitespace().nth(1).expect("a size").parse().expect("a number");
+    assert!(project.read("lines").trim() == "300" && peak_kb < 200_000, "{peak}");
+}

@@ -1,0 +1,194 @@
+//! Names a finding in a way that is the same in every search, and matches it with `--accept`.
+
+use scenarios::file::{ProgramRun, printable, shell_word};
+use scenarios::output::ViolationKind::{CheckFailed, WorkloadFailed};
+use testkit::model::internal::Call;
+use testkit::model::journal::{Entry, has_failed};
+
+use crate::Category;
+use crate::explain::{Cause, Explanation, Recording};
+
+/// What distinguishes one stall from another, since their journals show no cause.
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) struct Circumstances {
+    /// A replay does not know it.
+    pub(crate) category: Option<Category>,
+    pub(crate) last_error: Option<String>,
+}
+
+impl Circumstances {
+    /// It is `None` unless the cause is a stall or a crash loop.
+    pub(crate) fn of(
+        cause: Cause,
+        category: Option<Category>,
+        last_error: Option<String>,
+    ) -> Option<Self> {
+        matches!(cause, Cause::Stall | Cause::CrashLoop).then_some(Self { category, last_error })
+    }
+}
+
+/// How the last request of the evidence that failed has ended.
+pub(crate) fn last_error(explanation: &Explanation, journal: &[Entry]) -> Option<String> {
+    let mut shown = explanation.evidence.iter().filter_map(|at| Call::of(&journal[*at]));
+    shown.rfind(|call| has_failed(call)).map(Call::outcome)
+}
+
+fn hyphenate(phrase: &str) -> String {
+    let words = phrase.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
+    Vec::from_iter(words).join("-").to_lowercase()
+}
+
+/// Returns `CAUSE[:ERROR][@SERVICE][/FAULTS]`. Users keep these ids, so they must not change.
+pub(crate) fn finding_id(
+    cause: Cause,
+    service: Option<&str>,
+    circumstances: Option<&Circumstances>,
+) -> String {
+    let error = circumstances.and_then(|stall| stall.last_error.as_deref());
+    let category = circumstances.and_then(|stall| stall.category);
+    let mut id = cause.to_string();
+    id.extend(
+        error.map(|error| format!(":{}", hyphenate(error.trim_start_matches("failed with")))),
+    );
+    id.extend(service.map(|service| format!("@{service}")));
+    id.extend(category.map(|category| format!("/{}", hyphenate(&category.to_string()))));
+    id
+}
+
+/// The entries of `--accept`.
+#[derive(Clone, Debug, Default)]
+pub struct Accepted {
+    entries: Vec<String>,
+    /// Whether a title needs no service, because there is no other.
+    has_one_service: bool,
+}
+
+impl Accepted {
+    /// For an application with this number of named services.
+    pub fn new(entries: &[String], services: usize) -> Self {
+        Self { entries: entries.to_vec(), has_one_service: services <= 1 }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// The entries that have this id, or this title in this service.
+    pub(crate) fn matching(&self, id: &str, title: &str, service: Option<&str>) -> Vec<String> {
+        self.select(|entry| entry == id, title, service)
+    }
+
+    fn select(
+        &self,
+        is_id: impl Fn(&str) -> bool,
+        title: &str,
+        service: Option<&str>,
+    ) -> Vec<String> {
+        let is_title = |entry: &str| match (entry.strip_prefix(title), service) {
+            (Some(""), _) => self.has_one_service || service.is_none(),
+            (Some(rest), Some(name)) => rest == format!(" (service {name})"),
+            _ => false,
+        };
+        let matches = |entry: &&String| is_id(entry.trim()) || is_title(entry.trim());
+        self.entries.iter().filter(matches).cloned().collect()
+    }
+
+    /// The entries that name a failure under any family of faults.
+    fn naming(&self, explanation: &Explanation, journal: &[Entry]) -> Vec<String> {
+        let (cause, service) = (explanation.cause, explanation.service.as_deref());
+        let circumstances = Circumstances::of(cause, None, last_error(explanation, journal));
+        let id = finding_id(cause, service, circumstances.as_ref());
+        self.select(|entry| entry.split('/').next() == Some(&id), &explanation.title, service)
+    }
+
+    /// Explains a run by a cause that is not accepted, if a further violation shows one. A failed check
+    /// or workload shows none. Also returns the entries that name the run's other causes.
+    pub(crate) fn explain(&self, recording: &Recording) -> Option<(Explanation, Vec<String>)> {
+        let first = recording.explain()?;
+        let own = self.naming(&first, &recording.journal);
+        if own.is_empty() {
+            return Some((first, own));
+        }
+        let mut rest = recording.clone();
+        rest.comparison.violations.retain(|violation| {
+            ![first.kind, CheckFailed, WorkloadFailed].contains(&violation.kind)
+        });
+        let further = self.explain(&rest).filter(|(next, _)| next.cause.is_known());
+        let Some((next, others)) = further else { return Some((first, Vec::new())) };
+        Some(match self.naming(&next, &recording.journal) {
+            entries if entries.is_empty() => (next, [own, others].concat()),
+            entries => (first, [entries, others].concat()),
+        })
+    }
+
+    /// The heading of a replay's failure and the entries that name it, if it is accepted.
+    pub fn of_replay(&self, run: &ProgramRun) -> Option<(String, Vec<String>)> {
+        let recording = Recording::of(Some(run).filter(|_| !self.is_empty())?)?;
+        let (explanation, others) = self.explain(&recording)?;
+        let own = self.naming(&explanation, &run.journal);
+        (!own.is_empty()).then(|| (explanation.heading(), [own, others].concat()))
+    }
+
+    /// The entries that are not among `matched`.
+    pub fn unmatched(&self, matched: &[String]) -> Vec<String> {
+        self.entries.iter().filter(|entry| !matched.contains(entry)).cloned().collect()
+    }
+}
+
+/// The sentence for an entry that matched nothing.
+pub fn describe_unmatched(entry: &str, is_shard: bool) -> String {
+    let scope = if is_shard { " in this shard" } else { "" };
+    format!("--accept {} matched no finding{scope}.", printable(&shell_word(entry)))
+}
+
+#[cfg(test)]
+mod tests {
+    use scenarios::output::ViolationKind;
+
+    use super::*;
+
+    #[test]
+    fn ids_stay_as_users_have_stored_them() {
+        let stall = |cause, category, error: Option<&str>| {
+            let circumstances = Circumstances::of(cause, Some(category), error.map(String::from));
+            finding_id(cause, Some("pay"), circumstances.as_ref())
+        };
+        assert_eq!(finding_id(Cause::WeakAcks, None, None), "weak-acks");
+        assert_eq!(
+            finding_id(Cause::Unexplained(ViolationKind::Lost), None, None),
+            "unexplained-lost"
+        );
+        assert_eq!(
+            stall(Cause::WeakAcks, Category::Leader, Some("got no response")),
+            "weak-acks@pay"
+        );
+        assert_eq!(stall(Cause::CrashLoop, Category::Outage, None), "crash-loop@pay/long-outages");
+        assert_eq!(
+            stall(
+                Cause::Stall,
+                Category::FatalError,
+                Some("failed with TOPIC_AUTHORIZATION_FAILED")
+            ),
+            "stall:topic-authorization-failed@pay/abortable-and-fatal-errors"
+        );
+    }
+
+    #[test]
+    fn an_entry_names_one_cause_in_one_service() {
+        for (entry, services, is_match) in [
+            ("weak-acks@pay", 2, true),
+            ("weak-acks@ship", 2, false),
+            ("weak-acks", 2, false),
+            (" Acks are weak (service pay) ", 2, true),
+            ("Acks are weak (service ship)", 2, false),
+            ("Acks are weak", 2, false),
+            ("Acks are weak", 1, true),
+            ("Acks", 1, false),
+            ("", 1, false),
+        ] {
+            let accepted = Accepted::new(&[entry.to_owned()], services);
+            let matched = accepted.matching("weak-acks@pay", "Acks are weak", Some("pay"));
+            assert_eq!(accepted.unmatched(&matched).is_empty(), is_match, "{entry} {services}");
+        }
+    }
+}
