@@ -1,6 +1,9 @@
 //! Names a finding in a way that is the same in every search, and matches it with `--accept`.
 
+use std::collections::BTreeSet;
+
 use scenarios::file::{ProgramRun, printable, shell_word};
+use scenarios::output::Violation;
 use scenarios::output::ViolationKind::{CheckFailed, WorkloadFailed};
 use testkit::model::internal::Call;
 use testkit::model::journal::{Entry, has_failed};
@@ -55,6 +58,19 @@ pub(crate) fn finding_id(
     id
 }
 
+/// Removes what has been explained, and a failed check or workload, which any wrong output can cause.
+fn remove<'a>(violations: &'a mut Vec<Violation>, explained: &Violation) -> &'a [Violation] {
+    let ids = BTreeSet::from_iter(explained.records.iter().map(|difference| &difference.record));
+    violations.retain_mut(|violation| {
+        if violation.kind == explained.kind {
+            violation.records.retain(|difference| !ids.contains(&difference.record));
+            return !violation.records.is_empty();
+        }
+        !matches!(violation.kind, CheckFailed | WorkloadFailed)
+    });
+    violations
+}
+
 /// The entries of `--accept`.
 #[derive(Clone, Debug, Default)]
 pub struct Accepted {
@@ -101,24 +117,26 @@ impl Accepted {
         self.select(|entry| entry.split('/').next() == Some(&id), &explanation.title, service)
     }
 
-    /// Explains a run by a cause that is not accepted, if a further violation shows one. A failed check
-    /// or workload shows none. Also returns the entries that name the run's other causes.
+    /// Explains a run by a cause that is not accepted, if the rest of its wrong output shows one. Also
+    /// returns the entries that name the run's other causes.
     pub(crate) fn explain(&self, recording: &Recording) -> Option<(Explanation, Vec<String>)> {
-        let first = recording.explain()?;
-        let own = self.naming(&first, &recording.journal);
-        if own.is_empty() {
-            return Some((first, own));
+        let mut rest = recording.comparison.violations.clone();
+        let (first, mut explained) = recording.explain_among(&rest)?;
+        let (own, mut others) = (self.naming(&first, &recording.journal), Vec::new());
+        while !own.is_empty()
+            && let Some((next, blamed)) = recording.explain_among(remove(&mut rest, &explained))
+        {
+            let entries = self.naming(&next, &recording.journal);
+            // A milder violation without a cause of its own is taken for a consequence.
+            let is_separate =
+                next.cause.is_known() || next.kind < first.kind || next.service != first.service;
+            if entries.is_empty() && is_separate {
+                return Some((next, [own, others].concat()));
+            }
+            others.extend(entries);
+            explained = blamed;
         }
-        let mut rest = recording.clone();
-        rest.comparison.violations.retain(|violation| {
-            ![first.kind, CheckFailed, WorkloadFailed].contains(&violation.kind)
-        });
-        let further = self.explain(&rest).filter(|(next, _)| next.cause.is_known());
-        let Some((next, others)) = further else { return Some((first, Vec::new())) };
-        Some(match self.naming(&next, &recording.journal) {
-            entries if entries.is_empty() => (next, [own, others].concat()),
-            entries => (first, [entries, others].concat()),
-        })
+        Some((first, others))
     }
 
     /// The heading of a replay's failure and the entries that name it, if it is accepted.

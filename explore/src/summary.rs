@@ -40,6 +40,8 @@ pub struct Summary {
     pub accepted: Vec<Finding>,
     /// The entries of that option that name no finding.
     pub unmatched: Vec<String>,
+    /// A sentence for each guess about an input file.
+    pub(crate) guesses: Vec<String>,
     /// What was tried.
     pub coverage: Coverage,
 }
@@ -233,15 +235,15 @@ impl Summary {
         text + &others
     }
 
-    /// A sentence for each accepted finding, and for each entry that matched none.
+    /// A sentence for each guess about an input file, each accepted finding, and each entry that
+    /// matched none.
     pub fn notices(&self) -> Vec<String> {
         let accepted = self.accepted.iter().map(|Finding { number, id, explanation, .. }| {
             format!("Finding {number} is accepted as {id}: {}.", explanation.heading())
         });
         let is_shard = self.coverage.shard.is_some();
-        accepted
-            .chain(self.unmatched.iter().map(|entry| describe_unmatched(entry, is_shard)))
-            .collect()
+        let unmatched = self.unmatched.iter().map(|entry| describe_unmatched(entry, is_shard));
+        self.guesses.iter().cloned().chain(accepted).chain(unmatched).collect()
     }
 }
 

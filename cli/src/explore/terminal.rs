@@ -106,6 +106,9 @@ impl<'a> Terminal<'a> {
                     "A run failed, so the search has not passed. Read its journal, or replay it.\n"
                 }
                 End::Time(_) => "Too few runs passed to rely on. Raise --seconds.\n",
+                End::Complete if coverage.shard.is_some() => {
+                    "Too few runs passed to rely on. Use fewer shards.\n"
+                }
                 _ => "Too few runs passed to rely on. If the machine is busy, lower --jobs.\n",
             };
         }

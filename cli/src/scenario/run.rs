@@ -91,6 +91,7 @@ struct Plan {
     port: Option<u16>,
     settings: BTreeMap<String, String>,
     accepted: Accepted,
+    is_shard: bool,
     /// The command lacks the brokers' addresses.
     options: RunOptions<'static>,
 }
@@ -109,8 +110,7 @@ pub(super) fn run(arguments: &RunArguments, out: &mut dyn Write) -> Result<()> {
         let found = select(argument, plan.backend, plan.options.command.is_some())?;
         selected.extend(found.into_iter().flat_map(|found| found.with_variants(rules)));
     }
-    let shard = arguments.application.shard;
-    if let Some(shard) = shard {
+    if let Some(shard) = arguments.application.shard {
         let (total, mut positions) = (selected.len(), 0..);
         selected.retain(|_| positions.next().is_some_and(|position| shard.contains(position)));
         eprintln!("highwater: shard {shard} has {} of the {total} scenarios", selected.len());
@@ -142,7 +142,7 @@ pub(super) fn run(arguments: &RunArguments, out: &mut dyn Write) -> Result<()> {
         .and_then(|()| run_all(&plan, &selected, arguments.verbose, &mut cases, out));
     let matched = Vec::from_iter(cases.iter().flat_map(|case| case.accepted_by.clone()));
     for entry in plan.accepted.unmatched(&matched) {
-        eprintln!("highwater: {}", describe_unmatched(&entry, shard.is_some()));
+        eprintln!("highwater: {}", describe_unmatched(&entry, plan.is_shard));
     }
     if let Some(file) = junit {
         junit::write(&cases, plan.backend, &mut BufWriter::new(file))
@@ -201,6 +201,7 @@ impl RunArguments {
             port: self.port,
             settings,
             accepted: Accepted::new(&self.application.accept, services.len()),
+            is_shard: self.application.shard.is_some(),
             options,
         })
     }
@@ -289,9 +290,9 @@ fn run_all(
     let reason = if accepted > 0 { format!(" ({accepted} accepted)") } else { String::new() };
     let _ = writeln!(out, "{passed} passed, {failed} failed, {skipped} skipped{reason}");
     ensure!(failed == 0, "{failed} of {} scenarios failed", cases.len());
-    // A shard may have no scenario.
+    // The other shards may have all that can run.
     ensure!(
-        passed + accepted > 0 || cases.is_empty(),
+        passed + accepted > 0 || plan.is_shard,
         "no scenario runs on the {} backend",
         plan.backend
     );
@@ -323,7 +324,7 @@ fn run_case(plan: &Plan, label: &str, runnable: &Runnable, listener: &mut dyn Fn
         failed.and_then(|run| plan.accepted.of_replay(run)).unwrap_or_default();
     if !accepted_by.is_empty() {
         (report.verdict, report.reason) = (Verdict::Skipped, format!("accepted: {heading}"));
-        listener(&report.reason);
+        listener(&format!("This failure counts as skipped, because it is {}", report.reason));
     }
     if report.verdict == Verdict::Failed
         && let Some(cause) = explain(plan, runnable, &report.reason)
@@ -448,6 +449,7 @@ mod tests {
             port: None,
             settings: BTreeMap::new(),
             accepted: Accepted::default(),
+            is_shard: false,
             options,
         };
         let state = Readiness::Ready(Runnable::BuiltIn(scenario));

@@ -69,7 +69,7 @@ fn a_wrong_total_is_a_finding_although_a_field_is_ignored() {
         )
     };
     let suggestion = "They agree with `--ignore /at`. They also agree with `--id mid=/order`";
-    assert_contains(&search("", 2), &[suggestion]);
+    assert_contains(&search("", 2), &[suggestion, "Also, ", "records to out"]);
     let printed = search(" --ignore /at --id mid=/order", 1);
     assert_contains(
         &printed,

@@ -184,7 +184,14 @@ impl Recording {
 
     /// Explains the gravest violation that a rule matches. Returns `None` if the run passed.
     pub fn explain(&self) -> Option<Explanation> {
-        let violations = &self.comparison.violations;
+        Some(self.explain_among(&self.comparison.violations)?.0)
+    }
+
+    /// The same for a part of the run's violations. Also returns the records of the stage that is to blame.
+    pub(crate) fn explain_among(
+        &self,
+        violations: &[Violation],
+    ) -> Option<(Explanation, Violation)> {
         let gravest = violations.first()?;
         let clients = ClientHistory::of(&self.journal);
         let flow = Flow::of(&self.journal, &clients);
@@ -194,18 +201,19 @@ impl Recording {
         let explain = |violation: &Violation,
                        rules: fn(&History<'_>, &Violation) -> Option<Match>| {
             let (stage, own) = stage::blame(&whole, &flow, &sources, violation);
-            Some((violation.kind, rules(&history(&stage), &own)?, stage))
+            Some((rules(&history(&stage), &own)?, stage, own))
         };
         // The rules also conclude from the absence of requests, which needs the whole journal.
         let mut explicable = violations.iter().filter(|_| self.dropped_entries == 0);
-        let (kind, Match { cause, title, text, remedy, mut evidence }, stage) = (explicable
+        let (Match { cause, title, text, remedy, mut evidence }, stage, own) = (explicable
             .find_map(|it| explain(it, apply_rules)))
         .or_else(|| explain(gravest, |history, it| Some(unfinished::unexplained(history, it))))?;
         let service = stage.service.filter(|name| name != MAIN_SERVICE);
         evidence.sort_unstable();
         evidence.dedup();
         let (title, remedy) = (title.to_owned(), remedy.map(str::to_owned));
-        Some(Explanation { kind, cause, service, title, text: printable(&text), remedy, evidence })
+        let (kind, text) = (own.kind, printable(&text));
+        Some((Explanation { kind, cause, service, title, text, remedy, evidence }, own))
     }
 }
 

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use scenarios::internal::{id_in, shown};
+use scenarios::internal::{fingerprint, id_in, shown};
 use scenarios::output::{Comparison, Record, RecordId, ViolationKind, input_records, listed};
 use testkit::model::internal::Part;
 use testkit::model::journal::Entry;
@@ -127,16 +127,17 @@ impl Way {
         let mut index: BTreeMap<Option<&[u8]>, Vec<usize>> = BTreeMap::new();
         for (position, (record, id)) in input.iter().zip(ids).enumerate() {
             let name = if matches!(self, Self::SameId) {
-                id.as_ref().map(String::as_bytes)
+                id.as_deref().map(|id| fingerprint(id).as_bytes())
             } else {
                 record.key.as_deref()
             };
             index.entry(name).or_default().push(position);
         }
         let only = |Expected { record, rank }: &Expected| match self {
-            Self::SameId => {
-                index.get(&Some(record.id.as_bytes())).filter(|it| it.len() == 1).map(|it| it[0])
-            }
+            Self::SameId => index
+                .get(&Some(fingerprint(&record.id).as_bytes()))
+                .filter(|it| it.len() == 1)
+                .map(|it| it[0]),
             Self::QuotedValue if expected.len() * input.len() > MAX_PAIRS => None,
             Self::QuotedValue => {
                 let mut output = Record::default();

@@ -30,19 +30,32 @@ pub(super) fn elements(text: &str, is_json: bool) -> Result<Option<Values<'_>>, 
     }))))
 }
 
-/// The fields of a value that has only those of a record.
-pub(super) fn record_fields(text: &str) -> Option<Map<String, Value>> {
-    let fields: Map<String, Value> = serde_json::from_str(text).ok()?;
-    let is_known = fields.keys().all(|name| RECORD_FIELDS.contains(&name.as_str()));
-    (is_known && fields.contains_key("value")).then_some(fields)
+/// How much an object with a `value` looks like a whole record.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Likeness {
+    None,
+    /// It could be an application's own, because it has only a key and a value, or has other fields.
+    Doubtful,
+    Certain,
 }
 
-/// Whether they cannot well be an application's own, as a plain `key` and `value` can.
-pub(super) fn is_surely_record(fields: &Map<String, Value>) -> bool {
-    let is_hex = |value: &Value| value.as_object().is_some_and(|inner| inner.keys().eq(["hex"]));
-    fields.get("headers").is_some_and(Value::is_array)
-        || (fields.contains_key("partition") && fields.contains_key("offset"))
-        || fields.values().any(is_hex)
+pub(super) fn likeness(text: &str) -> Likeness {
+    let fields: Map<String, Value> = serde_json::from_str(text).unwrap_or_default();
+    let has = |name| fields.contains_key(name);
+    let is_encoded = |part: &Value| {
+        part.as_object()
+            .is_some_and(|inner| inner.keys().eq(["hex"]) || inner.keys().eq(["base64"]))
+    };
+    let is_marked = fields.get("headers").is_some_and(Value::is_array)
+        || (has("partition") && has("offset"))
+        || fields.values().any(is_encoded);
+    let is_known = fields.keys().all(|name| RECORD_FIELDS.contains(&name.as_str()));
+    match (is_marked, is_known) {
+        _ if !has("value") => Likeness::None,
+        (true, true) => Likeness::Certain,
+        _ if is_marked || (is_known && has("key")) => Likeness::Doubtful,
+        _ => Likeness::None,
+    }
 }
 
 /// Its partition and offset are those of another topic, and are dropped.
@@ -50,5 +63,7 @@ pub(super) fn record(text: &str) -> Result<NewRecord, String> {
     let mut fields: Map<String, Value> =
         serde_json::from_str(text).map_err(|_| "it is not a JSON object".to_owned())?;
     fields.retain(|name, _| name != "partition" && name != "offset");
-    serde_json::from_value(fields.into()).map_err(|error| error.to_string())
+    let is_nested = fields.get("value").is_some_and(|value| value.is_object() || value.is_array());
+    let hint = if is_nested { "; write a value that is JSON as a string" } else { "" };
+    serde_json::from_value(fields.into()).map_err(|error| format!("{error}{hint}"))
 }

@@ -15,7 +15,9 @@ use scenarios::output::{MAX_READ_RECORDS, listed};
 use serde_json::Value;
 use testkit::client::internal::partition_of_key;
 use testkit::model::action::{NewRecord, Payload, Produce};
+use testkit::model::internal::short_hex;
 
+use self::json::Likeness;
 use crate::Error;
 
 /// The journal has to hold the input and the output.
@@ -74,14 +76,15 @@ fn text_of(bytes: &[u8], extension: &str) -> Result<String, String> {
         return Err(format!(
             "it is larger than {MAX_FILE_BYTES} bytes; a few dozen records are enough"
         ));
+    } else if ["ods", "xls", "xlsx"].contains(&extension) {
+        return Err("it is a spreadsheet; save the sheet as CSV".to_owned());
     } else if BINARY_EXTENSIONS.contains(&extension) {
         return Err(format!("a binary file does not show where a record ends; {BINARY_HELP}"));
     }
     let (text, is_valid) = decode_text(bytes);
-    // Logs have colors, and FIX and Hive put byte 1 between their fields.
-    let is_control = |c: char| c.is_ascii_control() && !"\t\x1b\x01".contains(c);
     for (number, line) in (1..).zip(text.lines()) {
-        if line.contains(is_control) || line.starts_with('\x01') {
+        // Protobuf often starts with a line break and a length.
+        if short_hex(line.as_bytes()).is_some() || line.starts_with('\x01') {
             return Err(format!("line {number} has binary data; {BINARY_HELP}"));
         } else if !is_valid && line.contains(char::REPLACEMENT_CHARACTER) {
             return Err(format!(
@@ -113,17 +116,20 @@ fn parse(
     } else if values.is_empty() {
         return Err("it has no records".to_owned());
     }
-    let fields =
-        || values.iter().map(|(_, value)| json::record_fields(value).filter(|_| !is_table));
-    if fields().flatten().any(|fields| json::is_surely_record(&fields)) {
+    let likeness =
+        values.iter().filter(|_| !is_table).map(|(_, value)| json::likeness(value)).max();
+    if likeness == Some(Likeness::Certain) {
         let record = |(line, value): &(u64, String)| {
             json::record(value).map_err(|cause| {
                 format!("the file has records with a key, a value and headers, but line {line} is not one: {cause}")
             })
         };
         return values.iter().map(record).collect();
-    } else if fields().all(|fields| fields.is_some_and(|fields| fields.contains_key("key"))) {
-        notices.push(r#"each whole object is a value. To send its `key` and `value` as those of a record, add "headers": []"#.to_owned());
+    } else if likeness == Some(Likeness::Doubtful) {
+        let fields = "`key`, `value` and a list of `headers`";
+        notices.push(format!(
+            "each whole object is sent as a value. For records, write only {fields}"
+        ));
     }
     values
         .into_iter()
@@ -138,7 +144,7 @@ fn with_key(value: String, key: Option<&str>, is_json: bool) -> Result<NewRecord
     let json =
         (is_json || key.is_some()).then(|| serde_json::from_str::<Value>(&value)).transpose();
     let json = json.map_err(|_| {
-        "is not JSON; write one value on each line or one array of all, or name a CSV file *.csv"
+        "is not JSON; write one value on each line, as `jq -c` does, or one array of all. A table's name must end in .csv"
     })?;
     let mut record = NewRecord::new(Some(Payload(value.into())));
     record.key = key.zip(json).map(|(key, json)| key_of(&json, key)).transpose()?.flatten();

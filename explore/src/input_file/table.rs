@@ -75,6 +75,8 @@ fn rows(text: String, separator: char) -> impl Iterator<Item = StringRecord> {
 /// How well a separator explains a file. Greater is better.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Layout {
+    /// Whether the first row is a header that the second fits.
+    is_plain: bool,
     /// The number of rows from the header on that fit it.
     fitting_rows: usize,
     columns: usize,
@@ -94,7 +96,12 @@ fn layout(text: &str, separator: char) -> Option<Layout> {
     let has_names = header.iter().any(|name| name.contains(char::is_alphabetic));
     let is_table = title_rows == 0
         || (has_names && 2 * wide_rows > sample.len() - title_rows && wide_rows > 1);
-    is_table.then_some(Layout { fitting_rows, columns: width(header), title_rows })
+    is_table.then_some(Layout {
+        is_plain: title_rows == 0 && fitting_rows > 1,
+        fitting_rows,
+        columns: width(header),
+        title_rows,
+    })
 }
 
 /// Excel's `sep=;` in the first line, and the text without it.
@@ -112,12 +119,21 @@ pub(super) fn values(
     has_tabs: bool,
     notices: &mut Vec<String>,
 ) -> Result<Values<'static>, String> {
+    // Without a tab, a TSV file has a single column, unless its first line shows another separator.
+    let lacks_tabs =
+        !text.contains('\t') && text.lines().next().is_some_and(|line| line.contains(SEPARATORS));
     let (text, separators) = match declared_separator(text) {
         Some((separator, rest)) => (rest, vec![separator]),
-        None => (text, if has_tabs { vec!['\t'] } else { SEPARATORS.into() }),
+        None if has_tabs && !lacks_tabs => (text, vec!['\t']),
+        None => (text, SEPARATORS.into()),
     };
-    let layouts = separators.into_iter().map(|separator| (layout(text, separator), separator));
-    let (layout, separator) = layouts.max_by(|a, b| a.0.cmp(&b.0)).unwrap_or((None, ','));
+    let candidates = separators.into_iter().map(|separator| {
+        // A single column can still be followed by empty ones.
+        let cells = rows(text.to_owned(), separator).next().map_or(0, |row| row.len());
+        (layout(text, separator), cells, separator)
+    });
+    let best = candidates.max_by(|a, b| (&a.0, a.1).cmp(&(&b.0, b.1)));
+    let (layout, _, separator) = best.unwrap_or((None, 1, ','));
     let mut rows = rows(trim_quoted_cells(text, separator)?, separator);
     for title in rows.by_ref().take(layout.map_or(0, |layout| layout.title_rows)) {
         notices.push(format!("line {} is taken for a title, and skipped", line_of(&title)));
@@ -146,7 +162,8 @@ pub(super) fn values(
         let cells = row.iter().map(|cell| if is_padded { cell.trim() } else { cell });
         let fields = names.iter().map(String::as_str).zip(cells);
         let fields = Vec::from_iter(fields.filter(|(name, cell)| !name.is_empty() || !is_blank(cell)));
-        if fields.iter().filter(|(name, _)| name.is_empty()).count() > 1 {
+        // Data frames leave their first column, the index, without a name.
+        if fields.iter().skip(1).any(|(name, _)| name.is_empty()) {
             return Err(format!("line {line} has values in columns that line {first} does not name"));
         }
         Ok((line, Value::from_iter(fields).to_string()))

@@ -70,9 +70,13 @@ fn a_table_is_found_among_what_spreadsheets_add() {
             (",a\n0,x\n", r#"={"":"0","a":"x"}"#),
             ("a,b,,\n1,2,3,4\n", "line 2 has values in columns that line 1 does not name"),
             ("total\n1,5\n2,7\n", "line 2 has 2 columns, but line 1 names 1..."),
+            ("order;;\no1;;\n", r#"={"order":"o1"}"#),
+            ("order;total\no1;1,5\no2;2,5;x\no3;3,5\n", "line 3 has 3 columns..."),
+            ("Details,,Values\na,b,c\n1,2,3\n", "line 2 has values in columns that..."),
             ("note\na;b\nc\n", r#"={"note":"a;b"} ={"note":"c"}"#),
         ],
     );
+    assert_read("tsv", &[("order;customer\no1;Ann\n", ann), ("a\n1,2\n", r#"={"a":"1,2"}"#)]);
 }
 
 #[test]
@@ -106,7 +110,12 @@ fn whole_records_keep_their_keys_headers_and_bytes() {
             (&format!("{line}\n{{\"key\":\"j\"}}"), &format!("{not_one} missing field `value`")),
             (
                 r#"{"key":"k","value":1}"#,
-                r#"={"key":"k","value":1} each whole object is a value..."#,
+                r#"={"key":"k","value":1} each whole object is sent as a value..."#,
+            ),
+            (r#"{"value":{"base64":"/w=="}}"#, "=0xff"),
+            (
+                r#"{"value":1,"headers":[],"at":2}"#,
+                r#"={"value":1,"headers":[],"at":2} each whole..."#,
             ),
             (r#"{"offset":3,"value":1}"#, r#"={"offset":3,"value":1}"#),
         ],

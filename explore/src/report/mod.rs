@@ -72,7 +72,7 @@ fn facts(summary: &Summary) -> Markup {
             dd { (summary.elapsed.as_secs()) " s with seed " (summary.seed) "; " (summary.coverage.end) }
             dt { "Coverage" } dd { (summary.coverage.extent()) }
             @if !summary.notices().is_empty() {
-                dt { "Accepted" }
+                dt { "Notes" }
                 dd { ul.phrases.bare { @for notice in summary.notices() { li { (notice) } } } }
             }
         }

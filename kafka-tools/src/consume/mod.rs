@@ -55,7 +55,7 @@ pub(crate) struct Options {
     from_beginning: bool,
     /// Print the first N committed records as lines of JSON for `highwater explore --input`, with
     /// their keys and headers. It joins no group and creates no topic
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=100_000))]
     #[arg(conflicts_with_all = ["include", "group", "max_messages", "isolation_level", "formatter"])]
     #[arg(conflicts_with_all = ["formatter_property", "formatter_config", "key_deserializer", "value_deserializer"])]
     sample: Option<u64>,

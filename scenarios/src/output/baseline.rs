@@ -19,6 +19,7 @@ use crate::file::{printable, shell_word};
 
 /// If more fields differ between runs, their names most likely do.
 const MAX_SUGGESTED_FIELDS: usize = 10;
+const MAX_REPORTED_TOPICS: usize = 4;
 
 /// What the runs without faults have in common.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -113,7 +114,8 @@ fn derive_records(
 ) -> Result<Records, OutputError> {
     let topics: BTreeSet<&String> =
         runs.iter().flat_map(|(run, _)| &run.records).map(|record| &record.topic).collect();
-    let (sources, mut records, mut failure) = (Sources::of(first, journal), Records::new(), None);
+    let (sources, mut records, mut failures) =
+        (Sources::of(first, journal), Records::new(), Vec::new());
     for topic in &topics {
         let outputs = runs
             .iter()
@@ -126,10 +128,14 @@ fn derive_records(
             }
             // Letters often hold a timestamp or a stack trace. They are then only counted.
             Err(_) if is_letters => {}
-            Err(error) => _ = failure.get_or_insert(error),
+            Err(OutputError(message)) => failures.push(message),
         }
     }
-    let Some(OutputError(message)) = failure else { return Ok(records) };
+    if failures.is_empty() {
+        return Ok(records);
+    }
+    failures.truncate(MAX_REPORTED_TOPICS);
+    let message = failures.join(".\n\nAlso, ");
     let stable = records.into_keys().filter(|it| !template.dead_letters.contains(it)).collect();
     let hint = suggest_output_topics(journal, &stable);
     Err(OutputError(message + &hint.map_or(String::new(), |hint| format!(". {hint}"))))
@@ -305,17 +311,26 @@ fn remedy(
     let ignoring =
         Expectation { ignore: [&template.ignore[..], &unstable].concat(), ..template.clone() };
     let options = unstable.iter().map(|pointer| format!("--ignore {}", shell_word(pointer)));
-    let ignore = (unstable.len() <= MAX_SUGGESTED_FIELDS && distinct_ids(&ignoring).is_some())
-        .then(|| Vec::from_iter(options).join(" "));
+    let distinct = distinct_ids(&ignoring).filter(|_| unstable.len() <= MAX_SUGGESTED_FIELDS);
+    let ignore = distinct.map(|distinct| {
+        let is_unique = distinct == outputs[0].len();
+        let caveat = if is_unique {
+            ""
+        } else {
+            ", but some records are then equal, so a duplicate can hide a loss"
+        };
+        format!("`{}`{caveat}", Vec::from_iter(options).join(" "))
+    });
     let alternatives = outputs[0].iter().take(1).flat_map(|record| Identity::alternatives(record));
     let stable = alternatives
         .filter_map(|id| Some((distinct_ids(&template.with_identity(topic, id.clone()))?, id)));
     let best = stable.min_by_key(|(distinct, _)| Reverse(*distinct));
     match (ignore, best.map(|(_, id)| id_option(topic, &id, template, has_others))) {
         (Some(ignore), Some(id)) => format!(
-            "They agree with `{ignore}`. They also agree with `{id}`, which compares nothing else"
+            "They agree with {ignore}. They also agree with `{id}`, which compares nothing else"
         ),
-        (Some(option), None) | (None, Some(option)) => format!("They agree with `{option}`"),
+        (Some(ignore), None) => format!("They agree with {ignore}"),
+        (None, Some(id)) => format!("They agree with `{id}`"),
         _ if outputs.iter().all(|records| records.len() == outputs[0].len()) => {
             "If records hold timestamps or random data, leave those fields out with `--ignore \
              /json/pointer`, or select a stable part with `--id key`, `--id header:NAME` or `--id \

@@ -115,7 +115,7 @@ fn split_label(label: &str) -> Option<(&str, &str)> {
 
 /// The part of a label by which it is compared. That is the hash, if it has one, because files of
 /// earlier releases spell the start of binary data in another way.
-pub(super) fn fingerprint(label: &str) -> &str {
+pub fn fingerprint(label: &str) -> &str {
     split_label(label).map_or(label, |(_, hash)| hash)
 }
 

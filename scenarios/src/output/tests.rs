@@ -268,6 +268,7 @@ fn the_fields_that_differ_between_runs_are_suggested_unless_all_do() {
         error.contains("`--ignore /at --ignore '/items/*/at'`. They also agree with `--id /id`"),
         "{error}"
     );
+    assert!(remedy(r#"{"id":1?,"v":1} {"id":2?,"v":1}"#).contains("a duplicate can hide a loss"));
     assert!(!remedy(r#"{"at":?}"#).contains("They agree"));
 }
 

@@ -57,6 +57,21 @@ fn blame_follows_the_record_to_the_stage_that_lost_it() {
 }
 
 #[test]
+fn an_accepted_finding_hides_neither_another_stage_nor_a_graver_violation() {
+    let unaccepted = |recording: &Recording, entry: &str| {
+        let accepted = crate::accept::Accepted::new(&[entry.to_owned()], 2);
+        let (explanation, _) = accepted.explain(recording).unwrap();
+        crate::accept::finding_id(explanation.cause, explanation.service.as_deref(), None)
+    };
+    let both =
+        Run::new().pay("pay", "abc").ship("ship", 3, "ab").kill("pay").kill("ship").gives("ab");
+    assert_eq!(unaccepted(&both, "commit-before-output@pay"), "commit-before-output@ship");
+    let checked = half_done().recording("ab", |run| run.check = Some(CheckResult::default()));
+    assert_eq!(unaccepted(&checked, "other"), "check-failed");
+    assert_eq!(unaccepted(&checked, "check-failed"), "unexplained-lost");
+}
+
+#[test]
 fn a_record_that_was_never_sent_is_blamed_on_the_service_that_crashed() {
     let explanation =
         Run::new().produce("abc", 0).by("relay").kill("api").gives("abc").explain().unwrap();
