@@ -94,7 +94,7 @@ fn records_pass_unchanged_from_an_input_file_to_a_sample_and_to_the_check() {
     let lines = concat!(
         r#"{"partition":0,"offset":0,"key":{"hex":"ff"},"value":"\n\u0002o1\u0018\n","headers":[{"key":"h","value":null},{"key":"h","value":{"hex":"fe"}}]}"#,
         "\n",
-        r#"{"partition":0,"offset":1,"key":null,"value":"","headers":[]}"#,
+        "{\"partition\":0,\"offset\":1,\"key\":\"\x7f\u{2028}\",\"value\":\"\",\"headers\":[]}",
         "\n",
         r#"{"partition":0,"offset":2,"key":"k","value":null,"headers":[]}"#,
         "\n",
@@ -132,7 +132,10 @@ fn the_avro_example_has_a_finding_in_hex_until_it_is_repaired() {
     let invoice = "0x0000000002046f318827";
     assert_contains(&project.read("findings/report.html"), &[&format!("<code>{invoice}</code>")]);
     let replay = "scenario run findings/finding-1.yaml --real";
-    assert_contains(&project.run(replay, Some(&faulty), 1), &[invoice]);
+    assert_contains(
+        &project.run(replay, Some(&faulty), 1),
+        &["0x0000000001046f3202d89a01", invoice],
+    );
     project.run(replay, Some(&format!("{faulty} --repaired")), 0);
 }
 

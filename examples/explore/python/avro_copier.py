@@ -45,7 +45,9 @@ for orders in batches(consumer):
         value = order.value()
         invoice = None if value is None else invoice_for(value)
         headers = order.headers() or []
-        producer.produce("invoices", invoice, order.key(), headers=headers, on_delivery=raise_on_error)
+        producer.produce(
+            "invoices", invoice, order.key(), headers=headers, on_delivery=raise_on_error
+        )
     if REPAIRED:
         producer.flush()
     # Bug: without the repair, the offsets are committed before the invoices are acknowledged.

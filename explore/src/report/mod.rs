@@ -73,7 +73,7 @@ fn facts(summary: &Summary) -> Markup {
             dt { "Coverage" } dd { (summary.coverage.extent()) }
             @if !summary.notices().is_empty() {
                 dt { "Notes" }
-                dd { ul.phrases.bare { @for notice in summary.notices() { li { (notice) } } } }
+                dd { ul.bare { @for notice in summary.notices() { li { (notice) } } } }
             }
         }
     }

@@ -15,7 +15,7 @@ const MAX_HEX_BYTES: usize = 20;
 /// for text. Avro and Protobuf are often valid UTF-8, but have control characters.
 pub fn short_hex(bytes: &[u8]) -> Option<String> {
     // Logs have colors, and FIX and Hive put byte 1 between their fields.
-    let is_control = |byte: &u8| byte.is_ascii_control() && !b"\t\n\r\x1b\x01".contains(byte);
+    let is_control = |byte: &u8| *byte < b' ' && !b"\t\n\r\x1b\x01".contains(byte);
     // Truncated text can end within a character.
     let is_invalid = str::from_utf8(bytes)
         .is_err_and(|error| error.error_len().is_some() || bytes.len() != MAX_BYTES);

@@ -65,8 +65,11 @@ fn format_value(value: &Value) -> String {
             format!("[{}]", items.iter().map(format_value).collect::<Vec<_>>().join(", "))
         }
         Value::Object(fields) => {
-            let pairs =
-                fields.iter().map(|(key, it)| format!("{}={}", quote(key), format_value(it)));
+            let pairs = fields.iter().map(|(key, value)| {
+                let payload = value.as_str().filter(|_| key == "key" || key == "value");
+                let hex = payload.and_then(|text| crate::internal::short_hex(text.as_bytes()));
+                format!("{}={}", quote(key), hex.unwrap_or_else(|| format_value(value)))
+            });
             format!("{{{}}}", pairs.collect::<Vec<_>>().join(", "))
         }
         other => other.to_string(),
