@@ -17,6 +17,9 @@ use super::normalize::Normalizer;
 /// Timeout and retry interval of the `until` option.
 const UNTIL_TIMEOUT: Duration = Duration::from_secs(30);
 const UNTIL_INTERVAL: Duration = Duration::from_millis(30);
+/// Kafka releases a share partition's fetch lock only after it has responded. Until then, a ShareFetch
+/// that does not wait gets no records.
+const FETCH_LOCK_RELEASE: Duration = Duration::from_millis(40);
 
 /// Suffix of the pseudo-case that reports why a sequence was aborted.
 pub const ABORTED: &str = " / aborted";
@@ -265,6 +268,9 @@ impl Run<'_> {
     }
 
     fn once(&mut self, call: &Call, version: i16, body: &Value) -> Result<Value> {
+        if call.api_key == ApiKey::ShareFetch && body["maxWaitMs"] == 0 {
+            thread::sleep(FETCH_LOCK_RELEASE);
+        }
         let connection = self.connection(&call.connection)?;
         connection.send(call.api_key, version, body, call.options.written_as)?;
         let response = match call.options.silent {
