@@ -129,6 +129,6 @@ class ExploreTest {
         } finally {
             System.setErr(original);
         }
-        assertContains(printed.toString(), "highwater explore: --accept resend matched no finding.");
+        assertContains("highwater explore: --accept resend matched no finding.", printed.toString());
     }
 }
