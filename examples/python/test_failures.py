@@ -46,8 +46,10 @@ def test_chosen_error(highwater: Cluster) -> None:
     assert highwater.values("orders") == ["fails once"]
 
 
+# The fourth broker has no replica and stays up: librdkafka can stall if Metadata lists no broker.
+@pytest.mark.highwater(brokers=4)
 def test_consumer_meets_truncation(highwater: Cluster) -> None:
-    highwater.create_topic("orders")
+    highwater.create_topic("orders", replicas=[[1, 2, 3]])
     highwater.produce("orders", ["a", "b", "c", "d"])
     config = {"bootstrap.servers": highwater.bootstrap, "topic.metadata.refresh.interval.ms": 100}
     with Consumer({**config, "group.id": "billing", "enable.auto.commit": False}) as consumer:
