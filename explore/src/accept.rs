@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use scenarios::file::{ProgramRun, printable, shell_word};
+use scenarios::file::{ProgramRun, ScenarioFile, printable, shell_word};
 use scenarios::output::Violation;
 use scenarios::output::ViolationKind::{CheckFailed, WorkloadFailed};
 use testkit::model::internal::Call;
@@ -10,6 +10,9 @@ use testkit::model::journal::{Entry, has_failed};
 
 use crate::Category;
 use crate::explain::{Cause, Explanation, Recording};
+
+/// Precedes the id in the comments of a finding's file.
+pub(crate) const ID_COMMENT: &str = "# Id: ";
 
 /// What distinguishes one stall from another, since their journals show no cause.
 #[derive(Clone, PartialEq, Debug)]
@@ -56,6 +59,17 @@ pub(crate) fn finding_id(
     id.extend(service.map(|service| format!("@{service}")));
     id.extend(category.map(|category| format!("/{}", hyphenate(&category.to_string()))));
     id
+}
+
+/// The id of a failure, without the family of its faults.
+fn id_of(explanation: &Explanation, journal: &[Entry]) -> String {
+    let circumstances =
+        Circumstances::of(explanation.cause, None, last_error(explanation, journal));
+    finding_id(explanation.cause, explanation.service.as_deref(), circumstances.as_ref())
+}
+
+fn without_family(id: &str) -> &str {
+    id.split_once('/').map_or(id, |(rest, _)| rest)
 }
 
 /// Removes what has been explained, and a failed check or workload, which any wrong output can cause.
@@ -111,10 +125,8 @@ impl Accepted {
 
     /// The entries that name a failure under any family of faults.
     fn naming(&self, explanation: &Explanation, journal: &[Entry]) -> Vec<String> {
-        let (cause, service) = (explanation.cause, explanation.service.as_deref());
-        let circumstances = Circumstances::of(cause, None, last_error(explanation, journal));
-        let id = finding_id(cause, service, circumstances.as_ref());
-        self.select(|entry| entry.split('/').next() == Some(&id), &explanation.title, service)
+        let (id, service) = (id_of(explanation, journal), explanation.service.as_deref());
+        self.select(|entry| without_family(entry) == id, &explanation.title, service)
     }
 
     /// Explains a run by a cause that is not accepted, if the rest of its wrong output shows one. Also
@@ -139,11 +151,19 @@ impl Accepted {
         Some((first, others))
     }
 
-    /// The heading of a replay's failure and the entries that name it, if it is accepted.
-    pub fn of_replay(&self, run: &ProgramRun) -> Option<(String, Vec<String>)> {
+    /// The heading of a replay's failure and the entries that name it, if it is accepted. Only the
+    /// file of a finding shows the family of its faults.
+    pub fn of_replay(
+        &self,
+        run: &ProgramRun,
+        file: &ScenarioFile,
+    ) -> Option<(String, Vec<String>)> {
         let recording = Recording::of(Some(run).filter(|_| !self.is_empty())?)?;
         let (explanation, others) = self.explain(&recording)?;
-        let own = self.naming(&explanation, &run.journal);
+        let id = id_of(&explanation, &run.journal);
+        let stored = file.text().lines().find_map(|line| line.strip_prefix(ID_COMMENT));
+        let id = stored.filter(|stored| without_family(stored) == id).unwrap_or(&id);
+        let own = self.matching(id, &explanation.title, explanation.service.as_deref());
         (!own.is_empty()).then(|| (explanation.heading(), [own, others].concat()))
     }
 
@@ -189,6 +209,37 @@ mod tests {
             ),
             "stall:topic-authorization-failed@pay/abortable-and-fatal-errors"
         );
+    }
+
+    /// An id has the words of its category's text, so rewording one needs a separate name for the id.
+    #[test]
+    fn families_of_faults_keep_their_names() {
+        use Category::*;
+        for (category, family) in [
+            (Crash, "program-crashes"),
+            (Freeze, "program-freezes"),
+            (Connection, "lost-requests-and-responses"),
+            (RetriableError, "retriable-errors"),
+            (FatalError, "abortable-and-fatal-errors"),
+            (Rebalance, "rebalances"),
+            (TransactionTimeout, "transaction-timeouts"),
+            (LockTimeout, "expired-record-locks"),
+            (Leader, "leader-failures"),
+            (Coordinator, "coordinator-failures"),
+            (UncleanElection, "unclean-elections"),
+            (PowerLoss, "power-loss"),
+            (Combination, "combinations"),
+            (Deployment, "rolling-deployments"),
+            (Scaling, "instances-joining-leaving"),
+            (BatchError, "rejected-batches"),
+            (Outage, "long-outages"),
+            (IrregularInput, "irregular-input-logs"),
+            (Recovery, "faults-during-recovery"),
+        ] {
+            let circumstances = Circumstances::of(Cause::Stall, Some(category), None);
+            let id = finding_id(Cause::Stall, None, circumstances.as_ref());
+            assert_eq!(id, format!("stall/{family}"));
+        }
     }
 
     #[test]

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use scenarios::file::{Draft, printable};
 use scenarios::internal::Data;
 
+use crate::accept::ID_COMMENT;
 use crate::explain::Recording;
 use crate::upstream::{self, Versions};
 use crate::{Error, Finding, Summary, report};
@@ -35,7 +36,7 @@ pub(crate) fn finding_text(finding: &Finding, draft: &Draft) -> String {
     let rules = [format!("It was found under {}.", finding.rules.title())];
     let causes = finding.rules_cause.iter().flat_map(|it| it.lines()).map(|it| it.trim().into());
     let kafka = finding.kafka.iter().map(|kafka| format!("It was {kafka}."));
-    let versions = [format!("Versions: {}.", Versions::of(finding)), format!("Id: {}", finding.id)];
+    let versions = [format!("Versions: {}.", Versions::of(finding))];
     let facts = faults.into_iter().chain(rules).chain(causes).chain(kafka).chain(versions);
     let reruns = match (reproduced, reruns) {
         (_, 0) => "It was not rerun. This command replays it:".to_owned(),
@@ -49,7 +50,7 @@ pub(crate) fn finding_text(finding: &Finding, draft: &Draft) -> String {
     };
     let paragraphs = [finding.explanation.to_string()].into_iter().chain(facts).chain([reruns]);
     let layout = textwrap::Options::new(COMMENT_WIDTH).initial_indent("# ").subsequent_indent("# ");
-    let mut text = format!("{FINDING_MARKER}\n");
+    let mut text = format!("{FINDING_MARKER}\n{ID_COMMENT}{}\n", printable(&finding.id));
     for paragraph in paragraphs {
         text += &format!("#\n{}\n", textwrap::fill(&printable(&paragraph), &layout));
     }

@@ -164,6 +164,10 @@ impl Options<'_> {
                     .into(),
             ));
         }
+        if self.check_only && !self.id_by_topic.is_empty() {
+            let message = "--check-only compares no topic; remove it, or --id TOPIC=SELECTOR";
+            return Err(Error::Input(message.into()));
+        }
         let mut it = Expectation::default();
         (it.id_by_topic, it.ignore) = (self.id_by_topic.clone(), self.ignore.clone());
         (it.guarantee, it.id, it.check_only) = (self.guarantee, self.id.clone(), self.check_only);

@@ -111,6 +111,8 @@ pub(super) fn run(arguments: &RunArguments, out: &mut dyn Write) -> Result<()> {
         selected.extend(found.into_iter().flat_map(|found| found.with_variants(rules)));
     }
     if let Some(shard) = arguments.application.shard {
+        let can_run = selected.iter().any(|one| !matches!(one.state, Readiness::Skipped(_)));
+        ensure!(can_run, "no scenario runs on the {} backend", plan.backend);
         let (total, mut positions) = (selected.len(), 0..);
         selected.retain(|_| positions.next().is_some_and(|position| shard.contains(position)));
         eprintln!("highwater: shard {shard} has {} of the {total} scenarios", selected.len());
@@ -320,8 +322,10 @@ fn run_case(plan: &Plan, label: &str, runnable: &Runnable, listener: &mut dyn Fn
     let mut report =
         run_one(plan, runnable, listener).unwrap_or_else(|error| Report::error(&error));
     let failed = report.program.as_ref().filter(|_| report.verdict == Verdict::Failed);
-    let (heading, accepted_by) =
-        failed.and_then(|run| plan.accepted.of_replay(run)).unwrap_or_default();
+    let (heading, accepted_by) = match (failed, runnable) {
+        (Some(run), Runnable::File(file)) => plan.accepted.of_replay(run, file).unwrap_or_default(),
+        _ => Default::default(),
+    };
     if !accepted_by.is_empty() {
         (report.verdict, report.reason) = (Verdict::Skipped, format!("accepted: {heading}"));
         listener(&format!("This failure counts as skipped, because it is {}", report.reason));

@@ -55,6 +55,29 @@ fn shards_divide_the_scenarios_and_may_be_empty() {
 }
 
 #[test]
+fn a_shard_fails_if_no_shard_has_a_scenario_that_can_run() {
+    let file = "version: 1\ntitle: t\nonly: [real]\nsteps: [sleep: 1]";
+    let project = Project::new(&[("all/a.yaml", file), ("all/b.yaml", file)]);
+    for shard in ["1/2", "4/4"] {
+        let printed = project.run(&format!("scenario run all --shard {shard}"), None, 1);
+        assert_contains(&printed, &["no scenario runs on the simulated backend"]);
+    }
+}
+
+#[test]
+fn a_replay_accepts_a_stall_only_under_its_own_family_of_faults() {
+    let _permit = permit::heavy();
+    let expectation = "{restart: true, records: {out: [{ids: [a]}]}}";
+    let steps = format!("steps: [start-command, expect-output: {expectation}]");
+    let project = project(&format!("# Id: crash-loop@pay/rebalances\n{steps}"));
+    let replay = |entry: &str, status| {
+        run(&project, &format!("{RUN} --accept {entry}"), &[("--service", "pay=exit 1")], status)
+    };
+    assert_contains(&replay("crash-loop@pay/rebalances", 0), &["accepted: "]);
+    assert_contains(&replay("crash-loop@pay/long-outages", 1), &["matched no finding"]);
+}
+
+#[test]
 fn a_wrong_total_is_a_finding_although_a_field_is_ignored() {
     let _permit = permit::heavy();
     let project = project("");
@@ -81,6 +104,7 @@ fn a_wrong_total_is_a_finding_although_a_field_is_ignored() {
     for (options, message) in [
         (" --ignore at", "`at` is not a JSON pointer"),
         (" --ignore /at --id key", "--id TOPIC=SELECTOR"),
+        (" --id out=key --check-only --check true", "--check-only compares no topic"),
         (" --id out=key --id out=value", "twice for out"),
         (" --id owt=key", "wrote nothing to the topic of --id owt"),
     ] {

@@ -61,7 +61,7 @@ fn trim_quoted_cells(text: &str, separator: char) -> Result<String, String> {
 }
 
 /// The rows that are not blank.
-fn rows(text: String, separator: char) -> impl Iterator<Item = StringRecord> {
+fn rows(text: impl AsRef<[u8]>, separator: char) -> impl Iterator<Item = StringRecord> {
     let mut builder = csv::ReaderBuilder::new();
     builder.delimiter(separator as u8).flexible(true).has_headers(false);
     // Reading UTF-8 from memory cannot fail.
@@ -129,7 +129,7 @@ pub(super) fn values(
     };
     let candidates = separators.into_iter().map(|separator| {
         // A single column can still be followed by empty ones.
-        let cells = rows(text.to_owned(), separator).next().map_or(0, |row| row.len());
+        let cells = rows(text, separator).next().map_or(0, |row| row.len());
         (layout(text, separator), cells, separator)
     });
     let best = candidates.max_by(|a, b| (&a.0, a.1).cmp(&(&b.0, b.1)));

@@ -166,6 +166,16 @@ fn a_recorded_journal_has_the_sites_of_the_program_and_not_of_its_input() {
 }
 
 #[test]
+fn a_fault_has_the_same_shard_whatever_a_machine_observes() {
+    let commit = json!({"api": "OffsetCommit", "group": "other-name"});
+    let slower = journal(&[consumer("other-name"), vec![produce(-1); 2], vec![commit; 3]].concat());
+    let (here, there) = (copier_faults(), faults(&slower));
+    assert_ne!(here.len(), there.len());
+    let hashes = |faults: &[Fault]| BTreeSet::from_iter(faults.iter().map(|fault| fault.hash));
+    assert_eq!(hashes(&here), hashes(&there));
+}
+
+#[test]
 fn the_likeliest_faults_come_first() {
     let faults: Vec<String> = copier_faults().iter().map(Fault::to_string).collect();
     let expected = [
