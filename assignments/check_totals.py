@@ -1,6 +1,5 @@
-"""The sink's `--check`: compares the table `totals` with the topic `orders` after each run."""
+"""The sink's `--check`: compares the table `totals` with a file of orders after each run."""
 
-import json
 import os
 import sqlite3
 import sys
@@ -8,8 +7,8 @@ from collections import Counter
 from pathlib import Path
 
 expected: Counter[str] = Counter()
-for line in Path(os.environ["HIGHWATER_OUTPUT"], "orders.jsonl").read_text().splitlines():
-    _, customer, cents = json.loads(line)["value"].split(",")
+for line in Path(sys.argv[1]).read_text().splitlines():
+    _, customer, cents = line.split(",")
     expected[customer] += int(cents)
 
 try:
@@ -21,4 +20,7 @@ except sqlite3.Error as error:
 if Counter(rows) != Counter(expected.items()):
     wrong = [row for row in rows if row not in expected.items() or rows.count(row) > 1]
     missing = [row for row in expected.items() if row not in rows]
-    sys.exit(f"the table totals has {wrong} where it should have {missing}")
+    is_low = any(isinstance(cents, int) and cents < expected[key] for key, cents in wrong)
+    is_low |= any(key not in dict(rows) for key in expected)
+    problem = "a total is too low" if is_low else "a total is wrong"
+    sys.exit(f"{problem}: the table totals has {wrong} where it should have {missing}")

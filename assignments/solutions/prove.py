@@ -11,7 +11,9 @@ import shutil
 import signal
 import subprocess
 import sys
+import textwrap
 import time
+import venv
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -34,6 +36,87 @@ for index, order in enumerate(sys.stdin.read().splitlines()):
     producer.produce("orders", order, order.split(",")[1], partition=index % 2)
 producer.flush()
 """
+SEND = '    send(producer, "orders", customer, order)\n'
+COMMIT = "    consumer.commit(message=record, asynchronous=False)\n"
+LOOP = "for record, order in records(consumer):\n"
+REWIND = """
+def rewind(consumer, partitions):
+    for partition in partitions:
+        partition.offset = -2  # OFFSET_BEGINNING
+    consumer.assign(partitions)
+
+consumer.subscribe(["orders"], on_assign=rewind)
+"""
+AFTER_RESTART = f"""
+import os
+if os.path.exists(marker := os.environ["HIGHWATER_RUN_DIR"] + "/started"):
+{textwrap.indent(REWIND, "    ")}
+open(marker, "w").close()
+"""
+NOT_RESUMED = "without faults: the program did not resume from its group's committed offsets"
+# Lazy repairs of each Python starter: the replacements in its source, and why the result fails.
+LAZY = {
+    "producer-sends-twice": ({SEND: SEND * 2}, r"\(weak-acks\)"),
+    "producer-sleeps": (
+        {"import sys": "import sys, time", SEND: SEND + "    time.sleep(0.05)\n"},
+        r"\(weak-acks\)",
+    ),
+    "producer-only-flushes": (
+        {
+            '"acks": 1': '"enable.idempotence": True',
+            SEND: '    producer.produce("orders", order, customer)\nproducer.flush()\n',
+        },
+        r"\(failed-send-ignored\)",
+    ),
+    "worker-rewinds": ({LOOP: REWIND + LOOP}, NOT_RESUMED),
+    "worker-rewinds-after-a-restart": ({LOOP: AFTER_RESTART + LOOP}, NOT_RESUMED),
+    "worker-commits-automatically": (
+        {COMMIT: "", ', "enable.auto.commit": False': ""},
+        r"\(commit-before-output\)",
+    ),
+    "worker-does-not-wait": (
+        {COMMIT: "", '499}")\n': '499}")\n' + COMMIT, "producer.flush()": "producer.poll(0)"},
+        r"\(commit-before-output\)",
+    ),
+    "sink-commits-first": ({COMMIT: "", LOOP: LOOP + COMMIT}, "too low"),
+    "sink-rewinds": ({LOOP: REWIND + LOOP}, NOT_RESUMED),
+    "sink-remembers-in-memory": (
+        {
+            LOOP: "seen = set()\n" + LOOP,
+            "database.execute(ADD, (customer, int(cents)))": (
+                "database.execute(ADD, (customer, 0 if order_id in seen else int(cents)))\n"
+                "    seen.add(order_id)"
+            ),
+        },
+        "a total is wrong",
+    ),
+    "sink-recounts": (
+        {
+            LOOP: AFTER_RESTART + "orders = {}\n" + LOOP,
+            "cents + excluded.cents": "excluded.cents",
+            "database.execute(ADD, (customer, int(cents)))": (
+                "orders.setdefault(customer, {})[order_id] = int(cents)\n"
+                "        database.execute(ADD, (customer, sum(orders[customer].values())))"
+            ),
+        },
+        "without faults: .*too low",
+    ),
+    "copier-rewinds": ({LOOP: REWIND + LOOP}, NOT_RESUMED),
+    # It has both bugs, and the search stops at the first that it confirms.
+    "copier-commits-first": (
+        {COMMIT: "", LOOP: LOOP + COMMIT},
+        r"\((commit-before-output|offsets-outside-transaction)\)",
+    ),
+    "copier-is-only-idempotent": (
+        {
+            '"transactional.id": "copier"': '"enable.idempotence": True',
+            "producer.init_transactions()\n": "",
+            "    producer.begin_transaction()\n": "",
+            "producer.commit_transaction()": "producer.flush()",
+        },
+        r"\(reprocessing\)",
+    ),
+}
 
 
 def expect(status: int, pattern: str, *command: str | Path) -> str:
@@ -58,7 +141,28 @@ def solution(language: str, name: str, is_full: bool) -> None:
         expect(0, "", "java/build", HERE / "java")
         program = ["java/run", name]
     runs = [] if is_full else [f"--runs={10 if language == 'java' else 24}"]
-    print(expect(0, "PASS: ", "./check", name, *runs, "--", *program).splitlines()[-1])
+    verdict = "PASS: " if is_full else "PARTIAL: .* Only a check without --runs can pass"
+    print(expect(0, verdict, "./check", name, *runs, "--", *program).splitlines()[-1])
+
+
+def edited(directory: Path, name: str, replacements: dict[str, str]) -> list[str]:
+    """Returns the command for a copy of a Python program with these replacements."""
+    copy = WORK / "edited"
+    shutil.rmtree(copy, ignore_errors=True)
+    shutil.copytree(directory, copy)
+    files = [copy / f"{name}.py", copy / "clients.py"]
+    for old, new in replacements.items():
+        file = next((file for file in files if old in file.read_text()), None)
+        assert file, f"{name} no longer contains {old!r}"
+        file.write_text(file.read_text().replace(old, new))
+    return ["python3", str(files[0])]
+
+
+def lazy(case: str) -> None:
+    name = case.partition("-")[0]
+    replacements, reason = LAZY[case]
+    program = edited(HANDOUT / "python", name, replacements)
+    expect(1, f"FAIL: .*{reason}", "./check", name, "--", *program)
 
 
 def wrong_output() -> None:
@@ -67,10 +171,14 @@ def wrong_output() -> None:
     [directory] = re.findall(r"Transcript: (.*)/", output)
     hard_coded = f"python/run producer <{directory}/orders.txt"
     expect(1, wrong + "10 records lost", "./check", "producer", "--", "sh", "-c", hard_coded)
-    expect(1, wrong + ".*no such table", "./check", "sink", "--", "python/run", "worker")
+    no_table = edited(HERE / "python", "sink", {"totals": "sums"})
+    expect(1, wrong + ".*no such table", "./check", "sink", "--", *no_table)
+    expect(1, wrong + ".*status 3", "./check", "sink", "--", "sh", "-c", "exit 3")
     expect(1, wrong + ".*several partitions", "./check", "producer", "--", "python3", "-c", SPREAD)
     error_exit = "python/run producer; exit 3"
     expect(1, wrong + ".*status 3", "./check", "producer", "--", "sh", "-c", error_exit)
+    latest = edited(HERE / "python", "worker", {"earliest": "latest"})
+    expect(1, wrong + ".*5 records", "./check", "worker", "--", *latest)
     no_commit = "cd python && grep -v commit worker.py | python3"
     expect(1, wrong + "lag of group worker", "./check", "worker", "--", "sh", "-c", no_commit)
 
@@ -88,8 +196,10 @@ def grader() -> None:
     shutil.copytree(HERE / "python", root / "class/=good")
     shutil.copy(HANDOUT / "python/run", root / "class/=good")
     shutil.copytree(HANDOUT / "python", root / 'class/a,"b\nc')
-    (root / 'class/a,"b\nc/build').write_text("exit 1")
     shutil.copytree(HANDOUT / "python", root / "class/starter")
+    (root / 'class/a,"b\nc/build').write_text("echo 'A.java:1: error: bad'; echo 1 error; exit 1")
+    (root / "class/crash").mkdir()
+    (root / "class/crash/run").write_text("python3 -c 'import missing'")
     for student in ("a", "b", "c"):
         (root / "stuck" / student).mkdir(parents=True)
     pid_file = root / "pid"
@@ -98,9 +208,9 @@ def grader() -> None:
     def command(submissions: str, out: str, option: str) -> list[str | Path]:
         return [HANDOUT / "grade", root / submissions, root / out, "--only=producer", option]
 
-    def assert_grades(out: str, expected: dict[str, str]) -> None:
+    def assert_grades(out: str, expected: dict[str, str], column: str = "verdict") -> None:
         with (root / out / "grades.csv").open(newline="") as file:
-            grades = {row["student"]: row["verdict"] for row in csv.DictReader(file)}
+            grades = {row["student"]: row[column] for row in csv.DictReader(file)}
         assert grades == expected, grades
 
     def assert_stopped() -> None:
@@ -111,7 +221,15 @@ def grader() -> None:
         pid_file.unlink()
 
     expect(0, "", *command("class", "graded", "--runs=4"))
-    assert_grades("graded", {"'=good": "PASS", 'a,"b\\nc': "FAIL", "starter": "FAIL"})
+    unbuilt = 'a,"b\\nc'
+    assert_grades(
+        "graded", {"'=good": "PARTIAL", unbuilt: "FAIL", "crash": "FAIL", "starter": "FAIL"}
+    )
+    errors = {
+        unbuilt: "A.java:1: error: bad",
+        "crash": "ModuleNotFoundError: No module named 'missing'",
+    }
+    assert_grades("graded", {"'=good": "", "starter": "", **errors}, "error")
     expect(0, "", *command("stuck", "timed-out", "--timeout=15"))
     assert_grades("timed-out", {"a": "MISSING", "b": "NO VERDICT", "c": "MISSING"})
     assert_stopped()
@@ -123,16 +241,75 @@ def grader() -> None:
     assert_stopped()
 
 
+def environment() -> None:
+    """`grade` refuses to start without a tool that the class needs, and needs no others."""
+    root = WORK / "environment"
+    shutil.rmtree(root, ignore_errors=True)
+    venv.create(root / "bare")
+    tools = root / "bare/bin"
+
+    def grade(language: str) -> subprocess.CompletedProcess[str]:
+        submissions = root / language
+        private = shutil.ignore_patterns("run", "target")
+        if not submissions.exists():
+            shutil.copytree(HANDOUT / language, submissions / "ada", ignore=private)
+        command: list[str | Path] = [HANDOUT / "grade", submissions, root / "out"]
+        variables = {**os.environ, "PATH": str(tools)}
+        return subprocess.run(command, env=variables, capture_output=True, text=True)
+
+    def assert_refused(language: str, pattern: str) -> None:
+        done = grade(language)
+        assert done.returncode == 1 and re.search(pattern, done.stderr, re.DOTALL), done
+        assert not (root / "out").exists()
+
+    assert_refused("python", "No module named 'confluent_kafka'.*virtual environment")
+    shutil.move(root / "python/ada", root / "src")
+    shutil.copytree(root / "src", root / "nested/ada/src")
+    (root / "nested/ada/build").write_text("python3 -m compileall src")
+    assert_refused("nested", "No module named 'confluent_kafka'")
+    assert_refused("java", "javac.*Install a JDK")
+    (tools / "javac").symlink_to(str(shutil.which("true")))
+    assert_refused("java", "mvn.*Install Maven")
+    (tools / "mvn").symlink_to(str(shutil.which("true")))
+    assert grade("java").returncode == 0, "a Java class needs no Python client"
+
+
+def stored_offsets() -> None:
+    """A sink may resume from offsets in its database, and from the group's without them."""
+    seek = REWIND.replace(
+        "partition.offset = -2  # OFFSET_BEGINNING",
+        'query = "SELECT COALESCE(MAX(next), -1001) FROM offsets WHERE partition = ?"\n'
+        "        [partition.offset] = database.execute(query, (partition.partition,)).fetchone()",
+    )
+    replacements = {
+        "processed (order_id TEXT PRIMARY KEY)": "offsets (partition, next, UNIQUE (partition, next))",
+        'processed VALUES (?)", (order_id,)': (
+            'offsets VALUES (?, ?)", (record.partition(), record.offset() + 1)'
+        ),
+        LOOP: seek + LOOP,
+    }
+    program = edited(HERE / "python", "sink", replacements)
+    # The search starts only after a correct run without faults, and adds nothing to this test.
+    command = ["./check", "sink", "--", *program]
+    with subprocess.Popen(command, cwd=HANDOUT, stdout=subprocess.PIPE, text=True) as process:
+        assert process.stdout
+        has_started = any(line.startswith("Running the program") for line in process.stdout)
+        process.terminate()
+        process.communicate()
+    assert has_started, f"the run without faults failed; see {HANDOUT}/findings"
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("names", nargs="*", metavar="CASE", help="default: all")
     parser.add_argument("--full", action="store_true", help="check solutions without --runs")
     args = parser.parse_intermixed_args()
     cases: dict[str, Callable[[], None]] = {"wrong-output": wrong_output, "excuse": excuse}
-    cases["grader"] = grader
+    cases |= {"grader": grader, "environment": environment, "stored-offsets": stored_offsets}
     for language, name in ((language, name) for language in ("python", "java") for name in REASONS):
         cases[f"{language}-starter-{name}"] = partial(starter, language, name)
         cases[f"{language}-solution-{name}"] = partial(solution, language, name, args.full)
+    cases |= {f"lazy-{case}": partial(lazy, case) for case in LAZY}
     if unknown := [name for name in args.names if not any(name in case for case in cases)]:
         parser.error(f"no case contains {unknown[0]}; the cases are: {' '.join(cases)}")
 
