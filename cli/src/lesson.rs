@@ -25,7 +25,7 @@ pub enum LessonCommand {
     Run(RunArguments),
     /// Print a built-in lesson's file, as a starting point for your own.
     Show {
-        /// A name or number from `lesson list`.
+        /// A name or id from `lesson list`.
         name: String,
     },
 }
@@ -33,7 +33,7 @@ pub enum LessonCommand {
 /// Options of `lesson run`.
 #[derive(Debug, Args)]
 pub struct RunArguments {
-    /// A name or number from `lesson list`, or a lesson file.
+    /// A name or id from `lesson list`, or a lesson file.
     lesson: PathBuf,
     /// Print the whole lesson with its answers. Otherwise, answers are read from standard input.
     #[arg(long)]
@@ -64,9 +64,11 @@ fn list(out: &mut dyn Write) -> io::Result<()> {
     let width = lesson::list().iter().map(|it| it.name.len()).max().unwrap_or(0);
     for (index, track) in TRACKS.iter().enumerate() {
         writeln!(out, "{}{}: {}", if index == 0 { "" } else { "\n" }, track.title, track.summary)?;
-        for (number, lesson) in track.lessons() {
+        let count = track.lessons().len();
+        for (position, (number, lesson)) in (1..).zip(track.lessons()) {
             let kind = if lesson.is_challenge() { " (challenge)" } else { "" };
-            writeln!(out, "{number:>2}  {:<width$}  {}{kind}", lesson.name, lesson.title)?;
+            let (name, title) = (lesson.name, lesson.title);
+            writeln!(out, "{position}/{count}  {name:<width$}  {title}{kind} (id {number})")?;
         }
     }
     Ok(())

@@ -317,7 +317,7 @@ export interface LessonPage {
     observed: string;
     feedback: string | null;
   } | null;
-  /** The elements (docs/learning/teaching.md) and node ids to leave out. Never `all`. */
+  /** The elements (docs/reference/lesson-files.md) and node ids to leave out. Never `all`. */
   hidden: string[];
   /** Those to draw attention to. None of them is hidden. */
   spotlight: string[];
@@ -715,6 +715,12 @@ export interface TopicLog {
   has_older: boolean;
   /** The last four records of the leader, or of the longest log if there is no leader. */
   records: { offset: number; key: string | null; value: string | null; committed: boolean }[];
+  /** The last four records of each entry of `replicas`. */
+  copies: TopicLog["records"][];
+  /** The offsets that the topic's last Produce response acknowledges here, with an exclusive end. */
+  written: [number, number] | null;
+  /** Likewise, those that a consumer got in the topic's last Fetch response. */
+  read: [number, number] | null;
 }
 
 export interface PartitionRow {

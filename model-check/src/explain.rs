@@ -1,6 +1,7 @@
 //! Describes a path through the states in plain sentences.
 
 use protocol::NodeId;
+use replication::bugs::HistoricalBug;
 
 use crate::cluster::{BrokerStep, Choice, Ids, State, Step, Stepper};
 use crate::log::{Outage, Shutdown};
@@ -9,6 +10,10 @@ use crate::properties::{Property, Violation};
 use crate::records::Records;
 use crate::replica::Replica;
 use crate::settings::MAX_REPLICAS;
+
+pub(crate) const START: &str = "Broker 1 leads at first, and all replicas are in sync.";
+/// Introduces the result of searches under other rules.
+pub(crate) const REPEATED: &str = "The search was repeated within the bounds that these steps use.";
 
 /// A step of the search, or one that it forced.
 pub(crate) struct Move {
@@ -28,6 +33,8 @@ pub(crate) struct Path {
     pub(crate) stuck: Option<State>,
     /// The records in the order in which they were written.
     written: Vec<Records>,
+    /// Whether the controller compares the logs before it elects the last known leader.
+    compares_logs: bool,
 }
 
 fn list(ids: impl IntoIterator<Item = NodeId>) -> String {
@@ -59,7 +66,14 @@ impl Path {
             let Step::Broker(id, BrokerStep::Produce) = *step else { return None };
             Some(before.node(id).replica.log.lacks(after.node(id).replica.log.contents.records))
         });
-        Self { written: written.collect(), moves, stuck: stepper.stuck_state(&state) }
+        let compares_logs =
+            !stepper.model.settings.rules.has(HistoricalBug::LastKnownLeaderTrusted);
+        Self {
+            written: written.collect(),
+            moves,
+            stuck: stepper.stuck_state(&state),
+            compares_logs,
+        }
     }
 
     /// The numbers of faults and delays that it takes.
@@ -121,7 +135,11 @@ impl Path {
             let (leader, epoch) = (new.leader, new.leader_epoch);
             let is_clean =
                 old.isr.contains(&leader) || old.eligible_leader_replicas.contains(&leader);
-            let outside = if is_clean { "" } else { ", from outside the ISR and the ELR" };
+            let outside = match is_clean {
+                true => "",
+                false if old.last_known_elr[..] == [leader] => ", as the last known leader",
+                false => ", from outside the ISR and the ELR",
+            };
             sentences.push(match new.has_leader() {
                 true => format!("The controller elects broker {leader} in epoch {epoch}{outside}"),
                 false => format!("The partition has no leader in epoch {epoch}"),
@@ -194,7 +212,7 @@ impl Path {
             }
             BrokerStep::Metadata => format!("Broker {id} applies the next metadata change"),
             BrokerStep::Heartbeat => {
-                let reports = if node.replica.heartbeat.log.is_some() {
+                let reports = if node.replica.heartbeat.log.is_some() && self.compares_logs {
                     " that describes its log"
                 } else {
                     ""
@@ -227,7 +245,7 @@ impl Path {
                     match self.outage_after(at, id).map_or(Shutdown::Crash, |it| it.shutdown) {
                         Shutdown::Crash => "crashes",
                         Shutdown::Clean => "stops cleanly",
-                        Shutdown::PowerLoss => "loses power",
+                        Shutdown::PowerLoss => "loses power, so that unsynced records may be gone",
                         Shutdown::Wipe => "crashes and loses its volume",
                     };
                 format!("Fault: broker {id} {fault}, and is fenced")

@@ -1,12 +1,13 @@
-//! Takes the steps of a path in the whole simulator, and writes them down as a scenario file.
+//! Takes the steps of a path in the whole simulator, and writes them down as a lesson file.
 //!
 //! The scenario holds each message whose order the search chooses, and sets every timeout out of
 //! reach. After each step, the simulator must be in the model's state.
 
 use anyhow::{Context, Result, ensure};
 use protocol::NodeId;
+use replication::internal::RulesCause;
 use scenarios::file::{Draft, ScenarioFile};
-use scenarios::internal::FailedStep;
+use scenarios::internal::{FailedStep, HOLDS};
 use serde_json::{Value, json};
 use testkit::harness::Harness;
 use testkit::model::action::Acks;
@@ -14,7 +15,7 @@ use testkit::model::{Action, BackendKind, ClusterSetup};
 use testkit::sim::{SimSetup, Simulation};
 
 use crate::cluster::{BrokerStep, State, Step};
-use crate::explain::{Move, Path};
+use crate::explain::{Move, Path, REPEATED, START};
 use crate::log::{Checkpoint, Shutdown};
 use crate::messages::Query;
 use crate::properties::{Property, Violation};
@@ -40,6 +41,19 @@ const CONFIG: [(&str, &str); 11] = [
 /// Long enough for thousands of fetches and dozens of heartbeats.
 const RECOVERY_TIMEOUT_MS: u64 = 3000;
 const PRODUCE_TIMEOUT_MS: u64 = 19_000;
+/// Most of these parts of the lab's picture would show how the replay orders messages and postpones
+/// timeouts. The others play no part in a search.
+pub(crate) const HIDDEN: [&str; 9] = [
+    HOLDS,
+    "messages",
+    "banner",
+    "lag",
+    "purgatory",
+    "client-status",
+    "producer",
+    "consumer",
+    "last-stable-offset",
+];
 
 pub(crate) struct Replay<'a> {
     settings: &'a Settings,
@@ -63,29 +77,39 @@ impl<'a> Replay<'a> {
         simulation.wait_until_all_live()?;
         let mut replay =
             Self { settings, path, simulation, draft: Draft::new("", cluster), silent: Vec::new() };
+        replay.draft.script.push(json!({"hide": HIDDEN}));
         replay.set_up()?;
+        // A page follows its step and the moves that the step forces, so it is added before the next step.
+        let (mut page, mut number) = (introduction(settings), 0);
         for (at, Move { step, is_forced, after, .. }) in path.moves.iter().enumerate() {
+            if !is_forced {
+                replay.draft.script.push(json!({"explain": page}));
+                number += 1;
+                page = format!("{number}. {}", path.describe(at).replacen(". ", ".\n", 1));
+            }
             replay.hold_heartbeats(after)?;
-            let first = replay.draft.script.len();
             let taken = replay.take(at).and_then(|()| replay.compare(after));
             taken.with_context(|| {
                 format!("{step:?} differs in the simulator, after\n{}", replay.draft.to_yaml())
             })?;
-            if !is_forced {
-                replay.draft.script[first]["note"] = path.describe(at).into();
-            }
             replay.release_heartbeats(after)?;
         }
+        replay.draft.script.push(json!({"explain": page}));
         Ok(replay)
     }
 
     /// Returns the scenario with a last step that shows `violation`, once it has failed there.
-    pub(crate) fn into_scenario(mut self, violation: Violation, title: &str) -> Result<String> {
+    pub(crate) fn into_scenario(
+        mut self,
+        violation: Violation,
+        title: &str,
+        cause: Option<&RulesCause>,
+    ) -> Result<String> {
         let Violation { property, broker, records } = violation;
         let (node, state) = (broker.get(), self.path.end());
         let start = state.node(broker).replica.log.contents.start;
         let committed = self.path.values(state.committed - state.committed.below(start));
-        let mut check = match property {
+        let check = match property {
             Property::Durability => json!({"expect": {"topic": TOPIC, "lost": []}}),
             Property::Monotonicity => {
                 json!({"list-offsets": {"topic": TOPIC, "node": node, "at": "latest", "offset": records.end().get()}})
@@ -115,8 +139,13 @@ impl<'a> Replay<'a> {
             }
         };
         let conclusion = self.path.describe_violation(violation);
-        check["note"] = conclusion.clone().into();
-        self.draft.script.push(check);
+        let conclusion = format!(
+            "{conclusion}\nThat violates {property}, the promise that {}.",
+            property.promise()
+        );
+        let conclusion =
+            cause.iter().fold(conclusion, |text, cause| format!("{text}\n{REPEATED} {cause}"));
+        self.draft.script.extend([json!({"conclusion": conclusion}), check]);
         (self.draft.title, self.draft.seed) = (title.to_owned(), Some(SEED));
         self.draft.historical_bugs.clone_from(&self.settings.bugs);
         self.draft.only = Some(vec![BackendKind::Simulated]);
@@ -356,6 +385,13 @@ impl<'a> Replay<'a> {
         }
         Ok(())
     }
+}
+
+/// The text of the first page.
+pub(crate) fn introduction(settings: &Settings) -> String {
+    let [cluster, partition] = settings.describe();
+    let elr = "The ELR has the eligible leader replicas, which may lead when the ISR is empty.";
+    format!("Cluster: {cluster}. {elr}\nPartition: {partition}.\n{START}")
 }
 
 fn awaits_heartbeat(state: &State, id: NodeId) -> bool {

@@ -9,7 +9,7 @@ use serde::Serialize;
 use testkit::model::action::Acks;
 
 use crate::cluster::{Choice, Model, Stepper};
-use crate::explain::Path;
+use crate::explain::{Path, REPEATED, START};
 use crate::passes::{Outcome, find_cause, search};
 use crate::properties::{Property, Violation};
 use crate::replay::Replay;
@@ -71,7 +71,7 @@ pub struct Counterexample {
     pub steps: Vec<String>,
     /// What is wrong after the last step.
     pub conclusion: String,
-    /// A scenario file that takes the steps, and then fails.
+    /// A scenario file that takes the steps, and then fails. As a lesson, it has a page for each step.
     pub scenario: String,
     /// What the rules have to do with it, unless they are Highwater's.
     pub cause: Option<RulesCause>,
@@ -120,8 +120,9 @@ fn confirm(
         (path.faults_and_delays(), path.describe_violation(violation));
     let title =
         format!("A violation of {} with {}", violation.property, count(faults.into(), "fault"));
-    let scenario =
-        Replay::of(&model.settings, &path).and_then(|it| it.into_scenario(violation, &title));
+    let cause = find_cause(&model.settings, (violation.property, &path), limits);
+    let scenario = Replay::of(&model.settings, &path)
+        .and_then(|replay| replay.into_scenario(violation, &title, cause.as_ref()));
     let scenario = scenario.with_context(|| {
         let steps = steps.join("\n");
         format!("the model has a defect, because the simulator does not confirm this counterexample:\n{steps}\n{conclusion}\n")
@@ -135,7 +136,7 @@ fn confirm(
         steps,
         conclusion,
         scenario,
-        cause: find_cause(&model.settings, (violation.property, &path), limits),
+        cause,
     })
 }
 
@@ -156,8 +157,9 @@ fn grouped(number: u64) -> String {
     }
 }
 
-impl fmt::Display for Settings {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl Settings {
+    /// The cluster and the partition, each in a phrase.
+    pub(crate) fn describe(&self) -> [String; 2] {
         let acks = if self.acks == Acks::All { "all" } else { "1" };
         let elections = if self.unclean { "unclean" } else { "clean" };
         let timeouts = if self.recovery_timeouts { "with" } else { "no" };
@@ -166,16 +168,20 @@ impl fmt::Display for Settings {
             replicas += &format!(", {} brokers", self.brokers);
         }
         let (min_isr, flush) = (self.min_isr, if self.flush { ", flush.messages=1" } else { "" });
-        writeln!(
-            f,
-            "Cluster: {}, {} the ELR",
-            self.rules.title(),
-            if self.elr { "with" } else { "without" }
-        )?;
-        writeln!(
-            f,
-            "Partition: {replicas}, min ISR {min_isr}, acks={acks}, {elections} elections, {timeouts} recovery timeouts{flush}"
-        )?;
+        let elr = if self.elr { "with" } else { "without" };
+        [
+            format!("{}, {elr} the ELR", self.rules.title()),
+            format!(
+                "{replicas}, min ISR {min_isr}, acks={acks}, {elections} elections, {timeouts} recovery timeouts{flush}"
+            ),
+        ]
+    }
+}
+
+impl fmt::Display for Settings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [cluster, partition] = self.describe();
+        writeln!(f, "Cluster: {cluster}\nPartition: {partition}")?;
         let bounds = [
             (self.faults, "plain fault"),
             (self.power_losses, "power loss"),
@@ -188,7 +194,7 @@ impl fmt::Display for Settings {
         writeln!(f, "Bounds: {bounds}, leader epochs up to {}", self.epochs)?;
         write!(
             f,
-            "Delays of messages: {} in a run that uses every fault, and one more for each unused fault",
+            "Delays of messages: {}, and a further delay can take the place of each fault",
             self.delays
         )?;
         self.bugs.iter().try_for_each(|bug| write!(f, "\nBug: {}", bug.name()))
@@ -284,11 +290,9 @@ impl fmt::Display for Counterexample {
                 events += &format!(" and {}", count(number.into(), noun));
             }
         }
-        writeln!(f, "It takes {events}. Broker 1 leads at first, and all replicas are in sync.\n")?;
+        writeln!(f, "It takes {events}. {START}\n")?;
         (1..).zip(steps).try_for_each(|(number, step)| writeln!(f, "{number:>3}. {step}"))?;
         write!(f, "\n{conclusion}\nA replay in the simulator has confirmed this.")?;
-        self.cause.iter().try_for_each(|cause| {
-            write!(f, "\n\nThe search was repeated within the bounds that these steps use. {cause}")
-        })
+        self.cause.iter().try_for_each(|cause| write!(f, "\n\n{REPEATED} {cause}"))
     }
 }

@@ -12,18 +12,18 @@ steps:
   - produce: {topic: orders, values: [a]}
     note: a producer sends record a
   - explain: |
-      A producer is a program that writes records. This one has sent the record "a" to a broker, which is a Kafka server.
-      The broker appends each record to a log.
+      The basics showed a whole topic. From here on, the picture shows only one partition.
+      A producer has sent the record "a" to broker 1, which has appended it to the partition's log.
 
   - spotlight: [offsets, 1]
   - produce: {topic: orders, values: [b]}
     note: the producer sends record b
   - explain: |
-      Each new record goes to the end. Its position is called its offset: a has offset 0, and b has offset 1.
-      Kafka calls such a log a partition. A topic is a named set of partitions.
+      Record a has offset 0, and b has offset 1.
+      The producer's request is called Produce, and the broker's response gives the record's offset.
 
   - predict:
-      question: A consumer is a program that reads records. One now reads a and b. What is in the log afterwards?
+      question: A consumer now reads a and b. What is in the log afterwards?
       observe: values
       choices:
         - text: No record
@@ -38,20 +38,20 @@ steps:
   - consume: {topic: orders, values: [a, b]}
     note: a consumer reads from offset 0
   - reveal: >
-      Reading removes nothing. A consumer sends a Fetch request for the records from some offset on,
-      and remembers how far it got.
+      The consumer sent a Fetch request, for the records from some offset on. That request leaves the
+      log as it is, and replication is built on it.
 
   - hide: [consumer, messages]
   - sleep: 2500
   - spotlight: [2, 3]
   - explain: |
-      If broker 1 died, would a and b be gone? No: two more brokers have been copying its log all along.
-      Each copy, including broker 1's, is called a replica.
+      This partition has three replicas, so two more brokers have been copying the log all along.
+      The picture has a row for each.
 
   - spotlight: roles
   - explain: >
-      The replicas have roles. One is the leader, here broker 1, and the others are followers. If the
-      leader dies, a follower takes over.
+      Broker 1 is the leader, and the others are followers. This lesson shows how a record gets from
+      the leader to them, and when it is safe.
 
   - show: producer
   - predict:
@@ -87,8 +87,8 @@ steps:
   - expect: {topic: orders, node: 2, values: [a, b, c]}
   - expect: {topic: orders, node: 3, values: [a, b]}
   - explain: >
-      Broker 2 fetched c. Broker 3 got nothing, although the path from the leader to it is open: "?"
-      marks what it lacks. No request, no records.
+      Broker 2 fetched c. Broker 3 got nothing, although the path from the leader to it is open.
+      No request, no records.
 
   - predict:
       question: Two of the three replicas have c. A new consumer reads from the leader. Which records does it get?
@@ -106,7 +106,7 @@ steps:
     note: a consumer reads from the leader
   - reveal: >
       Broker 3 could be the next leader, and then c would vanish. So the leader hides c until it is
-      committed: known to be on every replica that could take over.
+      committed: known to be on every in-sync replica, since any of them could take over.
 
   - hide: consumer
   - show: [high-watermark, legend]
@@ -149,7 +149,7 @@ steps:
   - expect: {topic: orders, high_watermark: 3}
   - explain: >
       The proof arrived, and the high watermark moved to 3. Only now does the producer get its
-      acknowledgement for c, drawn as a tick. This is the usual producer setting, acks=all.
+      acknowledgement for c, which the lab draws as a tick. This is the usual producer setting, acks=all.
 
   - hide: 3
   - sleep: 1000
@@ -157,5 +157,5 @@ steps:
   - produce: {topic: orders, values: [d]}
     note: the producer writes d, and nothing is held
   - explain: |
-      In this diagram time runs down, and the last rows are the write of d. Broker 3, left out here, does the same as broker 2.
+      In the lab's sequence diagram, time runs down, and the last rows are the write of d. Broker 3, left out here, does the same as broker 2.
       A commit takes two fetches: one copies the record, and the next confirms it.

@@ -132,4 +132,4 @@ steps:
 
   - explain: |
       So a follower's high watermark is a lower bound. Everything below it is committed, and records above it may be too.
-      Lesson 8 shows what happened when Kafka ignored that.
+      The lesson on KIP-101 shows what happened when Kafka ignored that.

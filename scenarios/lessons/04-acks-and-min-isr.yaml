@@ -51,6 +51,8 @@ steps:
         - {text: Broker 1 throws it away, value: b, correct: true}
 
   - variants: [all]
+    hide: [messages, holds]
+  - variants: [all]
     predict:
       question: >
         We start again, with acks=all. Again only the leader gets b, and again it crashes. Does the
@@ -79,6 +81,7 @@ steps:
       that something went wrong, and it still has b.
 
   - hide: [messages, client-status]
+  - show: holds
   - wait: {topic: orders, leader: 2}
     note: broker 2 becomes the leader
   - release: {name: fetches, lost: true}

@@ -45,7 +45,7 @@ steps:
   - variants: [old]
     spotlight: [3, high-watermark]
   - variants: [old]
-    reveal: As in lesson 2, b is committed, but broker 3 does not know that yet.
+    reveal: A follower's high watermark lags. Record b is committed, but broker 3 does not know that yet.
 
   - hide: producer
   - variants: [old]

@@ -19,7 +19,7 @@ steps:
         Lose a record after its producer has got an acknowledgement, without crashing a broker.
       hint: >
         An isolated leader still hears from clients. Which acks setting lets it acknowledge a write
-        alone? Pause the run if you need time. See lessons 4 and 10.
+        alone? Pause the run if you need time. See the lessons on acks and on zombie leaders.
       controls: [produce, isolate, release, heal]
       condition: {topic: orders, min_lost: 1}
       success: >

@@ -20,7 +20,7 @@ steps:
         time out after 10 seconds.
       hint: >
         A write that times out stays in the log. What does a write with acks=all wait for? Let one
-        fail, repair the cause, and type the same value again. See lessons 3 and 13.
+        fail, repair the cause, and type the same value again. See the lessons on the ISR and on idempotence.
       controls: [produce, freeze, thaw]
       condition: {topic: orders, min_duplicated: 1}
       success: >

@@ -19,7 +19,7 @@ steps:
         another broker is elected first, start again.
       hint: >
         The controller elects the first broker in the replica list that is alive and in the ISR. Who is
-        ahead of broker 3? See lessons 3 and 7.
+        ahead of broker 3? See the lessons on the ISR and on leader failover.
       controls: [kill, start]
       condition: {topic: orders, leader: 3, leader_epoch: 1, isr: [1, 2, 3, 4]}
       success: >

@@ -5,7 +5,8 @@ only: [simulated]
 cluster: {brokers: 2, controllers: 1}
 topics:
   orders: {replicas: [[1], [2], [1]]}
-# Each `partition` below is the one that the Java client chooses for the key.
+# Each `partition` below is the one that the Java client chooses for the key, except the last, which
+# is librdkafka's.
 steps:
   - panel: topic
   - hide: all
@@ -25,6 +26,7 @@ steps:
     note: it writes b with the key joe
   - produce: {topic: orders, partition: 0, key: bob, values: [c]}
     note: it writes c with the key bob
+  - spotlight: producer
   - explain: |
       A producer is a program that writes records. This one has written a, b and c, in that order. Each has a key: here, the customer's name.
       The producer computes a hash of the key to choose the partition. The key ann gives partition 2.
@@ -44,8 +46,8 @@ steps:
   - produce: {topic: orders, partition: 2, key: ann, values: [d]}
     note: the producer writes d with the key ann
   - reveal: >
-      A key always leads to the same partition, as long as the number of partitions stays the same. So
-      Ann's records are in one log, in the order in which they were written.
+      This producer sends a key to the same partition each time, as long as the number of partitions
+      stays the same. So Ann's records are in one log, in the order in which they were written.
 
   - spotlight: offsets
   - predict:
@@ -82,12 +84,15 @@ steps:
         - {text: "Log by log: c, e, a, d", value: "c, e, a, d", correct: true}
   - poll: {topic: orders, node: 1}
     note: a consumer fetches from broker 1
+  - hide: producer
+  - spotlight: consumer
   - reveal: >
       Record e arrived before a, which was written first. But Ann's a still came before her d. Kafka
       keeps the order within a partition, and promises none between partitions.
 
   - produce: {topic: orders, partition: 2, key: eve, values: [f]}
     note: the producer writes f with the key eve
+  - show: producer
   - predict:
       question: >
         There are more keys than partitions, so Eve's record f shares a log with Ann's. The same
@@ -100,6 +105,28 @@ steps:
           feedback: They are still there, but the consumer requests only what follows them.
   - poll: {topic: orders, node: 1}
     note: the consumer fetches again
-  - reveal: |
-      Reading removes nothing. The consumer remembers its next offset in each partition, and continues there.
-      To sum up: records that must stay in order need the same key.
+  - spotlight: consumer
+  - reveal: >
+      Reading removes nothing. The consumer remembers its next offset in each partition, and continues
+      there.
+
+  - hide: consumer
+  - predict:
+      question: >
+        A producer sends with a library, called a client. Ours uses Kafka's Java client. A second one uses
+        confluent-kafka for Python, and writes g with the key ann. Both have their default settings. Where does g go?
+      observe: values
+      choices:
+        - text: To partition 2, like a and d
+          value: c, e
+          feedback: That would take the same hash function, and Kafka does not prescribe one.
+        - {text: To one of the other partitions, value: "c, e, g", correct: true}
+  - produce: {topic: orders, partition: 0, key: ann, values: [g]}
+    note: the Python producer writes g with the key ann
+  - spotlight: producer
+  - reveal: >
+      The client chooses the partition, and these two hash a key differently. Ann's records are now in
+      two logs, so Kafka cannot keep them in order.
+  - explain: |
+      The command `highwater produce` hashes a key as the Java client does. So does confluent-kafka, which this course's programming assignments use, if you set `partitioner=murmur2_random`.
+      To sum up: records that must stay in order need the same key, and the same hash function.

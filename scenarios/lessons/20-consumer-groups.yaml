@@ -101,9 +101,9 @@ steps:
   - poll: {topic: orders, consumer: C, node: 2}
     note: C reads
   - spotlight: consumer
-  - reveal: >
-      C took over partition 1, and started at offset 2, which B had committed. The committed offset
-      belongs to the group, so it outlives any member.
+  - reveal: |
+      C took over partition 1, and started at offset 2, which B had committed. That offset belongs to the group, so it outlives any member.
+      A rebalance can move other partitions too: C handed partition 2 to D, which was standing by.
 
   - commit-offsets: {topic: orders, consumer: C}
     note: C commits its offset

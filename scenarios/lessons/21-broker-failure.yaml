@@ -20,8 +20,8 @@ steps:
     note: it writes c with the key ann
   - spotlight: roles
   - explain: |
-      Machines fail, so Kafka keeps copies of each partition, called replicas. Three are usual, and this topic has two.
-      One replica is the leader, which takes the writes. The other is a follower, which copies the leader's log.
+      Machines fail, so Kafka keeps copies of each partition, called replicas. Three replicas are usual, and here each partition has two.
+      One replica is the leader, which takes the writes. The other is a follower, which copies the leader's log. The picture shows each broker's copy.
 
   - kill: 1
     note: broker 1 crashes
@@ -58,9 +58,9 @@ steps:
     note: the producer writes e with the key ann
   - spotlight: 1
   - reveal: >
-      Consumers cannot read a record until the follower has it too. The record is then called
-      committed, which is unrelated to committing an offset. This producer also waits for that
-      (`acks=all`). So a crash stalls the partitions that the broker only follows.
+      Broker 1 lacks e. A record is committed once the follower has it too, which is unrelated to
+      committing an offset. Only then can consumers read it, and only then is this producer's write
+      acknowledged (`acks=all`). So a crash also stalls the partitions that the broker follows.
 
   - predict:
       question: >
@@ -80,8 +80,8 @@ steps:
   - wait: {topic: orders, partition: 2, high_watermark: 2}
   - spotlight: 2
   - reveal: |
-      The controller made the follower the leader. Broker 1 no longer counts as in sync, so partition 2 has stopped waiting for it.
-      Record e is committed after all: a write that timed out may still be stored.
+      The controller made the follower the leader. A leader waits only for the followers that keep up with it, which are called in sync. Broker 1 is no longer one of them.
+      So e is committed after all: a write that timed out may still be stored.
 
   - predict:
       question: The producer writes f to partition 0, at its new leader. What does a consumer find there?
@@ -106,5 +106,5 @@ steps:
     note: it copies the records that it missed
   - spotlight: 1
   - explain: |
-      Broker 1 is back as a follower, and has copied what it missed.
+      Broker 1 is back as a follower. It has copied e and f, so it is in sync again.
       To sum up: a crash briefly stalls every partition with a replica on that broker. The next lessons look inside one partition, to see how the copying works.

@@ -4,6 +4,7 @@
 pub use crate::application::command::user_command;
 #[cfg(feature = "host")]
 pub use crate::file::data::{Data, prepare_search};
+pub use crate::file::narration::HOLDS;
 pub use crate::file::source::decode_text;
 pub use crate::lesson::library::{TRACKS, Track};
 pub use crate::output::baseline::derive_like;

@@ -85,7 +85,8 @@ fn every_step_is_in_a_stored_sample_and_in_the_manual() -> Result<()> {
     let manual = fs::read_to_string(path("../docs/reference/actions.md"))?
         + &fs::read_to_string(path("../docs/reference/scenario-files.md"))?
         + &fs::read_to_string(path("../docs/reference/scenario-programs.md"))?
-        + &fs::read_to_string(path("../docs/learning/teaching.md"))?;
+        + &fs::read_to_string(path("../docs/learning/teaching.md"))?
+        + &fs::read_to_string(path("../docs/reference/lesson-files.md"))?;
     let schema: serde_json::Value = serde_json::from_str(&json_schema())?;
     let forms = schema["$defs"]["Step"]["oneOf"].as_array().context("no steps")?;
     for name in forms.iter().filter_map(|form| form["required"][0].as_str()) {
@@ -105,7 +106,8 @@ fn template_passes() -> Result<()> {
 fn examples_in_the_manual_pass() -> Result<()> {
     let page = fs::read_to_string(path("../docs/testing/scenarios.md"))?
         + &fs::read_to_string(path("../docs/reference/scenario-files.md"))?
-        + &fs::read_to_string(path("../docs/learning/teaching.md"))?;
+        + &fs::read_to_string(path("../docs/learning/teaching.md"))?
+        + &fs::read_to_string(path("../docs/reference/lesson-files.md"))?;
     let blocks = page.split("```yaml\n").skip(1).filter_map(|rest| rest.split("```").next());
     let files: Vec<&str> = blocks.filter(|block| block.starts_with("version")).collect();
     assert!(!files.is_empty());

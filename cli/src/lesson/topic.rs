@@ -25,8 +25,10 @@ pub(super) fn picture(
         let index = partition.partition;
         lines.push(format!("partition {index}  {}", records(cluster, name, partition, page)));
         let brokers = partition.replicas.iter().filter(|it| page.shows(&it.node.to_string()));
-        let brokers = brokers.map(|replica| broker(snapshot, partition, replica, page));
-        let facts = [Vec::from_iter(brokers).join(", ")].into_iter().filter(|it| !it.is_empty());
+        let facts = brokers.map(|replica| {
+            let copy = (partition.replicas.len() > 1).then(|| copy(cluster, name, index, replica));
+            broker(snapshot, partition, replica, page) + &copy.unwrap_or_default()
+        });
         let readers = groups.iter().map(|group| reader(group, name, index));
         lines.extend(facts.chain(readers).map(|fact| format!("{:13}{fact}", "")));
     }
@@ -73,6 +75,16 @@ fn records(cluster: &mut Simulation, topic: &str, partition: &Partition, page: &
         format!("[{offset}{key}{}{remark}]", cell_text(record.value.as_deref()))
     });
     Vec::from_iter(older.last().map(|_| "...".to_owned()).into_iter().chain(cells)).join(" ")
+}
+
+/// The values at the end of a replica's own log.
+fn copy(cluster: &mut Simulation, topic: &str, index: i32, replica: &Replica) -> String {
+    let log = last_records(cluster, topic, index, replica);
+    let last = &log[log.len().saturating_sub(MAX_RECORDS)..];
+    format!(
+        ": [{}]",
+        Vec::from_iter(last.iter().map(|record| cell_text(record.value.as_deref()))).join(" ")
+    )
 }
 
 fn broker(snapshot: &Snapshot, partition: &Partition, replica: &Replica, page: &Page) -> String {

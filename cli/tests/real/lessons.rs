@@ -7,12 +7,20 @@ use crate::support::process::{highwater, text};
 #[test]
 fn lessons_are_listed_and_run_by_number_without_input() {
     let listed = text(&highwater(&["lesson", "list"]).stdout);
-    let numbers = listed.lines().filter_map(|line| line.split_whitespace().next()?.parse().ok());
-    assert_eq!(numbers.collect::<Vec<u32>>(), Vec::from_iter((19..=21).chain(1..=18)), "{listed}");
-    assert!(
-        listed.starts_with("Basics: ") && listed.contains("\n 1  pull-replication "),
+    let number = |line: &str| line.rsplit(' ').next()?.strip_suffix(')')?.parse().ok();
+    let numbers: Vec<u32> = listed.lines().filter_map(number).collect();
+    assert_eq!(
+        numbers,
+        Vec::from_iter((19..=21).chain(1..=11).chain([22]).chain(12..=18)),
         "{listed}"
     );
+    let positions =
+        ["\n1/3  keys-and-partitions ", "\n1/6  pull-replication ", "\n6/6  kafka-and-highwater "];
+    assert!(
+        listed.starts_with("Basics: ") && positions.iter().all(|it| listed.contains(it)),
+        "{listed}"
+    );
+    assert!(listed.lines().all(|line| line.chars().count() <= 90), "{listed}");
     let output = highwater(&["lesson", "run", "1"]);
     let shown = text(&output.stdout);
     assert!(output.status.success(), "{}", text(&output.stderr));
@@ -28,7 +36,11 @@ fn lessons_are_listed_and_run_by_number_without_input() {
 #[test]
 fn a_terminal_draws_the_whole_topic() {
     let group = ["group billing: consumer B, committed offset 2", "D has no partition"];
-    let failure = ["[0: ann=c] [1: ann=e, uncommitted]", "broker 2 leader\n", "1 follower (down)"];
+    let failure = [
+        "[0: ann=c] [1: ann=e, uncommitted]",
+        "broker 3 leader: [c e]\n",
+        "1 follower (down): [c]\n",
+    ];
     for (name, parts) in [("consumer-groups", &group[..]), ("broker-failure", &failure[..])] {
         let shown = text(&highwater(&["lesson", "run", name, "--no-input"]).stdout);
         assert!(parts.iter().all(|part| shown.contains(part)), "{shown}");

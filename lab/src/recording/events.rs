@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use protocol::{NodeId, Offset};
+use protocol::{NodeId, Offset, TopicPartition};
 use replication::trace::{Event, Nodes, RequestInfo};
 use testkit::model::Role;
 use testkit::model::driver::{LinkEffect, LinkFault};
@@ -63,11 +63,20 @@ impl Recording {
         self.push(Recorded { at_us, partition, is_major, what });
     }
 
-    /// Turns all of a node's records into ghosts, because its data was deleted.
-    pub(crate) fn wipe(&mut self, at_us: u64, node: i32) {
+    /// Turns the records that a node's disk has lost into ghosts. `log_end` returns where a log now ends.
+    pub(crate) fn lose_data(
+        &mut self,
+        at_us: u64,
+        node: i32,
+        log_end: impl Fn(&TopicPartition) -> Option<i64>,
+    ) {
         let at_us = self.input(at_us);
-        for replica in self.partitions.iter_mut().filter_map(|it| it.replicas.get_mut(&node)) {
-            replica.update(at_us, |replica| replica.end_log_at(0));
+        for partition in self.partitions.iter_mut() {
+            if let Some(replica) = partition.replicas.get_mut(&node)
+                && let Some(end) = log_end(&partition.name)
+            {
+                replica.update(at_us, |replica| replica.end_log_at(end.min(replica.log_end)));
+            }
         }
     }
 

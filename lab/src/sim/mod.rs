@@ -22,6 +22,7 @@ use parking_lot::Mutex;
 use protocol::TopicPartition;
 use replication::time::Instant;
 use scenarios::file::ScenarioFile;
+use scenarios::internal::HOLDS;
 use scenarios::lesson;
 use testkit::model::action::Consume;
 use testkit::model::{Action, BackendKind};
@@ -277,6 +278,9 @@ impl Runs {
         }
         if let Some(attempt) = attempt {
             frame.restrict(&|action| attempt.challenge.allows(action));
+        }
+        if session.reading.as_ref().is_some_and(|reading| !reading.page.shows(HOLDS)) {
+            frame.hide_holds();
         }
         if session.reading.as_ref().is_some_and(Reading::shows_topic) {
             let partition = frame.partition.as_ref();

@@ -11,7 +11,8 @@ use parking_lot::Mutex;
 use protocol::TopicPartition;
 use scenarios::file::{Performer, Playback, ScenarioFile};
 use testkit::model::action::Acks;
-use testkit::model::{self, Action, Condition, Outcome};
+use testkit::model::internal::log_end_on_disk;
+use testkit::model::{self, Action, Condition, Driver, Outcome};
 use testkit::sim::Simulation;
 use testkit::sim::bugs;
 
@@ -275,8 +276,17 @@ impl Run {
         if let Some(warning) = &outcome.warning {
             self.recording.lock().note(self.now_us(), warning, false);
         }
-        if let (Action::Wipe(_), Some(node)) = (action, outcome.node) {
-            self.recording.lock().wipe(self.now_us(), node);
+        match (action, outcome.node) {
+            (Action::Wipe(_), Some(node)) => {
+                self.recording.lock().lose_data(self.now_us(), node, |_| Some(0))
+            }
+            (Action::PowerLoss(_), Some(node)) => {
+                let files = self.simulation.driver().files(node)?;
+                let log_end =
+                    |name: &TopicPartition| log_end_on_disk(&files, &name.topic, name.partition);
+                self.recording.lock().lose_data(self.now_us(), node, log_end);
+            }
+            _ => {}
         }
         let is_create = |action: &Action| matches!(action, Action::CreateTopic(_));
         let follows_boot = start_us == self.entries.last().map_or(self.boot_us, |it| it.end_us);

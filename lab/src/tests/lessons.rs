@@ -38,6 +38,15 @@ fn open_challenge() -> Page {
 }
 
 #[test]
+fn a_power_loss_shows_at_once_what_the_disk_has_lost() {
+    let log_ends = |number: usize| {
+        let page = Page::open(json!({ "lesson": "kafka-and-highwater", "page": number }));
+        column(&page.frame()["partition"]["replicas"], "log_end")
+    };
+    assert_eq!([log_ends(3), log_ends(4)], [json!([1, 1, 1]), json!([0, 1, 1])]);
+}
+
+#[test]
 fn opening_at_a_page_equals_reading_up_to_it() {
     let text = LESSON.replace("terms:", "variants: [{name: a}, {name: b}]\nterms:");
     let mut page = Page::open(json!({ "text": text }));

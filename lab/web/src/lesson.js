@@ -16,6 +16,7 @@ import {
 } from "./reading.js";
 import { fork } from "./session.js";
 import { activePane, state, update } from "./state.js";
+import { trackPosition } from "./welcome.js";
 import { button, icon, prose } from "./widgets.js";
 
 /** @type {WeakMap<HTMLElement, string>} What each page's font size was computed for. */
@@ -126,13 +127,14 @@ export function lessonView(lesson) {
 function head({ page, title, challenge }) {
   const entry = state.hello?.lessons.find(({ id }) => id === state.lesson?.source.lesson);
   const kind = challenge || entry?.kind === "challenge" ? "Challenge" : "Lesson";
+  const within = entry && trackPosition(entry);
   return h(
     "div.lesson-head",
     {},
     h(
       "p.eyebrow",
       {},
-      entry?.number ? `${kind} ${entry.number}` : kind,
+      within ? `${entry.track} ${within.position} of ${within.count}` : kind,
       page.variant && h("span.variant", {}, ` · ${page.variant}`),
     ),
     state.presenting

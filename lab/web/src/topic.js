@@ -40,11 +40,60 @@ export function topicView({ nodes }, { name, logs, partition_count, overview }) 
   return h(
     "div.topic",
     { tabindex: 0, role: "group", "aria-label": `Topic ${name}` },
-    h("p.topic-name", {}, h("span.muted", {}, "Topic "), h("b", {}, name)),
+    h(
+      "div.topic-head",
+      {},
+      h("p.topic-name", {}, h("span.muted", {}, "Topic "), h("b", {}, name)),
+      clientView("producer", logs),
+      groups.length === 0 && clientView("consumer", logs),
+    ),
     logs.map(row),
     idle.map((text) => h("p.topic-note", { class: [emphasis("consumer")] }, text)),
     partition_count > logs.length &&
       h("p.topic-note", {}, `Only ${logs.length} of ${partition_count} partitions are shown.`),
+  );
+}
+
+/** @param {TopicLog["records"][number]} record */
+function miniature({ value }) {
+  return h("span.topic-copy", { title: value }, value ?? "∅");
+}
+
+/**
+ * The records of a client's last request, in the order of its response.
+ * @param {"producer" | "consumer"} kind
+ * @param {TopicLog[]} logs
+ */
+function clientView(kind, logs) {
+  const [label, verb, preposition] =
+    kind === "producer" ? ["Producer", "wrote", "to"] : ["Consumer", "got", "from"];
+  const parts = logs.flatMap(({ index, records, written, read }) => {
+    const [from, end] = (kind === "producer" ? written : read) ?? [0, 0];
+    const own = records.filter(({ offset }) => from <= offset && offset < end);
+    const values = [own.length < end - from && "…", own.map(miniature)];
+    return from < end ? [h("span", {}, values, ` ${preposition} partition ${index}`)] : [];
+  });
+  if (!isShown(kind) || parts.length === 0) return null;
+  return h(
+    "p.topic-client",
+    { key: kind, class: [kind, emphasis(kind)] },
+    h("span", {}, h("b", {}, label), ` ${verb}`),
+    parts.map((part, index) => [index > 0 && "and", part]),
+  );
+}
+
+/**
+ * A replica's own records, and an empty slot for each later one that the leader has.
+ * @param {TopicLog["records"]} own
+ * @param {TopicLog["records"]} leaders
+ */
+function copyView(own, leaders) {
+  const lacking = leaders.filter(({ offset }) => offset > (own.at(-1)?.offset ?? -1));
+  return h(
+    "span.topic-copies",
+    {},
+    own.map(miniature),
+    lacking.map(() => h("span.topic-copy.lacking", { title: "Not copied yet" }, "?")),
   );
 }
 
@@ -79,7 +128,7 @@ function recordsView({ records, has_older }) {
  * @param {TopicLog} log
  * @param {TopicView["overview"]["partitions"][number] | undefined} state
  */
-function brokerView({ id, label, state: condition }, { replicas }, state) {
+function brokerView({ id, label, state: condition }, { replicas, copies, records }, state) {
   if (!replicas.includes(id)) return h("span.topic-gap", { key: id });
   const leads = state?.leader === id && isShown("roles");
   const lags = isShown("isr") && state?.isr?.includes(id) === false;
@@ -93,6 +142,7 @@ function brokerView({ id, label, state: condition }, { replicas }, state) {
         { class: [emphasis("roles")] },
         leads ? [icon("leader"), "leader"] : "follower",
       ),
+    replicas.length > 1 && copyView(copies[replicas.indexOf(id)], records),
     condition === "down" && badge("Down", "danger", "power"),
     condition === "frozen" && badge("Frozen", "info", "frozen"),
     condition === "running" && lags && badge("Not in ISR", "plain"),

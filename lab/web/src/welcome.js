@@ -38,6 +38,15 @@ export function tile({ title, summary }, click, mark) {
   );
 }
 
+/**
+ * A built-in lesson's position within its track, counted from 1, and the length of that track.
+ * @param {Entry} entry
+ */
+export function trackPosition(entry) {
+  const entries = state.hello?.lessons.filter(({ track }) => track === entry.track) ?? [];
+  return entry.track ? { position: entries.indexOf(entry) + 1, count: entries.length } : null;
+}
+
 /** @param {Entry} entry */
 function lessonTile(entry) {
   const done = isCompleted(entry.id);
@@ -46,7 +55,7 @@ function lessonTile(entry) {
     { class: [done && "done"] },
     done
       ? [icon("check"), h("span.hidden-label", {}, "Completed")]
-      : (entry.number ?? icon(entry.kind === "challenge" ? "goal" : "lessons")),
+      : (trackPosition(entry)?.position ?? icon(entry.kind === "challenge" ? "goal" : "lessons")),
   );
   return tile(entry, () => openLesson(entry.id), mark);
 }

@@ -52,7 +52,7 @@ test("the first screen offers the basics beside free play", async ({ lab, page, 
   await expect(heading).toBeInViewport();
   await expect(page.getByRole("heading", { name: "Challenges" })).toBeVisible();
   await lab.click("Start with the basics");
-  await expect(lab.lesson.locator(".eyebrow")).toHaveText("Lesson 19");
+  await expect(lab.lesson.locator(".eyebrow")).toHaveText("Basics 1 of 3");
   for (const name of ["Compare", "Export", "Fork", "Internals"])
     await expect(lab.button(name)).toHaveCount(0);
 
@@ -198,7 +198,7 @@ test("a teacher's lesson is shared with its text and page", async ({
     // Browsers give no clipboard API to a page from another computer over plain HTTP.
     await page.addInitScript(() => delete Navigator.prototype.clipboard);
     await page.goto(server.url);
-    await expect(page.locator(".tile-number").nth(1)).toHaveText("19");
+    await expect(page.locator(".tile-number").nth(1)).toHaveText("1");
     await page.locator(".tile", { hasText: "Own quiz" }).click();
     await lab.lessonPage();
     await turn(lab, "PageDown", "2 question");

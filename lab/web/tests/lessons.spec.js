@@ -19,8 +19,10 @@ for (const file of FILES) {
     const text = readFileSync(join(DIRECTORY, file), "utf8");
     const title = text.match(/^title: "?(.*?)"?$/m)[1];
     const tile = tiles.filter({ has: lab.page.getByText(title, { exact: true }) });
-    await expect(tile.locator(".tile-number")).toHaveText(String(parseInt(file)));
+    const position = await tile.evaluate((it) => [...it.parentElement.children].indexOf(it) + 1);
+    await expect(tile.locator(".tile-number")).toHaveText(String(position));
     await tile.click();
+    await expect(lab.lesson.locator(".eyebrow")).toContainText(` ${position} of `);
 
     const { asked } = await lab.completeLesson(() => lab.expectToFit());
     expect(asked).toBe(text.match(/^\s+(- )?predict:/gm)?.length ?? 0);
@@ -30,6 +32,26 @@ for (const file of FILES) {
     await expect(completed).toHaveCount(/^\s+(- )?challenge:/m.test(text) ? 0 : 1);
   });
 }
+
+test("a link in the durability table pages through its counterexample", async ({
+  lab,
+  page,
+  simulator,
+}) => {
+  const table = readFileSync(join(ROOT, "docs/reference/durability.md"), "utf8");
+  const [, address] = table.match(/^\[elr-3-1-unclean\]: .*(#run=.*)$/m);
+  await lab.goto(`${simulator}/${address}`);
+  const texts = [];
+  while ((await lab.lessonPage()) !== "done") {
+    texts.push(await lab.lesson.locator(".narration").textContent());
+    await expect(page.locator(".broker")).toHaveCount(3);
+    await expect(page.locator(".faults, .message-state.held, .halted")).toHaveCount(0);
+    await lab.click("Continue", lab.lesson);
+  }
+  expect(texts[1]).toMatch(/^1\. A producer writes record a/);
+  expect(texts.at(-1)).toMatch(/lacks the acknowledged record a/);
+  await expect(lab.lesson).toContainText("Lesson complete");
+});
 
 test("an earlier page can be read again, but its prediction stays", async ({
   lab,

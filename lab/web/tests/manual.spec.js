@@ -30,6 +30,16 @@ test("the lab does not link to a missing manual", async ({ lab, page }) => {
   await expect(page.getByRole("link", { name: "Manual" })).toHaveCount(0);
 });
 
+test("the manual does not link to a missing lab", async ({ lab }) => {
+  const { page } = lab;
+  await page.route("**/worker.js", (route) => route.fulfill({ status: 404 }));
+  await page.goto(new URL("manual/reference/durability.html", server.url).href);
+  // The links of the table lead to `highwater lab` instead, as the page says.
+  const cell = page.locator("table a").first();
+  await expect(cell).toHaveAttribute("href", /^http:\/\/127.0.0.1:9070\/#run=/);
+  await expect(page.getByRole("link", { name: "Open the lab" })).toHaveCount(0);
+});
+
 test("every diagram is drawn", async ({ lab }) => {
   const names = await readdir(join(SITE, "manual"), { recursive: true });
   let total = 0;

@@ -22,6 +22,7 @@ test("a topic follows a failover, and the basics lead to lesson 1", async ({
   await lab.lessonPage();
   await expect(partition(page, 0).locator(".leads")).toHaveText(/Broker 1.*Down/);
   await expect(partition(page, 2).locator(".uncommitted")).toHaveText("anne");
+  await expect(partition(page, 2).locator(".topic-copies")).toHaveText(["c?", "ce"]);
   await lab.press("PageDown");
   await lab.lessonPage();
   await expect(partition(page, 0).locator(".leads")).toContainText("Broker 2");
@@ -29,5 +30,19 @@ test("a topic follows a failover, and the basics lead to lesson 1", async ({
 
   await lab.openLesson(simulator, "broker-failure", "&page=12");
   await lab.click("Next lesson");
-  await expect(lab.lesson.locator(".eyebrow")).toHaveText("Lesson 1");
+  await expect(lab.lesson.locator(".eyebrow")).toHaveText("Replication 1 of 6");
+});
+
+test("a topic shows what its producer wrote and its consumer got", async ({
+  lab,
+  page,
+  simulator,
+}) => {
+  await lab.openLesson(simulator, "keys-and-partitions", "&page=8");
+  await lab.lessonPage();
+  await expect(page.locator(".topic-client")).toHaveText(["Producer wrotee to partition 0"]);
+  await lab.press("PageDown");
+  await expect(page.locator(".topic-client")).toHaveText([
+    "Consumer gotce from partition 0andad from partition 2",
+  ]);
 });

@@ -10,6 +10,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use replication::bugs::HistoricalBug;
+use scenarios::file::ScenarioFile;
+use scenarios::lesson::{Lesson, Page};
 use testkit::model::action::Acks;
 
 use crate::internal::*;
@@ -35,10 +37,33 @@ fn search(settings: Settings) -> Report {
 
 fn counterexample(settings: Settings) -> Option<Counterexample> {
     match search(settings).verdict {
-        Verdict::Violated { counterexample, .. } => Some(counterexample),
+        Verdict::Violated { counterexample, .. } => {
+            assert_is_lesson(&counterexample);
+            Some(counterexample)
+        }
         Verdict::Holds => None,
         Verdict::Incomplete { limit, .. } => panic!("there is no {limit:?} limit"),
     }
+}
+
+/// Reads a file as a lesson, to its end.
+fn pages(text: &str) -> Vec<Page> {
+    let file = ScenarioFile::parse("loss.yaml", text.as_bytes()).unwrap();
+    let mut cluster = file.simulation(1).unwrap();
+    let mut lesson = Lesson::start(file, 1, &mut cluster).unwrap();
+    let next = || lesson.advance(&mut cluster).unwrap_or_else(|error| panic!("{error:#}\n{text}"));
+    std::iter::from_fn(next).collect()
+}
+
+fn assert_is_lesson(counterexample: &Counterexample) {
+    let pages = pages(&counterexample.scenario);
+    let [_, steps @ .., last] = &pages[..] else { panic!("{pages:?}") };
+    let shown = steps.iter().map(|page| page.text.replace('\n', " "));
+    let printed =
+        (1..).zip(&counterexample.steps).map(|(number, step)| format!("{number}. {step}"));
+    assert_eq!(Vec::from_iter(shown), Vec::from_iter(printed));
+    assert_eq!(last.text.lines().next(), Some(&*counterexample.conclusion));
+    assert!(pages.iter().all(|page| page.steps.is_empty() && !page.shows("holds")), "{pages:?}");
 }
 
 #[track_caller]

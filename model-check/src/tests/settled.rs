@@ -15,6 +15,7 @@ use crate::cluster::{Budget, Model, State, Step, Stepper};
 use crate::internal::Settings;
 use crate::log::Shutdown;
 use crate::properties::violation;
+use crate::replay::{HIDDEN, introduction};
 use crate::search::{enable_bugs, initial};
 use crate::settings::TOPIC;
 use crate::shape::Fingerprint;
@@ -22,6 +23,7 @@ use crate::shape::Fingerprint;
 /// One broker has no replica and stays up, so that Kafka can be observed.
 const BROKERS: i32 = 4;
 const PERIODIC: &str = "Unfencing any broker holds an election, as Kafka also does every 5 minutes";
+const WRITE: &str = "A producer writes record a, and gets its acknowledgement.";
 
 type Steps = Vec<(Step, State)>;
 
@@ -78,22 +80,37 @@ fn script(settings: &Settings, steps: &Steps) -> Vec<Value> {
                 _ => None,
             });
             match shutdown {
-                Some(Shutdown::Clean) => "stop",
-                Some(Shutdown::PowerLoss) => "power-loss",
-                Some(Shutdown::Wipe) => "wipe",
-                _ => "kill",
+                Some(Shutdown::Clean) => ("stop", "stops cleanly"),
+                Some(Shutdown::PowerLoss) => {
+                    ("power-loss", "loses power, and with it the records that it has not synced")
+                }
+                Some(Shutdown::Wipe) => ("wipe", "crashes and loses its volume"),
+                _ => ("kill", "crashes"),
             }
         };
-        match *step {
-            Step::Broker(_, Produce) => script.push(produce(settings)),
-            Step::Broker(id, Halt) => script.push(json!({fault(id): NodeId::from(id).get()})),
-            Step::Broker(id, _) => script.push(json!({"start": NodeId::from(id).get()})),
-            _ => script.extend([
-                json!({"sleep": 2000}),
-                json!({"stop": BROKERS}),
-                json!({"start": BROKERS, "note": PERIODIC}),
-            ]),
-        }
+        let event = match *step {
+            Step::Broker(_, Produce) => {
+                script.push(produce(settings));
+                WRITE.to_owned()
+            }
+            Step::Broker(id, Halt) => {
+                let ((action, verb), id) = (fault(id), NodeId::from(id));
+                script.push(json!({action: id.get()}));
+                format!("Fault: broker {id} {verb}.")
+            }
+            Step::Broker(id, _) => {
+                script.push(json!({"start": NodeId::from(id).get()}));
+                format!("Broker {} restarts.", NodeId::from(id))
+            }
+            _ => {
+                script.extend([
+                    json!({"sleep": 2000}),
+                    json!({"stop": BROKERS}),
+                    json!({"start": BROKERS, "note": PERIODIC}),
+                ]);
+                "The controller holds an election, as Kafka's does every 5 minutes.".to_owned()
+            }
+        };
         let is_live =
             |id: &i32| *id > settings.brokers.into() || state.node(NodeId(*id)).replica.is_running;
         let partition = &state.controller.partition;
@@ -109,9 +126,22 @@ fn script(settings: &Settings, steps: &Steps) -> Vec<Value> {
             wait["leader"] = json!("none");
         }
         wait["elr"] = numbers(&partition.eligible_leader_replicas).into();
-        script.push(json!({"wait": wait}));
+        let page = format!("{}. {event}\n{}", at + 1, describe(&wait));
+        script.extend([json!({"wait": wait}), json!({"explain": page})]);
     }
     script
+}
+
+/// States only what `wait` checks, because the simulator's epochs need not be the model's.
+fn describe(wait: &Value) -> String {
+    let list = |key: &str| wait[key].to_string().replace(',', ", ");
+    let leader = match &wait["leader"] {
+        Value::Number(id) => format!("Broker {id} leads, and the ISR is {}.", list("isr")),
+        Value::Null => String::new(),
+        _ => "The partition has no leader.".to_owned(),
+    };
+    let elr = (wait["elr"] != json!([])).then(|| format!(" The ELR is {}.", list("elr")));
+    leader + &elr.unwrap_or_default()
 }
 
 fn produce(settings: &Settings) -> Value {
@@ -123,12 +153,19 @@ pub(super) fn power_cut(settings: &Settings) -> Vec<Value> {
     let replicas = settings.assignment();
     let each = |action: &'static str| replicas.iter().map(move |id| json!({action: id}));
     let wait = |condition: Value| [json!({"wait": condition})];
-    let steps = [produce(settings)].into_iter().chain(each("power-loss"));
-    let steps = steps.chain(wait(json!({"topic": TOPIC, "leader": "none"}))).chain(each("start"));
-    steps.chain(wait(json!({"topic": TOPIC, "leader": "any", "isr": replicas}))).collect()
+    let page = |text: &str| [json!({"explain": text})];
+    let write = [produce(settings)].into_iter().chain(page(&format!("1. {WRITE}")));
+    let cut =
+        each("power-loss").chain(wait(json!({"topic": TOPIC, "leader": "none"}))).chain(page(
+            "2. Fault: every replica loses power, and with it the records that it has not synced.",
+        ));
+    let restart = each("start")
+        .chain(wait(json!({"topic": TOPIC, "leader": "any", "isr": replicas})))
+        .chain(page("3. The replicas restart.\nOne is elected, and all are in the ISR again."));
+    write.chain(cut).chain(restart).collect()
 }
 
-/// A scenario that takes these steps, and then expects the record to be lost or not. It has passed in
+/// A lesson that takes these steps, and then expects the record to be lost or not. It has passed in
 /// the simulator.
 pub(super) fn scenario(
     settings: &Settings,
@@ -142,17 +179,26 @@ pub(super) fn scenario(
     let config = settings.topic_config().into_iter().filter(|(key, _)| *key != "retention.bytes");
     let topic = json!({"topic": TOPIC, "replicas": [settings.assignment()], "config": Value::from_iter(config)});
     draft.topics.push(serde_json::from_value(topic).unwrap());
-    draft.script = steps;
-    draft
-        .script
-        .push(json!({"expect": {"topic": TOPIC, "lost": Vec::from_iter(is_lost.then_some("a"))}}));
+    let conclusion = match is_lost {
+        true => "The leader lacks the acknowledged record a.",
+        false => "The leader still has record a, because it was synced before its acknowledgement.",
+    };
+    draft.script = vec![json!({"hide": HIDDEN}), json!({"explain": introduction(settings)})];
+    draft.script.extend(steps);
+    draft.script.extend([
+        json!({"expect": {"topic": TOPIC, "lost": Vec::from_iter(is_lost.then_some("a"))}}),
+        json!({"explain": conclusion}),
+    ]);
     let mut errors = Vec::new();
     for expect_violation in [false, true] {
         draft.expect_violation = expect_violation;
         let file = ScenarioFile::parse("loss.yaml", draft.to_yaml().as_bytes()).unwrap();
         let mut harness = Harness::new(file.simulation(1).unwrap());
         match file.run_on(&mut harness, &Default::default(), &mut |_| ()) {
-            Ok(_) => return draft.to_yaml(),
+            Ok(_) => {
+                super::pages(&draft.to_yaml());
+                return draft.to_yaml();
+            }
             Err(error) => errors.push(error.root_cause().to_string()),
         }
     }

@@ -1,4 +1,7 @@
 //! Decides which command a connection belongs to, also if it closes before the system can be asked.
+//!
+//! A broker's id for a connection includes its ports, which lead to the process group behind it.
+//! Each journal entry can therefore name its service, or else the workload or the check.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Weak;

@@ -12,12 +12,13 @@ use super::schema::{list, reference, resolve, steps};
 use super::yaml::{Kind, Node, typography_help};
 
 /// The keys whose text is only displayed, so that typographic quotes in it are harmless.
-const PROSE: [&str; 11] = [
+const PROSE: [&str; 12] = [
     "title",
     "description",
     "note",
     "explain",
     "reveal",
+    "conclusion",
     "question",
     "text",
     "feedback",

@@ -249,7 +249,8 @@ fn scalar(text: &str) -> String {
     }
     let escape = |c: char| match c {
         '"' | '\\' => format!("\\{c}"),
-        // All characters that are not printable as they are have four hexadecimal digits.
+        '\n' => "\\n".to_owned(),
+        // All other characters that are not printable as they are have four hexadecimal digits.
         _ if printable(&c.to_string()).len() > c.len_utf8() => format!("\\u{:04x}", u32::from(c)),
         _ => c.to_string(),
     };

@@ -55,7 +55,7 @@ mod events;
 #[cfg(feature = "host")]
 mod injected;
 mod mistake;
-mod narration;
+pub(crate) mod narration;
 mod output_step;
 mod parse;
 mod playback;

@@ -34,6 +34,8 @@ pub(crate) const ELEMENTS: [&str; 21] = [
 ];
 /// Stands for every element and node.
 pub(crate) const ALL_ELEMENTS: &str = "all";
+/// The `hold` faults and their messages. `all` leaves it out, because most lessons are about them.
+pub const HOLDS: &str = "holds";
 /// The steps whose argument is a list of elements.
 pub(super) const ELEMENT_STEPS: [&str; 3] = ["hide", "show", "spotlight"];
 
@@ -56,6 +58,8 @@ pub enum LessonStep {
     Show(Vec<String>),
     /// Shows elements, and draws attention to them on the next page.
     Spotlight(Vec<String>),
+    /// Explains why the next step, which is the last, fails. A lesson shows this text in place of that failure.
+    Conclusion(String),
 }
 
 /// A panel of the lab. `topic` replaces the picture of one partition with the whole topic.
@@ -163,6 +167,7 @@ impl LessonStep {
             "spotlight" => elements().map(Self::Spotlight),
             "explain" => text().map(Self::Explain),
             "reveal" => text().map(Self::Reveal),
+            "conclusion" => text().map(Self::Conclusion),
             "panel" => Panel::deserialize(arguments).ok().map(Self::Panel),
             "predict" => {
                 let mut question = Question::deserialize(arguments).ok()?;
@@ -180,7 +185,7 @@ impl LessonStep {
 
 /// The names that [`ELEMENT_STEPS`] accept, besides node ids.
 pub(super) fn element_names() -> Vec<&'static str> {
-    [&[ALL_ELEMENTS][..], &ELEMENTS].concat()
+    [&[ALL_ELEMENTS][..], &ELEMENTS, &[HOLDS]].concat()
 }
 
 /// The JSON Schema of a list of elements.

@@ -24,8 +24,15 @@ use crate::internal::{AWAIT_OUTPUT, STORED_INPUT};
 /// The keys that a step can have besides its action.
 pub(super) const STEP_OPTIONS: [&str; 4] = ["note", "only", "variants", "as"];
 /// The steps that cannot run at a moment that a client chooses.
-const NOT_IN_TRIGGER: [&str; 6] =
-    [Trigger::NAME, AWAIT_OUTPUT, ExpectOutput::NAME, Challenge::NAME, "predict", "reveal"];
+const NOT_IN_TRIGGER: [&str; 7] = [
+    Trigger::NAME,
+    AWAIT_OUTPUT,
+    ExpectOutput::NAME,
+    Challenge::NAME,
+    "predict",
+    "reveal",
+    "conclusion",
+];
 const SEE_DOCS: &str = "see docs/reference/actions.md for the arguments";
 
 /// Returns the valid parts of a file and the mistakes in the others. Fails if the file is not a

@@ -419,7 +419,7 @@ impl<'s, 'r> Session<'s, 'r> {
     /// Prints a lesson's text as comments, and checks its answers as assertions.
     fn narrate(&mut self, step: &LessonStep) -> Result<()> {
         let text = match step {
-            LessonStep::Explain(text) => text,
+            LessonStep::Explain(text) | LessonStep::Conclusion(text) => text,
             LessonStep::Predict(question) => {
                 self.checker.ask(question);
                 &question.question

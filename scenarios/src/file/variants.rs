@@ -4,7 +4,7 @@ use serde::Deserialize;
 #[allow(deprecated)]
 use testkit::Bug;
 use testkit::HistoricalBug;
-use testkit::model::Rules;
+use testkit::model::{Action, BackendKind, Rules};
 use utoipa::ToSchema;
 
 use super::mistake::{Report, quoted, suggest};
@@ -162,14 +162,32 @@ pub(super) fn check_rules(owner: &Node, report: &mut Report) {
     }
 }
 
-/// Checks that `predict` and `reveal` steps alternate in every run.
+/// Whether a lesson runs the step, and its failure says something about the cluster.
+fn is_check(step: &Step) -> bool {
+    let StepAction::Cluster(action) = &step.action else { return false };
+    step.runs_on(BackendKind::Simulated)
+        && matches!(action, Action::Expect(_) | Action::Wait(_) | Action::ListOffsets(_))
+}
+
+/// Checks that `predict` and `reveal` steps alternate in every run, and that a `conclusion` precedes its last step.
 pub(super) fn check_questions(file: &ScenarioFile, report: &mut Report) {
     const NO_REVEAL: &str = "add `- reveal: TEXT` after the steps that decide it";
     for run in file.runs() {
         let within = run.variant.map_or(String::new(), |it| format!(" in {}", quoted(&it)));
         let mut open: Option<Position> = None;
-        for step in &run.steps {
+        for (at, step) in run.steps.iter().enumerate() {
+            let precedes_check = matches!(&run.steps[at + 1..], [last] if is_check(last));
             let unanswered = match &step.action {
+                StepAction::Lesson(LessonStep::Conclusion(_)) if !precedes_check => {
+                    let message =
+                        format!("`conclusion` is not followed by exactly one check{within}");
+                    report.add(
+                        step.position,
+                        message,
+                        "end with an `expect`, `wait` or `list-offsets` that fails, or use `explain`",
+                    );
+                    None
+                }
                 StepAction::Lesson(LessonStep::Predict(_)) => open.replace(step.position),
                 StepAction::Lesson(LessonStep::Reveal(_)) if open.take().is_none() => {
                     let message = format!("no question is open{within}");

@@ -1,7 +1,5 @@
 //! The built-in lessons, which are the files in `scenarios/lessons`.
 
-use std::ops::RangeInclusive;
-
 use anyhow::{Result, anyhow};
 use testkit::model::did_you_mean;
 
@@ -75,6 +73,8 @@ const LESSONS: &[BuiltIn] = lessons! {
         "How consumers share a topic's partitions, and take over from one that fails.";
     "21" "broker-failure", "A broker fails",
         "What one crash does to the partitions that the broker leads, follows or does not have.";
+    "22" "kafka-and-highwater", "Kafka's rules and Highwater's",
+        "Two crashes and a power loss, which lose a committed record under only one set of rules.";
 };
 
 /// Lessons on one subject.
@@ -84,30 +84,42 @@ pub struct Track {
     pub title: &'static str,
     /// One or two sentences on the subject.
     pub summary: &'static str,
-    numbers: RangeInclusive<usize>,
+    numbers: &'static [usize],
 }
 
 /// The tracks in teaching order. A lesson's number is permanent, so it does not show that order.
 pub const TRACKS: [Track; 5] = [
-    Track { title: "Basics", summary: "Start here if Kafka is new to you.", numbers: 19..=21 },
-    Track { title: "Replication", summary: "How one partition is copied.", numbers: 1..=6 },
-    Track { title: "Failover", summary: "What survives a change of leader.", numbers: 7..=11 },
+    Track {
+        title: "Basics",
+        summary: "Start here if Kafka is new to you.",
+        numbers: &[19, 20, 21],
+    },
+    Track {
+        title: "Replication",
+        summary: "How one partition is copied.",
+        numbers: &[1, 2, 3, 4, 5, 6],
+    },
+    Track {
+        title: "Failover",
+        summary: "What survives a change of leader.",
+        numbers: &[7, 8, 9, 10, 11, 22],
+    },
     Track {
         title: "Delivery guarantees",
         summary: "Which records an application sees, and how often.",
-        numbers: 12..=15,
+        numbers: &[12, 13, 14, 15],
     },
     Track {
         title: "Challenges",
         summary: "Reach a goal with a few controls. The lab checks the result.",
-        numbers: 16..=18,
+        numbers: &[16, 17, 18],
     },
 ];
 
 impl Track {
     /// Its lessons with their numbers, in teaching order.
-    pub fn lessons(&self) -> impl Iterator<Item = (usize, &'static BuiltIn)> {
-        self.numbers.clone().map(|number| (number, &LESSONS[number - 1]))
+    pub fn lessons(&self) -> impl ExactSizeIterator<Item = (usize, &'static BuiltIn)> {
+        self.numbers.iter().map(|&number| (number, &LESSONS[number - 1]))
     }
 }
 

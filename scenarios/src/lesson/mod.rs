@@ -15,16 +15,17 @@
 //! # Ok::<(), anyhow::Error>(())
 //! ```
 //!
-//! The terminal and the lab only display the pages. `docs/learning/teaching.md` describes the
+//! The terminal and the lab only display the pages. `docs/reference/lesson-files.md` describes the
 //! format.
 
 pub(crate) mod library;
 mod visibility;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use serde::Serialize;
 use testkit::model::{Action, BackendKind};
 
+use crate::file::narration::HOLDS;
 use crate::file::{
     Answer, LessonStep, Panel, Performer, Playback, Played, Question, ScenarioFile, StepAction,
     Term, printable,
@@ -153,9 +154,9 @@ fn pages(file: &ScenarioFile) -> impl Iterator<Item = String> {
 /// The text of a page in lower case, or `None` if the step is not a page.
 fn searched_text(step: &StepAction) -> Option<String> {
     match step {
-        StepAction::Lesson(LessonStep::Explain(text) | LessonStep::Reveal(text)) => {
-            Some(text.to_lowercase())
-        }
+        StepAction::Lesson(
+            LessonStep::Explain(text) | LessonStep::Reveal(text) | LessonStep::Conclusion(text),
+        ) => Some(text.to_lowercase()),
         StepAction::Lesson(LessonStep::Predict(question)) => {
             let mut text = question.question.clone();
             question.choices.iter().for_each(|choice| text.extend(["\n", &choice.text]));
@@ -262,6 +263,12 @@ impl Lesson {
                 StepAction::Lesson(LessonStep::Spotlight(names)) => {
                     self.visibility.spotlight(names)
                 }
+                StepAction::Lesson(LessonStep::Conclusion(_))
+                    if self.playback.step(cluster).is_ok() =>
+                {
+                    let origin = printable(self.file.origin());
+                    bail!("{origin}:{}: the step after this conclusion does not fail", played.line)
+                }
                 StepAction::Lesson(_) | StepAction::Challenge(_) => {
                     let page = self.page(played.action, played.answer);
                     return Ok(Some(Page { steps, restarted, ..page }));
@@ -269,7 +276,7 @@ impl Lesson {
                 // Someone who repeats a solution also needs to know when to wait.
                 _ => match &mut self.solution {
                     Some(solution) => solution.push(played.text),
-                    None => steps.extend(describe(played)),
+                    None => steps.extend(describe(played, self.visibility.shows(HOLDS))),
                 },
             }
         }
@@ -296,9 +303,9 @@ impl Lesson {
         };
         let choices = |it: &Question| it.choices.iter().map(|choice| choice.text.clone()).collect();
         match step {
-            StepAction::Lesson(LessonStep::Explain(text) | LessonStep::Reveal(text)) => {
-                page.text = text
-            }
+            StepAction::Lesson(
+                LessonStep::Explain(text) | LessonStep::Reveal(text) | LessonStep::Conclusion(text),
+            ) => page.text = text,
             StepAction::Lesson(LessonStep::Predict(question)) => {
                 (page.kind, page.choices) = (PageKind::Question, choices(&question));
                 page.text.clone_from(&question.question);
@@ -333,10 +340,11 @@ impl Lesson {
 }
 
 /// A step's line on the next page. Waits and checks are the author's business, unless they have a
-/// note.
-fn describe(played: Played) -> Option<String> {
+/// note. So is every step of a lesson that hides its holds, since most of them only order messages.
+fn describe(played: Played, shows_holds: bool) -> Option<String> {
     let StepAction::Cluster(action) = &played.action else { return None };
     let is_check = matches!(action, Action::Wait(_) | Action::Expect(_) | Action::Sleep(_));
-    let is_hidden = played.line == 0 || (is_check && played.text == action.to_string());
+    let needs_note = is_check || !shows_holds;
+    let is_hidden = played.line == 0 || (needs_note && played.text == action.to_string());
     (!is_hidden).then_some(played.text)
 }

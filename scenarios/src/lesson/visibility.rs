@@ -32,6 +32,10 @@ impl Visibility {
         }
     }
 
+    pub(super) fn shows(&self, element: &str) -> bool {
+        !self.hidden.contains(element)
+    }
+
     pub(super) fn hide(&mut self, names: &[String]) {
         self.hidden.extend(self.resolve(names));
     }

@@ -38,6 +38,11 @@ fn the_basics_send_each_key_where_the_java_client_would() -> Result<()> {
         for action in file.actions() {
             let Action::Produce(produce) = action else { continue };
             let key = &produce.key.as_ref().expect("a key").0;
+            // librdkafka writes this one; `python/tests/test_course.py` checks its partition.
+            if built_in.name == "keys-and-partitions" && produce.values[0].0 == "g" {
+                assert_eq!((&key[..], produce.partition), ("ann", 0));
+                continue;
+            }
             assert_eq!(produce.partition as usize, partition_of_key(key.as_bytes(), 3), "{key}");
             checked += 1;
         }

@@ -210,6 +210,26 @@ fn mistakes_in_a_lesson_are_found_before_it_runs() -> Result<()> {
 }
 
 #[test]
+fn a_conclusion_replaces_the_failure_of_the_last_step_but_only_in_a_lesson() -> Result<()> {
+    let text = sample("conclusion.yaml")?;
+    let pages = read(&parse(&text)?, 1)?;
+    let shown = pages.iter().map(|page| (page.text.as_str(), page.steps.join(", ")));
+    let expected = [("Only the leader has a.", "a producer writes a"), ("Broker 2 lacks a.", "")];
+    assert_eq!(Vec::from_iter(shown), expected.map(|(text, steps)| (text, steps.to_owned())));
+    assert!(format!("{:#}", run(&text, 1).expect_err("the check fails")).contains("expected [a]"));
+    let error = read(&parse(&text.replace("node: 2", "node: 1"))?, 1).expect_err("it passes");
+    assert!(error.to_string().ends_with("the step after this conclusion does not fail"), "{error}");
+    let other_action = text.replace("expect: {topic: t, node: 2, values: [a]}", "start: 2");
+    for invalid in [format!("{text}  - heal\n"), format!("{text}    only: [real]\n"), other_action]
+    {
+        let error = parse(&invalid).expect_err(&invalid).to_string();
+        assert!(error.contains("not followed by exactly one check"), "{error}");
+    }
+    assert!(read(&parse(&text.replace("hide: holds", "hide: all"))?, 1)?[0].shows("holds"));
+    Ok(())
+}
+
+#[test]
 fn an_expected_violation_must_happen_and_needs_the_simulator() -> Result<()> {
     let text = format!("expect_violation: true\n{}", sample("lesson.yaml")?);
     for error in [read(&parse(&text)?, 1).map(drop), run(&text, 1).map(drop)] {

@@ -61,6 +61,15 @@ pub fn ran_under(rules: &str, has_elr: bool) -> String {
     format!("ran under: {rules}{}", if has_elr { "" } else { ", without the ELR" })
 }
 
+/// Where a replica's log ends in a node's files, if they have it and can be read.
+pub fn log_end_on_disk(
+    files: &crate::driver::NodeFiles,
+    topic: &str,
+    partition: i32,
+) -> Option<i64> {
+    crate::log_files::ReplicaFiles::find(files, topic, partition).ok()??.log_end().ok()
+}
+
 /// A record as a line of `$HIGHWATER_OUTPUT`, which `explore --input` reads.
 pub fn record_line(
     partition: i32,

@@ -123,6 +123,16 @@ impl ReplicaFiles {
         Ok(read)
     }
 
+    /// The offset after the last intact batch of the last segment, or 0 without a segment.
+    pub(crate) fn log_end(&self) -> Result<i64> {
+        let files = self.numbered_files()?;
+        let Some((base, path)) = files.iter().rfind(|(_, path)| is_segment(path)) else {
+            return Ok(0);
+        };
+        let bytes = self.disk.open(path, OpenMode::Read).and_then(|file| file.read_all())?;
+        Ok(intact_batches(&bytes, *base).0.last().map_or(*base, |batch| batch.next_offset().get()))
+    }
+
     /// The last `limit` data records of `batches` at or after offset `from`.
     fn last_records(
         batches: &[BatchView<'_>],
