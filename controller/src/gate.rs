@@ -3,6 +3,16 @@
 //! The node's owner [installs](Gate::install) one [`Gate`] on every thread of the node's runtime.
 //! Code that acts outside the runtime's worker takes [the current gate](Gate::current) and passes
 //! it before each effect. A node in its own process has no gate.
+//!
+//! | thread | stops at |
+//! |---|---|
+//! | flusher, maintenance, cleaner, remote log | each file operation |
+//! | sync and recovery threads, large appends | each file operation |
+//! | streaming threads | each request and each send |
+//! | controller | each step and each metadata write |
+//! | request log and trace writers | each batch of lines |
+//! | a connection or fetcher that left the worker to block | its return, before it sends |
+//! | metrics and agent requests, name lookups | their results, which only the worker can send |
 
 use std::cell::OnceCell;
 use std::io;

@@ -7,6 +7,9 @@
 //! - The follower makes a new copy of the log, under the rules in `log_copy.rs`.
 //! - The leader removes nothing that would restart a follower whose broker is alive.
 //!
+//! Waiting for every replica before a removal would need the same repair for a restored backup, and
+//! would let a dead broker stop the cleaning.
+//!
 //! Kafka's protocol has no such field. Highwater's leaders use a tagged one, for followers only.
 
 use protocol::messages::fetch_response::PartitionData;

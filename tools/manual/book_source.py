@@ -100,7 +100,8 @@ class Book:
         if missing := [it for it in others if it in self.docs]:
             sys.exit(f"error: {INDEX} does not list {', '.join(missing)}")
         lines += ["", "# From the repository", "", *(f"- {self.chapter(it)}" for it in others)]
-        return "\n".join(lines) + "\n"
+        # A section without pages, such as Install, has no place in the sidebar.
+        return re.sub(r"(?m)^# .*\n+(?=# )", "", "\n".join(lines)) + "\n"
 
     def write(self) -> None:
         # Rendering a file appends the files that it links to.

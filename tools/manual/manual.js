@@ -1,13 +1,22 @@
 // Adds a link to the lab to each page of the manual, and draws the page's Mermaid diagrams.
-/* global document, mermaid, path_to_root */
+/* global URL, document, fetch, mermaid, path_to_root */
 
-document.querySelector(".right-buttons").append(
-  Object.assign(document.createElement("a"), {
-    className: "lab-link",
-    href: `${path_to_root}../index.html`,
-    textContent: "Open the lab",
-  }),
-);
+// The manual can be built and published without the lab.
+const lab = new URL(`${path_to_root}../index.html`, document.baseURI).href;
+fetch(new URL("worker.js", lab), { method: "HEAD" })
+  .then((response) => response.ok)
+  .catch(() => false)
+  .then((hasLab) => {
+    const button = { className: "lab-link", href: lab, textContent: "Open the lab" };
+    if (hasLab) {
+      document
+        .querySelector(".right-buttons")
+        .append(Object.assign(document.createElement("a"), button));
+      return;
+    }
+    for (const link of document.querySelectorAll("main a"))
+      if (link.href.startsWith(`${lab}#`)) link.href = `http://127.0.0.1:9070/${link.hash}`;
+  });
 
 const diagrams = document.querySelectorAll("code.language-mermaid");
 for (const code of diagrams) {

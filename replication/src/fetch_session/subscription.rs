@@ -10,6 +10,10 @@
 //! An idle subscription derives from its session how many fetches skipped it and when the last one
 //! arrived, so those fetches do no work for it.
 //!
+//! A follower's partition is idle only while the follower is in the ISR and the whole log is
+//! committed. Its caught-up time (H09) is then copied from the session whenever the partition is
+//! locked.
+//!
 //! Lock order: session, partition, subscription, [`SessionWatch`].
 
 use std::collections::BTreeMap;

@@ -12,6 +12,10 @@
 //! Version 0.4.0 left out the writer, and the number of a first attempt. Every change takes effect
 //! through one rename or creation. Segments can overlap or contradict each other.
 //!
+//! Copies need no agreement, because leader epochs show which part of a segment belongs to which
+//! history (R03). So there is no metadata topic to load before a new leader can count its size or a
+//! new replica can start.
+//!
 //! This file lists a partition. `rules.rs` decides, `log.rs` reads, and `write.rs` changes the tier.
 
 mod error;

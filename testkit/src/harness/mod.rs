@@ -2,6 +2,7 @@
 //!
 //! A [`Harness`] pairs the [`Engine`] with a cluster's [`Driver`]. It adds what a test needs around
 //! the actions: raw requests, a client history, trace events and the invariant check.
+//! It is in the facade crate because it starts both simulated and real clusters.
 //!
 //! ```
 //! use testkit::harness::{Harness, Host};

@@ -52,8 +52,8 @@
 //! Unclean elections deliberately give up committed records. A [`FaultModel`] that allows them
 //! disables the checks that depend on those records: INV-I1 (below the high watermark), INV-I2,
 //! INV-I3, INV-I5, INV-I6, INV-I8 (latest offsets), INV-I14, INV-I15 (durability and producer
-//! offset order), INV-I18, INV-K1, INV-K4, INV-X1 and INV-X2. The share group invariants ignore the
-//! model, and follow each election instead ([`ShareEvent`]).
+//! offset order), INV-I18, INV-K1, INV-K4, INV-K5, INV-X1 and INV-X2. The share group invariants
+//! ignore the model, and follow each election instead ([`ShareEvent`]).
 
 mod clients;
 mod cluster;
