@@ -153,14 +153,19 @@ impl<'s, 'r> Session<'s, 'r> {
         for command in steps.clone().filter_map(Step::command).rev() {
             self.commands_ahead.push_front(command.clone());
         }
+        let mut previous: Option<&StepAction> = None;
         for step in steps {
             if let Err(error) = self.run_step(step) {
                 let position =
                     FailedStep { origin: printable(self.file.origin()), line: step.line() };
                 let (text, _) = excerpt(&self.file.source, step.position);
                 self.runner.line(&format!("   at {position}: {}", text.trim_start()));
+                if let Some(StepAction::Lesson(LessonStep::Conclusion(text))) = previous {
+                    text.lines().for_each(|line| self.runner.line(&format!("   # {line}")));
+                }
                 return Err(error.context(position));
             }
+            previous = Some(&step.action);
             if step.command().is_some() {
                 self.commands_ahead.pop_front();
             }
@@ -419,7 +424,7 @@ impl<'s, 'r> Session<'s, 'r> {
     /// Prints a lesson's text as comments, and checks its answers as assertions.
     fn narrate(&mut self, step: &LessonStep) -> Result<()> {
         let text = match step {
-            LessonStep::Explain(text) | LessonStep::Conclusion(text) => text,
+            LessonStep::Explain(text) => text,
             LessonStep::Predict(question) => {
                 self.checker.ask(question);
                 &question.question

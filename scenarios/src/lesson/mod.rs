@@ -21,7 +21,7 @@
 pub(crate) mod library;
 mod visibility;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use serde::Serialize;
 use testkit::model::{Action, BackendKind};
 
@@ -263,13 +263,15 @@ impl Lesson {
                 StepAction::Lesson(LessonStep::Spotlight(names)) => {
                     self.visibility.spotlight(names)
                 }
-                StepAction::Lesson(LessonStep::Conclusion(_))
-                    if self.playback.step(cluster).is_ok() =>
-                {
-                    let origin = printable(self.file.origin());
-                    bail!("{origin}:{}: the step after this conclusion does not fail", played.line)
-                }
                 StepAction::Lesson(_) | StepAction::Challenge(_) => {
+                    if let StepAction::Lesson(LessonStep::Conclusion(_)) = played.action {
+                        let (origin, line) = (printable(self.file.origin()), played.line);
+                        let has_failed = self.playback.step(cluster).is_err();
+                        ensure!(
+                            has_failed,
+                            "{origin}:{line}: the step after this conclusion does not fail"
+                        );
+                    }
                     let page = self.page(played.action, played.answer);
                     return Ok(Some(Page { steps, restarted, ..page }));
                 }

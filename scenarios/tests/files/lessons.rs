@@ -230,6 +230,20 @@ fn a_conclusion_replaces_the_failure_of_the_last_step_but_only_in_a_lesson() -> 
 }
 
 #[test]
+fn a_run_prints_a_conclusion_only_once_its_check_has_failed() -> Result<()> {
+    let text = sample("conclusion.yaml")?;
+    let (file, mut lines) = (parse(&text)?, Vec::new());
+    let mut cluster = Harness::new(file.simulation(1)?);
+    let mut print = |line: &str| lines.push(line.to_owned());
+    file.run_on(&mut cluster, &RunOptions::default(), &mut print).expect_err("the check fails");
+    let failure = lines.iter().position(|line| line.contains("at test.yaml:12"));
+    assert_eq!(lines[failure.context("no failure")? + 1], "   # Broker 2 lacks a.");
+    let passed = run(&text.replace("node: 2", "node: 1"), 1)?;
+    assert!(!passed.contains("Broker 2 lacks a."), "{passed}");
+    Ok(())
+}
+
+#[test]
 fn an_expected_violation_must_happen_and_needs_the_simulator() -> Result<()> {
     let text = format!("expect_violation: true\n{}", sample("lesson.yaml")?);
     for error in [read(&parse(&text)?, 1).map(drop), run(&text, 1).map(drop)] {
