@@ -80,6 +80,10 @@ LAZY = {
     ),
     "sink-commits-first": ({COMMIT: "", LOOP: LOOP + COMMIT}, "too low"),
     "sink-rewinds": ({LOOP: REWIND + LOOP}, NOT_RESUMED),
+    "sink-rewinds-after-a-restart": (
+        {COMMIT: "", LOOP: AFTER_RESTART + LOOP + COMMIT},
+        NOT_RESUMED,
+    ),
     "sink-remembers-in-memory": (
         {
             LOOP: "seen = set()\n" + LOOP,
@@ -165,6 +169,19 @@ def lazy(case: str) -> None:
     expect(1, f"FAIL: .*{reason}", "./check", name, "--", *program)
 
 
+def two_transactions() -> None:
+    """The sink commits an order's id and its total separately, in each of the two orders."""
+    add = "            database.execute(ADD, (customer, int(cents)))\n"
+    commit = "            database.commit()\n"
+    mark = 'database.execute("INSERT OR IGNORE INTO processed VALUES (?)", (order_id,))'
+    is_new = 'not database.execute("SELECT 1 FROM processed WHERE order_id = ?", (order_id,)).fetchall()'
+    total_first = {f"{mark}.rowcount": is_new, add: f"{add}{commit}            {mark}\n"}
+    for replacements, problem in (({add: commit + add}, "too low"), (total_first, "wrong")):
+        program = edited(HERE / "python", "sink", replacements)
+        reason = f"FAIL: wrong after a crash between the writes .*a total is {problem}"
+        expect(1, reason, "./check", "sink", "--runs=1", "--", *program)
+
+
 def wrong_output() -> None:
     wrong = "FAIL: wrong even without faults: "
     output = expect(1, wrong + "10 records lost", "./check", "producer", "--", "true")
@@ -184,10 +201,18 @@ def wrong_output() -> None:
 
 
 def excuse() -> None:
-    """After its first error, this producer only exits with an error."""
-    script = 'f=$HIGHWATER_RUN_DIR/f; [ ! -e "$f" ] && python3 "$0" || { touch "$f"; exit 1; }'
-    program = ["sh", "-c", script, str(HERE / "python/producer.py")]
-    expect(1, r"FAIL: .*\(crash-loop\)", "./check", "producer", "--", *program)
+    """After its first error, this producer only exits with an error. The CSV has that error."""
+    root = WORK / "excuse"
+    shutil.rmtree(root, ignore_errors=True)
+    shutil.copytree(HERE / "python", root / "class/ada")
+    (root / "class/ada/run").write_text(
+        'f=$HIGHWATER_RUN_DIR/f; [ ! -e "$f" ] && python3 producer.py ||'
+        ' { touch "$f"; echo "error: gave up" >&2; exit 1; }'
+    )
+    expect(0, "ada producer: FAIL", "./grade", root / "class", root / "out", "--only=producer")
+    with (root / "out/grades.csv").open(newline="") as file:
+        [row] = csv.DictReader(file)
+    assert row["reason"].endswith("(crash-loop)") and row["error"] == "error: gave up", row
 
 
 def grader() -> None:
@@ -289,14 +314,7 @@ def stored_offsets() -> None:
         LOOP: seek + LOOP,
     }
     program = edited(HERE / "python", "sink", replacements)
-    # The search starts only after a correct run without faults, and adds nothing to this test.
-    command = ["./check", "sink", "--", *program]
-    with subprocess.Popen(command, cwd=HANDOUT, stdout=subprocess.PIPE, text=True) as process:
-        assert process.stdout
-        has_started = any(line.startswith("Running the program") for line in process.stdout)
-        process.terminate()
-        process.communicate()
-    assert has_started, f"the run without faults failed; see {HANDOUT}/findings"
+    expect(0, "PARTIAL: ", "./check", "sink", "--runs=1", "--", *program)
 
 
 def main() -> None:
@@ -306,6 +324,7 @@ def main() -> None:
     args = parser.parse_intermixed_args()
     cases: dict[str, Callable[[], None]] = {"wrong-output": wrong_output, "excuse": excuse}
     cases |= {"grader": grader, "environment": environment, "stored-offsets": stored_offsets}
+    cases["sink-two-transactions"] = two_transactions
     for language, name in ((language, name) for language in ("python", "java") for name in REASONS):
         cases[f"{language}-starter-{name}"] = partial(starter, language, name)
         cases[f"{language}-solution-{name}"] = partial(solution, language, name, args.full)
