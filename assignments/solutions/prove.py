@@ -170,13 +170,22 @@ def lazy(case: str) -> None:
 
 
 def two_transactions() -> None:
-    """The sink commits an order's id and its total separately, in each of the two orders."""
+    """Sinks that commit an order's id and its total separately."""
     add = "            database.execute(ADD, (customer, int(cents)))\n"
     commit = "            database.commit()\n"
     mark = 'database.execute("INSERT OR IGNORE INTO processed VALUES (?)", (order_id,))'
-    is_new = 'not database.execute("SELECT 1 FROM processed WHERE order_id = ?", (order_id,)).fetchall()'
+    is_new = '(order_id,) not in database.execute("SELECT * FROM processed").fetchall()'
     total_first = {f"{mark}.rowcount": is_new, add: f"{add}{commit}            {mark}\n"}
-    for replacements, problem in (({add: commit + add}, "too low"), (total_first, "wrong")):
+    # A third table is part of the first transaction, and a later order would repair the total.
+    recomputes = {
+        LOOP: 'database.execute("CREATE TABLE IF NOT EXISTS log (customer, cents)")\n' + LOOP,
+        "cents + excluded.cents": "excluded.cents",
+        add: '            database.execute("INSERT INTO log VALUES (?, ?)", (customer, cents))\n'
+        + commit
+        + '            query = "SELECT customer, sum(cents) FROM log WHERE customer = ?"\n'
+        + "            database.execute(ADD, database.execute(query, (customer,)).fetchone())\n",
+    }
+    for replacements, problem in ((recomputes, "too low"), (total_first, "wrong")):
         program = edited(HERE / "python", "sink", replacements)
         reason = f"FAIL: wrong after a crash between the writes .*a total is {problem}"
         expect(1, reason, "./check", "sink", "--runs=1", "--", *program)
