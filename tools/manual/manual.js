@@ -18,6 +18,13 @@ fetch(new URL("worker.js", lab), { method: "HEAD" })
       if (link.href.startsWith(`${lab}#`)) link.href = `http://127.0.0.1:9070/${link.hash}`;
   });
 
+// A long key may wrap after punctuation, so that it does not squeeze out other columns.
+for (const code of document.querySelectorAll("td code")) {
+  if (!/\S{28}/.test(code.textContent)) continue;
+  const parts = code.textContent.split(/(?<=[._(/])/);
+  code.replaceChildren(...parts.flatMap((part) => [part, document.createElement("wbr")]));
+}
+
 const diagrams = document.querySelectorAll("code.language-mermaid");
 for (const code of diagrams) {
   const source = { className: "mermaid", textContent: code.textContent };

@@ -54,3 +54,15 @@ test("every diagram is drawn", async ({ lab }) => {
   }
   expect(total).toBeGreaterThan(0);
 });
+
+test("long keys do not push a table's last column off the page", async ({ lab }) => {
+  const { page } = lab;
+  await page.setViewportSize({ width: 800, height: 900 });
+  for (const name of ["kafka-differences", "settings"]) {
+    await page.goto(new URL(`manual/reference/${name}.html`, server.url).href);
+    const overflows = await page
+      .locator(".table-wrapper")
+      .evaluateAll((tables) => tables.map((table) => table.scrollWidth - table.clientWidth));
+    expect(Math.max(...overflows), name).toBe(0);
+  }
+});
