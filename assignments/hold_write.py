@@ -1,13 +1,17 @@
-"""Runs a sink. After its first restart, it hangs once `totals` and another table have changed.
+"""Runs a sink. Its second start ends in a crash once `totals` and another table have changed.
 
-The check then kills the sink. Faults at Kafka requests cannot reach that moment.
+Faults at Kafka requests cannot reach that moment. The first argument is a file, which is created if
+the sink reached it. The other arguments are the sink's command.
 """
 
 import os
 import sqlite3
+import subprocess
 import sys
+import time
 from pathlib import Path
 
+TIMEOUT_SECONDS = 30
 FOREVER = (
     "WITH RECURSIVE loop(n) AS (SELECT 1 UNION ALL SELECT n FROM loop) SELECT max(n) FROM loop"
 )
@@ -30,10 +34,27 @@ def add_triggers(database: sqlite3.Connection) -> str:
     return removal
 
 
+def await_hold(sink: subprocess.Popen[bytes], file: Path) -> bool:
+    """Whether a trigger holds the sink in time. The database then stays locked."""
+    database, deadline = sqlite3.connect(file, timeout=3), time.monotonic() + TIMEOUT_SECONDS
+    while sink.poll() is None and time.monotonic() < deadline:
+        try:
+            database.executescript("BEGIN IMMEDIATE; ROLLBACK")
+        except sqlite3.OperationalError as error:
+            return "locked" in str(error)
+        time.sleep(1)
+    return False
+
+
+_, hit, *command = sys.argv
 file, pending = (Path(os.environ["HIGHWATER_RUN_DIR"], it) for it in ("shop.db", "held.sql"))
 if pending.exists():
     sqlite3.connect(file).executescript(pending.read_text())
     pending.write_text("")
 elif file.exists():
     pending.write_text(add_triggers(sqlite3.connect(file)))
-os.execvp(sys.argv[1], sys.argv[1:])
+    if await_hold(subprocess.Popen(command), file):
+        Path(hit).touch()
+    # Highwater now sends SIGKILL to the rest of the process group.
+    sys.exit()
+os.execvp(command[0], command)

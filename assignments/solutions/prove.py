@@ -53,6 +53,9 @@ if os.path.exists(marker := os.environ["HIGHWATER_RUN_DIR"] + "/started"):
 {textwrap.indent(REWIND, "    ")}
 open(marker, "w").close()
 """
+CREATE_IDS = 'database.execute("CREATE TABLE IF NOT EXISTS processed (order_id PRIMARY KEY)")\n'
+MARK = 'database.execute("INSERT OR IGNORE INTO processed VALUES (?)", (order_id,))'
+HIT = "also correct after a crash between the writes .* other files were not checked"
 NOT_RESUMED = "without faults: the program did not resume from its group's committed offsets"
 # Lazy repairs of each Python starter: the replacements in its source, and why the result fails.
 LAZY = {
@@ -81,7 +84,10 @@ LAZY = {
     "sink-commits-first": ({COMMIT: "", LOOP: LOOP + COMMIT}, "too low"),
     "sink-rewinds": ({LOOP: REWIND + LOOP}, NOT_RESUMED),
     "sink-rewinds-after-a-restart": (
-        {COMMIT: "", LOOP: AFTER_RESTART + LOOP + COMMIT},
+        {
+            LOOP: AFTER_RESTART + CREATE_IDS + LOOP,
+            "database.execute(ADD": f"if {MARK}.rowcount:\n            database.execute(ADD",
+        },
         NOT_RESUMED,
     ),
     "sink-remembers-in-memory": (
@@ -146,7 +152,9 @@ def solution(language: str, name: str, is_full: bool) -> None:
         program = ["java/run", name]
     runs = [] if is_full else [f"--runs={10 if language == 'java' else 24}"]
     verdict = "PASS: " if is_full else "PARTIAL: .* Only a check without --runs can pass"
-    print(expect(0, verdict, "./check", name, *runs, "--", *program).splitlines()[-1])
+    last_line = expect(0, verdict, "./check", name, *runs, "--", *program).splitlines()[-1]
+    assert name != "sink" or re.search(HIT, last_line), last_line
+    print(last_line)
 
 
 def edited(directory: Path, name: str, replacements: dict[str, str]) -> list[str]:
@@ -173,9 +181,13 @@ def two_transactions() -> None:
     """Sinks that commit an order's id and its total separately."""
     add = "            database.execute(ADD, (customer, int(cents)))\n"
     commit = "            database.commit()\n"
-    mark = 'database.execute("INSERT OR IGNORE INTO processed VALUES (?)", (order_id,))'
     is_new = '(order_id,) not in database.execute("SELECT * FROM processed").fetchall()'
-    total_first = {f"{mark}.rowcount": is_new, add: f"{add}{commit}            {mark}\n"}
+    total_first = {f"{MARK}.rowcount": is_new, add: f"{add}{commit}            {MARK}\n"}
+    # It is also slow, but only in the run that holds its write, so that the search stays short.
+    total_first[LOOP] = f"""import time
+{LOOP}    if database.execute("SELECT * FROM sqlite_master WHERE type = 'trigger'").fetchall():
+        time.sleep(10)
+"""
     # A third table is part of the first transaction, and a later order would repair the total.
     recomputes = {
         LOOP: 'database.execute("CREATE TABLE IF NOT EXISTS log (customer, cents)")\n' + LOOP,
@@ -189,6 +201,15 @@ def two_transactions() -> None:
         program = edited(HERE / "python", "sink", replacements)
         reason = f"FAIL: wrong after a crash between the writes .*a total is {problem}"
         expect(1, reason, "./check", "sink", "--runs=1", "--", *program)
+
+
+def ids_in_another_file() -> None:
+    """The crash between two writes cannot reach this sink, and the verdict says so."""
+    attach = """database.execute("ATTACH ? AS ids", [os.environ["HIGHWATER_RUN_DIR"] + "/ids"])\n"""
+    create = 'database.execute("CREATE TABLE IF NOT EXISTS '
+    program = edited(HERE / "python", "sink", {f"{create}proc": f"{attach}{create}ids.proc"})
+    verdict = "PARTIAL: .* Not hit: a crash between the writes .* other files were not checked"
+    expect(0, verdict, "./check", "sink", "--runs=1", "--", *program)
 
 
 def wrong_output() -> None:
@@ -323,7 +344,7 @@ def stored_offsets() -> None:
         LOOP: seek + LOOP,
     }
     program = edited(HERE / "python", "sink", replacements)
-    expect(0, "PARTIAL: ", "./check", "sink", "--runs=1", "--", *program)
+    expect(0, f"PARTIAL: .*{HIT}", "./check", "sink", "--runs=1", "--", *program)
 
 
 def main() -> None:
@@ -333,7 +354,7 @@ def main() -> None:
     args = parser.parse_intermixed_args()
     cases: dict[str, Callable[[], None]] = {"wrong-output": wrong_output, "excuse": excuse}
     cases |= {"grader": grader, "environment": environment, "stored-offsets": stored_offsets}
-    cases["sink-two-transactions"] = two_transactions
+    cases |= {"sink-two-transactions": two_transactions, "sink-two-files": ids_in_another_file}
     for language, name in ((language, name) for language in ("python", "java") for name in REASONS):
         cases[f"{language}-starter-{name}"] = partial(starter, language, name)
         cases[f"{language}-solution-{name}"] = partial(solution, language, name, args.full)
