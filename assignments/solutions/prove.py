@@ -55,7 +55,7 @@ open(marker, "w").close()
 """
 CREATE_IDS = 'database.execute("CREATE TABLE IF NOT EXISTS processed (order_id PRIMARY KEY)")\n'
 MARK = 'database.execute("INSERT OR IGNORE INTO processed VALUES (?)", (order_id,))'
-HIT = "also correct after a crash between the writes .* other files were not checked"
+HIT = "Also correct after a crash between the writes .* other than shop.db were not tried"
 NOT_RESUMED = "without faults: the program did not resume from its group's committed offsets"
 # Lazy repairs of each Python starter: the replacements in its source, and why the result fails.
 LAZY = {
@@ -182,9 +182,11 @@ def two_transactions() -> None:
     add = "            database.execute(ADD, (customer, int(cents)))\n"
     commit = "            database.commit()\n"
     is_new = '(order_id,) not in database.execute("SELECT * FROM processed").fetchall()'
-    total_first = {f"{MARK}.rowcount": is_new, add: f"{add}{commit}            {MARK}\n"}
-    # It is also slow, but only in the run that holds its write, so that the search stays short.
+    audit = '            database.execute("INSERT INTO audit VALUES (?)", (order,))\n'
+    total_first = {f"{MARK}.rowcount": is_new, add: f"{audit}{add}{commit}            {MARK}\n"}
+    # It is also slow, but only while it has triggers, so that the search stays short.
     total_first[LOOP] = f"""import time
+database.execute("CREATE TABLE IF NOT EXISTS audit (line)")
 {LOOP}    if database.execute("SELECT * FROM sqlite_master WHERE type = 'trigger'").fetchall():
         time.sleep(10)
 """
@@ -208,7 +210,7 @@ def ids_in_another_file() -> None:
     attach = """database.execute("ATTACH ? AS ids", [os.environ["HIGHWATER_RUN_DIR"] + "/ids"])\n"""
     create = 'database.execute("CREATE TABLE IF NOT EXISTS '
     program = edited(HERE / "python", "sink", {f"{create}proc": f"{attach}{create}ids.proc"})
-    verdict = "PARTIAL: .* Not hit: a crash between the writes .* other files were not checked"
+    verdict = "PARTIAL: .* Not hit: a crash between the writes .* shop.db were not tried"
     expect(0, verdict, "./check", "sink", "--runs=1", "--", *program)
 
 
