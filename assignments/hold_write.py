@@ -35,16 +35,18 @@ def add_triggers(database: sqlite3.Connection, other: str) -> str:
     return removal
 
 
-def await_hold(database: sqlite3.Connection, sink: subprocess.Popen[bytes]) -> bool:
-    """Whether a trigger holds the sink in time. The database then stays locked."""
+def await_hold(database: sqlite3.Connection, sink: subprocess.Popen[bytes]) -> str | None:
+    """Waits until a trigger holds the sink, which locks the database. Returns why none did."""
     deadline = time.monotonic() + TIMEOUT_SECONDS
     while sink.poll() is None and time.monotonic() < deadline:
         try:
             database.executescript("BEGIN IMMEDIATE; ROLLBACK")
         except sqlite3.OperationalError as error:
-            return "locked" in str(error)
+            return None if "locked" in str(error) else str(error)
         time.sleep(1)
-    return False
+    if sink.poll() is not None:
+        return "the sink exited"
+    return f"the sink did not change both within {TIMEOUT_SECONDS} s"
 
 
 _, report, index, *command = sys.argv
@@ -55,10 +57,13 @@ if pending.exists():
 elif file.exists():
     database = sqlite3.connect(file, timeout=3)
     tables = [name for [name] in database.execute(OTHER_TABLES)]
-    pending.write_text(add_triggers(database, tables[int(index)]) if tables else "")
+    if not tables:
+        pending.touch()
+        Path(report).write_text(json.dumps([tables, "shop.db has no other table"]))
+        sys.exit()
+    pending.write_text(add_triggers(database, tables[int(index)]))
     sink = subprocess.Popen(command)
-    is_hit = bool(tables) and await_hold(database, sink)
-    Path(report).write_text(json.dumps([tables, is_hit]))
+    Path(report).write_text(json.dumps([tables, await_hold(database, sink)]))
     # Highwater now sends SIGKILL to the rest of the process group.
     sys.exit(sink.poll())
 os.execvp(command[0], command)

@@ -199,9 +199,12 @@ database.execute("CREATE TABLE IF NOT EXISTS audit (line)")
         + '            query = "SELECT customer, sum(cents) FROM log WHERE customer = ?"\n'
         + "            database.execute(ADD, database.execute(query, (customer,)).fetchone())\n",
     }
-    for replacements, problem in ((recomputes, "too low"), (total_first, "wrong")):
+    for replacements, problem in (
+        (recomputes, "'log': .*a total is too low"),
+        (total_first, "'processed': .*a total is wrong"),
+    ):
         program = edited(HERE / "python", "sink", replacements)
-        reason = f"FAIL: wrong after a crash between the writes .*a total is {problem}"
+        reason = f"FAIL: wrong after a crash between the writes to 'totals' and {problem}"
         expect(1, reason, "./check", "sink", "--runs=1", "--", *program)
 
 
@@ -210,8 +213,39 @@ def ids_in_another_file() -> None:
     attach = """database.execute("ATTACH ? AS ids", [os.environ["HIGHWATER_RUN_DIR"] + "/ids"])\n"""
     create = 'database.execute("CREATE TABLE IF NOT EXISTS '
     program = edited(HERE / "python", "sink", {f"{create}proc": f"{attach}{create}ids.proc"})
-    verdict = "PARTIAL: .* Not hit: a crash between the writes .* shop.db were not tried"
+    verdict = "PARTIAL: .* Not hit: .*, because shop.db has no other table.* were not tried"
     expect(0, verdict, "./check", "sink", "--runs=1", "--", *program)
+
+
+def unused_table() -> None:
+    """The verdict tells the crash that hit from the one that could not."""
+    create = 'database.execute("CREATE TABLE IF NOT EXISTS unused (line)")\n'
+    program = edited(HERE / "python", "sink", {LOOP: create + LOOP})
+    verdict = "Also correct .* 'processed'. Not hit: .* 'unused', because the sink did not change"
+    expect(0, f"PARTIAL: .*{verdict}", "./check", "sink", "--runs=1", "--", *program)
+
+
+def only_grade(submission: Path, *options: str) -> dict[str, str]:
+    """Grades a class of one student, and returns the only row of the CSV."""
+    out = submission.parent.with_name("out")
+    expect(0, "", "./grade", submission.parent, out, *options)
+    with (out / "grades.csv").open(newline="") as file:
+        [row] = csv.DictReader(file)
+    return row
+
+
+def sink_error() -> None:
+    """This sink fails only in the run that crashes it between writes. The CSV has its error."""
+    submission = WORK / "sink-error/class/ada"
+    shutil.rmtree(WORK / "sink-error", ignore_errors=True)
+    shutil.copytree(HERE / "python", submission)
+    (submission / "run").write_text(
+        '[ -e "$HIGHWATER_RUN_DIR/held.sql" ] || exec python3 sink.py\n'
+        'echo "error: gave up" >&2; exit 1'
+    )
+    row = only_grade(submission, "--only=sink", "--runs=1")
+    assert row["verdict"] == "FAIL" and row["reason"].startswith("wrong after a crash: "), row
+    assert row["error"] == "error: gave up", row
 
 
 def wrong_output() -> None:
@@ -241,10 +275,9 @@ def excuse() -> None:
         'f=$HIGHWATER_RUN_DIR/f; [ ! -e "$f" ] && python3 producer.py ||'
         ' { touch "$f"; echo "error: gave up" >&2; exit 1; }'
     )
-    expect(0, "ada producer: FAIL", "./grade", root / "class", root / "out", "--only=producer")
-    with (root / "out/grades.csv").open(newline="") as file:
-        [row] = csv.DictReader(file)
-    assert row["reason"].endswith("(crash-loop)") and row["error"] == "error: gave up", row
+    row = only_grade(root / "class/ada", "--only=producer")
+    assert row["verdict"] == "FAIL" and row["reason"].endswith("(crash-loop)"), row
+    assert row["error"] == "error: gave up", row
 
 
 def grader() -> None:
@@ -357,6 +390,7 @@ def main() -> None:
     cases: dict[str, Callable[[], None]] = {"wrong-output": wrong_output, "excuse": excuse}
     cases |= {"grader": grader, "environment": environment, "stored-offsets": stored_offsets}
     cases |= {"sink-two-transactions": two_transactions, "sink-two-files": ids_in_another_file}
+    cases |= {"sink-unused-table": unused_table, "sink-error": sink_error}
     for language, name in ((language, name) for language in ("python", "java") for name in REASONS):
         cases[f"{language}-starter-{name}"] = partial(starter, language, name)
         cases[f"{language}-solution-{name}"] = partial(solution, language, name, args.full)
