@@ -91,6 +91,9 @@ install_python_clients() {
         lz4 zstandard python-snappy 'fastavro==1.*'
 }
 
+# Our Python package, with pytest, which its plugin imports.
+install_python_package() { pip_install 'pytest==9.*' ./python; }
+
 # The external programs that ignored tests run, except Java.
 install_clients() {
     require kcat strace ip:iproute2 node:nodejs npm
