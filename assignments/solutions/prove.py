@@ -184,10 +184,11 @@ def two_transactions() -> None:
     is_new = '(order_id,) not in database.execute("SELECT * FROM processed").fetchall()'
     audit = '            database.execute("INSERT INTO audit VALUES (?)", (order,))\n'
     total_first = {f"{MARK}.rowcount": is_new, add: f"{audit}{add}{commit}            {MARK}\n"}
-    # It is also slow, but only while it has triggers, so that the search stays short.
+    # It also idles with the database locked, but only while it has triggers, to keep the search short.
     total_first[LOOP] = f"""import time
 database.execute("CREATE TABLE IF NOT EXISTS audit (line)")
 {LOOP}    if database.execute("SELECT * FROM sqlite_master WHERE type = 'trigger'").fetchall():
+        database.execute("BEGIN IMMEDIATE")
         time.sleep(10)
 """
     # A third table is part of the first transaction, and a later order would repair the total.
@@ -217,11 +218,19 @@ def ids_in_another_file() -> None:
     expect(0, verdict, "./check", "sink", "--runs=1", "--", *program)
 
 
-def unused_table() -> None:
-    """The verdict tells the crash that hit from the one that could not."""
-    create = 'database.execute("CREATE TABLE IF NOT EXISTS unused (line)")\n'
-    program = edited(HERE / "python", "sink", {LOOP: create + LOOP})
-    verdict = "Also correct .* 'processed'. Not hit: .* 'unused', because the sink did not change"
+def unused_tables() -> None:
+    """The verdict tells the crash that hit from those that did not, also with a write-ahead log."""
+    start = """database.execute("PRAGMA journal_mode = WAL")
+database.execute("CREATE TABLE IF NOT EXISTS quits (line)")
+database.execute("CREATE TABLE IF NOT EXISTS unused (line)")
+if database.execute("SELECT * FROM sqlite_master WHERE name = 'held_quits'").fetchall():
+    raise SystemExit
+"""
+    program = edited(HERE / "python", "sink", {LOOP: start + LOOP})
+    verdict = (
+        "Also correct .* 'processed'. Not hit: .* 'quits', because the sink exited. "
+        "Not hit: .* 'unused', because no trigger was seen"
+    )
     expect(0, f"PARTIAL: .*{verdict}", "./check", "sink", "--runs=1", "--", *program)
 
 
@@ -244,7 +253,7 @@ def sink_error() -> None:
         'echo "error: gave up" >&2; exit 1'
     )
     row = only_grade(submission, "--only=sink", "--runs=1")
-    assert row["verdict"] == "FAIL" and row["reason"].startswith("wrong after a crash: "), row
+    assert row["verdict"] == "FAIL" and row["reason"].startswith("wrong after a restart: "), row
     assert row["error"] == "error: gave up", row
 
 
@@ -390,7 +399,7 @@ def main() -> None:
     cases: dict[str, Callable[[], None]] = {"wrong-output": wrong_output, "excuse": excuse}
     cases |= {"grader": grader, "environment": environment, "stored-offsets": stored_offsets}
     cases |= {"sink-two-transactions": two_transactions, "sink-two-files": ids_in_another_file}
-    cases |= {"sink-unused-table": unused_table, "sink-error": sink_error}
+    cases |= {"sink-unused-tables": unused_tables, "sink-error": sink_error}
     for language, name in ((language, name) for language in ("python", "java") for name in REASONS):
         cases[f"{language}-starter-{name}"] = partial(starter, language, name)
         cases[f"{language}-solution-{name}"] = partial(solution, language, name, args.full)
