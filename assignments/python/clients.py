@@ -1,15 +1,33 @@
 """The Kafka clients that the four programs share. Every error is raised, which ends the program."""
 
+import faulthandler
 import os
 from collections.abc import Iterator
 
-from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer
+from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 
 CLUSTER = {
     "bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"],
     # After an outage, the default "rebootstrap" can stall `send_offsets_to_transaction`.
     "metadata.recovery.strategy": "none",
 }
+
+
+class TransactionalProducer(Producer):
+    """A producer that ends the program if sending offsets takes more than 10 s.
+
+    librdkafka 2.16 can stay in that call forever once the group's coordinator has died, whatever
+    timeout it is given.
+    """
+
+    def send_offsets_to_transaction(
+        self, positions: list[TopicPartition], group_metadata: object, timeout: float = -1
+    ) -> None:
+        faulthandler.dump_traceback_later(10, exit=True)
+        try:
+            super().send_offsets_to_transaction(positions, group_metadata, timeout)
+        finally:
+            faulthandler.cancel_dump_traceback_later()
 
 
 def subscribe(group: str) -> Consumer:

@@ -257,6 +257,15 @@ def sink_error() -> None:
     assert row["error"] == "error: gave up", row
 
 
+def dead_coordinator() -> None:
+    """The copier survives a stall of its client, which few runs of a check reach."""
+    text = (HERE.parents[1] / "examples/explore/reproducers/dead-coordinator.yaml").read_text()
+    file = WORK / "dead-coordinator.yaml"
+    file.write_text(text.replace("billing", "copier").replace("invoices", "archive"))
+    replay = [os.environ["HIGHWATER_BIN"], "scenario", "run", str(file), "--real"]
+    expect(0, "read 2 records, expected 2", *replay, "--", "python3", HERE / "python/copier.py")
+
+
 def wrong_output() -> None:
     wrong = "FAIL: wrong even without faults: "
     output = expect(1, wrong + "10 records lost", "./check", "producer", "--", "true")
@@ -400,6 +409,7 @@ def main() -> None:
     cases |= {"grader": grader, "environment": environment, "stored-offsets": stored_offsets}
     cases |= {"sink-two-transactions": two_transactions, "sink-two-files": ids_in_another_file}
     cases |= {"sink-unused-tables": unused_tables, "sink-error": sink_error}
+    cases["copier-dead-coordinator"] = dead_coordinator
     for language, name in ((language, name) for language in ("python", "java") for name in REASONS):
         cases[f"{language}-starter-{name}"] = partial(starter, language, name)
         cases[f"{language}-solution-{name}"] = partial(solution, language, name, args.full)

@@ -1,9 +1,8 @@
 """Copies each order to the topic `archive`."""
 
-from clients import CLUSTER, records, subscribe
-from confluent_kafka import Producer
+from clients import CLUSTER, TransactionalProducer, records, subscribe
 
-producer = Producer({**CLUSTER, "transactional.id": "copier"})
+producer = TransactionalProducer({**CLUSTER, "transactional.id": "copier"})
 producer.init_transactions()
 consumer = subscribe("copier")
 

@@ -1,5 +1,6 @@
 """A service that copies orders to invoices exactly once, with confluent-kafka."""
 
+import faulthandler
 import sys
 
 from common import BOOTSTRAP, is_record, subscribe
@@ -7,6 +8,8 @@ from confluent_kafka import OFFSET_BEGINNING, KafkaException, Producer, TopicPar
 
 # After an outage, the default "rebootstrap" can stall `send_offsets_to_transaction`.
 recovery = "rebootstrap" if "--rebootstrap" in sys.argv else "none"
+# That call can also wait forever for a dead coordinator, whatever timeout it is given.
+has_watchdog = recovery == "none" and "--no-watchdog" not in sys.argv
 config = {"bootstrap.servers": BOOTSTRAP, "metadata.recovery.strategy": recovery}
 producer = Producer({**config, "transactional.id": "billing"})
 producer.init_transactions()
@@ -22,7 +25,12 @@ while True:
         partition, offset = order.partition(), order.offset()
         assert partition is not None and offset is not None
         consumed = [TopicPartition("orders", partition, offset + 1)]
-        producer.send_offsets_to_transaction(consumed, consumer.consumer_group_metadata())
+        if has_watchdog:
+            faulthandler.dump_traceback_later(10, exit=True)
+        try:
+            producer.send_offsets_to_transaction(consumed, consumer.consumer_group_metadata())
+        finally:
+            faulthandler.cancel_dump_traceback_later()
         producer.commit_transaction()
     except KafkaException as exception:
         if not exception.args[0].txn_requires_abort():
