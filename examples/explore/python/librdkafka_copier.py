@@ -22,6 +22,8 @@ while True:
     producer.begin_transaction()
     try:
         producer.produce("invoices", order.value(), order.key())
+        # An abort while the client retries a batch can hang, or lose the next record.
+        producer.flush()
         partition, offset = order.partition(), order.offset()
         assert partition is not None and offset is not None
         consumed = [TopicPartition("orders", partition, offset + 1)]
