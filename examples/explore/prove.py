@@ -10,7 +10,8 @@ The parts are:
                 services, and checks which service each finding blames
   frameworks    searches the quick-start copiers of frameworks with the default options, and
                 compares the findings with those expected; most run only if they are named
-  clients       runs the reproducer of each bug in a client; it runs only if it is named
+  clients       runs the reproducer of each bug in a client, without and with its workaround; it
+                runs only if it is named
 
 With --kafka, every finding must also reproduce on Apache Kafka, and the replays run there.
 """
@@ -35,7 +36,7 @@ from typing import Any
 HERE = Path(__file__).resolve().parent
 PARTS = ("bugs", "correct", "busy", "deep", "applications", "frameworks")
 REPLAYS = 3
-# Two of the bugs in clients are races, which about half of the runs meet.
+# Some bugs in clients are races, which about half of the runs meet.
 REPRODUCER_RUNS = 8
 VIOLATION = re.compile(r"FAILED: .*; read \d+ record", re.DOTALL)
 
@@ -278,14 +279,21 @@ def replay(workspace: Workspace, program: Program, finding: str) -> int:
 
 
 def run_reproducers(root: Workspace) -> int:
-    """Returns the number of reproducers that pass every time. Their first lines have the commands."""
+    """Returns the number of reproducers with a wrong result.
+
+    The first line of each has its command, whose last flag turns the program's workaround off.
+    """
     failures = 0
     for file in sorted((HERE / "reproducers").glob("*.yaml")):
-        _, *arguments = file.read_text().splitlines()[0].split(" -- ")[1].split()
+        _, *arguments, flag = file.read_text().splitlines()[0].split(" -- ")[1].split()
         workspace, command = root.at(f"clients/{file.stem}"), ["--", str(HERE / "run"), *arguments]
-        is_reproduced = any(workspace.fails(file, command) for _ in range(REPRODUCER_RUNS))
-        failures += not is_reproduced
-        print(f"clients {file.stem}: {'reproduced' if is_reproduced else 'FAILED'}", flush=True)
+        result = "reproduced, and passes with the workaround"
+        if not any(workspace.fails(file, [*command, flag]) for _ in range(REPRODUCER_RUNS)):
+            result = "FAILED: not reproduced"
+        elif workspace.at("repaired").fails(file, [*command, "--repaired"]):
+            result = "FAILED: it also fails with the workaround"
+        failures += result.startswith("FAILED")
+        print(f"clients {file.stem}: {result}", flush=True)
     return failures
 
 

@@ -23,7 +23,8 @@ while True:
     try:
         producer.produce("invoices", order.value(), order.key())
         # An abort while the client retries a batch can hang, or lose the next record.
-        producer.flush()
+        if "--no-flush" not in sys.argv:
+            producer.flush()
         partition, offset = order.partition(), order.offset()
         assert partition is not None and offset is not None
         consumed = [TopicPartition("orders", partition, offset + 1)]

@@ -11,7 +11,13 @@ steps:
   - produce: {topic: orders, key: eva, values: [a, b]}
   - move-coordinator: {group: billing, to: 3}
   - move-coordinator: {transaction: billing, to: 2}
-  - trigger: {api: TxnOffsetCommit, group: billing, steps: [kill: 3]}
+  - trigger:
+      api: TxnOffsetCommit
+      group: billing
+      steps:
+        # The producer must discard broker 3 before it learns of the new coordinator.
+        - client-fault: {api: FindCoordinator, group: billing, action: error, error: COORDINATOR_NOT_AVAILABLE, count: 16}
+        - kill: 3
   - start-command
   - expect-output:
       guarantee: exactly-once
