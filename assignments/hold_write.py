@@ -26,9 +26,9 @@ AND name NOT LIKE 'sqlite%' AND lower(name) != 'totals' ORDER BY name"""
 def add_triggers(database: sqlite3.Connection, other: str) -> str:
     """Returns the statements that remove them. One that fires never returns."""
     names = ["totals", other.replace('"', '""')]
-    database.execute("CREATE TABLE held_ballast (bytes)")
-    body = f"INSERT INTO held_ballast VALUES (zeroblob({BALLAST_BYTES})); SELECT ({FOREVER});"
-    changes, removal = [], "DROP TABLE held_ballast;"
+    database.execute("CREATE TABLE hold_ballast (bytes)")
+    body = f"INSERT INTO hold_ballast VALUES (zeroblob({BALLAST_BYTES})); SELECT ({FOREVER});"
+    changes, removal = [], "DROP TABLE hold_ballast;"
     for name in names:
         database.execute(f'CREATE TABLE "held_{name}" AS SELECT * FROM "{name}"')
         changes.append(f'EXISTS (SELECT * FROM "{name}" EXCEPT SELECT * FROM "held_{name}")')

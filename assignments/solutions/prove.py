@@ -214,7 +214,10 @@ def ids_in_another_file() -> None:
     attach = """database.execute("ATTACH ? AS ids", [os.environ["HIGHWATER_RUN_DIR"] + "/ids"])\n"""
     create = 'database.execute("CREATE TABLE IF NOT EXISTS '
     program = edited(HERE / "python", "sink", {f"{create}proc": f"{attach}{create}ids.proc"})
-    verdict = "PARTIAL: .* Not hit: .*, because shop.db has no other table.* were not tried"
+    verdict = (
+        "PARTIAL: .* Not hit: a crash between the writes .*, because shop.db has no other table"
+        ".* shop.db were not tried"
+    )
     expect(0, verdict, "./check", "sink", "--runs=1", "--", *program)
 
 
@@ -263,7 +266,11 @@ def dead_coordinator() -> None:
     file = WORK / "dead-coordinator.yaml"
     file.write_text(text.replace("billing", "copier").replace("invoices", "archive"))
     replay = [os.environ["HIGHWATER_BIN"], "scenario", "run", str(file), "--real"]
-    expect(0, "read 2 records, expected 2", *replay, "--", "python3", HERE / "python/copier.py")
+    errors = WORK / "dead-coordinator.stderr"
+    errors.write_text("")
+    program = ["sh", "-c", 'exec python3 "$0" 2>>"$1"', str(HERE / "python/copier.py"), str(errors)]
+    expect(0, "read 2 records, expected 2", *replay, "--", *program)
+    assert "Timeout (0:00:10)" in errors.read_text(), "the watchdog did not end the copier"
 
 
 def wrong_output() -> None:
