@@ -1,7 +1,10 @@
 """Runs a sink. Its second start ends in a crash once `totals` and another table have changed.
 
-Faults at Kafka requests cannot reach that moment. The arguments are a file for the report, the
-index of that table among the others, and the sink's command.
+Faults at Kafka requests cannot reach that moment. If the crash leaves only the other table changed,
+the third start crashes at the next such moment. Otherwise, that start does nothing.
+
+The arguments are a file for the report, the index of that table among the others, and the sink's
+command.
 """
 
 import json
@@ -10,11 +13,11 @@ import sqlite3
 import subprocess
 import sys
 import time
-from contextlib import suppress
+from contextlib import closing, suppress
 from pathlib import Path
 
 TIMEOUT_SECONDS = 30
-# A trigger writes more than SQLite's cache holds, so the files show that it runs before any commit.
+# A trigger writes more than SQLite's default cache holds, so the files show that it runs.
 BALLAST_BYTES = 16 << 20
 FOREVER = (
     "WITH RECURSIVE loop(n) AS (SELECT 1 UNION ALL SELECT n FROM loop) SELECT max(n) FROM loop"
@@ -23,16 +26,23 @@ OTHER_TABLES = """SELECT name FROM sqlite_master WHERE sql LIKE 'CREATE TABLE%'
 AND name NOT LIKE 'sqlite%' AND lower(name) != 'totals' ORDER BY name"""
 
 
+def escaped(name: str) -> str:
+    return name.replace('"', '""')
+
+
+def has_changed(name: str) -> str:
+    return f'EXISTS (SELECT * FROM "{name}" EXCEPT SELECT * FROM "held_copy_{name}")'
+
+
 def add_triggers(database: sqlite3.Connection, other: str) -> str:
     """Returns the statements that remove them. One that fires never returns."""
-    names = ["totals", other.replace('"', '""')]
-    database.execute("CREATE TABLE hold_ballast (bytes)")
-    body = f"INSERT INTO hold_ballast VALUES (zeroblob({BALLAST_BYTES})); SELECT ({FOREVER});"
-    changes, removal = [], "DROP TABLE hold_ballast;"
+    names = ["totals", escaped(other)]
+    database.execute("CREATE TABLE held_ballast (bytes)")
+    body = f"INSERT INTO held_ballast VALUES (zeroblob({BALLAST_BYTES})); SELECT ({FOREVER});"
+    changes, removal = [has_changed(name) for name in names], "DROP TABLE IF EXISTS held_ballast;"
     for name in names:
-        database.execute(f'CREATE TABLE "held_{name}" AS SELECT * FROM "{name}"')
-        changes.append(f'EXISTS (SELECT * FROM "{name}" EXCEPT SELECT * FROM "held_{name}")')
-        removal += f'DROP TABLE "held_{name}";'
+        database.execute(f'CREATE TABLE "held_copy_{name}" AS SELECT * FROM "{name}"')
+        removal += f'DROP TABLE IF EXISTS "held_copy_{name}";'
     for name, write in ((name, write) for name in names for write in ("INSERT", "UPDATE")):
         trigger = f'"held_{name}_{write}" AFTER {write} ON "{name}" WHEN {" AND ".join(changes)}'
         database.execute(f"CREATE TRIGGER {trigger} BEGIN {body} END")
@@ -59,23 +69,51 @@ def await_hold(file: Path, sink: subprocess.Popen[bytes], initial_bytes: int) ->
     return "the sink exited"
 
 
-_, report, index, *command = sys.argv
-file, pending = (Path(os.environ["HIGHWATER_RUN_DIR"], it) for it in ("shop.db", "held.sql"))
-if pending.exists():
-    sqlite3.connect(file).executescript(pending.read_text())
-    pending.write_text("")
-elif file.exists():
-    database = sqlite3.connect(file)
-    tables = [name for [name] in database.execute(OTHER_TABLES)]
-    if not tables:
-        pending.touch()
-        Path(report).write_text(json.dumps([tables, "shop.db has no other table"]))
-        sys.exit()
-    pending.write_text(add_triggers(database, tables[int(index)]))
-    database.close()
+def run_until_held(file: Path, other: str, command: list[str]) -> tuple[str | None, int | None]:
+    """Returns why no trigger held the sink, and its exit status if it has ended."""
+    with closing(sqlite3.connect(file)) as database:
+        file.with_name("held.sql").write_text(add_triggers(database, other))
     initial_bytes = stored_bytes(file)
     sink = subprocess.Popen(command)
-    Path(report).write_text(json.dumps([tables, await_hold(file, sink, initial_bytes)]))
-    # Highwater now sends SIGKILL to the rest of the process group.
-    sys.exit(sink.poll())
-os.execvp(command[0], command)
+    return await_hold(file, sink, initial_bytes), sink.poll()
+
+
+def is_begun(file: Path, other: str) -> bool:
+    """Whether the sink has committed a change to the other table, but none to `totals`."""
+    with closing(sqlite3.connect(file)) as database, suppress(sqlite3.OperationalError):
+        query = f"SELECT {has_changed(escaped(other))} AND NOT {has_changed('totals')}"
+        return bool(database.execute(query).fetchone()[0])
+    return False
+
+
+def remove_triggers(file: Path) -> None:
+    with closing(sqlite3.connect(file)) as database, suppress(FileNotFoundError):
+        database.executescript(file.with_name("held.sql").read_text())
+
+
+def main(report: Path, index: int, command: list[str]) -> int | None:
+    """Once this process exits, Highwater sends SIGKILL to the rest of its process group."""
+    file = Path(os.environ["HIGHWATER_RUN_DIR"], "shop.db")
+    counter = file.with_name("held.starts")
+    start = int(counter.read_text()) + 1 if counter.exists() else 1
+    counter.write_text(str(start))
+    if start == 2:
+        with closing(sqlite3.connect(file)) as database:
+            tables = [name for [name] in database.execute(OTHER_TABLES)]
+        miss: str | None = "shop.db has no other table"
+        status = None
+        if tables:
+            miss, status = run_until_held(file, tables[index], command)
+        report.write_text(json.dumps([tables, miss]))
+        return status
+    if start == 3:
+        tables, _ = json.loads(report.read_text())
+        has_later_gap = tables and is_begun(file, tables[index])
+        remove_triggers(file)
+        return run_until_held(file, tables[index], command)[1] if has_later_gap else None
+    if start > 3:
+        remove_triggers(file)
+    os.execvp(command[0], command)
+
+
+sys.exit(main(Path(sys.argv[1]), int(sys.argv[2]), sys.argv[3:]))

@@ -7,6 +7,7 @@ import argparse
 import csv
 import os
 import re
+import runpy
 import shutil
 import signal
 import subprocess
@@ -209,6 +210,27 @@ database.execute("CREATE TABLE IF NOT EXISTS audit (line)")
         expect(1, reason, "./check", "sink", "--runs=1", "--", *program)
 
 
+def three_transactions() -> None:
+    """This sink claims an order, adds it, and marks it as done. Only the second gap is harmful."""
+    replacements = {
+        "(order_id TEXT PRIMARY KEY)": "(order_id TEXT PRIMARY KEY, done)",
+        f"if {MARK}.rowcount:": """database.execute("INSERT OR IGNORE INTO processed VALUES (?, 0)", (order_id,))
+        database.commit()
+        if (order_id, 0) in database.execute("SELECT * FROM processed").fetchall():""",
+        "int(cents)))\n": """int(cents)))
+            database.commit()
+            database.execute("UPDATE processed SET done = 1 WHERE order_id = ?", (order_id,))
+""",
+    }
+    program = edited(HERE / "python", "sink", replacements)
+    reason = "FAIL: wrong after a crash between the writes .* 'processed': .*a total is wrong"
+    expect(1, reason, "./check", "sink", "--runs=1", "--", *program)
+    # Without that gap it is correct, and both crashes leave it so.
+    replacements['database.commit()\n            database.execute("UP'] = 'database.execute("UP'
+    program = edited(HERE / "python", "sink", replacements)
+    expect(0, f"PARTIAL: .*{HIT}", "./check", "sink", "--runs=1", "--", *program)
+
+
 def ids_in_another_file() -> None:
     """The crash between two writes cannot reach this sink, and the verdict says so."""
     attach = """database.execute("ATTACH ? AS ids", [os.environ["HIGHWATER_RUN_DIR"] + "/ids"])\n"""
@@ -226,7 +248,7 @@ def unused_tables() -> None:
     start = """database.execute("PRAGMA journal_mode = WAL")
 database.execute("CREATE TABLE IF NOT EXISTS quits (line)")
 database.execute("CREATE TABLE IF NOT EXISTS unused (line)")
-if database.execute("SELECT * FROM sqlite_master WHERE name = 'held_quits'").fetchall():
+if database.execute("SELECT * FROM sqlite_master WHERE name = 'held_copy_quits'").fetchall():
     raise SystemExit
 """
     program = edited(HERE / "python", "sink", {LOOP: start + LOOP})
@@ -256,7 +278,8 @@ def sink_error() -> None:
         'echo "error: gave up" >&2; exit 1'
     )
     row = only_grade(submission, "--only=sink", "--runs=1")
-    assert row["verdict"] == "FAIL" and row["reason"].startswith("wrong after a restart: "), row
+    assert row["verdict"] == "FAIL", row
+    assert row["reason"].startswith("wrong after a crash or restart: "), row
     assert row["error"] == "error: gave up", row
 
 
@@ -270,7 +293,9 @@ def dead_coordinator() -> None:
     errors.write_text("")
     program = ["sh", "-c", 'exec python3 "$0" 2>>"$1"', str(HERE / "python/copier.py"), str(errors)]
     expect(0, "read 2 records, expected 2", *replay, "--", *program)
-    assert "Timeout (0:00:10)" in errors.read_text(), "the watchdog did not end the copier"
+    first_instance, _, _ = errors.read_text().partition("in <module>")
+    error = runpy.run_path(str(HANDOUT / "grade"))["last_error"](first_instance)
+    assert error == "Timeout (0:00:10)!", f"the watchdog's line is not the last error: {error}"
 
 
 def wrong_output() -> None:
@@ -416,6 +441,7 @@ def main() -> None:
     cases |= {"grader": grader, "environment": environment, "stored-offsets": stored_offsets}
     cases |= {"sink-two-transactions": two_transactions, "sink-two-files": ids_in_another_file}
     cases |= {"sink-unused-tables": unused_tables, "sink-error": sink_error}
+    cases["sink-three-transactions"] = three_transactions
     cases["copier-dead-coordinator"] = dead_coordinator
     for language, name in ((language, name) for language in ("python", "java") for name in REASONS):
         cases[f"{language}-starter-{name}"] = partial(starter, language, name)
