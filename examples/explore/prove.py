@@ -287,10 +287,11 @@ def run_reproducers(root: Workspace) -> int:
     for file in sorted((HERE / "reproducers").glob("*.yaml")):
         _, *arguments, flag = file.read_text().splitlines()[0].split(" -- ")[1].split()
         workspace, command = root.at(f"clients/{file.stem}"), ["--", str(HERE / "run"), *arguments]
-        result = "reproduced, and passes with the workaround"
+        repaired = workspace.at("repaired")
+        result = f"reproduced, and passes {REPLAYS} runs with the workaround"
         if not any(workspace.fails(file, [*command, flag]) for _ in range(REPRODUCER_RUNS)):
             result = "FAILED: not reproduced"
-        elif workspace.at("repaired").fails(file, [*command, "--repaired"]):
+        elif any(repaired.fails(file, [*command, "--repaired"]) for _ in range(REPLAYS)):
             result = "FAILED: it also fails with the workaround"
         failures += result.startswith("FAILED")
         print(f"clients {file.stem}: {result}", flush=True)

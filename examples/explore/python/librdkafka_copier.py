@@ -9,7 +9,7 @@ from confluent_kafka import OFFSET_BEGINNING, KafkaException, Producer, TopicPar
 # After an outage, the default "rebootstrap" can stall `send_offsets_to_transaction`.
 recovery = "rebootstrap" if "--rebootstrap" in sys.argv else "none"
 # That call can also wait forever for a dead coordinator, whatever timeout it is given.
-has_watchdog = recovery == "none" and "--no-watchdog" not in sys.argv
+has_watchdog = "--no-watchdog" not in sys.argv
 config = {"bootstrap.servers": BOOTSTRAP, "metadata.recovery.strategy": recovery}
 producer = Producer({**config, "transactional.id": "billing"})
 producer.init_transactions()

@@ -1,4 +1,4 @@
-# highwater scenario run FILE --real -- examples/explore/run librdkafka_copier.py --rebootstrap
+# highwater scenario run FILE --real -- examples/explore/run librdkafka_copier.py --no-watchdog --rebootstrap
 version: 1
 title: After an outage, librdkafka sends offsets to a coordinator that it has discarded
 cluster: {preset: fast}
