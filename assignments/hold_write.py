@@ -1,12 +1,13 @@
 """Runs a sink. Its second start ends in a crash once `totals` and another table have changed.
 
 Faults at Kafka requests cannot reach that moment. If the crash leaves only the other table changed,
-the third start crashes at the next such moment. Otherwise, that start does nothing.
+the third start crashes at a write to that table after `totals`. Otherwise, it does nothing.
 
 The arguments are a file for the report, the index of that table among the others, and the sink's
 command.
 """
 
+import itertools
 import json
 import os
 import sqlite3
@@ -34,17 +35,19 @@ def has_changed(name: str) -> str:
     return f'EXISTS (SELECT * FROM "{name}" EXCEPT SELECT * FROM "held_copy_{name}")'
 
 
-def add_triggers(database: sqlite3.Connection, other: str) -> str:
+def add_triggers(database: sqlite3.Connection, other: str, is_second: bool) -> str:
     """Returns the statements that remove them. One that fires never returns."""
     names = ["totals", escaped(other)]
     database.execute("CREATE TABLE held_ballast (bytes)")
     body = f"INSERT INTO held_ballast VALUES (zeroblob({BALLAST_BYTES})); SELECT ({FOREVER});"
-    changes, removal = [has_changed(name) for name in names], "DROP TABLE IF EXISTS held_ballast;"
+    removal = "DROP TABLE IF EXISTS held_ballast;"
     for name in names:
         database.execute(f'CREATE TABLE "held_copy_{name}" AS SELECT * FROM "{name}"')
         removal += f'DROP TABLE IF EXISTS "held_copy_{name}";'
-    for name, write in ((name, write) for name in names for write in ("INSERT", "UPDATE")):
-        trigger = f'"held_{name}_{write}" AFTER {write} ON "{name}" WHEN {" AND ".join(changes)}'
+    changed, watched = (names[:1], names[1:]) if is_second else (names, names)
+    condition = " AND ".join(has_changed(name) for name in changed)
+    for name, write in itertools.product(watched, ("INSERT", "UPDATE", "DELETE")):
+        trigger = f'"held_{name}_{write}" AFTER {write} ON "{name}" WHEN {condition}'
         database.execute(f"CREATE TRIGGER {trigger} BEGIN {body} END")
         removal += f'DROP TRIGGER IF EXISTS "held_{name}_{write}";'
     return removal
@@ -69,10 +72,12 @@ def await_hold(file: Path, sink: subprocess.Popen[bytes], initial_bytes: int) ->
     return "the sink exited"
 
 
-def run_until_held(file: Path, other: str, command: list[str]) -> tuple[str | None, int | None]:
+def run_until_held(
+    file: Path, other: str, command: list[str], *, is_second: bool
+) -> tuple[str | None, int | None]:
     """Returns why no trigger held the sink, and its exit status if it has ended."""
     with closing(sqlite3.connect(file)) as database:
-        file.with_name("held.sql").write_text(add_triggers(database, other))
+        file.with_name("held.sql").write_text(add_triggers(database, other, is_second))
     initial_bytes = stored_bytes(file)
     sink = subprocess.Popen(command)
     return await_hold(file, sink, initial_bytes), sink.poll()
@@ -103,14 +108,18 @@ def main(report: Path, index: int, command: list[str]) -> int | None:
         miss: str | None = "shop.db has no other table"
         status = None
         if tables:
-            miss, status = run_until_held(file, tables[index], command)
+            miss, status = run_until_held(file, tables[index], command, is_second=False)
         report.write_text(json.dumps([tables, miss]))
         return status
     if start == 3:
-        tables, _ = json.loads(report.read_text())
+        tables, first_miss = json.loads(report.read_text())
         has_later_gap = tables and is_begun(file, tables[index])
         remove_triggers(file)
-        return run_until_held(file, tables[index], command)[1] if has_later_gap else None
+        if not has_later_gap:
+            return None
+        miss, status = run_until_held(file, tables[index], command, is_second=True)
+        report.write_text(json.dumps([tables, first_miss, miss]))
+        return status
     if start > 3:
         remove_triggers(file)
     os.execvp(command[0], command)

@@ -211,24 +211,29 @@ database.execute("CREATE TABLE IF NOT EXISTS audit (line)")
 
 
 def three_transactions() -> None:
-    """This sink claims an order, adds it, and marks it as done. Only the second gap is harmful."""
-    replacements = {
-        "(order_id TEXT PRIMARY KEY)": "(order_id TEXT PRIMARY KEY, done)",
-        f"if {MARK}.rowcount:": """database.execute("INSERT OR IGNORE INTO processed VALUES (?, 0)", (order_id,))
+    """Sinks that claim an order, add it, and mark it as done. Only the second gap is harmful."""
+
+    def sink(claim: str, finish: str, gap: str = "database.commit()") -> list[str]:
+        replacements = {
+            "(order_id TEXT PRIMARY KEY)": "(order_id, state, time)",
+            f"if {MARK}.rowcount:": f"""def run(statement):
+            return database.execute(statement, {{"id": order_id}}).fetchall()
+        {claim}
         database.commit()
-        if (order_id, 0) in database.execute("SELECT * FROM processed").fetchall():""",
-        "int(cents)))\n": """int(cents)))
-            database.commit()
-            database.execute("UPDATE processed SET done = 1 WHERE order_id = ?", (order_id,))
-""",
-    }
-    program = edited(HERE / "python", "sink", replacements)
+        if run("SELECT * FROM processed WHERE order_id = :id AND state = 'open'"):""",
+            "int(cents)))\n": f"int(cents)))\n            {gap}\n            run({finish!r})\n",
+        }
+        return ["./check", "sink", "--runs=1", "--", *edited(HERE / "python", "sink", replacements)]
+
+    claim = """if not run("SELECT * FROM processed WHERE order_id = :id"):
+            run("INSERT INTO processed VALUES (:id, 'open', 0), (:id, 'seen', 0)")"""
+    renew = """\n        run("UPDATE processed SET time = time + 1 WHERE order_id = :id")"""
+    update = "UPDATE processed SET state = 'done' WHERE order_id = :id"
+    delete = "DELETE FROM processed WHERE order_id = :id AND state = 'open'"
     reason = "FAIL: wrong after a crash between the writes .* 'processed': .*a total is wrong"
-    expect(1, reason, "./check", "sink", "--runs=1", "--", *program)
-    # Without that gap it is correct, and both crashes leave it so.
-    replacements['database.commit()\n            database.execute("UP'] = 'database.execute("UP'
-    program = edited(HERE / "python", "sink", replacements)
-    expect(0, f"PARTIAL: .*{HIT}", "./check", "sink", "--runs=1", "--", *program)
+    expect(1, reason, *sink(claim + renew, update))
+    expect(1, reason, *sink(claim, delete))
+    expect(0, "PARTIAL: .*Also correct after a second crash", *sink(claim, update, gap=""))
 
 
 def ids_in_another_file() -> None:
