@@ -95,7 +95,11 @@ fn a_blocked_worker_shows_in_queue_time() {
     let mut fixture = Fixture::start_in(RunMode::RuntimePerNode, 1, &[]);
     fixture.create_topic("t", &[1], &[]);
     let mut client = fixture.client(1);
-    client.metadata().expect("the connection is accepted");
+    client.fetch("t", 0, 0).expect("the connection is accepted");
+    // A request has no queue time until the connection has finished with the previous one.
+    fixture.eventually("the fetch is counted", || {
+        fixture.page(1).sum(COUNTS, &[("request", "FetchConsumer")]) == 1.0
+    });
     let request = testkit::client::produce_request("t", 0, 1, batch_of(&[b"v"]).unwrap(), TIMEOUT);
     fixture.while_frozen(1, || {
         client.send(12, request.into()).expect("sent");
