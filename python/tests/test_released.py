@@ -14,6 +14,7 @@ RELEASED = {
         "c7d1598/python-api.json",
         "98c5ad4c/packages/python.json",
         "56e54265/packages/python.json",
+        "4f2d64c7/packages/python.json",
     )
 }
 CURRENT = describe()

@@ -6,6 +6,7 @@ import * as highwater from "highwater-testkit";
 import ts from "typescript";
 import { expect, test } from "vitest";
 
+const RELEASES = ["98c5ad4c", "56e54265", "4f2d64c7"];
 const CURRENT = resolve("node_modules/highwater-testkit/lib/index.d.ts");
 /** Programs read these types, and construct the others. */
 const RESULTS = ["Outcome", "Snapshot", "StoredRecord"];
@@ -86,7 +87,7 @@ function incompatibilities(releasedFile: string): string[] {
   });
 }
 
-test.for(["98c5ad4c", "56e54265"])("programs written for %s still compile", (release) => {
+test.for(RELEASES)("programs written for %s still compile", (release) => {
   const file = join(process.env.HIGHWATER_RELEASED!, release, "packages/node/index.d.ts");
   expect(incompatibilities(file)).toEqual([]);
 });

@@ -13,7 +13,7 @@ import org.junit.jupiter.params.provider.ValueSource;
 
 class ReleasedTest {
     @ParameterizedTest
-    @ValueSource(strings = {"98c5ad4c", "56e54265"})
+    @ValueSource(strings = {"98c5ad4c", "56e54265", "4f2d64c7"})
     void releasedMembersRemain(String release) throws Exception {
         List<String> pinned =
                 Files.readAllLines(Path.of(System.getenv("HIGHWATER_RELEASED"), release, "packages/java.txt"));
