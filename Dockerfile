@@ -4,6 +4,7 @@
 #   docker build --target compatible .  a replacement for Kafka and ZooKeeper images
 #
 # With --build-arg BINARY=prebuilt, the binary is target/docker/highwater, from docker/prebuild.
+# Each image runs it once, so that one which cannot start there fails the build.
 # BuildKit, the default of today's Docker, leaves out the stages that are not used.
 ARG BINARY=build
 ARG BASE=debian:bookworm-slim
@@ -30,6 +31,7 @@ RUN /tmp/install && rm /tmp/install /tmp/packages
 COPY --from=binary /out/highwater /usr/bin/highwater
 COPY LICENSE /LICENSE
 USER 1000
+RUN highwater --version || { echo "A prebuilt binary must not be dynamically linked to libraries that this image lacks. Build a static one with docker/prebuild." >&2; exit 1; }
 ENV KAFKA_HOME=/opt/kafka
 # A ZooKeeper stand-in and its brokers keep their data here unless the user mounts a volume. On one of
 # the replaced images' paths, this would hide a volume that is mounted on a parent directory.
@@ -47,6 +49,8 @@ COPY --from=binary /out/highwater /highwater
 COPY --from=binary --chown=65532:65532 /out/data /var/lib/highwater
 COPY LICENSE /LICENSE
 USER 65532:65532
+# There is no shell to print a cause. The binary ignores the last argument, but a failed build shows it.
+RUN ["/highwater", "--version", "If this fails with 'no such file or directory', the binary is dynamically linked. Build a static one with docker/prebuild."]
 ENV KAFKA_LOG_DIRS=/var/lib/highwater
 VOLUME /var/lib/highwater
 EXPOSE 9092
