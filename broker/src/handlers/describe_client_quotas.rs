@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use controller::image::quota::{QuotaEntity, QuotaName};
+use controller::image::quota::{QuotaEntity, QuotaName, QuotaValues};
 use protocol::ErrorCode;
 use protocol::messages::describe_client_quotas_request::ComponentData;
 use protocol::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};
@@ -47,10 +47,7 @@ pub(super) fn handle(
     });
     let entries = matching.map(|(entity, quotas)| EntryData {
         entity: entity.parts().map(entity_data).collect(),
-        values: quotas
-            .iter()
-            .map(|(key, value)| ValueData { key: key.clone(), value: *value, ..Default::default() })
-            .collect(),
+        values: values(quotas),
         ..Default::default()
     });
     DescribeClientQuotasResponse {
@@ -58,6 +55,21 @@ pub(super) fn handle(
         entries: Some(entries.collect()),
         ..Default::default()
     }
+}
+
+/// An entity's quotas in the order of Kafka's `HashMap`, if one request has set them all. The
+/// fourth key doubles that table, which moves the producer's rate to the front.
+fn values(quotas: &QuotaValues) -> Vec<ValueData> {
+    let value_data = |(key, value): (&String, &f64)| ValueData {
+        key: key.clone(),
+        value: *value,
+        ..Default::default()
+    };
+    let mut values: Vec<ValueData> = quotas.iter().map(value_data).collect();
+    // The other keys stay in alphabetical order.
+    let comes_first = values.len() > 3;
+    values.sort_by_key(|quota| (quota.key == "producer_byte_rate") != comes_first);
+    values
 }
 
 fn entity_data((kind, name): (&'static str, &QuotaName)) -> EntityData {
@@ -167,6 +179,29 @@ mod tests {
         assert_eq!(values(&[u, ("client-id", 1, None)], true), [3]);
         assert_eq!(values(&[("ip", 2, None)], true), [6, 7]);
         assert_eq!(values(&[("user", 0, Some(""))], false), [0; 0]);
+    }
+
+    #[test]
+    fn quotas_are_in_kafkas_order() {
+        let (consumer, producer) = ("consumer_byte_rate", "producer_byte_rate");
+        let (request, mutation) = ("request_percentage", "controller_mutation_rate");
+        for expected in [
+            &[consumer, request, producer][..],
+            &[request, producer],
+            &[consumer, mutation, producer],
+            &[consumer, mutation, request],
+            &[producer, consumer, mutation, request],
+        ] {
+            let broker = TestBroker::new();
+            for key in expected.iter().rev() {
+                let (user, key) = (Some(RawName { name: None }), (*key).to_owned());
+                let quota = ClientQuota { client_id: None, user, ip: None, key, value: Some(1.0) };
+                broker.apply(&[quota.into()]);
+            }
+            let entries = call(&broker, &[], false).entries.expect("no error");
+            let keys: Vec<&str> = entries[0].values.iter().map(|one| one.key.as_str()).collect();
+            assert_eq!(keys, expected);
+        }
     }
 
     #[test]
