@@ -6,6 +6,7 @@ use protocol::types::NodeId;
 
 use crate::PartitionImage;
 pub use crate::config::remote_storage::{check_local_retention, remote_dir_key};
+pub use crate::config::secrets::redact;
 pub use crate::node::receipts::{RequestId, needs_request_id, on_attempt};
 pub use crate::node::timeouts::fire_on;
 pub use crate::remote_writers::RemoteWriters;

@@ -12,7 +12,7 @@ mod group_rules;
 mod layers;
 pub(crate) mod remote_storage;
 mod resource;
-mod secrets;
+pub(crate) mod secrets;
 mod signed_tokens;
 mod support;
 mod topic_rules;

@@ -70,7 +70,7 @@ impl fmt::Debug for Redacted<'_> {
 }
 
 /// `value`, or [`HIDDEN`] if it may be secret.
-pub(crate) fn redact<'a>(key: &str, value: &'a str) -> &'a str {
+pub fn redact<'a>(key: &str, value: &'a str) -> &'a str {
     if is_sensitive(key) { HIDDEN } else { printable(value) }
 }
 

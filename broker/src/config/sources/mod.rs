@@ -77,9 +77,9 @@ impl Sources {
         {
             wurstmeister::bind_both_ports(&self, &mut settings, own.map(|it| it.port), port);
         }
-        let mut warnings = Vec::new();
+        let mut warnings = bitnami::overridden_variables(&self);
         if self.is_container || family == Family::Bitnami || is_zookeeper_mode(&settings) {
-            warnings = defaults::apply(&mut settings, family);
+            warnings.extend(defaults::apply(&mut settings, family));
         }
         let tls = match family {
             Family::Bitnami => bitnami::tls(&self, &settings)?,

@@ -105,6 +105,30 @@ fn bitnami_names_win_and_bring_the_cluster_id_and_defaults() {
 }
 
 #[test]
+fn a_bitnami_name_that_overrides_another_value_warns_without_secrets() {
+    let assembled = Image::new().assemble(&format!(
+        "{APACHE} KAFKA_DEFAULT_REPLICATION_FACTOR=1 KAFKA_CFG_DEFAULT_REPLICATION_FACTOR=3 \
+         KAFKA_NUM_PARTITIONS=2 KAFKA_CFG_NUM_PARTITIONS=2 \
+         KAFKA_SSL_KEY_PASSWORD=hush1 KAFKA_CFG_SSL_KEY_PASSWORD=hush2 \
+         KAFKA_LISTENER_NAME_SASL__SSL_PLAIN_SASL_JAAS_CONFIG=hush3 \
+         KAFKA_CFG_LISTENER_NAME_SASL_SSL_PLAIN_SASL_JAAS_CONFIG=hush4"
+    ));
+    assert_eq!(assembled.settings["default.replication.factor"], "3");
+    let mut warnings = assembled.warnings;
+    warnings.retain(|warning| warning.contains("overrides"));
+    assert_eq!(
+        warnings,
+        [
+            "KAFKA_CFG_DEFAULT_REPLICATION_FACTOR=\"3\" overrides \
+             KAFKA_DEFAULT_REPLICATION_FACTOR=\"1\"",
+            "KAFKA_CFG_LISTENER_NAME_SASL_SSL_PLAIN_SASL_JAAS_CONFIG=\"[hidden]\" overrides \
+             KAFKA_LISTENER_NAME_SASL__SSL_PLAIN_SASL_JAAS_CONFIG=\"[hidden]\"",
+            "KAFKA_CFG_SSL_KEY_PASSWORD=\"[hidden]\" overrides KAFKA_SSL_KEY_PASSWORD=\"[hidden]\"",
+        ]
+    );
+}
+
+#[test]
 fn a_node_id_alone_is_enough() {
     for (variables, id) in [
         ("KAFKA_ENABLE_KRAFT=yes KAFKA_BROKER_ID= KAFKA_CFG_ZOOKEEPER_CONNECT=", 1),
