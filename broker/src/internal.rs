@@ -1,19 +1,32 @@
 //! Plumbing between Highwater's own crates, with no compatibility promise.
 
-#[cfg(feature = "host")]
-use crate::config::BrokerConfig;
+use std::collections::BTreeMap;
+
+use crate::config::{BrokerConfig, ConfigErrors};
 pub use crate::core::journal::data::short_hex;
 pub use crate::core::replica_manager::remote::{
     RemoteBatches, RemoteStorageFault, read_remote, set_remote_disk, set_remote_storage_fault,
 };
 pub use crate::core::replica_manager::tasks::{ReplicaTask, run_task};
 pub use crate::core::replica_manager::view::NodeReport;
+pub use crate::handlers::describe_acls::describe_acls;
 #[cfg(feature = "host")]
 pub use crate::host::agent::tier::{TIER_FAULTS_KEY, TierFaults};
 #[cfg(feature = "host")]
 pub use crate::host::kafka_proxy::KafkaProxy;
 #[cfg(feature = "host")]
 use crate::host::{Node, NodeOptions, StartError};
+
+/// Like [`BrokerConfig::from_settings`], for a tool that starts no node. It reads no JAAS
+/// configuration and no TLS store.
+///
+/// # Errors
+/// Another setting is invalid.
+pub fn config_without_credentials(
+    settings: &BTreeMap<String, String>,
+) -> Result<BrokerConfig, ConfigErrors> {
+    Ok(BrokerConfig::load(settings, true)?.0)
+}
 
 /// Like [`Node::start`]. The broker adds `registration_fields` to each BrokerRegistration request.
 ///

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail, ensure};
 use broker::config::{BrokerConfig, Endpoint, merge};
 use broker::host::{INITIAL_VOTERS_FILE, stored_cluster_id, write_bootstrap_credentials};
+use broker::internal::config_without_credentials;
 use clap::{ArgGroup, Args, Subcommand};
 use protocol::Uuid;
 use storage::checkpoint::{META_PROPERTIES, read_meta_properties};
@@ -91,8 +92,7 @@ pub fn random_uuid() -> Uuid {
 
 pub(crate) fn read_config(path: &Path) -> Result<BrokerConfig> {
     let settings = merge([&Properties::load(Some(path), &[])?.0]);
-    let config = BrokerConfig::from_settings(&settings);
-    Ok(config.with_context(|| path.display().to_string())?.0)
+    config_without_credentials(&settings).with_context(|| path.display().to_string())
 }
 
 /// The node's directories. The first holds the metadata log, if the node is a controller.

@@ -26,6 +26,8 @@ mod error;
 mod format;
 mod get_offsets;
 mod groups;
+#[doc(hidden)]
+pub mod internal;
 mod invocation;
 mod offsets;
 mod produce;

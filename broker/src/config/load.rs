@@ -13,24 +13,34 @@ impl BrokerConfig {
     pub fn from_settings(
         settings: &BTreeMap<String, String>,
     ) -> Result<(BrokerConfig, Vec<ConfigWarning>), ConfigErrors> {
+        BrokerConfig::load(settings, false)
+    }
+
+    pub(crate) fn load(
+        settings: &BTreeMap<String, String>,
+        skips_credentials: bool,
+    ) -> Result<(BrokerConfig, Vec<ConfigWarning>), ConfigErrors> {
         #[cfg(feature = "host")]
         if settings.contains_key("config.providers") {
             let resolved = super::providers::resolve(settings, &|name| std::env::var(name).ok())?;
-            return BrokerConfig::from_resolved(&resolved)
+            return BrokerConfig::from_resolved(&resolved, skips_credentials)
                 .map_err(|errors| super::providers::hide_values(errors, settings, &resolved));
         }
-        BrokerConfig::from_resolved(settings)
+        BrokerConfig::from_resolved(settings, skips_credentials)
     }
 
     fn from_resolved(
         settings: &BTreeMap<String, String>,
+        skips_credentials: bool,
     ) -> Result<(BrokerConfig, Vec<ConfigWarning>), ConfigErrors> {
         let settings = with_synonyms(settings);
         let mut reader = Reader::new(&settings);
+        reader.skips_credentials = skips_credentials;
         let config = BrokerConfig::read(&mut reader, settings.clone());
         checks::check(&config, &mut reader);
         if reader.errors.is_empty() {
-            let warnings = warnings::collect(&config);
+            let mut warnings = warnings::collect(&config);
+            warnings.extend(reader.warnings.into_iter().map(ConfigWarning::Advice));
             Ok((config, warnings))
         } else {
             warnings::explain(&settings, &mut reader.errors);

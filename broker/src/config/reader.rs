@@ -15,6 +15,10 @@ const MAX_DURATION: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 pub(super) struct Reader<'a> {
     settings: &'a BTreeMap<String, String>,
     pub(super) errors: Vec<ConfigError>,
+    /// Problems that do not prevent startup.
+    pub(super) warnings: Vec<String>,
+    /// Whether to leave out the SASL settings and the TLS stores, which only a running node needs.
+    pub(super) skips_credentials: bool,
     read: BTreeSet<&'static str>,
 }
 
@@ -29,7 +33,13 @@ impl<'a> Reader<'a> {
                 errors.push(ConfigError::Missing(def.name.to_owned()));
             }
         }
-        Reader { settings, errors, read: BTreeSet::new() }
+        Reader {
+            settings,
+            errors,
+            warnings: Vec::new(),
+            skips_credentials: false,
+            read: BTreeSet::new(),
+        }
     }
 
     /// Whether the key was set, rather than left to its default.

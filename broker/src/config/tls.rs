@@ -32,7 +32,7 @@ pub(super) fn read(
     let mut all = BTreeMap::new();
     for (name, protocol) in protocols.iter().filter(|(_, protocol)| protocol.uses_tls()) {
         let (accepts, connects) = (own.contains(&name.as_str()), reached.contains(&name.as_str()));
-        if !accepts && !connects {
+        if reader.skips_credentials || (!accepts && !connects) {
             continue;
         }
         let errors = reader.errors.len();

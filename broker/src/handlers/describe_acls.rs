@@ -4,7 +4,7 @@
 use protocol::ErrorCode;
 use protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 use protocol::messages::{DescribeAclsRequest, DescribeAclsResponse};
-use security::acl::{Acl, AclCodes, AclFilter};
+use security::acl::{Acl, AclCodes, AclFilter, AclSet};
 
 use crate::core::Broker;
 
@@ -17,6 +17,11 @@ pub(super) fn handle(core: &Broker, request: &DescribeAclsRequest) -> DescribeAc
             ..Default::default()
         };
     }
+    describe_acls(core.metadata().image.acls(), request)
+}
+
+/// The ACLs that match the request's filter. The caller authorizes the request.
+pub fn describe_acls(acls: &AclSet, request: &DescribeAclsRequest) -> DescribeAclsResponse {
     let codes = AclCodes {
         resource_type: request.resource_type_filter,
         pattern_type: request.pattern_type_filter,
@@ -29,8 +34,7 @@ pub(super) fn handle(core: &Broker, request: &DescribeAclsRequest) -> DescribeAc
         request.principal_filter.as_deref(),
         request.host_filter.as_deref(),
     );
-    let metadata = core.metadata();
-    let acls = filter.map(|filter| metadata.image.acls().matching(&filter)).unwrap_or_default();
+    let acls = filter.map(|filter| acls.matching(&filter)).unwrap_or_default();
     let resources = acls.chunk_by(|a, b| pattern(a) == pattern(b)).map(|acls| {
         let (resource_type, pattern_type, name) = pattern(acls[0]);
         DescribeAclsResource {

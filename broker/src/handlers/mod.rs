@@ -9,7 +9,7 @@ mod client_faults;
 pub(crate) mod client_service;
 mod create_topics;
 mod delete_records;
-mod describe_acls;
+pub(crate) mod describe_acls;
 mod describe_client_quotas;
 mod describe_cluster;
 mod describe_configs;

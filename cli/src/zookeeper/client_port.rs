@@ -1,5 +1,5 @@
-//! The stand-in's client port. It serves ZooKeeper's four-letter commands, and relays the
-//! connections of brokers to the controller.
+//! The stand-in's client port. It serves ZooKeeper's four-letter commands and `kafka-acls`, and
+//! relays the connections of brokers to the controller.
 //!
 //! The first line of every `srvr` response contains [`MARKER`], even before the controller has
 //! started. That is how a broker distinguishes a stand-in from ZooKeeper.
@@ -10,12 +10,15 @@ use std::sync::{Arc, Once, OnceLock};
 use std::time::Duration;
 
 use broker::config::HostAndPort;
+use controller::client::ControllerClient;
 use controller::rpc::ControllerHandle;
+use kafka_tools::internal::ACL_PREFACE;
 use protocol::Offset;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 
+use super::acl_requests;
 use super::zoo_cfg::Topology;
 
 pub(super) const MARKER: &str = "Highwater stand-in";
@@ -28,12 +31,12 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 pub(super) struct ClientPort {
-    controller_address: HostAndPort,
+    pub(super) controller_address: HostAndPort,
     is_standalone: bool,
     /// The `conf` response, apart from the cluster id.
     configuration: String,
-    /// The cluster id and the controller, once it has started.
-    controller: OnceLock<(String, ControllerHandle)>,
+    /// The cluster id, the controller and a client of its quorum, once it has started.
+    controller: OnceLock<(String, ControllerHandle, ControllerClient)>,
     unsupported_client: Once,
 }
 
@@ -53,8 +56,13 @@ impl ClientPort {
         }
     }
 
-    pub(super) fn attach(&self, cluster_id: String, controller: ControllerHandle) {
-        self.controller.get_or_init(|| (cluster_id, controller));
+    pub(super) fn attach(
+        &self,
+        cluster_id: String,
+        controller: ControllerHandle,
+        quorum: ControllerClient,
+    ) {
+        self.controller.get_or_init(|| (cluster_id, controller, quorum));
     }
 
     /// Accepts connections until the task is aborted.
@@ -78,6 +86,10 @@ impl ClientPort {
             stream.set_nodelay(true)?;
             controller.write_all(&word).await?;
             return tokio::io::copy_bidirectional(&mut stream, &mut controller).await.map(drop);
+        }
+        if let Some((_, local, quorum)) = self.controller.get().filter(|_| word == ACL_PREFACE) {
+            let served = timeout(CLIENT_TIMEOUT, acl_requests::serve(&mut stream, local, quorum));
+            return served.await?.map_err(io::Error::other);
         }
         if word.iter().all(u8::is_ascii_lowercase) {
             let response = self.respond(&String::from_utf8_lossy(&word)).await;
@@ -136,7 +148,7 @@ impl ClientPort {
 
     /// The cluster id and ZooKeeper's name for the controller's role, if the quorum has a leader.
     fn state(&self) -> Option<(&str, &'static str)> {
-        let (cluster_id, controller) = self.controller.get()?;
+        let (cluster_id, controller, _) = self.controller.get()?;
         let status = *controller.status().borrow();
         let leader = status.leader.filter(|_| status.high_watermark >= Offset::ZERO)?;
         let mode = if leader != status.node_id {

@@ -8,11 +8,13 @@
 //! | | `data_dir.rs` | volumes, `myid` and the controller's directory |
 //! | | `stand_in.rs` | runs the controller |
 //! | | `client_port.rs` | serves four-letter commands, and passes brokers on to the controller |
+//! | | `acl_requests.rs` | serves `kafka-acls` on that port |
 //! | | `scripts.rs` | `zookeeper-server-start` and `zkServer.sh` |
 //! | broker | `broker_settings.rs` | ZooKeeper-era keys and their KRaft equivalents |
 //! | | `probe.rs` | finds out what is behind `zookeeper.connect` |
 //! | | `join.rs` | joins a stand-in, or serves alone |
 
+mod acl_requests;
 mod broker_settings;
 mod client_port;
 mod data_dir;

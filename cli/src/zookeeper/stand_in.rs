@@ -11,6 +11,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result, bail};
 use broker::config::{BrokerConfig, HostAndPort};
 use broker::host::{Node, NodeOptions, cluster_id_of, find_cluster_id, stored_cluster_id};
+use controller::client::{ControllerClient, ControllerClientConfig};
 use controller::quorum::stored_voters;
 use controller::stand_in::{FIRST_NODE_ID, is_adopted};
 use storage::{METADATA_DIR, RealDisk, checkpoint};
@@ -88,8 +89,13 @@ async fn start(config: BrokerConfig, client_port: &ClientPort) -> Result<Node> {
     if is_new && cluster_id == cluster_id_of(&config)? {
         cluster_id = kafka_tools::random_uuid().to_base64();
     }
+    let peers = config.quorum.voters.iter().filter(|voter| voter.id != config.node_id);
+    let peers = peers.map(|voter| (voter.id, voter.address.to_string()));
+    let voters = peers.chain([(config.node_id, client_port.controller_address.to_string())]);
+    let quorum = ControllerClientConfig::new(&cluster_id, config.node_id, voters.collect());
+    let quorum = ControllerClient::new(quorum)?;
     let node = Node::start(config, NodeOptions::new(&cluster_id)).await?;
-    client_port.attach(cluster_id, node.controller().context("the node is no controller")?);
+    client_port.attach(cluster_id, node.controller().context("the node is no controller")?, quorum);
     Ok(node)
 }
 

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use protocol::messages::{ApiVersionsRequest, MetadataRequest, MetadataResponse};
-use protocol::{ErrorCode, Request, RequestBody, ResponseBody};
+use protocol::{ApiKey, ErrorCode, Request, RequestBody, ResponseBody};
 use testkit_client::{
     Bootstrap, CoordinatorType, address_of, describe_quorum_request, find_coordinator_request,
     metadata_request,
@@ -218,6 +218,12 @@ impl Cluster {
         // A broker that does not respond must leave time to try the others.
         self.connections.timeout =
             self.request_timeout.min(self.timeout / 2).max(Duration::from_secs(1));
+        if let Some(zookeeper) = &self.zookeeper
+            && let ApiKey::CreateAcls | ApiKey::DeleteAcls | ApiKey::DescribeAcls =
+                request.api_key()
+        {
+            return stand_in::exchange(zookeeper, request, self.connections.timeout).map(Some);
+        }
         let (broker, address) = match to {
             Target::Any => (-1, self.any_broker()?),
             Target::Broker(id) => (id, self.address_of(id)?),
@@ -240,7 +246,7 @@ impl Cluster {
             return Ok(address);
         }
         if let Some(zookeeper) = self.zookeeper.as_ref().filter(|_| !self.has_connected()) {
-            self.bootstrap = Bootstrap::new(stand_in::brokers(zookeeper)?);
+            self.bootstrap = Bootstrap::new(stand_in::brokers(zookeeper)?.1);
         }
         let selected = self.bootstrap.select(&mut |it| self.connections.status(it), is_retriable);
         // Without a quorum, a dead broker stays in the metadata, so its address may well be right.

@@ -1,12 +1,37 @@
-//! Finds the brokers behind `--zookeeper`, which only Highwater's ZooKeeper stand-in can report.
+//! Finds the brokers behind `--zookeeper`, which only Highwater's ZooKeeper stand-in can report, and
+//! sends ACL requests to the stand-in itself.
+
+use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
+use protocol::{RequestBody, ResponseBody};
+use testkit_client::Client;
 
 use crate::error::transient;
+use crate::internal::ACL_PREFACE;
 use crate::zookeeper::{ConnectString, send_command};
 
-/// The advertised addresses of the live brokers, on all their listeners.
-pub(super) fn brokers(connect: &ConnectString) -> Result<Vec<String>> {
+/// Sends an ACL request, which no ACL applies to. The stand-in takes its authorizer from the
+/// brokers, so this fails until one has joined.
+pub(super) fn exchange(
+    connect: &ConnectString,
+    request: RequestBody,
+    timeout: Duration,
+) -> Result<ResponseBody> {
+    let (server, _) = brokers(connect)?;
+    let key = request.api_key();
+    let version = *key.served_versions().end();
+    let response = Client::connect(&server, timeout).and_then(|mut client| {
+        client.send_raw(&[&ACL_PREFACE])?;
+        let correlation_id = client.send(version, request)?;
+        let response = client.receive_body(key, version, correlation_id);
+        response.context("no response; the stand-in must be of Highwater 0.6.0 or later")
+    });
+    response.with_context(|| format!("{key} to {server}")).map_err(transient)
+}
+
+/// A server that has live brokers, and their advertised addresses on all listeners.
+pub(super) fn brokers(connect: &ConnectString) -> Result<(String, Vec<String>)> {
     let mut cause = anyhow!("there is no server");
     for server in &connect.servers {
         let send = |command| {
@@ -22,7 +47,7 @@ pub(super) fn brokers(connect: &ConnectString) -> Result<Vec<String>> {
                 );
                 let addresses = addresses(&dump);
                 if !addresses.is_empty() {
-                    return Ok(addresses);
+                    return Ok((server.to_string(), addresses));
                 }
                 cause = anyhow!("no live broker has joined {server}");
             }

@@ -190,9 +190,10 @@ fn old_commands_wait_for_a_broker_and_find_it_through_the_stand_in() {
     let _broker = setup.running_broker(0, "");
     assert!(create.wait().success(), "{}", create.output());
     assert_eq!(stdout_of(&mut setup.command(&format!("{topics} --list"), "")), "t\n");
-    let acls =
-        format!("kafka-acls --list --authorizer-properties zookeeper.connect={}", setup.server(0));
-    expect_failure(Process::spawn(&mut setup.command(&acls, "")), "no authorizer is configured");
+    let acls = format!("kafka-acls --authorizer-properties zookeeper.connect={}", setup.server(0));
+    assert_eq!(stdout_of(&mut setup.command(&format!("{acls} --list"), "")), "");
+    let add = format!("{acls} --add --topic t --allow-principal User:alice");
+    expect_failure(Process::spawn(&mut setup.command(&add, "")), "no authorizer is configured");
 }
 
 #[test]

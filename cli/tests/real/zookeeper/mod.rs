@@ -1,5 +1,6 @@
 //! Setups that were written for ZooKeeper, as processes with the images' variables.
 
+mod acls;
 mod brokers;
 mod real_server;
 mod stand_in;

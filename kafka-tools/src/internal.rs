@@ -1,0 +1,4 @@
+//! Plumbing between Highwater's own crates, with no compatibility promise.
+
+/// On the ZooKeeper stand-in's client port, precedes one ACL request in the Kafka protocol.
+pub const ACL_PREFACE: [u8; 4] = *b"ACLS";
