@@ -2,7 +2,8 @@
 //!
 //! As in Kafka, a mechanism's JAAS configuration is the first of
 //! `listener.name.<listener>.<mechanism>.sasl.jaas.config`, and the sections
-//! `<listener>.KafkaServer` and `KafkaServer` of the JAAS file.
+//! `<listener>.KafkaServer` and `KafkaServer` of the JAAS file. An unusable file is an error only if a
+//! mechanism needs it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use super::listeners::ListenersConfig;
 use super::reader::{Reader, listener_prefix};
 
 const ENABLED: &str = "sasl.enabled.mechanisms";
+const GSSAPI: &str = "GSSAPI";
 /// Kafka's own handlers, whose checks are the ones implemented here.
 const BUILT_IN_HANDLERS: [&str; 2] = [
     "org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler",
@@ -39,17 +41,16 @@ pub(crate) struct AuthenticationConfig {
 pub(super) fn read(reader: &mut Reader<'_>, listeners: &ListenersConfig) -> AuthenticationConfig {
     let initial_users = read_initial_users(reader);
     let mut config = AuthenticationConfig { initial_users, ..Default::default() };
+    if reader.skips_credentials {
+        return config;
+    }
     let protocols = protocols_in_use(reader, listeners);
     let uses_sasl = protocols.values().any(|protocol| protocol.uses_sasl());
-    let file = match reader.text(JAAS_FILE).filter(|_| uses_sasl).map(|path| JaasFile::read(&path))
-    {
-        None => JaasFile::default(),
-        Some(Ok(file)) => file,
-        Some(Err(error)) => {
-            reader.conflict(error);
-            return config;
-        }
-    };
+    let path = reader.text(JAAS_FILE).filter(|_| uses_sasl);
+    let file = path.map_or(Ok(JaasFile::default()), |path| JaasFile::read(&path));
+    if let Err(error) = &file {
+        reader.warnings.push(format!("{error}; it is ignored, because no listener needs it"));
+    }
     for (name, protocol) in protocols {
         let mut authentication = Authentication::default();
         match protocol {
@@ -106,7 +107,8 @@ fn read_mapper(reader: &mut Reader<'_>, listener: &str) -> PrincipalMapper {
 struct SaslListener<'a, 'b> {
     reader: &'a mut Reader<'b>,
     name: &'a str,
-    file: &'a JaasFile,
+    /// The JAAS file, or why it is unusable.
+    file: &'a Result<JaasFile, String>,
 }
 
 impl SaslListener<'_, '_> {
@@ -149,8 +151,17 @@ impl SaslListener<'_, '_> {
         );
         let key = effective_key(self.reader, self.name, ENABLED);
         let names = self.reader.listener_text(self.name, ENABLED).unwrap_or_default();
-        for name in names.split(',') {
-            let Some(mechanism) = self.mechanism(&key, name.trim()) else { continue };
+        let mut names: Vec<&str> = names.split(',').map(str::trim).collect();
+        if names.contains(&GSSAPI) && names.iter().any(|name| *name != GSSAPI) {
+            names.retain(|name| *name != GSSAPI);
+            self.reader.warnings.push(format!(
+                "{GSSAPI} is not supported, so listener {} accepts only {}",
+                self.name,
+                names.join(", ")
+            ));
+        }
+        for name in names {
+            let Some(mechanism) = self.mechanism(&key, name) else { continue };
             let prefix = format!("{}.", mechanism.name().to_lowercase());
             if mechanism != Mechanism::OAuthBearer {
                 self.reject_custom_handler(&prefix);
@@ -224,11 +235,17 @@ impl SaslListener<'_, '_> {
             return module.ok().map(|module| vec![module]);
         }
         let own = format!("{}.KafkaServer", listener.to_lowercase());
-        let section = self.file.section(&own).or_else(|| self.file.section("KafkaServer"));
+        let file = self.file.as_ref().ok();
+        let section = file.and_then(|file| file.section(&own).or(file.section("KafkaServer")));
         if section.is_none() && is_required {
+            let remedy = match self.file {
+                Ok(_) => format!(
+                    "name a file with a KafkaServer section in KAFKA_OPTS=-D{JAAS_FILE}=FILE"
+                ),
+                Err(error) => format!("repair the {error}"),
+            };
             self.reader.conflict(format!(
-                "listener {listener} has no JAAS configuration for {mechanism}; set {key}, or name \
-                 a file with a KafkaServer section in KAFKA_OPTS=-D{JAAS_FILE}=FILE"
+                "listener {listener} has no JAAS configuration for {mechanism}; set {key}, or {remedy}"
             ));
         }
         section.map(<[LoginModule]>::to_vec)

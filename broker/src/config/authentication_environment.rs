@@ -5,6 +5,7 @@
 //! of its own logs in as the first client user instead.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use security::jaas::file_in_jvm_options;
 use security::sasl::Mechanism;
@@ -61,6 +62,11 @@ impl Users<'_> {
         let controllers = text("controller.listener.names");
         let inter_broker =
             text("inter.broker.listener.name") + &text("security.inter.broker.protocol");
+        // A JAAS file takes the place of the variables, unless it is known to be missing. A config
+        // provider's reference is not resolved yet.
+        let may_exist =
+            |path: &str| path.contains("${") || Path::new(path).try_exists().unwrap_or(true);
+        let has_file = given.get(JAAS_FILE).is_some_and(|path| may_exist(path.trim()));
         for listener in &listeners {
             let is_controller = controllers.split(',').any(|name| name.trim() == listener);
             let (login, others) = match is_controller {
@@ -77,10 +83,7 @@ impl Users<'_> {
                 let key = format!("{}sasl.enabled.mechanisms", listener_prefix(listener));
                 set(&key, own.map_or("PLAIN", String::as_str).to_owned());
             }
-            // A JAAS file takes the place of the variables.
-            for mechanism in
-                Mechanism::WITH_PASSWORD.into_iter().filter(|_| !given.contains_key(JAAS_FILE))
-            {
+            for mechanism in Mechanism::WITH_PASSWORD.into_iter().filter(|_| !has_file) {
                 let (prefix, name) = (listener_prefix(listener), mechanism.name().to_lowercase());
                 set(&format!("{prefix}{name}.sasl.jaas.config"), jaas(mechanism, login, others));
             }

@@ -74,6 +74,9 @@ pub(super) fn why_unused(
     if base.unwrap_or(key) == "sasl.jaas.config" {
         return Some("as in Kafka, a node reads listener.name.LISTENER.MECHANISM.sasl.jaas.config");
     }
+    if key.contains("sasl.oauthbearer.expected.") {
+        return Some("as in Kafka, the audience and issuer of unsecured tokens are not checked");
+    }
     let is_controller = base.is_some() && listeners.controller_names.contains(first);
     (is_controller && key.ends_with("connections.max.reauth.ms"))
         .then_some("connections to controllers authenticate only once")

@@ -60,7 +60,7 @@ fn unusable_sasl_settings_prevent_startup_and_name_the_cause() {
         (JAAS_KEY, "", "has no JAAS configuration for PLAIN"),
         (JAAS_KEY, r#"M required password="hush""#, "a semicolon"),
         (JAAS_KEY, r#"M required user_a="hush";"#, "username and password"),
-        (authentication_keys::JAAS_FILE, "/no/such/file", "JAAS file /no/such/file"),
+        ("sasl.enabled.mechanisms", "PLAIN,GSSAPI,PLANE", "PLANE is not supported"),
         (handler, "com.example.Ldap", handler),
         ("listener.name.inside.plain.connections.max.reauth.ms", "soon", "must be an integer"),
         (
@@ -71,6 +71,54 @@ fn unusable_sasl_settings_prevent_startup_and_name_the_cause() {
     ] {
         let error = refused(&sasl(&[(key, value)]));
         assert!(error.contains(cause) && !error.contains("hush"), "{key}={value}: {error}");
+    }
+}
+
+#[test]
+fn an_unusable_jaas_file_is_an_error_only_if_a_listener_needs_it() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("malformed"), "KafkaServer { hush").unwrap();
+    for name in ["missing", "malformed"] {
+        let path = dir.path().join(name).display().to_string();
+        let (file, cause) =
+            ((authentication_keys::JAAS_FILE, &*path), format!("JAAS file {path}: "));
+        let (config, warnings) = loaded(&sasl(&[file]));
+        assert_eq!(login(&config, "INSIDE").unwrap().user(), "node");
+        assert!(matches!(&warnings[..], [one] if one.to_string().contains(&cause)), "{warnings:?}");
+        let error = refused(&sasl(&[file, (JAAS_KEY, "")]));
+        assert!(error.contains(&cause) && error.contains(JAAS_KEY), "{error}");
+        assert!(!format!("{error} {warnings:?}").contains("hush"));
+    }
+}
+
+#[test]
+fn bitnami_users_apply_only_if_the_jaas_file_is_missing() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("jaas.conf");
+    let options = format!("-Djava.security.auth.login.config={}", path.display());
+    let variables = settings(&[
+        ("KAFKA_OPTS", &options),
+        ("KAFKA_CLIENT_USERS", "variable"),
+        ("KAFKA_CLIENT_PASSWORDS", "hush"),
+    ]);
+    let user = || {
+        let mut merged = merge([&combined(), &settings(&sasl(&[]))]);
+        merged.remove(JAAS_KEY);
+        authentication_environment::apply(&variables, &mut merged);
+        let (config, _) = BrokerConfig::from_settings(&merged).unwrap();
+        login(&config, "INSIDE").unwrap().user().to_owned()
+    };
+    assert_eq!(user(), "variable");
+    std::fs::write(&path, format!("KafkaServer {{ {JAAS} }};")).unwrap();
+    assert_eq!(user(), "node");
+}
+
+#[test]
+fn gssapi_beside_another_mechanism_warns() {
+    for key in ["sasl.enabled.mechanisms", "listener.name.inside.sasl.enabled.mechanisms"] {
+        let (_, warnings) = loaded(&sasl(&[(key, "GSSAPI, PLAIN")]));
+        let expected = "GSSAPI is not supported, so listener INSIDE accepts only PLAIN";
+        assert_eq!(warnings, [ConfigWarning::Advice(expected.to_owned())]);
     }
 }
 
@@ -106,10 +154,24 @@ fn unsecured_tokens_come_from_a_variable_or_a_file_with_one_warning() {
 }
 
 #[test]
+fn an_expected_audience_or_issuer_warns_unless_tokens_are_to_be_signed() {
+    for prefix in ["", "listener.name.inside.", "listener.name.inside.oauthbearer."] {
+        for claim in ["audience", "issuer"] {
+            let key = format!("{prefix}sasl.oauthbearer.expected.{claim}");
+            let (_, warnings) = loaded(&tokens(&[(&key, "kafka")]));
+            let first = warnings[0].to_string();
+            assert!(first.contains(&key) && first.contains("are not checked"), "{warnings:?}");
+            let keys = ("sasl.oauthbearer.jwks.endpoint.url", "file:/keys");
+            assert!(refused(&tokens(&[(&key, "kafka"), keys])).contains(keys.0));
+        }
+    }
+}
+
+#[test]
 fn signed_tokens_and_invalid_token_options_prevent_startup() {
     for key in [
         "sasl.oauthbearer.jwks.endpoint.url",
-        "listener.name.inside.sasl.oauthbearer.expected.audience",
+        "listener.name.inside.sasl.oauthbearer.jwt.validator.class",
         "listener.name.inside.oauthbearer.sasl.server.callback.handler.class",
         "listener.name.inside.oauthbearer.sasl.login.callback.handler.class",
         "listener.name.misspelled.oauthbearer.sasl.oauthbearer.jwks.endpoint.url",

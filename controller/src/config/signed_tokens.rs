@@ -5,15 +5,14 @@ use std::collections::BTreeMap;
 
 use super::ConfigError;
 
-/// The keys, without a prefix, that make Kafka fetch or verify signed tokens, or are meant to.
+/// The keys, without a prefix, that make Kafka fetch or verify signed tokens, or are meant to. The
+/// expected audience and issuer are not among them: Kafka ignores those for unsecured tokens.
 pub(super) const SIGNED_TOKEN_KEYS: &[&str] = &[
     "sasl.server.callback.handler.class",
     "sasl.login.callback.handler.class",
     "sasl.login.class",
     "sasl.oauthbearer.jwks.endpoint.url",
     "sasl.oauthbearer.token.endpoint.url",
-    "sasl.oauthbearer.expected.audience",
-    "sasl.oauthbearer.expected.issuer",
     "sasl.oauthbearer.jwt.validator.class",
     "sasl.oauthbearer.jwt.retriever.class",
 ];

@@ -201,10 +201,11 @@ impl ServerSession {
         let mut response = SaslHandshakeResponse { mechanisms, ..Default::default() };
         let Some(&chosen) = enabled.iter().find(|(own, _)| own.name() == request.mechanism) else {
             response.error_code = ErrorCode::UnsupportedSaslMechanism.code();
-            let known = Mechanism::SUPPORTED.iter().map(|known| known.name());
-            let name = known.chain(["GSSAPI"]).find(|it| *it == request.mechanism);
-            let cause =
-                format!("{} is not in sasl.enabled.mechanisms", name.unwrap_or("the mechanism"));
+            let cause = match request.mechanism.parse::<Mechanism>() {
+                Ok(known) => format!("{known} is not in sasl.enabled.mechanisms"),
+                Err(unsupported) if request.mechanism == "GSSAPI" => unsupported.to_string(),
+                Err(_) => "the mechanism is not in sasl.enabled.mechanisms".to_owned(),
+            };
             return Ok(ServerStep::Fail { response: Some(self.encode(response.into())), cause });
         };
         (self.chosen, self.state) = (chosen, State::AwaitingFirstToken);

@@ -119,3 +119,22 @@ fn jaas_file_and_configured_scram_users_serve_the_health_check() {
         assert!(is_healthy != stderr.contains("invalid credentials") && !stderr.contains(password));
     }
 }
+
+#[test]
+fn a_node_starts_with_gssapi_and_a_missing_jaas_file_and_refuses_only_gssapi_logins() {
+    let _permit = permit::shared();
+    let dir = tempfile::tempdir().expect("a directory");
+    let options = format!("-Djava.security.auth.login.config={}/missing", dir.path().display());
+    let mut nodes = Secured::with(Setup {
+        settings: &[("listener.name.client.sasl.enabled.mechanisms", "GSSAPI,PLAIN")],
+        variables: &[("KAFKA_OPTS", &options)],
+        ..Setup::default()
+    });
+    nodes.process(1).wait_for_output("it is ignored, because no listener needs it");
+    nodes.process(1).wait_for_output("listener CLIENT accepts only PLAIN");
+    nodes.client("alice").metadata().expect("metadata");
+    let mut client = Client::connect(&nodes.address(1), TIMEOUT).expect("a connection");
+    let response = super::wire::handshake(&mut client, 1, "GSSAPI");
+    assert_eq!(response, "UNSUPPORTED_SASL_MECHANISM [PLAIN]");
+    nodes.process(1).wait_for_output("the SASL mechanism GSSAPI is not supported");
+}

@@ -8,6 +8,28 @@ use crate::support::permit;
 use crate::support::process::Process;
 
 #[test]
+fn formatting_needs_neither_jaas_settings_nor_key_stores() {
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().display();
+    let config = format!("{root}/node.properties");
+    let properties = format!(
+        "node.id=1\nprocess.roles=broker,controller\nlog.dirs={root}/logs\n\
+         listeners=SASL_SSL://127.0.0.1:0,CONTROLLER://127.0.0.1:0\n\
+         controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@127.0.0.1:9093\n\
+         inter.broker.listener.name=SASL_SSL\nssl.keystore.location={root}/missing.jks\n\
+         sasl.enabled.mechanisms=PLAIN\nsasl.mechanism.inter.broker.protocol=PLAIN\n"
+    );
+    std::fs::write(&config, &properties).unwrap();
+    run(&format!("kafka-storage format -t secured -c {config}"));
+    assert!(run(&format!("kafka-storage info -c {config}")).contains("cluster.id=secured"));
+    let (_, stderr) = expect(1, &format!("highwater serve {config}"), "");
+    assert!(stderr.contains("no JAAS configuration") && stderr.contains("missing.jks"), "{stderr}");
+    std::fs::write(&config, properties + "num.partitions=many\n").unwrap();
+    let (_, stderr) = expect(1, &format!("kafka-storage format -g -t secured -c {config}"), "");
+    assert!(stderr.contains("num.partitions"), "{stderr}");
+}
+
+#[test]
 fn a_formatted_node_serves_scram_users_over_tls() {
     let _permit = permit::shared();
     let files = Certificates::generate();
