@@ -85,6 +85,7 @@ pub(crate) fn describe(recording: &Recording, action: &Action) -> Option<String>
             return None;
         }
         Action::AwaitProduce | Action::AwaitPoll | Action::AwaitConsume => return None,
+        Action::ReadCommitted(_) => return None,
         Action::Kill(target) => format!("Crash {}", node(target)),
         Action::Stop(target) => format!("Shut down {}", node(target)),
         Action::Start(target) => format!("Start {}", node(target)),

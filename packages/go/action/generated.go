@@ -1337,13 +1337,33 @@ type EpochEnd struct {
 // ActionName implements [Action].
 func (EpochEnd) ActionName() string { return "epoch-end" }
 
+// ReadCommitted: Waits for a topic's leaders, and reads it as a `read_committed` consumer
+// does.
+//
+// A new leader is read once its high watermark has caught up (KIP-207). An open transaction
+// gets a few seconds to end, and then hides its first record and all that follow. Returns up
+// to 1,000,000 records. Unlike `consume`, it retries, and client faults do not apply.
+type ReadCommitted struct {
+	// Topic name.
+	Topic string `json:"topic"`
+
+	// Partition index. The default is all partitions, in order.
+	Partition *int `json:"partition,omitzero"`
+
+	// How long to wait for the leaders. The default is 60 seconds.
+	TimeoutMs *int `json:"timeout_ms,omitzero"`
+}
+
+// ActionName implements [Action].
+func (ReadCommitted) ActionName() string { return "read-committed" }
+
 // ReadReplica: Reads one replica's files, including uncommitted and aborted records.
 //
 // Returns the offset, leader epoch, key, value and headers of up to 1,000,000 records. The
-// node may be down. A damaged batch is an error that names its offset, file and byte position.
-// If the log only ends in a torn or unfinished write, the outcome has the records before it
-// and a `warning`. Without `tier`, records that are only in the remote tier are omitted, also
-// with a `warning`.
+// node may be down or frozen, which causes a `warning`. A damaged batch is an error that names
+// its offset, file and byte position. If the log only ends in a torn or unfinished write, the
+// outcome has the records before it and a `warning`. Without `tier`, records that are only in
+// the remote tier are omitted, also with a `warning`.
 type ReadReplica struct {
 	// Topic name.
 	Topic string `json:"topic"`
@@ -1822,6 +1842,7 @@ func All() []Action {
 		AwaitConsume{},
 		ListOffsets{},
 		EpochEnd{},
+		ReadCommitted{},
 		ReadReplica{},
 		Deliver{},
 		RunTask{},

@@ -1072,13 +1072,29 @@ export interface EpochEnd {
 }
 
 /**
+ * Waits for a topic's leaders, and reads it as a `read_committed` consumer does.
+ *
+ * A new leader is read once its high watermark has caught up (KIP-207). An open transaction
+ * gets a few seconds to end, and then hides its first record and all that follow. Returns up to
+ * 1,000,000 records. Unlike `consume`, it retries, and client faults do not apply.
+ */
+export interface ReadCommitted {
+  /** Topic name. */
+  topic: string;
+  /** Partition index. The default is all partitions, in order. */
+  partition?: number;
+  /** How long to wait for the leaders. The default is 60 seconds. */
+  timeout_ms?: number;
+}
+
+/**
  * Reads one replica's files, including uncommitted and aborted records.
  *
  * Returns the offset, leader epoch, key, value and headers of up to 1,000,000 records. The node
- * may be down. A damaged batch is an error that names its offset, file and byte position. If
- * the log only ends in a torn or unfinished write, the outcome has the records before it and a
- * `warning`. Without `tier`, records that are only in the remote tier are omitted, also with a
- * `warning`.
+ * may be down or frozen, which causes a `warning`. A damaged batch is an error that names its
+ * offset, file and byte position. If the log only ends in a torn or unfinished write, the
+ * outcome has the records before it and a `warning`. Without `tier`, records that are only in
+ * the remote tier are omitted, also with a `warning`.
  */
 export interface ReadReplica {
   /** Topic name. */
@@ -1567,6 +1583,8 @@ export interface Actions {
   "list-offsets": ListOffsets;
   /** Looks up where a leader epoch ends, with OffsetForLeaderEpoch, and checks the response. */
   "epoch-end": EpochEnd;
+  /** Waits for a topic's leaders, and reads it as a `read_committed` consumer does. */
+  "read-committed": ReadCommitted;
   /** Reads one replica's files, including uncommitted and aborted records. */
   "read-replica": ReadReplica;
   /** Lets the newest held message of one type pass, and keeps the `hold`. */
@@ -1645,6 +1663,7 @@ export const actionNames = [
   "await-consume",
   "list-offsets",
   "epoch-end",
+  "read-committed",
   "read-replica",
   "deliver",
   "run-task",

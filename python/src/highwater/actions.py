@@ -1278,14 +1278,33 @@ class EpochEnd(Action):
 
 
 @dataclass(frozen=True)
+class ReadCommitted(Action):
+    """Waits for a topic's leaders, and reads it as a `read_committed` consumer does.
+
+    A new leader is read once its high watermark has caught up (KIP-207). An open transaction
+    gets a few seconds to end, and then hides its first record and all that follow. Returns up
+    to 1,000,000 records. Unlike `consume`, it retries, and client faults do not apply.
+    """
+
+    NAME: ClassVar[str] = "read-committed"
+    topic: str
+    """Topic name."""
+    _: KW_ONLY
+    partition: int | None = None
+    """Partition index. The default is all partitions, in order."""
+    timeout_ms: int | None = None
+    """How long to wait for the leaders. The default is 60 seconds."""
+
+
+@dataclass(frozen=True)
 class ReadReplica(Action):
     """Reads one replica's files, including uncommitted and aborted records.
 
     Returns the offset, leader epoch, key, value and headers of up to 1,000,000 records. The
-    node may be down. A damaged batch is an error that names its offset, file and byte
-    position. If the log only ends in a torn or unfinished write, the outcome has the records
-    before it and a `warning`. Without `tier`, records that are only in the remote tier are
-    omitted, also with a `warning`.
+    node may be down or frozen, which causes a `warning`. A damaged batch is an error that
+    names its offset, file and byte position. If the log only ends in a torn or unfinished
+    write, the outcome has the records before it and a `warning`. Without `tier`, records that
+    are only in the remote tier are omitted, also with a `warning`.
     """
 
     NAME: ClassVar[str] = "read-replica"

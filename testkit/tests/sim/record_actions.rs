@@ -82,6 +82,76 @@ fn read_committed_checks_ignore_aborted_and_open_transactions() {
     sim.ok(committed("lost", &["kept"]));
 }
 
+fn read_committed(sim: &mut Sim) -> Vec<String> {
+    let records = sim.ok(json!({ "read-committed": { "topic": "t" } })).records.unwrap();
+    records.into_iter().map(|record| record.value.unwrap()).collect()
+}
+
+#[test]
+fn a_record_survives_its_leader_only_with_a_second_replica() {
+    let read = json!({ "read-committed": { "topic": "t", "timeout_ms": 30_000 } });
+    // The crate's documentation asserts survival with this condition.
+    let wait = json!({ "wait": { "topic": "t", "not_leader": 1, "values": ["a"] } });
+    for replicas in [&[1, 2][..], &[1]] {
+        let mut sim = Sim::start(1, 1, replicas, 1);
+        sim.produce(&["a"]);
+        let files = json!({ "read-replica": { "topic": "t" } });
+        assert_eq!(sim.ok(files.clone()).warning, None);
+        sim.ok(json!({ "kill": 1 }));
+        let files = sim.ok(files);
+        assert_eq!(files.records.unwrap().len(), 1);
+        assert!(files.warning.unwrap().starts_with("node 1 is down"));
+        if replicas.len() > 1 {
+            assert_eq!(read_committed(&mut sim), ["a"]);
+            sim.ok(wait.clone());
+        } else {
+            sim.fails(read.clone(), ErrorKind::Timeout, "t-0: leader none");
+            sim.fails(wait.clone(), ErrorKind::Timeout, "none");
+        }
+    }
+}
+
+#[test]
+fn read_committed_keeps_its_timeout_while_the_whole_cluster_is_down() {
+    let mut sim = Sim::start(1, 0, &[1], 1);
+    for node in 1..=3 {
+        sim.ok(json!({ "kill": node }));
+    }
+    let read = json!({ "read-committed": { "topic": "t", "timeout_ms": 100 } });
+    sim.fails(read, ErrorKind::Timeout, "after 100ms");
+}
+
+#[test]
+fn read_committed_waits_for_the_high_watermark_of_a_new_leader() {
+    let mut sim = Sim::new();
+    sim.ok(json!({ "hold": { "message": "Fetch", "from": 3 } }));
+    sim.ok(json!({ "produce": { "topic": "t", "values": ["a"], "acks": 1 } }));
+    sim.ok(json!({ "wait": { "topic": "t", "node": 2, "log_end": 1 } }));
+    sim.ok(json!({ "stop": 1 }));
+    sim.ok(json!({ "wait": { "topic": "t", "leader": 2 } }));
+    sim.ok(json!({ "consume": { "topic": "t", "values": [] } }));
+    let read = json!({ "read-committed": { "topic": "t", "timeout_ms": 100 } });
+    sim.fails(read, ErrorKind::Timeout, "OFFSET_NOT_AVAILABLE");
+    sim.ok(json!("heal"));
+    assert_eq!(read_committed(&mut sim), ["a"]);
+}
+
+#[test]
+fn read_committed_waits_for_the_markers_of_a_commit_but_not_for_an_open_transaction() {
+    let mut sim = Sim::new();
+    sim.ok(in_transaction("aborted"));
+    sim.ok(json!({ "abort": { "transaction": "tx" } }));
+    sim.produce(&["a"]);
+    sim.ok(in_transaction("b"));
+    sim.produce(&["c"]);
+    assert_eq!(read_committed(&mut sim), ["a"]);
+
+    sim.ok(json!({ "slow": { "plane": "data", "latency_ms": 100 } }));
+    sim.ok(json!({ "commit": { "transaction": "tx" } }));
+    sim.ok(json!({ "consume": { "topic": "t", "read_committed": true, "values": ["a"] } }));
+    assert_eq!(read_committed(&mut sim), ["a", "b", "c"]);
+}
+
 #[test]
 fn a_corrupt_batch_fails_consumers_of_one_replica_until_crash_recovery_removes_it() {
     let mut sim = Sim::new();

@@ -376,13 +376,19 @@ actions! {
             positional(&["topic"]);
         /// Looks up where a leader epoch ends, with OffsetForLeaderEpoch, and checks the response.
         EpochEnd(EpochEnd) = "epoch-end" where EpochEnd::validate, positional(&["topic"]);
+        /// Waits for a topic's leaders, and reads it as a `read_committed` consumer does.
+        ///
+        /// A new leader is read once its high watermark has caught up (KIP-207). An open transaction
+        /// gets a few seconds to end, and then hides its first record and all that follow. Returns
+        /// up to 1,000,000 records. Unlike `consume`, it retries, and client faults do not apply.
+        ReadCommitted(ReadCommitted) = "read-committed", positional(&["topic"]);
         /// Reads one replica's files, including uncommitted and aborted records.
         ///
         /// Returns the offset, leader epoch, key, value and headers of up to 1,000,000 records.
-        /// The node may be down. A damaged batch is an error that names its offset, file and
-        /// byte position. If the log only ends in a torn or unfinished write, the outcome has the
-        /// records before it and a `warning`. Without `tier`, records that are only in the remote
-        /// tier are omitted, also with a `warning`.
+        /// The node may be down or frozen, which causes a `warning`. A damaged batch is an error
+        /// that names its offset, file and byte position. If the log only ends in a torn or
+        /// unfinished write, the outcome has the records before it and a `warning`. Without `tier`,
+        /// records that are only in the remote tier are omitted, also with a `warning`.
         ReadReplica(ReadReplica) = "read-replica", positional(&["topic"]);
     }
     "The order of events" {

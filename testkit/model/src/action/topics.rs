@@ -149,6 +149,17 @@ arguments! {
         pub timeout_ms: Option<u64>,
     }
 
+    /// Reads a topic's committed records from its leaders.
+    #[derive(Default)]
+    pub struct ReadCommitted {
+        /// Topic name.
+        pub topic: String,
+        /// Partition index. The default is all partitions, in order.
+        pub partition: Option<i32>,
+        /// How long to wait for the leaders. The default is 60 seconds.
+        pub timeout_ms: Option<u64>,
+    }
+
     /// Reads one replica's log.
     #[derive(Default)]
     pub struct ReadReplica {

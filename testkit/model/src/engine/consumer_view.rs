@@ -1,19 +1,22 @@
 //! What a consumer sees: the records that `read_committed` returns, and a group's lag.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use protocol::ErrorCode;
-use testkit_client::{fetch_partition, fetch_request};
+use testkit_client::{fetch_partition, fetch_request, list_offsets_request, responses};
 
 use super::consume::decode_up_to;
 use super::coordinators::{Offsets, check_code, serving_node};
+use super::requests::LIST_OFFSETS_VERSION;
 use super::state::{Observed, partition};
 use super::topics::{MAX_RECORDS, log_start, too_many_records};
-use super::{Engine, Run};
-use crate::action::FETCH_BY_NAME;
+use super::{Engine, Run, outcome};
+use crate::action::{FETCH_BY_NAME, ReadCommitted};
 use crate::error::{Error, Result};
 use crate::ledger::Findings;
-use crate::{Condition, Driver, NodeId, Record, Snapshot};
+use crate::text::count;
+use crate::{Condition, Driver, NodeId, Outcome, Record, Snapshot};
 
 /// The most that is decoded of one response, apart from its last batch.
 const PAGE_BYTES: usize = 16 << 20;
@@ -82,6 +85,67 @@ impl Engine {
 }
 
 impl Run<'_> {
+    pub(super) fn read_committed(&mut self, read: &ReadCommitted) -> Result<Outcome> {
+        let timeout = read.timeout_ms.map_or(self.driver.timeout(), Duration::from_millis);
+        let what = format!("the leaders of {}", read.topic);
+        let mut reads = self.wait_until(&what, timeout, |run| run.read_leaders(read))?;
+        // A producer's commit returns before its markers reach the leaders.
+        let _ = self.poll(self.lag().min(timeout), |run| {
+            if reads.iter().all(|read| read.last_stable_offset == read.high_watermark) {
+                return Ok(Ok(()));
+            }
+            reads = observed!(run.read_leaders(read)?);
+            Ok(Err("a transaction is open".to_owned()))
+        })?;
+        let records = Vec::from_iter(reads.into_iter().flat_map(|read| read.records));
+        let summary = count(records.len(), "committed record");
+        Ok(Outcome { records: Some(records), ..outcome(summary) })
+    }
+
+    /// Reads each of the chosen partitions once.
+    fn read_leaders(&mut self, read: &ReadCommitted) -> Result<Observed<Vec<CommittedRead>>> {
+        let (topic, first) = (read.topic.as_str(), read.partition.unwrap_or(0));
+        let mut snapshot = self.driver.snapshot(true)?;
+        // With a stale snapshot, `existing` would wait beyond the action's timeout.
+        if !snapshot.stale && snapshot.partition(topic, first).is_none() {
+            snapshot = self.existing(topic, first)?;
+        }
+        observed!(partition(&snapshot, topic, first));
+        let known = snapshot.topics.iter().filter(|known| known.name == topic);
+        let chosen = known
+            .flat_map(|known| &known.partitions)
+            .filter(|seen| read.partition.is_none_or(|index| index == seen.partition));
+        let (mut reads, mut total) = (Vec::new(), 0);
+        for seen in chosen {
+            let leader = observed!(serving_node(&snapshot, topic, seen.partition));
+            observed!(self.check_high_watermark(leader, topic, seen.partition)?);
+            let (from, limit) = (log_start(seen, leader), Some(MAX_RECORDS + 1));
+            let found =
+                observed!(self.fetch_committed(leader, (topic, seen.partition), from, limit)?);
+            total += found.records.len();
+            if total > MAX_RECORDS {
+                return Err(Error::wrong_state(format!(
+                    "{topic} has more than {MAX_RECORDS} records; read it with a consumer"
+                )));
+            }
+            reads.push(found);
+        }
+        Ok(Ok(reads))
+    }
+
+    /// A new leader's high watermark can trail the committed records. A fetch then succeeds
+    /// without them, but a lookup of the latest offset fails (KIP-207).
+    fn check_high_watermark(
+        &mut self,
+        leader: NodeId,
+        topic: &str,
+        index: i32,
+    ) -> Result<Observed<()>> {
+        let latest = list_offsets_request(topic, index, -1, -1);
+        let response = observed!(self.try_call(leader, LIST_OFFSETS_VERSION, latest));
+        check_code(leader, responses::of_list_offsets(response.into())?.0)
+    }
+
     fn fetch_committed(
         &mut self,
         node: NodeId,

@@ -14,7 +14,7 @@
 //! | `members` | `join-group` and `commit-offsets` |
 //! | `share` | `share-fetch` and `share-acknowledge` |
 //! | `coordinators`, `expiry` | `move-coordinator`, offsets and transaction states, and expiring them |
-//! | `consumer_view` | `read_committed` records and lag |
+//! | `consumer_view` | `read-committed`, and the committed records and lag for conditions |
 //! | `corruption` | `corrupt-records` |
 //! | `metadata` | what brokers report to clients, for conditions |
 //! | `leaders` | `move-leader` and `lose-records` |
@@ -340,6 +340,7 @@ impl Run<'_> {
             Action::SetElr(request) => self.set_elr(request.enabled),
             Action::DeleteRecords(request) => self.delete_records(request),
             Action::DeleteTopic(request) => self.delete_topic(request),
+            Action::ReadCommitted(read) => self.read_committed(read),
             Action::ReadReplica(read) => self.read_replica(read),
             Action::Reset => self.reset(),
             Action::Wait(condition) => self.wait(condition),

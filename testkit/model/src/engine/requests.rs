@@ -23,7 +23,7 @@ use crate::snapshot::State;
 use crate::text::list;
 use crate::{NodeId, Outcome, Target};
 
-const LIST_OFFSETS_VERSION: i16 = 7;
+pub(super) const LIST_OFFSETS_VERSION: i16 = 7;
 /// Longer than the timeout within any of these requests, so that the broker responds first.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(12);
 

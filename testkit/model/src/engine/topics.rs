@@ -321,7 +321,16 @@ impl Run<'_> {
         }
         let omitted = (!read.tier && base_offset > from && self.is_tiered(&snapshot, topic))
             .then(|| format!("the records below offset {base_offset} are not on this node's disk"));
-        let warning = omitted.into_iter().chain(warning).reduce(|all, it| format!("{all}; {it}"));
+        let state = self.process(node)?.state;
+        let offline = (state != State::Running).then(|| {
+            format!(
+                "node {node} is {}, so its files do not show what a consumer gets from \
+                 {topic}-{index}; use `read-committed` (`consume` in the packages)",
+                state_name(state)
+            )
+        });
+        let warnings = [offline, omitted, warning].into_iter().flatten();
+        let warning = warnings.reduce(|all, next| format!("{all}; {next}"));
         let summary = format!("node {node} has {}", count(records.len(), "record"));
         Ok(Outcome { node: Some(node), records: Some(records), warning, ..outcome(summary) })
     }

@@ -113,6 +113,7 @@ public abstract class Action {
         "await-consume",
         "list-offsets",
         "epoch-end",
+        "read-committed",
         "read-replica",
         "deliver",
         "run-task",
@@ -3040,13 +3041,51 @@ public abstract class Action {
     }
 
     /**
+     * Waits for a topic's leaders, and reads it as a <code>read_committed</code> consumer does.
+     *
+     * <p>A new leader is read once its high watermark has caught up (KIP-207). An open
+     * transaction gets a few seconds to end, and then hides its first record and all that
+     * follow. Returns up to 1,000,000 records. Unlike <code>consume</code>, it retries, and
+     * client faults do not apply.
+     */
+    public static final class ReadCommitted extends Action {
+        private ReadCommitted() {
+            super("read-committed");
+        }
+
+        public ReadCommitted(String topic) {
+            this();
+            topic(topic);
+        }
+
+        /** Topic name. */
+        public ReadCommitted topic(String topic) {
+            arguments.put("topic", topic);
+            return this;
+        }
+
+        /** Partition index. The default is all partitions, in order. */
+        public ReadCommitted partition(int partition) {
+            arguments.put("partition", partition);
+            return this;
+        }
+
+        /** How long to wait for the leaders. The default is 60 seconds. */
+        public ReadCommitted timeoutMs(long timeoutMs) {
+            arguments.put("timeout_ms", timeoutMs);
+            return this;
+        }
+    }
+
+    /**
      * Reads one replica's files, including uncommitted and aborted records.
      *
      * <p>Returns the offset, leader epoch, key, value and headers of up to 1,000,000 records.
-     * The node may be down. A damaged batch is an error that names its offset, file and byte
-     * position. If the log only ends in a torn or unfinished write, the outcome has the records
-     * before it and a <code>warning</code>. Without <code>tier</code>, records that are only in
-     * the remote tier are omitted, also with a <code>warning</code>.
+     * The node may be down or frozen, which causes a <code>warning</code>. A damaged batch is
+     * an error that names its offset, file and byte position. If the log only ends in a torn or
+     * unfinished write, the outcome has the records before it and a <code>warning</code>.
+     * Without <code>tier</code>, records that are only in the remote tier are omitted, also
+     * with a <code>warning</code>.
      */
     public static final class ReadReplica extends Action {
         private ReadReplica() {
