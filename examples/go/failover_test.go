@@ -63,7 +63,9 @@ func TestEveryRecordSurvivesALeaderCrashOnce(t *testing.T) {
 	}
 
 	// The producer is idempotent, so its retry has added no duplicate.
-	perform(action.Expect{Topic: "orders", Values: sent})
+	if kept, err := cluster.Consume("orders"); err != nil || !slices.Equal(kept, sent) {
+		t.Fatalf("the topic has %q (%v), want %q", kept, err, sent)
+	}
 	var received []string
 	for len(received) < len(sent) && ctx.Err() == nil {
 		for _, record := range client.PollFetches(ctx).Records() {

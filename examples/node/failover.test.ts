@@ -28,7 +28,7 @@ test("a producer and a consumer survive the leader's crash", async ({ highwater 
     await send("after");
 
     expect(await highwater.leader("orders")).not.toBe(crashed);
-    expect(await highwater.values("orders")).toEqual(["before", "after"]);
+    expect(await highwater.consume("orders")).toEqual(["before", "after"]);
     await vi.waitFor(() => expect([...received]).toEqual(["before", "after"]), 50_000);
   } finally {
     await Promise.all([producer.disconnect(), consumer.disconnect()]);

@@ -18,7 +18,7 @@ def test_leader_dies_mid_produce(highwater: Cluster) -> None:
     highwater.kill("leader:orders")
     producer.flush(30)
     assert errors == [None] * 100
-    assert highwater.values("orders") == orders
+    assert highwater.consume("orders") == orders
 
 
 @pytest.mark.parametrize(("idempotent", "copies"), [(False, 2), (True, 1)])
@@ -30,7 +30,7 @@ def test_lost_ack(highwater: Cluster, idempotent: bool, copies: int) -> None:
     producer.produce("orders", "pay 10")
     assert producer.flush(30) == 0
     assert fault.hits == 1
-    assert highwater.values("orders") == ["pay 10"] * copies
+    assert highwater.consume("orders") == ["pay 10"] * copies
 
 
 def test_chosen_error(highwater: Cluster) -> None:
@@ -43,7 +43,7 @@ def test_chosen_error(highwater: Cluster) -> None:
         producer.flush(30)
     assert errors == [KafkaError.NOT_ENOUGH_REPLICAS, None]
     assert fault.hits == 3
-    assert highwater.values("orders") == ["fails once"]
+    assert highwater.consume("orders") == ["fails once"]
 
 
 # The fourth broker has no replica and stays up: librdkafka can stall if Metadata lists no broker.
@@ -75,4 +75,4 @@ def test_power_loss(highwater: Cluster, config: dict[str, int], survivors: list[
     for broker in (1, 2, 3):
         highwater.start(broker)
     highwater.wait("orders", role="leader", isr=[1, 2, 3])
-    assert highwater.values("orders") == survivors
+    assert highwater.consume("orders") == survivors

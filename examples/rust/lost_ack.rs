@@ -12,6 +12,10 @@ use testkit::real::Cluster;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn main() -> Result<()> {
+    lose_an_ack_and_the_leader(&[1, 2, 3], TIMEOUT)
+}
+
+fn lose_an_ack_and_the_leader(replicas: &[i32], failover_timeout: Duration) -> Result<()> {
     let mut cluster = Cluster::builder()
         .preset(Preset::Fast)
         // The preset's own timeouts are too short for a busy machine.
@@ -22,7 +26,7 @@ fn main() -> Result<()> {
         .start()?;
     cluster.perform(&Action::create_topic(
         "orders",
-        &[&[1, 2, 3]],
+        &[replicas],
         &[("min.insync.replicas", "2")],
     ))?;
     let mut producer = RetryingProducer::new(&cluster.bootstrap(), "orders", 0)?;
@@ -34,10 +38,11 @@ fn main() -> Result<()> {
     cluster.perform(&Action::from_parts("expect", json!({"fault": "ack", "hits": 1}))?)?;
 
     cluster.perform(&Action::Kill(Target::leader("orders", 0)))?;
-    producer.send(b"second", TIMEOUT)?;
+    producer.send(b"second", failover_timeout).context("no failover")?;
 
-    let log = cluster.perform(&Action::from_parts("read-replica", json!({"topic": "orders"}))?)?;
-    let records = log.records.context("read-replica returns records")?;
+    let log =
+        cluster.perform(&Action::from_parts("read-committed", json!({"topic": "orders"}))?)?;
+    let records = log.records.context("read-committed returns records")?;
     let values: Vec<String> = records.into_iter().filter_map(|record| record.value).collect();
     assert_eq!(values, ["first", "second"]);
     println!("the new leader has {values:?}");
@@ -47,4 +52,10 @@ fn main() -> Result<()> {
 #[test]
 fn the_example_runs() -> Result<()> {
     main()
+}
+
+#[test]
+fn the_example_fails_with_one_replica() {
+    let error = lose_an_ack_and_the_leader(&[1], Duration::from_secs(2)).unwrap_err();
+    assert_eq!(error.to_string(), "no failover");
 }

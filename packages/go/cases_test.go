@@ -27,6 +27,7 @@ type step struct {
 	BootstrapServers     int    `json:"bootstrap_servers"`
 	EveryActionHasAType  bool   `json:"every_action_has_a_type"`
 	Result               json.RawMessage
+	Warning              string
 	Error                *struct {
 		Status  int
 		Message string
@@ -54,15 +55,18 @@ func (s start) options() Options {
 // lastFault is the subject of a Fault step.
 var lastFault *InjectedFault
 
-func newWithStderr(t *testing.T, options Options) (*Cluster, string) {
+// wantWarning checks that run prints this warning to standard error, or nothing if it is empty.
+func wantWarning(t *testing.T, warning string, run func()) {
 	file, err := os.CreateTemp(t.TempDir(), "stderr")
 	must(t, err)
 	defer func(original *os.File) { os.Stderr = original }(os.Stderr)
 	os.Stderr = file
-	cluster := New(t, options)
+	run()
 	text, err := os.ReadFile(file.Name())
 	must(t, errors.Join(err, file.Close()))
-	return cluster, string(text)
+	if !strings.Contains(string(text), warning) || (len(text) == 0) != (warning == "") {
+		t.Errorf("got %q on standard error, want %q", text, warning)
+	}
 }
 
 func TestSharedCases(t *testing.T) {
@@ -85,12 +89,12 @@ func TestSharedCases(t *testing.T) {
 				wantError(t, err, each.StartError)
 				return
 			}
-			cluster, stderr := newWithStderr(t, each.Start.options())
-			if !strings.Contains(stderr, each.Warning) || (stderr == "") != (each.Warning == "") {
-				t.Errorf("got %q on standard error, want %q", stderr, each.Warning)
-			}
+			var cluster *Cluster
+			wantWarning(t, each.Warning, func() { cluster = New(t, each.Start.options()) })
 			for i, step := range each.Steps {
-				t.Run(fmt.Sprint("step ", i), func(t *testing.T) { step.check(t, cluster) })
+				t.Run(fmt.Sprint("step ", i), func(t *testing.T) {
+					wantWarning(t, step.Warning, func() { step.check(t, cluster) })
+				})
 			}
 			cluster.Close()
 			cluster.Close()
@@ -204,6 +208,8 @@ func callWith(t *testing.T, cluster *Cluster, a action.Action) (result any, err 
 			return cluster.ProduceWithKey(a.Topic, *a.Key, a.Values...)
 		}
 		return cluster.ProduceWith(a)
+	case action.ReadCommitted:
+		return cluster.ConsumeWith(a)
 	case action.ReadReplica:
 		return cluster.ReadReplica(a)
 	case action.Wait:
@@ -244,6 +250,8 @@ func call(t *testing.T, cluster *Cluster, words []any) (any, error) {
 		return method(first)
 	}
 	switch words[0] {
+	case "consume":
+		return cluster.Consume(first)
 	case "all_values":
 		return cluster.AllValues(first)
 	case "snapshot":

@@ -148,7 +148,7 @@ func Launch(options Options) (*Cluster, error) {
 			c.Bootstrap, c.Control = ready.Bootstrap, ready.Control
 			c.Rules = cmp.Or(ready.Rules, "highwater")
 			for _, warning := range ready.Warnings {
-				fmt.Fprintln(os.Stderr, "highwater: warning:", warning)
+				warn(warning)
 			}
 			return c, nil
 		}
@@ -251,6 +251,8 @@ func resolveToken(token string) (string, error) {
 func (c *Cluster) Brokers() []string {
 	return strings.FieldsFunc(c.Bootstrap, func(r rune) bool { return r == ',' })
 }
+
+func warn(message string) { fmt.Fprintln(os.Stderr, "highwater: warning:", message) }
 
 // PID returns the id of the cluster's process, or 0 after [Connect].
 func (c *Cluster) PID() int {

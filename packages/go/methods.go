@@ -36,6 +36,18 @@ func (c *Cluster) ProduceWith(options action.Produce) (int, error) {
 	return outcome.Offset, err
 }
 
+// Consume waits for live leaders, and returns the values that a read_committed consumer gets from
+// the whole topic, ordered by partition and then by offset. A tombstone is the empty string.
+func (c *Cluster) Consume(topic string) ([]string, error) {
+	return c.ConsumeWith(action.ReadCommitted{Topic: topic})
+}
+
+// ConsumeWith is [Cluster.Consume] with options: one partition, or the timeout.
+func (c *Cluster) ConsumeWith(options action.ReadCommitted) ([]string, error) {
+	outcome, err := c.Perform(options)
+	return valuesOf(outcome.Records), err
+}
+
 // ReadReplica reads the files of one replica, by default the leader, and with Tier the remote tier.
 func (c *Cluster) ReadReplica(options action.ReadReplica) ([]Record, error) {
 	outcome, err := c.Perform(options)
@@ -47,16 +59,24 @@ func (c *Cluster) ReadReplica(options action.ReadReplica) ([]Record, error) {
 func (c *Cluster) Values(topic string) ([]string, error) { return c.PartitionValues(topic, 0) }
 
 // PartitionValues returns the values in the leader's log, including uncommitted and tiered ones. A
-// tombstone is the empty string; [Cluster.ReadReplica] distinguishes the two.
+// tombstone is the empty string; [Cluster.ReadReplica] distinguishes the two. It reads files, and
+// only warns on standard error if their node is down. [Cluster.Consume] shows what has survived.
 func (c *Cluster) PartitionValues(topic string, partition int) ([]string, error) {
-	records, err := c.ReadReplica(action.ReadReplica{Topic: topic, Partition: &partition, Tier: action.Ptr(true)})
+	outcome, err := c.Perform(action.ReadReplica{Topic: topic, Partition: &partition, Tier: action.Ptr(true)})
+	if outcome.Warning != "" {
+		warn(outcome.Warning)
+	}
+	return valuesOf(outcome.Records), err
+}
+
+func valuesOf(records []Record) []string {
 	values := make([]string, len(records))
 	for i, record := range records {
 		if record.Value != nil {
 			values[i] = *record.Value
 		}
 	}
-	return values, err
+	return values
 }
 
 // AllValues returns the values of every partition, ordered by partition and then by offset.

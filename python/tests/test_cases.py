@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from highwater import ClientFault, Cluster, Control, HighwaterError, actions
+from highwater import ClientFault, Cluster, Control, HighwaterError, HighwaterWarning, actions
 
 CASES = Path(os.environ.get("HIGHWATER_CASES") or Path(__file__).parents[2] / "packages/cases.json")
 TYPES = {action.NAME: action for action in actions.Action.__subclasses__()}
@@ -35,6 +35,8 @@ def run(cluster: Cluster, step: dict[str, Any], faults: list[ClientFault]) -> ob
     match step:
         case {"method": {"client-fault": arguments}}:
             faults.append(cluster.client_fault(**arguments))
+        case {"method": {"read-committed": arguments}}:
+            return cluster.consume(**arguments)
         case {"method": action}:
             ((name, arguments),) = action.items()
             return getattr(cluster, name.replace("-", "_"))(**arguments)
@@ -91,6 +93,14 @@ def check(cluster: Cluster, step: dict[str, Any], faults: list[ClientFault]) -> 
         assert "result" not in step or matches(result, step["result"]), (step, result)
 
 
+def check_warning(recwarn: pytest.WarningsRecorder, expected: dict[str, Any]) -> None:
+    """Checks that the warnings since the last call are the one of this case or step, or none."""
+    warned = [str(it.message) for it in recwarn if it.category is HighwaterWarning]
+    recwarn.clear()
+    assert len(warned) == ("warning" in expected), (expected, warned)
+    assert all(expected["warning"] in text for text in warned), (expected, warned)
+
+
 @pytest.mark.parametrize("case", json.loads(CASES.read_bytes())["cases"], ids=lambda it: it["name"])
 def test_case(case: dict[str, Any], recwarn: pytest.WarningsRecorder) -> None:
     if "start_error" in case:
@@ -99,11 +109,11 @@ def test_case(case: dict[str, Any], recwarn: pytest.WarningsRecorder) -> None:
         assert case["start_error"] in str(failure.value)
         return
     with Cluster(**case["start"]) as cluster:
-        warned = [str(it.message) for it in recwarn if issubclass(it.category, UserWarning)]
-        assert [case.get("warning", "") in it for it in warned] == [True] * ("warning" in case)
+        check_warning(recwarn, case)
         faults: list[ClientFault] = []
         for step in case["steps"]:
             check(cluster, step, faults)
+            check_warning(recwarn, step)
     cluster.close()
     with pytest.raises(ProcessLookupError):
         os.kill(cluster.pid, 0)

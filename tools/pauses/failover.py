@@ -77,7 +77,7 @@ def fail_over(cluster: Cluster, pauser: Pauser) -> None:
     missing = producer.flush(TIMEOUT_SECONDS)
     assert missing == 0, f"no failover: {missing} records were not acknowledged"
     assert errors == [None] * len(orders), f"delivery failed: {set(map(str, errors))}"
-    assert cluster.values("orders") == orders, "the topic differs from what was acknowledged"
+    assert cluster.consume("orders") == orders, "the topic differs from what was acknowledged"
 
 
 def run_test(seed: int, processes: bool) -> tuple[bool, int]:

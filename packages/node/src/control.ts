@@ -116,6 +116,20 @@ export class Control {
     return (await this.perform({ produce: { ...(options as object), topic, values } })).offset!;
   }
 
+  /**
+   * Waits for live leaders, and returns the values that a `read_committed` consumer gets. The default
+   * is the whole topic, ordered by partition and then by offset. `options` may be just the partition.
+   */
+  async consume(
+    topic: string,
+    options?: number | Omit<actions.ReadCommitted, "topic">,
+  ): Promise<(string | null)[]> {
+    if (typeof options === "number") options = { partition: options };
+    checkOptions("consume", options);
+    const { records = [] } = await this.perform({ "read-committed": { ...options, topic } });
+    return records.map((record) => record.value);
+  }
+
   /** Reads the files of one replica, by default the leader, but not the remote tier. */
   async readReplica(
     topic: string,
@@ -126,7 +140,10 @@ export class Control {
     return (await this.perform({ "read-replica": { ...options, topic, partition } })).records ?? [];
   }
 
-  /** One partition's values, including uncommitted and tiered ones. See `allValues`. */
+  /**
+   * One partition's values, including uncommitted and tiered ones. See `allValues`. It reads files,
+   * and only warns if their node is down. `consume` shows what has survived.
+   */
   async values(
     topic: string,
     partition = 0,
@@ -134,7 +151,8 @@ export class Control {
   ): Promise<(string | null)[]> {
     checkOptions("values", options, ["node"]);
     const read = { ...options, topic, partition, tier: true };
-    const { records = [] } = await this.perform({ "read-replica": read });
+    const { records = [], warning } = await this.perform({ "read-replica": read });
+    if (warning) process.emitWarning(warning, "HighwaterWarning");
     return records.map((record) => record.value);
   }
 

@@ -5,11 +5,11 @@ import type { Control } from "./control";
 
 /** The result of `clientFault`. */
 export class InjectedFault {
-  readonly #control: Control;
+  readonly #control: Pick<Control, "request" | "wait">;
   #finalHits: number | undefined;
 
   constructor(
-    control: Control,
+    control: Pick<Control, "request" | "wait">,
     readonly id: number,
   ) {
     this.#control = control;

@@ -20,6 +20,7 @@ interface Step {
   bootstrap_servers?: number;
   every_action_has_a_type?: boolean;
   result?: unknown;
+  warning?: string;
   error?: { status?: number; message: string };
 }
 
@@ -54,7 +55,7 @@ async function run(cluster: highwater.Cluster, step: Step): Promise<unknown> {
     const [[name, args]] = Object.entries(step.method);
     const positional = POSITIONAL[name] ?? ("topic" in args ? ["topic"] : []);
     const options = Object.entries(args).filter(([key]) => !positional.includes(key));
-    const result = await call(cluster, name, [
+    const result = await call(cluster, name === "read-committed" ? "consume" : name, [
       ...positional.map((key) => args[key]),
       Object.fromEntries(options),
     ]);
@@ -116,9 +117,16 @@ test.for(cases)("$name", async ({ start, start_error, warning, steps = [] }) => 
   const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
   onTestFinished(() => warn.mockRestore());
   await using cluster = await highwater.Cluster.start(start);
-  const warnings = warn.mock.calls.map(([text]) => text);
-  expect(warnings).toEqual(warning ? [expect.stringContaining(warning)] : []);
-  for (const step of steps) await check(cluster, step);
+  const expectWarning = (text?: string) => {
+    const expected = text ? [[expect.stringContaining(text), "HighwaterWarning"]] : [];
+    expect(warn.mock.calls).toEqual(expected);
+    warn.mockClear();
+  };
+  expectWarning(warning);
+  for (const step of steps) {
+    await check(cluster, step);
+    expectWarning(step.warning);
+  }
 
   await cluster.close();
   await cluster.close();

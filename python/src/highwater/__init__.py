@@ -4,7 +4,7 @@ with Cluster() as cluster:
     cluster.create_topic("orders")
     cluster.client_fault("error", api="Produce", error="NOT_ENOUGH_REPLICAS", count=3)
     run_my_producer(cluster.bootstrap)
-    assert cluster.values("orders") == ["first order"]
+    assert cluster.consume("orders") == ["first order"]
 """
 
 from . import actions

@@ -13,7 +13,7 @@ Arguments: TypeAlias = Sequence[str | int | float | os.PathLike[str]]
 
 
 class HighwaterWarning(UserWarning):
-    """The cluster has started, but a setting does not do what it appears to do."""
+    """A setting does not do what it appears to do, or `values` has read a node that is down."""
 
 
 def config_text(config: Config | None) -> dict[str, str]:
@@ -58,7 +58,7 @@ def _argument(name: str, value: object) -> str:
 
 
 def warn(message: str) -> None:
-    """Shows a warning at the line that created the cluster, even if warnings are errors."""
+    """Shows a warning at the line that called the package, even if warnings are errors."""
     try:
         warnings.warn(message, HighwaterWarning, stacklevel=3)
     except HighwaterWarning as warning:

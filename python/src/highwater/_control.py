@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, fields
 from typing import Any, Literal, TypeAlias
 
-from ._config import Config, config_text
+from ._config import Config, config_text, warn
 from ._http import HighwaterError, HttpClient, host_and_port, resolve_token
 from .actions import Action, ClientFaultAction, Wait
 
@@ -124,6 +124,18 @@ class Control:
         )
         return int(outcome["offset"])
 
+    def consume(
+        self, topic: str, partition: int | None = None, *, timeout_ms: int | None = None
+    ) -> list[str | None]:
+        """Waits for live leaders, and returns the values that a `read_committed` consumer gets.
+
+        The default is the whole topic, ordered by partition and then by offset.
+        """
+        read = self._perform(
+            "read-committed", topic=topic, partition=partition, timeout_ms=timeout_ms
+        )
+        return [record.value for record in _records(read)]
+
     def read_replica(
         self, topic: str, partition: int = 0, *, node: Node | None = None
     ) -> list[Record]:
@@ -133,8 +145,13 @@ class Control:
     def values(
         self, topic: str, partition: int = 0, *, node: Node | None = None
     ) -> list[str | None]:
-        """One partition's values, including uncommitted and tiered ones. See `all_values`."""
+        """One partition's values, including uncommitted and tiered ones. See `all_values`.
+
+        It reads files, and only warns if their node is down. `consume` shows what has survived.
+        """
         read = self._perform("read-replica", topic=topic, partition=partition, node=node, tier=True)
+        if "warning" in read:
+            warn(read["warning"])
         return [record.value for record in _records(read)]
 
     def all_values(self, topic: str) -> list[str | None]:

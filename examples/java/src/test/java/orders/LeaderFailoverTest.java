@@ -31,7 +31,7 @@ class LeaderFailoverTest {
 
         awaitShipped("before", "after");
         assertThat(cluster.leader("orders").orElseThrow()).isNotEqualTo(killed);
-        assertThat(cluster.values("orders")).containsExactly("before", "after");
+        assertThat(cluster.consume("orders")).containsExactly("before", "after");
     }
 
     private void awaitShipped(String... orders) {

@@ -26,7 +26,7 @@ public final class Cluster extends Control implements AutoCloseable {
         bootstrap = (String) ready.get("bootstrap");
         rules = ready.get("rules") instanceof String reported ? reported : "highwater";
         if (ready.get("warnings") instanceof List<?> warnings) {
-            warnings.forEach(warning -> System.err.println("highwater: warning: " + warning));
+            warnings.forEach(Control::warn);
         }
     }
 

@@ -70,6 +70,19 @@ public class Control {
         return perform(options).offset();
     }
 
+    /**
+     * Waits for live leaders, and returns the values that a {@code read_committed} consumer gets from the
+     * whole topic, ordered by partition and then by offset. A tombstone is null.
+     */
+    public List<String> consume(String topic) {
+        return consume(new Action.ReadCommitted(topic));
+    }
+
+    /** Like {@link #consume(String)}, with options: one partition, or the timeout. */
+    public List<String> consume(Action.ReadCommitted options) {
+        return perform(options).values();
+    }
+
     /** Reads the files of one replica, by default the leader, and with {@code tier} the remote tier. */
     public List<StoredRecord> readReplica(Action.ReadReplica options) {
         return perform(options).records();
@@ -80,9 +93,20 @@ public class Control {
         return values(topic, 0);
     }
 
-    /** The values in the leader's log, including uncommitted and tiered ones. A tombstone is null. */
+    /**
+     * The values in the leader's log, including uncommitted and tiered ones. A tombstone is null. It reads files,
+     * and only warns on standard error if their node is down. {@link #consume(String)} shows what has survived.
+     */
     public List<String> values(String topic, int partition) {
-        return perform(new Action.ReadReplica(topic).partition(partition).tier(true)).values();
+        Outcome read = perform(new Action.ReadReplica(topic).partition(partition).tier(true));
+        if (read.toJson().get("warning") instanceof String warning) {
+            warn(warning);
+        }
+        return read.values();
+    }
+
+    static void warn(Object message) {
+        System.err.println("highwater: warning: " + message);
     }
 
     /** The values of every partition, ordered by partition and then by offset. */

@@ -29,6 +29,7 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.function.Supplier;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.DynamicTest;
@@ -64,13 +65,17 @@ class CasesTest {
             return;
         }
         List<ProcessHandle> before = ProcessHandle.current().children().toList();
-        Cluster cluster = start(builder, (String) test.get("warning"));
+        Cluster cluster = withWarning((String) test.get("warning"), builder::start);
         List<ProcessHandle> started = ProcessHandle.current().children()
                 .filter(it -> !before.contains(it) && it.info().command().orElse("").endsWith("/highwater"))
                 .toList();
         try (cluster) {
             for (Object step : (List<?>) test.get("steps")) {
-                check(cluster, (Map<?, ?>) step);
+                Map<?, ?> fields = (Map<?, ?>) step;
+                withWarning((String) fields.get("warning"), () -> {
+                    check(cluster, fields);
+                    return null;
+                });
             }
         }
         cluster.close();
@@ -84,18 +89,18 @@ class CasesTest {
     }
 
     /** Checks that standard error gets this warning, or nothing if it is null. */
-    private static Cluster start(Cluster.Builder builder, String warning) {
+    private static <T> T withWarning(String warning, Supplier<T> call) {
         var captured = new ByteArrayOutputStream();
         PrintStream original = System.err;
         System.setErr(new PrintStream(captured, true, UTF_8));
         try {
-            Cluster cluster = builder.start();
+            T result = call.get();
             if (warning == null) {
                 assertEquals("", captured.toString(UTF_8));
             } else {
                 assertContains(warning, captured.toString(UTF_8));
             }
-            return cluster;
+            return result;
         } finally {
             System.setErr(original);
         }
@@ -178,6 +183,8 @@ class CasesTest {
                     ? cluster.produce(options)
                     : cluster.produceWithKey(
                             (String) given.get("topic"), (String) given.get("key"), strings(given.get("values")));
+        } else if (action instanceof Action.ReadCommitted options) {
+            return cluster.consume(options);
         } else if (action instanceof Action.ReadReplica options) {
             return fields(cluster.readReplica(options));
         } else if (action instanceof Action.Wait condition) {
@@ -242,6 +249,9 @@ class CasesTest {
             }
             case "values" -> {
                 return partition == null ? cluster.values((String) first) : cluster.values((String) first, partition);
+            }
+            case "consume" -> {
+                return cluster.consume((String) first);
             }
             case "all_values" -> {
                 return cluster.allValues((String) first);
