@@ -13,7 +13,7 @@
   <version>1</version>
 
   <properties>
-    <highwater.version>0.5.0</highwater.version>
+    <highwater.version>0.6.0</highwater.version>
     <highwater.repository>${project.baseUri}../../target/dist/maven</highwater.repository>
   </properties>
 

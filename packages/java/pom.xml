@@ -4,7 +4,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>highwater</groupId>
   <artifactId>highwater-junit</artifactId>
-  <version>0.5.0</version>
+  <version>0.6.0</version>
   <name>Highwater for JUnit</name>
   <description>Gives a JUnit 5 test a Kafka-compatible cluster with fault injection.</description>
   <licenses>

@@ -20,6 +20,9 @@ const CRATE_LAYERS: &[&[&str]] = &[
     &["cli", "bench"],
 ];
 
+/// The crate that enables the features of tests. Only tests may depend on it.
+const DEV_FEATURES: &str = "tools/dev-features/Cargo.toml";
+
 /// Broker modules. A module may use only earlier ones.
 const BROKER_LAYERS: &[&str] = &["core", "handlers", "network", "metrics", "host"];
 const CORE_LAYERS: &[&str] = &["partition", "log_manager", "replica_manager", "coordinators"];
@@ -76,9 +79,11 @@ fn only_tests_enable_historical_bugs() {
             if line.starts_with('[') {
                 section = line;
             }
-            let is_for_tests = section == "[dev-dependencies]";
-            let declares = section == "[features]" && !line.starts_with("default");
-            if line.contains("historical-bugs") && !is_for_tests && !declares {
+            let is_for_tests = section == "[dev-dependencies]" || path == DEV_FEATURES;
+            let declares = section == "[workspace.dependencies]" && line.starts_with("dev-features")
+                || section == "[features]" && !line.starts_with("default");
+            let enables = line.contains("historical-bugs") || line.starts_with("dev-features");
+            if enables && !is_for_tests && !declares {
                 problems.push(format!("{path}: {section} {line}"));
             }
         }
