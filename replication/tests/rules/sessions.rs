@@ -300,6 +300,18 @@ fn s04_recovery_from_an_error_is_included_with_unchanged_offsets() {
     assert_eq!(run(&cache, request(id, 3, &[]), at(0), idle).1, [0; 0]);
 }
 
+/// The reader has discarded the responses to its requests in the old epoch (T10).
+#[test]
+fn s04_the_high_watermark_is_resent_when_a_reader_raises_its_leader_epoch() {
+    let cache = cache(10, 1000);
+    let id = open(&cache, &[0], at(0));
+    for (epoch, leader_epoch, included) in [(1, 0, &[][..]), (2, 1, &[0]), (3, 1, &[])] {
+        let mut request = request(id, epoch, &[0]);
+        request.partitions[0].1.current_leader_epoch = LeaderEpoch(leader_epoch);
+        assert_eq!(run(&cache, request, at(0), idle).1, included, "request {epoch}");
+    }
+}
+
 #[test]
 fn t08_offsets_sent_with_a_diverging_epoch_are_resent() {
     let cache = cache(10, 1000);

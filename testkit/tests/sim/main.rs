@@ -33,6 +33,7 @@ mod lost_logs;
 mod member_actions;
 mod racks;
 mod random_runs;
+mod rare_runs;
 mod record_actions;
 mod removal;
 mod rule_coverage;

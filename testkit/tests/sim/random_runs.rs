@@ -69,42 +69,6 @@ sweeps! {
     tiering_on_three_partitions(1, 30) { tiering: true, partitions: 3 }
 }
 
-/// Each of these seeds has found a defect.
-#[test]
-fn seeds_with_lost_producer_state_or_a_failed_directory_pass() {
-    let tiered = with!(SimPlan::default(), tiering = true);
-    let operated = with!(SimPlan::default(), operations = Some(true));
-    for (plan, seed) in
-        [(&tiered, 169_404_774), (&tiered, 169_603_893), (&tiered, 169_702_055), (&operated, 503)]
-    {
-        plan.run(seed).unwrap_or_else(|error| panic!("{error:?}"));
-    }
-}
-
-/// In the first two, a tiered log loses its checkpoints with its transaction index or producer state.
-/// In the third, a restored last leader has records that it later truncated.
-#[test]
-fn seeds_with_a_lost_index_or_a_restored_last_leader_pass() {
-    let transactional = with!(SimPlan::default(), transactions = 2);
-    let tiered = with!(transactional.clone(), tiering = true, racks = true);
-    for (plan, seed) in [(&tiered, 51), (&tiered, 171_611_025), (&transactional, 169_500_878)] {
-        plan.run(seed).unwrap_or_else(|error| panic!("{error:?}"));
-    }
-}
-
-#[test]
-fn a_run_repairs_a_file_that_takes_one_of_two_log_directories_offline() {
-    let plan = with!(SimPlan::default(), tiering = true, operations = Some(true));
-    plan.run(171_700_812).unwrap_or_else(|error| panic!("{error:?}"));
-}
-
-/// The broker must not claim a clean shutdown, although it has set aside a log without a topic id.
-#[test]
-fn a_stray_does_not_hide_a_deleted_log() {
-    let plan = with!(SimPlan::default(), tiering = true);
-    plan.run(173_006_759).unwrap_or_else(|error| panic!("{error:?}"));
-}
-
 /// A run that never leaves the local logs would pass every invariant of the tier.
 #[test]
 fn tiered_runs_use_the_tier() {

@@ -109,19 +109,6 @@ fn random_runs_cover_every_outcome_and_failover() {
     assert!(is_covered, "{:?}", total.share);
 }
 
-/// In the first run, a follower appends records and adopts a higher log start offset in one step. In
-/// the second, the cleaner enlarges the segment that ends at the high watermark. In the third, pruning
-/// hides a follower's divergence (T11). In the fourth, a follower discards the last high watermark
-/// with a stale response (S04). In the fifth, a late heartbeat takes a member's new assignment.
-#[test]
-fn invariants_hold_in_rare_runs() {
-    let plan = with!(SimPlan::default(), share_groups = ShareGroups::Always);
-    for seed in [100_028, 101_399, 106_426, 108_869, 408_436] {
-        let result = RandomRun::new(plan.script(seed), &plan).play(None);
-        assert!(result.is_ok(), "{}", plan.command(seed, &[]));
-    }
-}
-
 #[test]
 fn share_groups_add_events_without_changing_the_others() {
     let plan = |share_groups| with!(SimPlan::default(), share_groups = share_groups);

@@ -2,8 +2,12 @@
 
 use std::time::Duration;
 
+use fetcher::{LeaderData, ReplicaAccess};
+use protocol::LeaderEpoch;
 use protocol::records::BatchBuilder;
 use testkit_client::produce_request;
+use testkit_model::Action;
+use testkit_model::action::Plane;
 
 use super::*;
 use crate::SimSetup;
@@ -79,4 +83,41 @@ fn records_that_expire_in_the_step_of_their_append_are_observed() -> Result<()> 
     let facts = &simulation.observer.seen[&(NODE, TopicPartition::new("t", 0))].facts;
     assert_eq!((facts.log_start, facts.log_end), (Offset(1), Offset(1)));
     Ok(())
+}
+
+#[test]
+fn a_follower_that_appends_below_its_new_log_start_offset_is_observed() -> Result<()> {
+    let follower = NodeId(2);
+    let mut simulation = SimSetup::new(1).set("min.insync.replicas", 1).start()?;
+    simulation.wait_until_all_live()?;
+    simulation.create_topic("t", &[&[1, 2]], &[])?;
+    simulation.isolate(follower, Plane::Data);
+    simulation.wait_for_isr("t", 0, &[1])?;
+    let mut perform = |action| simulation.perform(&Action::from_json(action)?);
+    perform(serde_json::json!({ "produce": { "topic": "t", "values": ["a", "b"] } }))?;
+    // The leader deletes the record at once, but waits for the follower in its response.
+    let deletion = serde_json::json!({ "topic": "t", "before": 1, "error": "REQUEST_TIMED_OUT" });
+    perform(serde_json::json!({ "delete-records": deletion }))?;
+
+    // The leader read this batch just before its log start offset moved.
+    let leader = simulation.process(NODE).context("the leader runs")?;
+    let partition = leader.broker.replicas.online_partitions().remove(0);
+    let records = {
+        let log = &partition.lock().log;
+        log.read(Offset(1), usize::MAX >> 1, log.log_end(), true)?.records
+    };
+    let data = LeaderData {
+        leader_epoch: LeaderEpoch(0),
+        fetch_offset: Offset::ZERO,
+        records,
+        high_watermark: Offset(2),
+        log_start_offset: Offset(1),
+    };
+    let replicas = &simulation.process(follower).context("the follower runs")?.broker.replicas;
+    replicas.append_from_leader(partition.id(), data)?;
+    simulation.observe(follower)?;
+
+    let facts = &simulation.observer.seen[&(follower, TopicPartition::new("t", 0))].facts;
+    assert_eq!((facts.log_start, facts.log_end), (Offset(1), Offset(2)));
+    simulation.check_everything()
 }

@@ -5,10 +5,14 @@ mod scripts;
 
 use std::time::Duration;
 
+use anyhow::{Context, Result};
 use protocol::NodeId;
+use serde_json::{Value, json};
+use storage::Disk;
+use testkit_model::Action;
 
 use super::{RandomRun, Script, SimPlan};
-use crate::{SimSetup, Simulation};
+use crate::{SimSetup, Simulation, log_dir};
 
 #[track_caller]
 fn assert_passes(script: &Script, plan: &SimPlan) {
@@ -78,13 +82,6 @@ fn compaction_may_replace_a_record_with_its_late_duplicate() {
     assert_passes(&scripts::late_duplicate_with_compaction(), &plan);
 }
 
-/// A former leader's high watermark falls back onto a committed marker, and it then compacts (INV-X3).
-#[test]
-fn compaction_does_not_uncommit_a_marker_above_a_lowered_high_watermark() {
-    let plan = SimPlan { transactions: 2, cleaning: true, ..SimPlan::default() };
-    assert_passes(&plan.script(1324), &plan);
-}
-
 /// Replication cannot preserve records that only one disk ever had.
 #[test]
 fn bit_flip_spares_a_leader_that_could_commit_alone() {
@@ -132,4 +129,42 @@ fn recovery_timeout_starts_when_a_slow_disk_unblocks_its_node() {
     assert!(simulation.node(slow).busy_until > simulation.now() + timeout);
     simulation.run_for(Duration::from_secs(5)).unwrap();
     simulation.run_until("a healthy cluster", timeout, Simulation::is_healthy).unwrap();
+}
+
+/// Only the tier has the batch that the retry repeats, so the leader must wait for it (R07).
+#[test]
+fn leader_without_its_producer_state_does_not_append_a_retry_again() -> Result<()> {
+    fn perform(simulation: &mut Simulation, action: Value) -> Result<()> {
+        simulation.perform(&Action::from_json(action.clone())?).context(action).map(drop)
+    }
+    let (leader, setup) =
+        (NodeId(1), SimSetup::new(1).set("remote.log.storage.system.enable", true));
+    let simulation = &mut setup.set("remote.log.manager.task.interval.ms", 100).start()?;
+    simulation.wait_until_all_live()?;
+    simulation.create_topic("t", &[&[1]], &super::tiering::EAGER_TIERING)?;
+    let mut retry = json!({ "topic": "t", "producer": "p", "values": ["b"], "sequence": 1 });
+    perform(simulation, json!({ "wait": { "topic": "t", "leader": 1 } }))?;
+    perform(simulation, json!({ "produce": { "topic": "t", "producer": "p", "values": ["a"] } }))?;
+    perform(simulation, json!({ "produce": retry }))?;
+    perform(simulation, json!({ "wait": { "topic": "t", "local_log_start": 2 } }))?;
+    perform(simulation, json!("fail-tier"))?;
+
+    simulation.stop_and_wait(leader)?;
+    let (disk, dir) = (simulation.node(leader).disk.clone(), log_dir(0).join("t-0"));
+    for (path, _) in [".snapshot", "-checkpoint"].map(|suffix| disk.files(&dir, suffix)).concat() {
+        disk.remove_file(&path)?;
+    }
+    let damaged = (leader, simulation.partition_id("t", 0)?);
+    simulation.tier.as_mut().context("no tier")?.lost_checkpoints.push(damaged);
+    simulation.start(leader)?;
+    perform(simulation, json!({ "wait": { "topic": "t", "leader": 1 } }))?;
+
+    let mut refused = retry.clone();
+    refused["error"] = "KAFKA_STORAGE_ERROR".into();
+    perform(simulation, json!({ "produce": refused }))?;
+    perform(simulation, json!("repair-tier"))?;
+    simulation.run_for(Duration::from_secs(5))?;
+    retry["offset"] = 1.into();
+    perform(simulation, json!({ "produce": retry }))?;
+    perform(simulation, json!({ "consume": { "topic": "t", "values": ["a", "b"] } }))
 }
