@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use controller::internal::rules_of;
 use controller::node::NodeStatus;
 use controller::rpc::{ControllerHandle, ControllerHost, MonotonicClock};
 use controller::tasks::TaskGroup;
@@ -117,6 +118,7 @@ impl Node {
     ) -> BoxFuture<'static, Result<Node, StartError>> {
         Box::pin(TaskGroup::current().scope(async move {
             replication::bugs::disable();
+            tracing::info!(id = %config.node_id, "following {}", rules_of(&config.properties).title());
             open_files::raise_limit();
             make_dirs_absolute(&mut config.log);
             let config = super::initial_voters::with_initial_voters(config).await?;

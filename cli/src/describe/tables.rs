@@ -8,7 +8,7 @@ use super::notes::disagreement;
 use super::{cell, ids, leader};
 
 const NODE_COLUMNS: &str =
-    "NODE STATE ROLES ADDRESS PID FENCED METADATA QUORUM-ROLE QUORUM-EPOCH QUORUM-LEADER";
+    "NODE STATE ROLES ADDRESS PID FENCED METADATA QUORUM-ROLE QUORUM-EPOCH QUORUM-LEADER RULES";
 const REPLICA_COLUMNS: &str = "TOPIC PARTITION NODE ROLE EPOCH START END HW ISR OWN-LEADER \
                                OWN-ISR CTRL-LEADER CTRL-EPOCH CTRL-ISR";
 
@@ -30,6 +30,7 @@ fn node_row(snapshot: &Snapshot, node: &Node) -> Vec<String> {
         json!(node.quorum.map(|quorum| quorum.role)),
         json!(node.quorum.map(|quorum| quorum.epoch)),
         json!(node.quorum.map(|quorum| leader(quorum.leader.unwrap_or(-1)))),
+        json!(node.rules),
     ];
     row.iter().map(cell).collect()
 }

@@ -11,7 +11,8 @@ use super::watch::{Style, Watcher};
 fn split_brain(leaves_isr_in_ms: u64) -> Value {
     let node = |id: i32, live: bool, offset: i64, quorum: Value| {
         json!({ "id": id, "state": "running", "broker": id < 3000, "controller": id >= 3000,
-            "live": live, "metadata_offset": offset, "quorum": quorum, "log_dirs": [] })
+            "live": live, "metadata_offset": offset, "quorum": quorum, "log_dirs": [],
+            "rules": "kafka" })
     };
     json!({
         "active_controller": 3000, "stale": false, "metadata_offset": 9, "silent": {},
@@ -45,11 +46,11 @@ fn own_views_are_shown_next_to_the_controllers() {
     let expected = "\
 active controller: node 3000
 
-NODE  STATE    ROLES       ADDRESS         PID  FENCED  METADATA  QUORUM-ROLE  QUORUM-EPOCH  QUORUM-LEADER
-1     running  broker      -               -    yes     7         -            -             -
-2     running  broker      -               -    no      9         -            -             -
-3     frozen   broker      127.0.0.1:9096  7    no      -         -            -             -
-3000  running  controller  -               -    -       9         leader       1             3000
+NODE  STATE    ROLES       ADDRESS         PID  FENCED  METADATA  QUORUM-ROLE  QUORUM-EPOCH  QUORUM-LEADER  RULES
+1     running  broker      -               -    yes     7         -            -             -              kafka
+2     running  broker      -               -    no      9         -            -             -              kafka
+3     frozen   broker      127.0.0.1:9096  7    no      -         -            -             -              -
+3000  running  controller  -               -    -       9         leader       1             3000           kafka
 
 TOPIC  PARTITION  NODE  ROLE    EPOCH  START  END  HW  ISR  OWN-LEADER  OWN-ISR  CTRL-LEADER  CTRL-EPOCH  CTRL-ISR
 t      0          1     leader  0      0      12   10  out  1           1,2,3    2            1           2,3       !

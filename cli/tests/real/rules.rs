@@ -1,10 +1,11 @@
 //! `--rules` on each command: the verdict names the rules, and a failure names its cause.
 
-use serde_json::Value;
+use anyhow::ensure;
+use serde_json::{Value, json};
 
 use super::scenario_files::{Project, assert_contains};
-use crate::support::permit;
 use crate::support::process::{Process, highwater, text};
+use crate::support::{load, permit, retry};
 
 const DECIDED: [&str; 2] =
     ["It passes under Highwater's rules. This difference decides it:", "last-known-leader-trusted"];
@@ -89,6 +90,37 @@ fn data_opens_under_either_rules() {
         let consume = ["consume", "--from-beginning", "--max-messages", &count];
         assert_eq!(text(&highwater(&[&consume[..], &topic].concat()).stdout), written);
         up.finish_with_input("");
+    }
+}
+
+#[test]
+fn describe_and_each_nodes_log_name_the_rules() {
+    let _permit = permit::shared();
+    // The last node is only a controller.
+    let ids = [1, 2, 3, 3000];
+    for (rules, title) in [("highwater", "Highwater's rules"), ("kafka", "Kafka 4.4.0's rules")] {
+        let mut command = std::process::Command::new(crate::support::BINARY);
+        let options = "up --processes --port 0 --control 0 --metrics-port 0 --json";
+        command.args(options.split(' ')).args(["--rules", rules]).env_remove("RUST_LOG");
+        let mut up = Process::spawn(command.args(load::fast_options()));
+        up.wait_for_output("\"bootstrap\"");
+        let ready: Value = serde_json::from_str(&up.stdout()).unwrap();
+        let describe = ["describe", "--control", ready["control"].as_str().unwrap(), "--json"];
+        retry("a report from each node", || {
+            let cluster: Value = serde_json::from_slice(&highwater(&describe).stdout)?;
+            let nodes = cluster["nodes"].as_array().unwrap().iter();
+            let reported = nodes.map(|node| json!([node["id"], node["rules"]]));
+            ensure!(reported.eq(ids.map(|id| json!([id, rules]))), "{cluster}");
+            let table = text(&highwater(&describe[..3]).stdout);
+            ensure!(table.lines().filter(|row| row.ends_with(rules)).count() == 4, "{table}");
+            Ok(())
+        });
+        for id in ids {
+            let data = std::path::Path::new(ready["data_dir"].as_str().unwrap());
+            let log = std::fs::read_to_string(data.join(format!("node{id}/output"))).unwrap();
+            assert_contains(&log, &[&format!("following {title} id={id}\n")]);
+        }
+        up.interrupt();
     }
 }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use crate::{NodeId, Role};
+use crate::{NodeId, Role, Rules};
 
 /// The state of a cluster.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, ToSchema)]
@@ -67,6 +67,9 @@ pub struct Node {
     pub metadata_offset: Option<i64>,
     /// Its own view of the metadata quorum, if it is a controller.
     pub quorum: Option<Quorum>,
+    /// The rules that it reports to follow: `highwater`, `kafka`, or names of single differences.
+    #[schema(value_type = Option<String>)]
+    pub rules: Option<Rules>,
     /// The client address of a real broker.
     #[schema(required)]
     pub address: Option<String>,

@@ -2,9 +2,9 @@
 
 use broker::core::view::LocalController;
 use broker::internal::NodeReport;
-use testkit_model::Snapshot;
-use testkit_model::internal::{assemble_reports, describe_tier_fault};
+use testkit_model::internal::{assemble_reports, describe_tier_fault, rules_of};
 use testkit_model::snapshot::{Node, State};
+use testkit_model::{Rules, Snapshot};
 
 use super::node::SimNode;
 use super::world::Simulation;
@@ -24,8 +24,9 @@ impl Simulation {
     /// # anyhow::Ok(())
     /// ```
     pub fn snapshot(&self, internal: bool) -> Snapshot {
+        let rules = rules_of(&self.config().properties);
         let views = self.nodes.values().filter_map(|node| {
-            let view = view(node, internal)?;
+            let view = view(node, rules, internal)?;
             Some((node.id.get(), Ok(view)))
         });
         assemble_reports(self.nodes.values().map(|node| describe(self, node)).collect(), views)
@@ -47,7 +48,7 @@ fn describe(simulation: &Simulation, node: &SimNode) -> Node {
     described
 }
 
-fn view(node: &SimNode, internal: bool) -> Option<NodeReport> {
+fn view(node: &SimNode, rules: Rules, internal: bool) -> Option<NodeReport> {
     let process = node.running().filter(|_| !node.frozen)?;
     let controller = LocalController {
         status: process.controller.status(),
@@ -55,5 +56,5 @@ fn view(node: &SimNode, internal: bool) -> Option<NodeReport> {
         static_voters: &process.controller.quorum().config().voters,
     };
     let broker = node.is_broker().then_some(&*process.broker);
-    Some(NodeReport::of(broker, node.is_controller().then_some(controller), internal))
+    Some(NodeReport::of(broker, node.is_controller().then_some(controller), rules, internal))
 }

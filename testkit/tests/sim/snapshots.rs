@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use protocol::NodeId;
 use testkit::model::action::Plane;
 use testkit::model::snapshot::{QuorumRole, Replica, State};
-use testkit::model::{Role, Snapshot};
+use testkit::model::{Role, Rules, Snapshot};
 use testkit::sim::disk::CrashKind;
 use testkit::sim::{SimSetup, Simulation, log_dir};
 
@@ -15,6 +15,18 @@ use crate::support::{TOPIC, cluster, cluster_of, healthy, produce, reassign, unt
 fn replica(snapshot: &Snapshot, node: i32) -> Result<Replica> {
     let partition = snapshot.partition(TOPIC, 0).context("no partition")?;
     partition.replica(node).cloned().context("no replica")
+}
+
+#[test]
+fn each_responding_node_reports_its_rules() -> Result<()> {
+    let mut setup = SimSetup::new(1);
+    setup.cluster.rules = Rules::KAFKA;
+    let mut simulation = setup.start()?;
+    simulation.wait_until_all_live()?;
+    simulation.freeze(NodeId(3));
+    let reported = Vec::from_iter(simulation.snapshot(false).nodes.iter().map(|node| node.rules));
+    assert_eq!(reported, [Some(Rules::KAFKA), Some(Rules::KAFKA), None]);
+    Ok(())
 }
 
 #[test]

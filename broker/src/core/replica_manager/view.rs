@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use protocol::{TopicId, TopicPartition};
+use replication::Rules;
 use replication::partition::FetchIsolation;
 use replication::time::Instant;
 use serde::{Deserialize, Serialize};
@@ -27,6 +28,8 @@ pub struct NodeReport {
     /// The local log start offset of each tiered replica, by topic name and partition index.
     #[serde(default)]
     pub local_log_starts: BTreeMap<String, BTreeMap<i32, i64>>,
+    /// The rules that it follows. Earlier releases do not report them.
+    pub rules: Option<Rules>,
 }
 
 impl NodeReport {
@@ -34,10 +37,12 @@ impl NodeReport {
     pub fn of(
         broker: Option<&Broker>,
         controller: Option<LocalController<'_>>,
+        rules: Rules,
         internal: bool,
     ) -> NodeReport {
         let local_log_starts = broker.map(|it| it.replicas.local_log_starts()).unwrap_or_default();
-        NodeReport { view: NodeView::of(broker, controller, internal), local_log_starts }
+        let view = NodeView::of(broker, controller, internal);
+        NodeReport { view, local_log_starts, rules: Some(rules) }
     }
 }
 

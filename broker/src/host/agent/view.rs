@@ -4,6 +4,7 @@ use std::sync::{Arc, Weak, mpsc};
 use std::time::Duration;
 
 use controller::ClusterImage;
+use controller::internal::rules_of;
 use controller::node::NodeStatus;
 use controller::rpc::{ControllerHandle, ControllerHost};
 use parking_lot::Mutex;
@@ -95,13 +96,14 @@ pub(in crate::host) fn serve_view(
         static_voters: config.quorum.voters.iter().map(|voter| voter.id).collect(),
         image: Arc::default(),
     });
+    let rules = rules_of(&config.properties);
     agent.serve(VIEW, move |internal: bool| {
         let state = controller.as_ref().and_then(Controller::state);
         let local = controller.as_ref().zip(state.as_ref()).map(|(controller, (status, image))| {
             LocalController { status: *status, image, static_voters: &controller.static_voters }
         });
         let broker = broker.as_ref().and_then(Weak::upgrade);
-        Ok(NodeReport::of(broker.as_deref(), local, internal))
+        Ok(NodeReport::of(broker.as_deref(), local, rules, internal))
     });
 }
 

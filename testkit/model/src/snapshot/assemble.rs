@@ -64,14 +64,15 @@ impl Snapshot {
     }
 }
 
-/// Like [`Snapshot::assemble`], with the local log start offsets of tiered replicas.
+/// Like [`Snapshot::assemble`], with the rules and the local log start offsets of tiered replicas.
 pub fn assemble_reports(
-    nodes: Vec<Node>,
+    mut nodes: Vec<Node>,
     reports: impl Iterator<Item = (NodeId, Result<NodeReport, String>)>,
 ) -> Snapshot {
     let (mut views, mut starts) = (Vec::new(), BTreeMap::new());
     for (node, report) in reports {
-        let view = report.map(|NodeReport { view, local_log_starts }| {
+        let view = report.map(|NodeReport { view, local_log_starts, rules }| {
+            nodes.iter_mut().filter(|own| own.id == node).for_each(|own| own.rules = rules);
             starts.extend((!local_log_starts.is_empty()).then_some((node, local_log_starts)));
             view
         });
