@@ -3,17 +3,20 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::Sender;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use clap::Args;
+use serde_json::{Value, json};
 use testkit::invariants::Violation;
 use testkit::online::{PollReport, Watcher};
 use testkit::real::foreground::Ready;
 
 use crate::connection::ConnectionArguments;
-use crate::{history_file, output};
+use crate::json::JsonArgument;
+use crate::{history_file, output, signals};
 
 /// Time between status lines.
 const STATUS_INTERVAL: Duration = Duration::from_secs(10);
@@ -39,15 +42,20 @@ pub struct CheckArguments {
     /// records (written by `sim --history` or `scenario run --history`).
     #[arg(long, value_name = "FILE", conflicts_with_all = ["bootstrap", "topics", "seconds", "interval_ms", "ca", "certificate", "command_config"])]
     history: Option<PathBuf>,
+    #[command(flatten)]
+    pub json: JsonArgument,
 }
 
 /// Polls the cluster and prints each violation as it is found.
 ///
 /// # Errors
 /// Fails if there was a violation, or if the first or last poll could not reach the cluster.
-pub fn run(arguments: &CheckArguments) -> Result<()> {
+pub fn run(arguments: &CheckArguments, report: &mut Value) -> Result<()> {
     if let Some(path) = &arguments.history {
-        return history_file::check_file(path, &mut output::Stdout);
+        return history_file::check_file(path, report, &mut output::Stdout);
+    }
+    if arguments.json.is_set {
+        signals::catch_interruptions()?;
     }
     let started = Instant::now();
     let duration = arguments.seconds.map(Duration::from_secs);
@@ -56,10 +64,11 @@ pub fn run(arguments: &CheckArguments) -> Result<()> {
     let mut watcher = watcher.with_security(security);
     let (mut violations, mut last_status) = (BTreeSet::new(), None::<Instant>);
     let mut last = watcher.poll().map_err(|error| arguments.connection.explain(error))?;
-    let mut unreachable_since = None;
+    let (mut unreachable_since, mut found) = (None, Vec::new());
     loop {
         for violation in new_violations(&last, &mut violations) {
             println!("VIOLATION {violation}");
+            found.push(json!({ "invariant": violation.invariant, "message": violation.what }));
         }
         if unreachable_since.is_none()
             && last_status.is_none_or(|last_status| last_status.elapsed() >= STATUS_INTERVAL)
@@ -73,10 +82,11 @@ pub fn run(arguments: &CheckArguments) -> Result<()> {
         match output::is_reader_gone() {
             true if violations.is_empty() => output::exit_unfinished(),
             true => break,
-            false => std::thread::sleep(Duration::from_millis(arguments.interval_ms)),
+            false if sleep_unless_interrupted(Duration::from_millis(arguments.interval_ms)) => {}
+            false => break,
         }
         match watcher.poll() {
-            Ok(report) => (last, unreachable_since) = (report, None),
+            Ok(polled) => (last, unreachable_since) = (polled, None),
             Err(error) => {
                 unreachable_since.get_or_insert_with(Instant::now);
                 println!("cannot inspect the cluster: {error:#}");
@@ -84,6 +94,14 @@ pub fn run(arguments: &CheckArguments) -> Result<()> {
         }
     }
     println!("{}", status(&last, &watcher));
+    *report = json!({
+        "violations": found,
+        "brokers": last.brokers,
+        "silent": last.silent,
+        "partitions": last.partitions,
+        "batches_compared": last.batches_compared,
+        "not_checked": watcher.unchecked(),
+    });
     if !violations.is_empty() {
         bail!("violations found: {}", violations.len());
     }
@@ -99,6 +117,16 @@ pub fn run(arguments: &CheckArguments) -> Result<()> {
         (_, true) => println!("no violations found"),
     }
     Ok(())
+}
+
+/// Returns whether the whole time passed. An interruption leaves only seconds to print the result.
+fn sleep_unless_interrupted(time: Duration) -> bool {
+    let started = Instant::now();
+    while !signals::INTERRUPTED.load(Ordering::SeqCst) {
+        let Some(left) = time.checked_sub(started.elapsed()) else { return true };
+        std::thread::sleep(left.min(Duration::from_millis(100)));
+    }
+    false
 }
 
 /// Checks the cluster on a background thread until the process exits, printing violations to

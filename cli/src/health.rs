@@ -5,10 +5,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
+use serde_json::{Value, json};
 use testkit::client::{Client, ClientSecurity};
 use testkit::real::error_chain;
 
 use crate::connection::ConnectionArguments;
+use crate::json::JsonArgument;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the node may take to follow the quorum again, as it does after a leadership transfer.
@@ -23,22 +25,28 @@ pub struct HealthArguments {
     /// Minimum number of live brokers that each must report.
     #[arg(long, default_value_t = 1)]
     brokers: usize,
+    #[command(flatten)]
+    pub json: JsonArgument,
 }
 
 /// Fails unless every listed broker responds, follows the quorum and reports enough live brokers.
-pub fn run(arguments: &HealthArguments) -> Result<()> {
+pub fn run(arguments: &HealthArguments, report: &mut Value) -> Result<()> {
     let (addresses, security) = arguments.connection.read()?;
-    let check = |address: &String| check_broker(address, &security, arguments.brokers).err();
-    let errors: Vec<_> = addresses
-        .iter()
-        .filter_map(check)
-        .map(|it| error_chain(&*arguments.connection.explain(it)))
-        .collect();
+    let (mut brokers, mut errors) = (Vec::new(), Vec::new());
+    for address in &addresses {
+        let checked = check_broker(address, &security, arguments.brokers);
+        let live = checked.as_ref().ok().copied();
+        let error = checked.err().map(|error| error_chain(&*arguments.connection.explain(error)));
+        brokers.push(json!({ "address": address, "live_brokers": live, "error": error }));
+        errors.extend(error);
+    }
+    report["brokers"] = brokers.into();
     ensure!(errors.is_empty(), "{}", errors.join("\nhighwater: "));
     Ok(())
 }
 
-fn check_broker(address: &str, security: &ClientSecurity, expected: usize) -> Result<()> {
+/// Returns the number of live brokers that it reports.
+fn check_broker(address: &str, security: &ClientSecurity, expected: usize) -> Result<usize> {
     let mut client = Client::connect_over(address, TIMEOUT, security.tls.as_ref())
         .map(Client::internal)
         .map_err(|error| explain(error, address))?;
@@ -50,7 +58,7 @@ fn check_broker(address: &str, security: &ClientSecurity, expected: usize) -> Re
     let seen = format!("{address} sees {live} live broker{}", if live == 1 { "" } else { "s" });
     ensure!(live >= expected, "{seen}, expected at least {expected}");
     println!("{seen}");
-    Ok(())
+    Ok(live)
 }
 
 /// Fails if the node's broker or controller is waiting for the quorum.

@@ -5,6 +5,7 @@ use std::io::{BufReader, Write};
 use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
+use serde_json::{Value, json};
 use testkit::history::{Action, History, Operation, Phase, line};
 
 /// Maximum violations to print; the rest are only counted.
@@ -16,7 +17,7 @@ const MAX_LINE_CHARS: usize = 160;
 ///
 /// # Errors
 /// Fails if the file is unreadable, malformed or empty, or if it contains a violation.
-pub fn check_file(path: &Path, out: &mut dyn Write) -> Result<()> {
+pub fn check_file(path: &Path, result: &mut Value, out: &mut dyn Write) -> Result<()> {
     let shown = path.display();
     let file = File::open(path).with_context(|| format!("cannot read {shown}"))?;
     let history = History::read(BufReader::new(file)).with_context(|| shown.to_string())?;
@@ -53,7 +54,9 @@ pub fn check_file(path: &Path, out: &mut dyn Write) -> Result<()> {
             (Action::Poll { is_final: true, .. }, Phase::Fail | Phase::Info)
         )
     };
-    if let Some(Operation { partition, .. }) = operations.iter().find(is_failed_final_read) {
+    let failed_reads = operations.iter().filter(is_failed_final_read);
+    let unread = Vec::from_iter(failed_reads.map(|read| &read.partition));
+    if let Some(partition) = unread.first() {
         writeln!(
             out,
             "a final read of {partition:?} failed, and was not checked for lost records"
@@ -71,6 +74,21 @@ pub fn check_file(path: &Path, out: &mut dyn Write) -> Result<()> {
             unchecked.join(", ")
         )?;
     }
+    let violations = report.broken.iter().map(|one| {
+        json!({ "invariant": one.rule.to_string(), "message": one.what, "indexes": one.lines })
+    });
+    *result = json!({
+        "violations": Value::from_iter(violations),
+        "sent": report.sent,
+        "acknowledged": report.acknowledged,
+        "never_read": report.unseen,
+        "polls": report.polls,
+        "read": report.read,
+        "transactions": { "committed": report.committed, "aborted": report.aborted },
+        "failed_final_reads": unread,
+        "skipped_lines": history.skipped,
+        "not_checked": Value::from_iter(history.unchecked_rules().iter().map(ToString::to_string)),
+    });
     match (report.broken.len(), skipped) {
         (0, None) => writeln!(out, "no violations found")?,
         (0, Some(lines)) => {

@@ -12,6 +12,7 @@ use clap::{Args, Subcommand};
 use scenarios::file::{ScenarioFile, printable};
 use scenarios::internal::TRACKS;
 use scenarios::{TRANSCRIPT_SEED, lesson};
+use serde_json::{Value, json};
 
 use crate::scenario::{has_yaml_extension, read_file};
 use reader::Reader;
@@ -20,7 +21,11 @@ use reader::Reader;
 #[derive(Debug, Subcommand)]
 pub enum LessonCommand {
     /// List the built-in lessons and challenges by track, in the order in which to take them.
-    List,
+    List {
+        /// Print the list as JSON.
+        #[arg(long)]
+        json: bool,
+    },
     /// Take a built-in lesson, or one from a file.
     Run(RunArguments),
     /// Print a built-in lesson's file, as a starting point for your own.
@@ -47,7 +52,8 @@ pub struct RunArguments {
 pub fn run(command: &LessonCommand) -> Result<()> {
     let out = &mut io::stdout().lock();
     let result = match command {
-        LessonCommand::List => list(out).map_err(Into::into),
+        LessonCommand::List { json: false } => list(out).map_err(Into::into),
+        LessonCommand::List { json: true } => writeln!(out, "{:#}", as_json()).map_err(Into::into),
         LessonCommand::Run(arguments) => take(arguments, out),
         LessonCommand::Show { name } => {
             out.write_all(lesson::built_in(name)?.source.as_bytes()).map_err(Into::into)
@@ -72,6 +78,21 @@ fn list(out: &mut dyn Write) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+fn as_json() -> Value {
+    let lessons = TRACKS.iter().flat_map(|track| {
+        track.lessons().map(move |(id, lesson)| {
+            json!({
+                "id": id,
+                "name": lesson.name,
+                "title": lesson.title,
+                "challenge": lesson.is_challenge(),
+                "track": { "title": track.title, "summary": track.summary },
+            })
+        })
+    });
+    lessons.collect()
 }
 
 fn take(arguments: &RunArguments, out: &mut dyn Write) -> Result<()> {

@@ -16,6 +16,7 @@ mod explore;
 mod health;
 mod history_file;
 mod initial_topics;
+mod json;
 mod lab;
 mod lesson;
 mod log_dirs;
@@ -29,6 +30,8 @@ mod serve;
 mod settings;
 mod signals;
 mod sim;
+#[cfg(test)]
+mod tests;
 mod tools;
 mod trace;
 mod up;
@@ -119,8 +122,12 @@ fn run() -> anyhow::Result<ExitCode> {
         Some(Command::Explore(arguments)) => return Ok(explore::run(&arguments)),
         Some(Command::Lab(arguments)) => lab::run(&arguments),
         Some(Command::Serve(arguments)) => serve::run(&arguments),
-        Some(Command::Health(arguments)) => health::run(&arguments),
-        Some(Command::Check(arguments)) => check::run(&arguments),
+        Some(Command::Health(arguments)) => {
+            arguments.json.report(|report| health::run(&arguments, report))
+        }
+        Some(Command::Check(arguments)) => {
+            arguments.json.report(|report| check::run(&arguments, report))
+        }
         Some(Command::Describe(arguments)) => describe::run(&arguments),
         #[allow(deprecated, reason = "the alias keeps its released output")]
         Some(Command::Fault(arguments)) => compat::fault(&arguments),
@@ -128,7 +135,9 @@ fn run() -> anyhow::Result<ExitCode> {
         Some(Command::Trace(arguments)) => trace::run(&arguments),
         Some(Command::Scenario(command)) => scenario::run(&command),
         Some(Command::Lesson(command)) => lesson::run(&command),
-        Some(Command::Sim(arguments)) => sim::run(&arguments),
+        Some(Command::Sim(arguments)) => {
+            arguments.json.report(|report| sim::run(&arguments, report))
+        }
         Some(Command::ModelCheck(arguments)) => return Ok(model_check::run(&arguments)),
         Some(Command::Completions(arguments)) => completions::run(&arguments, command()),
         Some(Command::Refkafka(arguments)) => refkafka::run(&arguments),

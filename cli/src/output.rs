@@ -5,12 +5,15 @@
 
 use std::fmt::Arguments;
 use std::io::{self, ErrorKind, Write};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 
 /// The shell's status for a command that SIGPIPE ended.
 const CLOSED_PIPE_STATUS: i32 = 141;
+
+static IS_DIVERTED: AtomicBool = AtomicBool::new(false);
 
 macro_rules! print {
     ($($arguments:tt)*) => { $crate::output::print_or_exit(format_args!($($arguments)*)) };
@@ -29,12 +32,20 @@ pub struct Stdout;
 
 impl Write for Stdout {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if IS_DIVERTED.load(Ordering::SeqCst) {
+            return Ok(io::stderr().write(bytes).unwrap_or(bytes.len()));
+        }
         unless_closed(io::stdout().write(bytes), bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
         unless_closed(io::stdout().flush(), ())
     }
+}
+
+/// Sends what is printed to standard error instead, which keeps standard output free for JSON.
+pub fn divert_to_stderr(is_diverted: bool) {
+    IS_DIVERTED.store(is_diverted, Ordering::SeqCst);
 }
 
 fn unless_closed<T>(result: io::Result<T>, discarded: T) -> io::Result<T> {

@@ -1,6 +1,7 @@
 //! `highwater scenario`: lists, creates and runs scenarios. A mistake in a file or a failed scenario
 //! exits with status 1.
 
+mod json;
 pub mod junit;
 mod new;
 mod run;
@@ -11,6 +12,8 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::Subcommand;
+use scenarios::catalog;
+use serde_json::Value;
 
 pub use select::{Runnable, has_yaml_extension, read_file, select_file, select_files, select_one};
 
@@ -18,9 +21,18 @@ pub use select::{Runnable, has_yaml_extension, read_file, select_file, select_fi
 #[derive(Debug, Subcommand)]
 pub enum ScenarioCommand {
     /// List the built-in scenarios and the replication rules they demonstrate.
-    List,
+    List {
+        /// Print the list as JSON.
+        #[arg(long)]
+        json: bool,
+    },
     /// Run built-in scenarios or scenario files (in the simulator by default).
-    Run(run::RunArguments),
+    Run {
+        #[command(flatten)]
+        arguments: run::RunArguments,
+        #[command(flatten)]
+        json: crate::json::JsonArgument,
+    },
     /// Create a scenario file to start from.
     New {
         /// The file to create. It must not exist.
@@ -40,8 +52,15 @@ pub enum ScenarioCommand {
 pub fn run(command: &ScenarioCommand) -> Result<()> {
     let mut out = crate::output::Stdout;
     match command {
-        ScenarioCommand::List => Ok(out.write_all(scenarios::listing().as_bytes())?),
-        ScenarioCommand::Run(arguments) => run::run(arguments, &mut out),
+        ScenarioCommand::List { json: false } => {
+            Ok(out.write_all(scenarios::listing().as_bytes())?)
+        }
+        ScenarioCommand::List { json: true } => {
+            Ok(writeln!(out, "{:#}", Value::from_iter(catalog::list().map(json::listed)))?)
+        }
+        ScenarioCommand::Run { arguments, json } => {
+            json.report(|report| run::run(arguments, json.is_set, report, &mut out))
+        }
         ScenarioCommand::New { file } => new::create(file, &mut out),
         ScenarioCommand::Show { name } => Ok(out.write_all(scenarios::source(name)?.as_bytes())?),
         ScenarioCommand::Schema => Ok(out.write_all(scenarios::file::json_schema().as_bytes())?),

@@ -23,10 +23,11 @@ use clap::Args;
 use replication::bugs::HistoricalBug;
 use replication::internal::{RulesCause, rules_cause};
 use scenarios::file::{RunOptions, shell_word};
-use testkit::model::BackendKind;
-use testkit::model::internal::ran_under;
+use serde_json::Value;
+use testkit::model::{BackendKind, Rules};
 use testkit::sim::{Coverage, RandomRun, Recording, RunFailure, Shrunk, SimPlan};
 
+use crate::json::JsonArgument;
 use crate::output;
 use crate::run_files::RunFiles;
 use crate::scenario::{Runnable, select_one};
@@ -69,6 +70,8 @@ pub struct SimArguments {
     files: RunFiles,
     #[command(flatten)]
     plan: PlanArguments,
+    #[command(flatten)]
+    pub json: JsonArgument,
 }
 
 /// The workload to run for each seed.
@@ -112,11 +115,13 @@ impl Workload {
         }
     }
 
-    /// The lines that name the rules.
-    fn rules(&self) -> BTreeSet<String> {
+    /// The rules of each variant, and whether it has the ELR.
+    fn rules(&self) -> Vec<(Rules, bool)> {
         match self {
-            Workload::Run { plan, .. } => [ran_under(&plan.rules.title(), plan.elr)].into(),
-            Workload::Scenario { runs, .. } => runs.iter().map(Runnable::ran_under).collect(),
+            Workload::Run { plan, .. } => vec![(plan.rules, plan.elr)],
+            Workload::Scenario { runs, .. } => {
+                runs.iter().map(Runnable::cluster).map(|setup| (setup.rules, setup.elr)).collect()
+            }
         }
     }
 
@@ -164,7 +169,7 @@ fn run_scenario(
 }
 
 /// Runs the selected seeds. Returns an error if any fails.
-pub fn run(arguments: &SimArguments) -> Result<()> {
+pub fn run(arguments: &SimArguments, report: &mut Value) -> Result<()> {
     let jobs = match arguments.jobs {
         Some(jobs) => jobs,
         None => thread::available_parallelism().map_or(1, usize::from),
@@ -235,7 +240,7 @@ pub fn run(arguments: &SimArguments) -> Result<()> {
     };
     let summary = run_all(arguments, jobs, &workload, &reproduce);
     files.write(&recording.history, |file| recording.trace.write_lines(file))?;
-    summary.finish(&workload, &reproduce, &|seed| {
+    summary.finish(&workload, report, &reproduce, &|seed| {
         let shrunk = workload.shrink_seed(seed, arguments.shrink_runs)?;
         let numbers: Vec<u32> = shrunk.script.events.iter().map(|event| event.number).collect();
         let command = plan.command(seed, &numbers);

@@ -1,11 +1,14 @@
 //! Aggregates simulation results and prints progress and failures.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::Write;
 use std::time::Instant;
 
 use anyhow::{Result, bail};
 use scenarios::file::DURABILITY_UNCHECKED;
+use serde_json::{Value, json};
+use testkit::model::internal::ran_under;
 use testkit::sim::{Coverage, RunFailure, Shrunk};
 
 use super::Workload;
@@ -73,12 +76,16 @@ impl Summary {
     pub(super) fn finish(
         mut self,
         workload: &Workload,
+        report: &mut Value,
         reproduce: &dyn Fn(u64) -> String,
         shrink_seed: &dyn Fn(u64) -> Option<(Shrunk, String)>,
     ) -> Result<()> {
         let mut out = crate::output::Stdout;
         writeln!(out, "{}", self.line())?;
-        workload.rules().iter().try_for_each(|line| writeln!(out, "{line}"))?;
+        let rules = BTreeMap::from_iter(workload.rules().into_iter().map(|(rules, elr)| {
+            (ran_under(&rules.title(), elr), json!({ "rules": rules, "elr": elr }))
+        }));
+        rules.keys().try_for_each(|line| writeln!(out, "{line}"))?;
         let summaries = [
             Coverage::share_groups_summary,
             Coverage::tiering_summary,
@@ -98,6 +105,20 @@ impl Summary {
             writeln!(out, "{line}")?;
         }
         self.failed.sort_by_key(|(seed, _)| *seed);
+        let failures = self.failed.iter().map(|(seed, RunFailure { what, whole, .. })| {
+            json!({ "seed": seed, "reason": what, "details": whole, "replay": reproduce(*seed) })
+        });
+        *report = json!({
+            "runs": self.runs,
+            "ran_under": Value::from_iter(rules.into_values()),
+            "simulated_seconds": self.total.simulated.as_secs_f64(),
+            "steps": self.total.steps,
+            "records": self.total.records,
+            "runs_allowing_loss": self.lossy_runs,
+            "unchecked_writes": self.total.unchecked_writes,
+            "coverage": Value::from_iter(summaries.iter().filter_map(|line| line(&self.total))),
+            "failures": Value::from_iter(failures),
+        });
         let Some((first, failure)) = self.failed.first() else {
             return Ok(());
         };
@@ -105,9 +126,11 @@ impl Summary {
         let shrunk = shrink_seed(*first);
         if let Some((shrunk, command)) = &shrunk {
             write_shrunk(&mut out, shrunk, command)?;
+            report["failures"][0]["shrunk_replay"] = json!(command);
         }
         if let Some(cause) = workload.cause(*first, shrunk.as_ref().map(|(shrunk, _)| shrunk)) {
             writeln!(out, "seed {first}: {cause}\n")?;
+            report["failures"][0]["rules_cause"] = json!(cause);
         }
         for (seed, failure) in &self.failed {
             writeln!(out, "seed {seed}: {}", failure.what)?;

@@ -36,6 +36,7 @@ mod groups;
 mod historical_bugs;
 mod inputs;
 mod journal;
+mod json_output;
 mod kafka_refusals;
 mod lab;
 mod lessons;

@@ -14,7 +14,7 @@ pub(crate) use audit::Findings;
 use program::Program;
 
 /// The number of acknowledged, lost and duplicated records.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize)]
 #[non_exhaustive]
 pub struct Tally {
     /// Records that a broker acknowledged.
