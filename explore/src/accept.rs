@@ -151,20 +151,21 @@ impl Accepted {
         Some((first, others))
     }
 
-    /// The heading of a replay's failure and the entries that name it, if it is accepted. Only the
-    /// file of a finding shows the family of its faults.
+    /// The id and the heading of a replay's failure, and the entries that name it if it is accepted.
+    /// Only the file of a finding shows the family of its faults.
     pub fn of_replay(
         &self,
         run: &ProgramRun,
         file: &ScenarioFile,
-    ) -> Option<(String, Vec<String>)> {
+    ) -> Option<(String, String, Vec<String>)> {
         let recording = Recording::of(Some(run).filter(|_| !self.is_empty())?)?;
         let (explanation, others) = self.explain(&recording)?;
         let id = id_of(&explanation, &run.journal);
         let stored = file.text().lines().find_map(|line| line.strip_prefix(ID_COMMENT));
         let id = stored.filter(|stored| without_family(stored) == id).unwrap_or(&id);
         let own = self.matching(id, &explanation.title, explanation.service.as_deref());
-        (!own.is_empty()).then(|| (explanation.heading(), [own, others].concat()))
+        let entries = if own.is_empty() { own } else { [own, others].concat() };
+        Some((id.to_owned(), explanation.heading(), entries))
     }
 
     /// The entries that are not among `matched`.
@@ -173,10 +174,13 @@ impl Accepted {
     }
 }
 
-/// The sentence for an entry that matched nothing.
-pub fn describe_unmatched(entry: &str, is_shard: bool) -> String {
+/// Says that an entry matched nothing, and which of the failures' `ids` have the cause that it names.
+pub fn describe_unmatched(entry: &str, is_shard: bool, ids: &BTreeSet<String>) -> String {
     let scope = if is_shard { " in this shard" } else { "" };
-    format!("--accept {} matched no finding{scope}.", printable(&shell_word(entry)))
+    let cause = |id: &str| id.trim().split([':', '@', '/']).next().map(String::from);
+    let similar = ids.iter().filter(|id| cause(id) == cause(entry));
+    let hints = String::from_iter(similar.map(|id| format!(" `--accept {id}` would match.")));
+    printable(&format!("--accept {} matched no finding{scope}.{hints}", shell_word(entry)))
 }
 
 #[cfg(test)]
@@ -239,6 +243,22 @@ mod tests {
             let circumstances = Circumstances::of(Cause::Stall, Some(category), None);
             let id = finding_id(Cause::Stall, None, circumstances.as_ref());
             assert_eq!(id, format!("stall/{family}"));
+        }
+    }
+
+    #[test]
+    fn an_unmatched_entry_gets_the_ids_with_its_cause() {
+        let ids = ["weak-acks@pay", "weak-acks@ship", "stall:timeout/rebalances"];
+        let ids = BTreeSet::from(ids.map(String::from));
+        let both = " `--accept weak-acks@pay` would match. `--accept weak-acks@ship` would match.";
+        for (entry, hints) in [
+            ("weak-acks", both),
+            ("weak-acks@pya", both),
+            ("stall/long-outages", " `--accept stall:timeout/rebalances` would match."),
+            ("weak", ""),
+        ] {
+            let expected = format!("--accept {} matched no finding.{hints}", shell_word(entry));
+            assert_eq!(describe_unmatched(entry, false, &ids), expected);
         }
     }
 

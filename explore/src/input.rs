@@ -37,7 +37,7 @@ pub(crate) struct Input {
     pub(crate) waves: Vec<Wave>,
     /// The topics that anyone writes while the program runs, once that has been observed.
     pub(crate) live_topics: BTreeSet<String>,
-    /// A sentence for each guess about a file.
+    /// Sentences on how each file was read, and on the options that match nothing in the runs.
     pub(crate) notices: Vec<String>,
 }
 

@@ -30,6 +30,7 @@
 //! | `estimate` | predicts how long a search takes |
 //! | `explain` | names the cause of a failure |
 //! | `accept` | the stable id of a finding, and `--accept` |
+//! | `unmatched` | warnings about the other options that match nothing |
 //! | `shard` | one machine's part of a search |
 //! | `confirm` | replays the findings on Apache Kafka |
 //! | `upstream`, `paths` | a finding's Markdown report; no absolute path in any file |
@@ -57,6 +58,7 @@ mod search;
 mod session;
 mod shard;
 mod summary;
+mod unmatched;
 mod upstream;
 
 /// Plumbing for Highwater's own crates, with no compatibility promise.

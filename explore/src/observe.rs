@@ -18,7 +18,7 @@ use crate::capacity::Capacity;
 use crate::explain::Cause;
 use crate::input::Input;
 use crate::runner::{Runner, has_passed, without_position};
-use crate::{End, Error, Event, Finding, Options};
+use crate::{End, Error, Event, Finding, Options, unmatched};
 
 const MAX_REPLACED_RUNS: usize = 3;
 /// How much of the input precedes each later wave, in a run with one fault and in a shared run.
@@ -170,7 +170,15 @@ pub(crate) fn prepare(
     listener(Event::Observing(run_count(*capacity.jobs.start())));
     let (reports, must_run_alone) = run_without_faults(runner, options, *capacity.jobs.start());
     check_time(runner, options)?;
+    // A misspelled pointer makes the runs disagree, so its warning must precede that error.
+    let mut warnings = unmatched::ignored_fields(options, &reports);
+    warnings.iter().for_each(|warning| listener(Event::Notice(warning)));
     let mut observed = observe(runner, options, &reports)?;
+    for warning in unmatched::inputs(options, &runner.behaviors) {
+        listener(Event::Notice(&warning));
+        warnings.push(warning);
+    }
+    runner.input.notices.append(&mut warnings);
     if must_run_alone {
         capacity.jobs = 1..=1;
         listener(Event::Notice(

@@ -416,7 +416,7 @@ impl Session<'_> {
             findings,
             accepted,
             unmatched: self.search.unmatched(),
-            guesses: self.runner.input.notices.clone(),
+            notes: self.runner.input.notices.clone(),
             coverage: Coverage {
                 shard: self.options.shard,
                 accepted_plans,

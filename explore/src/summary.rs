@@ -40,8 +40,8 @@ pub struct Summary {
     pub accepted: Vec<Finding>,
     /// The entries of that option that name no finding.
     pub unmatched: Vec<String>,
-    /// A sentence for each guess about an input file.
-    pub(crate) guesses: Vec<String>,
+    /// Sentences on how each input file was read, and on the options that matched nothing.
+    pub(crate) notes: Vec<String>,
     /// What was tried.
     pub coverage: Coverage,
 }
@@ -235,15 +235,18 @@ impl Summary {
         text + &others
     }
 
-    /// A sentence for each guess about an input file, each accepted finding, and each entry that
-    /// matched none.
+    /// Sentences on how each input file was read, on each accepted finding, and on each option that
+    /// matched nothing.
     pub fn notices(&self) -> Vec<String> {
         let accepted = self.accepted.iter().map(|Finding { number, id, explanation, .. }| {
             format!("Finding {number} is accepted as {id}: {}.", explanation.heading())
         });
         let is_shard = self.coverage.shard.is_some();
-        let unmatched = self.unmatched.iter().map(|entry| describe_unmatched(entry, is_shard));
-        self.guesses.iter().cloned().chain(accepted).chain(unmatched).collect()
+        let failures = self.findings.iter().chain(&self.coverage.unconfirmed);
+        let ids = BTreeSet::from_iter(failures.map(|finding| finding.id.clone()));
+        let unmatched =
+            self.unmatched.iter().map(|entry| describe_unmatched(entry, is_shard, &ids));
+        self.notes.iter().cloned().chain(accepted).chain(unmatched).collect()
     }
 }
 

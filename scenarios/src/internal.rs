@@ -8,7 +8,7 @@ pub use crate::file::narration::HOLDS;
 pub use crate::file::source::decode_text;
 pub use crate::lesson::library::{TRACKS, Track};
 pub use crate::output::baseline::derive_like;
-pub use crate::output::fields::check_pointer;
+pub use crate::output::fields::{check_pointer, may_ignore};
 pub use crate::output::identity::{fingerprint, shown};
 use crate::output::{Expectation, Record};
 

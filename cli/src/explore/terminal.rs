@@ -26,6 +26,8 @@ pub(super) struct Terminal<'a> {
     is_verbose: bool,
     status: StatusLine,
     began: Instant,
+    /// The notices so far, which the summary does not repeat.
+    notices: Vec<String>,
     /// When each finding was first reported.
     pub(super) finding_times: Vec<Duration>,
 }
@@ -41,7 +43,15 @@ fn paragraph(prefix: &str, text: &str) -> String {
 impl<'a> Terminal<'a> {
     pub(super) fn new(options: &'a Options<'a>, uses_stderr: bool, is_verbose: bool) -> Self {
         let (status, began) = (StatusLine::default(), Instant::now());
-        Self { options, uses_stderr, is_verbose, status, began, finding_times: Vec::new() }
+        Self {
+            options,
+            uses_stderr,
+            is_verbose,
+            status,
+            began,
+            notices: Vec::new(),
+            finding_times: Vec::new(),
+        }
     }
 
     /// Write errors are ignored, so that a closed pipe neither leaves clusters behind nor changes the
@@ -58,7 +68,10 @@ impl<'a> Terminal<'a> {
             Event::Observing(runs) => {
                 self.print(&format!("Running the program {runs} times without faults.\n"));
             }
-            Event::Notice(notice) => self.print(&paragraph("", notice)),
+            Event::Notice(notice) => {
+                self.notices.push(notice.to_owned());
+                self.print(&paragraph("", notice));
+            }
             Event::Started(start) => self.print(&describe_start(start, self.options)),
             Event::Progress(progress) => self.status.show(&describe_progress(progress)),
             Event::Plan(plan) if self.is_verbose => self.print(&describe_plan(plan)),
@@ -92,7 +105,8 @@ impl<'a> Terminal<'a> {
             );
             text.extend(kafka.iter().map(|kafka| paragraph("    ", &format!("It was {kafka}."))));
         }
-        text.extend(summary.notices().iter().map(|notice| paragraph("", notice)));
+        let notices = summary.notices().into_iter().filter(|notice| !self.notices.contains(notice));
+        text.extend(notices.map(|notice| paragraph("", &notice)));
         if summary.findings.is_empty()
             && !coverage.is_conclusive()
             && coverage.end != End::Interrupted

@@ -102,8 +102,14 @@ impl Plan {
     }
 }
 
-pub(super) fn run(arguments: &RunArguments, out: &mut dyn Write) -> Result<()> {
-    let plan = arguments.plan()?;
+pub(super) fn run(
+    arguments: &RunArguments,
+    is_json: bool,
+    report: &mut serde_json::Value,
+    out: &mut dyn Write,
+) -> Result<()> {
+    let mut plan = arguments.plan()?;
+    plan.options.captures_output = is_json;
     let rules = arguments.kafka.then_some(Rules::KAFKA).or(arguments.application.rules.selected);
     let mut selected = Vec::new();
     for argument in &arguments.scenarios {
@@ -142,15 +148,20 @@ pub(super) fn run(arguments: &RunArguments, out: &mut dyn Write) -> Result<()> {
     let mut cases = Vec::new();
     let result = check_all(&selected, &mut cases)
         .and_then(|()| run_all(&plan, &selected, arguments.verbose, &mut cases, out));
+    let failures = selected.iter().zip(&cases).filter_map(|(one, case)| match &one.state {
+        Readiness::Ready(runnable) => identify_failure(&plan, runnable, &case.report),
+        _ => None,
+    });
+    let ids = BTreeSet::from_iter(failures.map(|(id, ..)| id));
     let matched = Vec::from_iter(cases.iter().flat_map(|case| case.accepted_by.clone()));
     for entry in plan.accepted.unmatched(&matched) {
-        eprintln!("highwater: {}", describe_unmatched(&entry, plan.is_shard));
+        eprintln!("highwater: {}", describe_unmatched(&entry, plan.is_shard, &ids));
     }
     if let Some(file) = junit {
         junit::write(&cases, plan.backend, &mut BufWriter::new(file))
             .context("cannot write the JUnit report")?;
     }
-    signals::exit_if_interrupted();
+    *report = super::json::results(&selected, &cases, plan.backend);
     result
 }
 
@@ -317,15 +328,22 @@ fn first_line(text: &str) -> &str {
     text.lines().next().unwrap_or_default()
 }
 
+/// See [`Accepted::of_replay`].
+fn identify_failure(
+    plan: &Plan,
+    runnable: &Runnable,
+    report: &Report,
+) -> Option<(String, String, Vec<String>)> {
+    let Runnable::File(file) = runnable else { return None };
+    let run = report.program.as_ref().filter(|_| report.verdict == Verdict::Failed)?;
+    plan.accepted.of_replay(run, file)
+}
+
 fn run_case(plan: &Plan, label: &str, runnable: &Runnable, listener: &mut dyn FnMut(&str)) -> Case {
     let start = Instant::now();
     let mut report =
         run_one(plan, runnable, listener).unwrap_or_else(|error| Report::error(&error));
-    let failed = report.program.as_ref().filter(|_| report.verdict == Verdict::Failed);
-    let (heading, accepted_by) = match (failed, runnable) {
-        (Some(run), Runnable::File(file)) => plan.accepted.of_replay(run, file).unwrap_or_default(),
-        _ => Default::default(),
-    };
+    let (_, heading, accepted_by) = identify_failure(plan, runnable, &report).unwrap_or_default();
     if !accepted_by.is_empty() {
         (report.verdict, report.reason) = (Verdict::Skipped, format!("accepted: {heading}"));
         listener(&format!("This failure counts as skipped, because it is {}", report.reason));

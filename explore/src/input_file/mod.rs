@@ -11,7 +11,7 @@ use std::path::Path;
 
 use scenarios::file::printable;
 use scenarios::internal::decode_text;
-use scenarios::output::{MAX_READ_RECORDS, listed};
+use scenarios::output::{MAX_READ_RECORDS, count, listed};
 use serde_json::Value;
 use testkit::client::internal::partition_of_key;
 use testkit::model::action::{NewRecord, Payload, Produce};
@@ -19,6 +19,7 @@ use testkit::model::internal::short_hex;
 
 use self::json::Likeness;
 use crate::Error;
+use crate::paths::relative;
 
 /// The journal has to hold the input and the output.
 const MAX_FILE_BYTES: usize = 16 << 20;
@@ -31,23 +32,25 @@ type Values<'a> = Box<dyn Iterator<Item = Result<(u64, String), String>> + 'a>;
 
 /// Returns the file's records as batches for a topic with this many partitions. Keys are
 /// partitioned as by the Java client, and records without one go to each partition in turn.
-/// `notices` gets a sentence for each guess about the file.
+/// `notices` gets a sentence on how the file was read, and one for each guess about it.
 pub(crate) fn batches(
     path: &Path,
     key: Option<&str>,
     (topic, partitions): (&str, usize),
     notices: &mut Vec<String>,
 ) -> Result<Vec<Produce>, Error> {
-    let about = |text| printable(&format!("--input {topic}={}: {text}", path.display()));
-    let invalid = |cause| Error::Input(about(cause));
+    let about =
+        |path: &Path, text| printable(&format!("--input {topic}={}: {text}", path.display()));
+    let invalid = |cause| Error::Input(about(path, cause));
     let mut bytes = Vec::new();
     File::open(path)
         .and_then(|file| file.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes))
         .map_err(|error| invalid(format!("cannot read it: {error}")))?;
     let extension = path.extension().unwrap_or_default().to_string_lossy().to_lowercase();
-    let mut guesses = Vec::new();
-    let records = parse(&bytes, &extension, key, &mut guesses).map_err(invalid)?;
-    notices.extend(guesses.into_iter().map(|guess| about(guess) + "."));
+    let mut phrases = Vec::new();
+    let records = parse(&bytes, &extension, key, &mut phrases).map_err(invalid)?;
+    // The report has these sentences, and may be sent to others.
+    notices.extend(phrases.into_iter().map(|phrase| about(relative(path), phrase) + "."));
 
     let mut batches: Vec<Produce> = Vec::new();
     // The index and the size of each partition's last batch.
@@ -106,9 +109,12 @@ fn parse(
     let is_json = ["json", "jsonl", "ndjson"].contains(&extension);
     let lines = (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty());
     let lines: Values<'_> = Box::new(lines.map(|(number, line)| Ok((number, line.to_owned()))));
-    let values = match is_table {
-        true => table::values(&text, extension == "tsv", notices)?,
-        false => json::elements(&text, is_json)?.unwrap_or(lines),
+    let (values, unit) = if is_table {
+        table::values(&text, extension == "tsv", notices)?
+    } else if let Some(elements) = json::elements(&text, is_json)? {
+        (elements, "element of its JSON array".to_owned())
+    } else {
+        (lines, format!("line of {}", if is_json { "JSON" } else { "text" }))
     };
     let values: Vec<(u64, String)> = values.take(MAX_READ_RECORDS + 1).collect::<Result<_, _>>()?;
     if values.len() > MAX_READ_RECORDS {
@@ -118,7 +124,10 @@ fn parse(
     }
     let likeness =
         values.iter().filter(|_| !is_table).map(|(_, value)| json::likeness(value)).max();
+    notices.insert(0, format!("read {}, one from each {unit}", count(values.len(), "record")));
     if likeness == Some(Likeness::Certain) {
+        notices[0] += ", and unwrapped each into its key, value and headers";
+        notices.extend(key.map(|_| "--input-key does not apply to whole records".to_owned()));
         let record = |(line, value): &(u64, String)| {
             json::record(value).map_err(|cause| {
                 format!("the file has records with a key, a value and headers, but line {line} is not one: {cause}")

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use csv::StringRecord;
 use scenarios::file::printable;
+use scenarios::output::listed;
 use serde_json::Value;
 
 use super::Values;
 
-/// On a tie, the last one wins.
+/// If none gives a table, the last one wins.
 const SEPARATORS: [char; 4] = ['|', '\t', ';', ','];
 /// The separator and the header are chosen from this many rows.
 const SAMPLE_ROWS: usize = 20;
@@ -79,6 +80,8 @@ struct Layout {
     is_plain: bool,
     /// The number of rows from the header on that fit it.
     fitting_rows: usize,
+    /// The wrong separator splits a quoted cell, which leaves a lone quote in its parts.
+    has_paired_quotes: bool,
     columns: usize,
     /// The number of rows above the header, which have only a first cell.
     title_rows: usize,
@@ -99,6 +102,7 @@ fn layout(text: &str, separator: char) -> Option<Layout> {
     is_table.then_some(Layout {
         is_plain: title_rows == 0 && fitting_rows > 1,
         fitting_rows,
+        has_paired_quotes: sample.iter().flatten().all(|cell| cell.matches('"').count() % 2 == 0),
         columns: width(header),
         title_rows,
     })
@@ -113,12 +117,42 @@ fn declared_separator(text: &str) -> Option<(char, &str)> {
     (name.eq_ignore_ascii_case("sep") && is_alone).then_some((separator, &text[line.len()..]))
 }
 
-/// Each row as a JSON object of strings. Spreadsheets separate the columns as their locale does.
+fn shown(separator: char) -> String {
+    separator.to_string().replace('\t', "<tab>")
+}
+
+/// The separator that explains the file best. Fails if another one explains it equally well.
+fn choose(text: &str, separators: Vec<char>) -> Result<(Option<Layout>, char), String> {
+    let mut candidates = Vec::from_iter(separators.into_iter().map(|separator| {
+        // A single column can still be followed by empty ones.
+        let cells = rows(text, separator).next().map_or(0, |row| row.len());
+        (layout(text, separator), cells, separator)
+    }));
+    candidates.sort_by(|a, b| (&a.0, a.1).cmp(&(&b.0, b.1)));
+    let (best, _, separator) = candidates.pop().unwrap_or((None, 1, ','));
+    let fit = |layout: &Layout| (layout.is_plain, layout.fitting_rows, layout.has_paired_quotes);
+    if let (Some(best), Some((Some(second), _, other))) = (&best, candidates.pop())
+        && fit(best) == fit(&second)
+        && best.fitting_rows > 1
+        // Names and numbers often have commas, so those may add columns to any table.
+        && (separator == ',' || best.columns == second.columns)
+    {
+        let (separator, other) = (shown(separator), shown(other));
+        return Err(format!(
+            "both `{other}` and `{separator}` could separate its columns; add the first line \
+             `sep={other}` or `sep={separator}`"
+        ));
+    }
+    Ok((best, separator))
+}
+
+/// Each row as a JSON object of strings, and a phrase for such a row. Spreadsheets separate the
+/// columns as their locale does.
 pub(super) fn values(
     text: &str,
     has_tabs: bool,
     notices: &mut Vec<String>,
-) -> Result<Values<'static>, String> {
+) -> Result<(Values<'static>, String), String> {
     // Without a tab, a TSV file has a single column, unless its first line shows another separator.
     let lacks_tabs =
         !text.contains('\t') && text.lines().next().is_some_and(|line| line.contains(SEPARATORS));
@@ -127,15 +161,13 @@ pub(super) fn values(
         None if has_tabs && !lacks_tabs => (text, vec!['\t']),
         None => (text, SEPARATORS.into()),
     };
-    let candidates = separators.into_iter().map(|separator| {
-        // A single column can still be followed by empty ones.
-        let cells = rows(text, separator).next().map_or(0, |row| row.len());
-        (layout(text, separator), cells, separator)
-    });
-    let best = candidates.max_by(|a, b| (&a.0, a.1).cmp(&(&b.0, b.1)));
-    let (layout, _, separator) = best.unwrap_or((None, 1, ','));
+    let (layout, separator) = choose(text, separators)?;
+    let title_rows = layout.map_or(0, |layout| layout.title_rows);
+    // Spaces around the names, quoted or not, show that the file has them around its separators.
+    let untrimmed = rows(text, separator).nth(title_rows).unwrap_or_default();
+    let is_padded = untrimmed.iter().any(|name| name.trim() != name && !is_blank(name));
     let mut rows = rows(trim_quoted_cells(text, separator)?, separator);
-    for title in rows.by_ref().take(layout.map_or(0, |layout| layout.title_rows)) {
+    for title in rows.by_ref().take(title_rows) {
         notices.push(format!("line {} is taken for a title, and skipped", line_of(&title)));
     }
     let header = rows.next().unwrap_or_default();
@@ -148,9 +180,12 @@ pub(super) fn values(
             printable(name)
         ));
     }
-    // Spaces around the names show that the file has them around its separators.
-    let is_padded = header.iter().any(|name| name.trim() != name && !is_blank(name));
-    Ok(Box::new(rows.map(move |row| {
+    let columns = listed(names[..width(&header)].iter().map(|name| format!("`{name}`")));
+    let unit = format!(
+        "row of a table with the separator `{}` and the header {columns}",
+        shown(separator)
+    );
+    let values = rows.map(move |row| {
         let (line, first) = (line_of(&row), line_of(&header));
         if !fits(&row, &header) {
             return Err(format!(
@@ -167,5 +202,6 @@ pub(super) fn values(
             return Err(format!("line {line} has values in columns that line {first} does not name"));
         }
         Ok((line, Value::from_iter(fields).to_string()))
-    })))
+    });
+    Ok((Box::new(values), unit))
 }

@@ -13,7 +13,9 @@ fn parsed(text: &[u8], extension: &str, key: Option<&str>) -> String {
     };
     let mut notices = Vec::new();
     match parse(text, extension, key, &mut notices) {
-        Ok(records) => Vec::from_iter(records.iter().map(show).chain(notices)).join(" "),
+        Ok(records) => {
+            Vec::from_iter(records.iter().map(show).chain(notices.split_off(1))).join(" ")
+        }
         Err(error) => error,
     }
 }
@@ -64,6 +66,7 @@ fn a_table_is_found_among_what_spreadsheets_add() {
             ("sep=;\na,b\n1,2\n", r#"={"a,b":"1,2"}"#),
             ("order,customer\no1, \"Ann\"\n", ann),
             ("a,b\n \"1, \"\"2\"\"\" ,5\" x\n", r#"={"a":"1, \"2\"","b":"5\" x"}"#),
+            ("order, \"customer\"\no1, Ann\n", ann),
             ("order,customer,,\no1,Ann,,\n", ann),
             ("order,customer,,\no1,Ann\n", ann),
             ("order,customer\no1,Ann,,\n", ann),
@@ -77,6 +80,59 @@ fn a_table_is_found_among_what_spreadsheets_add() {
         ],
     );
     assert_read("tsv", &[("order;customer\no1;Ann\n", ann), ("a\n1,2\n", r#"={"a":"1,2"}"#)]);
+}
+
+#[test]
+fn two_separators_that_fit_equally_are_an_error() {
+    let both = "both `;` and `,` could separate its columns; add the first line `sep=;` or `sep=,`";
+    let amount = r#"={"order":"o1","amount, EUR":"10,50"}"#;
+    assert_read(
+        "csv",
+        &[
+            ("order;amount, EUR\no1;10,50\n", both),
+            ("Orders\norder;amount, EUR\no1;10,50\no2;7,00\n", both),
+            ("net, EUR;gross, EUR\n10,50;12,50\n", both),
+            ("order\tamount, EUR\no1\t10,50\n", "both `<tab>` and `,` could..."),
+            ("a|b;c\n1|2;3\n", "both `|` and `;` could..."),
+            ("sep=;\norder;amount, EUR\no1;10,50\n", amount),
+            ("sep=\t\norder\tamount, EUR\no1\t10,50\n", amount),
+            ("sep=,\na;b,c\n1;2,3\n", r#"={"a;b":"1;2","c":"3"}"#),
+            // Quotes, another row or more columns decide.
+            ("order;\"amount, EUR\"\no1;\"10,50\"\n", amount),
+            ("order;amount, EUR\no1;\"10,50\"\n", amount),
+            ("a,\"b;c\"\n1,\"2;3\"\n", r#"={"a":"1","b;c":"2;3"}"#),
+            ("order;amount, EUR\no1;10,50\no2;7\n", &format!("{amount} ...")),
+            ("a;b;c, d\n1;2;3,5\n", r#"={"a":"1","b":"2","c, d":"3,5"}"#),
+        ],
+    );
+}
+
+#[test]
+fn the_first_notice_says_how_the_file_was_read() {
+    let record = r#"{"key":"k","value":"v","headers":[]}"#;
+    let unwrapped = ", and unwrapped each into its key, value and headers";
+    let table = "1 record, one from each row of a table with the separator";
+    for (text, extension, expected) in [
+        ("a\n\nb\n", "txt", "2 records, one from each line of text"),
+        ("[1]\n[2]\n", "jsonl", "2 records, one from each line of JSON"),
+        ("[{},{}]", "jsonl", "2 records, one from each element of its JSON array"),
+        ("[{},{}]", "txt", "2 records, one from each element of its JSON array"),
+        (record, "jsonl", &format!("1 record, one from each line of JSON{unwrapped}")),
+        (
+            &format!("[{record}]"),
+            "json",
+            &format!("1 record, one from each element of its JSON array{unwrapped}"),
+        ),
+        (r#"{"key":"k","value":"v"}"#, "jsonl", "1 record, one from each line of JSON"),
+        ("Title\na;b;;\n1;2\n", "csv", &format!("{table} `;` and the header `a` and `b`")),
+        ("a\n1\n", "tsv", &format!("{table} `<tab>` and the header `a`")),
+    ] {
+        let mut notices = Vec::new();
+        parse(text.as_bytes(), extension, None, &mut notices).unwrap();
+        assert_eq!(notices[0], format!("read {expected}"));
+    }
+    let keyed = parsed(record.as_bytes(), "jsonl", Some("id"));
+    assert_eq!(keyed, "k=v --input-key does not apply to whole records");
 }
 
 #[test]

@@ -42,7 +42,7 @@ fn a_page_without_findings_reports_what_was_tried_and_escapes_it() {
         observed: MARKUP.into(),
         findings: Vec::new(),
         accepted: Vec::new(),
-        guesses: Vec::new(),
+        notes: Vec::new(),
         unmatched: vec![MARKUP.into()],
         coverage: Coverage {
             runs: 1,

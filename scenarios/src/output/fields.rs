@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use serde_json::Value;
 
-use super::{OutputError, Record};
+use super::{Expectation, Identity, OutputError, Record};
 use crate::file::printable;
 
 /// In a pointer, this stands for every element of an array.
@@ -31,6 +31,13 @@ pub(super) fn without(value: &[u8], pointers: &[String]) -> Option<String> {
     }
     json.sort_all_objects();
     Some(json.to_string())
+}
+
+/// Whether ignoring `pointer` changes how `record` is compared. A shortened one may have any field.
+pub fn may_ignore(expectation: &Expectation, pointer: &str, record: &Record) -> bool {
+    let value = record.value.as_deref().unwrap_or_default();
+    *expectation.identity(&record.topic) == Identity::Value
+        && (record.shortened.is_some() || without(value, &[pointer.into()]) != without(value, &[]))
 }
 
 /// An element of an array becomes null, so that the others keep their index.
