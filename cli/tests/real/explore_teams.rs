@@ -1,10 +1,13 @@
-//! Accepted findings, shards, ignored fields, and binary input and output.
+//! Accepted findings, shards, a CI job, ignored fields, and binary input and output.
+
+use std::process::Command;
 
 use serde_json::Value;
 
 use super::scenario_applications::{RUN, project, run};
 use super::scenario_files::{Project, assert_contains};
-use crate::support::{permit, workspace_root};
+use crate::support::process::text;
+use crate::support::{BINARY, permit, workspace_root};
 
 /// Ignores every error of its one Produce.
 const CARELESS: &str = "@echo a | put out --sync; true";
@@ -18,7 +21,10 @@ fn an_accepted_finding_passes_the_search_and_its_replay_but_hides_no_other_servi
         let words = format!("explore a.yaml --runs 8 --max-findings 1 --junit junit.xml{options}");
         run(&project, &words, &[("--service", pay)], status)
     };
-    assert_contains(&search("", 1), &[&format!("Id          {id}\n")]);
+    let hint = format!("matched no finding. `--accept {id}` would match.");
+    let printed = search(" --accept failed-send-ignored", 1);
+    assert_contains(&printed, &[&format!("Id          {id}\n")]);
+    assert_contains(&printed.replace('\n', " "), &[&hint]);
 
     let printed = search(&format!(" --accept {id} --accept resend"), 0);
     let notices =
@@ -32,7 +38,8 @@ fn an_accepted_finding_passes_the_search_and_its_replay_but_hides_no_other_servi
         run(&project, &words, &[("--service", pay)], status)
     };
     assert_contains(&replay(id, 0), &["accepted: "]);
-    assert_contains(&replay(&id.replace("pay", "ship"), 1), &["matched no finding"]);
+    assert_contains(&replay(&id.replace("pay", "ship"), 1), &[&hint]);
+    assert_contains(&replay("failed-send-ignored", 1), &[&hint]);
 
     let ship = format!("ship={}", CARELESS.replace("out", "mid"));
     let words = format!("explore a.yaml --max-findings 1 --accept {id}");
@@ -74,7 +81,68 @@ fn a_replay_accepts_a_stall_only_under_its_own_family_of_faults() {
         run(&project, &format!("{RUN} --accept {entry}"), &[("--service", "pay=exit 1")], status)
     };
     assert_contains(&replay("crash-loop@pay/rebalances", 0), &["accepted: "]);
-    assert_contains(&replay("crash-loop@pay/long-outages", 1), &["matched no finding"]);
+    let hint = "matched no finding. `--accept crash-loop@pay/rebalances` would match.";
+    assert_contains(&replay("crash-loop@pay/long-outages", 1), &[hint]);
+}
+
+/// `docker/test-explore` runs the whole job in an image.
+#[test]
+fn the_guides_job_skips_the_replay_only_before_the_first_finding() {
+    let guide = workspace_root().join("docs/testing/explore-in-ci.md");
+    let guide = std::fs::read_to_string(guide).expect("the guide");
+    let (_, step) = guide.split_once("run: |\n").expect("the step that replays");
+    let (step, _) = step.split_once("- name:").expect("the next step");
+    let replay = |files: &[(&str, &str)], step: &str, status| {
+        let script = ("in-image.sh", r#"in_image() { "$HIGHWATER" "$@"; }"#);
+        let project = Project::new(&[files, &[script]].concat());
+        let mut shell = Command::new("sh");
+        shell.args(["-ec", step]).current_dir(&project.0).env("HIGHWATER", BINARY);
+        shell.envs([("SHARD", "1/4"), ("ACCEPTED", "--accept check-failed")]);
+        let output = shell.output().expect("sh runs");
+        let printed = text(&output.stdout) + &text(&output.stderr);
+        assert_eq!(output.status.code(), Some(status), "{printed}");
+        printed
+    };
+    for files in [&[][..], &[("tests/findings/.gitkeep", "")], &[("tests/findings/README.md", "")]]
+    {
+        assert_eq!(replay(files, step, 0), "No finding to replay yet.\n");
+    }
+    let invalid = [("tests/findings/a.yaml", "version: 1\ntitle: t\nsteps: [explode]")];
+    assert_contains(&replay(&invalid, step, 1), &["tests/findings/a.yaml:3"]);
+    let mistyped = step.replace("run tests/findings", "run tests/findngs");
+    assert_contains(&replay(&invalid, &mistyped, 1), &["tests/findngs"]);
+}
+
+#[test]
+fn a_directory_without_scenarios_is_an_error() {
+    let project = Project::new(&[("all/.gitkeep", "")]);
+    assert_contains(&project.run("scenario run all --shard 1/4", None, 1), &["contains no .yaml"]);
+}
+
+#[test]
+fn a_search_says_how_it_read_its_input_and_which_options_matched_nothing() {
+    let _permit = permit::heavy();
+    let project = project("");
+    let input = r#"[{"order":1,"at":1},{"order":2,"at":2}]"#;
+    std::fs::write(project.0.path().join("a.json"), input).expect("a file");
+    let copier = "a=@get in g 2 $(wait_ms) >> $HIGHWATER_RUN_DIR/b; put out < $HIGHWATER_RUN_DIR/b";
+    let words = "explore a.yaml --runs 1 --json --input in=a.json --ignore /at --ignore /ta";
+    let mut search = project.command(words, None);
+    search.args(["--service", &copier.replace('@', ". ./clients; ")]).env("HIGHWATER", BINARY);
+    search.arg(format!("--input=inn={}/a.json", project.0.path().display()));
+    let output = search.output().expect("highwater runs");
+    let result: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    let expected = [
+        "--input in=a.json: read 2 records, one from each element of its JSON array.",
+        "--input inn=a.json: read 2 records, one from each element of its JSON array.",
+        "Warning: --ignore /ta matched no field of the values that the runs without faults compare.",
+        "Warning: --input inn is a topic that the program did not read.",
+    ];
+    assert_eq!(result["notices"], Value::from_iter(expected), "{result}");
+    let printed = text(&output.stderr);
+    assert_eq!(expected.map(|notice| printed.matches(notice).count()), [1; 4], "{printed}");
+    let report = project.read("findings/report.html");
+    assert!(report.contains(expected[1]) && !report.contains("/a.json"), "{report}");
 }
 
 #[test]
@@ -93,7 +161,9 @@ fn a_wrong_total_is_a_finding_although_a_field_is_ignored() {
     };
     let suggestion = "They agree with `--ignore /at`. They also agree with `--id mid=/order`";
     assert_contains(&search("", 2), &[suggestion, "Also, ", "records to out"]);
+    assert_contains(&search(" --ignore /ta", 2), &["--ignore /ta matched no field", suggestion]);
     let printed = search(" --ignore /at --id mid=/order", 1);
+    assert!(!printed.contains("matched no field"), "{printed}");
     assert_contains(
         &printed,
         &[r#"{"order":1,"total":11}"#, "wrong values in mid", "ignored fields (/at)"],
