@@ -12,7 +12,7 @@ EXAMPLES = Path(__file__).resolve().parents[2] / "examples/explore"
 # For each archive, the arguments of the search and the examples that it needs.
 SEARCHES = {
     "finding": (
-        "copier.yaml -- python3 commit_before_flush.py",
+        "copier.yaml --rules=kafka --shard=2/2 -- python3 commit_before_flush.py",
         ["copier.yaml", "python/commit_before_flush.py"],
     ),
     "finding-workload": (
@@ -20,11 +20,19 @@ SEARCHES = {
         ["python/order_api.py", "python/post_orders.py", "python/web.py"],
     ),
     "finding-data": (
-        "topics.yaml --input=orders=orders.jsonl --input-key=order"
+        "topics.yaml --input=orders=orders.jsonl --id=payments=/order --ignore=/status"
         " --service='pay=python3 pay.py' --service='ship=python3 ship.py'",
         ["topics.yaml", "python/pay.py", "python/ship.py"],
     ),
 }
+
+
+def order_record(number: int) -> str:
+    key = f"order-{number}"
+    value = json.dumps({"order": key, "note": "x" * 300})
+    return json.dumps(
+        {"key": key, "value": value, "headers": [{"key": "h", "value": {"hex": "ff"}}]}
+    )
 
 
 def record_search(binary: Path, output: Path, name: str) -> None:
@@ -34,9 +42,8 @@ def record_search(binary: Path, output: Path, name: str) -> None:
         for file in [*files, "python/common.py"]:
             shutil.copy(EXAMPLES / file, directory)
         if name == "finding-data":
-            # The input and the expected ids each exceed 32 KiB, which puts them in a data file.
-            orders = [{"order": f"order-{number}", "note": "x" * 300} for number in range(150)]
-            (directory / "orders.jsonl").write_text("\n".join(map(json.dumps, orders)))
+            # The input exceeds 32 KiB, which puts it in a data file.
+            (directory / "orders.jsonl").write_text("\n".join(map(order_record, range(150))))
         search = f"explore --max-findings=1 --jobs=1 --json {arguments}"
         result = capture(binary, search, directory)
         if result["status"] != 1:

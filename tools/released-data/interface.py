@@ -15,6 +15,7 @@ from binary import archive, run, running
 
 CONTROL = "127.0.0.1:17080"
 METRICS_PORT = 17404
+DURABILITY = Path(__file__).resolve().parents[2] / "docs/reference/durability.md"
 WAIT = {"max_wait_ms": 30_000}
 # The test replays these in order, and compares the keys of the responses.
 REQUESTS: list[tuple[str, object]] = [
@@ -73,14 +74,16 @@ def scenario_ids_and_names(binary: Path) -> list[tuple[str, str]]:
 
 def lesson_names(binary: Path) -> list[str]:
     """The names in the order of their numbers, which is not that of the tracks."""
-    lessons = re.findall(r"^ ?(\d+)  (\S+)", run(binary, "lesson", "list"), re.MULTILINE)
-    return [name for _, name in sorted(lessons, key=lambda lesson: int(lesson[0]))]
+    text = run(binary, "lesson", "list")
+    lessons = re.findall(r"^\S+  (\S+) .*\(id (\d+)\)$", text, re.MULTILINE)
+    return [name for name, _ in sorted(lessons, key=lambda lesson: int(lesson[1]))]
 
 
 def record_commands(binary: Path, output: Path) -> None:
     write_lines(output / "flags.txt", flags(binary))
     write_lines(output / "scenarios.txt", itertools.chain(*scenario_ids_and_names(binary)))
     write_lines(output / "lessons.txt", lesson_names(binary))
+    (output / "lesson-list.txt").write_text(run(binary, "lesson", "list"))
     trace = str(output / "trace.jsonl")
     run(binary, "scenario", "run", "X01", "--trace", trace)
     (output / "history.jsonl").write_text(run(binary, "trace", trace, "--to", "history"))
@@ -151,7 +154,7 @@ class Lab:
     def share(self, shown: dict[str, Any]) -> dict[str, Any]:
         """A link to the run, and what the link must show."""
         run, frame = shown["run"], shown["frame"]
-        expected = {f"/run/{key}": run[key] for key in ("seed", "bugs")}
+        expected = {f"/run/{key}": run[key] for key in ("seed", "bugs", "rules")}
         expected |= {f"/frame/{key}": frame[key] for key in ("at_us", "counters")}
         expected |= {
             f"/frame/partition/{key}": frame["partition"][key] for key in ("name", "leader")
@@ -160,15 +163,25 @@ class Lab:
 
     def links(self, comparisons: list[str]) -> Iterator[dict[str, Any]]:
         for seed, actions in enumerate(LAB_RUNS):
-            shown = self.call("open", seed=seed)
+            shown = self.call("open", seed=seed, rules="kafka" if seed % 2 else "highwater")
             for action in actions:
                 at_us = shown["frame"]["at_us"]
                 shown = self.call("act", run=shown["run"]["id"], at_us=at_us, actions=[action])
                 shown = self.advance(shown, at_us + 5_000_000)
             yield self.share(shown)
+        # The tables link to counterexamples, which the lab shows as lessons.
+        link = re.findall(r"^\[elr-3-2-acks-all\]: \S+#run=(\S+)", DURABILITY.read_text(), re.M)[0]
+        run = self.call("open", link=link)["run"]
+        yield {"link": link, "shows": {f"/run/{key}": run[key] for key in ("title", "rules")}}
         for comparison in comparisons:
             for shown in self.call("compare", id=comparison).values():
                 yield self.share(self.advance(shown, 30_000_000))
+
+
+def is_difference(binary: Path, bug: str) -> bool:
+    """Whether Kafka still has the bug, so that `--rules` accepts its name."""
+    command = [str(binary), "sim", f"--rules={bug}", "--help"]
+    return subprocess.run(command, capture_output=True).returncode == 0
 
 
 def record_lab(binary: Path, output: Path) -> None:
@@ -182,4 +195,6 @@ def record_lab(binary: Path, output: Path) -> None:
             "bugs": [each["name"] for each in hello["bugs"]],
         }
         write_lines(output / "lab-names.json", [json.dumps(names, indent=2)])
+        differences = (bug for bug in names["bugs"] if is_difference(binary, bug))
+        write_lines(output / "differences.txt", differences)
         write_lines(output / "lab-links.jsonl", map(json.dumps, lab.links(comparisons)))

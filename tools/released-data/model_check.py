@@ -10,13 +10,18 @@ from binary import archive, capture
 from interface import write_lines
 
 SMALL = "--replicas=2 --min-isr=1"
-# Between them, these use each property, each kind of fault, and delays.
+# Between them, these use each property, each kind of fault, delays, operations and Kafka's rules.
 COUNTEREXAMPLES = {
     "unclean": f"{SMALL} --faults=2 --unclean",
     "acks-1": f"{SMALL} --faults=1 --acks=1",
     "power-loss": "--replicas=2 --min-isr=2 --faults=2 --power-losses=1 --recovery-timeouts",
     "wipe": f"{SMALL} --faults=1 --wipes=1",
     "monotonicity": f"{SMALL} --faults=2 --unclean --property=monotonicity",
+    "retention": f"{SMALL} --faults=2 --unclean --records=1 --property=retention",
+    "maximal-isr": "--bug=stale-min-isr-shrink --property=maximal-isr",
+    "kafka-rules": "--rules=kafka --replicas=2 --min-isr=2 --faults=1 --power-losses=1 --records=1",
+    "no-elr": "--no-elr --replicas=2 --min-isr=2 --faults=1 --power-losses=1 --records=1",
+    "flush": f"{SMALL} --faults=1 --wipes=1 --flush",
 }
 BUGS = [
     "acked-by-append-alone",
@@ -31,9 +36,12 @@ BUGS = [
     "one-step-epoch-lookup",
     "no-epoch-fencing",
     "unclean-replica-stays-eligible",
+    "reassignment-drops-eligible",
+    "min-isr-change-strands-partition",
+    "follower-ignores-epoch-bump",
 ]
-# Their verdicts are `holds`, `violated` and `incomplete`.
-REPORTS = ["--replicas=2 --faults=1", COUNTEREXAMPLES["unclean"], "--seconds=0"]
+# Their verdicts are `holds`, `violated` with a difference as its cause, and `incomplete`.
+REPORTS = ["--replicas=2 --faults=1", COUNTEREXAMPLES["kafka-rules"], "--seconds=0"]
 
 
 def record(binary: Path, output: Path) -> None:
@@ -47,7 +55,8 @@ def record(binary: Path, output: Path) -> None:
                 sys.exit(f"{search} found nothing")
             replay = [str(binary), "scenario", "run", f"{case}.yaml"]
             result = subprocess.run(replay, cwd=directory, capture_output=True, text=True)
+            line = next(line for line in result.stdout.splitlines() if line.startswith("result: "))
             # The parentheses describe the cluster's state, which is not part of the verdict.
-            verdict = result.stdout.splitlines()[-1].partition(" (")[0]
+            verdict = line.partition(" (")[0]
             (directory / f"{case}.txt").write_text(verdict)
         archive(directory, output / "counterexamples.tar.gz")

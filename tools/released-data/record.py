@@ -13,8 +13,10 @@ import time
 from contextlib import AbstractContextManager
 from pathlib import Path
 
+import checkpoints
 import compacted
 import finding
+import inputs
 import interface
 import model_check
 import secured
@@ -109,7 +111,7 @@ def main() -> None:
     interface.record_commands(binary, output)
     interface.record_files(binary, output)
     interface.record_lab(binary, output)
-    for part in (secured, compacted, stand_in, tiered, model_check, finding):
+    for part in (secured, compacted, stand_in, tiered, checkpoints, model_check, finding, inputs):
         part.record(binary, output)
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name)

@@ -138,15 +138,19 @@ def begin_copy(directory: Path) -> None:
     perform("slow-tier", {"latency_ms": 3000})
     produce_orders(range(14, 16))
     deadline = time.monotonic() + 60
-    while not any(directory.glob("remote-storage/orders-*/0/*.tmp/*.tiered")):
+    while not any(directory.glob("remote-storage/orders-*/0/*.tmp/manifest")):
         if time.monotonic() > deadline:
             sys.exit("the leader did not copy the segment")
         time.sleep(0.05)
 
 
-def record(binary: Path, output: Path) -> None:
+def up_command(binary: Path) -> list[str]:
     up = [str(binary), "up", "--quiet", "--data=.", f"--port={PORT}", f"--control={CONTROL}"]
-    up += [f"--set={setting}" for setting in SETTINGS]
+    return up + [f"--set={setting}" for setting in SETTINGS]
+
+
+def record(binary: Path, output: Path) -> None:
+    up = up_command(binary)
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name)
         with running(up, directory, "bootstrap"):

@@ -9,7 +9,7 @@ use crate::{RELEASES_WITH_LAB, highwater, lines, unpack};
 
 /// Runs each file of a directory in `files.tar.gz`, which fails if an expectation does not hold.
 /// Returns each release's number of files. One that an earlier release also has runs once.
-fn run_each(directory: &str, command: &[&str]) -> [usize; 3] {
+fn run_each(directory: &str, command: &[&str]) -> [usize; 4] {
     let mut seen = BTreeSet::new();
     RELEASES_WITH_LAB.map(|release| {
         let files = unpack(release, "files.tar.gz");
@@ -29,12 +29,12 @@ fn run_each(directory: &str, command: &[&str]) -> [usize; 3] {
 
 #[test]
 fn released_scenario_files_pass() {
-    assert_eq!(run_each("scenarios", &["scenario", "run"]), [39, 62, 64]);
+    assert_eq!(run_each("scenarios", &["scenario", "run"]), [39, 62, 64, 93]);
 }
 
 #[test]
 fn released_lesson_files_keep_their_answers() {
-    assert_eq!(run_each("lessons", &["lesson", "run", "--no-input"]), [12, 18, 21]);
+    assert_eq!(run_each("lessons", &["lesson", "run", "--no-input"]), [12, 18, 21, 22]);
 }
 
 fn call(lab: &mut Lab, request: &Value) -> Value {

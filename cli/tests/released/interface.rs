@@ -8,10 +8,11 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
+use testkit::model::Rules;
 
 use crate::{
-    BINARY, KillOnDrop, RELEASE_56E54265, RELEASE_0017139, RELEASES, RELEASES_WITH_LAB, Upgraded,
-    highwater, lines, request, retry, run_in, tiered,
+    BINARY, KillOnDrop, RELEASE_4F2D64C7, RELEASE_0017139, RELEASES, RELEASES_WITH_LAB,
+    RELEASES_WITH_TIER, Upgraded, highwater, lines, request, retry, run_in, tiered, unpack,
 };
 
 /// The distinct lines of all releases.
@@ -70,6 +71,40 @@ fn released_lessons_keep_their_names_and_numbers() {
     }
 }
 
+/// Scripts read this text, because the release has no JSON form of it.
+#[test]
+fn lesson_list_keeps_its_lines() {
+    // A new lesson changes the positions in its track, and may widen the column of names.
+    let columns = |line: &str| {
+        let mut columns = Vec::from_iter(line.split("  ").map(str::trim).map(str::to_owned));
+        columns.retain(|column| !column.is_empty());
+        if let [position, _, _] = &mut columns[..] {
+            position.retain(|character| !character.is_ascii_digit());
+        }
+        columns
+    };
+    let list = highwater(&["lesson", "list"]);
+    let mut current = list.lines().map(columns);
+    for line in lines(RELEASE_4F2D64C7, "lesson-list.txt") {
+        assert!(current.any(|found| found == columns(&line)), "{line:?} in:\n{list}");
+    }
+}
+
+/// The released scenario files `differences-*` assert the outcomes under both sets of rules.
+#[test]
+fn released_differences_remain_among_kafkas_rules() {
+    let names = lines(RELEASE_4F2D64C7, "differences.txt");
+    assert_eq!(names.len(), 26);
+    let differences = |rules: &str| rules.parse::<Rules>().unwrap().differences();
+    assert_eq!(differences("highwater"), []);
+    for name in &names {
+        assert!(
+            matches!(differences(name)[..], [one] if differences("kafka").contains(&one)),
+            "{name}"
+        );
+    }
+}
+
 #[test]
 fn released_routes_exist() {
     let cluster = Upgraded::start(RELEASE_0017139, "clean-stop.tar.gz", true);
@@ -104,7 +139,7 @@ fn key_paths(value: &Value, path: &str) -> BTreeSet<String> {
     paths
 }
 
-fn ensure_keys(released: &Value, current: &str) -> Result<()> {
+pub(crate) fn ensure_keys(released: &Value, current: &str) -> Result<()> {
     let missing = &key_paths(released, "") - &key_paths(&serde_json::from_str(current)?, "");
     ensure!(missing.is_empty(), "missing JSON keys: {missing:?}");
     Ok(())
@@ -181,11 +216,13 @@ fn replay_requests(release: &str) {
 
 #[test]
 fn commands_keep_their_keys_on_a_tiered_cluster() {
-    let cluster = tiered::start("tiered-clean-stop.tar.gz");
-    let control = format!("--control={}", cluster.control);
-    for line in lines(RELEASE_56E54265, "tiered-commands.jsonl") {
-        let released = json(&[line]);
-        retry(|| ensure_same_keys(&released, cluster.data.path(), &[&control]));
+    for release in RELEASES_WITH_TIER {
+        let cluster = tiered::start(unpack(release, "tiered-clean-stop.tar.gz"));
+        let control = format!("--control={}", cluster.control);
+        for line in lines(release, "tiered-commands.jsonl") {
+            let released = json(&[line]);
+            retry(|| ensure_same_keys(&released, cluster.data.path(), &[&control]));
+        }
     }
 }
 

@@ -6,9 +6,11 @@
 
 #![allow(deprecated, reason = "these are the tests of `compat`")]
 
+mod checkpoints;
 mod files;
 mod findings;
 mod heal;
+mod inputs;
 mod interface;
 mod kafka_formatted;
 mod model_check;
@@ -35,15 +37,20 @@ const BINARY: &str = env!("CARGO_BIN_EXE_highwater");
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The directories of the releases in `testdata/released`.
-const RELEASES: [&str; 4] = [RELEASE_0017139, RELEASE_C7D1598, RELEASE_98C5AD4C, RELEASE_56E54265];
+const RELEASES: [&str; 5] =
+    [RELEASE_0017139, RELEASE_C7D1598, RELEASE_98C5AD4C, RELEASE_56E54265, RELEASE_4F2D64C7];
 /// Those that have the lab, lessons, scenario files and security.
-const RELEASES_WITH_LAB: [&str; 3] = [RELEASE_C7D1598, RELEASE_98C5AD4C, RELEASE_56E54265];
+const RELEASES_WITH_LAB: [&str; 4] =
+    [RELEASE_C7D1598, RELEASE_98C5AD4C, RELEASE_56E54265, RELEASE_4F2D64C7];
 /// Those that have `explore`, journals, share groups, removal checkpoints and the ZooKeeper stand-in.
-const RELEASES_WITH_EXPLORE: [&str; 2] = [RELEASE_98C5AD4C, RELEASE_56E54265];
+const RELEASES_WITH_EXPLORE: [&str; 3] = [RELEASE_98C5AD4C, RELEASE_56E54265, RELEASE_4F2D64C7];
+/// Those that have tiered storage and `model-check`.
+const RELEASES_WITH_TIER: [&str; 2] = [RELEASE_56E54265, RELEASE_4F2D64C7];
 const RELEASE_0017139: &str = ".";
 const RELEASE_C7D1598: &str = "c7d1598";
 const RELEASE_98C5AD4C: &str = "98c5ad4c";
 const RELEASE_56E54265: &str = "56e54265";
+const RELEASE_4F2D64C7: &str = "4f2d64c7";
 
 fn fixture(release: &str, name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../testdata/released").join(release).join(name)
@@ -106,6 +113,16 @@ fn retry<T>(mut attempt: impl FnMut() -> Result<T>) -> T {
     }
 }
 
+/// For checks that mostly wait. A failure's thread has the name of its release.
+fn in_parallel<const N: usize>(releases: [&str; N], check: fn(&str)) {
+    std::thread::scope(|scope| {
+        for release in releases {
+            let thread = std::thread::Builder::new().name(release.to_owned());
+            thread.spawn_scoped(scope, move || check(release)).unwrap();
+        }
+    });
+}
+
 /// Sends `route`, such as `GET /cluster`, and returns the status and the body.
 fn request(address: &str, route: &str, body: &str) -> (u16, String) {
     let text = format!(
@@ -128,11 +145,10 @@ struct Upgraded {
 
 impl Upgraded {
     fn start(release: &str, archive: &str, with_control: bool) -> Self {
-        Self::with_settings(release, archive, with_control, &[])
+        Self::open(unpack(release, archive), with_control, &[])
     }
 
-    fn with_settings(release: &str, archive: &str, with_control: bool, settings: &[&str]) -> Self {
-        let data = unpack(release, archive);
+    fn open(data: TempDir, with_control: bool, settings: &[&str]) -> Self {
         let port = free_port_range(13).unwrap();
         let address = |offset: u16| format!("127.0.0.1:{}", port + offset);
         let (brokers, metrics) = ([0, 2, 4].map(address), [10, 11, 12].map(address));

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use serde_json::json;
 
-use crate::{RELEASE_56E54265, RELEASE_98C5AD4C, RELEASES_WITH_EXPLORE, Upgraded, unpack};
+use crate::{RELEASE_98C5AD4C, RELEASES_WITH_EXPLORE, Upgraded, unpack};
 
 const CHECKPOINT: &str = "removal-offset-checkpoint";
 
@@ -45,8 +45,9 @@ fn follower_that_missed_a_tombstone_loses_the_deleted_key() {
 
 #[test]
 fn follower_that_crashed_while_copying_completes_its_log() {
-    // The earlier release copied in place of the old log, and the later one beside it.
-    for (release, directory) in [(RELEASE_98C5AD4C, "."), (RELEASE_56E54265, "copy")] {
+    for release in RELEASES_WITH_EXPLORE {
+        // That release copied in place of the old log, and the later ones beside it.
+        let directory = if release == RELEASE_98C5AD4C { "." } else { "copy" };
         let data = unpack(release, "removal-copying.tar.gz");
         let copy = data.path().join("node3/data/table-0").join(directory);
         assert_eq!(files(&copy, CHECKPOINT), "0\n1\n0 22\n");

@@ -7,7 +7,9 @@ use serde_json::json;
 use testkit::client::{Client, batch_of, fetch_request};
 use testkit::group::GroupClient;
 
-use crate::{RELEASES, RELEASES_WITH_EXPLORE, TIMEOUT, Upgraded, fixture, highwater, retry};
+use crate::{
+    RELEASES, RELEASES_WITH_EXPLORE, TIMEOUT, Upgraded, fixture, highwater, in_parallel, retry,
+};
 
 const TOPIC_RESOURCE: i8 = 2;
 const BROKER_RESOURCE: i8 = 4;
@@ -126,11 +128,7 @@ fn data_from_a_clean_stop_opens_whole() {
 #[test]
 fn data_from_a_crash_opens_whole() {
     // Each cluster first waits for its brokers' old sessions to expire.
-    std::thread::scope(|scope| {
-        for release in RELEASES {
-            scope.spawn(move || assert_opens_after_crash(release));
-        }
-    });
+    in_parallel(RELEASES, assert_opens_after_crash);
 }
 
 fn assert_opens_after_crash(release: &str) {

@@ -15,8 +15,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::ensure;
 use serde_json::{Value, json};
+use tempfile::TempDir;
 
-use crate::{RELEASE_56E54265, Upgraded, assert_includes, retry, unpack};
+use crate::{RELEASES_WITH_TIER, Upgraded, assert_includes, in_parallel, retry, unpack};
 
 const TOPICS: [&str; 3] = ["orders", "transfers", "diverged"];
 const TIER: &str = "remote-storage";
@@ -26,13 +27,13 @@ const FIRST_ORDER: i64 = 4;
 /// The records of `diverged`. The first shares its segment with the abandoned ones.
 const SURVIVORS: [&str; 3] = ["shared", "kept-1", "kept-2"];
 
-pub(crate) fn start(archive: &str) -> Upgraded {
+pub(crate) fn start(data: TempDir) -> Upgraded {
     let settings = [
         "remote.log.storage.system.enable=true",
         "remote.log.manager.task.interval.ms=100",
         "remote.fetch.max.wait.ms=30000",
     ];
-    Upgraded::with_settings(RELEASE_56E54265, archive, true, &settings)
+    Upgraded::open(data, true, &settings)
 }
 
 /// Whether a file below `path` contains `value`. One that is deleted meanwhile does not.
@@ -163,20 +164,31 @@ impl Upgraded {
 /// Without this, the other tests could pass by reading local segments.
 #[test]
 fn older_records_of_the_fixtures_are_only_in_the_tier() {
-    for archive in ["tiered-clean-stop.tar.gz", "tiered-crash.tar.gz"] {
-        let data = unpack(RELEASE_56E54265, archive);
+    let archives = ["tiered-clean-stop.tar.gz", "tiered-crash.tar.gz"];
+    for (release, archive) in
+        RELEASES_WITH_TIER.iter().flat_map(|release| archives.map(|archive| (release, archive)))
+    {
+        let data = unpack(release, archive);
         let directories = [TIER, "node1", "node2", "node3"];
         let stored = |value| directories.map(|name| stores(&data.path().join(name), value));
         for value in ["order-4", "order-11", "aborted-0", "straddling-4", "abandoned-1", "kept-2"] {
-            assert_eq!(stored(value), [true, false, false, false], "{value} in {archive}");
+            assert_eq!(
+                stored(value),
+                [true, false, false, false],
+                "{value} in {release}/{archive}"
+            );
         }
-        assert_eq!(stored("local-6"), [false, true, true, false], "{archive}");
+        assert_eq!(stored("local-6"), [false, true, true, false], "{release}/{archive}");
     }
 }
 
 #[test]
 fn tiered_logs_from_a_clean_stop_open_whole_and_go_on() {
-    let cluster = start("tiered-clean-stop.tar.gz");
+    in_parallel(RELEASES_WITH_TIER, assert_goes_on_after_clean_stop);
+}
+
+fn assert_goes_on_after_clean_stop(release: &str) {
+    let cluster = start(unpack(release, "tiered-clean-stop.tar.gz"));
     cluster.replicate_everywhere();
     for broker in 1..=3 {
         cluster.assert_served_by(broker, 14, &[]);
@@ -197,7 +209,11 @@ fn tiered_logs_from_a_clean_stop_open_whole_and_go_on() {
 /// The crash left an open transaction, and interrupted the copy of the orders from 12 to 14.
 #[test]
 fn tiered_logs_from_a_crash_open_whole_and_go_on() {
-    let cluster = start("tiered-crash.tar.gz");
+    in_parallel(RELEASES_WITH_TIER, assert_goes_on_after_crash);
+}
+
+fn assert_goes_on_after_crash(release: &str) {
+    let cluster = start(unpack(release, "tiered-crash.tar.gz"));
     cluster.replicate_everywhere();
     for broker in 1..=3 {
         cluster.assert_served_by(broker, 16, &["open-8"]);

@@ -48,3 +48,8 @@ pins!("56e54265/api/":
     testkit_client testkit_checker testkit_model testkit_sim testkit_cluster kafka_tools scenarios lab
     explore model_check
 );
+pins!("4f2d64c7/api/":
+    protocol replication storage security controller fetcher coordinator broker testkit
+    testkit_client testkit_checker testkit_model testkit_sim testkit_cluster kafka_tools scenarios lab
+    explore model_check
+);
