@@ -118,7 +118,7 @@ fn a_leader_without_its_epochs_finds_its_own_history_in_the_tier() {
 
 /// Recovery reads the batch again, so it neither truncates the log nor takes it offline.
 #[test]
-fn a_corrupt_read_does_not_harm_a_log_that_recovers_its_producer_state() {
+fn a_corrupt_read_does_not_truncate_a_log_that_recovers_its_producer_state() {
     assert_reaches(&tiered(), 169_702_055, |run| {
         let lost = run.damage(&[".snapshot", "remote-log-checkpoint"])?;
         let corrupted = run.fault(&[&format!("node {} hit silent corruption", run.node)])?;
