@@ -3,7 +3,12 @@
 
 # A commit gets one verdict: property tests use a fixed seed here and a random one elsewhere.
 export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1}
-export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
+# A CI machine builds once, so incremental state would only cost time there.
+[ -z "${CI:-}" ] || export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
+
+# Each release of Clippy and rustfmt has new opinions, so one release gives the verdict.
+LINT_RUST=1.95.0
+NEXTEST_VERSION=0.9.132
 
 PYTHON_BIN=target/python-clients/bin
 
@@ -12,6 +17,13 @@ step() { printf '\n== %s (at %d s)\n' "$*" "$SECONDS"; }
 fail() {
     echo "error: $*" >&2
     exit 1
+}
+
+# Prints the nearest directory above the file $1 that has the file $2, or else `.`.
+project_of() {
+    local directory=$1
+    while directory=$(dirname "$directory") && [[ $directory != . && ! -f $directory/$2 ]]; do :; done
+    echo "$directory"
 }
 
 apt_install() {
@@ -49,6 +61,66 @@ install_target() {
     else
         rustup target add "$1"
     fi
+}
+
+# Makes `cargo` run Rust $1 with Clippy and rustfmt, and installs that release if it is missing.
+use_rust() {
+    if [[ $(rustc --version) == "rustc $1 "* ]] && cargo clippy --version &>/dev/null; then
+        return
+    elif command -v micromamba >/dev/null; then
+        conda_install "rust-$1" "rust=$1"
+    else
+        rustup toolchain install "$1" --profile minimal --component clippy,rustfmt --no-self-update
+        export RUSTUP_TOOLCHAIN=$1
+    fi
+}
+
+# Clippy has its own directory, so that it can run beside a build.
+lint_rust() (
+    use_rust $LINT_RUST
+    cargo fmt --all --check &&
+        cargo clippy --target-dir target/clippy --workspace --all-targets --locked --quiet -- -D warnings
+)
+
+# Succeeds if cargo-nextest is installed, and recent enough for its configuration.
+find_nextest() {
+    PATH=$PWD/target/conda/nextest/bin:$PWD/target/cargo/bin:$PATH
+    cargo nextest show-config version &>/dev/null
+}
+
+install_nextest() {
+    if find_nextest; then
+        return
+    elif command -v micromamba >/dev/null; then
+        conda_install nextest cargo-nextest=$NEXTEST_VERSION
+    else
+        (use_rust $LINT_RUST && cargo install --locked --root target/cargo cargo-nextest@$NEXTEST_VERSION)
+    fi
+}
+
+nextest() {
+    NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-$((4 * $(getconf _NPROCESSORS_ONLN)))} \
+        cargo nextest run --locked --cargo-quiet "$@"
+}
+
+# Starts the command $@ as a job. It has its own process group, so that it ends with the script.
+start_job() {
+    set -m
+    "$@" </dev/null &
+    set +m
+    started_jobs+=("$! $*")
+    trap 'for job in "${started_jobs[@]}"; do kill -- "-${job%% *}" 2>/dev/null || true; done' EXIT
+}
+
+# Waits for all jobs, and fails with the commands of those that failed.
+finish_jobs() {
+    local job failed=
+    for job in "${started_jobs[@]}"; do
+        wait "${job%% *}" || failed+=" '${job#* }'"
+    done
+    started_jobs=()
+    trap - EXIT
+    [ -z "$failed" ] || fail "failed:$failed"
 }
 
 pip_install() { "$PYTHON_BIN/pip" install --quiet --disable-pip-version-check "$@"; }
@@ -92,7 +164,7 @@ install_python_clients() {
 }
 
 # Our Python package, with pytest, which its plugin imports.
-install_python_package() { pip_install 'pytest==9.*' ./python; }
+install_python_package() { pip_install 'pytest==9.*' 'pytest-timeout==2.*' ./python; }
 
 # The external programs that ignored tests run, except Java.
 install_clients() {

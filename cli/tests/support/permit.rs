@@ -3,6 +3,9 @@
 //! Most tests wait for timeouts, so several can share a core. Too many would starve heartbeats and
 //! fence healthy brokers. Take one permit per test, before starting anything, so that it is dropped
 //! last. `HIGHWATER_TEST_CLUSTERS` overrides the capacity; 1 runs the clusters one at a time.
+//!
+//! cargo-nextest starts a process for each test, so the semaphore bounds nothing there. The test
+//! groups in `.config/nextest.toml` do, and a permit checks that its test is in a group that fits.
 
 use std::num::NonZeroUsize;
 use std::sync::LazyLock;
@@ -31,12 +34,21 @@ pub fn shared() -> SemaphorePermit<'static> {
 
 /// For a test that keeps most of a core busy.
 pub fn heavy() -> SemaphorePermit<'static> {
+    assert_test_group(&["heavy", "exclusive"]);
     acquire(2)
 }
 
 /// For a test that needs the whole machine, such as a cluster of JVMs with short timeouts.
 pub fn exclusive() -> SemaphorePermit<'static> {
+    assert_test_group(&["exclusive"]);
     acquire(*CAPACITY)
+}
+
+fn assert_test_group(fitting: &[&str]) {
+    if let Ok(group) = std::env::var("NEXTEST_TEST_GROUP") {
+        let needed = fitting[0];
+        assert!(fitting.contains(&&*group), "add this test to `{needed}` in .config/nextest.toml");
+    }
 }
 
 fn acquire(slots: usize) -> SemaphorePermit<'static> {

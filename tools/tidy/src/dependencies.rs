@@ -80,7 +80,8 @@ fn only_tests_enable_historical_bugs() {
                 section = line;
             }
             let is_for_tests = section == "[dev-dependencies]" || path == DEV_FEATURES;
-            let declares = section == "[workspace.dependencies]" && line.starts_with("dev-features")
+            let declares = section == "[workspace.dependencies]"
+                && line.starts_with("dev-features")
                 || section == "[features]" && !line.starts_with("default");
             let enables = line.contains("historical-bugs") || line.starts_with("dev-features");
             if enables && !is_for_tests && !declares {
