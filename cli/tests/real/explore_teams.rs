@@ -120,7 +120,7 @@ fn a_directory_without_scenarios_is_an_error() {
 }
 
 #[test]
-fn a_search_says_how_it_read_its_input_and_which_options_matched_nothing() {
+fn a_search_reports_how_it_read_its_input_and_which_options_matched_nothing() {
     let _permit = permit::heavy();
     let project = project("");
     let input = r#"[{"order":1,"at":1},{"order":2,"at":2}]"#;

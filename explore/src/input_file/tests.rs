@@ -108,7 +108,7 @@ fn two_separators_that_fit_equally_are_an_error() {
 }
 
 #[test]
-fn the_first_notice_says_how_the_file_was_read() {
+fn the_first_notice_reports_how_the_file_was_read() {
     let record = r#"{"key":"k","value":"v","headers":[]}"#;
     let unwrapped = ", and unwrapped each into its key, value and headers";
     let table = "1 record, one from each row of a table with the separator";
