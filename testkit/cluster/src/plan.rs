@@ -226,6 +226,10 @@ impl Plan {
         if *log_dirs > 1 {
             set("metadata.log.dir", &path("metadata"));
         }
+        // The controller chooses the factor for a CreateTopics request that has none.
+        if let Some(factor) = replication_factor {
+            set("default.replication.factor", &factor.to_string());
+        }
         if !node.is_broker {
             return;
         }
@@ -233,7 +237,6 @@ impl Plan {
             set("broker.rack", &racks[(node.id - 1) as usize % racks.len()]);
         }
         if let Some(factor) = replication_factor {
-            set("default.replication.factor", &factor.to_string());
             set("offsets.topic.replication.factor", &factor.to_string());
             set("transaction.state.log.replication.factor", &factor.to_string());
         }
@@ -384,6 +387,15 @@ mod tests {
         let settings = plan.settings(&plan.nodes[1]);
         assert_eq!(settings["controller.quorum.voters"], "3000@127.0.0.1:9095,3001@127.0.0.1:9097");
         assert_eq!(settings["process.roles"], "controller");
+    }
+
+    #[test]
+    fn dedicated_controllers_have_the_default_replication_factor() {
+        let mut plan = plan(3, Quorum::Dedicated { controllers: 1 });
+        plan.spec.replication_factor = Some(3);
+        let settings = plan.settings(&plan.nodes[3]);
+        assert_eq!(settings["process.roles"], "controller");
+        assert_eq!(settings["default.replication.factor"], "3");
     }
 
     #[test]
