@@ -108,11 +108,11 @@ start_job() {
     set -m
     "$@" </dev/null &
     set +m
-    started_jobs+=("$! $*")
+    started_jobs+=("$! ${*:1:3}")
     trap 'for job in "${started_jobs[@]}"; do kill -- "-${job%% *}" 2>/dev/null || true; done' EXIT
 }
 
-# Waits for all jobs, and fails with the commands of those that failed.
+# Waits for all jobs, and fails with the first words of those that failed.
 finish_jobs() {
     local job failed=
     for job in "${started_jobs[@]}"; do

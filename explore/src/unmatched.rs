@@ -17,7 +17,7 @@ pub(crate) fn ignored_fields(options: &Options<'_>, reports: &[Report]) -> Vec<S
     let expectation = options.expectation().unwrap_or_default();
     let is_unused =
         |pointer: &&String| !records.iter().any(|record| may_ignore(&expectation, pointer, record));
-    let problem = "matched no field of the values that the runs without faults compare";
+    let problem = "matched no field of the output in the runs without faults; check its spelling";
     options
         .ignore
         .iter()
@@ -31,6 +31,6 @@ pub(crate) fn inputs(options: &Options<'_>, behaviors: &[Behavior]) -> Vec<Strin
     let unread =
         topics.filter(|topic| !behaviors.iter().any(|service| service.inputs.contains(*topic)));
     unread
-        .map(|topic| warning("input", topic, "is a topic that the program did not read"))
+        .map(|topic| warning("input", topic, "names a topic that the program did not read"))
         .collect()
 }

@@ -135,8 +135,8 @@ fn a_search_reports_how_it_read_its_input_and_which_options_matched_nothing() {
     let expected = [
         "--input in=a.json: read 2 records, one from each element of its JSON array.",
         "--input inn=a.json: read 2 records, one from each element of its JSON array.",
-        "Warning: --ignore /ta matched no field of the values that the runs without faults compare.",
-        "Warning: --input inn is a topic that the program did not read.",
+        "Warning: --ignore /ta matched no field of the output in the runs without faults; check its spelling.",
+        "Warning: --input inn names a topic that the program did not read.",
     ];
     assert_eq!(result["notices"], Value::from_iter(expected), "{result}");
     let printed = text(&output.stderr);
