@@ -68,6 +68,12 @@ fn the_tier_fault_sample_passes() -> Result<()> {
 }
 
 #[test]
+fn the_read_committed_sample_finds_its_record() -> Result<()> {
+    assert!(run(&sample("read-committed.yaml")?, 1)?.contains("1 committed record"));
+    Ok(())
+}
+
+#[test]
 fn the_rules_sample_passes() -> Result<()> {
     for run in ScenarioFile::parse("rules.yaml", sample("rules.yaml")?.as_bytes())?.runs() {
         run.run_on(&mut Harness::new(run.simulation(1)?), &RunOptions::default(), &mut |_| {})?;

@@ -36,7 +36,9 @@ pub enum RemoteError {
     UnknownEpochs(Offset),
     #[error("the leader of epoch {0} has claimed the partition's directory in the tier")]
     Fenced(LeaderEpoch),
-    #[error("no controller has recorded that this broker uses the tier; it needs version 0.5.0")]
+    #[error(
+        "no controller has recorded that this broker uses the tier; it needs version 0.5.0 or later"
+    )]
     Unregistered,
     #[error(transparent)]
     Log(#[from] LogError),
