@@ -6,3 +6,4 @@ steps:
   - produce: {topic: orders, values: [a]}
   - kill: leader:orders
   - read-committed: {topic: orders, partition: 0, timeout_ms: 30000}
+  - read-committed: {topic: orders}

@@ -211,7 +211,9 @@ fn step(action: &impl Serialize) -> String {
 
 fn entry(key: &str, value: &Value) -> String {
     // In a record, a null is a tombstone and not a default.
-    let text = if key == "records" && value.is_array() { verbatim(value) } else { flow(value) };
+    // Without its partition 0, `read-committed` would read all partitions.
+    let needs_every_key = (key == "records" && value.is_array()) || key == "read-committed";
+    let text = if needs_every_key { verbatim(value) } else { flow(value) };
     format!("{}: {text}", scalar(key))
 }
 
