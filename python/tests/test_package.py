@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 
 import pytest
-from highwater import Cluster, Control, ControlError, HighwaterError, actions
+from highwater import Cluster, Control, ControlError, HighwaterError, HighwaterWarning, actions
 
 pytest_plugins = ["pytester"]
 
@@ -93,6 +93,15 @@ def test_a_misspelt_key_is_shown_without_failing_the_test(pytester: pytest.Pytes
         result = pytester.runpytest(*options)
         result.assert_outcomes(passed=1, warnings=1)
         result.stdout.fnmatch_lines(["*HighwaterWarning*num.partition is not known*"])
+
+
+def test_a_warning_names_the_line_that_called_the_package(highwater: Cluster) -> None:
+    highwater.create_topic("t", replication_factor=1)
+    highwater.kill(highwater.leader("t"))
+    for read in (highwater.values, highwater.all_values):
+        with pytest.warns(HighwaterWarning, match="is down") as warned:
+            read("t")
+        assert [warning.filename for warning in warned] == [__file__]
 
 
 @pytest.mark.parametrize("args", [[], ["--processes"]])

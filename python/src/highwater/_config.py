@@ -2,6 +2,7 @@
 
 import json
 import os
+import traceback
 import warnings
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TypeAlias
@@ -59,8 +60,10 @@ def _argument(name: str, value: object) -> str:
 
 def warn(message: str) -> None:
     """Shows a warning at the line that called the package, even if warnings are errors."""
+    callers = [os.path.dirname(frame.filename) for frame in reversed(traceback.extract_stack())]
+    level = next((level for level, path in enumerate(callers, 1) if path != callers[0]), 1)
     try:
-        warnings.warn(message, HighwaterWarning, stacklevel=3)
+        warnings.warn(message, HighwaterWarning, stacklevel=level)
     except HighwaterWarning as warning:
         # The cluster works, so `-W error` must not fail the tests that use it.
         warnings.showwarning(warning, HighwaterWarning, __file__, 0, line="")
