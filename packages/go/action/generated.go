@@ -1342,7 +1342,7 @@ func (EpochEnd) ActionName() string { return "epoch-end" }
 //
 // A new leader is read once its high watermark has caught up (KIP-207). An open transaction
 // gets a few seconds to end, and then hides its first record and all that follow. Returns up
-// to 1,000,000 records. Unlike `consume`, it retries, and client faults do not apply.
+// to 1,000,000 records. It retries failed requests, and client faults do not apply.
 type ReadCommitted struct {
 	// Topic name.
 	Topic string `json:"topic"`

@@ -1076,7 +1076,7 @@ export interface EpochEnd {
  *
  * A new leader is read once its high watermark has caught up (KIP-207). An open transaction
  * gets a few seconds to end, and then hides its first record and all that follow. Returns up to
- * 1,000,000 records. Unlike `consume`, it retries, and client faults do not apply.
+ * 1,000,000 records. It retries failed requests, and client faults do not apply.
  */
 export interface ReadCommitted {
   /** Topic name. */

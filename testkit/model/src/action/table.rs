@@ -380,7 +380,7 @@ actions! {
         ///
         /// A new leader is read once its high watermark has caught up (KIP-207). An open transaction
         /// gets a few seconds to end, and then hides its first record and all that follow. Returns
-        /// up to 1,000,000 records. Unlike `consume`, it retries, and client faults do not apply.
+        /// up to 1,000,000 records. It retries failed requests, and client faults do not apply.
         ReadCommitted(ReadCommitted) = "read-committed", positional(&["topic"]);
         /// Reads one replica's files, including uncommitted and aborted records.
         ///
