@@ -3045,8 +3045,8 @@ public abstract class Action {
      *
      * <p>A new leader is read once its high watermark has caught up (KIP-207). An open
      * transaction gets a few seconds to end, and then hides its first record and all that
-     * follow. Returns up to 1,000,000 records. Unlike <code>consume</code>, it retries, and
-     * client faults do not apply.
+     * follow. Returns up to 1,000,000 records. It retries failed requests, and client faults do
+     * not apply.
      */
     public static final class ReadCommitted extends Action {
         private ReadCommitted() {
