@@ -3,6 +3,7 @@
 import json
 import os
 import socket
+import warnings
 from dataclasses import asdict, is_dataclass
 from pathlib import Path
 from typing import Any
@@ -103,6 +104,8 @@ def check_warning(recwarn: pytest.WarningsRecorder, expected: dict[str, Any]) ->
 
 @pytest.mark.parametrize("case", json.loads(CASES.read_bytes())["cases"], ids=lambda it: it["name"])
 def test_case(case: dict[str, Any], recwarn: pytest.WarningsRecorder) -> None:
+    # All steps are called from one line, where Python would show the same warning only once.
+    warnings.simplefilter("always", HighwaterWarning)
     if "start_error" in case:
         with pytest.raises(HighwaterError) as failure:
             Cluster(**case["start"])
