@@ -51,6 +51,12 @@ fn segment_dir(tier: &SimDisk, at: usize) -> PathBuf {
     paths(tier, "/tier", ".log")[at].parent().unwrap().to_owned()
 }
 
+/// Names in the tier are stored data, so a test that reads one also pins it.
+fn names(tier: &SimDisk, suffix: &str) -> Vec<String> {
+    let name = |path: &PathBuf| path.file_name().unwrap().to_string_lossy().into_owned();
+    paths(tier, "/tier", suffix).iter().map(name).collect()
+}
+
 /// Gives every entry another writer or, for `None`, the layout of version 0.4.0.
 fn rewrite_as(tier: &SimDisk, writer: Option<i64>) {
     for manifest in paths(tier, "/tier", "manifest").iter().filter(|_| writer.is_none()) {
@@ -487,6 +493,8 @@ fn r05_a_claim_is_withdrawn_as_far_as_its_records_have_been_copied_again() {
     assert!(copy_next(&list(&tier), &mut log, 2).unwrap());
     let listing = list(&tier);
     listing.withdraw_claims(writer(2), &listing.select_local(&log)).unwrap();
+    let (claimed, copied) = (*bases(&log).last().unwrap(), bases(&log)[1]);
+    assert_eq!(names(&tier, ".leader"), [format!("2-{claimed}-1-{copied}-2.leader")]);
     storage::remove_partition_dir(&tier, &segment_dir(&tier, 0)).unwrap();
     let read = |from| read_committed(&list(&tier), &log, from);
     assert!(matches!(read(Offset::ZERO), Err(RemoteError::Missing(..))));
@@ -504,6 +512,7 @@ fn r01_a_follower_copies_what_the_leader_requests_until_the_next_epoch() {
     let to_copy = || list(&tier).select_local(&log).to_copy(false);
     assert_eq!(to_copy(), None);
     listing.request_copies(writer(1), &listing.select(log.epochs(), bases[0], bases[2])).unwrap();
+    assert_eq!(names(&tier, ".missing"), [format!("1-{}-1.missing", bases[2])]);
     assert_eq!(to_copy(), Some(bases[1]..bases[2]));
     list(&tier).claim_and_delete(writer(2), bases[0], |_, _| {}).unwrap();
     assert_eq!(to_copy(), None);
