@@ -40,8 +40,8 @@ const IDENTITIES: [&str; 18] = [
     "user",
 ];
 
-/// Lists that must be in request order.
-const ORDERED: [&str; 1] = ["coordinators"];
+/// Lists whose order clients rely on: coordinators, which are in request order, and quotas.
+const ORDERED: [&str; 2] = ["coordinators", "values"];
 
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
