@@ -31,8 +31,8 @@ pub use join::{Membership, explain_failure, join};
 pub use server_config::ServerConfig;
 
 /// A loopback port for a controller that only this process connects to.
-fn free_loopback_port() -> std::io::Result<u16> {
-    Ok(std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())
+fn free_loopback_port() -> anyhow::Result<u16> {
+    testkit::real::free_port_range(1)
 }
 
 /// The address at which this host reaches a port that is bound to `bound`.

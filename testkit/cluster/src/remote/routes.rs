@@ -3,15 +3,15 @@
 //! The proxy takes over the port of the inter-broker listener, so the node advertises its
 //! configured addresses. Connections to the voters leave through the proxy on loopback.
 
-use std::net::{Ipv4Addr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 
 use anyhow::{Context, Result, bail, ensure};
 use broker::config::{BrokerConfig, Endpoint, HostAndPort, SecurityProtocol};
 
 use super::Registration;
-use crate::Proxy;
 use crate::mesh::VOTERS;
 use crate::spec::Settings;
+use crate::{Proxy, free_port_range};
 
 /// The addresses that the supervisor needs, from a configuration that can be rerouted.
 pub(super) fn registration(config: &BrokerConfig) -> Result<Registration> {
@@ -61,7 +61,8 @@ pub(super) fn reroute(config: &BrokerConfig, proxy: &Proxy) -> Result<Settings> 
     if config.roles.broker
         && let Some(endpoint) = own.iter_mut().find(|it| it.listener == listeners.inter_broker_name)
     {
-        let private = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
+        // Any connection could take an ephemeral port before the node starts, or while it is down.
+        let private = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port_range(1)?));
         proxy.to_broker_at(endpoint, node, &private.to_string())?;
         if settings.get("authorizer.class.name").is_some_and(|class| !class.trim().is_empty()) {
             tracing::warn!(
@@ -79,4 +80,28 @@ pub(super) fn reroute(config: &BrokerConfig, proxy: &Proxy) -> Result<Settings> 
 
 fn list(endpoints: &[Endpoint]) -> String {
     endpoints.iter().map(Endpoint::to_string).collect::<Vec<_>>().join(",")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_private_listener_is_outside_the_ephemeral_ports() -> Result<()> {
+        let first = free_port_range(2)?;
+        let controller = format!("127.0.0.1:{}", first + 1);
+        let settings = [
+            ("node.id", "1"),
+            ("process.roles", "broker,controller"),
+            ("listeners", &format!("PLAINTEXT://127.0.0.1:{first},CONTROLLER://{controller}")),
+            ("controller.listener.names", "CONTROLLER"),
+            (VOTERS, &format!("1@{controller}")),
+        ]
+        .map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let (config, _) = BrokerConfig::from_settings(&settings.into())?;
+        let (config, _) = BrokerConfig::from_settings(&reroute(&config, &Proxy::start()?)?)?;
+        let private = config.listeners.broker[0].port;
+        assert!(private != first && private < 32_768, "{private}");
+        Ok(())
+    }
 }
