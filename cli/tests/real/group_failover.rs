@@ -15,7 +15,7 @@ use protocol::messages::offset_commit_request::{
 };
 use testkit::group::{GroupClient, Owned, RawMember};
 use testkit::model::{Action, Condition};
-use testkit::real::{Cluster, NodeId, partitions_of};
+use testkit::real::{Cluster, NodeId};
 
 use crate::support::clients::script;
 use crate::support::model::leader_of;
@@ -418,50 +418,56 @@ fn fill(cluster: &Cluster, commits: i64) {
 
 #[test]
 fn killing_a_loading_coordinator_loses_no_commit() {
-    const COMMITS: i64 = 3000;
     let _permit = permit::heavy();
     // Loading one batch at a time is slow enough to be interrupted.
     let mut cluster = single_coordinator_cluster(1);
+    // No fault pauses a load, so the test races with it, and lengthens the log whenever it loses.
+    let lengths = [3000, 6000, 12_000, 24_000, 48_000];
+    let interrupted =
+        lengths.into_iter().any(|commits| kill_two_coordinators(&mut cluster, commits));
+    assert!(interrupted, "every load had ended before its coordinator could be killed");
+}
+
+/// Adds commits, kills the coordinator and its successor, and checks the commits. Returns whether
+/// the successor was still loading.
+fn kill_two_coordinators(cluster: &mut Cluster, commits: i64) -> bool {
     let bootstrap = cluster.bootstrap();
     let mut ledger = GroupClient::new(&bootstrap, "ledger");
-    let error = ledger.commit(TOPIC, 0, 17, None, TIMEOUT).expect("a response");
+    let error = ledger.commit(TOPIC, 0, commits + 17, None, TIMEOUT).expect("a response");
     assert_eq!(error, ErrorCode::None);
-    fill(&cluster, COMMITS);
-    let error = ledger.commit(TOPIC, 1, 18, None, TIMEOUT).expect("a response");
+    fill(cluster, commits);
+    let error = ledger.commit(TOPIC, 1, commits + 18, None, TIMEOUT).expect("a response");
     assert_eq!(error, ErrorCode::None);
 
-    let first = kill_coordinator(&mut cluster);
-    // Polling whole snapshots could take longer than the load.
-    let second = cluster.wait_for("a second leader", |cluster| {
-        let leader = partitions_of(&cluster.metadata()?, OFFSETS)[0].leader_id;
-        Ok(if [-1, first].contains(&leader) { Err(format!("leader {leader}")) } else { Ok(leader) })
-    });
-    let second = second.expect("an election");
-    let loading = is_loading(&cluster, second);
+    let first = kill_coordinator(cluster);
+    let (second, was_loading) = await_successor(cluster, first);
     cluster.perform(&Action::kill(second)).expect("killed");
-    assert!(loading, "node {second} had loaded {COMMITS} commits before it could be killed");
     cluster.perform(&Action::start(first)).expect("started again");
-    for (partition, offset) in [(0, 17), (1, 18)] {
+    for (partition, offset) in [(0, commits + 17), (1, commits + 18)] {
         let committed = ledger.committed(TOPIC, partition, TIMEOUT).expect("a response");
         assert_eq!(committed, offset);
     }
     let mut filler = GroupClient::new(&bootstrap, "filler");
-    assert_eq!(filler.committed(TOPIC, 0, TIMEOUT).expect("a response"), COMMITS);
-    restart(&mut cluster, second);
+    assert_eq!(filler.committed(TOPIC, 0, TIMEOUT).expect("a response"), commits);
+    restart(cluster, second);
     ledger.disconnect();
-    assert_eq!(ledger.committed(TOPIC, 1, TIMEOUT).expect("a response"), 18);
+    assert_eq!(ledger.committed(TOPIC, 1, TIMEOUT).expect("a response"), commits + 18);
+    was_loading
 }
 
-/// Polls the node until it is the coordinator, and returns whether it was still loading.
-fn is_loading(cluster: &Cluster, node: NodeId) -> bool {
+/// Polls the other nodes until one is the coordinator. Returns it, and whether it was loading.
+fn await_successor(cluster: &Cluster, killed: NodeId) -> (NodeId, bool) {
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        let mut client = GroupClient::at(&format!("127.0.0.1:{}", cluster.port(node)), "ledger")
-            .expect("a connection");
-        match client.error_of_fetch().expect("a response") {
-            ErrorCode::CoordinatorLoadInProgress => return true,
-            ErrorCode::None => return false,
-            _ => assert!(Instant::now() < deadline, "node {node} did not become the coordinator"),
+        for node in (1..=3).filter(|node| *node != killed) {
+            let address = format!("127.0.0.1:{}", cluster.port(node));
+            let mut client = GroupClient::at(&address, "ledger").expect("a connection");
+            match client.error_of_fetch().expect("a response") {
+                ErrorCode::CoordinatorLoadInProgress => return (node, true),
+                ErrorCode::None => return (node, false),
+                _ => assert!(Instant::now() < deadline, "node {killed} has no successor"),
+            }
         }
+        std::thread::sleep(Duration::from_millis(2));
     }
 }
