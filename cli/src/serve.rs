@@ -9,6 +9,7 @@ use anyhow::{Context, Result, bail, ensure};
 use broker::config::{Assembled, BrokerConfig, Sources, properties};
 use broker::host::{NodeOptions, find_cluster_id, stored_cluster_id};
 use clap::Args;
+use testkit::real::internal::{runtime_builder, shut_down_runtime};
 
 use crate::settings::{Settings, configure, parse_sets};
 use crate::zookeeper::{
@@ -119,10 +120,10 @@ pub fn start_logging() {
 
 /// Runs nodes on a new runtime.
 pub fn block_on(nodes: impl Future<Output = Result<()>>) -> Result<()> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let runtime = runtime_builder().build()?;
     let result = runtime.block_on(nodes);
     // A failed node must exit even if a thread is stuck on a disk or a socket.
-    runtime.shutdown_background();
+    shut_down_runtime(runtime);
     result
 }
 

@@ -47,6 +47,7 @@ mod recorded;
 pub mod remote;
 mod replica_files;
 mod running_time;
+mod runtime;
 mod sessions;
 mod spec;
 mod stored_topology;
@@ -86,4 +87,5 @@ pub use {exit_guard::ExitGuard, observe::partitions_of, task::error_chain};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::kafka::{INTERRUPTED, Installation, Launcher, Layout, start_kafka};
+    pub use crate::runtime::{runtime_builder, shut_down_runtime};
 }

@@ -12,6 +12,7 @@ use controller::gate::Gate;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::proxy::ACCEPT_BACKOFF;
+use crate::runtime::{runtime_builder, shut_down_runtime};
 use crate::task::{NodeTask, POLL_INTERVAL, Phase};
 
 /// Time allowed for a kill or a freeze to take effect.
@@ -99,7 +100,7 @@ impl NodeThread {
     pub(crate) fn shut_down_runtime(&mut self) {
         self.gate.kill();
         if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_background();
+            shut_down_runtime(runtime);
         }
         // Thaw last, so that a frozen worker wakes up to a runtime that is shutting down.
         self.thaw();
@@ -173,8 +174,8 @@ pub(crate) fn single_worker_runtime(name: &str) -> std::io::Result<Runtime> {
 }
 
 fn single_worker(name: &str) -> Builder {
-    let mut builder = Builder::new_multi_thread();
-    builder.worker_threads(1).thread_name(name).enable_all();
+    let mut builder = runtime_builder();
+    builder.worker_threads(1).thread_name(name);
     builder
 }
 

@@ -23,6 +23,7 @@ use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
 use tokio::runtime::Runtime;
 
+use crate::runtime::shut_down_runtime;
 use crate::spec::Settings;
 use crate::thread::{accept_all, listen_on, single_worker_runtime};
 use crate::{NodeId, running_time};
@@ -89,7 +90,7 @@ impl AgentServer {
 impl Drop for AgentServer {
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_background();
+            shut_down_runtime(runtime);
         }
         // Handlers may hold the agents, which would be a reference cycle.
         let handlers = std::mem::take(&mut *self.agents.handlers.lock());

@@ -46,6 +46,7 @@ use self::tls::Stream;
 use super::NodeId;
 use super::client_faults::ClientFaults;
 use super::remote::Gaps;
+use super::runtime::{runtime_builder, shut_down_runtime};
 use super::sessions::FollowerSession;
 use super::thread::listen_on;
 
@@ -86,11 +87,7 @@ impl Proxy {
     /// # Errors
     /// Its runtime cannot be created.
     pub fn start() -> Result<Proxy> {
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(1)
-            .thread_name("fault-proxy")
-            .enable_all()
-            .build()?;
+        let runtime = runtime_builder().worker_threads(1).thread_name("fault-proxy").build()?;
         let registry = Arc::new(FaultRegistry::new());
         let faults = Faults { registry, client: Arc::default(), gaps: Arc::default() };
         Ok(Proxy { runtime: Some(runtime), faults })
@@ -189,7 +186,7 @@ impl Proxy {
 impl Drop for Proxy {
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_background();
+            shut_down_runtime(runtime);
         }
     }
 }

@@ -17,6 +17,7 @@ use super::session::{Event, Reporter, Sessions};
 use super::{Command, Hello, PROTOCOL_VERSION, SILENCE};
 use crate::control::ControlToken;
 use crate::foreground::should_stop;
+use crate::runtime::shut_down_runtime;
 use crate::supervisor::STOP_TIMEOUT;
 use crate::task::Phase;
 use crate::thread::{accept_all, listen_on, single_worker_runtime};
@@ -62,7 +63,7 @@ pub fn serve(
     runtime.spawn(Sessions::new(supervisor.to_string(), hello, reporter.clone(), sender).run());
     let result = Host { config, cluster_id, reporter, node: None }.run(&events, stop);
     // A lookup of the supervisor's name may be stalled.
-    runtime.shutdown_background();
+    shut_down_runtime(runtime);
     result
 }
 
