@@ -27,7 +27,10 @@ pub struct ApplicationArguments {
     /// Set a Kafka configuration key on every node, such as those for SASL or TLS (repeatable).
     #[arg(long = "set", value_name = "KEY=VALUE")]
     pub sets: Vec<String>,
-    /// List the finding with this id or title, but do not fail because of it (repeatable).
+    /// Fail on warnings too: crashed, gave-up, shutdown-hangs, busy-loop and protocol.
+    #[arg(long)]
+    pub strict: bool,
+    /// List the finding or warning with this id or title, but do not fail because of it (repeatable).
     #[arg(long, value_name = "TEXT")]
     pub accept: Vec<String>,
     /// Do one machine's part of the work, such as 2/4. The parts together cover all of it.

@@ -35,6 +35,7 @@ COMMAND finds the brokers in HIGHWATER_BOOTSTRAP, in KAFKA_BOOTSTRAP_SERVERS, or
 contains {bootstrap}. It may be a job that exits, or a service, which is stopped once it is idle.
 
 Exit status: 0 for no finding or only accepted ones, 1 for findings, 2 if there is no verdict.
+Warnings do not change it, unless --strict makes them findings.
 
 Examples:
   highwater explore -- ./producer
@@ -246,6 +247,7 @@ impl ExploreArguments {
         }
         options.ignore.clone_from(&self.ignore);
         (options.accept, options.shard) = (application.accept.clone(), application.shard);
+        options.strict = application.strict;
         options.check.clone_from(&self.check);
         options.reset.clone_from(&self.reset);
         options.port = self.port;

@@ -3,6 +3,8 @@
 The parts are:
   bugs          searches each faulty program with the default options, and replays every finding
                 three times as it is and once with the repair
+  warnings      searches each program that deserves a warning, replays that in the same way with
+                --strict, and searches the repair
   correct       divides --runs among the repaired programs and the copiers
   busy          does the same with keyed input, while every core is busy
   deep          tries every single fault, and some combinations, on a few correct programs
@@ -13,6 +15,7 @@ The parts are:
   clients       runs the reproducer of each bug in a client, without and with its workaround; it
                 runs only if it is named
 
+A correct program may get only the warnings that are listed as true for it.
 With --kafka, every finding must also reproduce on Apache Kafka, and the replays run there.
 """
 
@@ -34,11 +37,12 @@ from pathlib import Path
 from typing import Any
 
 HERE = Path(__file__).resolve().parent
-PARTS = ("bugs", "correct", "busy", "deep", "applications", "frameworks")
+PARTS = ("bugs", "warnings", "correct", "busy", "deep", "applications", "frameworks")
 REPLAYS = 3
+WARNING_RUNS = 16
 # Some bugs in clients are races, which about half of the runs meet.
 REPRODUCER_RUNS = 8
-VIOLATION = re.compile(r"FAILED: .*; read \d+ record", re.DOTALL)
+VIOLATION = re.compile(r"FAILED: .*; read \d+ record|because of --strict", re.DOTALL)
 
 
 @dataclass(frozen=True)
@@ -56,6 +60,8 @@ class Program:
     options: tuple[str, ...] = ()
     # Whether it runs without being named.
     is_default: bool = True
+    # The warnings that it deserves even when it is repaired. explore-results.md says why.
+    true_warnings: tuple[str, ...] = ()
 
     def is_in(self, part: str) -> bool:
         parts = {"bugs": self.violation is not None, "deep": self.deep_runs > 0}
@@ -133,6 +139,16 @@ class Framework(Program):
         return ["--", str(HERE / "frameworks/run"), self.name]
 
 
+@dataclass(frozen=True)
+class Misbehaving(Program):
+    """A program whose output is right, but whose planted bug deserves a warning."""
+
+    warning: str = ""
+
+    def is_in(self, part: str) -> bool:
+        return part == "warnings"
+
+
 def input_options(file: str, key: str) -> tuple[str, ...]:
     return f"--input=orders={HERE / file}", f"--input-key={key}"
 
@@ -157,10 +173,15 @@ PROGRAMS = [
     Program("StreamsCopier.java", guarantee="exactly-once"),
     Program("librdkafka_copier.py", guarantee="exactly-once"),
     Program("aiokafka_copier.py", guarantee="exactly-once"),
-    Program("kafkajs_copier.js", guarantee="exactly-once"),
+    Program("kafkajs_copier.js", guarantee="exactly-once", true_warnings=("gave-up",)),
     Program("franz_copier.go", guarantee="exactly-once", deep_runs=210),
     Program("franz_share_copier.go", file="share.yaml", deep_runs=165),
     Program("dead_letter_copier.py", id="/order"),
+    Misbehaving("panicking_producer.go", file=None, warning="crashed"),
+    Misbehaving("no_retries.py", file=None, warning="gave-up"),
+    Misbehaving("endless_shutdown.py", warning="shutdown-hangs"),
+    Misbehaving("spinning_producer.py", file=None, warning="busy-loop"),
+    Misbehaving("counted_offsets.py", warning="protocol"),
     Application("http", services={"api": "order_api.py"}, workload="post_orders.py"),
     Application(
         "outbox",
@@ -261,13 +282,25 @@ def find_bug(workspace: Workspace, program: Program, options: list[str]) -> str:
     return "\n    ".join(lines)
 
 
-def replay(workspace: Workspace, program: Program, finding: str) -> int:
+def find_warning(workspace: Workspace, program: Misbehaving) -> str:
+    """Its bug can also have a finding, but a warning must not change the exit status."""
+    summary = workspace.explore(program, ["--runs", str(WARNING_RUNS)], repaired=False)
+    warning = next((it for it in summary["warnings"] if it["id"] == program.warning), None)
+    if warning is None:
+        raise ProofError(f"no warning '{program.warning}' in {summary['coverage']['runs']} runs")
+    failures = replay(workspace, program, f"warning-{warning['number']}", "--strict")
+    repair, _ = find_nothing(workspace.at("repaired"), program, WARNING_RUNS)
+    return f"{warning['title']} (fails {failures} of {REPLAYS} replays); repaired, {repair}"
+
+
+def replay(workspace: Workspace, program: Program, finding: str, *options: str) -> int:
     """Returns how many replays failed."""
     file = workspace.directory / "findings" / f"{finding}.yaml"
 
     def fails(attempt: int) -> bool:
         name = f"replay-{attempt}" if attempt else "repaired"
-        return workspace.at(f"{finding}-{name}").fails(file, program.command(repaired=not attempt))
+        command = [*options, *program.command(repaired=not attempt)]
+        return workspace.at(f"{finding}-{name}").fails(file, command)
 
     with ThreadPoolExecutor(REPLAYS + 1) as pool:
         repair_fails, *results = pool.map(fails, range(REPLAYS + 1))
@@ -302,15 +335,18 @@ def find_nothing(workspace: Workspace, program: Program, runs: int) -> tuple[str
     """Returns the result, and the category of each run that passed with all its faults hit."""
     started = time.monotonic()
     options = ["--runs", str(runs)]
-    summary = workspace.explore(program, options, repaired=program.violation is not None)
-    if summary["findings"]:
-        raise ProofError("; ".join(finding["title"] for finding in summary["findings"]))
+    has_repair = program.violation is not None or isinstance(program, Misbehaving)
+    summary = workspace.explore(program, options, repaired=has_repair)
+    false = [it for it in summary["warnings"] if it["id"] not in program.true_warnings]
+    if problems := summary["findings"] + false:
+        raise ProofError("; ".join(f"{it['id']}: {it['title']}" for it in problems))
     coverage = summary["coverage"]
     passed = [plan["category"] for plan in coverage["plans"] if plan["outcome"] == "passed"]
     if len(passed) * 2 < runs:
         raise ProofError(f"only {len(passed)} of {runs} runs tested anything")
     counts = ", ".join(f"{coverage[key]} {key}" for key in ("passed", "not_hit", "inconclusive"))
-    return f"no finding: {counts} in {time.monotonic() - started:.0f} s", passed
+    warnings = "".join(f"; {warning['id']}" for warning in summary["warnings"])
+    return f"no finding: {counts} in {time.monotonic() - started:.0f} s{warnings}", passed
 
 
 def search_framework(workspace: Workspace, framework: Framework) -> str:
@@ -350,6 +386,8 @@ def run_part(part: str, root: Workspace, programs: list[Program], args: argparse
         try:
             if isinstance(program, Framework):
                 result = search_framework(workspace, program)
+            elif isinstance(program, Misbehaving):
+                result = find_warning(workspace, program)
             elif part == "bugs":
                 result = find_bug(workspace, program, ["--max-findings=1"] if args.first else [])
             elif part == "deep":
@@ -375,7 +413,7 @@ def run_part(part: str, root: Workspace, programs: list[Program], args: argparse
             # Later programs need not make up for this one.
             passed += args.runs // len(programs)
         print(f"{part} {program.name}: {result}", flush=True)
-    total = "" if part in ("bugs", "frameworks") or failures else f", {passed} runs passed"
+    total = "" if part in ("bugs", "warnings", "frameworks") or failures else f", {passed} runs passed"
     seconds = time.monotonic() - started
     print(f"{part}: {failures} of {len(programs)} programs failed{total}, {seconds:.0f} s\n")
     return failures

@@ -1,8 +1,7 @@
 //! Replays findings on Apache Kafka.
 
 use std::fmt;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::mpsc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use scenarios::output::count;
 use testkit::real::internal::Installation;
@@ -10,8 +9,10 @@ use testkit::real::internal::Installation;
 use crate::capacity::Capacity;
 use crate::paths::shorten_paths;
 use crate::plan::Plan;
-use crate::runner::{Backend, Evidence, Runner};
-use crate::search::{Candidate, Failure, Trial};
+use crate::pool;
+use crate::runner::{Backend, Runner};
+use crate::search::Candidate;
+use crate::trial::{Evidence, Trial, Tried};
 
 /// The number of runs of each finding.
 const RUNS: usize = 3;
@@ -54,31 +55,20 @@ impl Confirmation {
     }
 
     /// Counts a run of a finding's plan, and returns how it ended.
-    fn add(&mut self, found: &Candidate<Evidence>, trial: Trial<Evidence>) -> String {
+    fn add(&mut self, found: &Candidate<Evidence>, mut tried: Tried) -> String {
         self.runs += 1;
-        match trial {
-            Trial::Failed(failure) if reproduces(&found.failure, &failure) => {
+        let trial = match tried.take(&found.failure.signature) {
+            Some(failure) if !failure.hits.contains(&false) => {
                 self.reproduced += 1;
                 self.evidence.get_or_insert(failure.evidence);
-                "the run reproduced it".to_owned()
+                return "the run reproduced it".to_owned();
             }
-            other => {
-                let reason = describe(&other, &found.plan);
-                self.reasons.extend((!self.reasons.contains(&reason)).then(|| reason.clone()));
-                reason
-            }
-        }
+            early => early.map_or(tried.trial, Trial::Failed),
+        };
+        let reason = describe(&trial, &found.plan);
+        self.reasons.extend((!self.reasons.contains(&reason)).then(|| reason.clone()));
+        reason
     }
-}
-
-/// Whether a run has met every fault, and has then failed for the reason of the finding. Kafka's
-/// responses may show too little to name a cause.
-fn reproduces<E>(found: &Failure<E>, again: &Failure<E>) -> bool {
-    let is_same = match found.cause.is_known() && again.cause.is_known() {
-        true => found.cause == again.cause && found.service == again.service,
-        false => found.kind == again.kind,
-    };
-    is_same && !again.hits.contains(&false)
 }
 
 /// How a run ended that did not reproduce a finding.
@@ -130,19 +120,26 @@ impl Replayer<'_> {
         let mut broken = Some(INTERRUPTED.to_owned());
         // What a run has shown is reported only once the run without faults has passed.
         let mut unreported = Vec::new();
-        self.run_all(&runs, &mut |finding, trial| {
+        let (runner, interrupted) = (self.runner, self.interrupted);
+        let run = |(_, plan): &(_, &Plan)| runner.trial(plan, Backend::Kafka, (interrupted, None));
+        pool::for_each(&runs, self.jobs(), run, |at, tried| {
+            // A signal may have reached the run's processes too, so its result is void.
+            let is_interrupted = interrupted.is_some_and(|flag| flag.load(Ordering::SeqCst));
+            let Some(tried) = tried.filter(|_| !is_interrupted) else { return false };
+            let (finding, _) = runs[at];
             if let Some(index) = finding {
-                let outcome = results[index].add(findings[index], trial);
+                let outcome = results[index].add(findings[index], tried);
                 unreported.push(format!("  Finding {}: {outcome}.", index + 1));
             } else {
-                let outcome = describe(&trial, &control);
+                let outcome = describe(&tried.trial, &control);
                 notify(&format!("  Without faults: {outcome}."));
-                broken =
-                    (!matches!(trial, Trial::Passed)).then(|| format!("without faults, {outcome}"));
+                let has_passed = matches!(tried.trial, Trial::Passed);
+                broken = (!has_passed).then(|| format!("without faults, {outcome}"));
             }
             if broken.is_none() {
                 unreported.drain(..).for_each(|notice| notify(&notice));
             }
+            finding.is_some() || broken.is_none()
         });
         for index in staged {
             if broken.is_some() || results[index].runs == 0 {
@@ -153,76 +150,9 @@ impl Replayer<'_> {
         results
     }
 
-    /// Runs the plans in their order, each for the finding with that index. If the one without a
-    /// finding does not pass, no further one starts.
-    fn run_all(
-        &self,
-        runs: &[(Option<usize>, &Plan)],
-        on_result: &mut dyn FnMut(Option<usize>, Trial<Evidence>),
-    ) {
-        let (runner, interrupted, next) = (self.runner, self.interrupted, &AtomicUsize::new(0));
-        let is_interrupted = || interrupted.is_some_and(|flag| flag.load(Ordering::SeqCst));
-        let (sender, finished) = mpsc::channel();
-        std::thread::scope(|scope| {
-            for sender in std::iter::repeat_n(sender, self.jobs()) {
-                scope.spawn(move || {
-                    while !is_interrupted()
-                        && let Some((finding, plan)) = runs.get(next.fetch_add(1, Ordering::SeqCst))
-                        && let Some(trial) =
-                            runner.trial(plan, Backend::Kafka, (interrupted, None)).trial
-                    {
-                        if finding.is_none() && !matches!(trial, Trial::Passed) {
-                            next.store(runs.len(), Ordering::SeqCst);
-                        }
-                        let _ = sender.send((*finding, trial));
-                    }
-                });
-            }
-            // A signal may have reached the run's processes too, so its result is void.
-            for (finding, trial) in finished.iter().filter(|_| !is_interrupted()) {
-                on_result(finding, trial);
-            }
-        });
-    }
-
     /// A run mostly waits for Kafka's timeouts, but each needs the memory of several JVMs.
     fn jobs(&self) -> usize {
         let fitting = (self.capacity.initial_bytes / RUN_BYTES) as usize;
         fitting.clamp(1, *self.capacity.jobs.start())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use scenarios::output::ViolationKind::{Duplicated, Lost};
-
-    use super::*;
-    use crate::explain::Cause::*;
-
-    #[test]
-    fn only_the_same_failure_after_every_fault_reproduces_a_finding() {
-        let failure = |kind, cause, service: &str, hits: &[bool]| Failure {
-            kind,
-            cause,
-            service: Some(service.to_owned()),
-            last_error: None,
-            title: String::new(),
-            also_accepted: Vec::new(),
-            hits: hits.to_vec(),
-            assumes_idle: false,
-            placement: Default::default(),
-            evidence: (),
-        };
-        let found = failure(Lost, SequenceReused, "pay", &[true, true]);
-        for (again, expected) in [
-            (failure(Lost, SequenceReused, "pay", &[true, true]), true),
-            (failure(Lost, Unexplained(Lost), "pay", &[true, true]), true),
-            (failure(Duplicated, Unexplained(Duplicated), "pay", &[true, true]), false),
-            (failure(Lost, CommitBeforeOutput, "pay", &[true, true]), false),
-            (failure(Lost, SequenceReused, "ship", &[true, true]), false),
-            (failure(Lost, SequenceReused, "pay", &[true, false]), false),
-        ] {
-            assert_eq!(reproduces(&found, &again), expected, "{:?} {:?}", again.cause, again.hits);
-        }
     }
 }

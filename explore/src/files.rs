@@ -20,6 +20,9 @@ pub const REPORT_FILE_NAME: &str = "report.html";
 /// How the names of a failure's files start.
 pub(crate) const FINDING: &str = "finding-";
 pub(crate) const UNCONFIRMED: &str = "unconfirmed-";
+pub(crate) const WARNING: &str = "warning-";
+/// The extension of the directory with the other plans of a finding or a warning.
+pub(crate) const PLANS: &str = "plans";
 const EARLIER: &str = "earlier";
 /// The start of a finding's file, by which a later search recognizes it.
 const FINDING_MARKER: &str = "# Found by highwater explore.";
@@ -62,11 +65,12 @@ fn marker_of(name: &str) -> Option<&'static str> {
     if name == REPORT_FILE_NAME {
         return Some(REPORT_MARKER);
     }
-    let (number, extension) =
-        name.strip_prefix(FINDING).or(name.strip_prefix(UNCONFIRMED))?.split_once('.')?;
+    let rest =
+        [FINDING, UNCONFIRMED, WARNING].into_iter().find_map(|prefix| name.strip_prefix(prefix));
+    let (number, extension) = rest?.split_once('.')?;
     number.parse::<usize>().ok()?;
     match extension {
-        "yaml" => Some(FINDING_MARKER),
+        "yaml" | PLANS => Some(FINDING_MARKER),
         Data::EXTENSION => Some(DATA_MARKER),
         "md" => Some(upstream::MARKER),
         "json" => Some(RECORDING_MARKER),
@@ -75,6 +79,9 @@ fn marker_of(name: &str) -> Option<&'static str> {
 }
 
 fn has_marker(path: &Path, marker: &str) -> bool {
+    if path.extension().is_some_and(|extension| extension == PLANS) {
+        return has_marker(&path.join("1.yaml"), marker);
+    }
     let mut start = Vec::new();
     path.symlink_metadata().is_ok_and(|metadata| metadata.is_file())
         && File::open(path)
@@ -145,6 +152,7 @@ impl OutputDirectory {
         markdown: &str,
     ) -> Result<(), Error> {
         let path = self.path.join(&finding.file_name);
+        at(&path, path.parent().map_or(Ok(()), fs::create_dir_all))?;
         if !data.input.is_empty() || !data.records.is_empty() {
             let (path, bytes) = (path.with_extension(Data::EXTENSION), serde_json::to_vec(data));
             at(&path, bytes.map_err(io::Error::from).and_then(|bytes| fs::write(&path, bytes)))?;

@@ -24,19 +24,22 @@
 //! | `runner` | runs one plan on a fresh cluster |
 //! | `observe`, `behavior` | learn the program's output and requests from runs without faults |
 //! | `plan` | lists the faults for those requests, likeliest first, and combines them |
+//! | `verdict` | finds the failure and the warnings in a run, and says whether two are the same |
+//! | `trial` | what a run says about its plan |
 //! | `search` | decides what runs next; shrinks, groups and confirms failures |
-//! | `session` | runs the search on threads, and reports its events |
+//! | `session` | runs the search, and reports its events |
+//! | `pool` | performs runs on threads |
 //! | `capacity` | decides how many runs the machine can take |
 //! | `estimate` | predicts how long a search takes |
 //! | `explain` | names the cause of a failure |
-//! | `accept` | the stable id of a finding, and `--accept` |
-//! | `unmatched` | warnings about the other options that match nothing |
+//! | `accept` | matches `--accept` with ids and titles |
+//! | `unmatched` | notices about the other options that match nothing |
 //! | `shard` | one machine's part of a search |
 //! | `confirm` | replays the findings on Apache Kafka |
 //! | `upstream`, `paths` | a finding's Markdown report; no absolute path in any file |
 //! | `summary`, `files`, `report` | the result, the output directory and `report.html` |
 //!
-//! `behavior`, `plan`, `search` and `explain` are pure.
+//! `behavior`, `plan`, `search`, `verdict`, `trial` and `explain` are pure.
 
 mod accept;
 mod behavior;
@@ -52,19 +55,22 @@ mod observe;
 mod options;
 mod paths;
 mod plan;
+mod pool;
 mod report;
 mod runner;
 mod search;
 mod session;
 mod shard;
 mod summary;
+mod trial;
 mod unmatched;
 mod upstream;
+mod verdict;
 
 /// Plumbing for Highwater's own crates, with no compatibility promise.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::accept::{Accepted, describe_unmatched};
+    pub use crate::accept::{Accepted, Replayed, describe_unmatched};
     pub use crate::estimate::about;
     pub use crate::observe::crash_loop_output;
     pub use crate::upstream::Versions;

@@ -15,14 +15,18 @@ use testkit::model::journal::Entry;
 
 use crate::behavior::{Behavior, Site, since_start};
 use crate::capacity::Capacity;
-use crate::explain::Cause;
+use crate::explain::{Cause, Recording};
 use crate::input::Input;
-use crate::runner::{Runner, has_passed, without_position};
-use crate::{End, Error, Event, Finding, Options, unmatched};
+use crate::runner::{Runner, has_passed};
+use crate::trial::without_position;
+use crate::{End, Error, Event, Finding, Options, pool, unmatched, verdict};
 
 const MAX_REPLACED_RUNS: usize = 3;
-/// How much of the input precedes each later wave, in a run with one fault and in a shared run.
-const WAVE_PERCENTS: [&[usize]; 2] = [&[75], &[25, 50, 75]];
+/// How much of the input precedes the later wave of a run with one fault.
+const WAVE_PERCENTS: &[usize] = &[75];
+/// The same for a shared run, with and without enough input for three faults. A wave without a fault
+/// follows each, so that a stall shows before the next fault can cure it.
+const SHARED_WAVE_PERCENTS: [&[usize]; 2] = [&[16, 33, 50, 66, 83], &[25, 50, 75]];
 /// The faults of a service that needs this long to start share their runs.
 const SLOW_START: Duration = Duration::from_secs(1);
 const SHOWN_LINES: usize = 15;
@@ -64,10 +68,10 @@ impl Observed {
         }
         let shares_runs =
             options.runs.is_none() && runner.behaviors.iter().any(|it| it.start_time >= SLOW_START);
-        let percents = WAVE_PERCENTS[..1 + usize::from(shares_runs)]
-            .iter()
-            .filter(|_| is_service && options.workload.is_none());
-        let inputs = Vec::from_iter(percents.map_while(|it| runner.input.in_waves(&topics, it)));
+        let split = |percents: &[usize]| runner.input.in_waves(&topics, percents);
+        let single = split(WAVE_PERCENTS).filter(|_| is_service && options.workload.is_none());
+        let shared = SHARED_WAVE_PERCENTS.into_iter().filter(|_| shares_runs).find_map(split);
+        let inputs = Vec::from_iter([single, shared].into_iter().map_while(|input| input));
         self.run_count += inputs.len();
         let confirm = |input: &Input| {
             let report = runner.report(input, options.interrupted);
@@ -80,9 +84,7 @@ impl Observed {
                 .for_each(|(wave, it)| wave.awaited = it.1);
             Some((input, run))
         };
-        let confirmed =
-            inputs.chunks(jobs).flat_map(|some| in_parallel(some.iter().map(|it| || confirm(it))));
-        let mut confirmed = Vec::from_iter(confirmed).into_iter();
+        let mut confirmed = pool::map(&inputs, jobs, confirm).into_iter();
         let Some((input, mut run)) = confirmed.next().flatten() else {
             let reason = match inputs.len() {
                 0 => "none of it can be kept back",
@@ -142,14 +144,6 @@ impl Observed {
 /// Number of runs without faults. A third is free if it runs beside the others.
 fn run_count(jobs: usize) -> usize {
     jobs.clamp(2, 3)
-}
-
-fn in_parallel<T: Send>(tasks: impl Iterator<Item = impl FnOnce() -> T + Send>) -> Vec<T> {
-    std::thread::scope(|scope| {
-        let threads = Vec::from_iter(tasks.map(|task| scope.spawn(task)));
-        let joined = threads.into_iter().map(|thread| thread.join());
-        joined.map(|it| it.unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
-    })
 }
 
 /// Observes the program, and gives `runner` what later runs need. `jobs` is [`Options::job_count`].
@@ -219,7 +213,7 @@ fn run_without_faults(runner: &Runner, options: &Options<'_>, jobs: usize) -> (V
     let is_usable = |report: &Report| usable(report, options).is_ok();
     let mut reports = Vec::new();
     if jobs > 1 {
-        reports = in_parallel((0..run_count(jobs)).map(|_| run));
+        reports = pool::map(&vec![(); run_count(jobs)], jobs, |()| run());
     }
     let mut must_run_alone = false;
     if reports.iter().any(is_usable) {
@@ -259,6 +253,10 @@ fn observe(
     let outputs = runs.iter().map(|(run, output)| (&output.observation, run.journal.as_slice()));
     let mut baseline = derive_like(&options.expectation()?, &outputs.collect::<Vec<_>>())
         .map_err(|error| Error::Observation(error.to_string()))?;
+    for recording in runs.iter().filter_map(|(run, _)| Recording::of(run)) {
+        verdict::learn(&mut baseline.expectation, &recording);
+    }
+    baseline.not_checked.extend(verdict::not_checked(&baseline.expectation));
     let (first, _) = runs[0];
     for (name, _) in &options.services {
         let is_own = |it: &Entry| it.is_from_program() && it.sender.service.as_ref() == Some(name);
@@ -429,12 +427,14 @@ fn last_failure(journal: &[Entry]) -> String {
     line.map_or(String::new(), |line| format!("\n\nIts last failed request: {line}"))
 }
 
-/// The last lines that a program printed before it failed, if it does so after every restart. They may
+/// The last lines that a program printed before it failed, if its exit is what the finding is about. They may
 /// hold secrets, so the scenario file omits them.
 pub fn crash_loop_output(finding: &Finding) -> Vec<String> {
     let last = finding.run.instances.iter().rfind(|instance| failure(instance).is_some());
-    last.filter(|_| finding.explanation.cause == Cause::CrashLoop)
-        .map_or(Vec::new(), |last| output_lines(&last.output))
+    last.filter(|_| {
+        matches!(finding.explanation.cause, Cause::CrashLoop | Cause::Crashed | Cause::GaveUp)
+    })
+    .map_or(Vec::new(), |last| output_lines(&last.output))
 }
 
 /// The end of a program's output, escaped and shortened.

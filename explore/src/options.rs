@@ -61,6 +61,8 @@ pub struct Options<'a> {
     pub ignore: Vec<String>,
     /// The ids or titles of known findings. They go to [`Summary::accepted`](crate::Summary::accepted).
     pub accept: Vec<String>,
+    /// Whether [warnings](crate::Summary::warnings) are findings.
+    pub strict: bool,
     /// The part of the faults to run. A shard has no default time limit.
     pub shard: Option<Shard>,
     /// A shell command that checks the effects outside Kafka after each run.
@@ -116,6 +118,7 @@ impl Options<'_> {
             id_by_topic: BTreeMap::new(),
             ignore: Vec::new(),
             accept: Vec::new(),
+            strict: false,
             shard: None,
             check: None,
             reset: None,
@@ -239,6 +242,7 @@ impl Options<'_> {
             it.as_deref().map(|it| format!("--{option} {}", show(it, option)))
         };
         let words = [
+            self.strict.then(|| "--strict".to_owned()),
             (self.instances.get() > 1).then(|| format!("--instances {}", self.instances)),
             command("workload", &self.workload),
             command("check", &self.check),

@@ -6,51 +6,24 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use scenarios::file::{
-    Mistakes, OutputCheck, ProgramRun, Report, RunOptions, ScenarioFile, Verdict,
-};
-use scenarios::internal::{Data, final_snapshot, prepare_search, report_on_kafka};
-use scenarios::output::{Comparison, End, Expectation, Records};
+use scenarios::file::{Mistakes, Report, RunOptions, ScenarioFile, Verdict};
+use scenarios::internal::{Data, prepare_search, report_on_kafka};
+use scenarios::output::{Expectation, Records};
 use serde_json::{Value, json};
 use testkit::model::action::Produce;
 use testkit::model::internal::{Call, check_kafka_setup, program_calls};
 use testkit::model::{BackendKind, Rules};
 use testkit::real::ClusterBuilder;
 
-use crate::accept::{Accepted, last_error};
+use crate::accept::Accepted;
 use crate::behavior::Behavior;
-use crate::explain::{Explanation, Recording};
 use crate::input::{Input, MAX_INLINE_BYTES, Scenario};
 use crate::paths::shorten_output;
-use crate::plan::{Fault, Placement, Plan, Topology, recovery_faults};
-use crate::search::{Failure, Trial};
+use crate::plan::{Plan, Topology};
+use crate::trial::{Hits, Trial, Tried};
 use crate::{Error, Options};
 
 const TITLE: &str = "A run of highwater explore";
-
-/// What a finding shows of a failed run.
-#[derive(Clone, Debug)]
-pub(crate) struct Evidence {
-    pub(crate) explanation: Explanation,
-    pub(crate) run: ProgramRun,
-}
-
-/// The result of one run of a plan.
-#[derive(Default)]
-pub(crate) struct Tried {
-    /// `None` if the run has missed its deadline.
-    pub(crate) trial: Option<Trial<Evidence>>,
-    /// What it has not checked, unless it failed.
-    pub(crate) omissions: Vec<String>,
-    /// The faults for the requests that no run without faults has, if it passed.
-    pub(crate) recoveries: Vec<Fault>,
-}
-
-impl From<Trial<Evidence>> for Tried {
-    fn from(trial: Trial<Evidence>) -> Self {
-        Self { trial: Some(trial), ..Self::default() }
-    }
-}
 
 /// The cluster of a run.
 #[derive(Clone, Copy)]
@@ -65,9 +38,6 @@ pub(crate) type Stop<'a> = (Option<&'a AtomicBool>, Option<Instant>);
 pub(crate) fn has_passed(deadline: Option<Instant>) -> bool {
     deadline.is_some_and(|deadline| Instant::now() >= deadline)
 }
-
-/// When each of a plan's faults was hit, if it was. It is 0 for one that waits for no request.
-type Hits = Vec<Option<Duration>>;
 
 /// Starts the runs of one search. Threads share it.
 pub(crate) struct Runner {
@@ -247,99 +217,30 @@ impl Runner {
         (report, hits)
     }
 
-    /// Runs a plan. A panic costs this run its verdict, but not the search its report.
-    pub(crate) fn trial(&self, plan: &Plan, backend: Backend, stop: Stop<'_>) -> Tried {
-        catch_unwind(AssertUnwindSafe(|| self.run_and_explain(plan, backend, stop)))
-            .unwrap_or_else(|_| Trial::Inconclusive("Highwater panicked".into()).into())
+    /// Runs and judges a plan. Returns `None` if the run has missed its deadline. A panic costs this
+    /// run its verdict, but not the search its report.
+    pub(crate) fn trial(&self, plan: &Plan, backend: Backend, stop: Stop<'_>) -> Option<Tried> {
+        catch_unwind(AssertUnwindSafe(|| self.try_plan(plan, backend, stop)))
+            .unwrap_or_else(|_| Some(Trial::Inconclusive("Highwater panicked".into()).into()))
     }
 
-    fn run_and_explain(
-        &self,
-        plan: &Plan,
-        backend: Backend,
-        stop @ (_, deadline): Stop<'_>,
-    ) -> Tried {
+    fn try_plan(&self, plan: &Plan, backend: Backend, stop: Stop<'_>) -> Option<Tried> {
         let (mut report, hits) = self.run(self.input_of(plan), plan, backend, None, stop);
         report.program.iter_mut().for_each(shorten_output);
-        let reason = without_position(&report.reason).to_owned();
-        if report.program.iter().flat_map(|run| &run.instances).any(|it| it.is_detached) {
-            return Trial::Detached(reason).into();
-        }
-        let recording = report.program.as_ref().and_then(Recording::of);
-        if recording.is_none() && has_passed(deadline) {
-            let omissions = vec!["the outcome, since --seconds ended the run first".to_owned()];
-            return Tried { omissions, ..Tried::default() };
-        }
-        let (Some(run), Some(recording)) = (report.program, recording) else {
-            return Trial::Inconclusive(reason).into();
+        let tried = Tried::of((&report, &hits), plan, &self.accepted, &self.topologies());
+        let Some(output) = report.program.as_ref().and_then(|run| run.output.as_ref()) else {
+            let (is_detached, (_, deadline)) = (matches!(tried.trial, Trial::Detached(_)), stop);
+            return (is_detached || !has_passed(deadline)).then_some(tried);
         };
-        let untested = |it: &OutputCheck| plan.untested(&it.observation, &it.comparison);
-        if let Some(phrase) = run.output.as_ref().and_then(untested) {
-            // Output that stays the same when the input's offsets are shifted does not hold them.
-            let shifted =
-                plan.with_shifted_input().filter(|_| !recording.comparison.violations.is_empty());
-            match shifted.map(|shifted| self.trial(&shifted, backend, stop)) {
-                Some(Tried { trial: Some(Trial::Passed), .. }) => {}
-                None | Some(Tried { trial: Some(Trial::NotHit(_) | Trial::Failed(_)), .. }) => {
-                    return Tried {
-                        omissions: vec![phrase.into()],
-                        ..Trial::NotHit(Vec::new()).into()
-                    };
-                }
-                Some(_) => {
-                    let reason =
-                        "the output differs, and the run with shifted offsets gave no verdict";
-                    return Trial::Inconclusive(reason.to_owned()).into();
-                }
+        let Some(phrase) = plan.untested(&output.observation, &output.comparison) else {
+            return Some(tried);
+        };
+        let shifted = match plan.with_shifted_input() {
+            Some(shifted) if matches!(tried.trial, Trial::Failed(_)) => {
+                Some(self.trial(&shifted, backend, stop)?.trial)
             }
-        }
-        let Some((explanation, also_accepted)) = self.accepted.explain(&recording) else {
-            return self.without_violation(plan, &hits, &run, recording.comparison);
+            _ => None,
         };
-        let failure = Failure {
-            kind: explanation.kind,
-            cause: explanation.cause,
-            service: explanation.service.clone(),
-            last_error: last_error(&explanation, &run.journal),
-            also_accepted,
-            title: explanation.title.clone(),
-            hits: hits.iter().map(Option::is_some).collect(),
-            assumes_idle: run.instances.iter().any(|instance| instance.was_stopped),
-            placement: Placement::of(&run, &self.topologies()),
-            evidence: Evidence { explanation, run },
-        };
-        Trial::Failed(failure).into()
+        Some(tried.doubted(phrase, shifted))
     }
-
-    /// The result of a run whose output is correct.
-    fn without_violation(
-        &self,
-        plan: &Plan,
-        hits: &Hits,
-        run: &ProgramRun,
-        Comparison { end, not_checked: mut omissions, .. }: Comparison,
-    ) -> Tried {
-        if hits.is_empty() && end == End::Failed {
-            return Trial::Inconclusive("the program exited with an error".to_owned()).into();
-        }
-        let (mut causes, mut tested) = (Vec::new(), Vec::new());
-        for (fault, hit) in plan.faults.iter().zip(hits) {
-            let missed = hit.and_then(|at| fault.untested(&run.journal, at, final_snapshot(run)));
-            omissions.extend(missed.map(String::from));
-            tested.push(hit.is_some() && missed.is_none());
-            causes.extend(hit.map(|at| (fault, at)));
-        }
-        let recoveries = recovery_faults(&run.journal, &causes, &self.topologies());
-        let trial = if tested.contains(&false) { Trial::NotHit(tested) } else { Trial::Passed };
-        Tried { trial: Some(trial), omissions, recoveries }
-    }
-}
-
-/// Removes the line number in a plan's file, which the user never sees.
-pub(crate) fn without_position(mut reason: &str) -> &str {
-    while let Some((_, rest)) = reason.strip_prefix("plan.yaml:").and_then(|it| it.split_once(": "))
-    {
-        reason = rest;
-    }
-    reason
 }

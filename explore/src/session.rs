@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use scenarios::output::count;
@@ -13,17 +12,19 @@ use testkit::real::internal::Installation;
 use crate::capacity::Capacity;
 use crate::confirm::{Confirmation, Replayer};
 use crate::estimate::{Estimate, about};
-use crate::files::{FINDING, OutputDirectory, UNCONFIRMED, finding_text};
+use crate::files::{FINDING, OutputDirectory, PLANS, UNCONFIRMED, WARNING, finding_text};
 use crate::observe::{Observed, prepare};
 use crate::paths::relative;
 use crate::plan::{Topology, single_faults};
-use crate::runner::{Backend, Evidence, Runner, Tried, has_passed};
-use crate::search::{CONFIRMING_RUNS, Candidate, Change, Limits, Search, Task, Trial};
+use crate::pool::Pool;
+use crate::runner::{Backend, Runner, has_passed};
+use crate::search::{CONFIRMING_RUNS, Candidate, Change, Group, Limits, Search, Task};
+use crate::trial::{Evidence, Trial, Tried};
 use crate::{Coverage, End, Error, Finding, Options, Outcome, PlanResult, Summary, upstream};
 
 /// The longest time between two [`Event::Progress`].
 const TICK: Duration = Duration::from_millis(200);
-/// Outlasts a run that ends in a stall.
+/// Outlasts a run that ends in a stall, unless it also waits for a session or transaction timeout.
 const CONFIRM_TIME: Duration = Duration::from_secs(60);
 
 /// What a search reports while it runs.
@@ -109,7 +110,8 @@ pub fn run(options: &Options<'_>, listener: &mut dyn FnMut(Event<'_>)) -> Result
         runs: options.runs.map(Into::into),
         findings: options.max_findings.map(Into::into),
         is_open_ended: options.time.is_some(),
-        further_waves: runner.shared_input.as_ref().map_or(0, |it| it.waves.len() - 1),
+        further_faults: runner.shared_input.as_ref().map_or(0, |it| it.waves.len() / 2),
+        is_strict: options.strict,
         shard: options.shard,
     };
     let (least, most) = capacity.jobs.clone().into_inner();
@@ -186,38 +188,35 @@ impl Session<'_> {
     /// Returns when every cluster and program has stopped.
     fn perform_runs(&mut self, capacity: &mut Capacity) -> Result<(), Error> {
         let (runner, cancelled) = (self.runner, &AtomicBool::new(false));
-        let (sender, finished) = mpsc::channel();
         std::thread::scope(|scope| {
-            let mut running = 0;
+            let mut pool = Pool::new(scope);
             let result = loop {
                 if let Some(limit) =
                     self.options.time_limit().filter(|it| self.began.elapsed() >= *it)
                 {
                     self.search.stop(self.options.time.map_or(End::Covered(limit), End::Time));
                 }
-                while capacity.admits(running)
+                while capacity.admits(pool.running)
                     && let Some(task) = self.search.next_task()
                 {
-                    running += 1;
                     let deadline =
                         if task.confirms() { self.last_deadline } else { runner.deadline };
-                    let (sender, stop) = (sender.clone(), (Some(cancelled), deadline));
-                    scope.spawn(move || {
+                    let stop = (Some(cancelled), deadline);
+                    pool.start(move || {
                         let start = Instant::now();
                         let tried = runner.trial(&task.plan, runner.backend(), stop);
-                        let _ = sender.send((task, tried, start.elapsed()));
+                        (task, tried, start.elapsed())
                     });
                 }
-                if running == 0 {
+                if pool.running == 0 {
                     break Ok(());
                 }
-                let received = finished.recv_timeout(TICK).ok();
+                let received = pool.wait(TICK);
                 // The signal may have reached the run's processes too, so its result is void.
                 if self.options.is_interrupted() || has_passed(self.last_deadline) {
                     break Ok(());
                 }
                 if let Some((task, tried, time)) = received {
-                    running -= 1;
                     let reported = self.record(task, tried, time);
                     if reported.is_err() || self.search.has_enough_findings() {
                         break reported;
@@ -230,13 +229,17 @@ impl Session<'_> {
         })
     }
 
-    fn record(&mut self, task: Task, tried: Tried, time: Duration) -> Result<(), Error> {
-        for phrase in tried.omissions {
+    fn record(&mut self, task: Task, tried: Option<Tried>, time: Duration) -> Result<(), Error> {
+        let Some(mut tried) = tried else {
+            let phrase = "the outcome, since --seconds ended the run first";
+            *self.omissions.entry(phrase.to_owned()).or_default() += 1;
+            return Ok(());
+        };
+        for phrase in tried.omissions.drain(..) {
             *self.omissions.entry(phrase).or_default() += 1;
         }
-        tried.recoveries.into_iter().for_each(|fault| self.search.add(fault));
-        let change = tried.trial.and_then(|trial| self.search.record(task, trial, time));
-        change.map_or(Ok(()), |change| self.report(change))?;
+        tried.recoveries.drain(..).for_each(|fault| self.search.add(fault));
+        self.search.record(task, tried, time).map_or(Ok(()), |change| self.report(change))?;
         let total = self.estimate.total(self.search.singles(), self.options, self.began.elapsed());
         if total > self.expected_time * 4 / 3 + Duration::from_secs(5) {
             self.expected_time = total;
@@ -275,44 +278,72 @@ impl Session<'_> {
     }
 
     fn write_finding(&self, number: usize) -> Result<Option<Finding>, Error> {
-        let Some((best, same_cause)) = self.search.finding(number) else { return Ok(None) };
-        self.write(best, FINDING, number).map(|finding| Some(Finding { same_cause, ..finding }))
+        self.search
+            .finding(number)
+            .map_or(Ok(None), |group| self.write_group(group, FINDING, number))
     }
 
-    /// Describes a failure, and writes its files.
-    fn write(
+    /// Describes a finding or a warning, and writes its files and those of its other plans.
+    fn write_group(
         &self,
-        failed: &Candidate<Evidence>,
+        group: &Group<Evidence>,
         prefix: &str,
         number: usize,
-    ) -> Result<Finding, Error> {
-        let file_name = format!("{prefix}{number}.yaml");
-        let rules_cause = self.rules_causes.get(&number).filter(|_| prefix == FINDING);
+    ) -> Result<Option<Finding>, Error> {
+        let Some(best) = &group.best else { return Ok(None) };
+        let mut finding = self.describe(best, &format!("{prefix}{number}"), number);
+        (finding.is_accepted, finding.is_warning) = (group.is_accepted, prefix == WARNING);
+        finding.same_cause = self.search.same_cause(group);
+        if prefix == FINDING {
+            finding.rules_cause = self.rules_causes.get(&number).map(ToString::to_string);
+            finding.kafka = self.confirmations.get(number - 1).cloned();
+        }
+        for (other, position) in group.others.iter().zip(1..) {
+            let name = format!("{prefix}{number}.{PLANS}/{position}");
+            finding.other_plans.push(self.write(other, self.describe(other, &name, number))?);
+        }
+        self.write(best, finding).map(Some)
+    }
+
+    /// Only the replay of a warning needs `--strict`.
+    fn replay_options(&self, failed: &Candidate<Evidence>) -> Options<'_> {
+        Options { strict: failed.failure.signature.is_warning(), ..self.options.clone() }
+    }
+
+    /// `name` is that of its files.
+    fn describe(&self, failed: &Candidate<Evidence>, name: &str, number: usize) -> Finding {
+        let (file_name, options) = (format!("{name}.yaml"), self.replay_options(failed));
         let Evidence { explanation, run } = failed.failure.evidence.clone();
-        let path = self.options.out.join(&file_name);
-        let mut finding = Finding {
+        let path = options.out.join(&file_name);
+        Finding {
             number,
             id: failed.id(),
-            is_accepted: prefix == FINDING && self.search.is_accepted(number),
+            is_accepted: false,
+            is_warning: false,
             file_name,
             explanation,
             faults: failed.plan.faults.iter().map(ToString::to_string).collect(),
             reruns: failed.reruns,
             reproduced: failed.reproduced,
             same_cause: Vec::new(),
+            other_plans: Vec::new(),
             rules: self.runner.input.rules(),
-            rules_cause: rules_cause.map(ToString::to_string),
-            replay: self.options.replay_outline(&path, BackendKind::Real),
-            relative_replay: self.options.replay_outline(relative(&path), BackendKind::Real),
-            kafka: self.confirmations.get(number - 1).filter(|_| prefix == FINDING).cloned(),
-            full_replay: self.options.replay(&path),
+            rules_cause: None,
+            replay: options.replay_outline(&path, BackendKind::Real),
+            relative_replay: options.replay_outline(relative(&path), BackendKind::Real),
+            kafka: None,
+            full_replay: options.replay(&path),
             scenario: String::new(),
             run,
-        };
+        }
+    }
+
+    fn write(&self, failed: &Candidate<Evidence>, mut finding: Finding) -> Result<Finding, Error> {
         let (title, input) = (finding.explanation.heading(), self.runner.input_of(&failed.plan));
         let scenario = input.scenario(&title, &failed.plan, &self.runner.expected);
         finding.scenario = finding_text(&finding, &scenario.draft);
-        let markdown = upstream::render(&finding, &scenario.draft, &failed.plan, self.options);
+        let markdown =
+            upstream::render(&finding, &scenario.draft, &failed.plan, &self.replay_options(failed));
         self.directory.write_finding(&finding, &self.runner.data(scenario.stored), &markdown)?;
         Ok(finding)
     }
@@ -320,7 +351,7 @@ impl Session<'_> {
     fn confirm(&mut self, kafka: &Installation, capacity: &Capacity) {
         let numbers = 1..=self.search.finding_count();
         let findings =
-            Vec::from_iter(numbers.filter_map(|number| Some(self.search.finding(number)?.0)));
+            Vec::from_iter(numbers.filter_map(|number| self.search.finding(number)?.best.as_ref()));
         let notice = match findings.len() {
             0 => "Nothing ran on Apache Kafka, because there is no finding.".to_owned(),
             number => format!(
@@ -337,17 +368,17 @@ impl Session<'_> {
 
     /// Repeats a finding's plan under other rules, unless it was found under Highwater's.
     fn compare_rules(&mut self, number: usize) {
-        let Some((best, _)) = self.search.finding(number) else { return };
+        let Some(best) = self.search.finding(number).and_then(|group| group.best.as_ref()) else {
+            return;
+        };
         let stop = (self.options.interrupted, self.last_deadline);
         let cause = rules_cause(self.runner.input.rules(), |rules| {
             if self.options.is_interrupted() || has_passed(self.last_deadline) {
                 return None;
             }
-            match self.runner.trial(&best.plan, Backend::Highwater(rules), stop).trial? {
-                Trial::Passed => Some(false),
-                Trial::Failed(failure) if failure.kind == best.failure.kind => Some(true),
-                _ => None,
-            }
+            let mut tried = self.runner.trial(&best.plan, Backend::Highwater(rules), stop)?;
+            let recurs = tried.take(&best.failure.signature).is_some();
+            (recurs || matches!(tried.trial, Trial::Passed)).then_some(recurs)
         });
         self.rules_causes.extend(cause.map(|cause| (number, cause)));
     }
@@ -399,8 +430,14 @@ impl Session<'_> {
         let explained = self.search.results.iter().filter_map(|plan| plan.finding);
         let accepted_plans = explained.filter(|number| self.search.is_accepted(*number)).count();
         let unconfirmed = (self.search.unconfirmed().zip(1..))
-            .map(|(failed, number)| self.write(failed, UNCONFIRMED, number))
+            .map(|(failed, number)| {
+                self.write(failed, self.describe(failed, &format!("{UNCONFIRMED}{number}"), number))
+            })
             .collect::<Result<_, _>>()?;
+        let mut warnings = Vec::new();
+        for (group, number) in self.search.warnings().zip(1..) {
+            warnings.extend(self.write_group(group, WARNING, number)?);
+        }
         let summary = Summary {
             command: self.options.program_name(),
             file: self
@@ -415,6 +452,7 @@ impl Session<'_> {
             observed: self.observed.description.clone(),
             findings,
             accepted,
+            warnings,
             unmatched: self.search.unmatched(),
             notes: self.runner.input.notices.clone(),
             coverage: Coverage {

@@ -38,7 +38,10 @@ pub struct Summary {
     /// The findings that [`Options::accept`](crate::Options::accept) names. They are not among
     /// `findings`, and are numbered with them.
     pub accepted: Vec<Finding>,
-    /// The entries of that option that name no finding.
+    /// What the program did wrong apart from its output, including what is accepted. They are numbered
+    /// by themselves. With [`Options::strict`](crate::Options::strict), they are findings instead.
+    pub warnings: Vec<Finding>,
+    /// The entries of `--accept` that name no finding and no warning.
     pub unmatched: Vec<String>,
     /// Sentences on how each input file was read, and on the options that matched nothing.
     pub(crate) notes: Vec<String>,
@@ -56,6 +59,8 @@ pub struct Finding {
     pub id: String,
     /// Whether [`Options::accept`](crate::Options::accept) names it.
     pub is_accepted: bool,
+    /// Whether it is among [`Summary::warnings`].
+    pub is_warning: bool,
     /// The name of its scenario file in the output directory.
     pub file_name: String,
     /// The cause and the remedy.
@@ -68,6 +73,8 @@ pub struct Finding {
     pub reproduced: usize,
     /// The other plans that failed with this cause.
     pub same_cause: Vec<String>,
+    /// The simplest of those, each with its own explanation and files.
+    pub other_plans: Vec<Finding>,
     /// The rules that the nodes followed.
     pub rules: Rules,
     /// Whether it also fails under Highwater's rules, or which differences decide it. This is set at
@@ -154,7 +161,7 @@ pub struct PlanResult {
 pub enum Outcome {
     /// Every fault was hit, and no violation was found. [`Coverage::not_checked`] has the exceptions.
     Passed,
-    /// The output was wrong.
+    /// The output was wrong, or a strict search had a warning.
     Failed,
     /// The program never sent a request that a fault was aimed at, or the run says nothing about the
     /// fault. [`Coverage::not_checked`] then says why.
@@ -212,6 +219,11 @@ impl Summary {
         let others = [
             (self.accepted.len(), "accepted finding"),
             (coverage.unconfirmed.len(), "unconfirmed failure"),
+            (self.warnings.iter().filter(|warning| !warning.is_accepted).count(), "warning"),
+            (
+                self.warnings.iter().filter(|warning| warning.is_accepted).count(),
+                "accepted warning",
+            ),
         ];
         let others = others.iter().filter(|(number, _)| *number > 0);
         let others = String::from_iter(
@@ -238,15 +250,23 @@ impl Summary {
     /// Sentences on how each input file was read, on each accepted finding, and on each option that
     /// matched nothing.
     pub fn notices(&self) -> Vec<String> {
-        let accepted = self.accepted.iter().map(|Finding { number, id, explanation, .. }| {
-            format!("Finding {number} is accepted as {id}: {}.", explanation.heading())
+        let accepted = self.accepted.iter().chain(&self.warnings).filter(|it| it.is_accepted);
+        let accepted = accepted.map(|finding @ Finding { number, id, explanation, .. }| {
+            format!("{} {number} is accepted as {id}: {}.", finding.label(), explanation.heading())
         });
         let is_shard = self.coverage.shard.is_some();
-        let failures = self.findings.iter().chain(&self.coverage.unconfirmed);
+        let failures = self.findings.iter().chain(&self.coverage.unconfirmed).chain(&self.warnings);
         let ids = BTreeSet::from_iter(failures.map(|finding| finding.id.clone()));
         let unmatched =
             self.unmatched.iter().map(|entry| describe_unmatched(entry, is_shard, &ids));
         self.notes.iter().cloned().chain(accepted).chain(unmatched).collect()
+    }
+}
+
+impl Finding {
+    /// `Finding` or `Warning`.
+    pub fn label(&self) -> &'static str {
+        if self.is_warning { "Warning" } else { "Finding" }
     }
 }
 
@@ -273,7 +293,11 @@ impl Coverage {
         let singles = self.plans.iter().filter(|it| it.category != Category::Combination);
         let (all, ran) =
             (singles.clone().count(), singles.filter(|it| it.outcome != Outcome::NotRun).count());
-        let (faults, percent) = (count(all, "single fault"), 100 * ran / all.max(1));
+        let faults = count(all, "single fault");
+        let percent = match 100 * ran / all.max(1) {
+            0 if ran > 0 => "less than 1".to_owned(),
+            percent => percent.to_string(),
+        };
         let scope = self.shard.map_or(String::new(), |shard| format!(" in shard {shard}"));
         let mut text = format!("{ran} of {faults}{scope} ran ({percent}%).");
         let (mut none, mut some, mut skipped) = (Vec::new(), Vec::new(), Vec::new());

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use scenarios::file::{Draft, printable};
-use scenarios::output::{count, listed};
+use scenarios::output::{ViolationKind, count, listed};
 use testkit::model::action::{CreateTopic, Text};
 use testkit::model::internal::{is_sensitive, program_calls};
 use testkit::model::{Action, BackendKind, ClusterSetup};
@@ -81,7 +81,10 @@ pub(crate) fn render(
     steps
         .push(format!("Start the application, with any input that {} produces", finding.file_name));
     steps.extend(finding.faults.iter().map(|fault| format!("Inject a fault: {fault}")));
-    let result = run.output.iter().map(|output| &output.comparison);
+    let result = run.output.iter().map(|output| match finding.explanation.kind {
+        ViolationKind::Behavior => finding.explanation.title.clone(),
+        _ => output.comparison.to_string(),
+    });
     steps.extend(result.map(|result| format!("Check the result: {result}")));
     text.extend((1..).zip(steps).map(|(number, step)| format!("{number}. {}.\n", escape(&step))));
 
@@ -100,7 +103,8 @@ pub(crate) fn render(
     text += "\n## Repeat it\n\nThis needs Highwater, Java, `KAFKA_HOME` set to a release of Apache Kafka, \
              and the application, which finds the brokers in `KAFKA_BOOTSTRAP_SERVERS`. Put its \
              commands in place of the words in capitals. The exit status is 1 if the run fails.\n\n";
-    let command = options.replay_outline(finding.file_name.as_ref(), BackendKind::Kafka);
+    let name = finding.file_name.rsplit('/').next().unwrap_or_default();
+    let command = options.replay_outline(name.as_ref(), BackendKind::Kafka);
     text + &format!("    {}\n", printable(&command))
 }
 

@@ -872,6 +872,8 @@ export interface ClientItem {
 export interface ClusterMark {
   at_us: number;
   kind: "action" | "leader" | "program";
+  /** What happened to the program. */
+  change?: "started" | "killed" | "stopped" | "frozen" | "thawed" | { exited: unknown };
   text: string;
   evidence: boolean;
 }

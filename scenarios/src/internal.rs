@@ -3,6 +3,8 @@
 #[cfg(feature = "host")]
 pub use crate::application::command::user_command;
 #[cfg(feature = "host")]
+pub use crate::application::lifetime::{Fate, Lifetime};
+#[cfg(feature = "host")]
 pub use crate::file::data::{Data, prepare_search};
 pub use crate::file::narration::HOLDS;
 pub use crate::file::source::decode_text;
@@ -18,6 +20,15 @@ pub const STORED_INPUT: &str = "stored-input";
 pub const AWAIT_OUTPUT: &str = "await-output";
 /// In a trigger's steps, this stands for the transactional id of the paused request.
 pub const PAUSED_TRANSACTION: &str = "$paused.transaction";
+
+/// The entry of `usual_warnings` for a service that always ignores SIGTERM.
+pub const SHUTDOWN_HANGS: &str = "shutdown-hangs";
+
+/// The instances of a run, and whether it had an outage or a fault on many requests.
+#[cfg(feature = "host")]
+pub fn lifetimes(run: &crate::file::ProgramRun) -> (&[Lifetime], bool) {
+    (&run.lifetimes, run.has_long_fault)
+}
 
 /// When each `await-output` step of a run ended, and how many expected records there were by then.
 #[cfg(feature = "host")]

@@ -6,6 +6,7 @@ use std::time::Duration;
 use explore::internal::{Versions, crash_loop_output};
 use explore::{Finding, Outcome, PlanResult, REPORT_FILE_NAME, Summary};
 use scenarios::file::Verdict;
+use scenarios::output::ViolationKind;
 use serde_json::{Value, json};
 use testkit::real::error_chain;
 
@@ -46,11 +47,21 @@ pub(super) fn json(summary: &Summary, times: &[Duration], out: &Path) -> Value {
             "versions": Versions::of(finding),
             "replay": finding.replay,
             "last_lines": crash_loop_output(finding),
+            "other_plans": Value::from_iter(finding.other_plans.iter().map(|other| json!({
+                "file": out.join(&other.file_name).to_string_lossy(),
+                "id": other.id,
+                "title": other.explanation.title,
+                "faults": other.faults,
+            }))),
             "seconds": time.copied().map(seconds),
         })
     };
     let timed = |findings: &[Finding]| {
         Value::from_iter(findings.iter().map(|one| finding(one, times.get(one.number - 1))))
+    };
+    let warnings = |is_accepted: bool| {
+        let own = summary.warnings.iter().filter(|warning| warning.is_accepted == is_accepted);
+        Value::from_iter(own.map(|warning| finding(warning, None)))
     };
     let plan = |plan: &PlanResult| {
         json!({
@@ -83,6 +94,8 @@ pub(super) fn json(summary: &Summary, times: &[Duration], out: &Path) -> Value {
         "report": out.join(REPORT_FILE_NAME).to_string_lossy(),
         "findings": timed(&summary.findings),
         "accepted": timed(&summary.accepted),
+        "warnings": warnings(false),
+        "accepted_warnings": warnings(true),
         "unmatched": summary.unmatched,
         "notices": summary.notices(),
         "unconfirmed": summary.coverage.unconfirmed.iter().map(|it| finding(it, None)).collect::<Value>(),
@@ -90,7 +103,7 @@ pub(super) fn json(summary: &Summary, times: &[Duration], out: &Path) -> Value {
     })
 }
 
-/// One case for the search itself, which says what it covered, and one for each plan.
+/// One case for the search itself, which says what it covered, and one for each warning and plan.
 pub(super) fn cases(result: Result<&Summary, &anyhow::Error>) -> Vec<Case> {
     const LABEL: &str = "the search reaches a verdict";
     let summary = match result {
@@ -126,5 +139,13 @@ pub(super) fn cases(result: Result<&Summary, &anyhow::Error>) -> Vec<Case> {
         };
         Case { time: plan.time, ..Case::not_run(&plan.description, verdict, &reason) }
     };
-    [search].into_iter().chain(summary.coverage.plans.iter().map(plan)).collect()
+    let all = summary.findings.iter().chain(&summary.accepted).chain(&summary.warnings);
+    let warnings = all.filter(|it| it.explanation.kind == ViolationKind::Behavior).map(|warning| {
+        let fails = !warning.is_warning && !warning.is_accepted;
+        let verdict = if fails { Verdict::Failed } else { Verdict::Skipped };
+        let accepted = if warning.is_accepted { "accepted: " } else { "" };
+        let reason = format!("{accepted}{}", describe_finding(warning, &warning.replay));
+        Case::not_run(&format!("warning {}", warning.id), verdict, &reason)
+    });
+    [search].into_iter().chain(warnings).chain(summary.coverage.plans.iter().map(plan)).collect()
 }

@@ -89,20 +89,43 @@ impl<'a> Terminal<'a> {
 
     pub(super) fn summarize(&mut self, summary: &Summary) {
         let (coverage, out) = (&summary.coverage, &self.options.out);
-        let mut text = format!("\n{}\n", describe_coverage(coverage));
+        let warnings = summary.warnings.iter().filter(|warning| !warning.is_accepted);
+        let mut text = String::from_iter(
+            warnings.map(|it| format!("\n{}", describe_finding(it, &it.full_replay))),
+        );
+        text += &format!("\n{}\n", describe_coverage(coverage));
         let mut headline = summary.headline();
         headline[..1].make_ascii_uppercase();
         text += &format!("{headline} ({} s; {}).\n", summary.elapsed.as_secs(), coverage.end);
         text += &paragraph("", &coverage.extent());
         text += &format!("The cluster followed {}.\n", summary.rules.title());
-        for Finding { file_name, explanation, reproduced, reruns, rules_cause, kafka, .. } in
-            summary.findings.iter().chain(&coverage.unconfirmed).chain(&summary.accepted)
+        for Finding {
+            file_name,
+            explanation,
+            reproduced,
+            reruns,
+            rules_cause,
+            kafka,
+            other_plans,
+            ..
+        } in summary
+            .findings
+            .iter()
+            .chain(&coverage.unconfirmed)
+            .chain(&summary.accepted)
+            .chain(&summary.warnings)
         {
             let (path, title) = (out.join(file_name), printable(&explanation.heading()));
             text += &format!("  {}  {title} (reproduced {reproduced}/{reruns})\n", path.display());
             text.extend(
                 rules_cause.iter().map(|cause| paragraph("    ", &cause.replace("\n ", ""))),
             );
+            for other in
+                other_plans.iter().filter(|other| other.explanation.title != explanation.title)
+            {
+                let (path, title) = (out.join(&other.file_name), &other.explanation.title);
+                text += &format!("    also {}  {title}\n", path.display());
+            }
             text.extend(kafka.iter().map(|kafka| paragraph("    ", &format!("It was {kafka}."))));
         }
         let notices = summary.notices().into_iter().filter(|notice| !self.notices.contains(notice));
@@ -177,12 +200,16 @@ fn describe_plan(plan: &PlanResult) -> String {
 pub(super) fn describe_finding(finding: &Finding, replay: &str) -> String {
     let explanation = &finding.explanation;
     let field = |name: &str, text: &str| paragraph(&format!("  {name:<12}"), text);
-    let mut text = format!("Finding {}: {}\n\n", finding.number, printable(&explanation.heading()));
+    let (label, heading) = (finding.label(), printable(&explanation.heading()));
+    let mut text = format!("{label} {}: {heading}\n\n", finding.number);
     text += &paragraph("  ", &explanation.to_string());
     text += "\n";
     text.extend(finding.faults.iter().map(|fault| field("Fault", fault)));
     if let Some(output) = &finding.run.output {
-        text += &field("Result", &output.comparison.to_string());
+        let comparison = &output.comparison;
+        let is_excused = comparison.violations.is_empty() && comparison.missing > 0;
+        let excuse = if is_excused { "; the missing records do not count as lost" } else { "" };
+        text += &field("Result", &format!("{comparison}{excuse}"));
     }
     for (index, line) in crash_loop_output(finding).iter().enumerate() {
         text += &format!("  {:<12}| {line}\n", if index == 0 { "Last lines" } else { "" });

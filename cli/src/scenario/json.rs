@@ -39,6 +39,12 @@ fn result((selected, case): (&Selected, &Case)) -> Value {
         "records": report.tally,
         "not_checked": report.omissions,
         "accepted_by": case.accepted_by,
+        "warnings": Value::from_iter(case.warnings.iter().map(|warning| json!({
+            "id": warning.id,
+            "title": warning.explanation.title,
+            "explanation": warning.explanation.to_string(),
+            "accepted_by": warning.accepted_by,
+        }))),
         "seconds": case.time.as_secs_f64(),
         "transcript": report.transcript,
         "instances": Value::from_iter(outputs),

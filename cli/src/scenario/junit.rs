@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::io::{self, Write};
 use std::time::Duration;
 
+use explore::internal::Replayed;
 use quick_xml::Writer;
 use quick_xml::events::{BytesDecl, BytesText, Event};
 use scenarios::file::{Report, Verdict};
@@ -16,13 +17,22 @@ pub(crate) struct Case {
     pub(crate) time: Duration,
     /// The entries of `--accept` that name its failure. It then counts as skipped.
     pub(crate) accepted_by: Vec<String>,
+    /// The id of its failure, if that is wrong output.
+    pub(crate) failure_id: Option<String>,
+    pub(crate) warnings: Vec<Replayed>,
 }
 
 impl Case {
     /// A scenario that did not run.
     pub(crate) fn not_run(label: &str, verdict: Verdict, reason: &str) -> Self {
-        let report = Report::not_run(verdict, reason);
-        Self { label: label.to_owned(), report, time: Duration::ZERO, accepted_by: Vec::new() }
+        Self {
+            label: label.to_owned(),
+            report: Report::not_run(verdict, reason),
+            time: Duration::ZERO,
+            accepted_by: Vec::new(),
+            failure_id: None,
+            warnings: Vec::new(),
+        }
     }
 }
 

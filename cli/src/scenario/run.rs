@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::{ArgGroup, Args};
-use explore::internal::{Accepted, describe_unmatched};
+use explore::internal::{Accepted, Replayed, describe_unmatched};
 use replication::bugs::HistoricalBug;
 use replication::internal::rules_cause;
-use scenarios::file::{Report, RunOptions, Verdict};
+use scenarios::file::{Report, RunOptions, Verdict, printable};
 use scenarios::internal::user_command;
 use testkit::harness::{Harness, Host};
 use testkit::history::Recorder;
@@ -29,6 +29,9 @@ use crate::bugs::BugArgument;
 use crate::progress;
 use crate::run_files::RunFiles;
 use crate::signals::{self, INTERRUPTED};
+
+/// The last line of a transcript.
+const PASSED: &str = "result: PASSED";
 
 /// Options of `scenario run`.
 #[derive(Debug, Args)]
@@ -91,6 +94,7 @@ struct Plan {
     port: Option<u16>,
     settings: BTreeMap<String, String>,
     accepted: Accepted,
+    is_strict: bool,
     is_shard: bool,
     /// The command lacks the brokers' addresses.
     options: RunOptions<'static>,
@@ -109,7 +113,8 @@ pub(super) fn run(
     out: &mut dyn Write,
 ) -> Result<()> {
     let mut plan = arguments.plan()?;
-    plan.options.captures_output = is_json;
+    // Only its output shows that a program has panicked.
+    plan.options.captures_output = is_json || plan.is_strict;
     let rules = arguments.kafka.then_some(Rules::KAFKA).or(arguments.application.rules.selected);
     let mut selected = Vec::new();
     for argument in &arguments.scenarios {
@@ -148,12 +153,13 @@ pub(super) fn run(
     let mut cases = Vec::new();
     let result = check_all(&selected, &mut cases)
         .and_then(|()| run_all(&plan, &selected, arguments.verbose, &mut cases, out));
-    let failures = selected.iter().zip(&cases).filter_map(|(one, case)| match &one.state {
-        Readiness::Ready(runnable) => identify_failure(&plan, runnable, &case.report),
-        _ => None,
-    });
-    let ids = BTreeSet::from_iter(failures.map(|(id, ..)| id));
-    let matched = Vec::from_iter(cases.iter().flat_map(|case| case.accepted_by.clone()));
+    let warnings = cases.iter().flat_map(|case| &case.warnings);
+    let failures = cases.iter().filter_map(|case| case.failure_id.clone());
+    let ids =
+        BTreeSet::from_iter(failures.chain(warnings.clone().map(|warning| warning.id.clone())));
+    let matched =
+        cases.iter().map(|case| &case.accepted_by).chain(warnings.map(|it| &it.accepted_by));
+    let matched = Vec::from_iter(matched.flatten().cloned());
     for entry in plan.accepted.unmatched(&matched) {
         eprintln!("highwater: {}", describe_unmatched(&entry, plan.is_shard, &ids));
     }
@@ -214,6 +220,7 @@ impl RunArguments {
             port: self.port,
             settings,
             accepted: Accepted::new(&self.application.accept, services.len()),
+            is_strict: self.application.strict,
             is_shard: self.application.shard.is_some(),
             options,
         })
@@ -329,33 +336,77 @@ fn first_line(text: &str) -> &str {
 }
 
 /// See [`Accepted::of_replay`].
-fn identify_failure(
+fn check_replay(
     plan: &Plan,
     runnable: &Runnable,
     report: &Report,
-) -> Option<(String, String, Vec<String>)> {
+) -> Option<(Option<Replayed>, Vec<Replayed>)> {
     let Runnable::File(file) = runnable else { return None };
-    let run = report.program.as_ref().filter(|_| report.verdict == Verdict::Failed)?;
-    plan.accepted.of_replay(run, file)
+    plan.accepted.of_replay(report.program.as_ref()?, file)
+}
+
+/// Prints the warnings of a run. Under `--strict`, the first that is not accepted fails it.
+fn report_warnings(plan: &Plan, case: &mut Case, listener: &mut dyn FnMut(&str)) {
+    let Case { label, report, warnings, .. } = case;
+    for Replayed { id, explanation, accepted_by } in warnings.iter() {
+        let accepted = if accepted_by.is_empty() { "" } else { "accepted " };
+        let mut line = format!("{accepted}warning {id}: {explanation}");
+        let has_passed = matches!(report.verdict, Verdict::Passed | Verdict::Skipped);
+        if plan.is_strict && accepted_by.is_empty() && has_passed {
+            (report.verdict, report.reason) = (Verdict::Failed, line.clone());
+            case.accepted_by.clear();
+            report.transcript = report.transcript.replace(&format!("\n{PASSED}\n"), "\n");
+            line = format!("result: FAILED because of --strict: {line}");
+            listener(&line);
+        } else {
+            eprintln!("highwater: {label}: {line}");
+        }
+        report.transcript += &format!("{line}\n");
+    }
 }
 
 fn run_case(plan: &Plan, label: &str, runnable: &Runnable, listener: &mut dyn FnMut(&str)) -> Case {
     let start = Instant::now();
-    let mut report =
-        run_one(plan, runnable, listener).unwrap_or_else(|error| Report::error(&error));
-    let (_, heading, accepted_by) = identify_failure(plan, runnable, &report).unwrap_or_default();
-    if !accepted_by.is_empty() {
+    // A warning may yet fail a strict run.
+    let mut report = run_one(plan, runnable, &mut |line| {
+        if !plan.is_strict || line != PASSED {
+            listener(line);
+        }
+    })
+    .unwrap_or_else(|error| Report::error(&error));
+    let verdict = check_replay(plan, runnable, &report);
+    if plan.is_strict && verdict.is_none() && report.verdict == Verdict::Passed {
+        report.omissions.push("not checked: warnings, which need `expect-output`".to_owned());
+    }
+    for instance in report.program.iter().flat_map(|run| &run.instances).filter(|_| plan.is_strict)
+    {
+        instance.output.lines().for_each(|line| {
+            listener(&format!("{} | {}", printable(&instance.name), printable(line)))
+        });
+    }
+    let (failure, warnings) = verdict.unwrap_or_default();
+    let failure = failure.filter(|_| report.verdict == Verdict::Failed);
+    let accepted_by = failure.as_ref().map_or(Vec::new(), |failure| failure.accepted_by.clone());
+    if let Some(failure) = failure.as_ref().filter(|_| !accepted_by.is_empty()) {
+        let heading = failure.explanation.heading();
         (report.verdict, report.reason) = (Verdict::Skipped, format!("accepted: {heading}"));
         listener(&format!("This failure counts as skipped, because it is {}", report.reason));
     }
     if report.verdict == Verdict::Failed
         && let Some(cause) = explain(plan, runnable, &report.reason)
     {
-        cause.lines().for_each(listener);
+        cause.lines().for_each(&mut *listener);
         report.transcript += &format!("{cause}\n");
     }
     report.omissions.iter().for_each(|omission| eprintln!("highwater: {label}: {omission}"));
-    Case { label: label.to_owned(), report, time: start.elapsed(), accepted_by }
+    let (label, time, failure_id) =
+        (label.to_owned(), start.elapsed(), failure.map(|failure| failure.id));
+    let mut case = Case { label, report, time, accepted_by, failure_id, warnings };
+    report_warnings(plan, &mut case, listener);
+    if plan.is_strict && case.report.verdict == Verdict::Passed {
+        listener(PASSED);
+    }
+    case
 }
 
 /// Repeats a run that failed under other rules than Highwater's, to find the differences that decide
@@ -471,6 +522,7 @@ mod tests {
             port: None,
             settings: BTreeMap::new(),
             accepted: Accepted::default(),
+            is_strict: false,
             is_shard: false,
             options,
         };

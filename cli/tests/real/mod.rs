@@ -24,6 +24,7 @@ mod event_log;
 mod explore;
 mod explore_teams;
 mod explore_verdicts;
+mod explore_warnings;
 mod failover;
 mod faults;
 mod fetch;

@@ -10,7 +10,7 @@ use testkit::model::journal::{Applied, Delivery, Event, ProgramChange};
 
 use super::history::{Attempt, Call, History, Part, event};
 use super::sources::{Source, name, offsets};
-use super::{Cause, MAX_TRIED_RECORDS, Match, has_failed, share};
+use super::{Cause, MAX_TRIED_RECORDS, Match, share};
 
 const WEAK_ACKS: &str = "The producer does not wait for replication";
 
@@ -128,10 +128,13 @@ fn reused_sequence(missing: &Missing<'_, '_>) -> Option<Match> {
             earlier.call.outcome(),
             missing.total()
         ),
-        remedy: Some(
-            "This is a bug in the client library. If it chooses a new partition when it retries, \
-             give each record a key or a partition.",
-        ),
+        remedy: Some(match earlier.partition.records.iter().all(|record| record.key.is_some()) {
+            true => "This is a bug in the client library.",
+            false => {
+                "This is a bug in the client library. If it chooses a new partition when it retries, \
+                 give each record a key or a partition."
+            }
+        }),
         evidence: vec![earlier.call.position, call.position],
     })
 }
@@ -274,7 +277,8 @@ fn failed_transaction(missing: &Missing<'_, '_>) -> Option<Match> {
         None => format!("Transaction {id}"),
     };
     let mut own = history.transaction(member).filter(|it| it.started() >= member.started());
-    let failure = own.find(|it| it.commit.is_none() && !it.errors.is_empty() && has_failed(it));
+    let is_error = |it: &Call<'_>| !it.errors.is_empty() && history.recording.is_new_failure(*it);
+    let failure = own.find(|it| it.commit.is_none() && is_error(it));
     let reason = failure.map(|it| format!(" after its {} {}", it.api.name(), it.outcome()));
     let reason = reason.unwrap_or_default();
     let fate = match ending {
@@ -428,6 +432,7 @@ fn commit_before_output(missing: &Missing<'_, '_>) -> Option<Match> {
 fn producer_failure<'a>(history: &History<'a>) -> Option<Call<'a>> {
     history.calls.iter().copied().rfind(|call| match call.api {
         _ if call.succeeded() || call.delivery == Delivery::NotExpected => false,
+        _ if history.recording.is_usual(*call) => false,
         ApiKey::Produce | ApiKey::InitProducerId => true,
         ApiKey::Metadata | ApiKey::ApiVersions => !call.faults.is_empty(),
         _ => false,

@@ -28,18 +28,20 @@ mod unfinished;
 use std::fmt;
 
 use scenarios::file::{ProgramRun, printable};
+use scenarios::internal::{Lifetime, lifetimes};
 use scenarios::output::{Comparison, Violation, ViolationKind};
 use serde::{Deserialize, Serialize};
-use testkit::model::internal::{ClientHistory, MAIN_SERVICE};
+use testkit::model::internal::{Call, ClientHistory, MAIN_SERVICE, program_calls};
 use testkit::model::journal::{Entry, has_failed};
 
 use self::history::History;
 use self::stage::{Flow, Stage};
+pub(crate) use self::unfinished::describe;
 
 /// The rules are tried on this many of a violation's records.
 const MAX_TRIED_RECORDS: usize = 50;
 
-/// All that an explanation is derived from.
+/// All that a verdict and its explanation are derived from.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Recording {
@@ -50,6 +52,12 @@ pub struct Recording {
     pub dropped_entries: u64,
     /// The journal, followed by the requests that never ended.
     pub journal: Vec<Entry>,
+    /// Each start of an instance.
+    #[serde(default)]
+    pub(crate) lifetimes: Vec<Lifetime>,
+    /// Whether the run had an outage, or a fault on many requests.
+    #[serde(default)]
+    pub(crate) has_long_fault: bool,
 }
 
 /// The mistake behind a finding. Runs with one cause need the same repair.
@@ -109,6 +117,16 @@ pub enum Cause {
     WorkloadFailed,
     /// No rule matches.
     Unexplained(ViolationKind),
+    /// A warning: the program died of a signal that nobody sent, or of a panic.
+    Crashed,
+    /// A warning: the program exited with an error or abandoned a write after a brief, retriable fault.
+    GaveUp,
+    /// A warning: the program needed SIGKILL although the cluster was healthy.
+    ShutdownHangs,
+    /// A warning: the program sent a storm of requests or kept a core busy, without progress.
+    BusyLoop,
+    /// A warning: a client did not keep to the protocol.
+    Protocol,
 }
 
 impl Cause {
@@ -175,11 +193,35 @@ impl Recording {
     /// Returns `None` if the run did not reach a verdict.
     pub fn of(run: &ProgramRun) -> Option<Self> {
         let comparison = run.output.as_ref()?.comparison.clone();
+        let (lifetimes, has_long_fault) = lifetimes(run);
         Some(Self {
             comparison,
+            lifetimes: lifetimes.to_vec(),
+            has_long_fault,
             dropped_entries: run.dropped_entries,
             journal: run.journal.clone(),
         })
+    }
+
+    /// Whether runs without faults have a request that ends like this one.
+    fn is_usual(&self, call: Call<'_>) -> bool {
+        let usual = &self.comparison.expectation.usual_errors;
+        call.faults.is_empty() && usual.contains(&request_outcome(call))
+    }
+
+    /// Whether a request has failed in a way that runs without faults do not show.
+    pub(crate) fn is_new_failure(&self, call: Call<'_>) -> bool {
+        has_failed(&call) && !self.is_usual(call)
+    }
+
+    /// The last failure of a service before the shutdown, if it is a usual one.
+    pub(crate) fn last_usual_failure(&self, service: Option<&str>) -> Option<Call<'_>> {
+        let until = stall::shutdown_time(&self.journal);
+        let own = program_calls(&self.journal).filter(|call| {
+            let is_own = service.is_none() || call.entry.sender.service.as_deref() == service;
+            is_own && call.started() <= until && has_failed(call)
+        });
+        own.max_by_key(|call| call.started()).filter(|call| self.is_usual(*call))
     }
 
     /// Explains the gravest violation that a rule matches. Returns `None` if the run passed.
@@ -215,6 +257,11 @@ impl Recording {
         let (kind, text) = (own.kind, printable(&text));
         Some((Explanation { kind, cause, service, title, text, remedy, evidence }, own))
     }
+}
+
+/// An entry of `usual_errors`.
+pub(crate) fn request_outcome(call: Call<'_>) -> String {
+    printable(&format!("{} {}", call.api.name(), call.outcome()))
 }
 
 fn apply_rules(history: &History<'_>, violation: &Violation) -> Option<Match> {

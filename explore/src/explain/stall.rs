@@ -1,11 +1,12 @@
 //! Describes a program that makes no progress. The journal shows what it did last, but never why.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use protocol::ApiKey;
 use scenarios::output::{End, Violation, count};
-use testkit::model::internal::is_change;
-use testkit::model::journal::{Applied, Entry, ProgramChange};
+use testkit::model::internal::{PartitionId, is_change};
+use testkit::model::journal::{Applied, Entry, Partition, ProgramChange};
 
 use super::history::{Call, History, Part};
 use super::unfinished::{describe, sentence};
@@ -13,18 +14,23 @@ use super::{Cause, Match, has_failed};
 
 /// This many aborts after the last commit explain a lack of progress.
 const MIN_REPEATED_ABORTS: usize = 3;
+/// The same for fetches of one offset.
+const MIN_REPEATED_FETCHES: u64 = 10;
 /// A stall names this many of the last APIs.
 const SHOWN_APIS: usize = 5;
 
-pub(super) fn no_progress(history: &History<'_>, violation: &Violation) -> Match {
-    // Whatever follows the last SIGTERM is the shutdown.
-    let journal = &history.recording.journal;
+/// Whatever follows the last SIGTERM is the shutdown.
+pub(super) fn shutdown_time(journal: &[Entry]) -> Duration {
     let stop = (journal.iter().rev())
         .take_while(|entry| !is_change(entry, ProgramChange::Started))
         .find(|entry| is_change(entry, ProgramChange::Stopped));
-    let until = stop.or(journal.last()).map_or(Duration::ZERO, Entry::at);
+    stop.or(journal.last()).map_or(Duration::ZERO, Entry::at)
+}
+
+pub(super) fn no_progress(history: &History<'_>, violation: &Violation) -> Match {
+    let (recording, until) = (history.recording, shutdown_time(&history.recording.journal));
     let calls = &history.calls[..history.calls.partition_point(|call| call.started() <= until)];
-    let failure = calls.iter().copied().rfind(|call| has_failed(call));
+    let failure = calls.iter().copied().rfind(|call| recording.is_new_failure(*call));
     let mut evidence: Vec<usize> = failure.iter().map(|call| call.position).collect();
     let mut text = sentence(violation);
     if let Some(failure) = failure {
@@ -71,8 +77,15 @@ pub(super) fn no_progress(history: &History<'_>, violation: &Violation) -> Match
     let since = failure.map_or(Duration::ZERO, Call::started);
     let (earlier, later) = calls.split_at(calls.partition_point(|call| call.started() <= since));
     text += &sequel(later);
+    if let Some((fetch, times, end)) = repeated_fetch(calls) {
+        let offset = fetch.offset();
+        text += &format!(
+            " It fetched offset {offset} of {fetch} {times} times, although it could read up to offset {end}."
+        );
+        evidence.push(fetch.call.position);
+    }
     let is_work = |call: &&Call<'_>| match call.api {
-        _ if has_failed(call) => true,
+        _ if has_failed(call) => recording.is_new_failure(**call),
         _ if call.is_fetch() => !call.is_empty_poll(),
         ApiKey::FindCoordinator | ApiKey::Heartbeat => false,
         _ => !call.is_lookup() && !call.is_member_heartbeat(),
@@ -101,6 +114,27 @@ pub(super) fn no_progress(history: &History<'_>, violation: &Violation) -> Match
         }
     });
     Match { cause: Cause::Stall, title: "The program does not recover", text, remedy, evidence }
+}
+
+/// The last fetch of a partition that never got past an offset, the number of those fetches, and the
+/// end of what the consumer could read.
+fn repeated_fetch<'a>(calls: &[Call<'a>]) -> Option<(Part<'a>, u64, i64)> {
+    let mut last: BTreeMap<PartitionId, (Part<'a>, u64, i64)> = BTreeMap::new();
+    let fetches = calls.iter().filter(|call| call.api == ApiKey::Fetch && call.succeeded());
+    for fetch in fetches.flat_map(|call| call.parts()).filter(|fetch| fetch.offset() >= 0) {
+        let earlier =
+            last.get(&fetch.id()).filter(|(earlier, ..)| earlier.offset() == fetch.offset());
+        let (times, end) = earlier.map_or((0, 0), |(_, times, end)| (*times, *end));
+        let Partition { high_watermark, last_stable_offset, .. } = *fetch.partition;
+        let readable = if fetch.call.read_committed == Some(true) {
+            last_stable_offset
+        } else {
+            high_watermark
+        };
+        last.insert(fetch.id(), (fetch, times + 1 + fetch.call.repeats, readable.unwrap_or(end)));
+    }
+    last.into_values()
+        .find(|(fetch, times, end)| *times >= MIN_REPEATED_FETCHES && fetch.offset() < *end)
 }
 
 /// Whether the same request had failed just before.

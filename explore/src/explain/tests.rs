@@ -2,14 +2,18 @@
 
 mod applications;
 mod share;
+mod warnings;
 
 use std::path::Path;
+use std::time::Duration;
 use std::{env, fs};
 
 use scenarios::output::{CheckResult, End, Expectation, Observation, Record};
 use serde_json::{Value, json};
 
 use super::*;
+use crate::accept::Accepted;
+use crate::verdict::Verdict;
 
 /// A run that copies `a` to `d` from orders-0 to invoices-0. Entries are 10 ms apart.
 struct Run(Vec<Value>);
@@ -131,7 +135,13 @@ impl Run {
         }
         change(&mut observation);
         let comparison = expectation.compare(&observation, &journal).unwrap();
-        Recording { comparison, dropped_entries: 0, journal }
+        Recording {
+            comparison,
+            dropped_entries: 0,
+            journal,
+            lifetimes: Vec::new(),
+            has_long_fault: false,
+        }
     }
 
     fn gives(self, output: &str) -> Recording {
@@ -166,10 +176,10 @@ fn an_accepted_cause_gives_way_to_another_in_the_same_run() {
         (&[lost, duplicated], lost, &[duplicated]),
     ] {
         let entries = Vec::from_iter(entries.iter().map(|it| it.to_string()));
-        let (explanation, matched) =
-            crate::accept::Accepted::new(&entries, 0).explain(&recording).unwrap();
-        assert_eq!(explanation.cause.to_string(), cause);
-        assert_eq!(matched, others);
+        let verdict = Verdict::of(&recording, &Accepted::new(&entries, 0), Duration::ZERO);
+        let failure = verdict.failure.unwrap();
+        assert_eq!(failure.signature.id(None), cause);
+        assert_eq!(failure.also_accepted, others);
     }
 }
 
@@ -317,7 +327,9 @@ fn a_batch_with_the_sequence_of_another_is_explained_as_the_client_s_bug() {
     let text = "The producer sent `b` to invoices-0 with sequence 0, which it had used for other records \
                 in a Produce that got no response. The broker acknowledged the batch as a duplicate, and \
                 did not append it. The record is missing from the output.";
-    assert_explains(&run.gives("acd"), "sequence-reused", text);
+    let recording = run.gives("acd");
+    assert_explains(&recording, "sequence-reused", text);
+    assert!(!recording.explain().unwrap().to_string().contains("a key"));
 }
 
 #[test]
@@ -392,7 +404,7 @@ fn no_cause_is_claimed_without_evidence() {
     assert!(explanation.text.ends_with("The journal lacks 7 entries, so no cause was derived."));
 }
 
-/// Each file in `recorded/` is a `finding-N.json` of a real client, without its routine entries.
+/// Each file in `recorded/` is a `finding-N.json` or `warning-N.json` of a real client, without its routine entries.
 /// `HIGHWATER_UPDATE_TRANSCRIPTS=1` rewrites the explanations.
 #[test]
 fn recorded_findings_are_explained() {
@@ -403,12 +415,16 @@ fn recorded_findings_are_explained() {
     let mut text = String::new();
     for path in paths {
         let recording: Recording = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
-        let explanation = recording.explain().unwrap();
+        let verdict = Verdict::of(&recording, &Accepted::default(), Duration::ZERO);
         let name = path.file_stem().unwrap().display();
-        assert!(explanation.cause.is_known(), "{name}: {explanation}");
-        text += &format!("{name}: {}\n  {}\n", explanation.cause, explanation.text);
-        for position in explanation.evidence {
-            text += &format!("  > {}\n", recording.journal[position].event);
+        let problems = Vec::from_iter(verdict.failure.into_iter().chain(verdict.warnings));
+        assert!(!problems.is_empty(), "{name} has passed");
+        for explanation in problems.into_iter().map(|problem| problem.explanation) {
+            assert!(explanation.cause.is_known(), "{name}: {explanation}");
+            text += &format!("{name}: {}\n  {}\n", explanation.cause, explanation.text);
+            for position in explanation.evidence {
+                text += &format!("  > {}\n", recording.journal[position].event);
+            }
         }
     }
     let expected = directory.join("explanations.txt");
@@ -476,4 +492,24 @@ fn other_output_after_a_second_fetch_is_not_blamed_on_processing_input_twice() {
     let explanation = run.gives("abcdx").explain().unwrap();
     assert_eq!(explanation.cause, Cause::Reprocessing);
     assert_eq!(explanation.title, "The output changes after input is fetched again");
+}
+
+#[test]
+fn a_stall_is_not_blamed_on_an_error_that_runs_without_faults_have() {
+    let stalled = |run: Run| run.recording("ab", |it| it.end = End::Stalled);
+    let probe = |run: Run| run.request("ApiVersions", json!({"errors": ["INVALID_REQUEST"]}));
+    let mut recording = stalled(
+        probe(half_done())
+            .input("Fetch", Some(2))
+            .with_partition(json!({"high_watermark": 4}))
+            .with(json!({"repeats": 2399})),
+    );
+    let healthy = probe(half_done()).produce("cd", 2).gives("abcd");
+    crate::verdict::learn(&mut recording.comparison.expectation, &healthy);
+    let text = "No progress, with 2 records missing from invoices (c and d). Its last requests: Fetch, \
+                Produce. It fetched offset 2 of orders-0 2400 times, although it could read up to offset \
+                4. Apart from routine polling, its last request was Produce, 0 s before the run ended.";
+    assert_explains(&recording, "stall", text);
+    let failure = Verdict::of(&recording, &Accepted::default(), Duration::ZERO).failure.unwrap();
+    assert_eq!(failure.signature.ids(None), ["stall", "stall:invalid-request"]);
 }

@@ -6,9 +6,9 @@ use protocol::ApiKey;
 use scenarios::output::{Violation, ViolationKind};
 
 use super::history::{Call, History, event};
-use super::{Cause, MAX_TRIED_RECORDS, Match, has_failed};
+use super::{Cause, MAX_TRIED_RECORDS, Match};
 
-pub(super) fn describe(call: Call<'_>) -> String {
+pub(crate) fn describe(call: Call<'_>) -> String {
     format!("{} to {} {}", call.api.name(), call.broker(), call.outcome())
 }
 
@@ -26,7 +26,8 @@ pub(super) fn open_transaction(history: &History<'_>, violation: &Violation) -> 
     let last = history.calls.iter().rfind(is_part)?;
     let mut produces = history.transaction(*last).filter(|it| it.api == ApiKey::Produce);
     let written = produces.find_map(|call| call.parts().find(|it| it.partition.applied));
-    let failure = history.transaction(*last).filter(|it| has_failed(it)).last();
+    let failure =
+        history.transaction(*last).filter(|it| history.recording.is_new_failure(*it)).last();
     let mut text = format!("Transaction {id} was neither committed nor aborted");
     text += &failure.map_or(".".to_owned(), |it| format!(" after its {}.", describe(it)));
     if let Some(batch) = written {

@@ -75,6 +75,13 @@ pub enum Category {
     Recovery,
 }
 
+impl Category {
+    /// Whether a program should be able to outlast its faults by retrying.
+    pub(crate) fn is_brief(self) -> bool {
+        matches!(self, Self::Connection | Self::RetriableError | Self::Leader | Self::Coordinator)
+    }
+}
+
 impl fmt::Display for Category {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {
@@ -209,6 +216,11 @@ impl Plan {
     pub(crate) fn of(faults: impl IntoIterator<Item = Fault>) -> Self {
         let with_causes = |fault: Fault| [fault.causes.clone(), vec![fault]].concat();
         Self { faults: faults.into_iter().flat_map(with_causes).collect(), ..Self::default() }
+    }
+
+    /// The simpler of two plans has the smaller size.
+    pub(crate) fn size(&self) -> (usize, usize) {
+        (self.faults.len(), self.faults.iter().map(|fault| fault.effect.size()).sum())
     }
 
     pub(crate) fn category(&self) -> Category {

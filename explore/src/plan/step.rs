@@ -115,6 +115,17 @@ impl Effect {
         Duration::from_millis(self.steps.iter().map(ms).sum())
     }
 
+    /// The number of things that it does to the program or the cluster. Waiting is none.
+    pub(super) fn size(&self) -> usize {
+        let is_wait = |step: &&Step| {
+            matches!(
+                step,
+                Step::Wait { .. } | Step::AwaitCommand { .. } | Step::Cluster(Action::Sleep(_))
+            )
+        };
+        self.steps.iter().filter(|step| !is_wait(step)).count().max(1)
+    }
+
     pub(super) fn discarded(self) -> Self {
         Self { discard: true, ..self }
     }

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use scenarios::file::{Instance, printable};
-use scenarios::internal::{journal_origin, shown};
+use scenarios::internal::{Fate, Lifetime, journal_origin, lifetimes, shown};
 use scenarios::output::{Difference, Violation, ViolationKind, count, listed};
 
 use super::views;
@@ -12,15 +12,16 @@ use crate::upstream::Versions;
 /// Further differing records of a violation are only counted.
 const MAX_RECORDS: usize = 50;
 
-/// `label` is `Finding` or `Unconfirmed`.
+/// `label` is `Finding`, `Warning` or `Unconfirmed`.
 pub(super) fn render(label: &str, finding: &Finding) -> Markup {
     let Finding { number, explanation, run, .. } = finding;
     let violations = run.output.iter().flat_map(|output| &output.comparison.violations);
+    let is_open = !finding.is_accepted;
     let [recording, markdown] = [".json", ".md"].map(|end| finding.file_name.replace(".yaml", end));
     html! {
         section id={ (label.to_lowercase()) "-" (number) } {
             h2 {
-                span.danger[!finding.is_accepted] { (label) " " (number) ": " } (explanation.heading())
+                span.danger[is_open && !finding.is_warning].waiting[is_open && finding.is_warning] { (label) " " (number) ": " } (explanation.heading())
                 @if finding.is_accepted { " (accepted)" }
             }
             p.explanation { (explanation.text) }
@@ -55,6 +56,14 @@ pub(super) fn render(label: &str, finding: &Finding) -> Markup {
                     a href=(markdown) { (markdown) } " (to send upstream)"
                 }
             }
+            @if !finding.other_plans.is_empty() {
+                h3 { "Other plans that are kept" }
+                ul.phrases {
+                    @for other in &finding.other_plans {
+                        li { a href=(other.file_name) { (other.faults.join("; ")) } ": " (other.explanation.title) }
+                    }
+                }
+            }
             @if !finding.same_cause.is_empty() {
                 details {
                     summary { (count(finding.same_cause.len(), "other plan")) " with this cause" }
@@ -67,7 +76,7 @@ pub(super) fn render(label: &str, finding: &Finding) -> Markup {
             h3 { "Partitions and groups at the end" }
             (views::overview(&run.journal))
             h3 { "The program's output" }
-            @for (index, instance) in run.instances.iter().enumerate() { (output(index + 1, instance)) }
+            @for (index, instance) in run.instances.iter().zip(lifetimes(run).0).enumerate() { (output(index + 1, instance)) }
         }
     }
 }
@@ -119,8 +128,10 @@ fn row(difference: &Difference, has_keys: bool) -> Markup {
     }
 }
 
-fn output(number: usize, instance: &Instance) -> Markup {
+fn output(number: usize, (instance, lifetime): (&Instance, &Lifetime)) -> Markup {
     let end = match instance.status.and_then(|status| status.code()) {
+        _ if lifetime.fate == Fate::Hung => "killed after its grace period".to_owned(),
+        _ if matches!(lifetime.fate, Fate::Signal(_) | Fate::Panic) => "crashed".to_owned(),
         _ if instance.was_killed => "killed".to_owned(),
         _ if instance.was_stopped => "stopped at the end".to_owned(),
         Some(code) => format!("exited with status {code}"),

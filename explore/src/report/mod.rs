@@ -16,14 +16,19 @@ const STYLE: &str = include_str!("report.css");
 /// Returns the text of `report.html`.
 pub(crate) fn render(summary: &Summary) -> String {
     let tone = match summary.findings[..] {
-        [] if summary.coverage.is_conclusive() => "ok",
+        [] if summary.coverage.is_conclusive()
+            && summary.warnings.iter().all(|it| it.is_accepted) =>
+        {
+            "ok"
+        }
         [] => "waiting",
         _ => "danger",
     };
     let findings = summary.findings.iter().map(|finding| ("Finding", finding));
     let unconfirmed = summary.coverage.unconfirmed.iter().map(|failure| ("Unconfirmed", failure));
     let accepted = summary.accepted.iter().map(|finding| ("Finding", finding));
-    let failures = Vec::from_iter(findings.chain(unconfirmed).chain(accepted));
+    let warnings = summary.warnings.iter().map(|warning| (warning.label(), warning));
+    let failures = Vec::from_iter(findings.chain(unconfirmed).chain(warnings).chain(accepted));
     let scripts = (!failures.is_empty()).then(Scripts::for_report).and_then(Result::ok);
     let sources = scripts.as_ref().map_or("'none'", |scripts| &scripts.sources);
     let page = html! {

@@ -42,6 +42,7 @@ fn a_page_without_findings_reports_what_was_tried_and_escapes_it() {
         observed: MARKUP.into(),
         findings: Vec::new(),
         accepted: Vec::new(),
+        warnings: Vec::new(),
         notes: Vec::new(),
         unmatched: vec![MARKUP.into()],
         coverage: Coverage {
@@ -89,6 +90,9 @@ fn the_extent_names_what_was_skipped_and_the_load() {
     let expected = "1 of 3 single faults ran (33%). Tested, with further faults skipped: leader failures (2). \
         Load cut the search short: other processes used 90% of the processors at its end.";
     assert_eq!(coverage.extent(), expected);
+    let plans = [vec![plan(Outcome::Passed)], vec![plan(Outcome::NotRun); 121]].concat();
+    let extent = Coverage { plans, ..coverage }.extent();
+    assert!(extent.starts_with("1 of 122 single faults ran (less than 1%)."), "{extent}");
 }
 
 #[test]

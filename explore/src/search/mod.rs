@@ -7,6 +7,8 @@
 //! A group whose controls give no verdict has no finding. Nor has a silence that does not recur; both
 //! are kept as *unconfirmed*.
 //!
+//! A warning is shrunk, grouped and rerun in the same way. It is a finding only in a strict search.
+//!
 //! `E` is the evidence of a failed run, which this module only keeps.
 
 mod group;
@@ -19,12 +21,13 @@ use std::time::Duration;
 
 use scenarios::output::ViolationKind;
 
-pub(crate) use self::group::Candidate;
-use self::group::Group;
+use self::group::Control;
+pub(crate) use self::group::{Candidate, Group};
 use self::queue::Queue;
 use crate::accept::Accepted;
-use crate::explain::Cause;
-use crate::plan::{Combinations, Fault, Placement, Plan};
+use crate::plan::{Combinations, Fault, Plan};
+use crate::trial::{Failure, Trial, Tried};
+use crate::verdict::Signature;
 use crate::{Category, End, Outcome, PlanResult, Shard, Untried};
 
 const RERUNS: usize = 3;
@@ -32,40 +35,10 @@ const RERUNS: usize = 3;
 pub(crate) const CONFIRMING_RUNS: usize = RERUNS + 1;
 /// A candidate that fails in this many reruns is confirmed.
 const CONFIRMING_RERUNS: usize = 2;
-/// A control that gives no verdict is repeated, up to this many runs in all.
-const MAX_CONTROLS: usize = 3;
 /// A group reruns at most this many candidates.
 const MAX_CANDIDATES: usize = 4;
 /// Number of combinations in a search without limits of the user's.
 const DEFAULT_COMBINATIONS: usize = 24;
-
-/// The result of one run.
-pub(crate) enum Trial<E> {
-    Passed,
-    /// With whether each of the plan's faults was tested. It is empty if none was.
-    NotHit(Vec<bool>),
-    Inconclusive(String),
-    /// A signal would not have reached the program, so no crash or freeze can be tested.
-    Detached(String),
-    Failed(Failure<E>),
-}
-
-pub(crate) struct Failure<E> {
-    pub(crate) kind: ViolationKind,
-    pub(crate) cause: Cause,
-    pub(crate) service: Option<String>,
-    pub(crate) title: String,
-    /// The entries of `--accept` that name another cause in the same run.
-    pub(crate) also_accepted: Vec<String>,
-    /// How the last request that failed has ended.
-    pub(crate) last_error: Option<String>,
-    pub(crate) placement: Placement,
-    /// Whether each of the plan's faults was hit.
-    pub(crate) hits: Vec<bool>,
-    /// Whether the verdict rests on an idle service having finished.
-    pub(crate) assumes_idle: bool,
-    pub(crate) evidence: E,
-}
 
 /// A run to perform.
 pub(crate) struct Task {
@@ -82,11 +55,11 @@ impl Task {
 
 #[derive(Clone)]
 enum Purpose {
-    /// The single faults with these indexes, one for each wave of the input.
+    /// The single faults with these indexes, one for every other wave of the input.
     Share(Vec<usize>),
     /// The plan with this index.
     Try(usize),
-    /// That plan without one of its faults.
+    /// The candidate with this key in `shrinking`, without one of its faults.
     Shrink(usize),
     /// The current candidate of the group with this index.
     Rerun(usize),
@@ -102,7 +75,9 @@ pub(crate) struct Limits {
     /// Whether combinations go on until a limit is reached.
     pub(crate) is_open_ended: bool,
     /// The number of further single faults that can share a run with one.
-    pub(crate) further_waves: usize,
+    pub(crate) further_faults: usize,
+    /// Whether warnings are findings.
+    pub(crate) is_strict: bool,
     pub(crate) shard: Option<Shard>,
 }
 
@@ -241,7 +216,7 @@ impl<E> Search<E> {
 
     /// Whether a failure is no finding only because its controls gave no verdict.
     pub(crate) fn has_unverified_failure(&self) -> bool {
-        self.groups.iter().any(|group| group.inconclusive_controls == MAX_CONTROLS)
+        self.groups.iter().any(Group::is_unverified)
     }
 
     /// Number of failures that are being shrunk or rerun.
@@ -261,9 +236,11 @@ impl<E> Search<E> {
         if self.end.is_some() && !only_needed {
             return None;
         }
-        let indexes = self.singles.take(1 + self.limits.further_waves, only_needed);
-        let faults =
-            indexes.iter().zip(0..).map(|(index, wave)| self.singles.faults[index].in_wave(wave));
+        let indexes = self.singles.take(1 + self.limits.further_faults, only_needed);
+        let faults = indexes
+            .iter()
+            .zip((0..).step_by(2))
+            .map(|(index, wave)| self.singles.faults[index].in_wave(wave));
         let (plan, purpose) = match indexes[..] {
             [] if only_needed => return None,
             [] => (self.next_combination()?, Purpose::Try(self.results.len() - 1)),
@@ -301,33 +278,48 @@ impl<E> Search<E> {
     pub(crate) fn record(
         &mut self,
         task: Task,
-        trial: Trial<E>,
+        tried: impl Into<Tried<E>>,
         time: Duration,
     ) -> Option<Change<E>> {
+        let mut tried = tried.into();
         self.runs += usize::from(!task.plan.faults.is_empty());
-        if matches!(trial, Trial::Detached(_)) {
-            self.end = Some(End::Detached);
-        }
-        let trial = match trial {
+        let wanted = self.subject(&task);
+        tried.trial = match tried.trial {
             Trial::Failed(failure) if !failure.hits.contains(&true) => {
-                let is_control = matches!(task.purpose, Purpose::Control(index) if self.groups[index].kind == failure.kind);
-                if failure.kind != ViolationKind::NoProgress || is_control {
+                let is_control = matches!(task.purpose, Purpose::Control(_))
+                    && wanted.as_ref().is_some_and(|wanted| wanted.kind == failure.signature.kind);
+                if failure.signature.kind != ViolationKind::NoProgress || is_control {
                     return Some(Change::Disagreement(failure.evidence));
                 }
-                self.early_stall.get_or_insert(Candidate::new(0, task.plan.clone(), failure));
+                self.early_stall.get_or_insert(Candidate::new(None, task.plan.clone(), failure));
                 Trial::Inconclusive("the program made no progress before any fault".to_owned())
             }
-            Trial::Failed(failure) if self.is_separate(&task, &failure) => {
-                self.add_failure(task.plan.clone(), failure, time);
+            trial => trial,
+        };
+        let recurrence = wanted.as_ref().and_then(|wanted| tried.take(wanted));
+        if matches!(tried.trial, Trial::Detached(_)) {
+            self.end = Some(End::Detached);
+        }
+        let fails_strictly = self.limits.is_strict && !tried.warnings.is_empty();
+        tried.warnings.into_iter().for_each(|warning| self.add_warning(&task, warning));
+        let trial = match (tried.trial, &wanted) {
+            // Another failure than the wanted one is followed up by itself.
+            (Trial::Failed(failure), Some(wanted)) => {
+                if !(wanted.is_warning() && self.has_seen(&failure.signature)) {
+                    self.shrink(Candidate::new(None, task.plan.clone(), failure));
+                }
                 Trial::NotHit(Vec::new())
             }
-            trial => trial,
+            (trial, _) => trial,
         };
         match task.purpose {
             Purpose::Share(indexes) => {
                 let mut passed = Vec::new();
                 for (wave, &index) in indexes.iter().enumerate() {
+                    // Another fault may have excused what this one would get a warning for.
+                    let is_masked = tried.has_given_up && self.results[index].category.is_brief();
                     let has_passed = match &trial {
+                        _ if fails_strictly || is_masked => false,
                         Trial::NotHit(tested) => tested.get(wave) == Some(&true),
                         trial => matches!(trial, Trial::Passed),
                     };
@@ -341,17 +333,25 @@ impl<E> Search<E> {
                 self.shared += passed.len().saturating_sub(1);
                 // The failure may need several of the faults, or a later wave.
                 let Trial::Failed(failure) = trial else { return Some(Change::Plans(passed)) };
-                Some(Change::Plans(vec![self.add_failure(task.plan, failure, time)]))
+                let index = self.results.len();
+                self.results.push(PlanResult {
+                    outcome: Outcome::Failed,
+                    time,
+                    ..not_run(&task.plan)
+                });
+                self.shrink(Candidate::new(Some(index), task.plan, failure));
+                Some(Change::Plans(vec![index]))
             }
             Purpose::Try(index) => {
                 let (outcome, reason) = match trial {
+                    Trial::Passed if fails_strictly => (Outcome::Failed, String::new()),
                     Trial::Passed => (Outcome::Passed, String::new()),
                     Trial::NotHit(_) => (Outcome::NotHit, String::new()),
                     Trial::Inconclusive(reason) | Trial::Detached(reason) => {
                         (Outcome::Inconclusive, reason)
                     }
                     Trial::Failed(failure) => {
-                        self.shrink(Candidate::new(index, task.plan, failure));
+                        self.shrink(Candidate::new(Some(index), task.plan, failure));
                         (Outcome::Failed, String::new())
                     }
                 };
@@ -365,63 +365,64 @@ impl<E> Search<E> {
                 }
                 Some(Change::Plans(vec![index]))
             }
-            Purpose::Shrink(index) => {
-                let mut candidate = self.shrinking.remove(&index)?;
-                match trial {
-                    Trial::Failed(failure) if failure.kind == candidate.failure.kind => {
-                        candidate = Candidate::new(index, task.plan, failure);
+            Purpose::Shrink(key) => {
+                let mut candidate = self.shrinking.remove(&key)?;
+                match recurrence {
+                    Some(failure) => {
+                        candidate = Candidate::new(candidate.origin, task.plan, failure)
                     }
-                    _ => candidate.needed += 1,
+                    None => candidate.needed += 1,
                 }
                 self.shrink(candidate);
                 None
             }
             Purpose::Rerun(index) => {
                 let candidate = self.groups[index].rerunning.as_mut()?;
-                let Failure { kind, cause, .. } = candidate.failure;
-                let is_same =
-                    matches!(trial, Trial::Failed(it) if it.kind == kind || it.cause == cause);
                 candidate.reruns += 1;
-                candidate.reproduced += usize::from(is_same);
+                candidate.reproduced += usize::from(recurrence.is_some());
                 self.end_reruns(index)
             }
             Purpose::Control(index) => {
-                let group = &mut self.groups[index];
-                if !matches!(trial, Trial::Passed) {
-                    group.inconclusive_controls += 1;
-                    if group.inconclusive_controls < MAX_CONTROLS {
-                        self.urgent.push_back(task);
-                        return None;
-                    }
-                }
-                group.awaits_control = false;
+                let control = &mut self.groups[index].control;
+                *control = control.after(matches!(trial, Trial::Passed));
+                self.urgent.extend(matches!(control, Control::Running(_)).then_some(task));
                 self.end_reruns(index)
             }
         }
     }
 
-    /// Whether the run that shrinks or reruns a candidate has shown another failure. Wrong output is no
-    /// mere absence of a stall, and no cause may disappear in one that is accepted.
-    fn is_separate(&self, task: &Task, failure: &Failure<E>) -> bool {
+    /// The failure that a task is about.
+    fn subject(&self, task: &Task) -> Option<Signature> {
         let candidate = match task.purpose {
-            Purpose::Shrink(index) => self.shrinking.get(&index),
-            Purpose::Rerun(index) => self.groups[index].rerunning.as_ref(),
-            _ => None,
+            Purpose::Shrink(key) => self.shrinking.get(&key),
+            Purpose::Rerun(index) | Purpose::Control(index) => {
+                self.groups[index].rerunning.as_ref()
+            }
+            Purpose::Share(_) | Purpose::Try(_) => None,
         };
-        let Some(Candidate { failure: first, .. }) = candidate else { return false };
-        let is_stall = |failure: &Failure<E>| failure.kind == ViolationKind::NoProgress;
-        let are_known = first.cause.is_known() && failure.cause.is_known();
-        let differs = first.cause != failure.cause || first.service != failure.service;
-        (is_stall(first) && !is_stall(failure) && first.cause != failure.cause)
-            || (!self.accepted.is_empty() && are_known && differs)
+        candidate.map(|candidate| candidate.failure.signature.clone())
     }
 
-    /// Adds a failed plan that has no result of its own yet, and returns its index.
-    fn add_failure(&mut self, plan: Plan, failure: Failure<E>, time: Duration) -> usize {
-        let index = self.results.len();
-        self.results.push(PlanResult { outcome: Outcome::Failed, time, ..not_run(&plan) });
-        self.shrink(Candidate::new(index, plan, failure));
-        index
+    fn has_seen(&self, signature: &Signature) -> bool {
+        let shrinking = self.shrinking.values().map(|candidate| &candidate.failure.signature);
+        let mut seen = self.groups.iter().map(|group| &group.signature).chain(shrinking);
+        seen.any(|other| other.matches(signature))
+    }
+
+    /// Whether a failure with this signature can be a finding.
+    fn counts(&self, signature: &Signature) -> bool {
+        self.limits.is_strict || !signature.is_warning()
+    }
+
+    /// Many plans can have one warning, so only the first is shrunk.
+    fn add_warning(&mut self, task: &Task, warning: Failure<E>) {
+        let origin = if let Purpose::Try(index) = task.purpose { Some(index) } else { None };
+        let candidate = Candidate::new(origin, task.plan.clone(), warning);
+        if !self.has_seen(&candidate.failure.signature) {
+            self.shrink(candidate);
+        } else if !task.confirms() {
+            self.add_to_group(candidate);
+        }
     }
 
     /// Tries the candidate without its next fault, or groups it if every fault is needed.
@@ -430,13 +431,18 @@ impl<E> Search<E> {
         if faults.len() > 1 && candidate.needed < faults.len() {
             let mut plan = candidate.plan.clone();
             plan.faults.remove(candidate.needed);
-            self.urgent.push_back(Task { plan, purpose: Purpose::Shrink(candidate.origin) });
-            self.shrinking.insert(candidate.origin, candidate);
+            let key = self.shrinking.last_key_value().map_or(0, |(key, _)| key + 1);
+            self.urgent.push_back(Task { plan, purpose: Purpose::Shrink(key) });
+            self.shrinking.insert(key, candidate);
             return;
         }
-        if let [fault] = faults.as_slice() {
+        if let ([fault], false) = (faults.as_slice(), candidate.failure.signature.is_warning()) {
             self.failing.insert(fault.id);
         }
+        self.add_to_group(candidate);
+    }
+
+    fn add_to_group(&mut self, candidate: Candidate<E>) {
         let index = group::join(&mut self.groups, candidate, &self.accepted);
         self.rerun_next(index);
     }
@@ -448,23 +454,23 @@ impl<E> Search<E> {
             return;
         }
         let is_out_of_time = matches!(self.end, Some(End::Time(_) | End::Covered(_)));
-        let best = group.best.as_ref();
-        let has_finding = best.is_some_and(Candidate::is_credible);
-        if group.attempts == MAX_CANDIDATES
-            || ((is_out_of_time || group.is_accepted) && has_finding)
-        {
-            group.waiting.clear();
-        }
-        group
-            .waiting
-            .retain(|it| best.is_none_or(|best| it.merit(RERUNS) > best.merit(best.reproduced)));
-        let Some(candidate) = group.waiting.pop_front() else { return };
+        let has_finding = group.best.as_ref().is_some_and(Candidate::is_credible);
+        let is_done = group.attempts == MAX_CANDIDATES
+            || ((is_out_of_time || group.is_accepted) && has_finding);
+        let candidate = loop {
+            let Some(next) = group.waiting.pop_front() else { return };
+            let is_better = |best: &Candidate<E>| next.rank(RERUNS) > best.rank(best.reproduced);
+            if !is_done && group.best.as_ref().is_none_or(is_better) {
+                break next;
+            }
+            group.set_aside(next);
+        };
         let task = || Task { plan: candidate.plan.clone(), purpose: Purpose::Rerun(index) };
         self.urgent.extend(std::iter::repeat_with(task).take(RERUNS));
-        if group.attempts == 0 {
+        if group.control == Control::NotStarted {
             let plan = Plan { placement: candidate.plan.placement.clone(), ..Plan::default() };
             self.urgent.push_back(Task { plan, purpose: Purpose::Control(index) });
-            group.awaits_control = true;
+            group.control = Control::Running(0);
         }
         group.attempts += 1;
         group.rerunning = Some(candidate);
@@ -472,25 +478,28 @@ impl<E> Search<E> {
 
     /// Keeps the better of a group's candidates, once the current one has all its results.
     fn end_reruns(&mut self, index: usize) -> Option<Change<E>> {
+        let counts = self.counts(&self.groups[index].signature);
         let group = &mut self.groups[index];
-        let candidate =
-            group.rerunning.take_if(|it| it.reruns == RERUNS && !group.awaits_control)?;
-        let old_cause = group.best.as_ref().map(|best| best.failure.cause);
-        let merit = |it: &Candidate<E>| it.merit(it.reproduced);
-        let best = match group.best.take() {
-            Some(best) if merit(&best) >= merit(&candidate) => best,
-            _ => candidate,
+        let awaits_control = matches!(group.control, Control::Running(_));
+        let candidate = group.rerunning.take_if(|it| it.reruns == RERUNS && !awaits_control)?;
+        let old_cause = group.best.as_ref().map(|best| best.failure.signature.cause);
+        let rank = |it: &Candidate<E>| it.rank(it.reproduced);
+        let (best, other) = match group.best.take() {
+            Some(best) if rank(&best) >= rank(&candidate) => (best, Some(candidate)),
+            other => (candidate, other),
         };
-        let is_confirmed = best.is_confirmed() && group.doubt(&best).is_none();
-        let has_new_cause = old_cause != Some(best.failure.cause);
-        if let ([fault], true) = (&best.plan.faults[..], is_confirmed)
+        let is_confirmed = counts && best.is_confirmed() && group.doubt(&best).is_none();
+        let has_new_cause = old_cause != Some(best.failure.signature.cause);
+        if let ([fault], Some(origin), true) = (&best.plan.faults[..], best.origin, is_confirmed)
             && let Some(single) = self.singles.claim(fault)
         {
-            let time = self.results[best.origin].time;
+            let time = self.results[origin].time;
             (self.results[single].outcome, self.results[single].time) = (Outcome::Failed, time);
             group.plans.push(single);
         }
+        group.others.retain(|other| other.plan.faults != best.plan.faults);
         group.best = Some(best);
+        other.into_iter().for_each(|other| group.set_aside(other));
         self.rerun_next(index);
         match self.findings.iter().position(|group| *group == index) {
             Some(position) => has_new_cause.then_some(Change::Finding(position + 1)),
@@ -517,25 +526,32 @@ impl<E> Search<E> {
         for index in 0..self.groups.len() {
             let is_wanted = (!self.has_enough_findings() || self.groups[index].is_accepted)
                 && !self.findings.contains(&index);
+            let counts = self.counts(&self.groups[index].signature);
             let group = &mut self.groups[index];
             let unfinished = group.rerunning.take().or_else(|| group.waiting.pop_front());
             let Some(best) = group.best.take().or(unfinished) else { continue };
-            if matches!(end, End::Time(_)) && (group.awaits_control || group.attempts == 0) {
-                group.inconclusive_controls = MAX_CONTROLS;
+            if let (End::Time(_), Control::NotStarted | Control::Running(_)) = (end, group.control)
+            {
+                group.control = Control::OutOfTime;
             }
             let doubt = group.doubt(&best);
-            if is_wanted && doubt.is_none() {
+            if is_wanted && counts && doubt.is_none() {
                 self.findings.push(index);
             }
             let number = self.findings.iter().position(|it| *it == index).map(|it| it + 1);
             for plan in &group.plans {
                 let result = &mut self.results[*plan];
-                result.finding = number;
+                // Wrong output takes precedence over a warning in the same run.
+                let is_own = result.outcome == Outcome::Failed && result.finding.is_none();
+                if !group.signature.is_warning() || is_own {
+                    result.finding = number;
+                }
                 if let Some(doubt) = &doubt {
                     (result.outcome, result.reason) = (Outcome::Inconclusive, doubt.clone());
                 }
             }
             group.best = Some(best);
+            std::mem::take(&mut group.waiting).into_iter().for_each(|other| group.set_aside(other));
         }
         // A failure that is no finding has just become inconclusive.
         let is_gap =
@@ -559,16 +575,25 @@ impl<E> Search<E> {
         doubted.chain(&self.early_stall)
     }
 
-    /// A finding's best candidate, and the descriptions of the other plans with its cause.
-    pub(crate) fn finding(&self, number: usize) -> Option<(&Candidate<E>, Vec<String>)> {
-        let group = &self.groups[*self.findings.get(number.checked_sub(1)?)?];
-        let best = group.best.as_ref()?;
+    /// The group of the finding with this number.
+    pub(crate) fn finding(&self, number: usize) -> Option<&Group<E>> {
+        Some(&self.groups[*self.findings.get(number.checked_sub(1)?)?])
+    }
+
+    /// Once the search has ended, the warnings that are no findings.
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = &Group<E>> {
+        self.groups.iter().filter(|group| !self.counts(&group.signature))
+    }
+
+    /// The descriptions of a group's plans other than its best.
+    pub(crate) fn same_cause(&self, group: &Group<E>) -> Vec<String> {
         let is_best = |plan: usize| {
+            let Some(best) = &group.best else { return false };
             let single = self.singles.faults.get(&plan);
-            plan == best.origin
+            Some(plan) == best.origin
                 || matches!((&best.plan.faults[..], single), ([a], Some(b)) if a.is_same(b))
         };
         let others = group.plans.iter().filter(|plan| !is_best(**plan));
-        Some((best, others.map(|plan| self.results[*plan].description.clone()).collect()))
+        others.map(|plan| self.results[*plan].description.clone()).collect()
     }
 }

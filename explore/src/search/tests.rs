@@ -1,22 +1,34 @@
 //! Searches of imaginary programs, whose results are a function of the plan.
 
+mod findings;
+
 use super::*;
+use crate::explain::Cause;
+use crate::plan::Placement;
 use crate::plan::tests::{copier_faults, leader_change_recovery, recovery_after};
 
-fn fails(plan: &Plan, kind: ViolationKind, cause: Cause) -> Trial<()> {
-    let hits = vec![true; plan.faults.len()];
-    Trial::Failed(Failure {
-        kind,
-        cause,
-        service: None,
-        hits,
+fn failure(plan: &Plan, signature: Signature) -> Failure<()> {
+    Failure {
+        signature,
+        hits: vec![true; plan.faults.len()],
         assumes_idle: false,
-        last_error: None,
         title: String::new(),
         also_accepted: Vec::new(),
         placement: Placement::default(),
         evidence: (),
-    })
+    }
+}
+
+fn fails(plan: &Plan, kind: ViolationKind, cause: Cause) -> Trial<()> {
+    Trial::Failed(failure(plan, Signature::new(kind, cause, None)))
+}
+
+impl Search<()> {
+    /// A finding's best candidate, and the descriptions of the other plans with its cause.
+    fn best(&self, number: usize) -> Option<(&Candidate<()>, Vec<String>)> {
+        let group = self.finding(number)?;
+        Some((group.best.as_ref()?, self.same_cause(group)))
+    }
 }
 
 fn unexplained(plan: &Plan, kind: ViolationKind) -> Trial<()> {
@@ -32,17 +44,18 @@ fn search(limits: Limits, program: impl FnMut(&Plan) -> Trial<()>) -> (Search<()
     search_accepting(&[], limits, program)
 }
 
-fn search_accepting(
+fn search_accepting<T: Into<Tried<()>>>(
     entries: &[&str],
     limits: Limits,
-    mut program: impl FnMut(&Plan) -> Trial<()>,
+    mut program: impl FnMut(&Plan) -> T,
 ) -> (Search<()>, End) {
     let mut search = Search::new(copier_faults(), 1, limits);
     search.accepted = Accepted::new(&Vec::from_iter(entries.iter().map(|it| it.to_string())), 0);
     while !search.has_enough_findings()
         && let Some(task) = search.next_task()
     {
-        let trial = if task.plan.faults.is_empty() { Trial::Passed } else { program(&task.plan) };
+        let is_control = task.plan.faults.is_empty();
+        let trial = if is_control { Trial::Passed.into() } else { program(&task.plan).into() };
         search.record(task, trial, Duration::ZERO);
     }
     let (end, _) = search.finish(false);
@@ -79,7 +92,7 @@ fn a_combination_is_shrunk_to_the_faults_that_it_needs() {
         let is_broken = needed.iter().all(|fault| plan.faults.contains(fault));
         if is_broken { unexplained(plan, ViolationKind::Lost) } else { Trial::Passed }
     });
-    let (best, _) = search.finding(1).unwrap();
+    let (best, _) = search.best(1).unwrap();
     assert_eq!((best.plan.faults.as_slice(), best.reproduced), (needed.as_slice(), RERUNS));
 }
 
@@ -102,7 +115,7 @@ fn failures_with_one_cause_are_one_finding_with_the_most_reliable_plan() {
         }
     });
     assert_eq!(search.finding_count(), 2);
-    let (best, others) = search.finding(1).unwrap();
+    let (best, others) = search.best(1).unwrap();
     assert_eq!((best.plan.faults.as_slice(), best.reproduced), (&faults[1..2], RERUNS));
     assert_eq!(others, [faults[0].to_string(), faults[2].to_string()]);
     let combinations = &search.results[faults.len()..];
@@ -178,27 +191,18 @@ fn an_interruption_keeps_a_failure_that_was_not_yet_rerun() {
     let trial = unexplained(&task.plan, ViolationKind::Lost);
     search.record(task, trial, Duration::ZERO);
     assert_eq!(search.finish(true), (End::Interrupted, vec![1]));
-    assert_eq!(search.finding(1).unwrap().0.reruns, 0);
+    assert_eq!(search.best(1).unwrap().0.reruns, 0);
 }
 
 #[test]
 fn one_cause_in_two_services_is_two_findings() {
     let faults = copier_faults();
     let (search, _) = search(Limits { runs: Some(3), ..Limits::default() }, |plan| {
-        let service = Some(if has(plan, &faults[0]) { "pay" } else { "ship" }.to_owned());
-        let (kind, cause, hits) = (ViolationKind::Lost, Cause::CommitBeforeOutput, vec![true]);
-        Trial::Failed(Failure {
-            kind,
-            cause,
-            service,
-            hits,
-            assumes_idle: false,
-            last_error: None,
-            title: String::new(),
-            also_accepted: Vec::new(),
-            placement: Placement::default(),
-            evidence: (),
-        })
+        let service = Some(if has(plan, &faults[0]) { "pay" } else { "ship" });
+        Trial::Failed(failure(
+            plan,
+            Signature::new(ViolationKind::Lost, Cause::CommitBeforeOutput, service),
+        ))
     });
     assert_eq!(search.finding_count(), 2);
 }
@@ -273,7 +277,7 @@ fn after_the_time_limit_a_silence_that_does_not_reproduce_hides_no_other() {
         if stalls { unexplained(plan, ViolationKind::NoProgress) } else { Trial::Passed }
     });
     assert_eq!(search.finding_count(), 1);
-    let (best, _) = search.finding(1).unwrap();
+    let (best, _) = search.best(1).unwrap();
     assert!(best.plan.to_string().contains("unreachable") && best.reproduced == RERUNS);
 }
 
@@ -322,7 +326,7 @@ fn a_credible_failure_is_preferred_to_one_that_only_has_a_known_cause() {
             _ => Trial::Passed,
         }
     });
-    assert_eq!(search.finding(1).map(|(best, _)| best.reproduced), Some(1));
+    assert_eq!(search.best(1).map(|(best, _)| best.reproduced), Some(1));
 }
 
 #[test]
@@ -330,7 +334,7 @@ fn faults_share_a_run_and_are_separated_if_it_fails() {
     let mut faults = copier_faults();
     faults.iter_mut().for_each(|it| it.recurs = it.kind.is_some());
     let (culprit, count) = (faults[1].clone(), faults.len());
-    let limits = Limits { further_waves: 2, ..Limits::default() };
+    let limits = Limits { further_faults: 2, ..Limits::default() };
     let (mut search, mut shared) = (Search::new(faults, 1, limits), 0);
     while let Some(task) = search.next_task() {
         shared += task.plan.faults.iter().filter(|it| it.wave > 0).count();
@@ -351,7 +355,7 @@ fn faults_share_a_run_and_are_separated_if_it_fails() {
         let expected = if fault.id == culprit.id { Outcome::Failed } else { Outcome::Passed };
         assert_eq!(result.outcome, expected, "{fault}");
     }
-    assert_eq!((search.finding_count(), search.finding(1).unwrap().0.plan.faults.len()), (1, 1));
+    assert_eq!((search.finding_count(), search.best(1).unwrap().0.plan.faults.len()), (1, 1));
 }
 
 #[test]
@@ -359,7 +363,7 @@ fn a_fault_that_a_shared_run_was_shrunk_to_has_failed() {
     let mut faults = copier_faults();
     faults.iter_mut().for_each(|it| it.recurs = it.kind.is_some());
     let culprit = faults[0].clone();
-    let limits = Limits { further_waves: 2, findings: Some(1), ..Limits::default() };
+    let limits = Limits { further_faults: 2, findings: Some(1), ..Limits::default() };
     let mut search = Search::new(faults, 1, limits);
     while !search.has_enough_findings() {
         let task = search.next_task().unwrap();
@@ -370,7 +374,7 @@ fn a_fault_that_a_shared_run_was_shrunk_to_has_failed() {
     }
     search.finish(false);
     assert_eq!((search.results[0].outcome, search.results[0].finding), (Outcome::Failed, Some(1)));
-    assert!(search.finding(1).unwrap().1.is_empty());
+    assert!(search.best(1).unwrap().1.is_empty());
 }
 
 #[test]
@@ -386,10 +390,8 @@ fn the_only_fault_of_a_kind_is_tried_again_if_it_is_not_hit() {
 }
 
 fn stall(plan: &Plan, last_error: &str) -> Trial<()> {
-    match fails(plan, ViolationKind::NoProgress, Cause::Stall) {
-        Trial::Failed(it) => Trial::Failed(Failure { last_error: Some(last_error.into()), ..it }),
-        other => other,
-    }
+    let signature = Signature::new(ViolationKind::NoProgress, Cause::Stall, None);
+    Trial::Failed(failure(plan, Signature { last_error: Some(last_error.into()), ..signature }))
 }
 
 #[test]
@@ -429,7 +431,7 @@ fn reruns_have_the_placement_of_the_run_that_failed() {
         }
         _ => Trial::Passed,
     });
-    let (best, _) = search.finding(1).unwrap();
+    let (best, _) = search.best(1).unwrap();
     assert_eq!((&best.plan.placement, best.reproduced), (&placement, RERUNS));
 }
 
@@ -437,7 +439,8 @@ fn reruns_have_the_placement_of_the_run_that_failed() {
 fn only_the_fault_of_a_shared_run_that_tested_nothing_runs_again() {
     let mut faults = copier_faults();
     faults.iter_mut().for_each(|it| it.recurs = it.kind.is_some());
-    let mut search = Search::<()>::new(faults, 1, Limits { further_waves: 2, ..Limits::default() });
+    let mut search =
+        Search::<()>::new(faults, 1, Limits { further_faults: 2, ..Limits::default() });
     let task = search.next_task().unwrap();
     let missed = task.plan.faults[1].in_wave(0);
     search.record(task, Trial::NotHit(vec![true, false, true]), Duration::ZERO);
@@ -463,7 +466,10 @@ fn a_loss_in_the_rerun_of_a_stall_is_a_finding() {
         Some(ViolationKind::NoProgress) => stall(plan, ""),
         kind => kind.map_or(Trial::Passed, |kind| unexplained(plan, kind)),
     });
-    assert_eq!(search.finding(1).map(|(best, _)| best.failure.kind), Some(ViolationKind::Lost));
+    assert_eq!(
+        search.best(1).map(|(best, _)| best.failure.signature.kind),
+        Some(ViolationKind::Lost)
+    );
 }
 
 #[test]
@@ -518,52 +524,6 @@ fn a_fault_during_recovery_that_cannot_be_staged_leaves_the_search_its_verdict()
     assert_eq!((search.finish(false).0, search.untried().len()), (End::Complete, 1));
 }
 
-/// The id of each finding, with a `+` if it is accepted.
-fn ids(search: &Search<()>) -> Vec<String> {
-    let id = |number| {
-        search.finding(number).unwrap().0.id() + if search.is_accepted(number) { "+" } else { "" }
-    };
-    (1..=search.finding_count()).map(id).collect()
-}
-
-#[test]
-fn an_accepted_finding_does_not_end_the_search_or_absorb_an_unexplained_failure() {
-    let (faults, lost) = (copier_faults(), ViolationKind::Lost);
-    let limits = Limits { findings: Some(1), ..Limits::default() };
-    let (search, end) = search_accepting(&["weak-acks", "resend"], limits, |plan| {
-        if has(plan, &faults[0]) {
-            fails(plan, lost, Cause::WeakAcks)
-        } else if has(plan, &faults[9]) {
-            unexplained(plan, lost)
-        } else {
-            Trial::Passed
-        }
-    });
-    assert_eq!(ids(&search), ["weak-acks+", "unexplained-lost"]);
-    assert_eq!((end, search.unmatched()), (End::Findings(1), vec!["resend".to_owned()]));
-}
-
-#[test]
-fn another_cause_in_a_rerun_of_an_accepted_finding_is_a_finding() {
-    let mut causes = [Cause::WeakAcks, Cause::SequenceReused].into_iter();
-    let (search, _) = search_accepting(&["weak-acks"], Limits::default(), |plan| {
-        causes.next().map_or(Trial::Passed, |cause| fails(plan, ViolationKind::Lost, cause))
-    });
-    assert_eq!(ids(&search), ["weak-acks+", "sequence-reused"]);
-}
-
-#[test]
-fn an_accepted_stall_need_not_recur() {
-    let id = format!("stall/{}", copier_faults()[0].category).replace(' ', "-");
-    let mut is_first = true;
-    let (search, _) =
-        search_accepting(&[&id], Limits::default(), |plan| match std::mem::take(&mut is_first) {
-            true => fails(plan, ViolationKind::NoProgress, Cause::Stall),
-            false => Trial::Passed,
-        });
-    assert_eq!((ids(&search), search.unconfirmed().count()), (vec![id + "+"], 0));
-}
-
 #[test]
 fn shards_with_any_seeds_run_each_single_fault_once_and_different_combinations() {
     let (mut singles, mut combinations) = (Vec::new(), BTreeSet::new());
@@ -585,4 +545,29 @@ fn shards_with_any_seeds_run_each_single_fault_once_and_different_combinations()
     singles.sort();
     all.sort();
     assert_eq!((singles, combinations.len()), (all, DEFAULT_COMBINATIONS));
+}
+
+#[test]
+fn a_wave_without_a_fault_follows_each_fault_of_a_shared_run() {
+    let mut faults = copier_faults();
+    faults.iter_mut().for_each(|it| it.recurs = it.kind.is_some());
+    let mut search =
+        Search::<()>::new(faults, 1, Limits { further_faults: 2, ..Limits::default() });
+    let plan = search.next_task().unwrap().plan;
+    assert_eq!(Vec::from_iter(plan.faults.iter().map(|it| it.wave)), [0, 2, 4]);
+}
+
+#[test]
+fn a_brief_fault_runs_again_alone_if_the_program_gave_up_in_its_shared_run() {
+    let mut faults = copier_faults();
+    let categories = [Category::RetriableError, Category::Rebalance];
+    faults =
+        categories.map(|own| faults.iter().find(|it| it.category == own).unwrap().clone()).into();
+    faults.iter_mut().for_each(|fault| fault.recurs = true);
+    let limits = Limits { further_faults: 1, ..Limits::default() };
+    let mut search = Search::<()>::new(faults.clone(), 1, limits);
+    let shared = search.next_task().unwrap();
+    assert_eq!(shared.plan.faults.len(), 2);
+    search.record(shared, Tried { has_given_up: true, ..Trial::Passed.into() }, Duration::ZERO);
+    assert_eq!(search.next_task().unwrap().plan.faults, faults[..1]);
 }

@@ -7,7 +7,7 @@
 import { h } from "./dom.js";
 import { badge, clamp, icon } from "./widgets.js";
 
-/** @type {Record<ClientItem["kind"] | ClusterMark["kind"], IconName>} */
+/** @type {Record<ClientItem["kind"] | ClusterMark["kind"] | "frozen", IconName>} */
 const ICONS = {
   error: "danger",
   retry: "restart",
@@ -30,7 +30,20 @@ const ICONS = {
   action: "next",
   leader: "leader",
   program: "play",
+  frozen: "frozen",
 };
+
+/**
+ * A mark as an event. Only a program that starts or resumes gets the icon of its kind.
+ * @param {ClusterMark} mark
+ */
+function markEvent(mark) {
+  const { change = "started" } = mark;
+  /** @type {keyof typeof ICONS} */
+  let kind = mark.kind;
+  if (change !== "started" && change !== "thawed") kind = change === "frozen" ? "frozen" : "exit";
+  return { ...mark, kind, from_us: mark.at_us, tone: "plain" };
+}
 
 /** The kinds that a lane draws as a bar. The others, except notes, are icons. */
 const BARS = new Set(["write", "read", "commit", "accept", "stall"]);
@@ -120,7 +133,7 @@ function axis({ from_us, at_us, marks }, scale) {
     const style = { "--at": percent(scale(time)) };
     ticks.push(h("span.ct-tick", { style }, `${time / 1e6} s`));
   }
-  const events = marks.map((mark) => ({ ...mark, from_us: mark.at_us, tone: "plain" }));
+  const events = marks.map(markEvent);
   return h(
     "div.ct-axis",
     { "aria-hidden": true },
@@ -222,7 +235,7 @@ function rows(clients, { marks, origin_unix_us }, seek) {
     return `${nameOf(client)} ${isOnly ? client.role : client.description}`;
   };
   const all = [
-    ...marks.map((it) => ({ ...it, from_us: it.at_us, tone: "plain", detail: null, name: null })),
+    ...marks.map((it) => ({ ...markEvent(it), detail: null, name: null })),
     ...clients.flatMap((client) => {
       const name = who(client);
       return client.items.map((item) => ({ ...item, name }));

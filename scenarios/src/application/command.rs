@@ -33,6 +33,9 @@ const MAX_OUTPUT_BYTES: usize = 16 << 10;
 /// A process that has left the group can keep the output pipe open indefinitely.
 const END_OF_OUTPUT_TIMEOUT: Duration = Duration::from_millis(500);
 
+/// The unit of the CPU times in `/proc`.
+const TICK_MS: u64 = 10;
+
 const MAX_SERVICES: usize = 32;
 const MAX_INSTANCES: usize = 16;
 
@@ -286,22 +289,25 @@ impl Process {
         String::from_utf8_lossy(tail.make_contiguous()).into_owned()
     }
 
-    /// Whether a thread of the program or its descendants is running or waiting for a processor.
-    /// Always false without Linux's `/proc`.
-    pub(crate) fn is_busy(&self) -> bool {
-        let mut processes = vec![self.child.id().to_string()];
+    /// The CPU milliseconds that the threads of the program and its descendants have used, if one of
+    /// them is running or waiting for a processor. Always `None` without Linux's `/proc`.
+    pub(crate) fn cpu_if_busy(&self) -> Option<u64> {
+        let (mut processes, mut is_busy, mut ticks) = (vec![self.child.id().to_string()], false, 0);
         while let Some(pid) = processes.pop() {
             for thread in fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten()
             {
                 let read = |name| fs::read_to_string(thread.path().join(name)).unwrap_or_default();
-                // The state follows the program's name, which is in parentheses.
-                if read("stat").rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with('R')) {
-                    return true;
+                // The state follows the program's name, which is in parentheses. The user time and
+                // the system time follow ten fields later.
+                if let Some((_, fields)) = read("stat").rsplit_once(") ") {
+                    is_busy |= fields.starts_with('R');
+                    ticks +=
+                        fields.split(' ').skip(11).take(2).flat_map(str::parse::<u64>).sum::<u64>();
                 }
                 processes.extend(read("children").split_whitespace().map(String::from));
             }
         }
-        false
+        is_busy.then_some(ticks * TICK_MS)
     }
 }
 

@@ -10,6 +10,7 @@ use testkit::model::journal::{Journal, ProgramChange, Sender};
 
 use super::command::{POLL_INTERVAL, Process};
 use super::launcher::Launcher;
+use super::lifetime::{Fate, Lifetime};
 use super::sockets::{Holder, holders};
 use crate::file::{MAIN_INSTANCE, UserCommand, printable, quoted};
 use crate::internal::CONTAINER_HELP;
@@ -22,6 +23,8 @@ const START_UP: (Duration, usize) = (Duration::from_secs(1), 3);
 pub(crate) const MAX_START_UP: Duration = Duration::from_secs(20);
 /// An instance that was not computing in this many checks is waiting for something, such as a lock.
 const WAITING_SAMPLES: usize = 30;
+/// An instance that was not computing in this many checks has paused.
+const PAUSE_SAMPLES: usize = 3;
 /// The time between SIGTERM and SIGKILL when a scenario fails or is interrupted.
 const ABORT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -62,6 +65,7 @@ pub(crate) struct Started {
     started_at: Instant,
     /// The number of checks in a row in which it was not computing.
     idle_samples: usize,
+    lifetime: Lifetime,
     process: Process,
     sender: Sender,
     journal: Option<Journal>,
@@ -114,6 +118,7 @@ impl Started {
         if self.is_alive() {
             self.instance.status = Some(self.process.kill()?);
             (self.instance.was_killed, self.is_awaited) = (true, true);
+            self.lifetime.until = self.now();
             self.record(ProgramChange::Killed);
         }
         Ok(())
@@ -145,9 +150,23 @@ impl Started {
         }
         self.instance.status = self.process.status()?;
         if let Some(status) = self.instance.status {
+            self.lifetime.until = self.now();
             self.record(ProgramChange::Exited { status: status.code() });
         }
         Ok(())
+    }
+
+    /// Kills it because it has ignored SIGTERM. That is no crash.
+    fn force_stop(&mut self) {
+        // The instance is reported without a status if it cannot be reaped.
+        if self.process.kill().is_ok() {
+            let _ = self.reap();
+        }
+    }
+
+    /// The time on the journal's clock.
+    fn now(&self) -> Duration {
+        self.journal.as_ref().map_or(Duration::ZERO, Journal::now)
     }
 
     fn record(&self, change: ProgramChange) {
@@ -208,7 +227,14 @@ impl Instances {
         self.all.iter_mut().for_each(|it| it.is_awaited |= it.instance.name == name);
         let ((service, words), mut sender) = (self.command().service_of(name)?, Sender::default());
         (sender.service, sender.instance) = (Some(service.clone()), Some(name.to_owned()));
+        let lifetime = Lifetime {
+            name: name.to_owned(),
+            service: service.clone(),
+            from: self.journal.as_ref().map_or(Duration::ZERO, Journal::now),
+            ..Lifetime::default()
+        };
         let started = Started {
+            lifetime,
             instance: Instance {
                 name: name.to_owned(),
                 service: service.clone(),
@@ -254,8 +280,12 @@ impl Instances {
         }
         self.sampled_at = Instant::now();
         for it in self.all.iter_mut().filter(|it| it.is_alive()) {
+            let cpu_ms = it.process.cpu_if_busy();
+            if let Some(cpu_ms) = cpu_ms {
+                it.lifetime.add_sample(it.now(), cpu_ms, it.idle_samples < PAUSE_SAMPLES);
+            }
             it.idle_samples =
-                if it.is_frozen || it.process.is_busy() { 0 } else { it.idle_samples + 1 };
+                if it.is_frozen || cpu_ms.is_some() { 0 } else { it.idle_samples + 1 };
             it.is_ready |= it.started_at.elapsed() >= START_UP.0 && it.idle_samples >= START_UP.1;
         }
     }
@@ -297,14 +327,26 @@ impl Instances {
         Ok(())
     }
 
-    /// Ends the instances that have ignored SIGTERM.
-    pub(crate) fn kill_remaining(&mut self) {
-        for started in self.all.iter_mut().filter(|it| it.is_alive()) {
-            // The instance is reported without a status if it cannot be reaped.
-            if started.process.kill().is_ok() {
-                let _ = started.reap();
+    /// Lets the caller decide when the grace period of the instances that have got SIGTERM ends.
+    /// Once it `is_over`, they are killed, and have hung if the cluster `was_healthy` throughout.
+    pub(crate) fn time_grace(&mut self, is_over: bool, was_healthy: bool) -> Result<()> {
+        for started in self.all.iter_mut().filter(|it| it.is_alive() && it.instance.was_stopped) {
+            if is_over && was_healthy {
+                started.lifetime.fate = Fate::Hung;
+            }
+            match &mut started.termination {
+                Some((due, _)) if is_over => *due = Instant::now(),
+                Some((due, _)) => *due = Instant::now() + GRACE_PERIOD,
+                None if is_over => started.force_stop(),
+                None => {}
             }
         }
+        self.finish_terminations()
+    }
+
+    /// Ends the instances that have ignored SIGTERM.
+    pub(crate) fn kill_remaining(&mut self) {
+        self.all.iter_mut().filter(|it| it.is_alive()).for_each(Started::force_stop);
     }
 
     /// Ends every instance, gracefully if possible.
@@ -318,9 +360,13 @@ impl Instances {
     }
 
     /// The instances with their output, once they have ended.
-    pub(crate) fn results(&self) -> Vec<Instance> {
-        let ended = self.all.iter();
-        ended.map(|it| Instance { output: it.process.output(), ..it.instance.clone() }).collect()
+    pub(crate) fn results(&self) -> (Vec<Instance>, Vec<Lifetime>) {
+        let result = |Started { instance, lifetime, process, .. }: &Started| {
+            let instance = Instance { output: process.output(), ..instance.clone() };
+            let fate = if lifetime.fate == Fate::Hung { Fate::Hung } else { Fate::of(&instance) };
+            (instance, Lifetime { fate, ..lifetime.clone() })
+        };
+        self.all.iter().map(result).unzip()
     }
 }
 

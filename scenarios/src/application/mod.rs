@@ -7,6 +7,7 @@
 //! | `senders` | decides which command a connection belongs to |
 //! | `sockets` | finds the process behind a connection |
 //! | `instances` | keeps the state of each instance |
+//! | `lifetime` | how an instance ended, and its use of the CPU |
 //! | `workload` | starts and ends the workload |
 //! | `steps` | performs the `-command` steps of a file, and runs the check |
 //! | `supervision` | restarts the program and repairs the cluster until the output can be checked |
@@ -16,6 +17,7 @@
 pub(crate) mod command;
 pub(crate) mod instances;
 mod launcher;
+pub(crate) mod lifetime;
 mod senders;
 mod sockets;
 mod steps;

@@ -1,9 +1,12 @@
 //! The faults and triggers that a file's steps have injected, and their hits.
 
 use testkit::client::CLIENT_ID;
-use testkit::model::{ClientFault, Driver};
+use testkit::model::{ClientFault, ClientFaultAction, Driver};
 
 use super::Trigger;
+
+/// A client fault that hits no more requests than this is brief.
+const MAX_BRIEF_HITS: u64 = 3;
 
 /// A `trigger` or `client-fault` step that has run.
 #[derive(Clone, PartialEq, Debug)]
@@ -60,6 +63,16 @@ impl Injected {
                 None => self.armed.retain(|(armed, _)| *armed != index),
             }
         }
+    }
+
+    /// Whether a client fault was an outage, or was to hit many requests.
+    pub(super) fn has_long_fault(&self) -> bool {
+        self.client_faults.iter().any(|FaultUse { fault, hits, .. }| match fault.action {
+            ClientFaultAction::Unreachable => true,
+            ClientFaultAction::BlackHole => *hits > 0,
+            ClientFaultAction::Pause | ClientFaultAction::MaxVersion => false,
+            _ => *hits > 0 && fault.count.is_none_or(|count| count > MAX_BRIEF_HITS),
+        })
     }
 
     pub(super) fn is_armed(&self) -> bool {

@@ -1,6 +1,6 @@
 //! The arguments of the `expect-output` step.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
@@ -59,6 +59,15 @@ pub struct ExpectOutput {
     /// Whether `records` are in the data file.
     #[serde(default)]
     pub stored: bool,
+    /// The failed requests that runs without faults have too. No explanation blames them.
+    #[serde(default)]
+    pub usual_errors: BTreeSet<String>,
+    /// For each service, the checks behind warnings that runs without faults fail too.
+    #[serde(default)]
+    pub usual_warnings: BTreeMap<String, BTreeSet<String>>,
+    /// The topics with records that runs without faults do not read. No run waits for them.
+    #[serde(default)]
+    pub unread_topics: BTreeSet<String>,
     /// The longest time without progress. The default is 35 seconds.
     #[serde(default)]
     pub timeout_ms: Option<u64>,
@@ -92,6 +101,9 @@ impl ExpectOutput {
             unlisted_letters,
             acked,
             check_only,
+            usual_errors: self.usual_errors.clone(),
+            usual_warnings: self.usual_warnings.clone(),
+            unread_topics: self.unread_topics.clone(),
         }
     }
 

@@ -58,6 +58,8 @@ pub struct ProgramRun {
     pub instances: Vec<Instance>,
     /// The result of the last `expect-output` step that reached its comparison.
     pub output: Option<OutputCheck>,
+    pub(crate) lifetimes: Vec<crate::internal::Lifetime>,
+    pub(crate) has_long_fault: bool,
     pub(crate) awaited: Vec<(std::time::Duration, usize)>,
     pub(crate) outsiders: std::collections::BTreeSet<String>,
     pub(crate) snapshot: Option<testkit::model::Snapshot>,

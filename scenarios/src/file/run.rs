@@ -76,11 +76,14 @@ impl ScenarioFile {
             let (journal, dropped_entries) =
                 instances.journal.as_ref().map(all_entries).unwrap_or_default();
             let age = instances.journal.as_ref().map(|journal| journal.now());
+            let (results, lifetimes) = instances.results();
             ProgramRun {
                 journal_origin: age.and_then(|age| SystemTime::now().checked_sub(age)),
                 journal,
                 dropped_entries,
-                instances: instances.results(),
+                instances: results,
+                lifetimes,
+                has_long_fault: state.injected.has_long_fault(),
                 output: state.output,
                 awaited: state.awaited,
                 outsiders: instances.launcher.outsiders(),

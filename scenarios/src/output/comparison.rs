@@ -6,7 +6,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use testkit::harness::ErrorCode;
 use testkit::model::internal::{
-    ApiKey, Call, ClientHistory, Part, TransactionState, program_calls,
+    ApiKey, Call, ClientHistory, TransactionState, deliveries, program_calls,
 };
 use testkit::model::journal::{self, Data, Entry, Partition, ProgramChange};
 
@@ -34,6 +34,8 @@ pub struct Comparison {
     pub expected: usize,
     /// The number of records that were read.
     pub read: usize,
+    /// The number of ids that have too few records, including those that are excused.
+    pub missing: usize,
     /// Whether there are more than were read.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_truncated: bool,
@@ -156,6 +158,7 @@ impl Expectation {
             end: observation.end,
             expected: expected.values().sum(),
             read: observation.records.len(),
+            missing: 0,
             is_truncated: observation.is_truncated,
             violations: Vec::new(),
             not_checked: self.blind_spots(observation, journal),
@@ -166,6 +169,7 @@ impl Expectation {
             missing.clear();
             comparison.not_checked.push(format!("loss, and all after {MAX_READ_RECORDS} records"));
         }
+        comparison.missing = missing.len();
         let failed_workload = observation.workload.as_ref().filter(|it| !it.passed);
         let has_excuse =
             !self.acked && (observation.end == End::Failed || failed_workload.is_some());
@@ -203,7 +207,13 @@ impl Expectation {
             duplicated.retain(|it| !self.dead_letters.contains(&it.record.topic));
             comparison.add(ViolationKind::Duplicated, duplicated, "");
         }
-        comparison.add(ViolationKind::Unexpected, select(|expected, _| expected == 0), "");
+        let mut delivered = deliveries(program_calls(journal)).map(|part| &part.partition.topic);
+        match delivered.find(|topic| self.unread_topics.contains(*topic)) {
+            Some(topic) => comparison
+                .not_checked
+                .push(format!("unexpected records, since no run without faults reads {topic}")),
+            None => comparison.add(ViolationKind::Unexpected, select(|copies, _| copies == 0), ""),
+        }
         let unordered = uses_share_group(journal).then(|| "a share group keeps none".to_owned());
         let has_order = self.sequences().any(|(ids, is_ordered)| is_ordered && ids.len() > 1);
         match unordered.filter(|_| has_order).or_else(|| reported_failure(observation, journal)) {
@@ -358,29 +368,18 @@ fn durable_batches(journal: &[Entry]) -> Vec<&Partition> {
 
 /// Returns why later records may rightly have overtaken one that failed.
 fn reported_failure(observation: &Observation, journal: &[Entry]) -> Option<String> {
-    let has_failed = ClientHistory::of(journal)
+    let history = ClientHistory::of(journal);
+    let has_failed = history
         .interruptions()
         .any(|it| matches!(it.change, ProgramChange::Exited { status: Some(_) }));
     if has_failed || observation.end == End::Failed {
         return Some("the program reported a failure".to_owned());
     }
-    let produces = program_calls(journal).filter(|call| call.api == ApiKey::Produce);
-    let batches = || produces.clone().flat_map(Call::parts);
     // Some clients retry a corrupt batch, and others fail it.
-    let is_given_up = |failed: &Part<'_>| {
-        !batches().any(|it| {
-            it.call.position > failed.call.position
-                && it.has_partition_of(*failed)
-                && it.call.has_producer_of(failed.call)
-                && (it.partition.sequence, &it.partition.records)
-                    == (failed.partition.sequence, &failed.partition.records)
-        })
-    };
-    let corrupt = || {
-        let mut corrupt = batches().filter(|it| it.error() == Some(ErrorCode::CorruptMessage));
-        corrupt.find(is_given_up)?.partition.error.as_ref()
-    };
-    let mut errors = produces.clone().flat_map(|it| &it.request.errors);
-    let error = errors.find(|it| is_fatal_produce_error(it)).or_else(corrupt)?;
-    Some(format!("a Produce failed with {error}"))
+    let mut given_up = history.failed_batches().filter_map(|failed| failed.error);
+    let corrupt = given_up.find(|error| *error == ErrorCode::CorruptMessage);
+    let produces = program_calls(journal).filter(|call| call.api == ApiKey::Produce);
+    let mut errors = produces.flat_map(|call| &call.request.errors).map(String::as_str);
+    let error = errors.find(|error| is_fatal_produce_error(error));
+    Some(format!("a Produce failed with {}", error.or(corrupt.map(ErrorCode::kafka_name))?))
 }

@@ -143,6 +143,15 @@ pub struct Expectation {
     /// Whether the user's check alone decides.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub check_only: bool,
+    /// The failed requests that runs without faults have too, such as `ApiVersions got no response`.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub usual_errors: BTreeSet<String>,
+    /// For each service, the checks behind warnings that runs without faults fail too.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub usual_warnings: BTreeMap<String, BTreeSet<String>>,
+    /// The topics with records that runs without faults do not read.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub unread_topics: BTreeSet<String>,
 }
 
 impl Expectation {

@@ -32,6 +32,8 @@ pub enum ViolationKind {
     CheckFailed,
     /// The user's `--workload` command failed.
     WorkloadFailed,
+    /// A warning of `highwater explore`, which is about the program and not its output.
+    Behavior,
 }
 
 impl fmt::Display for ViolationKind {
@@ -102,6 +104,7 @@ impl fmt::Display for Violation {
             (ViolationKind::Unexpected, _) => {
                 write!(f, "{} in {topics} ({ids})", count(self.copies(), "unexpected record"))
             }
+            (ViolationKind::Behavior, _) => f.write_str(&printable(&self.detail)),
             (ViolationKind::NoProgress, []) => f.write_str("no progress, and the check failed"),
             (ViolationKind::NoProgress, _) => {
                 write!(f, "no progress, with {records} missing from {topics} ({ids})")

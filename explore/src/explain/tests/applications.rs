@@ -60,8 +60,7 @@ fn blame_follows_the_record_to_the_stage_that_lost_it() {
 fn an_accepted_finding_hides_neither_another_stage_nor_a_graver_violation() {
     let unaccepted = |recording: &Recording, entry: &str| {
         let accepted = crate::accept::Accepted::new(&[entry.to_owned()], 2);
-        let (explanation, _) = accepted.explain(recording).unwrap();
-        crate::accept::finding_id(explanation.cause, explanation.service.as_deref(), None)
+        Verdict::of(recording, &accepted, Duration::ZERO).failure.unwrap().signature.id(None)
     };
     let both =
         Run::new().pay("pay", "abc").ship("ship", 3, "ab").kill("pay").kill("ship").gives("ab");

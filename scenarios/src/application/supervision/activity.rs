@@ -16,8 +16,8 @@ const WORK: [ApiKey; 6] =
     [Produce, JoinGroup, SyncGroup, LeaveGroup, InitProducerId, AddPartitionsToTxn];
 /// After this many aborts in a row, a transactional id's writes are no progress until it commits.
 const MAX_ABORTS: usize = 3;
-/// A rebalance that takes longer may be waiting for a member that no client remembers.
-const REBALANCE_TIME: Duration = Duration::from_secs(2);
+/// Outlasts the default session timeout, for which a forgotten member holds up a rebalance.
+const MAX_REBALANCE_TIME: Duration = Duration::from_secs(60);
 
 /// A summary of the journal. Times are those that the caller passed with the entries.
 #[derive(Debug, Default)]
@@ -26,6 +26,9 @@ pub(super) struct Activity {
     pub(super) last_active: Duration,
     /// The last time that a record was written or read for the first time, or an offset committed.
     pub(super) last_progress: Duration,
+    /// The last time that a record was read for the first time, or an offset committed. Unlike a
+    /// write, that cannot be a repetition.
+    pub(super) last_advance: Duration,
     /// The last time that a fault hit a request, a step ran, or an instance was started.
     pub(super) last_disturbance: Duration,
     /// The longest time between two writes that no disturbance explains.
@@ -33,7 +36,9 @@ pub(super) struct Activity {
     /// When the newest instance first connected.
     pub(super) connected_at: Option<Duration>,
     /// Since when a running instance has been waiting for a rebalance.
-    pub(super) joining_since: Option<Duration>,
+    joining_since: Option<Duration>,
+    /// A progress or disturbance, and the longest such wait after it.
+    longest_join: (Duration, Duration),
     /// The number of fault hits and of advances of a committed offset.
     pub(super) milestones: u64,
     /// Whether the program has fetched since it last started from nothing.
@@ -54,6 +59,8 @@ pub(super) struct Activity {
     pub(super) history: ClientHistory,
     /// The topics that any instance has tried to fetch.
     pub(super) fetched: BTreeSet<String>,
+    /// The topics that any instance has looked up or subscribed to by name.
+    pub(super) named: BTreeSet<String>,
     /// The topics that the program has sent records to.
     pub(super) written: BTreeSet<String>,
     /// The topics whose traffic is neither activity nor progress, such as heartbeats.
@@ -67,9 +74,10 @@ pub(super) struct Activity {
     /// For each transactional id, the transactions with records that were aborted since its last commit.
     aborts: BTreeMap<String, usize>,
     open_connections: BTreeSet<u64>,
-    /// The connections that were open, or already closed, when an instance last died.
-    before_death: BTreeSet<u64>,
-    connections: BTreeSet<u64>,
+    /// The connections of the instances that have died.
+    dead_connections: BTreeSet<u64>,
+    /// Each connection, with its instance if that is known.
+    connections: BTreeMap<u64, Option<String>>,
     alive: usize,
 }
 
@@ -83,11 +91,12 @@ impl Activity {
         let open = id.and_then(|id| self.open_transaction(id));
         let added = self.history.add(entry.index as usize, entry);
         if added.is_share_progress {
-            (self.last_progress, self.milestones) = (now, self.milestones + 1);
+            (self.last_progress, self.last_advance) = (now, now);
+            self.milestones += 1;
         }
         match &entry.event {
-            Event::Program { change, .. } => {
-                self.on_program(*change, added.interruption.is_some(), now)
+            Event::Program { name, change } => {
+                self.on_program(name, *change, added.interruption.is_some(), now)
             }
             Event::Step { .. } => {
                 self.has_seen_step |= self.connected_at.is_some();
@@ -98,7 +107,8 @@ impl Activity {
                 if self.connected_at.is_none() {
                     (self.connected_at, self.last_active) = (Some(now), now);
                 }
-                self.connections.extend(entry.connection);
+                let instance = entry.sender.instance.clone();
+                self.connections.extend(entry.connection.map(|id| (id, instance)));
                 self.open_connections.extend(entry.connection);
             }
             Event::Disconnected { .. } => {
@@ -131,7 +141,18 @@ impl Activity {
             }
         }
         self.joining_since = is_joining.then(|| self.joining_since.unwrap_or(now));
+        let since = self.last_progress.max(self.last_disturbance);
+        let wait =
+            self.joining_since.map_or(Duration::ZERO, |at| now.saturating_sub(at.max(since)));
+        self.longest_join = (since, wait.max(self.rebalance_time()).min(MAX_REBALANCE_TIME));
         is_writing
+    }
+
+    /// The longest wait for a rebalance since the last progress or disturbance. A program is not at
+    /// fault for one such wait, but it is if it only ever rejoins.
+    pub(super) fn rebalance_time(&self) -> Duration {
+        let (since, wait) = self.longest_join;
+        if since == self.last_progress.max(self.last_disturbance) { wait } else { Duration::ZERO }
     }
 
     fn is_work(&self, call: Call<'_>) -> bool {
@@ -189,36 +210,47 @@ impl Activity {
         )
     }
 
-    /// The groups and ids of the members that nobody has used since an instance died. A lost
-    /// JoinGroup response also leaves a member behind, which shows when it holds up a rebalance. If
-    /// its id was in that response only, all members of the group are returned as `None`.
-    pub(super) fn orphaned_members(&self, now: Duration) -> Vec<(String, Option<String>)> {
-        let is_blocked = self.joining_since.is_some_and(|since| now >= since + REBALANCE_TIME);
-        let is_orphan = |connection| {
-            self.is_orphaned(connection)
-                || (is_blocked && !self.open_connections.contains(&connection))
-        };
+    /// Whether an instance that may still be running was the last to use a transactional id.
+    pub(super) fn has_live_producer(&self, id: &str) -> bool {
+        let connection = self.history.transactions().latest(id).map(|latest| latest.connection);
+        self.alive > 0 && connection.is_some_and(|id| !id.is_some_and(|id| self.is_orphaned(id)))
+    }
+
+    /// The groups and ids of the members of dead instances.
+    pub(super) fn orphaned_members(&self) -> Vec<(String, String)> {
         let orphans = self.history.groups().iter().flat_map(|(id, group)| {
-            let named = group.members.iter().filter(|(_, it)| it.connection.is_some_and(is_orphan));
-            let unnamed = (group.has_lost_join && is_blocked).then_some(None);
-            named
-                .map(|(member, _)| Some(member.clone()))
-                .chain(unnamed)
-                .map(|member| (id.clone(), member))
+            let members = group.members.iter();
+            let dead =
+                members.filter(|(_, it)| it.connection.is_some_and(|id| self.is_orphaned(id)));
+            dead.map(|(member, _)| (id.clone(), member.clone()))
         });
         orphans.collect()
     }
 
-    /// The connections of a dead instance were opened before its death, and are closed.
+    /// Whether a connection is a dead instance's, and its broker has noticed that it is closed.
     fn is_orphaned(&self, connection: u64) -> bool {
-        self.before_death.contains(&connection) && !self.open_connections.contains(&connection)
+        self.dead_connections.contains(&connection) && !self.open_connections.contains(&connection)
     }
 
-    fn on_program(&mut self, change: ProgramChange, is_interruption: bool, now: Duration) {
+    /// Takes account of the death of an instance. A connection of unknown origin may be a survivor's.
+    fn on_death(&mut self, name: &str) {
+        let is_own = |(_, owner): &(&u64, &Option<String>)| {
+            owner.as_ref().map_or(self.alive == 0, |owner| owner == name)
+        };
+        self.dead_connections.extend(self.connections.iter().filter(is_own).map(|(id, _)| *id));
+    }
+
+    fn on_program(
+        &mut self,
+        name: &str,
+        change: ProgramChange,
+        is_interruption: bool,
+        now: Duration,
+    ) {
         match change {
             ProgramChange::Started => {
                 if self.is_replaced && is_interruption {
-                    self.before_death.clone_from(&self.connections);
+                    self.on_death(name);
                 }
                 if self.alive == 0 {
                     self.has_fetched = false;
@@ -234,7 +266,7 @@ impl Activity {
                 self.alive = self.alive.saturating_sub(1);
                 // A program that exits with 0 is responsible for its own transactions.
                 if !is_clean || self.alive > 0 {
-                    self.before_death.clone_from(&self.connections);
+                    self.on_death(name);
                 }
             }
             _ => {}
@@ -243,6 +275,7 @@ impl Activity {
     }
 
     fn on_request(&mut self, call: Call<'_>, now: Duration) {
+        self.named.extend(call.topics.iter().cloned());
         if !call.faults.is_empty() {
             self.milestones += 1;
             self.disturb(now);
@@ -309,7 +342,7 @@ impl Activity {
         }
         let (furthest, _) = self.furthest.entry(id.clone()).or_default();
         if position > *furthest {
-            (*furthest, self.last_progress) = (position, now);
+            (*furthest, self.last_progress, self.last_advance) = (position, now, now);
         }
         if self.positions.insert(id, position) != Some(position) {
             self.last_active = now;
@@ -323,7 +356,7 @@ impl Activity {
         }
         let (_, furthest) = self.furthest.entry(id.clone()).or_default();
         if offset > *furthest {
-            (*furthest, self.last_progress) = (offset, now);
+            (*furthest, self.last_progress, self.last_advance) = (offset, now, now);
             self.milestones += 1;
         }
         if self.committed.entry(id).or_default().insert(group.to_owned(), offset) != Some(offset) {

@@ -36,6 +36,8 @@ pub(super) enum Input {
     None,
     /// It has records left to fetch.
     Unread,
+    /// It has fetched everything in its topics, but may have yet to find another.
+    Undiscovered,
     /// It has fetched everything, but its group would receive some records again.
     Uncommitted,
     /// It has fetched everything, and has no group.
@@ -46,7 +48,7 @@ pub(super) enum Input {
 
 impl Input {
     fn is_drained(self) -> bool {
-        !matches!(self, Self::Unread | Self::Uncommitted)
+        !matches!(self, Self::Unread | Self::Undiscovered | Self::Uncommitted)
     }
 }
 
@@ -144,7 +146,7 @@ impl Situation {
             {
                 match self.input {
                     _ if self.futile_restarts < MAX_FUTILE_RERUNS => Decision::Restart,
-                    Input::Unread => Decision::Stuck,
+                    Input::Unread | Input::Undiscovered => Decision::Stuck,
                     _ => Decision::Finished,
                 }
             }
@@ -180,7 +182,7 @@ impl Situation {
 
     /// The idle time after which a running program has finished, or `None` if it cannot have.
     fn idle_timeout(&self) -> Option<Duration> {
-        use Input::{Committed, Fetched, Uncommitted, Unread};
+        use Input::{Committed, Fetched, Uncommitted, Undiscovered, Unread};
         let own_pace = |timeout: Duration| timeout.max(2 * self.longest_pause);
         let is_certain = self.has_recovered
             && !(self.expects_retry || self.has_unreached_fault || self.has_check);
@@ -197,7 +199,7 @@ impl Situation {
             (_, Unread) if self.has_check => return None,
             (Output::Complete, Unread) if is_certain => own_pace(BRIEF).min(LONG),
             (Output::Complete, _) if is_certain => SETTLED,
-            (_, Unread) => own_pace(LONG),
+            (_, Unread | Undiscovered) => own_pace(LONG),
             (_, Uncommitted) if self.has_check => own_pace(LONG),
             (Output::Unknown, _) if self.is_backing_off => own_pace(LONG),
             (Output::Unknown, Committed) => own_pace(OBSERVED),

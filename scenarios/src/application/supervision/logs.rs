@@ -228,6 +228,16 @@ impl<'c, 'h> Logs<'c, 'h> {
         Ok(input)
     }
 
+    /// Whether a consumer would get a record from one of these topics.
+    pub(super) fn has_any_record(&mut self, topics: &BTreeSet<String>) -> Result<bool> {
+        for partition in Vec::from_iter(self.partitions(topics).map(|(id, _)| id)) {
+            if self.has_records(&partition, 0)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Whether a consumer at `offset` has records left. Markers and aborted records do not count.
     fn has_records(&mut self, (topic, index): &PartitionId, offset: i64) -> Result<bool> {
         let leader = self.snapshot.partition(topic, *index).and_then(|it| self.leader(it));

@@ -37,12 +37,17 @@ use super::command::POLL_INTERVAL;
 use super::instances::{GRACE_PERIOD, Instances, Started};
 use crate::file::ExpectOutput;
 use crate::file::session::Session;
+use crate::internal::SHUTDOWN_HANGS;
 use crate::output::{Comparison, End, Expectation, Observation};
 
 /// The time that a program has to process a record whose lock has expired.
 const REDELIVERY_TIME: Duration = Duration::from_secs(5);
-/// The time between SIGTERM and SIGKILL if what the program does at its exit can matter, and if not.
-const STOP_TIMEOUTS: [Duration; 2] = [GRACE_PERIOD, Duration::from_secs(2)];
+/// The time between SIGTERM and SIGKILL for a service that always ignores it, if its exit cannot matter.
+const SHORT_GRACE_PERIOD: Duration = Duration::from_secs(2);
+/// The longest time between the two, however unhealthy the cluster is.
+const MAX_GRACE_PERIOD: Duration = GRACE_PERIOD.saturating_mul(3);
+/// Outlasts the default transaction timeout, and the coordinator's next check for expired ones.
+const MAX_ABORT_TIME: Duration = Duration::from_secs(75);
 /// The longest time without progress in `await-output`, which gives no verdict.
 const AWAIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The logs are read at most and at least this often.
@@ -76,6 +81,8 @@ struct Reading {
     is_complete: bool,
     /// The number of expected records that are there.
     found: usize,
+    /// When that number last grew.
+    found_at: Duration,
     /// The offsets of the output for which `is_complete` holds.
     offsets: Option<Vec<[Option<i64>; 4]>>,
     open_transactions: Vec<String>,
@@ -124,6 +131,8 @@ struct Supervisor<'a, 's, 'r> {
     /// When a service was last starting up, or the workload had not ended.
     last_awaited: Duration,
     last_unavailable: Duration,
+    /// When the transaction of a producer that has failed for good was last waiting for its timeout.
+    last_blocked: Duration,
     /// The number of triggers that have been taken account of.
     fired: Option<usize>,
     /// When the steps that left an outage ended.
@@ -132,6 +141,8 @@ struct Supervisor<'a, 's, 'r> {
     /// The time of the first hit of each client fault that is to be removed.
     first_hits: BTreeMap<u64, Duration>,
     has_endless_fault: bool,
+    /// Whether `--command-timeout` has passed since the last disturbance.
+    is_overdue: bool,
 }
 
 /// Runs the step. It fails if the output violates the guarantee.
@@ -213,11 +224,13 @@ impl<'a, 's, 'r> Supervisor<'a, 's, 'r> {
             last_tick: Instant::now(),
             last_awaited: Duration::ZERO,
             last_unavailable: Duration::ZERO,
+            last_blocked: Duration::ZERO,
             fired: None,
             outage_since: None,
             had_outage,
             first_hits: BTreeMap::new(),
             has_endless_fault: false,
+            is_overdue: false,
         })
     }
 
@@ -268,7 +281,9 @@ impl<'a, 's, 'r> Supervisor<'a, 's, 'r> {
             self.tick()?;
             self.repair()?;
             (0..self.services.all.len()).try_for_each(|index| self.expire_orphans(index))?;
-            let is_overdue = self.now - self.services.latest(|it| it.last_disturbance) >= limit;
+            let since = self.services.latest(|it| it.last_disturbance + it.rebalance_time());
+            let is_overdue = self.now >= since.max(self.last_blocked) + limit;
+            self.is_overdue = is_overdue;
             let (mut situations, is_pending) =
                 (self.situations(), self.session.state.workload.is_pending());
             let ([shortest, longest], Situation { idle, is_unsettled, .. }) =
@@ -333,6 +348,10 @@ impl<'a, 's, 'r> Supervisor<'a, 's, 'r> {
             self.expectation = self.expectation.promising(acked, &[]);
         }
         self.has_write_in_flight = self.read_journal();
+        if self.session.instances()?.alive().any(|it| it.instance.was_stopped) {
+            self.end_grace()?;
+            self.has_write_in_flight = self.read_journal();
+        }
         Ok(())
     }
 
@@ -364,16 +383,23 @@ impl<'a, 's, 'r> Supervisor<'a, 's, 'r> {
         let offsets = Some(logs.offsets(&expected));
         if offsets != reading.offsets {
             let records = logs.read(&expected, &self.expectation)?.0;
-            (reading.found, reading.offsets) = (self.expectation.found(&records), offsets);
+            let found = self.expectation.found(&records);
+            reading.found_at = if found > reading.found { self.now } else { reading.found_at };
+            (reading.found, reading.offsets) = (found, offsets);
             reading.is_complete = match self.awaited {
                 Some(awaited) => reading.found >= awaited,
                 None => self.expectation.is_complete(&records),
             };
         }
         let is_incomplete = !expected.is_empty() && !reading.is_complete;
+        let undiscovered = &(&self.services.undiscovered() - &expected) - &self.step.unread_topics;
+        let has_undiscovered =
+            (is_incomplete || expected.is_empty()) && logs.has_any_record(&undiscovered)?;
         for Service { activity, input, .. } in &mut self.services.all {
             let consumes = if is_application { activity.consumes() } else { self.step.restart };
             *input = Some(match logs.input(activity, consumes, is_incomplete)? {
+                Input::Unread => Input::Unread,
+                _ if has_undiscovered && activity.consumes() => Input::Undiscovered,
                 // Its work comes from elsewhere, and is done once it has been idle for long.
                 Input::None if is_application => Input::Fetched,
                 input => input,
@@ -396,6 +422,10 @@ impl<'a, 's, 'r> Supervisor<'a, 's, 'r> {
         }
         let is_explained = is_stable || is_foreign_open || !reading.open_transactions.is_empty();
         reading.is_settled = is_replicated && is_explained && reading.orphans.is_empty();
+        let is_recent = self.now < self.services.latest(|it| it.last_disturbance) + MAX_ABORT_TIME;
+        if is_recent && !reading.orphans.is_empty() {
+            self.last_blocked = self.now;
+        }
         // Whatever the program did during the reading makes it not idle.
         self.has_write_in_flight |= self.read_journal();
         Ok(())
@@ -414,33 +444,34 @@ impl<'a, 's, 'r> Supervisor<'a, 's, 'r> {
         let life = service.life(instances, self.step.restart);
         let since = |event: &dyn Fn(&Activity) -> Duration| {
             let own = |it: &Activity| event(it).max(it.last_disturbance).max(self.last_unavailable);
-            let all = services.latest(own).max(self.last_awaited);
-            self.now - if life == Life::Failed { own(activity) } else { all }
+            let all = services.latest(own).max(self.last_awaited).max(self.last_blocked);
+            self.now.saturating_sub(if life == Life::Failed { own(activity) } else { all })
         };
         let configs = || services.activities().flat_map(|it| shares::configs(&it.history));
         let lock_ms = configs().map(|it| it.record_lock_duration_ms).max().unwrap_or(0);
         let timeout = NO_PROGRESS_TIMEOUT.max(Duration::from_millis(lock_ms) + REDELIVERY_TIME);
         let (faults, has_worked) = (&session.state.injected.client_faults, activity.has_worked);
-        let is_broken = self.outage_since.is_some() || self.has_endless_fault;
+        let is_broken = self.is_broken();
+        let has_expected =
+            !self.expectation.records.is_empty() || self.expectation.unlisted_letters > 0;
+        let output = match reading.is_complete {
+            _ if self.awaited == Some(0) || !has_expected => Output::Unknown,
+            true => Output::Complete,
+            false => Output::Incomplete,
+        };
         Situation {
             life,
             input: service.input.unwrap_or(Input::Unread),
-            output: match reading.is_complete {
-                _ if self.awaited == Some(0) => Output::Unknown,
-                _ if self.expectation.records.is_empty()
-                    && self.expectation.unlisted_letters == 0 =>
-                {
-                    Output::Unknown
-                }
-                true => Output::Complete,
-                false => Output::Incomplete,
-            },
+            output,
             idle: since(&|it| it.last_active),
-            // A program that waits for its coordinator is not at fault, but that wait must not delay
-            // the restart of the instance that the coordinator waits for.
-            stalled: since(&|it| match it.joining_since {
-                Some(_) if life != Life::Failed => self.now,
-                _ => it.last_progress,
+            stalled: since(&|it| match life {
+                // A rebalance must not delay the restart of the instance that it waits for.
+                Life::Failed => it.last_progress,
+                // Writes that have added no expected record for so long were repetitions.
+                _ if self.is_overdue && output == Output::Incomplete => {
+                    it.last_advance.max(reading.found_at)
+                }
+                _ => it.last_progress.max(it.last_disturbance) + it.rebalance_time(),
             }),
             longest_pause: services.latest(|it| it.longest_pause),
             no_progress_timeout: match self.awaited {
@@ -489,12 +520,19 @@ impl<'a, 's, 'r> Supervisor<'a, 's, 'r> {
         self.session.instances()?.all.iter_mut().for_each(Started::terminate);
         let is_moot = situation.output == Output::Complete
             && !(situation.has_check || situation.has_unreached_fault);
-        let (deadline, fired) =
-            (self.now + STOP_TIMEOUTS[usize::from(is_moot)], self.session.fired);
-        while self.session.instances()?.alive().next().is_some() && self.now < deadline {
+        let (began, fired) = (self.now, self.session.fired);
+        let usual = self.expectation.usual_warnings.clone();
+        let deadline = |started: &Started| match usual.get(&started.instance.service) {
+            Some(usual) if is_moot && usual.contains(SHUTDOWN_HANGS) => began + SHORT_GRACE_PERIOD,
+            _ => began + MAX_GRACE_PERIOD,
+        };
+        while self.session.instances()?.alive().any(|it| self.now < deadline(it)) {
             std::thread::sleep(POLL_INTERVAL);
             self.tick()?;
             self.repair()?;
+            if !self.reading.is_available {
+                self.read_logs()?;
+            }
             if self.session.fired != fired {
                 return Ok(false);
             }

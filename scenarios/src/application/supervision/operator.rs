@@ -1,5 +1,8 @@
 //! Acts as an operator would: ends outages, restarts instances, and expires what dead ones have left.
+//!
+//! It never acts on a live instance, its group members or its transactions: that could cure a stall.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -8,9 +11,10 @@ use testkit::model::action::ExpireMember;
 
 use super::decision::Life;
 use super::logs::Logs;
+use super::services::Service;
 use super::{Supervisor, repairs};
 use crate::application::command::{POLL_INTERVAL, describe};
-use crate::application::instances::label;
+use crate::application::instances::{GRACE_PERIOD, label};
 use crate::file::CommandStep;
 use crate::file::session::release;
 
@@ -58,6 +62,18 @@ impl Supervisor<'_, '_, '_> {
         Ok(())
     }
 
+    /// Kills the instances that have ignored SIGTERM. Their grace period begins with the last fault's end.
+    pub(super) fn end_grace(&mut self) -> Result<()> {
+        let since = self.services.latest(|it| it.last_disturbance).max(self.last_unavailable);
+        let is_over = !self.is_broken() && self.now >= since + GRACE_PERIOD;
+        self.session.instances()?.time_grace(is_over, !self.step.leave_down)
+    }
+
+    /// Whether a fault is waiting to be repaired.
+    pub(super) fn is_broken(&self) -> bool {
+        self.outage_since.is_some() || self.has_endless_fault
+    }
+
     /// Whether the other brokers may yet take over from one that is to stay down.
     fn awaits_failover(&mut self) -> Result<bool> {
         let is_early = self.outage_since.is_some_and(|since| self.now < since + FAILOVER_TIME);
@@ -100,11 +116,10 @@ impl Supervisor<'_, '_, '_> {
             return Ok(());
         }
         let is_alive = matches!(life, Life::Starting | Life::Running);
-        for (group, member) in activity.orphaned_members(self.now).into_iter().filter(|_| is_alive)
-        {
-            activity.history.add_expiry(&group, member.as_deref());
+        for (group, member) in activity.orphaned_members().into_iter().filter(|_| is_alive) {
+            activity.history.add_expiry(&group, Some(&member));
             let mut expire = ExpireMember::default();
-            (expire.group, expire.member) = (group, member);
+            (expire.group, expire.member) = (group, Some(member));
             self.session.perform(&Action::ExpireMember(expire), None)?;
         }
         if !is_alive || activity.connected_at.is_some_and(|at| self.now >= at + FENCING_TIME) {
@@ -114,7 +129,7 @@ impl Supervisor<'_, '_, '_> {
                 .extract_if(.., |id| activity.is_orphaned_transaction(id).is_some());
             for id in Vec::from_iter(own) {
                 // The successor may have taken over the id since the reading.
-                if self.services.is_orphaned_transaction(&id) == Some(true) {
+                if !self.services.activities().any(|activity| activity.has_live_producer(&id)) {
                     self.expire_transaction(&id)?;
                 }
             }
@@ -134,15 +149,17 @@ impl Supervisor<'_, '_, '_> {
             // The members cannot be expired without their coordinator.
             self.end_outage()?;
         }
-        let (service, instances) = (&mut self.services.all[index], self.session.instances()?);
-        let (names, is_running) = (
-            service.down(instances),
-            instances.alive().any(|it| it.instance.service == service.name),
-        );
+        let instances = self.session.instances()?;
+        let is_running =
+            |service: &&Service| instances.alive().any(|it| it.instance.service == service.name);
+        let running = self.services.all.iter().filter(is_running);
+        let in_use = running.flat_map(|service| service.activity.history.groups().keys());
+        let in_use = BTreeSet::from_iter(in_use.cloned());
+        let service = &mut self.services.all[index];
+        let names = service.down(instances);
         // Beside running instances, only the members of dead ones are expired, as orphans.
-        for group in Vec::from_iter(
-            service.activity.history.groups().keys().filter(|_| !is_running).cloned(),
-        ) {
+        let groups = service.activity.history.groups().keys();
+        for group in Vec::from_iter(groups.filter(|group| !in_use.contains(*group)).cloned()) {
             self.session.perform(&Action::expire_members(&group), None)?;
             service.activity.history.add_expiry(&group, None);
         }

@@ -1,6 +1,6 @@
 //! Splits the journal among the services, and decides for all of them together.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use testkit::model::internal::{ApiKey, Call, program_calls};
@@ -53,7 +53,7 @@ impl Service {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Services {
     pub(super) all: Vec<Service>,
     /// The output topics, if the step selects some.
@@ -62,13 +62,30 @@ pub(super) struct Services {
     milestones: u64,
     /// On the journal's clock, when an instance last changed, or a request that a fault hit ended.
     pub(super) last_hit: Duration,
+    /// The topics that steps or the workload have written, and whether the program had been started.
+    fed: BTreeMap<String, bool>,
+    is_started: bool,
 }
 
 impl Services {
     pub(super) fn new(instances: &Instances, selected: BTreeSet<String>) -> Self {
         let names = instances.command().service_names();
         let all = names.map(|name| Service { name: name.to_owned(), ..Service::default() });
-        Self { all: all.collect(), selected, milestones: 0, last_hit: Duration::ZERO }
+        Self { all: all.collect(), selected, ..Self::default() }
+    }
+
+    /// The topics that may be input which no service has got to. A pattern finds a late one only
+    /// when the client next refreshes its metadata.
+    pub(super) fn undiscovered(&self) -> BTreeSet<String> {
+        let is_undiscovered = |(topic, is_late): &(&String, &bool)| {
+            let is_used = |it: &Activity| {
+                let is_assigned = it.history.groups().values().any(|it| it.topics.contains(*topic));
+                is_assigned || it.fetched.contains(*topic) || it.written.contains(*topic)
+            };
+            let is_named = |it: &Activity| it.named.contains(*topic);
+            !self.activities().any(is_used) && (**is_late || self.activities().any(is_named))
+        };
+        self.fed.iter().filter(is_undiscovered).map(|(topic, _)| topic.clone()).collect()
     }
 
     pub(super) fn activities(&self) -> impl Iterator<Item = &Activity> {
@@ -114,6 +131,13 @@ impl Services {
         self.last_hit =
             page.entries.iter().filter(is_hit).map(Entry::at).fold(self.last_hit, Duration::max);
         for entry in &page.entries {
+            self.is_started |= matches!(entry.event, Event::Program { .. });
+            let write = Call::of(entry).filter(|call| call.api == ApiKey::Produce);
+            for batch in
+                write.filter(|_| !entry.is_from_program()).into_iter().flat_map(Call::parts)
+            {
+                self.fed.insert(batch.partition.topic.clone(), self.is_started);
+            }
             let own = self.index_of(entry);
             for (index, service) in self.all.iter_mut().enumerate() {
                 if index == own || matches!(entry.event, Event::Step { .. }) {

@@ -32,6 +32,9 @@ pub struct Entry {
     /// The time since the journal was started. For a request, it is the time of its end.
     #[serde(default)]
     pub at_us: u64,
+    /// When the last of a request's `repeats` ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_repeat_us: Option<u64>,
     /// The broker that reported it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeId>,
@@ -51,8 +54,16 @@ pub struct Entry {
 
 impl Entry {
     pub(super) fn new(event: Event) -> Self {
-        let sender = Sender::default();
-        Self { index: 0, at_us: 0, node: None, connection: None, client_id: None, sender, event }
+        Self {
+            index: 0,
+            at_us: 0,
+            last_repeat_us: None,
+            node: None,
+            connection: None,
+            client_id: None,
+            sender: Sender::default(),
+            event,
+        }
     }
 
     /// A request that ended at `at_us`, for a source that has no journal.
@@ -83,6 +94,12 @@ impl Entry {
             Event::Request(request) => Some(request),
             _ => None,
         }
+    }
+
+    /// The `client.id`, after the instance. Services often leave it at their library's default.
+    pub(super) fn client_name(&self) -> String {
+        let parts = [self.sender.named_instance().cloned(), self.client_id.clone()];
+        Vec::from_iter(parts.into_iter().flatten()).join(": ")
     }
 
     pub(super) fn request_mut(&mut self) -> Option<&mut Request> {

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::{AcknowledgeType, Applied, Delivery, Entry, Event, Partition, Request};
+use super::history::Part;
+use super::{AcknowledgeType, Acquired, Applied, Delivery, Entry, Event, Partition, Request};
 
 /// Further records are not followed. A batch of a compacted log can span any number of offsets.
 const MAX_RECORDS: usize = 200_000;
@@ -41,6 +42,7 @@ pub struct ShareRecord {
     is_final: bool,
     is_last_delivery: bool,
     member: Option<String>,
+    client: String,
     connection: Option<u64>,
 }
 
@@ -100,19 +102,30 @@ impl ShareRecords {
     }
 
     /// A broker releases the records of a session that is closed or loses its connection.
-    pub(super) fn close(&mut self, connection: Option<u64>) {
+    fn close(&mut self, connection: Option<u64>) {
         let all = self.partitions.values_mut().filter(|_| connection.is_some());
         let own = all.flat_map(BTreeMap::values_mut).filter(|it| it.connection == connection);
         own.for_each(ShareRecord::release);
     }
 
-    /// Forgets the records that are done with, or all if more than `limit` remain. Returns how many a member holds.
-    pub(super) fn prune(&mut self, limit: usize) -> usize {
+    /// Whether the group has delivered every record of a range, and is not done with it.
+    pub(super) fn has_delivered(&self, part: Part<'_>, range: &Acquired) -> bool {
+        let (topic, index) = part.id();
+        self.partitions.get(&(part.group().to_owned(), topic, index)).is_some_and(|records| {
+            range
+                .offsets()
+                .all(|offset| records.get(&offset).is_some_and(|record| !record.is_final))
+        })
+    }
+
+    /// Forgets the records that are done with, or all if more than `limit` remain. Returns how many
+    /// the client with this name holds.
+    pub(super) fn prune(&mut self, limit: usize, client: &str) -> usize {
         self.partitions.retain(|_, _| self.count <= limit);
         self.partitions.values_mut().for_each(|it| it.retain(|_, record| !record.is_final));
         let all = || self.partitions.values().flat_map(BTreeMap::values);
         self.count = all().count();
-        all().filter(|it| it.state == ShareState::Acquired).count()
+        all().filter(|it| it.state == ShareState::Acquired && it.client == client).count()
     }
 
     fn acknowledge(
@@ -184,6 +197,7 @@ impl ShareRecords {
                     is_final: false,
                     is_last_delivery: limit.is_some_and(|limit| range.delivery_count >= limit),
                     member: request.member.clone(),
+                    client: entry.client_name(),
                     connection: entry.connection,
                 };
                 records.insert(offset, record);

@@ -206,9 +206,11 @@ impl Store {
             return false;
         }
         let position = self.idle_runs.get(&key).and_then(|index| index.checked_sub(self.evicted));
-        let first = position.and_then(|at| self.entries.get_mut(at as usize)?.request_mut());
-        if let Some(first) = first.filter(|first| is_repeat(first, request)) {
+        if let Some(kept) = position.and_then(|at| self.entries.get_mut(at as usize))
+            && let Some(first) = kept.request_mut().filter(|first| is_repeat(first, request))
+        {
             first.repeats += 1;
+            kept.last_repeat_us = Some(self.now_us);
             return true;
         }
         if self.idle_runs.len() >= MAX_TRACKED {

@@ -92,25 +92,38 @@ fn writes_are_no_progress_while_every_transaction_aborts() {
 }
 
 #[test]
-fn a_forgotten_member_is_an_orphan_once_it_holds_up_a_rebalance() {
-    let join = |connection, member| {
-        on(connection, json!({ "api": "JoinGroup", "group": "g", "member": member }))
-    };
-    let connected = on(2, json!({ "event": "connected" }));
-    let mut activity =
-        observed(&[program(json!("started")), join(1, "a"), join(1, "b"), connected]);
-    let now = Duration::from_secs(10);
-    let pending: Entry = serde_json::from_value(join(2, "b")).expect("valid");
-    activity.observe_pending(Call::of(&pending).into_iter(), now);
-    assert_eq!(activity.orphaned_members(now), []);
-    assert_eq!(
-        activity.orphaned_members(now + REBALANCE_TIME),
-        [("g".to_owned(), Some("a".to_owned()))]
-    );
-    activity.history.add_expiry("g", Some("a"));
-    let lost = on(3, json!({ "api": "JoinGroup", "group": "g", "delivery": "closed" }));
-    activity.observe(&serde_json::from_value(lost).expect("valid"), now);
-    assert_eq!(activity.orphaned_members(now + REBALANCE_TIME), [("g".to_owned(), None)]);
+fn a_program_that_keeps_rejoining_is_excused_for_one_rebalance() {
+    let mut activity = observed(&[program(json!("started"))]);
+    let join = on(1, json!({ "api": "JoinGroup", "group": "g", "member": "a" }));
+    let join: Entry = serde_json::from_value(join).expect("valid");
+    for second in 1..60 {
+        let pending = Call::of(&join).filter(|_| second % 10 <= 4);
+        activity.observe_pending(pending.into_iter(), Duration::from_secs(second));
+    }
+    assert_eq!(activity.rebalance_time(), Duration::from_secs(4));
+    activity.disturb(Duration::from_secs(60));
+    assert_eq!(activity.rebalance_time(), Duration::ZERO);
+}
+
+#[test]
+fn a_survivor_that_loses_its_connection_is_no_orphan() {
+    let change = |name: &str, change| json!({ "event": "program", "name": name, "change": change });
+    for owner in [json!("main"), Value::Null] {
+        let work = [
+            json!({ "event": "connected", "instance": owner }),
+            json!({ "api": "JoinGroup", "group": "g", "member": "a" }),
+            json!({ "api": "Produce", "transactional_id": "a", "partitions": at(0) }),
+        ];
+        let mut entries = vec![change("main", json!("started"))];
+        entries.extend(work.map(|entry| on(1, entry)));
+        entries.extend([json!("started"), json!("killed")].map(|it| change("second", it)));
+        entries.push(on(1, json!({ "event": "disconnected", "reason": "" })));
+        let activity = observed(&entries);
+        assert_eq!(activity.orphaned_members(), []);
+        assert!(activity.has_live_producer("a"));
+        entries.push(change("main", json!("killed")));
+        assert_eq!(observed(&entries).orphaned_members().len(), 1);
+    }
 }
 
 #[test]
@@ -120,7 +133,9 @@ fn a_transaction_that_cannot_be_aborted_is_an_orphan() {
     {
         let end =
             json!({ "api": "EndTxn", "transactional_id": "x", "applied": "no", "errors": [error] });
-        assert_eq!(observed(&[on(1, end)]).is_orphaned_transaction("x"), Some(is_orphan));
+        let activity = observed(&[program(json!("started")), on(1, end)]);
+        assert_eq!(activity.is_orphaned_transaction("x"), Some(is_orphan));
+        assert!(activity.has_live_producer("x"));
     }
 }
 
@@ -128,7 +143,7 @@ fn a_transaction_that_cannot_be_aborted_is_an_orphan() {
 fn only_a_dead_instance_leaves_orphans() {
     let work = |connection, name: &str| {
         [
-            json!({ "event": "connected" }),
+            json!({ "event": "connected", "instance": if name == "a" { "main" } else { name } }),
             json!({ "api": "JoinGroup", "group": "g", "member": name }),
             json!({ "api": "Produce", "transactional_id": name, "partitions": at(0) }),
         ]
@@ -144,7 +159,7 @@ fn only_a_dead_instance_leaves_orphans() {
     let activity = observed(&[&first[..], &[started], &work(2, "b"), &killed].concat());
     let orphaned = ["a", "b", "c"].map(|id| activity.is_orphaned_transaction(id));
     assert_eq!(orphaned, [Some(true), Some(false), None]);
-    assert_eq!(activity.orphaned_members(Duration::ZERO), [("g".to_owned(), Some("a".to_owned()))]);
+    assert_eq!(activity.orphaned_members(), [("g".to_owned(), "a".to_owned())]);
 }
 
 #[test]

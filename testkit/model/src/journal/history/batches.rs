@@ -1,10 +1,12 @@
 //! What became of each batch, and which retry repeats which.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
+
+use protocol::ErrorCode;
 
 use super::{ClientHistory, Part, PartitionId, TransactionState};
 use crate::NodeId;
-use crate::journal::{Applied, Record};
+use crate::journal::{Applied, Delivery, Record};
 
 /// Beyond this many batches that may be sent again, those of one partition are forgotten.
 const MAX_BATCHES: usize = 2000;
@@ -70,12 +72,49 @@ struct Writer {
     partition: PartitionId,
 }
 
-/// The batches of which another copy may follow.
+/// A batch that failed, and that its producer has not retried.
+#[derive(Debug)]
+pub struct FailedBatch {
+    /// The position of its request.
+    pub position: usize,
+    pub partition: PartitionId,
+    pub error: Option<ErrorCode>,
+    /// Whether another producer, or another batch, has carried its first record to the topic since.
+    pub is_resent: bool,
+    pub batch: Batch,
+    /// The producer's id and epoch, and the sequence. A retry has the same.
+    identity: (Option<i64>, Option<i16>, Option<i32>),
+}
+
 #[derive(Debug, Default)]
-pub(super) struct Batches(BTreeMap<Writer, Vec<Batch>>);
+pub(super) struct Batches {
+    /// The batches of which another copy may follow.
+    open: BTreeMap<Writer, Vec<Batch>>,
+    pub(super) failed: VecDeque<FailedBatch>,
+}
 
 impl Batches {
+    fn follow_failures(&mut self, part @ Part { call, partition: sent }: Part<'_>) {
+        let identity = (call.producer_id, call.producer_epoch, sent.sequence);
+        self.failed.retain_mut(|failed| {
+            let ((topic, index), record) = (&failed.partition, failed.batch.first_record.as_ref());
+            // The journal may lack the records of a large request.
+            let is_carried = record.is_none_or(|record| sent.records.contains(record));
+            let is_resent = *topic == sent.topic && is_carried;
+            failed.is_resent |= is_resent;
+            !(is_resent && *index == sent.partition && failed.identity == identity)
+        });
+        if !part.is_done() && call.delivery != Delivery::Pending {
+            let (position, partition, error) = (call.position, part.id(), part.error());
+            let (batch, is_resent) = (Batch::of(part), false);
+            let failed = FailedBatch { position, partition, error, is_resent, batch, identity };
+            self.failed.push_back(failed);
+            self.failed.drain(..self.failed.len().saturating_sub(MAX_BATCHES));
+        }
+    }
+
     pub(super) fn add(&mut self, part @ Part { call, partition: sent }: Part<'_>) -> Attempt {
+        self.follow_failures(part);
         let writer = Writer {
             instance: call.entry.sender.named_instance().cloned(),
             client_id: call.entry.client_id.clone(),
@@ -83,7 +122,7 @@ impl Batches {
             partition: part.id(),
         };
         let (mut batch, since_us) = (Batch::of(part), call.started().as_micros());
-        let mut open = self.0.remove(&writer).unwrap_or_default();
+        let mut open = self.open.remove(&writer).unwrap_or_default();
         let earlier = open.iter().position(|other| {
             other.first_record == batch.first_record
                 && other.overtook_us.map_or(sent.retry, |at_us| since_us < at_us.into())
@@ -96,9 +135,9 @@ impl Batches {
             earlier.as_ref().filter(|it| it.state > BatchState::Rejected && batch.offset.is_none());
         open.extend((overtakes || !part.is_done()).then(|| kept.unwrap_or(&batch).clone()));
         if !open.is_empty() {
-            self.0.insert(writer, open);
-            if self.0.values().map(Vec::len).sum::<usize>() > MAX_BATCHES {
-                self.0.pop_first();
+            self.open.insert(writer, open);
+            if self.open.values().map(Vec::len).sum::<usize>() > MAX_BATCHES {
+                self.open.pop_first();
             }
         }
         Attempt { batch, earlier }
@@ -106,6 +145,11 @@ impl Batches {
 }
 
 impl ClientHistory {
+    /// In the order in which they failed.
+    pub fn failed_batches(&self) -> impl Iterator<Item = &FailedBatch> {
+        self.batches.failed.iter()
+    }
+
     /// Whether a `read_committed` consumer can get a batch. `uses` are all writes and reads of its topic.
     pub fn is_readable(&self, batch: Part<'_>, uses: &[Part<'_>]) -> bool {
         let later = uses.iter().filter(|it| {

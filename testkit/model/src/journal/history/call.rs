@@ -70,6 +70,14 @@ impl<'a> Call<'a> {
         if self.delivery == Delivery::Pending { Duration::MAX } else { self.entry.at() }
     }
 
+    /// When it ended, and then about when each of its repeats did.
+    pub fn times(self) -> impl DoubleEndedIterator<Item = Duration> {
+        let (first, repeats) = (self.entry.at(), u32::try_from(self.repeats).unwrap_or(u32::MAX));
+        let last = self.entry.last_repeat_us.map_or(first, Duration::from_micros);
+        let interval = last.saturating_sub(first) / repeats.max(1);
+        (0..=repeats).map(move |number| first + interval * number)
+    }
+
     /// Whether the client waited for a response that never came.
     pub fn is_lost(self) -> bool {
         matches!(self.delivery, Delivery::Closed | Delivery::BrokerStopped)

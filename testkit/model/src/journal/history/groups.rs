@@ -1,6 +1,7 @@
 //! The members, offsets and subscriptions of a group, as its clients saw them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use protocol::{ApiKey, ErrorCode};
 
@@ -21,6 +22,16 @@ pub struct Member {
     pub is_current: bool,
     /// Its partitions, once it has received them.
     pub assignment: Option<Vec<PartitionId>>,
+    /// When it last received an assignment.
+    pub assigned_at: Duration,
+    /// The instance of the program that it belongs to, if that is known.
+    pub instance: Option<String>,
+}
+
+impl Member {
+    pub fn owns(&self, partition: &PartitionId) -> bool {
+        self.assignment.as_ref().is_some_and(|owned| owned.contains(partition))
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -38,8 +49,6 @@ pub struct Group {
     /// The topics that its members were assigned, or have fetched through a share session.
     pub topics: BTreeSet<String>,
     pub members: BTreeMap<String, Member>,
-    /// Whether it may have a member whose id no client has received.
-    pub has_lost_join: bool,
 }
 
 impl Group {
@@ -61,11 +70,10 @@ impl Group {
             let returned = call.parts().filter(|it| it.is_acknowledged() && it.offset() >= 0);
             self.offsets.extend(returned.map(|it| (it.id(), it.offset())));
         }
-        match call.member.as_deref().filter(|id| !id.is_empty()) {
-            None => self.has_lost_join |= call.api == ApiKey::JoinGroup && call.is_lost(),
-            // It travels on the producer's connection.
-            Some(_) if call.api == ApiKey::TxnOffsetCommit => {}
-            Some(id) => self.on_member(id, call, assignment),
+        // A TxnOffsetCommit travels on the producer's connection.
+        let member = call.member.as_deref().filter(|_| call.api != ApiKey::TxnOffsetCommit);
+        if let Some(id) = member.filter(|id| !id.is_empty()) {
+            self.on_member(id, call, assignment);
         }
     }
 
@@ -76,6 +84,7 @@ impl Group {
         }
         member.client_id = call.entry.client_id.clone().unwrap_or_default();
         member.connection = call.entry.connection;
+        member.instance.clone_from(&call.entry.sender.instance);
         let joins = matches!(call.api, ApiKey::JoinGroup | ApiKey::SyncGroup);
         if call.succeeded() && (joins || call.is_member_heartbeat()) {
             // Every member of a classic group joins each generation.
@@ -94,6 +103,7 @@ impl Group {
             }
             member.assignment.take_if(|_| is_new);
             member.assignment = assignment.map(|_| owned).or(member.assignment);
+            member.assigned_at = assignment.map_or(member.assigned_at, |_| call.entry.at());
             member.is_current = true;
         }
         if self.members.len() >= MAX_MEMBERS {

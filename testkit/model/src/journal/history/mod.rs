@@ -62,6 +62,8 @@ pub struct Change {
     pub interruption: Option<Interruption>,
     /// Whether a share group has delivered or finished a new record.
     pub is_share_progress: bool,
+    /// The first offset of each acquired range that the share group had delivered before.
+    pub reacquired: Vec<(PartitionId, i64)>,
 }
 
 /// What some clients have done. Memory is bounded, however many entries are added.
@@ -125,6 +127,11 @@ impl ClientHistory {
         if call.api == ApiKey::Produce {
             change.attempts = call.parts().map(|part| self.batches.add(part)).collect();
         }
+        for part in call.parts() {
+            let ranges = part.partition.acquired.iter();
+            let known = ranges.filter(|range| self.shares.has_delivered(part, range));
+            change.reacquired.extend(known.map(|range| (part.id(), range.first_offset)));
+        }
         change
     }
 
@@ -165,7 +172,6 @@ impl ClientHistory {
     /// Adds that a coordinator has removed a member, or all members of a group. No client sees that.
     pub fn add_expiry(&mut self, group: &str, member: Option<&str>) {
         let Some(group) = self.groups.get_mut(group) else { return };
-        group.has_lost_join &= member.is_some();
         group.members.retain(|id, _| member.is_some_and(|member| member != id));
     }
 
@@ -189,6 +195,11 @@ impl ClientHistory {
 
     pub fn shares(&self) -> &ShareRecords {
         &self.shares
+    }
+
+    /// See [`ShareRecords::prune`].
+    pub(super) fn prune_shares(&mut self, limit: usize, client: &str) -> usize {
+        self.shares.prune(limit, client)
     }
 
     pub(super) fn into_shares(self) -> ShareRecords {

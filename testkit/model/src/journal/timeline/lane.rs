@@ -10,8 +10,8 @@ use super::share;
 use super::view::Role;
 use super::waits::{Leaders, MAX_TRACKED, PartitionWaits, RECENT_US, Wait};
 use crate::NodeId;
-use crate::journal::history::{Attempt, Batch, BatchState, Call, Part};
-use crate::journal::{Delivery, Entry, ProgramChange, Request, ShareRecords, has_failed};
+use crate::journal::history::{Attempt, Batch, BatchState, Call, Change, Part};
+use crate::journal::{Delivery, Entry, ProgramChange, Request, has_failed};
 use crate::text::quote;
 
 /// Beyond this, the older half is folded, and then the oldest facts are dropped.
@@ -26,12 +26,6 @@ pub(super) struct Identity {
     pub(super) instance: Option<String>,
     /// The id of a group that is not one of consumers.
     pub(super) worker_group: Option<String>,
-}
-
-/// The `client.id`, after the instance. Services often leave it at their library's default.
-pub(super) fn name_of(entry: &Entry) -> String {
-    let parts = [entry.sender.named_instance().cloned(), entry.client_id.clone()];
-    Vec::from_iter(parts.into_iter().flatten()).join(": ")
 }
 
 impl Identity {
@@ -53,7 +47,7 @@ impl Identity {
     /// The identity of an entry's client or instance, in no role.
     pub(super) fn plain(entry: &Entry) -> Self {
         let instance = entry.sender.named_instance().cloned();
-        Self { name: name_of(entry), instance, ..Self::default() }
+        Self { name: entry.client_name(), instance, ..Self::default() }
     }
 
     /// Whether this is the client that performs actions.
@@ -79,7 +73,10 @@ pub(super) struct Lane {
     pub(super) last_us: u64,
     pub(super) group: Option<String>,
     pub(super) is_share_consumer: bool,
-    held: ShareRecords,
+    /// The number of a share group's records that it holds.
+    pub(super) unacknowledged: usize,
+    /// The instance that sent its last request.
+    process: Option<String>,
     /// The wait for any progress since a failure or an outage.
     pub(super) trouble: Option<Wait>,
     pub(super) partitions: PartitionWaits,
@@ -167,7 +164,6 @@ impl Lane {
 
     /// `is_last` means that its client id has no connection left, in any role.
     pub(super) fn on_disconnected(&mut self, at_us: u64, id: u64, by_client: bool, is_last: bool) {
-        self.held.close(Some(id));
         // A client in trouble closes a connection in order to open another.
         let is_done = self.connections.remove(&id).is_some() && self.trouble.is_none();
         let has_left = by_client && self.connections.is_empty() && (is_done || is_last);
@@ -183,15 +179,26 @@ impl Lane {
         (self.pending, self.in_transaction) = (Vec::new(), false);
         self.connections.clear();
         self.brokers.clear();
-        self.held = ShareRecords::default();
+        self.unacknowledged = 0;
     }
 
-    /// `in_transaction` is whether the transaction of the request is open and has records.
+    /// A process that has ended waits for nothing.
+    pub(super) fn on_death(&mut self, at_us: u64, instance: &str) {
+        if self.process.as_deref() == Some(instance) {
+            self.end_waits(at_us);
+            self.pending.clear();
+            self.brokers.clear();
+        }
+    }
+
+    /// `in_transaction` is whether the transaction of the request is open and has records. `died_us`
+    /// is when its sender ended, if that was before the response.
     pub(super) fn on_request(
         &mut self,
         request: Call<'_>,
-        attempts: &[Attempt],
+        change: &Change,
         in_transaction: Option<bool>,
+        died_us: Option<u64>,
         is_evidence: bool,
     ) {
         let (at_us, is_fetch) = (request.entry.at_us, request.is_fetch());
@@ -200,7 +207,13 @@ impl Lane {
         let exit = self
             .facts
             .pop_if(|it| it.kind == Kind::Exit && request.delivery == Delivery::ClientGone);
-        let is_awaited = exit.is_none() && since_us >= self.overtook_us;
+        let is_awaited = exit.is_none() && since_us >= self.overtook_us && died_us.is_none();
+        let wait = died_us.filter(|_| blocks_client(&request) && since_us >= self.overtook_us);
+        if let Some(stall) = wait.and_then(|died_us| Wait::for_response(request).end(died_us)) {
+            self.facts.insert(self.facts.partition_point(|fact| fact.at_us <= stall.at_us), stall);
+        } else if died_us.is_none() {
+            self.process.clone_from(&request.entry.sender.instance);
+        }
         self.note_use(request);
         let mut facts = Vec::new();
         let has_ended = request.delivery != Delivery::Pending;
@@ -212,15 +225,14 @@ impl Lane {
         let is_rebalancing = request.has_error(ErrorCode::RebalanceInProgress)
             && !matches!(request.api, ApiKey::OffsetCommit | ApiKey::TxnOffsetCommit);
         let is_failure = has_ended && !is_rebalancing && (has_failed(&request) || is_abandoned);
-        for (part, attempt) in request.parts().zip(attempts) {
+        for (part, attempt) in request.parts().zip(&change.attempts) {
             self.on_batch(part, attempt, &mut facts);
         }
         if request.api == ApiKey::Fetch {
             request.parts().for_each(|part| self.on_fetched(part, &mut facts));
         }
         if has_ended && request.session_epoch.is_some() {
-            request.parts().for_each(|it| share::add_facts(it, &self.held, &mut facts));
-            self.held.add(request.position, request.entry);
+            request.parts().for_each(|it| share::add_facts(it, change, &mut facts));
         }
         if request.succeeded() {
             facts.extend(self.on_success(at_us, request));
@@ -412,8 +424,7 @@ impl Lane {
 
     fn push(&mut self, mut fact: Fact) {
         fact.at_us = fact.at_us.max(self.facts.last().map_or(0, |last| last.at_us));
-        (fact.in_transaction, fact.unacknowledged) =
-            (self.in_transaction, self.held.prune(10 * MAX_TRACKED));
+        (fact.in_transaction, fact.unacknowledged) = (self.in_transaction, self.unacknowledged);
         self.facts.push(fact);
         if self.facts.len() > MAX_FACTS {
             self.compact();

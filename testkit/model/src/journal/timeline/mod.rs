@@ -34,11 +34,11 @@ pub(crate) mod waits;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 pub use self::fact::{Kind, Tone};
-use self::lane::{Identity, Lane, name_of};
+use self::lane::{Identity, Lane};
 pub use self::view::{Client, Item, Mark, MarkKind, Role, State, Status, View};
-use self::waits::Leaders;
+use self::waits::{Leaders, MAX_TRACKED};
 use super::history::{Call, ClientHistory, TransactionState::Open};
-use super::{Delivery, Entry, Event, has_failed};
+use super::{Delivery, Entry, Event, ProgramChange, has_failed};
 use crate::NodeId;
 use crate::text::quote;
 
@@ -57,6 +57,8 @@ pub struct Timelines {
     /// The client id of each open connection.
     connections: BTreeMap<u64, String>,
     history: ClientHistory,
+    /// When each of the last instances ended.
+    deaths: VecDeque<(String, u64)>,
     /// The groups that are not of consumers.
     worker_groups: BTreeSet<String>,
     marks: VecDeque<Mark>,
@@ -112,7 +114,7 @@ impl Timelines {
     }
 
     fn add_entry(&mut self, entry: &Entry, is_evidence: bool) {
-        let name = name_of(entry);
+        let name = entry.client_name();
         let name = name.as_str();
         let mark =
             |kind, text| Mark { evidence: is_evidence, ..Mark::new(entry.at_us, kind, text) };
@@ -123,12 +125,17 @@ impl Timelines {
                     self.connections.pop_first();
                 }
             }
-            Event::Disconnected { reason } => self.on_disconnected(entry, name, reason),
+            Event::Disconnected { reason } => {
+                self.history.add(entry.index as usize, entry);
+                self.on_disconnected(entry, name, reason);
+            }
             Event::Request(_) => {
                 let Some(request) = Call::of(entry) else { return };
                 let change = self.history.add(request.position, entry);
-                let transaction =
-                    change.transaction.and_then(|(id, _)| self.history.transactions().get(&id));
+                let transaction = change
+                    .transaction
+                    .as_ref()
+                    .and_then(|(id, _)| self.history.transactions().get(id));
                 let is_open = transaction.map(|it| it.state == Open && !it.topics.is_empty());
                 if request.delivery == Delivery::Pending {
                     self.add_pending(entry);
@@ -136,8 +143,10 @@ impl Timelines {
                 let is_notable = is_evidence || has_failed(&request) || !request.faults.is_empty();
                 let has_left = request.delivery == Delivery::ClientGone
                     && self.connections.values().all(|other| other != name);
+                let (held, died_us) = (self.held_by(name), self.death_during(request));
                 if let Some(lane) = self.lane_of(request, is_notable) {
-                    lane.on_request(request, &change.attempts, is_open, is_evidence);
+                    lane.unacknowledged = held * usize::from(lane.identity.role == Role::Consumer);
+                    lane.on_request(request, &change, is_open, died_us, is_evidence);
                     if let Some(connection) = entry.connection.filter(|_| has_left) {
                         lane.on_disconnected(entry.at_us, connection, true, true);
                     }
@@ -147,6 +156,11 @@ impl Timelines {
                 self.add_mark(mark(MarkKind::Leader, sentences::of_event(&entry.event)));
             }
             Event::Program { name, change } => {
+                if matches!(change, ProgramChange::Killed | ProgramChange::Exited { .. }) {
+                    self.lanes.iter_mut().for_each(|lane| lane.on_death(entry.at_us, name));
+                    self.deaths.push_back((name.clone(), entry.at_us));
+                    self.deaths.drain(..self.deaths.len().saturating_sub(MAX_MARKS));
+                }
                 let lane = entry
                     .sender
                     .named_instance()
@@ -154,12 +168,26 @@ impl Timelines {
                 if let Some(lane) = lane {
                     lane.on_process(entry.at_us, change);
                 }
-                self.add_mark(mark(MarkKind::Program, format!("Program {} {change}", quote(name))));
+                let text = format!("Program {} {change}", quote(name));
+                self.add_mark(Mark { change: Some(*change), ..mark(MarkKind::Program, text) });
             }
             Event::Step { .. } => {
                 self.add_mark(mark(MarkKind::Action, sentences::of_event(&entry.event)));
             }
         }
+    }
+
+    /// The number of the share groups' records that the client with this name holds.
+    fn held_by(&mut self, name: &str) -> usize {
+        self.history.prune_shares(10 * MAX_TRACKED, name)
+    }
+
+    /// When the sender of a request ended, if it was waiting for the response then.
+    fn death_during(&self, request: Call<'_>) -> Option<u64> {
+        let since_us = request.entry.at_us.saturating_sub(request.latency_us);
+        let later = self.deaths.range(self.deaths.partition_point(|(_, at)| *at < since_us)..);
+        let sender = request.entry.sender.instance.as_ref();
+        later.filter(|(name, _)| Some(name) == sender).map(|(_, at_us)| *at_us).next()
     }
 
     fn add_mark(&mut self, mark: Mark) {
@@ -174,6 +202,7 @@ impl Timelines {
 
     fn add_pending(&mut self, entry: &Entry) {
         if let Some(request) = Call::of(entry).filter(|request| lane::blocks_client(request))
+            && self.death_during(request).is_none()
             && let Some(lane) = self.lane_of(request, !request.faults.is_empty())
         {
             lane.on_pending(request);
@@ -189,7 +218,9 @@ impl Timelines {
         // A process that is killed resets its connections.
         let by_client =
             reason.starts_with("closed by the client") || reason.starts_with("read failed");
+        let held = self.held_by(name);
         for lane in self.lanes.iter_mut().filter(|lane| lane.identity.name == name) {
+            lane.unacknowledged = lane.unacknowledged.min(held);
             if is_outage {
                 lane.on_outage(entry.at_us, node, "stopped");
             }

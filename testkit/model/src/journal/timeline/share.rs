@@ -2,12 +2,11 @@
 
 use super::fact::{Fact, Kind};
 use super::sentences::{listed, name, offsets};
-use crate::journal::history::Part;
-use crate::journal::{AcknowledgeType, Delivery, ShareRecords};
+use crate::journal::history::{Change, Part};
+use crate::journal::{AcknowledgeType, Delivery};
 use crate::text::quote;
 
-/// `held` has the records that the client had acquired before.
-pub(super) fn add_facts(part: Part<'_>, held: &ShareRecords, facts: &mut Vec<Fact>) {
+pub(super) fn add_facts(part: Part<'_>, change: &Change, facts: &mut Vec<Fact>) {
     let Part { call, partition } = part;
     let (at_us, name, topic) = (call.entry.at_us, name(partition), quote(&partition.topic));
     let is_confirmed = call.delivery == Delivery::Delivered
@@ -28,14 +27,12 @@ pub(super) fn add_facts(part: Part<'_>, held: &ShareRecords, facts: &mut Vec<Fac
         facts.push(Fact { amount, ..Fact::routine(kind, at_us, text, summary) });
     }
     let limit = call.share_config.map(|it| it.delivery_count_limit);
-    let held = held.partitions().get(&(part.group().into(), part.id().0, partition.partition));
     for range in partition.acquired.iter().filter(|_| part.is_acknowledged()) {
         let ends = (range.first_offset, range.last_offset);
         let Some((text, amount)) = describe([ends].into_iter()) else { continue };
         let (text, count) = (format!("Acquired {text} of {name}"), range.delivery_count);
         // A new leader does not know of its predecessor's deliveries, and counts from 1 again.
-        let was_held =
-            held.is_some_and(|it| range.offsets().all(|offset| it.contains_key(&offset)));
+        let was_held = change.reacquired.contains(&(part.id(), range.first_offset));
         let fact = if count > 1 || was_held {
             let last = if limit.is_some_and(|limit| count >= limit) { ", the limit" } else { "" };
             let text = format!("{text} as a redelivery (delivery count {count}{last})");

@@ -467,3 +467,19 @@ fn the_lane_of_a_service_shows_its_crash_and_its_freeze() {
     ];
     assert_eq!(Vec::from_iter(items.map(|it| (it.kind, it.text.as_str()))), expected);
 }
+
+#[test]
+fn a_process_that_was_killed_waits_no_longer() {
+    let killed = json!({"event": "program", "name": "main", "change": "killed", "node": null});
+    let held = json!({"instance": "main", "delivery": "client-gone", "latency_us": 5_300_000});
+    let entries = [
+        entry(1700, killed, &json!({})),
+        produce(3000, Some(0), false, json!({"instance": "main", "connection": 2})),
+        produce(5300, None, false, held),
+    ];
+    let view = timelines(&entries).view(0, 6_000_000, Vec::new());
+    let stalls = texts(&view.clients[0]).into_iter().filter(|text| text.starts_with("Stalled"));
+    let expected = "Stalled for 1.7 s: waiting for broker 1 to respond to Produce to t-0";
+    assert_eq!(Vec::from_iter(stalls), [expected]);
+    assert_eq!(json!(view.marks)[0]["change"], "killed");
+}

@@ -6,6 +6,7 @@ use super::Timelines;
 use super::fact::{Fact, Kind, MAX_AFFECTED, STALL_US, Tone, fold};
 use super::lane::Lane;
 use super::sentences::duration;
+use crate::journal::ProgramChange;
 use crate::text::{count, quote};
 
 /// A client that has done nothing for this long is idle.
@@ -144,12 +145,15 @@ pub struct Mark {
     pub text: String,
     /// Whether it explains a finding.
     pub evidence: bool,
+    /// What happened to the program, if the mark is about that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) change: Option<ProgramChange>,
 }
 
 impl Mark {
     /// A mark that is not evidence.
     pub fn new(at_us: u64, kind: MarkKind, text: String) -> Self {
-        Self { at_us, kind, text, evidence: false }
+        Self { at_us, kind, text, evidence: false, change: None }
     }
 }
 

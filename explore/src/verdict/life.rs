@@ -1,0 +1,142 @@
+//! One start of an instance, with its part of the journal.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use protocol::{ApiKey, ErrorCode};
+use scenarios::internal::Lifetime;
+use scenarios::output::is_fatal_produce_error;
+use testkit::model::internal::{Call, ClientHistory, MAIN_SERVICE, Part, is_change, program_calls};
+use testkit::model::journal::{Entry, Event, ProgramChange, has_failed};
+
+use crate::explain::Recording;
+
+/// Failures that last longer are not brief. Load can only lengthen them, and so causes no warning.
+const BRIEF: Duration = Duration::from_secs(5);
+
+pub(super) struct Life<'a> {
+    pub(super) recording: &'a Recording,
+    /// The history of the whole run.
+    pub(super) clients: &'a ClientHistory,
+    pub(super) lifetime: &'a Lifetime,
+    /// Its requests, in the order of their ends.
+    pub(super) calls: Vec<Call<'a>>,
+    /// When it wrote or acknowledged records, or read or committed others than the last time.
+    pub(super) progress: Vec<Duration>,
+    /// The divisor of the limits on requests and CPU time.
+    pub(super) margin: u64,
+}
+
+impl<'a> Life<'a> {
+    pub(super) fn new(
+        recording: &'a Recording,
+        clients: &'a ClientHistory,
+        lifetime: &'a Lifetime,
+        margin: u64,
+    ) -> Self {
+        let (calls, progress) = (Vec::new(), Vec::new());
+        let mut life = Self { recording, clients, lifetime, calls, progress, margin };
+        life.calls =
+            program_calls(&recording.journal).filter(|call| life.owns(call.entry)).collect();
+        let mut last = BTreeMap::new();
+        let mut is_progress = |part: &Part<'_>| match part.call.api {
+            _ if !part.is_done() => false,
+            ApiKey::Produce => true,
+            _ if !part.partition.acknowledgements.is_empty() => true,
+            api if part.call.is_write() || !part.offsets().is_empty() => {
+                last.insert((api, part.id()), part.offsets()) != Some(part.offsets())
+            }
+            _ => false,
+        };
+        life.progress =
+            life.parts().filter(&mut is_progress).map(|part| part.call.ended()).collect();
+        life
+    }
+
+    /// An entry of unknown origin counts for every instance that it could be from.
+    pub(super) fn owns(&self, entry: &Entry) -> bool {
+        let Lifetime { name, service, from, until, .. } = self.lifetime;
+        (from..=until).contains(&&entry.started())
+            && entry.sender.instance.as_ref().is_none_or(|instance| instance == name)
+            && entry.sender.service.as_ref().is_none_or(|own| own == service)
+    }
+
+    pub(super) fn parts(&self) -> impl Iterator<Item = Part<'a>> {
+        self.calls.iter().flat_map(|call| call.parts())
+    }
+
+    /// Names it at the start of a sentence.
+    pub(super) fn subject(&self) -> String {
+        match self.lifetime.name.as_str() {
+            MAIN_SERVICE => "The program".to_owned(),
+            name => format!("The instance {name}"),
+        }
+    }
+
+    pub(super) fn has_progress(&self, after: Duration, until: Duration) -> bool {
+        let next = self.progress.get(self.progress.partition_point(|at| *at <= after));
+        next.is_some_and(|at| *at <= until)
+    }
+
+    /// The positions of its SIGTERM and of its end.
+    pub(super) fn end(&self) -> Vec<usize> {
+        let is_own = |entry: &Entry| matches!(&entry.event, Event::Program { name, .. } if *name == self.lifetime.name);
+        let own = self.recording.journal.iter().enumerate().filter(|(_, entry)| is_own(entry));
+        let stop = own
+            .clone()
+            .find(|(_, entry)| self.owns(entry) && is_change(entry, ProgramChange::Stopped));
+        let end = own.clone().find(|(_, entry)| entry.at() >= self.lifetime.until);
+        stop.into_iter().chain(end).map(|(position, _)| position).collect()
+    }
+
+    /// The failures that it lived to see, and that runs without faults do not have.
+    pub(super) fn failures(&self) -> impl DoubleEndedIterator<Item = Call<'a>> {
+        let is_seen = |call: &Call<'_>| call.ended() < self.lifetime.until;
+        self.calls
+            .iter()
+            .copied()
+            .filter(is_seen)
+            .filter(|call| self.recording.is_new_failure(*call))
+    }
+
+    /// Its last failure, provided that all of them were brief and retriable.
+    pub(super) fn brief_failure(&self) -> Option<Call<'a>> {
+        let (began, last) =
+            (self.failures().map(Call::started).min()?, self.failures().next_back()?);
+        // A refused connection leaves nothing in the journal, so only a success shows the end.
+        let is_recovery = |call: &&Call<'_>| {
+            call.api == last.api && call.succeeded() && call.started() >= last.ended()
+        };
+        let ended =
+            self.calls.iter().find(is_recovery).map_or(self.lifetime.until, |call| call.started());
+        // Clients disagree on whether a corrupt batch is retriable.
+        let is_final = |call: &Call<'_>| {
+            call.errors.iter().any(|error| is_fatal_produce_error(error))
+                || call.has_error(ErrorCode::CorruptMessage)
+        };
+        let mut failed = self
+            .calls
+            .iter()
+            .filter(|call| call.ended() >= began && has_failed(call) && !call.is_lookup());
+        let was_frozen =
+            |entry: &Entry| self.owns(entry) && is_change(entry, ProgramChange::Frozen);
+        let is_excused = self.recording.has_long_fault
+            || failed.any(is_final)
+            || self.recording.journal.iter().any(was_frozen);
+        (ended.saturating_sub(began) < BRIEF && !is_excused).then_some(last)
+    }
+
+    /// Shows `visit` each of its requests with the history before that, until it returns a result.
+    pub(super) fn replay<T>(
+        &self,
+        mut visit: impl FnMut(&ClientHistory, Call<'a>) -> Option<T>,
+    ) -> Option<T> {
+        let (mut history, mut own) = (ClientHistory::default(), self.calls.iter().peekable());
+        program_calls(&self.recording.journal).find_map(|call| {
+            let is_own = own.next_if(|next| next.position == call.position).is_some();
+            let result = is_own.then(|| visit(&history, call)).flatten();
+            history.add(call.position, call.entry);
+            result
+        })
+    }
+}

@@ -1,0 +1,160 @@
+//! Whether two runs have failed in the same way, and the id of that failure.
+
+use scenarios::output::ViolationKind;
+use testkit::model::internal::Call;
+
+use crate::Category;
+use crate::explain::{Cause, Explanation, Recording};
+
+/// What shrinking, reruns, controls, grouping and replays under other rules or on Kafka compare.
+#[derive(Clone, Debug)]
+pub(crate) struct Signature {
+    pub(crate) kind: ViolationKind,
+    pub(crate) cause: Cause,
+    pub(crate) service: Option<String>,
+    /// How the last request of the evidence that failed has ended.
+    pub(crate) last_error: Option<String>,
+    /// The same for a later failure that runs without faults have too. Ids of 0.5.0 name that one.
+    pub(crate) usual_error: Option<String>,
+}
+
+impl Signature {
+    pub(super) fn of(explanation: &Explanation, recording: &Recording) -> Self {
+        let Explanation { kind, cause, service, evidence, .. } = explanation.clone();
+        let mut shown = evidence.iter().filter_map(|at| Call::of(&recording.journal[*at]));
+        let last_error = shown.rfind(|call| recording.is_new_failure(*call)).map(Call::outcome);
+        let usual_error = recording.last_usual_failure(service.as_deref()).map(Call::outcome);
+        Self { kind, cause, service, last_error, usual_error }
+    }
+
+    /// A journal may show too little to name a cause. The violation then decides.
+    pub(crate) fn matches(&self, other: &Self) -> bool {
+        let has_causes = self.cause.is_known() && other.cause.is_known();
+        let is_alike = if has_causes { self.cause == other.cause } else { self.kind == other.kind };
+        is_alike && self.service == other.service
+    }
+
+    pub(crate) fn is_warning(&self) -> bool {
+        self.kind == ViolationKind::Behavior
+    }
+
+    /// Whether its journal shows no reason, so that its id names the circumstances instead.
+    pub(crate) fn is_stall(&self) -> bool {
+        matches!(self.cause, Cause::Stall | Cause::CrashLoop)
+    }
+
+    /// Returns `CAUSE[:ERROR][@SERVICE][/FAULTS]`. Users keep these ids, so they must not change. A
+    /// replay does not know the family of its faults.
+    pub(crate) fn id(&self, family: Option<Category>) -> String {
+        let error = self.last_error.as_deref().filter(|_| self.is_stall());
+        let family = family.filter(|_| self.is_stall());
+        let mut id = self.cause.to_string();
+        id.extend(
+            error.map(|error| format!(":{}", hyphenate(error.trim_start_matches("failed with")))),
+        );
+        id.extend(self.service.as_ref().map(|service| format!("@{service}")));
+        id.extend(family.map(|family| format!("/{}", hyphenate(&family.to_string()))));
+        id
+    }
+
+    /// Its id, and the one that it had in earlier releases.
+    pub(crate) fn ids(&self, family: Option<Category>) -> [String; 2] {
+        let last_error = self.usual_error.clone().or(self.last_error.clone());
+        [self.id(family), Self { last_error, ..self.clone() }.id(family)]
+    }
+}
+
+fn hyphenate(phrase: &str) -> String {
+    let words = phrase.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
+    Vec::from_iter(words).join("-").to_lowercase()
+}
+
+#[cfg(test)]
+impl Signature {
+    pub(crate) fn new(kind: ViolationKind, cause: Cause, service: Option<&str>) -> Self {
+        Self {
+            kind,
+            cause,
+            service: service.map(String::from),
+            last_error: None,
+            usual_error: None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ViolationKind::{Duplicated, Lost, NoProgress};
+
+    use super::*;
+    use crate::explain::Cause::*;
+
+    fn finding_id(
+        cause: Cause,
+        service: Option<&str>,
+        family: Category,
+        error: Option<&str>,
+    ) -> String {
+        let last_error = error.map(String::from);
+        Signature { last_error, ..Signature::new(Lost, cause, service) }.id(Some(family))
+    }
+
+    #[test]
+    fn causes_decide_if_both_are_known_and_violations_otherwise() {
+        let found = Signature::new(Lost, SequenceReused, Some("pay"));
+        for (kind, cause, service, expected) in [
+            (Lost, SequenceReused, "pay", true),
+            (NoProgress, SequenceReused, "pay", true),
+            (Lost, Unexplained(Lost), "pay", true),
+            (Duplicated, Unexplained(Duplicated), "pay", false),
+            (Lost, CommitBeforeOutput, "pay", false),
+            (Lost, SequenceReused, "ship", false),
+        ] {
+            let again = Signature::new(kind, cause, Some(service));
+            assert_eq!([found.matches(&again), again.matches(&found)], [expected; 2], "{again:?}");
+        }
+    }
+
+    #[test]
+    fn ids_stay_as_users_have_stored_them() {
+        let stall = |cause, family, error| finding_id(cause, Some("pay"), family, error);
+        assert_eq!(finding_id(WeakAcks, None, Category::Leader, None), "weak-acks");
+        assert_eq!(finding_id(Unexplained(Lost), None, Category::Leader, None), "unexplained-lost");
+        assert_eq!(stall(WeakAcks, Category::Leader, Some("got no response")), "weak-acks@pay");
+        assert_eq!(stall(CrashLoop, Category::Outage, None), "crash-loop@pay/long-outages");
+        assert_eq!(
+            stall(Stall, Category::FatalError, Some("failed with TOPIC_AUTHORIZATION_FAILED")),
+            "stall:topic-authorization-failed@pay/abortable-and-fatal-errors"
+        );
+    }
+
+    /// An id has the words of its category's text, so rewording one needs a separate name for the id.
+    #[test]
+    fn families_of_faults_keep_their_names() {
+        use Category::*;
+        for (category, family) in [
+            (Crash, "program-crashes"),
+            (Freeze, "program-freezes"),
+            (Connection, "lost-requests-and-responses"),
+            (RetriableError, "retriable-errors"),
+            (FatalError, "abortable-and-fatal-errors"),
+            (Rebalance, "rebalances"),
+            (TransactionTimeout, "transaction-timeouts"),
+            (LockTimeout, "expired-record-locks"),
+            (Leader, "leader-failures"),
+            (Coordinator, "coordinator-failures"),
+            (UncleanElection, "unclean-elections"),
+            (PowerLoss, "power-loss"),
+            (Combination, "combinations"),
+            (Deployment, "rolling-deployments"),
+            (Scaling, "instances-joining-leaving"),
+            (BatchError, "rejected-batches"),
+            (Outage, "long-outages"),
+            (IrregularInput, "irregular-input-logs"),
+            (Recovery, "faults-during-recovery"),
+        ] {
+            let id = finding_id(Stall, None, category, None);
+            assert_eq!(id, format!("stall/{family}"));
+        }
+    }
+}
