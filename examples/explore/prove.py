@@ -60,8 +60,6 @@ class Program:
     options: tuple[str, ...] = ()
     # Whether it runs without being named.
     is_default: bool = True
-    # The warnings that it deserves even when it is repaired. explore-results.md says why.
-    true_warnings: tuple[str, ...] = ()
 
     def is_in(self, part: str) -> bool:
         parts = {"bugs": self.violation is not None, "deep": self.deep_runs > 0}
@@ -173,7 +171,7 @@ PROGRAMS = [
     Program("StreamsCopier.java", guarantee="exactly-once"),
     Program("librdkafka_copier.py", guarantee="exactly-once"),
     Program("aiokafka_copier.py", guarantee="exactly-once"),
-    Program("kafkajs_copier.js", guarantee="exactly-once", true_warnings=("gave-up",)),
+    Program("kafkajs_copier.js", guarantee="exactly-once"),
     Program("franz_copier.go", guarantee="exactly-once", deep_runs=210),
     Program("franz_share_copier.go", file="share.yaml", deep_runs=165),
     Program("dead_letter_copier.py", id="/order"),
@@ -212,6 +210,24 @@ PROGRAMS = [
     Framework("spring-kafka", violation="lost"),
     Framework("kafka-connect", violation="no-progress", options=("--output-topic=invoices",)),
 ]
+# The warnings that repaired programs deserve, by id and explanation. explore-results.md says why.
+TRUE_WARNINGS = {
+    r"gave-up.* request: Offset(Commit|Fetch) ": (
+        "commit_before_flush.py",
+        "database_after_commit.py",
+        "commit_on_shutdown.py",
+        "commit_on_revocation.py",
+        "skipped_batch.py",
+        "librdkafka_copier.py",
+        "dead_letter_copier.py",
+        "endless_shutdown.py",
+        "counted_offsets.py",
+        "pipeline",
+        "aggregator",
+        "dead-letters",
+    ),
+    r"gave-up.* request: EndTxn ": ("kafkajs_copier.js",),
+}
 
 
 class ProofError(Exception):
@@ -331,13 +347,19 @@ def run_reproducers(root: Workspace) -> int:
     return failures
 
 
+def is_true(warning: dict[str, Any], program: Program) -> bool:
+    text = f"{warning['id']}: {warning['explanation']}"
+    patterns = [pattern for pattern, names in TRUE_WARNINGS.items() if program.name in names]
+    return any(re.match(pattern, text) for pattern in patterns)
+
+
 def find_nothing(workspace: Workspace, program: Program, runs: int) -> tuple[str, list[str]]:
     """Returns the result, and the category of each run that passed with all its faults hit."""
     started = time.monotonic()
     options = ["--runs", str(runs)]
     has_repair = program.violation is not None or isinstance(program, Misbehaving)
     summary = workspace.explore(program, options, repaired=has_repair)
-    false = [it for it in summary["warnings"] if it["id"] not in program.true_warnings]
+    false = [warning for warning in summary["warnings"] if not is_true(warning, program)]
     if problems := summary["findings"] + false:
         raise ProofError("; ".join(f"{it['id']}: {it['title']}" for it in problems))
     coverage = summary["coverage"]
@@ -413,7 +435,9 @@ def run_part(part: str, root: Workspace, programs: list[Program], args: argparse
             # Later programs need not make up for this one.
             passed += args.runs // len(programs)
         print(f"{part} {program.name}: {result}", flush=True)
-    total = "" if part in ("bugs", "warnings", "frameworks") or failures else f", {passed} runs passed"
+    total = (
+        "" if part in ("bugs", "warnings", "frameworks") or failures else f", {passed} runs passed"
+    )
     seconds = time.monotonic() - started
     print(f"{part}: {failures} of {len(programs)} programs failed{total}, {seconds:.0f} s\n")
     return failures
