@@ -36,8 +36,12 @@ fn a_finding_fails_until_the_program_is_repaired() {
     let pinned = ["orders: {replicas: [[", "move-coordinator: {group: billing, to: "];
     assert_contains(&project.read("findings/finding-1.yaml"), &pinned);
     assert_contains(&project.read("junit.xml"), &["<failure"]);
-    for file in fs::read_dir(project.0.path().join("findings")).expect("the findings") {
-        let path = file.expect("a file").path();
+    let mut paths = vec![project.0.path().join("findings")];
+    while let Some(path) = paths.pop() {
+        if let Ok(directory) = fs::read_dir(&path) {
+            paths.extend(directory.map(|entry| entry.expect("a file").path()));
+            continue;
+        }
         let text = fs::read_to_string(&path).expect("text");
         for private in ["hush-hush", &examples.to_string_lossy()] {
             assert!(!text.contains(private), "{} has {private}", path.display());
