@@ -227,6 +227,7 @@ TRUE_WARNINGS = {
         "dead-letters",
     ),
     r"gave-up.* request: EndTxn ": ("kafkajs_copier.js",),
+    r"busy-loop: .* connections in ": ("aiokafka_copier.py",),
 }
 
 
