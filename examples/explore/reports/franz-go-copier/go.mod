@@ -1,0 +1,11 @@
+module highwater/explore-reports
+
+go 1.26.0
+
+require github.com/twmb/franz-go v1.15.3
+
+require (
+	github.com/klauspost/compress v1.16.7 // indirect
+	github.com/pierrec/lz4/v4 v4.1.18 // indirect
+	github.com/twmb/franz-go/pkg/kmsg v1.7.0 // indirect
+)
