@@ -17,6 +17,9 @@ pub use crate::host::kafka_proxy::KafkaProxy;
 #[cfg(feature = "host")]
 use crate::host::{Node, NodeOptions, StartError};
 
+/// The `client.id` with which a scenario streams input.
+pub const INPUT_CLIENT_ID: &str = crate::core::client_faults::INPUT_CLIENT_ID;
+
 /// Like [`BrokerConfig::from_settings`], for a tool that starts no node. It reads no JAAS
 /// configuration and no TLS store.
 ///

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use explore::{Options, Summary};
+use explore::{Only, Options, Summary};
 use scenarios::file::ScenarioFile;
 use scenarios::output::{Guarantee, Identity};
 use serde_json::json;
@@ -40,6 +40,7 @@ Warnings do not change it, unless --strict makes them findings.
 Examples:
   highwater explore -- ./producer
   highwater explore copier.yaml --guarantee exactly-once -- python app.py
+  highwater explore --only random --seconds 3600 --shard 2/8 --input orders=orders.jsonl -- python app.py
   highwater explore --input orders=orders.csv --service pay='python pay.py' --service ship='node ship.js'
   highwater explore --id /order --service api='python api.py' --workload 'python post_orders.py'";
 
@@ -93,7 +94,8 @@ pub struct ExploreArguments {
     #[arg(long, value_name = "COUNT", value_parser = at_least_one::<NonZeroUsize>)]
     runs: Option<NonZeroUsize>,
     /// End the search after this time, apart from confirming failures. Without --seconds and --runs,
-    /// every kind of fault is tried, and further faults until 90 seconds have passed.
+    /// every kind of fault is tried, then further faults until 90 seconds have passed, and then a few
+    /// random runs.
     #[arg(long, value_parser = at_least_one::<NonZeroU32>)]
     seconds: Option<NonZeroU32>,
     /// Stop after this many findings.
@@ -103,7 +105,10 @@ pub struct ExploreArguments {
     /// --reset, --workload, or a --check whose state is outside the run's directory.
     #[arg(long, value_name = "COUNT", value_parser = at_least_one::<NonZeroUsize>)]
     jobs: Option<NonZeroUsize>,
-    /// Random seed for the combinations of faults.
+    /// Run only the aimed faults, or only random runs. By default, random runs follow the aimed faults.
+    #[arg(long, value_name = "PART", value_parser = ["aimed", "random"])]
+    only: Option<String>,
+    /// Selects the random runs.
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Also try unclean elections, in which Kafka loses acknowledged records.
@@ -255,6 +260,8 @@ impl ExploreArguments {
         options.time = self.seconds.map(seconds);
         options.max_findings = self.max_findings;
         options.jobs = self.jobs;
+        options.only =
+            self.only.as_ref().map(|part| if part == "aimed" { Only::Aimed } else { Only::Random });
         options.seed = self.seed;
         options.unclean_elections = self.unclean_elections;
         options.power_loss = self.power_loss;

@@ -1,16 +1,18 @@
 """Checks that `highwater explore` finds every planted bug, and nothing in the correct programs.
 
 The parts are:
-  bugs          searches each faulty program with the default options, and replays every finding
+  bugs          searches each faulty program with the aimed faults, and replays every finding
                 three times as it is and once with the repair
   warnings      searches each program that deserves a warning, replays that in the same way with
                 --strict, and searches the repair
   correct       divides --runs among the repaired programs and the copiers
   busy          does the same with keyed input, while every core is busy
-  deep          tries every single fault, and some combinations, on a few correct programs
+  deep          tries every single fault on a few correct programs
+  random        divides --random-runs among the repaired programs and the copiers, half of them
+                while every core is busy
   applications  does what `bugs --first` and `correct` do for the applications that are made of
                 services, and checks which service each finding blames
-  frameworks    searches the quick-start copiers of frameworks with the default options, and
+  frameworks    searches the quick-start copiers of frameworks with the aimed faults, and
                 compares the findings with those expected; most run only if they are named
   clients       runs the reproducer of each bug in a client, without and with its workaround; it
                 runs only if it is named
@@ -37,9 +39,11 @@ from pathlib import Path
 from typing import Any
 
 HERE = Path(__file__).resolve().parent
-PARTS = ("bugs", "warnings", "correct", "busy", "deep", "applications", "frameworks")
+PARTS = ("bugs", "warnings", "correct", "busy", "deep", "random", "applications", "frameworks")
 REPLAYS = 3
 WARNING_RUNS = 16
+# More than any program has single faults.
+DEEP_RUNS = 1000
 # Some bugs in clients are races, which about half of the runs meet.
 REPRODUCER_RUNS = 8
 VIOLATION = re.compile(r"FAILED: .*; read \d+ record|because of --strict", re.DOTALL)
@@ -54,16 +58,15 @@ class Program:
     violation: str | None = None
     has_database: bool = False
     id: str = "value"
-    # Enough runs to get past the single faults, if the program is in the part `deep`.
-    deep_runs: int = 0
+    is_deep: bool = False
     # Further options of a search. A replay does without them.
     options: tuple[str, ...] = ()
     # Whether it runs without being named.
     is_default: bool = True
 
     def is_in(self, part: str) -> bool:
-        parts = {"bugs": self.violation is not None, "deep": self.deep_runs > 0}
-        return parts.get(part, part in ("correct", "busy"))
+        parts = {"bugs": self.violation is not None, "deep": self.is_deep}
+        return parts.get(part, part in ("correct", "busy", "random"))
 
     def check_blame(self, finding: dict[str, Any]) -> None:
         """Raises `ProofError` if the finding blames the wrong part. A program has only one."""
@@ -153,9 +156,9 @@ def input_options(file: str, key: str) -> tuple[str, ...]:
 
 STAGES = {"pay": "pay.py", "ship": "ship.py"}
 PROGRAMS = [
-    Program("commit_before_flush.py", violation="lost", deep_runs=155),
+    Program("commit_before_flush.py", violation="lost", is_deep=True),
     Program("auto_commit.py", violation="lost"),
-    Program("ignored_delivery_errors.py", file=None, violation="lost", deep_runs=65),
+    Program("ignored_delivery_errors.py", file=None, violation="lost", is_deep=True),
     Program("acks_one.py", file=None, violation="lost"),
     Program("database_after_commit.py", violation="check-failed", has_database=True),
     Program("OffsetsOutsideTransaction.java", guarantee="exactly-once", violation="duplicated"),
@@ -172,8 +175,8 @@ PROGRAMS = [
     Program("librdkafka_copier.py", guarantee="exactly-once"),
     Program("aiokafka_copier.py", guarantee="exactly-once"),
     Program("kafkajs_copier.js", guarantee="exactly-once"),
-    Program("franz_copier.go", guarantee="exactly-once", deep_runs=210),
-    Program("franz_share_copier.go", file="share.yaml", deep_runs=165),
+    Program("franz_copier.go", guarantee="exactly-once", is_deep=True),
+    Program("franz_share_copier.go", file="share.yaml", is_deep=True),
     Program("dead_letter_copier.py", id="/order"),
     Misbehaving("panicking_producer.go", file=None, warning="crashed"),
     Misbehaving("no_retries.py", file=None, warning="gave-up"),
@@ -283,7 +286,7 @@ class Workspace:
 
 def find_bug(workspace: Workspace, program: Program, options: list[str]) -> str:
     started = time.monotonic()
-    summary = workspace.explore(program, options, repaired=False)
+    summary = workspace.explore(program, [*options, "--only=aimed"], repaired=False)
     seconds = time.monotonic() - started
     findings = summary["findings"]
     if program.violation not in [finding["kind"] for finding in findings]:
@@ -357,16 +360,18 @@ def is_true(warning: dict[str, Any], program: Program) -> bool:
 def find_nothing(workspace: Workspace, program: Program, runs: int) -> tuple[str, list[str]]:
     """Returns the result, and the category of each run that passed with all its faults hit."""
     started = time.monotonic()
-    options = ["--runs", str(runs)]
+    is_random = "--only=random" in program.options
+    options = ["--runs", str(runs), *([] if is_random else ["--only=aimed"])]
     has_repair = program.violation is not None or isinstance(program, Misbehaving)
     summary = workspace.explore(program, options, repaired=has_repair)
-    false = [warning for warning in summary["warnings"] if not is_true(warning, program)]
+    # Faults that follow each other exhaust any number of retries, so no list could be complete.
+    false = [it for it in summary["warnings"] if not (is_random or is_true(it, program))]
     if problems := summary["findings"] + false:
         raise ProofError("; ".join(f"{it['id']}: {it['title']}" for it in problems))
     coverage = summary["coverage"]
     passed = [plan["category"] for plan in coverage["plans"] if plan["outcome"] == "passed"]
-    if len(passed) * 2 < runs:
-        raise ProofError(f"only {len(passed)} of {runs} runs tested anything")
+    if len(passed) * 2 < len(coverage["plans"]) - coverage["not_run"]:
+        raise ProofError(f"only {len(passed)} of {coverage['runs']} runs tested anything")
     counts = ", ".join(f"{coverage[key]} {key}" for key in ("passed", "not_hit", "inconclusive"))
     warnings = "".join(f"; {warning['id']}" for warning in summary["warnings"])
     return f"no finding: {counts} in {time.monotonic() - started:.0f} s{warnings}", passed
@@ -376,7 +381,7 @@ def search_framework(workspace: Workspace, framework: Framework) -> str:
     if subprocess.call([HERE / "frameworks/build", framework.name]) != 0:
         raise ProofError("it could not be built")
     started = time.monotonic()
-    summary = workspace.explore(framework, [], repaired=False)
+    summary = workspace.explore(framework, ["--only=aimed"], repaired=False)
     findings, seconds = summary["findings"], time.monotonic() - started
     lines = [f"{summary['coverage']['runs']} runs in {seconds:.0f} s"]
     lines += [f"{it['kind']}: {it['title']}" for it in findings] or ["no finding"]
@@ -414,9 +419,7 @@ def run_part(part: str, root: Workspace, programs: list[Program], args: argparse
             elif part == "bugs":
                 result = find_bug(workspace, program, ["--max-findings=1"] if args.first else [])
             elif part == "deep":
-                result, categories = find_nothing(workspace, program, program.deep_runs)
-                if "combinations" not in categories:
-                    raise ProofError("no combination of faults was tested; raise deep_runs")
+                result, categories = find_nothing(workspace, program, DEEP_RUNS)
                 passed += len(categories)
             else:
                 # A run that tested nothing does not count, so later programs make up for it.
@@ -455,6 +458,26 @@ def run_applications(root: Workspace, programs: list[Program], args: argparse.Na
     return failures
 
 
+def with_random_runs(program: Program, seed: int) -> Program:
+    """A copier gets enough input for a long run, with keys whose order is checked."""
+    options = (*program.options, "--only=random", f"--seed={seed}")
+    if program.file != "copier.yaml":
+        return replace(program, options=options)
+    orders = input_options("reports/orders.jsonl", "amount")
+    return replace(program, file="topics.yaml", options=(*options, *orders))
+
+
+def run_random(root: Workspace, programs: list[Program], args: argparse.Namespace) -> int:
+    """Returns the number of wrong results."""
+    failures, half = 0, argparse.Namespace(runs=math.ceil(args.random_runs / 2))
+    for half_number, cores in enumerate((0, os.cpu_count() or 2), 1):
+        # Programs with one seed would get nearly the same runs.
+        flowing = [with_random_runs(it, 2 * at + half_number) for at, it in enumerate(programs)]
+        with busy_cores(cores):
+            failures += run_part(f"random-{half_number}", root, flowing, half)
+    return failures
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
@@ -463,6 +486,7 @@ def main() -> None:
     parser.add_argument("--binary", type=Path, required=True, help="the highwater binary")
     parser.add_argument("--out", type=Path, default=HERE.parents[1] / "target/explore/proof")
     parser.add_argument("--runs", type=int, default=300, help="per part that divides runs")
+    parser.add_argument("--random-runs", type=int, default=500, help="in the part `random`")
     parser.add_argument("--first", action="store_true", help="end a search at its first finding")
     parser.add_argument("--kafka", action="store_true", help="replay on Apache Kafka")
     args = parser.parse_intermixed_args()
@@ -483,8 +507,8 @@ def main() -> None:
     failures = run_reproducers(root) if has_clients else 0
     for part in parts:
         programs = [program for program in selected if program.is_in(part)]
-        if part == "applications":
-            failures += run_applications(root, programs, args)
+        if part in ("applications", "random"):
+            failures += (run_random if part == "random" else run_applications)(root, programs, args)
             continue
         with busy_cores((os.cpu_count() or 2) if part == "busy" else 0):
             failures += run_part(part, root, programs, args)

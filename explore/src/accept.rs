@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use scenarios::file::{ProgramRun, ScenarioFile, printable, shell_word};
 
+use crate::Category;
 use crate::explain::{Explanation, Recording};
 use crate::verdict::{Problem, Verdict};
 
@@ -68,7 +69,9 @@ impl Accepted {
     /// The entries that name a failure under any family of faults.
     pub(crate) fn naming(&self, Problem { signature, explanation, .. }: &Problem) -> Vec<String> {
         let (ids, service) = (signature.ids(None), signature.service.as_deref());
-        let is_id = |entry: &str| ids.iter().any(|id| id == without_family(entry));
+        let random = signature.id(Some(Category::Random));
+        let is_id =
+            |entry: &str| entry == random || ids.iter().any(|id| id == without_family(entry));
         self.select(is_id, &explanation.title, service)
     }
 
@@ -81,14 +84,22 @@ impl Accepted {
     ) -> Option<(Option<Replayed>, Vec<Replayed>)> {
         let verdict = Verdict::of(&Recording::of(run)?, self, Duration::ZERO);
         let stored = file.text().lines().find_map(|line| line.strip_prefix(ID_COMMENT));
-        let replayed = |Problem { signature, explanation, also_accepted }| {
-            let mut ids = signature.ids(None);
-            let stored = stored.filter(|stored| without_family(stored) == ids[0]);
-            let family = stored.map_or("", |stored| &stored[ids[0].len()..]);
-            ids.iter_mut().for_each(|id| *id += family);
-            let own = self.matching(&ids, &explanation.title, explanation.service.as_deref());
+        let replayed = |problem: Problem| {
+            let random = problem.signature.id(Some(Category::Random));
+            let (id, own) = if stored == Some(&random) {
+                // Its faults are of many families, any of which a search accepts.
+                (random, self.naming(&problem))
+            } else {
+                let mut ids = problem.signature.ids(None);
+                let stored = stored.filter(|stored| without_family(stored) == ids[0]);
+                let family = stored.map_or("", |stored| &stored[ids[0].len()..]);
+                ids.iter_mut().for_each(|id| *id += family);
+                let Explanation { title, service, .. } = &problem.explanation;
+                (ids[0].clone(), self.matching(&ids, title, service.as_deref()))
+            };
+            let Problem { explanation, also_accepted, .. } = problem;
             let accepted_by = if own.is_empty() { own } else { [own, also_accepted].concat() };
-            Replayed { id: ids[0].clone(), explanation, accepted_by }
+            Replayed { id, explanation, accepted_by }
         };
         Some((verdict.failure.map(replayed), verdict.warnings.into_iter().map(replayed).collect()))
     }

@@ -81,8 +81,10 @@ pub(crate) struct Behavior {
     pub(crate) is_served: bool,
     /// In the order of their first requests.
     pub(crate) sites: Vec<Site>,
-    /// The APIs that it uses in any run.
-    pub(crate) apis: BTreeSet<ApiKey>,
+    /// The APIs that it uses in any run, each with its last version.
+    pub(crate) apis: BTreeMap<ApiKey, i16>,
+    /// Whether it sends incremental fetches.
+    pub(crate) has_fetch_sessions: bool,
     /// The topics that the program received records from, unless it only reads back its own.
     pub(crate) inputs: BTreeSet<String>,
     /// The consumer and share groups that it joins in every run, in that order.
@@ -273,13 +275,13 @@ impl Behavior {
             !written.contains(topic)
                 || journals.iter().any(|it| is_sent_by_steps(it, ApiKey::Produce, Some(topic)))
         });
-        let creations = journals
-            .iter()
-            .flat_map(|it| program_calls(it))
-            .filter(|it| it.api == ApiKey::CreateTopics);
+        let calls = || journals.iter().flat_map(|it| program_calls(it));
+        let creations = calls().filter(|it| it.api == ApiKey::CreateTopics);
         let mut behavior = Self {
             inputs: inputs.into_iter().collect(),
-            apis: journals.iter().flat_map(|it| program_calls(it)).map(|call| call.api).collect(),
+            apis: calls().map(|call| (call.api, call.version)).collect(),
+            has_fetch_sessions: calls()
+                .any(|call| call.session_epoch.is_some_and(|epoch| epoch > 0)),
             service: None,
             is_served: false,
             groups,
@@ -357,6 +359,11 @@ impl Behavior {
     /// Whether a restarted program can take up its work again from Kafka.
     pub(crate) fn consumes(&self) -> bool {
         !self.inputs.is_empty()
+    }
+
+    /// The name of the instance that a fault adds.
+    pub(crate) fn second_instance(&self) -> String {
+        self.service.as_ref().map_or("second".to_owned(), |name| format!("{name}/second"))
     }
 
     pub(crate) fn sends(&self, api: ApiKey) -> bool {

@@ -23,6 +23,10 @@ pub(crate) struct Estimate {
     /// How long all cores need for a run with a fault.
     pub(crate) busy_time: Duration,
     pub(crate) jobs: RangeInclusive<usize>,
+    /// How long the faults of a random run last.
+    pub(crate) random_time: Duration,
+    /// See [`Limits::random_runs`](crate::search::Limits::random_runs).
+    pub(crate) random_runs: Option<usize>,
     /// When the runs with faults began.
     pub(crate) since: Duration,
 }
@@ -60,15 +64,20 @@ impl Estimate {
         let breadth = end(self.times(needed));
         let runs =
             options.runs.map_or(singles.clone().count(), |runs| runs.get().min(MAX_ESTIMATED_RUNS));
-        let left = select(false).chain(singles.clone().map(|(fault, _)| fault).cycle());
-        let depth = end(self.times(left.take(runs.saturating_sub(select(true).count()))));
-        match (options.runs, options.time) {
-            (None, None) => options
-                .time_limit()
-                .map_or(depth, |limit| depth.min(limit + self.run_time))
-                .max(breadth),
-            (None, Some(limit)) => limit,
-            (Some(_), limit) => depth.min(limit.unwrap_or(depth)),
+        let depth = end(self.times(select(false).take(runs.saturating_sub(select(true).count()))));
+        let random_runs = self.random_runs.unwrap_or(runs.saturating_sub(singles.clone().count()));
+        let rounds = random_runs.div_ceil(if options.runs.is_some() {
+            *self.jobs.end()
+        } else {
+            *self.jobs.start()
+        });
+        let random = (self.random_time + self.run_time) * rounds as u32;
+        match (options.runs, options.time_limit()) {
+            (None, Some(limit)) if self.random_runs.is_none() => limit,
+            (None, Some(limit)) if options.time.is_none() => {
+                depth.min(limit + self.run_time).max(breadth) + random
+            }
+            (_, limit) => (depth + random).min(limit.unwrap_or(Duration::MAX)),
         }
     }
 }
@@ -83,7 +92,14 @@ mod tests {
     #[test]
     fn the_estimate_follows_the_pace_of_the_finished_runs() {
         let (second, faults) = (Duration::from_secs(1), copier_faults());
-        let estimate = Estimate { run_time: second, busy_time: second, jobs: 1..=1, since: second };
+        let estimate = Estimate {
+            run_time: second,
+            busy_time: second,
+            jobs: 1..=1,
+            since: second,
+            random_time: second,
+            random_runs: None,
+        };
         let mut options = Options::new(Vec::new(), ClusterBuilder::default());
         options.runs = faults.len().try_into().ok();
         let total = |done: usize, elapsed| {

@@ -43,8 +43,10 @@ pub(crate) fn finding_text(finding: &Finding, draft: &Draft) -> String {
     let facts = faults.into_iter().chain(rules).chain(causes).chain(kafka).chain(versions);
     let reruns = match (reproduced, reruns) {
         (_, 0) => "It was not rerun. This command replays it:".to_owned(),
-        (0, _) => format!(
-            "It failed again in 0 of {reruns} reruns. This command may need many runs to fail:"
+        _ if finding.replays > 1 => format!(
+            "It failed again in {reproduced} of {reruns} reruns, so this command runs it up to {} \
+             times. It exits with 1 at the first failure, and with 0 if there is none:",
+            finding.replays
         ),
         _ => format!(
             "It failed again in {reproduced} of {reruns} reruns. This command exits with 1 while the \

@@ -1,5 +1,7 @@
 //! The user's cluster, topics and steps, to which each plan adds its faults.
 
+mod compaction;
+mod flow;
 mod irregular;
 mod waves;
 
@@ -11,11 +13,13 @@ use serde_json::{Value, json};
 use testkit::model::action::{CreateTopic, Produce};
 use testkit::model::{Action, BackendKind, ClusterSetup, Preset};
 
+pub(crate) use self::flow::Flow;
 pub(crate) use self::irregular::{HIDDEN, Irregularity};
 use self::waves::Wave;
 use crate::plan::{Moment, Plan};
 use crate::{Category, Error, Options, input_file};
 
+const PARTITIONS_KEY: &str = "num.partitions";
 const START: &str = "start-command";
 /// Larger input, or expected output, is stored beside a finding.
 pub(crate) const MAX_INLINE_BYTES: usize = 32 << 10;
@@ -35,6 +39,12 @@ pub(crate) struct Input {
     pub(crate) stored: Vec<Vec<Produce>>,
     /// The input that follows the program's start.
     pub(crate) waves: Vec<Wave>,
+    /// The topics of which a random run may keep one back, once that has been tried.
+    pub(crate) flowing_topics: BTreeSet<String>,
+    /// In a random run, the steps that write that topic during the faults and after them.
+    streams: Option<[Value; 2]>,
+    /// The number of partitions of the topics that the user has not declared, if it is not the default.
+    pub(crate) partitions: Option<i32>,
     /// The topics that anyone writes while the program runs, once that has been observed.
     pub(crate) live_topics: BTreeSet<String>,
     /// Sentences on how each file was read, and on the options that match nothing in the runs.
@@ -64,10 +74,17 @@ fn only_produces(step: &Value) -> bool {
 }
 
 impl Input {
-    pub(crate) fn new(options: &Options<'_>) -> Result<Self, Error> {
+    /// `partitions` replaces the default for the topics that the user has not declared.
+    pub(crate) fn new(options: &Options<'_>, partitions: Option<i32>) -> Result<Self, Error> {
         let mut input = options.file.as_ref().map_or_else(|| Ok(Self::on_demand()), Self::of)?;
         input.draft.services.extend(options.services.iter().map(|(name, _)| name.clone()));
         input.draft.cluster.rules = options.rules.unwrap_or(input.rules());
+        let is_set = input.draft.cluster.config.contains_key(PARTITIONS_KEY)
+            || options.settings.contains_key(PARTITIONS_KEY);
+        input.partitions = partitions.filter(|_| !is_set);
+        if let Some(partitions) = input.partitions {
+            input.draft.cluster = input.draft.cluster.set(PARTITIONS_KEY, partitions);
+        }
         input.draft.services.sort();
         input.draft.services.dedup();
         if options.input_key.is_some() && options.inputs.is_empty() {
@@ -75,7 +92,8 @@ impl Input {
         }
         for (topic, path) in &options.inputs {
             if input.topic(topic).is_none() {
-                let created = CreateTopic::new(topic);
+                let mut created = CreateTopic::new(topic);
+                created.partitions = input.partitions;
                 let valid = Action::from(created.clone()).validate();
                 valid.map_err(|error| Error::Input(format!("--input: {error}")))?;
                 input.draft.topics.push(created.clone());
@@ -120,6 +138,9 @@ impl Input {
             topics: Vec::new(),
             stored: Vec::new(),
             waves: Vec::new(),
+            flowing_topics: BTreeSet::new(),
+            streams: None,
+            partitions: None,
             live_topics: BTreeSet::new(),
             notices: Vec::new(),
         }
@@ -180,6 +201,9 @@ impl Input {
             topics: file.topics.iter().chain(created).cloned().collect(),
             stored,
             waves: Vec::new(),
+            flowing_topics: BTreeSet::new(),
+            streams: None,
+            partitions: None,
             live_topics: BTreeSet::new(),
             notices: Vec::new(),
         })
@@ -202,17 +226,43 @@ impl Input {
     /// `expect-output`.
     pub(crate) fn scenario(&self, title: &str, plan: &Plan, expected: &Value) -> Scenario {
         let mut input = self.clone();
-        for fault in &plan.faults {
-            if let Moment::Input(topic, irregularity) = &fault.moment {
-                input.make_irregular(topic, *irregularity);
-            }
-        }
-        let Self { mut draft, beside, stored, waves, .. } = input;
+        let irregular = plan.faults.iter().filter_map(|fault| match &fault.moment {
+            Moment::Input(topic, irregularity) => Some((topic, *irregularity)),
+            _ => None,
+        });
+        // Compaction needs whole batches, and the others leave none that can be kept back.
+        let (compacted, others): (Vec<_>, Vec<_>) =
+            irregular.partition(|(_, irregularity)| *irregularity == Irregularity::Compacted);
+        compacted.into_iter().for_each(|(topic, how)| input.make_irregular(topic, how));
+        plan.flow.iter().for_each(|flow| input.make_flow(flow));
+        others.into_iter().for_each(|(topic, how)| input.make_irregular(topic, how));
+        let draft = &mut input.draft;
         draft.title = title.to_owned();
         plan.placement.apply(&mut draft.topics);
         draft.script.extend(plan.placement.moves.iter().map(|action| json!(action)));
         let setup = plan.faults.iter().flat_map(|fault| &fault.setup).map(|step| json!(step));
         draft.script.extend(Vec::from_iter(setup.filter(|step| !draft.script.contains(step))));
+        let fault_steps = match &plan.flow {
+            Some(flow) => input.add_timeline(plan, flow),
+            None => input.add_waves(plan),
+        };
+        let mut expected = expected.clone();
+        let has = |category| plan.faults.iter().any(|fault| fault.category == category);
+        if (has(Category::Outage) || plan.flow.is_some()) && expected["workload"] == true {
+            expected["workload_may_fail"] = true.into();
+        }
+        if has(Category::Deployment) && expected["restart"] != true {
+            expected["may_be_terminated"] = true.into();
+        }
+        if plan.faults.iter().any(|fault| fault.effect.is_lasting) {
+            expected["leave_down"] = true.into();
+        }
+        input.draft.script.push(json!({"expect-output": expected}));
+        Scenario { draft: input.draft, fault_steps, stored: input.stored }
+    }
+
+    /// Adds the program's start, the later waves and the aimed faults. Returns each fault's step.
+    fn add_waves(&mut self, plan: &Plan) -> Vec<Option<usize>> {
         let mut fault_steps = vec![None; plan.faults.len()];
         let mut inject = |script: &mut Vec<Value>, wave: usize| {
             // A request that one fault hits is hidden from those injected after it, so the fault
@@ -230,23 +280,15 @@ impl Input {
                 *step = position;
             }
         };
-        inject(&mut draft.script, 0);
-        draft.script.extend(beside);
-        for (wave, number) in waves.into_iter().zip(1..) {
-            draft.script.push(json!({AWAIT_OUTPUT: wave.awaited}));
-            inject(&mut draft.script, number);
-            draft.script.extend(wave.steps);
+        let script = &mut self.draft.script;
+        inject(script, 0);
+        script.append(&mut self.beside);
+        for (wave, number) in self.waves.drain(..).zip(1..) {
+            script.push(json!({AWAIT_OUTPUT: wave.awaited}));
+            inject(script, number);
+            script.extend(wave.steps);
         }
-        let mut expected = expected.clone();
-        let has_outage = plan.faults.iter().any(|fault| fault.category == Category::Outage);
-        if has_outage && expected["workload"] == true {
-            expected["workload_may_fail"] = true.into();
-        }
-        if plan.faults.iter().any(|fault| fault.effect.is_lasting) {
-            expected["leave_down"] = true.into();
-        }
-        draft.script.push(json!({"expect-output": expected}));
-        Scenario { draft, fault_steps, stored }
+        fault_steps
     }
 }
 

@@ -23,7 +23,7 @@
 //! | `input_file` | reads the records of `--input` |
 //! | `runner` | runs one plan on a fresh cluster |
 //! | `observe`, `behavior` | learn the program's output and requests from runs without faults |
-//! | `plan` | lists the faults for those requests, likeliest first, and combines them |
+//! | `plan` | lists the faults for those requests, likeliest first, and draws random runs |
 //! | `verdict` | finds the failure and the warnings in a run, and says whether two are the same |
 //! | `trial` | what a run says about its plan |
 //! | `search` | decides what runs next; shrinks, groups and confirms failures |
@@ -79,8 +79,8 @@ pub mod internal {
 pub use confirm::Confirmation;
 pub use error::Error;
 pub use files::REPORT_FILE_NAME;
-pub use options::Options;
+pub use options::{Only, Options};
 pub use plan::Category;
 pub use session::{Event, Progress, Start, run};
 pub use shard::Shard;
-pub use summary::{Coverage, End, Finding, Outcome, PlanResult, Row, Summary, Untried};
+pub use summary::{Coverage, End, Finding, Outcome, PlanResult, RandomRuns, Row, Summary, Untried};

@@ -8,7 +8,7 @@ use protocol::ApiKey;
 use scenarios::file::{Instance, OutputCheck, ProgramRun, Report, Verdict, printable};
 use scenarios::internal::{CONTAINER_HELP, awaited_output, derive_like, is_outsider};
 use scenarios::output::{
-    Baseline, Expectation, count, listed, skipped_share_input, written_topics,
+    Baseline, Expectation, Observation, count, listed, skipped_share_input, written_topics,
 };
 use testkit::model::internal::{Call, program_calls};
 use testkit::model::journal::Entry;
@@ -19,7 +19,7 @@ use crate::explain::{Cause, Recording};
 use crate::input::Input;
 use crate::runner::{Runner, has_passed};
 use crate::trial::without_position;
-use crate::{End, Error, Event, Finding, Options, pool, unmatched, verdict};
+use crate::{End, Error, Event, Finding, Only, Options, pool, unmatched, verdict};
 
 const MAX_REPLACED_RUNS: usize = 3;
 /// How much of the input precedes the later wave of a run with one fault.
@@ -27,6 +27,8 @@ const WAVE_PERCENTS: &[usize] = &[75];
 /// The same for a shared run, with and without enough input for three faults. A wave without a fault
 /// follows each, so that a stall shows before the next fault can cure it.
 const SHARED_WAVE_PERCENTS: [&[usize]; 2] = [&[16, 33, 50, 66, 83], &[25, 50, 75]];
+/// The numbers of partitions that random runs give a topic beside its default, in ascending order.
+const PARTITION_COUNTS: [i32; 2] = [2, 5];
 /// The faults of a service that needs this long to start share their runs.
 const SLOW_START: Duration = Duration::from_secs(1);
 const SHOWN_LINES: usize = 15;
@@ -120,11 +122,58 @@ impl Observed {
         }
     }
 
+    /// Gives `runner` the input of random runs. The topics that the user has not declared get more
+    /// partitions too, provided that a run without faults then has the same output in the same order.
+    fn prepare_random_runs(
+        &mut self,
+        runner: &mut Runner,
+        whole: Input,
+        options: &Options<'_>,
+    ) -> Result<(), Error> {
+        let topics =
+            runner.behaviors.iter().flat_map(|it| it.sites.iter().map(move |site| (it, site)));
+        let has_undeclared =
+            topics.filter(|(_, site)| !site.partitions.is_empty()).any(|(it, site)| {
+                let topic = site.subject.clone().unwrap_or_default();
+                let is_in_file =
+                    options.file.iter().flat_map(|file| &file.topics).any(|it| it.topic == topic);
+                !(is_in_file || whole.creates_later(&topic) || it.created_topics.contains(&topic))
+            });
+        let mut inputs = Vec::new();
+        for partitions in PARTITION_COUNTS.into_iter().filter(|_| has_undeclared) {
+            inputs.push(Input::new(options, Some(partitions))?);
+        }
+        inputs.retain(|input| input.partitions.is_some());
+        if let Some(widest) = inputs.last() {
+            self.run_count += 1;
+            let report = runner.report(widest, options.interrupted);
+            let run = report.program.filter(|_| report.verdict == Verdict::Passed);
+            let outputs = run.iter().chain([&self.first]).filter_map(observation);
+            let again = derive_like(&options.expectation()?, &Vec::from_iter(outputs)).ok();
+            let records = &self.baseline.expectation.records;
+            if run.is_none() || again.is_none_or(|again| again.expectation.records != *records) {
+                inputs.clear();
+                let phrase =
+                    "more partitions, since the output or its order depends on their number";
+                self.baseline.not_checked.push(phrase.to_owned());
+            }
+        }
+        inputs.insert(0, whole);
+        for input in &mut inputs {
+            input.live_topics.clone_from(&runner.input.live_topics);
+            input.allow_flow(&runner.input.waves.iter().map(|it| &it.topic).collect());
+        }
+        if !inputs[0].can_flow() && runner.behaviors.iter().any(Behavior::consumes) {
+            let phrase = "input that arrives gradually, since too little of it can be kept back";
+            self.baseline.not_checked.push(phrase.to_owned());
+        }
+        runner.random_inputs = inputs.into();
+        Ok(())
+    }
+
     /// Explains why `later`, a run in which no fault was hit, has failed.
     pub(crate) fn disagreement(&self, later: &ProgramRun, options: &Options<'_>) -> Error {
-        let outputs = [&self.first, later]
-            .into_iter()
-            .filter_map(|run| Some((&run.output.as_ref()?.observation, run.journal.as_slice())));
+        let outputs = [&self.first, later].into_iter().filter_map(observation);
         let difference =
             match derive_like(&options.expectation().unwrap_or_default(), &Vec::from_iter(outputs))
             {
@@ -139,6 +188,10 @@ impl Observed {
              with --reset."
         ))
     }
+}
+
+fn observation(run: &ProgramRun) -> Option<(&Observation, &[Entry])> {
+    Some((&run.output.as_ref()?.observation, &run.journal))
 }
 
 /// Number of runs without faults. A third is free if it runs beside the others.
@@ -190,7 +243,11 @@ pub(crate) fn prepare(
     }
     let restart = runner.behaviors.iter().any(Behavior::is_restarted);
     runner.expect(&observed.baseline.expectation, restart, options);
+    let whole = runner.input.clone();
     observed.hold_input_back(runner, options, *capacity.jobs.start());
+    if options.only != Some(Only::Aimed) {
+        observed.prepare_random_runs(runner, whole, options)?;
+    }
     check_time(runner, options).map(|()| (observed, capacity))
 }
 

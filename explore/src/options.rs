@@ -21,6 +21,16 @@ use crate::{Error, Shard};
 const DEFAULT_TIME: Duration = Duration::from_secs(90);
 const DEFAULT_COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// One of the two parts of a search.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Only {
+    /// Short runs, each with a fault that is aimed at one of the program's requests.
+    Aimed,
+    /// Long runs with many random faults.
+    Random,
+}
+
 /// The options of `highwater explore`.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
@@ -63,7 +73,7 @@ pub struct Options<'a> {
     pub accept: Vec<String>,
     /// Whether [warnings](crate::Summary::warnings) are findings.
     pub strict: bool,
-    /// The part of the faults to run. A shard has no default time limit.
+    /// The part of the faults to run. Its aimed faults have no default time limit.
     pub shard: Option<Shard>,
     /// A shell command that checks the effects outside Kafka after each run.
     pub check: Option<String>,
@@ -74,13 +84,15 @@ pub struct Options<'a> {
     /// Number of plans to run, not counting shrinking and reruns.
     pub runs: Option<NonZeroUsize>,
     /// The time after which only failures are confirmed. Without this and `runs`, a search tries
-    /// every kind of fault, and further faults until 90 s have passed.
+    /// every kind of fault, further faults until 90 s have passed, and a few random runs.
     pub time: Option<Duration>,
     /// Number of findings that end the search.
     pub max_findings: Option<NonZeroUsize>,
     /// Number of runs at a time. By default, it follows the machine's load.
     pub jobs: Option<NonZeroUsize>,
-    /// Selects the combinations.
+    /// The part of the search to run. The default is the aimed faults, and then random runs.
+    pub only: Option<Only>,
+    /// Selects the random runs.
     pub seed: u64,
     /// Whether to try unclean elections, which lose acknowledged records.
     pub unclean_elections: bool,
@@ -127,6 +139,7 @@ impl Options<'_> {
             time: None,
             max_findings: None,
             jobs: None,
+            only: None,
             seed: 1,
             unclean_elections: false,
             power_loss: false,
@@ -179,7 +192,8 @@ impl Options<'_> {
     }
 
     pub(crate) fn time_limit(&self) -> Option<Duration> {
-        self.time.or((self.runs.is_none() && self.shard.is_none()).then_some(DEFAULT_TIME))
+        let has_own_end = self.shard.is_some() && self.only != Some(Only::Random);
+        self.time.or((self.runs.is_none() && !has_own_end).then_some(DEFAULT_TIME))
     }
 
     /// The number of runs at a time, or `None` if only the machine limits it. Runs that share a port

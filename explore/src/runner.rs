@@ -44,6 +44,8 @@ pub(crate) struct Runner {
     pub(crate) input: Input,
     /// The input in more waves, for a plan that has a fault for each.
     pub(crate) shared_input: Option<Input>,
+    /// The input of random runs, with each number of partitions.
+    pub(crate) random_inputs: Arc<[Input]>,
     /// What each service does without faults, once that is known.
     pub(crate) behaviors: Vec<Behavior>,
     /// The end of the user's time limit.
@@ -68,11 +70,12 @@ impl Runner {
         run.check.clone_from(&options.check);
         run.reset.clone_from(&options.reset);
         run.captures_output = true;
-        let (expectation, input) = (options.expectation()?, Input::new(options)?);
+        let (expectation, input) = (options.expectation()?, Input::new(options, None)?);
         let first_port = options.port.map(Into::into);
         let mut runner = Self {
             input,
             shared_input: None,
+            random_inputs: Arc::default(),
             behaviors: Vec::new(),
             deadline: options.time.and_then(|time| began.checked_add(time)),
             accepted: Accepted::new(&options.accept, options.services.len()),
@@ -113,6 +116,9 @@ impl Runner {
     }
 
     pub(crate) fn input_of(&self, plan: &Plan) -> &Input {
+        if let Some(flow) = &plan.flow {
+            return &self.random_inputs[flow.variant];
+        }
         let is_shared = plan.faults.iter().any(|it| it.wave > 0);
         self.shared_input.as_ref().filter(|_| is_shared).unwrap_or(&self.input)
     }

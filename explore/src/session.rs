@@ -1,6 +1,7 @@
 //! Runs a search: observes the program, performs the runs on threads, and writes the results.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -15,17 +16,24 @@ use crate::estimate::{Estimate, about};
 use crate::files::{FINDING, OutputDirectory, PLANS, UNCONFIRMED, WARNING, finding_text};
 use crate::observe::{Observed, prepare};
 use crate::paths::relative;
-use crate::plan::{Topology, single_faults};
+use crate::plan::{Pattern, RandomPlans, Topology, single_faults};
 use crate::pool::Pool;
 use crate::runner::{Backend, Runner, has_passed};
 use crate::search::{CONFIRMING_RUNS, Candidate, Change, Group, Limits, Search, Task};
 use crate::trial::{Evidence, Trial, Tried};
-use crate::{Coverage, End, Error, Finding, Options, Outcome, PlanResult, Summary, upstream};
+use crate::{
+    Coverage, End, Error, Finding, Only, Options, Outcome, PlanResult, RandomRuns, Summary,
+    upstream,
+};
 
 /// The longest time between two [`Event::Progress`].
 const TICK: Duration = Duration::from_millis(200);
 /// Outlasts a run that ends in a stall, unless it also waits for a session or transaction timeout.
 const CONFIRM_TIME: Duration = Duration::from_secs(60);
+/// The random runs of a search without limits. They take one round, unless only one runs at a time.
+const DEFAULT_RANDOM_RUNS: RangeInclusive<usize> = 2..=4;
+/// Without a time limit of the user's, a search shrinks random runs for this long after it has stopped.
+const SHRINK_TIME: Duration = Duration::from_secs(90);
 
 /// What a search reports while it runs.
 #[derive(Clone, Copy, Debug)]
@@ -94,7 +102,7 @@ pub fn run(options: &Options<'_>, listener: &mut dyn FnMut(Event<'_>)) -> Result
     let directory = OutputDirectory::open(&options.out)?;
     runner.input.notices.iter().for_each(|notice| listener(Event::Notice(notice)));
     let (observed, mut capacity) = prepare(&mut runner, options, jobs, listener)?;
-    let singles = single_faults(&runner.topologies());
+    let mut singles = single_faults(&runner.topologies());
     if singles.is_empty() {
         return Err(Error::Observation(
             "the program neither produced nor consumed, so there is no request to aim a fault at; \
@@ -106,7 +114,22 @@ pub fn run(options: &Options<'_>, listener: &mut dyn FnMut(Event<'_>)) -> Result
         let notice = format!("The findings of an earlier search are now in {}.", path.display());
         listener(Event::Notice(&notice));
     }
+    singles.retain(|_| options.only != Some(Only::Random));
+    let (least, most) = capacity.jobs.clone().into_inner();
+    let has_limit = options.runs.is_some() || options.time.is_some();
+    let random_runs = match options.only {
+        Some(Only::Aimed) => Some(0),
+        None if !has_limit => {
+            Some(least.clamp(*DEFAULT_RANDOM_RUNS.start(), *DEFAULT_RANDOM_RUNS.end()))
+        }
+        _ => None,
+    };
+    let (inputs, seed) = (runner.random_inputs.clone(), (options.seed, options.shard));
+    let random = RandomPlans::new(inputs, &runner.behaviors, options.check.is_some(), seed);
+    let random_time =
+        Duration::from_millis(if random_runs == Some(0) { 0 } else { random.longest_ms() });
     let limits = Limits {
+        random_runs,
         runs: options.runs.map(Into::into),
         findings: options.max_findings.map(Into::into),
         is_open_ended: options.time.is_some(),
@@ -114,8 +137,7 @@ pub fn run(options: &Options<'_>, listener: &mut dyn FnMut(Event<'_>)) -> Result
         is_strict: options.strict,
         shard: options.shard,
     };
-    let (least, most) = capacity.jobs.clone().into_inner();
-    let (all_faults, mut search) = (singles.len(), Search::new(singles, options.seed, limits));
+    let (all_faults, mut search) = (singles.len(), Search::new(singles, random, limits));
     search.accepted = runner.accepted.clone();
     let faults = search.singles().count();
     let kinds = BTreeSet::from_iter(search.singles().flat_map(|(fault, _)| &fault.kind)).len();
@@ -124,6 +146,8 @@ pub fn run(options: &Options<'_>, listener: &mut dyn FnMut(Event<'_>)) -> Result
         // A run with a fault lasts longer, and often starts the program twice.
         busy_time: capacity.busy_time() * 5 / (2 * observed.run_count as u32),
         jobs: least..=most,
+        random_time,
+        random_runs,
         since: began.elapsed(),
     };
     let expected_time = estimate.total(search.singles(), options, estimate.since);
@@ -136,7 +160,8 @@ pub fn run(options: &Options<'_>, listener: &mut dyn FnMut(Event<'_>)) -> Result
         kinds,
         expected_time,
     }));
-    let confirm_time = CONFIRM_TIME * CONFIRMING_RUNS.div_ceil(least) as u32;
+    // A random run can need a second round of reruns.
+    let confirm_time = (CONFIRM_TIME + 3 * random_time) * CONFIRMING_RUNS.div_ceil(least) as u32;
     if options.time.is_some() {
         let notice = format!("Confirming a failure can take {} more.", about(confirm_time));
         listener(Event::Notice(&notice));
@@ -152,6 +177,8 @@ pub fn run(options: &Options<'_>, listener: &mut dyn FnMut(Event<'_>)) -> Result
         last_deadline: runner.deadline.map(|deadline| deadline + confirm_time),
         other_shards: all_faults - faults,
         omissions: BTreeMap::new(),
+        random: RandomRuns::default(),
+        shrink_until: runner.deadline,
         rules_causes: BTreeMap::new(),
         confirmations: Vec::new(),
         began,
@@ -176,6 +203,9 @@ struct Session<'a> {
     other_shards: usize,
     /// The number of runs that passed without checking each of these.
     omissions: BTreeMap<String, usize>,
+    random: RandomRuns,
+    /// When random plans are taken as short as they are.
+    shrink_until: Option<Instant>,
     /// What the rules have to do with each finding, by its number.
     rules_causes: BTreeMap<usize, RulesCause>,
     /// What Apache Kafka has shown of each finding.
@@ -195,6 +225,12 @@ impl Session<'_> {
                     self.options.time_limit().filter(|it| self.began.elapsed() >= *it)
                 {
                     self.search.stop(self.options.time.map_or(End::Covered(limit), End::Time));
+                }
+                if self.search.has_started_all() {
+                    self.shrink_until.get_or_insert(Instant::now() + SHRINK_TIME);
+                }
+                if has_passed(self.shrink_until) {
+                    self.search.stop_shrinking();
                 }
                 while capacity.admits(pool.running)
                     && let Some(task) = self.search.next_task()
@@ -218,7 +254,7 @@ impl Session<'_> {
                 }
                 if let Some((task, tried, time)) = received {
                     let reported = self.record(task, tried, time);
-                    if reported.is_err() || self.search.has_enough_findings() {
+                    if reported.is_err() || self.search.is_satisfied() {
                         break reported;
                     }
                 }
@@ -238,7 +274,13 @@ impl Session<'_> {
         for phrase in tried.omissions.drain(..) {
             *self.omissions.entry(phrase).or_default() += 1;
         }
-        tried.recoveries.drain(..).for_each(|fault| self.search.add(fault));
+        let has_verdict = matches!(tried.trial, Trial::Passed | Trial::Failed(_));
+        if task.plan.flow.is_some() && !task.confirms() && has_verdict {
+            let RandomRuns { runs, behaviors, apis } = &mut self.random;
+            *runs += 1;
+            tried.patterns.iter().for_each(|it| *behaviors.entry(it.to_string()).or_default() += 1);
+            tried.apis.iter().for_each(|it| *apis.entry(it.name().to_owned()).or_default() += 1);
+        }
         self.search.record(task, tried, time).map_or(Ok(()), |change| self.report(change))?;
         let total = self.estimate.total(self.search.singles(), self.options, self.began.elapsed());
         if total > self.expected_time * 4 / 3 + Duration::from_secs(5) {
@@ -325,6 +367,7 @@ impl Session<'_> {
             faults: failed.plan.faults.iter().map(ToString::to_string).collect(),
             reruns: failed.reruns,
             reproduced: failed.reproduced,
+            replays: failed.replays(),
             same_cause: Vec::new(),
             other_plans: Vec::new(),
             rules: self.runner.input.rules(),
@@ -340,7 +383,8 @@ impl Session<'_> {
 
     fn write(&self, failed: &Candidate<Evidence>, mut finding: Finding) -> Result<Finding, Error> {
         let (title, input) = (finding.explanation.heading(), self.runner.input_of(&failed.plan));
-        let scenario = input.scenario(&title, &failed.plan, &self.runner.expected);
+        let mut scenario = input.scenario(&title, &failed.plan, &self.runner.expected);
+        scenario.draft.repeat = Some(finding.replays).filter(|runs| *runs > 1);
         finding.scenario = finding_text(&finding, &scenario.draft);
         let markdown =
             upstream::render(&finding, &scenario.draft, &failed.plan, &self.replay_options(failed));
@@ -397,7 +441,9 @@ impl Session<'_> {
             self.search.untried().into_iter().filter(|it| it.outcome != Outcome::NotRun);
         phrases.extend(attempted.map(|it| format!("{} ({})", it.description, it.outcome)));
         let others = count(self.other_shards, "single fault");
-        phrases.extend(self.options.shard.map(|_| format!("the {others} of the other shards")));
+        let shard = self.options.shard.filter(|_| self.options.only != Some(Only::Random));
+        phrases.extend(shard.map(|_| format!("the {others} of the other shards")));
+        phrases.extend(self.unchecked_parts());
         if self.search.unaccepted_count() < self.search.finding_count() {
             phrases.push("further bugs in the runs that failed with an accepted finding".into());
         }
@@ -406,6 +452,25 @@ impl Session<'_> {
         }
         phrases.push("code that this input does not reach, and other timings of faults".into());
         phrases
+    }
+
+    /// What `--only` has left out, and what the random runs have not reached.
+    fn unchecked_parts(&self) -> Vec<String> {
+        let unhit = Pattern::all().map(|pattern| pattern.to_string());
+        let unhit = Vec::from_iter(unhit.filter(|name| !self.random.behaviors.contains_key(name)));
+        let random = match self.options.only {
+            Some(Only::Aimed) => Some("random runs (omit --only)".to_owned()),
+            _ if self.search.depends_on_flow() => {
+                Some("random runs, since one failed without any fault, as when the output depends on how fast the input arrives".to_owned())
+            }
+            _ if self.random.runs == 0 => Some("random runs, since the search ended first".to_owned()),
+            _ => (!unhit.is_empty()).then(|| format!("these behaviors of random runs: {}", unhit.join(", "))),
+        };
+        let is_random = self.options.only == Some(Only::Random);
+        random
+            .into_iter()
+            .chain(is_random.then(|| "aimed faults (omit --only)".to_owned()))
+            .collect()
     }
 
     fn finish(
@@ -463,6 +528,7 @@ impl Session<'_> {
                 has_unverified_failure: self.search.has_unverified_failure(),
                 untried: self.search.untried(),
                 plans: self.search.results,
+                random: self.random,
                 unconfirmed,
                 other_load,
                 end,

@@ -1,6 +1,6 @@
 //! The result of a search: its findings, and what it did and did not cover.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ pub struct Summary {
     pub guarantee: Guarantee,
     /// The rules that the nodes followed.
     pub rules: Rules,
-    /// The seed of the combinations.
+    /// The seed of the random runs.
     pub seed: u64,
     /// The duration of the whole search.
     pub elapsed: Duration,
@@ -71,6 +71,8 @@ pub struct Finding {
     pub reruns: usize,
     /// Number of those runs that failed in the same way.
     pub reproduced: usize,
+    /// Number of runs that its replay needs, so that a race does not look repaired.
+    pub replays: usize,
     /// The other plans that failed with this cause.
     pub same_cause: Vec<String>,
     /// The simplest of those, each with its own explanation and files.
@@ -104,9 +106,10 @@ pub struct Coverage {
     pub runs: usize,
     /// Whether a plan failed, but the later runs without faults gave no verdict to compare with.
     pub has_unverified_failure: bool,
-    /// Every single fault, whether or not it was run, and then the faults during recovery and
-    /// the combinations that were started.
+    /// Every single fault, whether or not it was run, and then the other plans that were started.
     pub plans: Vec<PlanResult>,
+    /// What the random runs among them have hit.
+    pub random: RandomRuns,
     /// Why the search ended.
     pub end: End,
     /// What the search cannot see, one phrase each.
@@ -123,6 +126,37 @@ pub struct Coverage {
     pub(crate) shared: usize,
     /// The percentage of the processors that other processes used, if time ended the search.
     pub(crate) other_load: Option<u32>,
+}
+
+/// The random runs of a search that reached a verdict, without shrinking and reruns.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct RandomRuns {
+    /// Their number.
+    pub runs: usize,
+    /// For each behavior, the number of runs in which one of its faults was hit.
+    pub behaviors: BTreeMap<String, usize>,
+    /// For each API, the number of runs in which a fault hit one of its requests.
+    pub apis: BTreeMap<String, usize>,
+}
+
+impl fmt::Display for RandomRuns {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let list = |counts: &BTreeMap<String, usize>| {
+            let entries =
+                Vec::from_iter(counts.iter().map(|(name, runs)| format!("{name} ({runs})")));
+            if entries.is_empty() { "none".to_owned() } else { entries.join(", ") }
+        };
+        if self.runs == 0 {
+            return f.write_str("No random run reached a verdict.");
+        }
+        let (runs, behaviors, apis) =
+            (count(self.runs, "random run"), list(&self.behaviors), list(&self.apis));
+        write!(
+            f,
+            "{runs} reached a verdict. Behaviors that were hit, with their runs: {behaviors}. APIs: {apis}."
+        )
+    }
 }
 
 /// One category of fault on one kind of request.
@@ -288,9 +322,20 @@ impl Coverage {
             && !matches!(self.end, End::Detached | End::Uncovered)
     }
 
-    /// Sentences on the share of the single faults that ran, on what was skipped, and on why.
+    /// Sentences on the share of the single faults that ran, on what was skipped and why, and on what
+    /// the random runs have hit.
     pub fn extent(&self) -> String {
-        let singles = self.plans.iter().filter(|it| it.category != Category::Combination);
+        let has =
+            |is_random| self.plans.iter().any(|it| (it.category == Category::Random) == is_random);
+        let aimed = (has(false) || !has(true)).then(|| self.aimed_extent());
+        Vec::from_iter(aimed.into_iter().chain(has(true).then(|| self.random.to_string())))
+            .join(" ")
+    }
+
+    fn aimed_extent(&self) -> String {
+        let is_single =
+            |it: &&PlanResult| !matches!(it.category, Category::Combination | Category::Random);
+        let singles = self.plans.iter().filter(is_single);
         let (all, ran) =
             (singles.clone().count(), singles.filter(|it| it.outcome != Outcome::NotRun).count());
         let faults = count(all, "single fault");
@@ -303,7 +348,7 @@ impl Coverage {
         let (mut none, mut some, mut skipped) = (Vec::new(), Vec::new(), Vec::new());
         for row @ Row { category, .. } in self.by_category() {
             match category {
-                Category::Combination => {}
+                Category::Combination | Category::Random => {}
                 _ if row.passed + row.failed == 0 => none.push(category.to_string()),
                 _ if self.untried.iter().any(|it| it.category == category) => {
                     some.push(category.to_string())
@@ -347,7 +392,7 @@ impl Coverage {
         };
         let categories = BTreeSet::from_iter(self.plans.iter().map(|plan| plan.category));
         let mut rows = Vec::from_iter(categories.into_iter().map(row));
-        rows.sort_by_key(|row| row.category == Category::Combination);
+        rows.sort_by_key(|row| matches!(row.category, Category::Combination | Category::Random));
         rows
     }
 }

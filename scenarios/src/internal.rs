@@ -18,16 +18,20 @@ use crate::output::{Expectation, Record};
 pub const STORED_INPUT: &str = "stored-input";
 /// The name of the step that waits for a part of the output.
 pub const AWAIT_OUTPUT: &str = "await-output";
+/// The name of the step that produces such an entry gradually, beside the later steps.
+pub const STREAM_INPUT: &str = "stream-input";
+/// The name of the step that sleeps, and meanwhile restarts the instances that fail.
+pub const SUPERVISE: &str = "supervise";
 /// In a trigger's steps, this stands for the transactional id of the paused request.
 pub const PAUSED_TRANSACTION: &str = "$paused.transaction";
 
 /// The entry of `usual_warnings` for a service that always ignores SIGTERM.
 pub const SHUTDOWN_HANGS: &str = "shutdown-hangs";
 
-/// The instances of a run, and whether it had an outage or a fault on many requests.
+/// The instances of a run, and the ids of its outages and of its faults on many requests.
 #[cfg(feature = "host")]
-pub fn lifetimes(run: &crate::file::ProgramRun) -> (&[Lifetime], bool) {
-    (&run.lifetimes, run.has_long_fault)
+pub fn lifetimes(run: &crate::file::ProgramRun) -> (&[Lifetime], &[u64]) {
+    (&run.lifetimes, &run.long_faults)
 }
 
 /// When each `await-output` step of a run ended, and how many expected records there were by then.

@@ -18,6 +18,7 @@ use crate::steps::error_name;
 
 /// The topic that the scripts use.
 pub const TOPIC: &str = "t";
+const SEARCH_FLUSH_INTERVAL: Duration = Duration::from_secs(2);
 const WIDTH: usize = 30;
 const LEGEND: [&str; 7] = [
     "legend: -- step, now: awaited condition, ok: or FAILED: assertion, = replica states",
@@ -81,8 +82,10 @@ pub struct Runner<'a> {
     pub(crate) omissions: Vec<String>,
     /// Whether a user's program runs beside the scenario.
     pub(crate) has_program: bool,
-    /// Whether the run ends without the closing count.
-    pub(crate) omits_count: bool,
+    /// Whether it is a run of a search, which omits the closing count.
+    pub(crate) is_search: bool,
+    /// In a search, the time before which the replicas are not read again.
+    next_flush: Duration,
     /// Its requests, if the backend has a client journal.
     pub(crate) requests: Option<Requests>,
     text: String,
@@ -155,7 +158,8 @@ impl<'a> Runner<'a> {
             pending_writes: Vec::new(),
             omissions: Vec::new(),
             has_program: requests.is_some(),
-            omits_count: false,
+            is_search: false,
+            next_flush: Duration::ZERO,
             requests,
             text: String::new(),
             events: Vec::new(),
@@ -172,7 +176,7 @@ impl<'a> Runner<'a> {
             (_, Some(rules)) => runner.line(&ran_under(&rules.title(), has_elr)),
             (_, None) => {}
         }
-        let tally = if runner.omits_count { None } else { runner.print_count() };
+        let tally = if runner.is_search { None } else { runner.print_count() };
         runner.note_durability(tally);
         runner.cluster.finish_history();
         let result = match result {
@@ -265,6 +269,13 @@ impl<'a> Runner<'a> {
     /// Prints the events since the last call, then the replica states if they changed.
     pub(crate) fn flush(&mut self) -> Result<()> {
         self.print_events();
+        if self.is_search {
+            let now = self.cluster.drive(|driver| driver.now());
+            if now < self.next_flush {
+                return Ok(());
+            }
+            self.next_flush = now + SEARCH_FLUSH_INTERVAL;
+        }
         let (snapshot, mut has_changed) = (self.cluster.snapshot(false)?, false);
         for at in 0..self.watched.len() {
             let (topic, partition) = (self.watched[at].topic.clone(), self.watched[at].partition);

@@ -25,6 +25,9 @@ pub use crate::compat::core::client_faults::{Effect, Filter, Rule};
 /// The `client.id` of requests that inspect or administer a cluster. Client faults skip them.
 pub const INTERNAL_CLIENT_ID: &str = "highwater-internal";
 
+/// The `client.id` with which a scenario streams input. Client faults skip it, but the journal has it.
+pub(crate) const INPUT_CLIENT_ID: &str = "highwater-input";
+
 /// The agent state that holds the [`rule::RuleSet`].
 pub const RULES_KEY: &str = "client-faults";
 /// The agent request with which a node gets a [`Verdict`] for a fault id and a connection.

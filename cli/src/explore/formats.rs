@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use explore::internal::{Versions, crash_loop_output};
-use explore::{Finding, Outcome, PlanResult, REPORT_FILE_NAME, Summary};
+use explore::{Finding, Outcome, PlanResult, REPORT_FILE_NAME, RandomRuns, Summary};
 use scenarios::file::Verdict;
 use scenarios::output::ViolationKind;
 use serde_json::{Value, json};
@@ -38,6 +38,7 @@ pub(super) fn json(summary: &Summary, times: &[Duration], out: &Path) -> Value {
             "rules_cause": finding.rules_cause,
             "reruns": finding.reruns,
             "reproduced": finding.reproduced,
+            "replays": finding.replays,
             "kafka": finding.kafka.as_ref().map(|kafka| json!({
                 "version": kafka.version,
                 "runs": kafka.runs,
@@ -81,6 +82,8 @@ pub(super) fn json(summary: &Summary, times: &[Duration], out: &Path) -> Value {
     coverage["not_checked"] = json!(summary.coverage.not_checked);
     coverage["shard"] = json!(summary.coverage.shard.map(|shard| shard.to_string()));
     coverage["extent"] = json!(summary.coverage.extent());
+    let RandomRuns { runs, behaviors, apis, .. } = &summary.coverage.random;
+    coverage["random"] = json!({"runs": runs, "behaviors": behaviors, "apis": apis});
     coverage["untried"] =
         summary.coverage.untried.iter().map(|it| it.description.clone()).collect();
     coverage["plans"] = summary.coverage.plans.iter().map(plan).collect();

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use explore::internal::{about, crash_loop_output};
 use explore::{
-    Coverage, End, Event, Finding, Options, Outcome, PlanResult, Progress, REPORT_FILE_NAME, Start,
-    Summary,
+    Category, Coverage, End, Event, Finding, Only, Options, Outcome, PlanResult, Progress,
+    REPORT_FILE_NAME, Start, Summary,
 };
 use scenarios::file::printable;
 use scenarios::internal::CONTAINER_HELP;
@@ -149,9 +149,10 @@ impl<'a> Terminal<'a> {
                 _ => "Too few runs passed to rely on. If the machine is busy, lower --jobs.\n",
             };
         }
-        let not_run = coverage.count(Outcome::NotRun);
+        let aimed = coverage.plans.iter().filter(|plan| plan.category != Category::Random);
+        let not_run = aimed.clone().filter(|plan| plan.outcome == Outcome::NotRun).count();
         if not_run > 0 && matches!(coverage.end, End::Time(_) | End::Covered(_)) {
-            let (left, all) = (count(not_run, "fault"), coverage.plans.len());
+            let (left, all) = (count(not_run, "fault"), aimed.count());
             text += &format!("To try the remaining {left} too, pass --runs {all}.\n");
         }
         self.print(&format!("{text}Report: {}\n", out.join(REPORT_FILE_NAME).display()));
@@ -169,12 +170,14 @@ fn describe_start(start: &Start, options: &Options<'_>) -> String {
         (least, most) => format!("{least} to {most}"),
     };
     let time = about(start.expected_time);
-    let search = format!(
-        "Checking {subject} under {} of {} and their combinations, one of each kind first and {jobs} \
-         at a time. This should take about {time}.",
-        count(start.faults, "fault"),
-        count(start.kinds, "kind"),
-    );
+    let aimed = format!("{} of {}", count(start.faults, "fault"), count(start.kinds, "kind"));
+    let plans = match options.only {
+        Some(Only::Random) => "in random runs".to_owned(),
+        Some(_) => format!("under {aimed}, one of each kind first"),
+        None => format!("under {aimed}, one of each kind first, and then in random runs"),
+    };
+    let search =
+        format!("Checking {subject} {plans}, {jobs} at a time. This should take about {time}.");
     paragraph("", &format!("It {}.", start.observed)) + &paragraph("", &search)
 }
 

@@ -59,6 +59,10 @@ pub struct RunArguments {
     /// Random seed; the same seed reproduces the same run. The default is the file's, or else 1.
     #[arg(long)]
     seed: Option<u64>,
+    /// Pass only if this many runs pass, so that a race shows. The default is the file's `repeat`,
+    /// or else 1.
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
+    repeat: Option<u16>,
     #[command(flatten)]
     bug: BugArgument,
     /// With --real or --kafka, the first broker's port, for a program with a fixed address. The
@@ -89,6 +93,7 @@ pub struct RunArguments {
 struct Plan {
     backend: BackendKind,
     seed: Option<u64>,
+    repeat: Option<u16>,
     bugs: Vec<HistoricalBug>,
     files: RunFiles,
     port: Option<u16>,
@@ -215,6 +220,7 @@ impl RunArguments {
         Ok(Plan {
             backend,
             seed: self.seed,
+            repeat: self.repeat,
             bugs,
             files: self.files.clone(),
             port: self.port,
@@ -269,7 +275,7 @@ fn run_all(
             _ if INTERRUPTED.load(Ordering::SeqCst) => {
                 Case::not_run(label, Verdict::Skipped, "interrupted")
             }
-            Readiness::Ready(runnable) => run_case(plan, label, runnable, &mut |line| {
+            Readiness::Ready(runnable) => run_repeatedly(plan, label, runnable, &mut |line| {
                 if streams {
                     let _ = writeln!(out, "{line}").and_then(|()| out.flush());
                 }
@@ -362,6 +368,31 @@ fn report_warnings(plan: &Plan, case: &mut Case, listener: &mut dyn FnMut(&str))
             eprintln!("highwater: {label}: {line}");
         }
         report.transcript += &format!("{line}\n");
+    }
+}
+
+/// Runs a scenario until a run does not pass, or as many have passed as it requires.
+fn run_repeatedly(
+    plan: &Plan,
+    label: &str,
+    runnable: &Runnable,
+    listener: &mut dyn FnMut(&str),
+) -> Case {
+    let own = if let Runnable::File(file) = runnable { file.repeat } else { 1 };
+    let (runs, start) = (plan.repeat.map_or(own, usize::from), Instant::now());
+    let mut number = 1;
+    loop {
+        if runs > 1 {
+            listener(&format!("run {number} of {runs}"));
+        }
+        // No earlier run may look like the result.
+        let case = run_case(plan, label, runnable, &mut |line| {
+            listener(if line == PASSED && number < runs { "this run passed" } else { line });
+        });
+        if number == runs || case.report.verdict != Verdict::Passed {
+            return Case { time: start.elapsed(), ..case };
+        }
+        number += 1;
     }
 }
 
@@ -517,6 +548,7 @@ mod tests {
         let plan = Plan {
             backend,
             seed: None,
+            repeat: None,
             bugs: Vec::new(),
             files,
             port: None,

@@ -22,6 +22,7 @@ mod drop_in;
 mod eligible_leaders;
 mod event_log;
 mod explore;
+mod explore_random;
 mod explore_teams;
 mod explore_verdicts;
 mod explore_warnings;

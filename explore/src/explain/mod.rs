@@ -55,9 +55,9 @@ pub struct Recording {
     /// Each start of an instance.
     #[serde(default)]
     pub(crate) lifetimes: Vec<Lifetime>,
-    /// Whether the run had an outage, or a fault on many requests.
+    /// The ids of the run's outages, and of its faults on many requests.
     #[serde(default)]
-    pub(crate) has_long_fault: bool,
+    pub(crate) long_faults: Vec<u64>,
 }
 
 /// The mistake behind a finding. Runs with one cause need the same repair.
@@ -193,11 +193,11 @@ impl Recording {
     /// Returns `None` if the run did not reach a verdict.
     pub fn of(run: &ProgramRun) -> Option<Self> {
         let comparison = run.output.as_ref()?.comparison.clone();
-        let (lifetimes, has_long_fault) = lifetimes(run);
+        let (lifetimes, long_faults) = lifetimes(run);
         Some(Self {
             comparison,
             lifetimes: lifetimes.to_vec(),
-            has_long_fault,
+            long_faults: long_faults.to_vec(),
             dropped_entries: run.dropped_entries,
             journal: run.journal.clone(),
         })

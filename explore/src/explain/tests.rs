@@ -140,7 +140,7 @@ impl Run {
             dropped_entries: 0,
             journal,
             lifetimes: Vec::new(),
-            has_long_fault: false,
+            long_faults: Vec::new(),
         }
     }
 

@@ -1,11 +1,14 @@
 //! Writes the same input as real logs have it, so that its offsets are not 0, 1, 2 and so on.
 
+use std::collections::BTreeSet;
+
 use scenarios::internal::STORED_INPUT;
 use serde_json::{Value, json};
 use testkit::model::action::{Acks, Produce};
 
 use super::waves::is_plain;
 use super::{Input, is_named, partition_count};
+use crate::behavior::Behavior;
 
 /// How the values of the records that a program must not get start.
 pub(crate) const HIDDEN: &str = "hidden-by-highwater";
@@ -23,9 +26,44 @@ pub(crate) enum Irregularity {
     Markers,
     /// Aborted records surround them too, and an open transaction follows.
     Aborts,
+    /// Compaction has removed the first and last records of some batches, and all of another.
+    Compacted,
+}
+
+impl Irregularity {
+    pub(crate) fn describe(self, topic: &str) -> String {
+        let manner = match self {
+            Self::LogStart => "after deleted records",
+            Self::Markers => "in transactions",
+            Self::Aborts => "in transactions, among aborted and open ones",
+            Self::Compacted => "among records that compaction removes",
+        };
+        format!("write the input of {topic} {manner}")
+    }
 }
 
 impl Input {
+    /// The other ways in which each input topic of these services can be written.
+    pub(crate) fn irregularities<'a>(
+        &self,
+        services: impl Iterator<Item = &'a Behavior>,
+    ) -> Vec<(String, Irregularity)> {
+        let reads = Vec::from_iter(services.flat_map(|it| &it.sites).filter(|site| site.is_read()));
+        let topics = reads.iter().filter(|site| site.has_data).flat_map(|site| &site.subject);
+        let mut found = Vec::new();
+        for topic in BTreeSet::from_iter(topics).into_iter().filter(|it| self.is_regular(it)) {
+            // Another service may read the topic too, and must not get aborted records either.
+            let mut own = reads.iter().filter(|site| site.subject.as_ref() == Some(topic));
+            let is_isolated = own.all(|site| site.is_read_committed);
+            let transactions =
+                if is_isolated { Irregularity::Aborts } else { Irregularity::Markers };
+            let compacted = self.can_compact(topic).then_some(Irregularity::Compacted);
+            let all = [transactions, Irregularity::LogStart].into_iter().chain(compacted);
+            found.extend(all.map(|irregularity| (topic.clone(), irregularity)));
+        }
+        found
+    }
+
     /// Whether plain batches before the program's start are all that a declared topic gets.
     pub(crate) fn is_regular(&self, name: &str) -> bool {
         let topic = self.draft.topics.iter().find(|topic| topic.topic == name);
@@ -47,7 +85,9 @@ impl Input {
             let values = vec![format!("{HIDDEN}-{state}"); count];
             json!({"produce": {"topic": topic, "partition": partition, "values": values}})
         };
-        if irregularity == Irregularity::LogStart {
+        if irregularity == Irregularity::Compacted {
+            return self.compact(topic);
+        } else if irregularity == Irregularity::LogStart {
             for partition in partitions {
                 let delete = json!({"topic": topic, "partition": partition, "before": DELETED});
                 let steps =
@@ -76,7 +116,10 @@ impl Input {
             }
             steps.push(json!({"commit": {"transaction": transaction}}));
         }
-        if let (Irregularity::Aborts, Some(steps)) = (irregularity, waves.last_mut()) {
+        // An open transaction would hide the input that is streamed.
+        if let (Irregularity::Aborts, Some(steps), None) =
+            (irregularity, waves.last_mut(), &self.streams)
+        {
             steps.extend(in_transaction("open"));
         }
     }

@@ -17,7 +17,7 @@ pub(crate) struct Wave {
     pub(super) steps: Vec<Value>,
 }
 
-fn length(batch: &Produce) -> usize {
+pub(super) fn length(batch: &Produce) -> usize {
     (batch.values.len() + batch.records.len()).max(1)
 }
 
@@ -32,7 +32,7 @@ pub(super) fn is_plain(batch: &Produce) -> bool {
 }
 
 /// The records of `batch` from `start` to `end`, if there are any.
-fn slice(batch: &Produce, start: usize, end: usize) -> Option<Produce> {
+pub(super) fn slice(batch: &Produce, start: usize, end: usize) -> Option<Produce> {
     let mut part = batch.clone();
     part.values = part.values.into_iter().take(end).skip(start).collect();
     part.records = part.records.into_iter().take(end).skip(start).collect();
@@ -56,6 +56,22 @@ impl Input {
     ///
     /// Only one topic is split, because the order of two could change the result of a join.
     pub(crate) fn in_waves(&self, topics: &BTreeSet<&String>, percents: &[usize]) -> Option<Self> {
+        let (mut split, topic, mut waves) = self.split(topics, percents)?;
+        let first = split.steps(waves.remove(0));
+        split.draft.script.extend(first);
+        split.waves = waves
+            .into_iter()
+            .map(|it| Wave { awaited: 0, topic: topic.clone(), steps: split.steps(it) })
+            .collect();
+        Some(split)
+    }
+
+    /// Returns the input without the topic that is split, that topic, and the batches of each wave.
+    pub(super) fn split(
+        &self,
+        topics: &BTreeSet<&String>,
+        percents: &[usize],
+    ) -> Option<(Self, String, Vec<Vec<Produce>>)> {
         let script = self.draft.script.iter().enumerate().rev();
         let last_steps = script.filter(|(_, step)| !is_named(step, "set-group-config"));
         let last_steps = last_steps.map_while(|(index, step)| {
@@ -96,13 +112,9 @@ impl Input {
         if waves.iter().any(Vec::is_empty) {
             return None;
         }
-        let first = split.steps(others.into_iter().cloned().chain(waves.remove(0)).collect());
-        split.draft.script.extend(first);
-        split.waves = waves
-            .into_iter()
-            .map(|it| Wave { awaited: 0, topic: topic.clone(), steps: split.steps(it) })
-            .collect();
-        Some(split)
+        let others = split.steps(others.into_iter().cloned().collect());
+        split.draft.script.extend(others);
+        Some((split, topic.clone(), waves))
     }
 }
 

@@ -1,7 +1,7 @@
 //! The single faults for each kind of request, likeliest first.
 //!
 //! Each is something that Kafka could do to that request: an error that means "not applied" comes
-//! before the request is applied, and a real cause is preferred to an injected error. No fault
+//! before the request is applied, one that `errors.tsv` lacks is left out, and a real cause is preferred to an injected error. No fault
 //! repairs the cluster, because `expect-output` does.
 //!
 //! The number next to a fault is its rank. Lower ranks run first.
@@ -18,7 +18,8 @@ use testkit::model::{Action, ClientFault};
 
 use super::Category::*;
 use super::Step::{self, Cluster, KillCommand};
-use super::step::{Effect, discard, pause, release, sleep};
+use super::errors::{Applied, errors_of};
+use super::step::{Effect, pause, sleep};
 use super::{Category, Fault, Moment, Topology};
 use crate::behavior::{Behavior, Site, is_for_group_coordinator, is_for_leader};
 
@@ -37,12 +38,6 @@ const FEW_ERRORS: u64 = 3;
 const MANY_ERRORS: u64 = 12;
 /// Outlasts the default `auto.commit.interval.ms`, and short timeouts in applications.
 const STALL_MS: u64 = 6000;
-/// The first Produce version whose clients know `TRANSACTION_ABORTABLE` (KIP-890).
-const ABORTABLE_PRODUCE_VERSION: i16 = 11;
-/// The first Fetch version with a leader epoch (KIP-320).
-const EPOCH_FETCH_VERSION: i16 = 9;
-/// The first OffsetFetch version that can wait for a transaction's offsets (KIP-447).
-const STABLE_OFFSET_FETCH_VERSION: i16 = 7;
 
 /// Returns every single fault for the services of a program, likeliest first.
 pub(crate) fn single_faults(services: &[Topology<'_>]) -> Vec<Fault> {
@@ -125,7 +120,6 @@ impl Catalog<'_> {
         self.add(14, Connection, text, pause([sleep(STALL_MS)]).discarded());
         if is_acknowledged {
             self.lose_response(2);
-            self.lose_response_and_fail(19, ErrorCode::NotLeaderOrFollower);
             self.fatal(3, ErrorCode::TopicAuthorizationFailed);
             let errors = [ErrorCode::NotLeaderOrFollower, ErrorCode::NotEnoughReplicas];
             self.retriable(10, errors[usize::from(is_replicated)], MANY_ERRORS);
@@ -149,7 +143,7 @@ impl Catalog<'_> {
             self.retriable_after(13, ErrorCode::RequestTimedOut);
             self.retriable_after(34, ErrorCode::NotEnoughReplicasAfterAppend);
         }
-        if site.is_transactional && site.version >= ABORTABLE_PRODUCE_VERSION {
+        if site.is_transactional {
             self.fatal(17, ErrorCode::TransactionAbortable);
             self.fatal(33, ErrorCode::InvalidProducerIdMapping);
         }
@@ -169,11 +163,9 @@ impl Catalog<'_> {
         self.lose_response(22);
         self.retriable(26, ErrorCode::NotLeaderOrFollower, FEW_ERRORS);
         self.retriable(42, ErrorCode::NotLeaderOrFollower, MANY_ERRORS);
-        if self.site.version >= EPOCH_FETCH_VERSION {
-            self.retriable(44, ErrorCode::FencedLeaderEpoch, 1);
-            // Unlike the others, this one is retried without new metadata.
-            self.retriable(46, ErrorCode::UnknownLeaderEpoch, 1);
-        }
+        self.retriable(44, ErrorCode::FencedLeaderEpoch, 1);
+        // Unlike the others, this one is retried without new metadata.
+        self.retriable(46, ErrorCode::UnknownLeaderEpoch, 1);
         self.fatal(23, ErrorCode::TopicAuthorizationFailed);
         // Some consumers retry these, and others raise them.
         self.fatal(45, ErrorCode::CorruptMessage);
@@ -208,7 +200,6 @@ impl Catalog<'_> {
         self.expire_transaction(21);
         self.lose_response(base + 16);
         if is_plain {
-            self.lose_response_and_fail(30, ErrorCode::NotCoordinator);
             self.fail_all_roles(25);
         }
         self.fatal(15, ErrorCode::GroupAuthorizationFailed);
@@ -237,8 +228,6 @@ impl Catalog<'_> {
         self.expire_members(22);
         self.deploy(13);
         self.outage(24);
-        self.outage_between_transactions(15);
-        self.lose_response_and_fail(21, ErrorCode::NotCoordinator);
         self.fail_all_roles(25);
         self.freeze(14);
         self.fail_coordinator(20);
@@ -260,7 +249,6 @@ impl Catalog<'_> {
         self.fatal(39, ErrorCode::GroupAuthorizationFailed);
         self.crash_after(45);
         if self.site.api == ApiKey::OffsetFetch
-            && self.site.version >= STABLE_OFFSET_FETCH_VERSION
             && self.topology.behavior.sends(ApiKey::TxnOffsetCommit)
         {
             self.retriable(35, ErrorCode::UnstableOffsetCommit, FEW_ERRORS);
@@ -299,21 +287,6 @@ impl Catalog<'_> {
 impl Catalog<'_> {
     fn lose_response(&mut self, rank: usize) {
         self.add(rank, Connection, "lose the response to @", ClientFault::drop_response().count(1));
-    }
-
-    /// As when a leader or coordinator steps down. The error does not mean that the request had no effect.
-    /// The retry is held so that later requests queue behind it, as they can once the program is under way.
-    fn lose_response_and_fail(&mut self, rank: usize, error: ErrorCode) {
-        let hold = self.inject(self.site, ClientFault::pause().named("retry").count(1));
-        let fail = self.inject(self.site, ClientFault::error(error).count(2));
-        let steps = [sleep(300), hold, discard("lost"), sleep(1000), fail, release("retry")];
-        let text = format!("lose the response to @, and fail the next 2 with {error}");
-        self.apart(" before errors", |it| {
-            it.add(rank, Connection, &text, pause(steps).after().named("lost"))
-        });
-        if let Some((_, fault)) = self.ranked.last_mut() {
-            *fault = fault.skipping((fault.requests - 1) / 2);
-        }
     }
 
     fn disconnect(&mut self, rank: usize) {
@@ -367,6 +340,14 @@ impl Catalog<'_> {
         let action = Action::expire_transaction(id);
         self.before(rank, TransactionTimeout, "time out the transaction", action);
     }
+}
+
+/// Whether Kafka could return the fault's error, if it has one, for the requests of a site.
+fn is_possible(fault: &ClientFault, site: &Site) -> bool {
+    let Some(error) = &fault.error else { return true };
+    errors_of(site.api, Some(site.version)).any(|row| {
+        row.error.kafka_name() == error && (fault.when.is_none() || row.applied == Applied::Maybe)
+    })
 }
 
 /// Aims `fault` at the requests of a site.
@@ -424,6 +405,9 @@ impl Catalog<'_> {
 
     fn add(&mut self, rank: usize, category: Category, text: &str, effect: impl Into<Effect>) {
         let mut effect = effect.into();
+        if !is_possible(&effect.fault, self.site) {
+            return;
+        }
         effect.fault = filtered(self.topology.behavior, self.site, self.partition, effect.fault);
         let text = match &self.topology.behavior.service {
             Some(name) if text.contains("the program") => text.replace("the program", name),

@@ -1,35 +1,38 @@
-//! Plans: the faults to try, aimed at the requests that the program really sends.
+//! Plans: the faults to try, aimed at the requests that the program really sends or drawn at random.
 //!
 //! | module | responsibility |
 //! |---|---|
 //! | `catalog` | the single faults for each kind of request |
 //! | `topology` | what the cluster allows |
-//! | `combinations` | draws several faults at a time |
-//! | `recovery` | aims a second fault at the requests that a first one has caused |
+//! | `errors` | the errors that Kafka can return |
+//! | `random` | draws the plans of random runs |
 //! | `precondition` | whether a fault that was hit has tested anything |
 //! | `placement` | makes a rerun use the brokers that the failed run used |
 
 mod catalog;
-mod combinations;
+mod errors;
 mod placement;
 mod precondition;
-mod recovery;
+mod random;
 mod step;
 #[cfg(test)]
 pub(crate) mod tests;
 mod topology;
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 pub(crate) use catalog::single_faults;
-pub(crate) use combinations::{Combinations, exclusive_resource};
+pub(crate) use errors::is_recoverable;
 pub(crate) use placement::Placement;
-pub(crate) use recovery::recovery_faults;
+#[cfg(test)]
+pub(crate) use random::tests::random_plans;
+pub(crate) use random::{Pattern, RandomPlans};
 use step::{Effect, Step};
 pub(crate) use topology::Topology;
 use twox_hash::XxHash3_64;
 
-use crate::input::Irregularity;
+use crate::input::{Flow, Irregularity};
 
 /// A kind of fault.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -59,7 +62,7 @@ pub enum Category {
     UncleanElection,
     /// Brokers lose their unsynced writes.
     PowerLoss,
-    /// Several faults in one run.
+    /// Several aimed faults in one run.
     Combination,
     /// The program gets SIGTERM, and is replaced.
     Deployment,
@@ -72,7 +75,10 @@ pub enum Category {
     /// The input has transactions, gaps or a log start offset above 0.
     IrregularInput,
     /// A second fault hits a request that the program sends only to recover from the first.
+    /// Random runs do that, so only the ids of earlier releases have this family.
     Recovery,
+    /// A long run with random faults.
+    Random,
 }
 
 impl Category {
@@ -104,6 +110,7 @@ impl fmt::Display for Category {
             Self::Outage => "long outages",
             Self::IrregularInput => "irregular input logs",
             Self::Recovery => "faults during recovery",
+            Self::Random => "random runs",
         })
     }
 }
@@ -117,6 +124,8 @@ pub(crate) enum Moment {
     Idle,
     /// While the input of this topic is written. It has no other effect.
     Input(String, Irregularity),
+    /// At a request between these milliseconds after the program's start. It is undone at the second.
+    Window(u64, Option<u64>),
 }
 
 /// One fault.
@@ -136,8 +145,8 @@ pub(crate) struct Fault {
     pub(crate) wave: usize,
     /// The steps that prepare the cluster for it.
     pub(crate) setup: Vec<Step>,
-    /// The faults that make the program send its request.
-    causes: Vec<Fault>,
+    /// The pattern that it was drawn from, unless it is aimed.
+    pub(crate) pattern: Option<Pattern>,
     pub(crate) moment: Moment,
     pub(crate) effect: Effect,
     /// Number of matching requests in a run without faults.
@@ -160,7 +169,7 @@ impl Fault {
             recurs: false,
             wave: 0,
             setup: Vec::new(),
-            causes: Vec::new(),
+            pattern: None,
             moment: Moment::Request,
             effect,
             requests: 1,
@@ -204,29 +213,46 @@ impl fmt::Display for Fault {
     }
 }
 
-/// The faults of one run, in ascending order of `wave` and `skip`.
+/// The faults of one run, in the order in which they are injected.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Plan {
     pub(crate) faults: Vec<Fault>,
     pub(crate) placement: Placement,
+    /// Only a random run has this.
+    pub(crate) flow: Option<Flow>,
 }
 
 impl Plan {
-    /// These faults and their causes. It leaves the placement to the cluster.
+    /// These aimed faults. It leaves the placement to the cluster.
     pub(crate) fn of(faults: impl IntoIterator<Item = Fault>) -> Self {
-        let with_causes = |fault: Fault| [fault.causes.clone(), vec![fault]].concat();
-        Self { faults: faults.into_iter().flat_map(with_causes).collect(), ..Self::default() }
+        Self { faults: faults.into_iter().collect(), ..Self::default() }
     }
 
     /// The simpler of two plans has the smaller size.
-    pub(crate) fn size(&self) -> (usize, usize) {
-        (self.faults.len(), self.faults.iter().map(|fault| fault.effect.size()).sum())
+    pub(crate) fn size(&self) -> (bool, usize, usize) {
+        let effects = self.faults.iter().map(|fault| fault.effect.size()).sum();
+        (self.flow.is_some(), self.faults.len(), effects)
+    }
+
+    /// Many clients stop after such an error by design, which must not hide their other stalls.
+    pub(crate) fn has_random_fatal_error(&self) -> bool {
+        self.flow.is_some()
+            && self.faults.iter().any(|fault| fault.category == Category::FatalError)
+    }
+
+    /// The families under which `--accept` may name its stalls. An aimed search, or one of an earlier
+    /// release, has other names for what a random run finds.
+    pub(crate) fn families(&self) -> Vec<Category> {
+        let aimed = self.faults.iter().map(|fault| fault.category);
+        let batch = self.has_random_fatal_error().then_some(Category::BatchError);
+        let others = aimed.chain(batch).chain([Category::Combination, Category::Recovery]);
+        [self.category()].into_iter().chain(others.filter(|_| self.flow.is_some())).collect()
     }
 
     pub(crate) fn category(&self) -> Category {
         match self.faults.as_slice() {
+            _ if self.flow.is_some() => Category::Random,
             [fault] => fault.category,
-            [.., last] if last.category == Category::Recovery => Category::Recovery,
             _ => Category::Combination,
         }
     }
@@ -234,6 +260,11 @@ impl Plan {
 
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(flow) = &self.flow {
+            let patterns = BTreeSet::from_iter(self.faults.iter().flat_map(|fault| fault.pattern));
+            let names = Vec::from_iter(patterns.iter().map(Pattern::to_string));
+            return write!(f, "random run {}: {}", flow.number, names.join(", "));
+        }
         let faults: Vec<String> = self.faults.iter().map(Fault::to_string).collect();
         f.write_str(&faults.join("; "))
     }

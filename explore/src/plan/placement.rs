@@ -27,9 +27,9 @@ pub(crate) struct Placement {
     pub(crate) moves: Vec<Action>,
 }
 
-pub(super) fn move_coordinator((kind, key): (CoordinatorKind, &str), to: NodeId) -> Action {
+pub(super) fn move_coordinator((kind, key): (CoordinatorKind, &str), to: Option<NodeId>) -> Action {
     let mut arguments = MoveCoordinator::default();
-    arguments.to = Some(to);
+    arguments.to = to;
     match kind {
         CoordinatorKind::Transaction => arguments.transaction = Some(key.to_owned()),
         _ => arguments.group = Some(key.to_owned()),
@@ -65,7 +65,7 @@ impl Placement {
             let node = found
                 .filter(|found| (found.kind, found.key.as_str()) == key)
                 .find_map(|found| found.node)?;
-            Some(move_coordinator(key, node))
+            Some(move_coordinator(key, Some(node)))
         };
         Self {
             replicas: replicas.collect(),

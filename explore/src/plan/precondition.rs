@@ -30,7 +30,7 @@ impl Plan {
             return None;
         };
         let moment = Moment::Input(topic.clone(), Irregularity::LogStart);
-        (*irregularity != Irregularity::LogStart)
+        (*irregularity != Irregularity::LogStart && self.flow.is_none())
             .then(|| Self::of([Fault { moment, ..fault.clone() }]))
     }
 
@@ -45,7 +45,9 @@ impl Plan {
             && run.check.is_none()
         {
             Some("loss, since the workload acknowledged no record")
-        } else if self.category() == Category::IrregularInput && may_hold_offsets(run, result) {
+        } else if self.faults.iter().any(|fault| matches!(fault.moment, Moment::Input(..)))
+            && may_hold_offsets(run, result, self.flow.is_some())
+        {
             Some("irregular input, since values changed, as they would if they held its offsets")
         } else {
             None
@@ -173,7 +175,8 @@ fn entries_of<'a>(
 }
 
 /// Whether the only wrong thing is that records have other values, none of them from hidden input.
-fn may_hold_offsets(run: &Observation, result: &Comparison) -> bool {
+/// Other faults `may_repeat` such records.
+fn may_hold_offsets(run: &Observation, result: &Comparison, may_repeat: bool) -> bool {
     let (mut missing, mut unexpected) = (0, 0);
     for violation in &result.violations {
         match violation.kind {
@@ -185,7 +188,9 @@ fn may_hold_offsets(run: &Observation, result: &Comparison) -> bool {
     }
     let is_hidden = |value| String::from_utf8_lossy(value).to_lowercase().contains(HIDDEN);
     let mut values = run.records.iter().filter_map(|record| record.value.as_deref());
-    unexpected > 0 && unexpected == missing && !values.any(is_hidden)
+    missing > 0
+        && (unexpected == missing || (may_repeat && unexpected > missing))
+        && !values.any(is_hidden)
 }
 
 fn until(journal: &[Entry], at: Duration) -> &[Entry] {

@@ -57,15 +57,26 @@ pub(crate) enum Step {
 pub(crate) struct Effect {
     pub(super) fault: ClientFault,
     /// What happens while a pause holds the request.
-    pub(super) steps: Vec<Step>,
-    discard: bool,
+    pub(crate) steps: Vec<Step>,
+    /// Whether those steps wait for the request.
+    pub(crate) is_anchored: bool,
+    /// The steps that end it, in a random run.
+    pub(crate) undo: Vec<Step>,
+    pub(super) discard: bool,
     /// Whether the broker that it kills stays down.
     pub(crate) is_lasting: bool,
 }
 
 impl From<ClientFault> for Effect {
     fn from(fault: ClientFault) -> Self {
-        Self { fault, steps: Vec::new(), discard: false, is_lasting: false }
+        Self {
+            fault,
+            steps: Vec::new(),
+            is_anchored: true,
+            undo: Vec::new(),
+            discard: false,
+            is_lasting: false,
+        }
     }
 }
 
@@ -75,17 +86,8 @@ pub(super) fn pause(steps: impl IntoIterator<Item = Step>) -> Effect {
 
 /// The step that removes a fault, and resumes what it holds.
 pub(super) fn release(name: &str) -> Step {
-    remove(name, false)
-}
-
-/// The step that removes a fault, and closes the connections of what it holds.
-pub(super) fn discard(name: &str) -> Step {
-    remove(name, true)
-}
-
-fn remove(name: &str, lost: bool) -> Step {
     let mut release = Release::default();
-    (release.name, release.lost) = (Some(name.to_owned()), lost);
+    release.name = Some(name.to_owned());
     Step::Cluster(Action::Release(release))
 }
 

@@ -14,11 +14,11 @@ use crate::behavior::Behavior;
 use crate::explain::Recording;
 use crate::input::Input;
 
-fn journal(requests: &[Value]) -> Vec<Entry> {
+pub(super) fn journal(requests: &[Value]) -> Vec<Entry> {
     let entry = |request: &Value| {
         let mut entry = json!({
             "index": 0, "at_us": 0, "node": 1, "client_id": "app", "event": "request",
-            "version": 12, "applied": "yes", "delivery": "delivered",
+            "version": 11, "applied": "yes", "delivery": "delivered",
         });
         entry.as_object_mut().unwrap().extend(request.as_object().unwrap().clone());
         serde_json::from_value(entry).unwrap()
@@ -26,7 +26,7 @@ fn journal(requests: &[Value]) -> Vec<Entry> {
     requests.iter().map(entry).collect()
 }
 
-fn produce(acks: i16) -> Value {
+pub(super) fn produce(acks: i16) -> Value {
     let records = json!([{"key": "k", "value": "a"}]);
     json!({"api": "Produce", "acks": acks, "partitions": [{"topic": "invoices", "partition": 1, "records": records}]})
 }
@@ -38,12 +38,12 @@ fn consumer(group: &str) -> Vec<Value> {
     vec![in_group("JoinGroup"), in_group("SyncGroup"), in_group("OffsetFetch"), fetch]
 }
 
-fn copier(group: &str) -> Vec<Entry> {
+pub(super) fn copier(group: &str) -> Vec<Entry> {
     let commit = json!({"api": "OffsetCommit", "group": group});
     journal(&[consumer(group), vec![produce(-1); 5], vec![commit]].concat())
 }
 
-fn transactional_copier(id: &str) -> Vec<Entry> {
+pub(super) fn transactional_copier(id: &str) -> Vec<Entry> {
     let request = |api| json!({"api": api, "group": "billing"});
     let mut transaction = vec![
         request("InitProducerId"),
@@ -56,13 +56,14 @@ fn transactional_copier(id: &str) -> Vec<Entry> {
     for request in &mut transaction {
         (request["transactional_id"], request["producer_id"]) = (id.into(), 7.into());
     }
+    transaction[1]["version"] = 3.into();
     let mut consumer = consumer("billing");
     consumer[3]["read_committed"] = true.into();
     journal(&[consumer, transaction].concat())
 }
 
 /// It acknowledges once in a ShareFetch, and once in a ShareAcknowledge.
-fn share_copier() -> Vec<Entry> {
+pub(super) fn share_copier() -> Vec<Entry> {
     let request = |api, mut partition: Value| {
         partition["topic"] = json!("orders");
         json!({"api": api, "group": "billing", "session_epoch": 1, "partitions": [partition]})
@@ -122,14 +123,12 @@ fn every_plan_is_a_valid_scenario_on_highwater_and_kafka_with_its_own_descriptio
     let random = (input(), transactional_copier("a"), transactional_copier("b"));
     for (input, first, second) in programs.into_iter().chain([random]) {
         let singles = faults_with(&input, [&first, &second], true);
-        let mut combinations = Combinations::new(&singles, 1);
-        let combined = (0..10).map(|_| combinations.next(&BTreeSet::new()).unwrap());
         let plans = singles
             .iter()
             .filter(|fault| fault.effect.fault.skip == 0)
             .map(|fault| Plan::of([fault.clone()]));
         let mut descriptions = BTreeSet::new();
-        for plan in plans.chain(combined) {
+        for plan in plans {
             let text = input.scenario("t", &plan, &json!({"restart": true})).draft.to_yaml();
             if let Err(error) =
                 ScenarioFile::parse_for("plan.yaml", text.as_bytes(), BackendKind::Real, true)
@@ -293,18 +292,6 @@ fn one_broker_leads_all_partitions_if_records_have_no_key() {
     assert_eq!((unkeyed.setup.len(), unkeyed.effect.fault.partition), (2, None));
 }
 
-#[test]
-fn the_smallest_program_has_300_combinations_that_the_seed_selects() {
-    let singles = faults(&journal(&[produce(-1)]));
-    let draw = |seed| -> Vec<String> {
-        let mut combinations = Combinations::new(&singles, seed);
-        (0..300).map(|_| combinations.next(&BTreeSet::new()).unwrap().to_string()).collect()
-    };
-    assert_eq!(BTreeSet::from_iter(draw(1)).len(), 300);
-    assert_eq!(draw(1), draw(1));
-    assert_ne!(draw(1), draw(2));
-}
-
 fn by(service: &str, mut request: Value) -> Value {
     (request["service"], request["instance"]) = (service.into(), service.into());
     request
@@ -440,13 +427,6 @@ fn a_broker_that_is_killed_has_the_roles_that_the_plan_names() {
     let text = |fault| input().scenario("t", &Plan::of([fault]), &json!({})).draft.to_yaml();
     let all = text(named(&faults, "both leader and coordinator"));
     assert_eq!((all.matches("to: 3").count(), all.contains("kill: 3")), (2 + 2 + 2, true), "{all}");
-    let lasting = text(named(&faults, "EndTxn of producer copier-1, and leave it down"));
-    assert!(
-        ["transaction: copier-1, to: 3", "kill: 3", "leave_down"]
-            .iter()
-            .all(|it| lasting.contains(it)),
-        "{lasting}"
-    );
 }
 
 /// Gives the entries the times 0, 1, 2 and so on.
@@ -481,30 +461,6 @@ fn sigterm_and_a_rebalance_test_nothing_once_the_work_is_done() {
     }
 }
 
-/// A consumer that validates its position after a leader has moved.
-pub(crate) fn leader_change_recovery() -> Vec<Fault> {
-    recovery_after("move the leader")
-}
-
-pub(crate) fn recovery_after(cause: &str) -> Vec<Fault> {
-    let later =
-        ["Metadata", "Heartbeat", "Fetch", "OffsetForLeaderEpoch"].map(|api| json!({"api": api}));
-    let (fault, behavior) = (named(&copier_faults(), cause), Behavior::of(&[&copier("billing")]));
-    let (input, behavior) = (&input(), &behavior);
-    let topology = Topology { input, behavior, unclean_elections: false, power_loss: false };
-    recovery_faults(&journal(&later), &[(&fault, Duration::ZERO)], &[topology])
-}
-
-#[test]
-fn a_second_fault_is_aimed_at_the_request_that_the_first_has_caused() {
-    let plan = Plan::of([leader_change_recovery().remove(0)]);
-    let second = "; move the input's leaders just before the first OffsetForLeaderEpoch";
-    assert!(
-        plan.to_string().starts_with("move the leader") && plan.to_string().ends_with(second),
-        "{plan}"
-    );
-}
-
 #[test]
 fn only_other_values_that_are_not_from_hidden_records_leave_irregular_input_untested() {
     let plan = Plan::of([named(&copier_faults(), "in transactions")]);
@@ -529,23 +485,12 @@ fn only_other_values_that_are_not_from_hidden_records_leave_irregular_input_unte
 }
 
 #[test]
-fn a_fault_that_starts_at_a_later_request_is_combined_too() {
-    let (faults, text) = (copier_faults(), "Produce to invoices, and fail the next 2");
-    assert!(named(&faults, text).effect.fault.skip > 0);
-    let mut combinations = Combinations::new(&faults, 1);
-    assert!(
-        (0..500).any(|_| combinations.next(&BTreeSet::new()).unwrap().to_string().contains(text))
-    );
-}
-
-#[test]
-fn an_outage_between_transactions_lets_the_response_pass_and_loses_the_next_request() {
-    let fault = named(&faults(&transactional_copier("copier-1")), "25 s after the response to");
-    let trigger = &fault.effect.step()["trigger"];
-    assert_eq!((&trigger["api"], &trigger["when"]), (&json!("EndTxn"), &json!("after")));
-    let steps = trigger["steps"].as_array().unwrap();
-    assert_eq!(steps[0]["client-fault"]["transaction"], "copier-1");
-    let releases = steps.iter().filter_map(|step| step.get("release"));
-    let releases = releases.map(|it| (it["name"].as_str().unwrap(), it["lost"] == true));
-    assert_eq!(Vec::from_iter(releases), [("response", false), ("next", true), ("outage", false)]);
+fn no_aimed_fault_has_an_error_that_its_version_lacks() {
+    let aborts = |version: i16| {
+        let mut journal = serde_json::to_value(transactional_copier("copier-1")).unwrap();
+        journal.as_array_mut().unwrap().iter_mut().for_each(|it| it["version"] = version.into());
+        let journal: Vec<Entry> = serde_json::from_value(journal).unwrap();
+        steps(&faults(&journal)).contains("TRANSACTION_ABORTABLE")
+    };
+    assert_eq!([10, 11, 12].map(aborts), [false, true, false]);
 }

@@ -39,6 +39,25 @@ impl Topology<'_> {
         Some(listed.or(factor).unwrap_or(self.brokers().len().min(3)))
     }
 
+    /// The number of partitions that the topic of a site has at least.
+    pub(super) fn partitions(&self, site: &Site) -> i32 {
+        let topic = site.subject.clone().unwrap_or_default();
+        let used = site.partitions.keys().max().map_or(1, |index| index + 1);
+        let on_demand =
+            self.input.partitions.filter(|_| !self.behavior.created_topics.contains(&topic));
+        self.input.topic(&topic).map(partition_count).or(on_demand).unwrap_or(used)
+    }
+
+    /// Whether the controllers, the coordinators and the program's topics all have a spare replica.
+    pub(super) fn can_do_without_a_broker(&self) -> bool {
+        let sites = self.behavior.sites.iter().filter(|site| is_for_leader(site.api));
+        let mut topics = sites.filter_map(|site| site.subject.as_deref());
+        self.survives_a_broker()
+            && self.coordinator_replicas().min(self.brokers().len()) > 2
+            && topics
+                .all(|topic| self.replication_factor(topic).is_some_and(|replicas| replicas > 2))
+    }
+
     /// Number of partitions of a topic in the file, if every broker has a replica of each.
     pub(super) fn partitions_on_all_brokers(&self, topic: &str) -> Option<i32> {
         let declared = self.input.topic(topic)?;

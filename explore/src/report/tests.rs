@@ -47,6 +47,7 @@ fn a_page_without_findings_reports_what_was_tried_and_escapes_it() {
         unmatched: vec![MARKUP.into()],
         coverage: Coverage {
             runs: 1,
+            random: Default::default(),
             has_unverified_failure: false,
             plans: vec![plan],
             end: End::Complete,
@@ -76,6 +77,7 @@ fn the_extent_names_what_was_skipped_and_the_load() {
     };
     let coverage = Coverage {
         runs: 1,
+        random: Default::default(),
         has_unverified_failure: false,
         plans: [Outcome::Passed, Outcome::NotRun, Outcome::NotRun].map(plan).into(),
         end: End::Covered(Duration::ZERO),

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use scenarios::output::ViolationKind;
 
-use super::CONFIRMING_RERUNS;
+use super::{CONFIRMING_RERUNS, RERUNS};
 use crate::accept::Accepted;
 use crate::plan::Plan;
 use crate::trial::Failure;
@@ -13,6 +13,8 @@ use crate::verdict::Signature;
 
 /// A control that gives no verdict is repeated, up to this many runs in all.
 const MAX_CONTROLS: usize = 3;
+/// A group reruns at most this many candidates, and the short form of a random one.
+pub(super) const MAX_CANDIDATES: usize = 4;
 /// A group keeps this many candidates beside its best.
 const MAX_OTHERS: usize = 5;
 
@@ -22,9 +24,11 @@ pub(crate) struct Candidate<E> {
     pub(super) origin: Option<usize>,
     pub(crate) plan: Plan,
     pub(crate) failure: Failure<E>,
-    /// While it is shrunk, the number of leading faults that it cannot do without.
-    pub(super) needed: usize,
+    /// Whether its plan is a part of one that failed earlier.
+    pub(super) is_shrunk: bool,
     pub(crate) reruns: usize,
+    /// The number of reruns that have yet to end.
+    pub(super) running: usize,
     pub(crate) reproduced: usize,
 }
 
@@ -33,11 +37,23 @@ impl<E> Candidate<E> {
         let mut hits = failure.hits.iter();
         plan.faults.retain(|_| hits.next() != Some(&false));
         plan.placement.clone_from(&failure.placement);
-        Self { origin, plan, failure, needed: 0, reruns: 0, reproduced: 0 }
+        Self { origin, plan, failure, is_shrunk: false, reruns: 0, running: 0, reproduced: 0 }
     }
 
     pub(crate) fn id(&self) -> String {
         self.failure.signature.id(Some(self.plan.category()))
+    }
+
+    /// Whether its first reruns have ended, and are too few to confirm a random run that recurs.
+    pub(super) fn deserves_more_reruns(&self) -> bool {
+        let is_undecided = (1..CONFIRMING_RERUNS).contains(&self.reproduced);
+        self.plan.flow.is_some() && self.reruns == RERUNS && is_undecided
+    }
+
+    /// The number of replays among which one fails with a probability of 95%.
+    pub(crate) fn replays(&self) -> usize {
+        let passing = (self.reruns - self.reproduced) as f64 / (self.reruns + 1) as f64;
+        (0.05_f64.ln() / passing.ln()).ceil().max(1.0) as usize
     }
 
     pub(super) fn is_confirmed(&self) -> bool {
@@ -63,7 +79,11 @@ impl<E> Candidate<E> {
 
     /// Greater is better, if it were to fail in `reproduced` reruns.
     pub(super) fn rank(&self, reproduced: usize) -> impl Ord + use<E> {
-        let trust = (reproduced >= CONFIRMING_RERUNS, reproduced >= self.reruns_to_be_credible());
+        let trust = (
+            reproduced >= CONFIRMING_RERUNS,
+            reproduced >= self.reruns_to_be_credible(),
+            reproduced > 0,
+        );
         (trust, Reverse(self.plan.size()), self.failure.signature.cause.is_known(), reproduced)
     }
 }
@@ -93,7 +113,8 @@ impl Control {
 /// The failures with one signature. Stalls also have one id.
 pub(crate) struct Group<E> {
     pub(super) signature: Signature,
-    stall_id: Option<String>,
+    /// All random stalls have one id, so those that are accepted or follow a fatal error are kept apart.
+    stall_id: Option<(String, [bool; 2])>,
     /// Whether `--accept` names one of its failures.
     pub(crate) is_accepted: bool,
     /// The entries of `--accept` that name anything in its runs.
@@ -108,6 +129,8 @@ pub(crate) struct Group<E> {
     /// Number of candidates whose reruns have started.
     pub(super) attempts: usize,
     pub(super) control: Control,
+    /// Whether one of its random plans is being shrunk, or has been.
+    pub(super) has_shrunk: bool,
 }
 
 /// Adds a candidate to its group, and returns the group's index. A failure without a known cause most
@@ -118,9 +141,12 @@ pub(super) fn join<E>(
     accepted: &Accepted,
 ) -> usize {
     let Failure { signature, title, also_accepted, .. } = &candidate.failure;
-    let ids = signature.ids(Some(candidate.plan.category()));
+    let families = candidate.plan.families().into_iter();
+    let ids = Vec::from_iter(families.flat_map(|family| signature.ids(Some(family))));
     let entries = accepted.matching(&ids, title, signature.service.as_deref());
-    let stall_id = signature.is_stall().then(|| candidate.id());
+    let is_accepted_random = candidate.plan.flow.is_some() && !entries.is_empty();
+    let kind = [is_accepted_random, candidate.plan.has_random_fatal_error()];
+    let stall_id = signature.is_stall().then(|| (candidate.id(), kind));
     let find = |fits: &dyn Fn(&Group<E>) -> bool| {
         let is_same =
             |group: &Group<E>| group.signature.matches(signature) && group.stall_id == stall_id;
@@ -140,6 +166,7 @@ pub(super) fn join<E>(
             best: None,
             others: Vec::new(),
             attempts: 0,
+            has_shrunk: false,
             control: if signature.is_warning() { Control::Cleared } else { Control::NotStarted },
         });
         groups.len() - 1
@@ -156,7 +183,29 @@ pub(super) fn join<E>(
 }
 
 impl<E> Group<E> {
-    /// Keeps a candidate that is not the best. One whose title no other has is dropped last.
+    /// Takes the next candidate that could be better than the best, and sets the others aside.
+    pub(super) fn next_candidate(&mut self, is_out_of_time: bool) -> Option<Candidate<E>> {
+        let has_finding = self.best.as_ref().is_some_and(Candidate::is_credible);
+        let is_done = self.attempts >= MAX_CANDIDATES
+            || ((is_out_of_time || self.is_accepted) && has_finding);
+        loop {
+            let next = self.waiting.pop_front()?;
+            let is_better = |best: &Candidate<E>| next.rank(RERUNS) > best.rank(best.reproduced);
+            // Shrinking one random plan gains more than rerunning another.
+            let is_wanted = match next.plan.flow {
+                Some(_) if next.is_shrunk => true,
+                Some(_) if self.best.as_ref().is_some_and(Candidate::is_confirmed) => false,
+                Some(_) if !has_finding => true,
+                _ => !is_done,
+            };
+            if is_wanted && self.best.as_ref().is_none_or(is_better) {
+                return Some(next);
+            }
+            self.set_aside(next);
+        }
+    }
+
+    /// Keeps a candidate that is not the best. One whose title or last error no other has is dropped last.
     pub(super) fn set_aside(&mut self, candidate: Candidate<E>) {
         let mut known = self.best.iter().chain(&self.others);
         if known.all(|other| other.plan.faults != candidate.plan.faults) {
@@ -165,11 +214,26 @@ impl<E> Group<E> {
         self.others.sort_by_key(|other| other.plan.size());
         let is_repeated = |at: &usize| {
             let mut earlier = self.best.iter().chain(&self.others[..*at]);
-            earlier.any(|other| other.failure.title == self.others[*at].failure.title)
+            let own = &self.others[*at].failure;
+            earlier.any(|Candidate { failure, .. }| {
+                failure.title == own.title
+                    && failure.signature.last_error == own.signature.last_error
+            })
         };
         if self.others.len() > MAX_OTHERS {
             let dropped = (0..=MAX_OTHERS).rfind(is_repeated);
             self.others.remove(dropped.unwrap_or(MAX_OTHERS));
+        }
+    }
+
+    /// Drops the random plans, except for that of a finding which has been reported.
+    pub(super) fn forget_random_runs(&mut self, is_reported: bool) {
+        let is_random = |candidate: &Candidate<E>| candidate.plan.flow.is_some();
+        self.waiting.retain(|candidate| !is_random(candidate));
+        self.best.take_if(|best| is_random(best) && !is_reported);
+        let was_rerunning = self.rerunning.take_if(|candidate| is_random(candidate)).is_some();
+        if was_rerunning && self.control != Control::Cleared {
+            self.control = Control::NotStarted;
         }
     }
 

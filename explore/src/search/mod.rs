@@ -1,44 +1,48 @@
 //! Decides which run comes next, and turns failed runs into findings.
 //!
-//! A failed plan is a *candidate*. It is shrunk, one fault at a time, and joins the group of its
+//! A failed plan is a *candidate*. It is shrunk, and joins the group of its
 //! cause. A group reruns its candidates until one reproduces every time, and keeps the best. That
 //! work comes before any new plan, so a finding is reported early. Beside a group's first reruns, a
 //! *control* runs without faults: if that fails too, the output depends on the time or on earlier runs.
 //! A group whose controls give no verdict has no finding. Nor has a silence that does not recur; both
 //! are kept as *unconfirmed*.
 //!
+//! A random plan takes minutes to shrink, so it joins its group as it is, and is shrunk once it has
+//! recurred. The short form is another candidate, which replaces it only if it recurs too.
+//!
 //! A warning is shrunk, grouped and rerun in the same way. It is a finding only in a strict search.
 //!
 //! `E` is the evidence of a failed run, which this module only keeps.
 
+mod confirm;
 mod group;
 mod queue;
+mod shrink;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use scenarios::output::ViolationKind;
 
+use self::confirm::reruns;
 use self::group::Control;
 pub(crate) use self::group::{Candidate, Group};
 use self::queue::Queue;
+use self::shrink::Shrinker;
 use crate::accept::Accepted;
-use crate::plan::{Combinations, Fault, Plan};
-use crate::trial::{Failure, Trial, Tried};
-use crate::verdict::Signature;
-use crate::{Category, End, Outcome, PlanResult, Shard, Untried};
+use crate::plan::{Fault, Plan, RandomPlans};
+use crate::trial::{Trial, Tried};
+use crate::{End, Outcome, PlanResult, Shard, Untried};
 
 const RERUNS: usize = 3;
 /// A candidate's reruns, and its control.
 pub(crate) const CONFIRMING_RUNS: usize = RERUNS + 1;
 /// A candidate that fails in this many reruns is confirmed.
 const CONFIRMING_RERUNS: usize = 2;
-/// A group reruns at most this many candidates.
-const MAX_CANDIDATES: usize = 4;
-/// Number of combinations in a search without limits of the user's.
-const DEFAULT_COMBINATIONS: usize = 24;
+/// The number of new plans between two runs that shrink a random one.
+const PLANS_PER_SHRINK: usize = 2;
 
 /// A run to perform.
 pub(crate) struct Task {
@@ -59,7 +63,7 @@ enum Purpose {
     Share(Vec<usize>),
     /// The plan with this index.
     Try(usize),
-    /// The candidate with this key in `shrinking`, without one of its faults.
+    /// The candidate with this key in `shrinking`, without some of its faults.
     Shrink(usize),
     /// The current candidate of the group with this index.
     Rerun(usize),
@@ -72,8 +76,10 @@ enum Purpose {
 pub(crate) struct Limits {
     pub(crate) runs: Option<usize>,
     pub(crate) findings: Option<usize>,
-    /// Whether combinations go on until a limit is reached.
+    /// Whether the user has set a time limit.
     pub(crate) is_open_ended: bool,
+    /// The number of random runs. `None` if they go on until a limit is reached.
+    pub(crate) random_runs: Option<usize>,
     /// The number of further single faults that can share a run with one.
     pub(crate) further_faults: usize,
     /// Whether warnings are findings.
@@ -81,18 +87,11 @@ pub(crate) struct Limits {
     pub(crate) shard: Option<Shard>,
 }
 
-impl Limits {
-    /// The number of combinations if the user sets no limit.
-    fn default_combinations(&self) -> usize {
-        DEFAULT_COMBINATIONS.div_ceil(self.shard.map_or(1, |shard| shard.count as usize))
-    }
-}
-
 /// What a call has changed.
 pub(crate) enum Change<E> {
     /// The plans with these indexes have their result.
     Plans(Vec<usize>),
-    /// The finding with this number is new, or has a better explanation.
+    /// The finding with this number is new, or has a better explanation or a shorter random plan.
     Finding(usize),
     /// A run without any fault has failed, so no other failure means anything.
     Disagreement(E),
@@ -100,24 +99,31 @@ pub(crate) enum Change<E> {
 
 pub(crate) struct Search<E> {
     singles: Queue,
-    combinations: Combinations,
+    /// `None` once two random runs without faults have failed. One may be due to the load.
+    random: Option<RandomPlans>,
+    has_failed_flow: bool,
     limits: Limits,
     pub(crate) accepted: Accepted,
     /// One for each plan, starting with the single faults.
     pub(crate) results: Vec<PlanResult>,
-    /// Number of plans that were started, and of the combinations among them.
+    /// Number of plans that were started, and of the random runs among them.
     started: usize,
-    combined: usize,
+    drawn: usize,
     /// Number of completed runs other than controls.
     pub(crate) runs: usize,
     /// Number of plans that passed in the run of another.
     pub(crate) shared: usize,
-    /// The ids of the faults that fail alone, and so would only hide the others in a combination.
-    failing: BTreeSet<usize>,
     urgent: VecDeque<Task>,
+    /// The runs that shrink random plans, which would otherwise take all the time.
+    deferred: VecDeque<Task>,
+    /// The number of new plans since the last of those.
+    credit: usize,
     /// The first run that made no progress although no fault had been hit.
     early_stall: Option<Candidate<E>>,
-    shrinking: BTreeMap<usize, Candidate<E>>,
+    /// By the number of their current round.
+    shrinking: BTreeMap<usize, Shrinker<E>>,
+    rounds: usize,
+    may_shrink: bool,
     groups: Vec<Group<E>>,
     /// The group of each finding.
     findings: Vec<usize>,
@@ -136,51 +142,60 @@ fn not_run(plan: &Plan) -> PlanResult {
 }
 
 impl<E> Search<E> {
-    pub(crate) fn new(singles: Vec<Fault>, seed: u64, limits: Limits) -> Self {
-        // Each shard draws its own combinations, from the faults of all.
-        let seed = seed ^ limits.shard.map_or(0, |shard| shard.index.reverse_bits());
-        let mut search = Self {
+    pub(crate) fn new(singles: Vec<Fault>, random: RandomPlans, limits: Limits) -> Self {
+        let (mut results, mut queue) = (Vec::new(), Queue::default());
+        let is_own = |fault: &Fault| limits.shard.is_none_or(|shard| shard.contains(fault.hash));
+        for fault in singles.into_iter().filter(is_own) {
+            results.push(not_run(&Plan::of([fault.clone()])));
+            queue.add(results.len() - 1, fault);
+        }
+        Self {
             accepted: Accepted::default(),
-            combinations: Combinations::new(&singles, seed),
-            results: Vec::new(),
-            singles: Queue::default(),
+            random: Some(random),
+            has_failed_flow: false,
+            deferred: VecDeque::new(),
+            credit: 0,
+            results,
+            singles: queue,
             limits,
             started: 0,
-            combined: 0,
+            drawn: 0,
             runs: 0,
             shared: 0,
-            failing: BTreeSet::new(),
             urgent: VecDeque::new(),
             early_stall: None,
             shrinking: BTreeMap::new(),
+            rounds: 0,
+            may_shrink: true,
             groups: Vec::new(),
             findings: Vec::new(),
             end: None,
-        };
-        let is_own = |fault: &Fault| limits.shard.is_none_or(|shard| shard.contains(fault.hash));
-        singles.into_iter().filter(is_own).for_each(|fault| search.add(fault));
-        search
-    }
-
-    /// Adds a single fault. One during a recovery gets another cause only if it was not hit.
-    pub(crate) fn add(&mut self, fault: Fault) {
-        let is_known = || {
-            let mut alike =
-                self.singles.faults.iter().filter(|(_, other)| other.kind == fault.kind);
-            alike.any(|(at, other)| *other == fault || self.results[*at].outcome != Outcome::NotHit)
-        };
-        if fault.category != Category::Recovery || !is_known() {
-            self.results.push(not_run(&Plan::of([fault.clone()])));
-            self.singles.add(self.results.len() - 1, fault);
-            self.end.take_if(|end| *end == End::Complete);
         }
     }
 
     /// Number of plans that will be run if time allows. `None` if only time limits them.
     pub(crate) fn planned(&self) -> Option<usize> {
-        let singles = self.results.iter().filter(|result| result.category != Category::Combination);
-        let default = singles.count() + self.limits.default_combinations();
-        self.limits.runs.or((!self.limits.is_open_ended).then_some(default))
+        let all = self.limits.random_runs.map(|random| self.singles.faults.len() + random);
+        self.limits.runs.into_iter().chain(all).min()
+    }
+
+    /// Whether no further plan will start, except for a kind of fault that has no verdict.
+    pub(crate) fn has_started_all(&self) -> bool {
+        let is_short = self.limits.random_runs.is_some_and(|runs| self.drawn < runs);
+        self.has_enough_findings()
+            || self.end.is_some_and(|end| !(is_short && matches!(end, End::Covered(_))))
+    }
+
+    /// Whether random runs have ended, because they fail even without faults.
+    pub(crate) fn depends_on_flow(&self) -> bool {
+        self.random.is_none()
+    }
+
+    /// Takes random plans as short as they are by now. The runs that confirm them need the time.
+    pub(crate) fn stop_shrinking(&mut self) {
+        self.may_shrink = false;
+        let random = self.shrinking.iter().filter(|(_, shrinker)| shrinker.plan.flow.is_some());
+        Vec::from_iter(random.map(|(key, _)| *key)).into_iter().for_each(|key| self.end_round(key));
     }
 
     /// Starts no further plan. Shrinking and reruns go on.
@@ -191,7 +206,14 @@ impl<E> Search<E> {
     }
 
     /// Whether the runs in progress are of no more use.
-    pub(crate) fn has_enough_findings(&self) -> bool {
+    pub(crate) fn is_satisfied(&self) -> bool {
+        let shrinking = self.shrinking.values().map(|shrinker| &shrinker.plan);
+        let rerunning = self.groups.iter().flat_map(|group| &group.rerunning);
+        let mut plans = rerunning.filter(|it| it.is_shrunk).map(|it| &it.plan).chain(shrinking);
+        self.has_enough_findings() && plans.all(|plan| plan.flow.is_none())
+    }
+
+    fn has_enough_findings(&self) -> bool {
         self.limits.findings.is_some_and(|limit| self.unaccepted_count() >= limit)
     }
 
@@ -228,12 +250,20 @@ impl<E> Search<E> {
     pub(crate) fn next_task(&mut self) -> Option<Task> {
         if let Some(task) = self.urgent.pop_front() {
             return Some(task);
+        } else if self.credit >= PLANS_PER_SHRINK && !self.deferred.is_empty() {
+            self.credit = 0;
+            return self.deferred.pop_front();
         }
+        self.credit += 1;
+        self.next_plan().or_else(|| self.deferred.pop_front())
+    }
+
+    fn next_plan(&mut self) -> Option<Task> {
         if self.limits.runs == Some(self.started) {
             self.stop(End::Runs(self.started));
         }
         let only_needed = matches!(self.end, Some(End::Covered(_)));
-        if self.end.is_some() && !only_needed {
+        if (self.end.is_some() && !only_needed) || self.has_enough_findings() {
             return None;
         }
         let indexes = self.singles.take(1 + self.limits.further_faults, only_needed);
@@ -242,8 +272,7 @@ impl<E> Search<E> {
             .zip((0..).step_by(2))
             .map(|(index, wave)| self.singles.faults[index].in_wave(wave));
         let (plan, purpose) = match indexes[..] {
-            [] if only_needed => return None,
-            [] => (self.next_combination()?, Purpose::Try(self.results.len() - 1)),
+            [] => (self.next_random()?, Purpose::Try(self.results.len() - 1)),
             [index] => (Plan::of(faults), Purpose::Try(index)),
             _ => (Plan::of(faults), Purpose::Share(indexes)),
         };
@@ -257,16 +286,16 @@ impl<E> Search<E> {
         faults.map(|(index, fault)| (fault, self.results[*index].outcome != Outcome::NotRun))
     }
 
-    fn next_combination(&mut self) -> Option<Plan> {
-        let is_wanted = self.limits.runs.is_some()
-            || self.limits.is_open_ended
-            || self.combined < self.limits.default_combinations();
-        let plan = is_wanted.then(|| self.combinations.next(&self.failing)).flatten();
+    /// A few runs also follow the default time of the aimed faults.
+    fn next_random(&mut self) -> Option<Plan> {
+        let is_wanted =
+            self.limits.random_runs.map_or(self.end.is_none(), |runs| self.drawn < runs);
+        let plan = self.random.as_mut().filter(|_| is_wanted).and_then(Iterator::next);
         if plan.is_none() && self.singles.is_done() {
             self.stop(End::Complete);
         }
         self.results.push(not_run(plan.as_ref()?));
-        self.combined += 1;
+        self.drawn += 1;
         plan
     }
 
@@ -283,16 +312,34 @@ impl<E> Search<E> {
     ) -> Option<Change<E>> {
         let mut tried = tried.into();
         self.runs += usize::from(!task.plan.faults.is_empty());
+        if task.confirms() && task.plan.flow.is_some() && self.depends_on_flow() {
+            return None;
+        }
         let wanted = self.subject(&task);
         tried.trial = match tried.trial {
             Trial::Failed(failure) if !failure.hits.contains(&true) => {
                 let is_control = matches!(task.purpose, Purpose::Control(_))
                     && wanted.as_ref().is_some_and(|wanted| wanted.kind == failure.signature.kind);
-                if failure.signature.kind != ViolationKind::NoProgress || is_control {
+                if failure.signature.kind == ViolationKind::NoProgress && !is_control {
+                    self.early_stall.get_or_insert(Candidate::new(
+                        None,
+                        task.plan.clone(),
+                        failure,
+                    ));
+                    Trial::Inconclusive("the program made no progress before any fault".to_owned())
+                } else if task.plan.flow.is_some() && !self.has_failed_flow {
+                    self.has_failed_flow = true;
+                    Trial::Inconclusive("the run failed although no fault was hit".to_owned())
+                } else if task.plan.flow.is_some() {
+                    self.abandon_random_runs();
+                    return self.record(task, Trial::NotHit(Vec::new()), time);
+                } else {
                     return Some(Change::Disagreement(failure.evidence));
                 }
-                self.early_stall.get_or_insert(Candidate::new(None, task.plan.clone(), failure));
-                Trial::Inconclusive("the program made no progress before any fault".to_owned())
+            }
+            _ if task.plan.flow.is_some() && self.depends_on_flow() => {
+                tried.warnings.clear();
+                Trial::NotHit(Vec::new())
             }
             trial => trial,
         };
@@ -366,20 +413,24 @@ impl<E> Search<E> {
                 Some(Change::Plans(vec![index]))
             }
             Purpose::Shrink(key) => {
-                let mut candidate = self.shrinking.remove(&key)?;
-                match recurrence {
-                    Some(failure) => {
-                        candidate = Candidate::new(candidate.origin, task.plan, failure)
-                    }
-                    None => candidate.needed += 1,
+                let shrinker = self.shrinking.get_mut(&key)?;
+                shrinker.running -= 1;
+                if let Some(failure) = recurrence {
+                    shrinker.replace(task.plan, failure);
+                    self.end_round(key);
+                } else if shrinker.running == 0 {
+                    self.end_round(key);
                 }
-                self.shrink(candidate);
                 None
             }
             Purpose::Rerun(index) => {
                 let candidate = self.groups[index].rerunning.as_mut()?;
-                candidate.reruns += 1;
+                (candidate.reruns, candidate.running) =
+                    (candidate.reruns + 1, candidate.running - 1);
                 candidate.reproduced += usize::from(recurrence.is_some());
+                if candidate.deserves_more_reruns() {
+                    self.urgent.extend(reruns(candidate, index));
+                }
                 self.end_reruns(index)
             }
             Purpose::Control(index) => {
@@ -391,126 +442,6 @@ impl<E> Search<E> {
         }
     }
 
-    /// The failure that a task is about.
-    fn subject(&self, task: &Task) -> Option<Signature> {
-        let candidate = match task.purpose {
-            Purpose::Shrink(key) => self.shrinking.get(&key),
-            Purpose::Rerun(index) | Purpose::Control(index) => {
-                self.groups[index].rerunning.as_ref()
-            }
-            Purpose::Share(_) | Purpose::Try(_) => None,
-        };
-        candidate.map(|candidate| candidate.failure.signature.clone())
-    }
-
-    fn has_seen(&self, signature: &Signature) -> bool {
-        let shrinking = self.shrinking.values().map(|candidate| &candidate.failure.signature);
-        let mut seen = self.groups.iter().map(|group| &group.signature).chain(shrinking);
-        seen.any(|other| other.matches(signature))
-    }
-
-    /// Whether a failure with this signature can be a finding.
-    fn counts(&self, signature: &Signature) -> bool {
-        self.limits.is_strict || !signature.is_warning()
-    }
-
-    /// Many plans can have one warning, so only the first is shrunk.
-    fn add_warning(&mut self, task: &Task, warning: Failure<E>) {
-        let origin = if let Purpose::Try(index) = task.purpose { Some(index) } else { None };
-        let candidate = Candidate::new(origin, task.plan.clone(), warning);
-        if !self.has_seen(&candidate.failure.signature) {
-            self.shrink(candidate);
-        } else if !task.confirms() {
-            self.add_to_group(candidate);
-        }
-    }
-
-    /// Tries the candidate without its next fault, or groups it if every fault is needed.
-    fn shrink(&mut self, candidate: Candidate<E>) {
-        let faults = &candidate.plan.faults;
-        if faults.len() > 1 && candidate.needed < faults.len() {
-            let mut plan = candidate.plan.clone();
-            plan.faults.remove(candidate.needed);
-            let key = self.shrinking.last_key_value().map_or(0, |(key, _)| key + 1);
-            self.urgent.push_back(Task { plan, purpose: Purpose::Shrink(key) });
-            self.shrinking.insert(key, candidate);
-            return;
-        }
-        if let ([fault], false) = (faults.as_slice(), candidate.failure.signature.is_warning()) {
-            self.failing.insert(fault.id);
-        }
-        self.add_to_group(candidate);
-    }
-
-    fn add_to_group(&mut self, candidate: Candidate<E>) {
-        let index = group::join(&mut self.groups, candidate, &self.accepted);
-        self.rerun_next(index);
-    }
-
-    /// Starts the reruns of a group's next candidate that could be better than its best.
-    fn rerun_next(&mut self, index: usize) {
-        let group = &mut self.groups[index];
-        if group.rerunning.is_some() {
-            return;
-        }
-        let is_out_of_time = matches!(self.end, Some(End::Time(_) | End::Covered(_)));
-        let has_finding = group.best.as_ref().is_some_and(Candidate::is_credible);
-        let is_done = group.attempts == MAX_CANDIDATES
-            || ((is_out_of_time || group.is_accepted) && has_finding);
-        let candidate = loop {
-            let Some(next) = group.waiting.pop_front() else { return };
-            let is_better = |best: &Candidate<E>| next.rank(RERUNS) > best.rank(best.reproduced);
-            if !is_done && group.best.as_ref().is_none_or(is_better) {
-                break next;
-            }
-            group.set_aside(next);
-        };
-        let task = || Task { plan: candidate.plan.clone(), purpose: Purpose::Rerun(index) };
-        self.urgent.extend(std::iter::repeat_with(task).take(RERUNS));
-        if group.control == Control::NotStarted {
-            let plan = Plan { placement: candidate.plan.placement.clone(), ..Plan::default() };
-            self.urgent.push_back(Task { plan, purpose: Purpose::Control(index) });
-            group.control = Control::Running(0);
-        }
-        group.attempts += 1;
-        group.rerunning = Some(candidate);
-    }
-
-    /// Keeps the better of a group's candidates, once the current one has all its results.
-    fn end_reruns(&mut self, index: usize) -> Option<Change<E>> {
-        let counts = self.counts(&self.groups[index].signature);
-        let group = &mut self.groups[index];
-        let awaits_control = matches!(group.control, Control::Running(_));
-        let candidate = group.rerunning.take_if(|it| it.reruns == RERUNS && !awaits_control)?;
-        let old_cause = group.best.as_ref().map(|best| best.failure.signature.cause);
-        let rank = |it: &Candidate<E>| it.rank(it.reproduced);
-        let (best, other) = match group.best.take() {
-            Some(best) if rank(&best) >= rank(&candidate) => (best, Some(candidate)),
-            other => (candidate, other),
-        };
-        let is_confirmed = counts && best.is_confirmed() && group.doubt(&best).is_none();
-        let has_new_cause = old_cause != Some(best.failure.signature.cause);
-        if let ([fault], Some(origin), true) = (&best.plan.faults[..], best.origin, is_confirmed)
-            && let Some(single) = self.singles.claim(fault)
-        {
-            let time = self.results[origin].time;
-            (self.results[single].outcome, self.results[single].time) = (Outcome::Failed, time);
-            group.plans.push(single);
-        }
-        group.others.retain(|other| other.plan.faults != best.plan.faults);
-        group.best = Some(best);
-        other.into_iter().for_each(|other| group.set_aside(other));
-        self.rerun_next(index);
-        match self.findings.iter().position(|group| *group == index) {
-            Some(position) => has_new_cause.then_some(Change::Finding(position + 1)),
-            None if is_confirmed => {
-                self.findings.push(index);
-                Some(Change::Finding(self.findings.len()))
-            }
-            None => None,
-        }
-    }
-
     /// Ends the search. Returns why it ended, and the numbers of the findings that had not been
     /// reported because they reproduce rarely or their reruns were interrupted.
     pub(crate) fn finish(&mut self, is_interrupted: bool) -> (End, Vec<usize>) {
@@ -519,7 +450,8 @@ impl<E> Search<E> {
             Some(limit) if self.has_enough_findings() => End::Findings(limit),
             _ => self.end.unwrap_or(End::Complete),
         };
-        for candidate in std::mem::take(&mut self.shrinking).into_values() {
+        let shrinking = std::mem::take(&mut self.shrinking).into_values();
+        for candidate in shrinking.flat_map(|shrinker| shrinker.result) {
             group::join(&mut self.groups, candidate, &self.accepted);
         }
         let reported = self.findings.len();
@@ -554,8 +486,7 @@ impl<E> Search<E> {
             std::mem::take(&mut group.waiting).into_iter().for_each(|other| group.set_aside(other));
         }
         // A failure that is no finding has just become inconclusive.
-        let is_gap =
-            |it: &Untried| it.outcome != Outcome::NotHit && it.category != Category::Recovery;
+        let is_gap = |it: &Untried| it.outcome != Outcome::NotHit;
         let is_uncovered = self.limits.runs.is_none()
             && !self.limits.is_open_ended
             && matches!(end, End::Complete | End::Covered(_))

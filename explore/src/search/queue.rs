@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::plan::{Category, Fault, exclusive_resource};
+use crate::plan::{Category, Fault};
 use crate::{Outcome, PlanResult, Untried};
 
 /// A kind whose faults are not hit or give no verdict is given up after this many runs.
@@ -22,6 +22,17 @@ fn has_verdict(outcomes: &[Outcome]) -> bool {
 /// Whether it starts an instance, which would repair what an earlier fault has left broken.
 fn starts_instance(fault: &Fault) -> bool {
     matches!(fault.category, Category::Crash | Category::Deployment | Category::Scaling)
+}
+
+/// What a fault needs for itself. Two broker failures can take a partition offline or make each
+/// other's steps fail, and there is only one second instance.
+fn exclusive_resource(fault: &Fault) -> Option<&'static str> {
+    use Category::*;
+    match fault.category {
+        Leader | Coordinator | Outage | UncleanElection | PowerLoss => Some("brokers"),
+        Freeze | Rebalance | Scaling | Deployment => Some("instances"),
+        _ => None,
+    }
 }
 
 /// Whether one of two faults could change what the other tests, even in separate waves.

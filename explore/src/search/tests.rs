@@ -1,11 +1,19 @@
 //! Searches of imaginary programs, whose results are a function of the plan.
 
 mod findings;
+mod random;
 
+use std::collections::BTreeSet;
+
+use super::group::MAX_CANDIDATES;
 use super::*;
+use crate::Category;
 use crate::explain::Cause;
 use crate::plan::Placement;
-use crate::plan::tests::{copier_faults, leader_change_recovery, recovery_after};
+use crate::plan::random_plans;
+use crate::plan::tests::copier_faults;
+use crate::trial::Failure;
+use crate::verdict::Signature;
 
 fn failure(plan: &Plan, signature: Signature) -> Failure<()> {
     Failure {
@@ -24,6 +32,12 @@ fn fails(plan: &Plan, kind: ViolationKind, cause: Cause) -> Trial<()> {
 }
 
 impl Search<()> {
+    /// Without a limit on its runs or its random runs, it has only the aimed faults.
+    fn of(singles: Vec<Fault>, mut limits: Limits) -> Self {
+        limits.random_runs = limits.random_runs.or(limits.runs.is_none().then_some(0));
+        Self::new(singles, random_plans(1, limits.shard), limits)
+    }
+
     /// A finding's best candidate, and the descriptions of the other plans with its cause.
     fn best(&self, number: usize) -> Option<(&Candidate<()>, Vec<String>)> {
         let group = self.finding(number)?;
@@ -49,9 +63,9 @@ fn search_accepting<T: Into<Tried<()>>>(
     limits: Limits,
     mut program: impl FnMut(&Plan) -> T,
 ) -> (Search<()>, End) {
-    let mut search = Search::new(copier_faults(), 1, limits);
+    let mut search = Search::of(copier_faults(), limits);
     search.accepted = Accepted::new(&Vec::from_iter(entries.iter().map(|it| it.to_string())), 0);
-    while !search.has_enough_findings()
+    while !search.is_satisfied()
         && let Some(task) = search.next_task()
     {
         let is_control = task.plan.faults.is_empty();
@@ -83,20 +97,6 @@ fn a_failure_is_confirmed_before_the_next_plan_starts() {
 }
 
 #[test]
-fn a_combination_is_shrunk_to_the_faults_that_it_needs() {
-    let mut combinations = Combinations::new(&copier_faults(), 1);
-    let mut drawn = std::iter::from_fn(|| combinations.next(&BTreeSet::new()));
-    let triple = drawn.find(|plan| plan.faults.len() == 3).unwrap();
-    let needed = [triple.faults[0].clone(), triple.faults[2].clone()];
-    let (search, _) = search(Limits::default(), |plan| {
-        let is_broken = needed.iter().all(|fault| plan.faults.contains(fault));
-        if is_broken { unexplained(plan, ViolationKind::Lost) } else { Trial::Passed }
-    });
-    let (best, _) = search.best(1).unwrap();
-    assert_eq!((best.plan.faults.as_slice(), best.reproduced), (needed.as_slice(), RERUNS));
-}
-
-#[test]
 fn failures_with_one_cause_are_one_finding_with_the_most_reliable_plan() {
     let (faults, mut flaky_runs) = (copier_faults(), 0);
     let known = Cause::CommitBeforeOutput;
@@ -118,8 +118,6 @@ fn failures_with_one_cause_are_one_finding_with_the_most_reliable_plan() {
     let (best, others) = search.best(1).unwrap();
     assert_eq!((best.plan.faults.as_slice(), best.reproduced), (&faults[1..2], RERUNS));
     assert_eq!(others, [faults[0].to_string(), faults[2].to_string()]);
-    let combinations = &search.results[faults.len()..];
-    assert!(combinations.iter().all(|result| result.outcome == Outcome::Passed));
 }
 
 #[test]
@@ -152,7 +150,7 @@ fn a_loss_by_an_idle_service_counts_only_if_it_happens_again() {
 
 #[test]
 fn output_that_has_changed_since_the_first_runs_is_no_finding() {
-    let mut search = Search::new(copier_faults(), 1, Limits::default());
+    let mut search = Search::of(copier_faults(), Limits::default());
     let disagrees = (0..=RERUNS + 1).any(|_| {
         let task = search.next_task().unwrap();
         let trial = unexplained(&task.plan, ViolationKind::Unexpected);
@@ -167,7 +165,7 @@ fn a_finding_needs_a_later_run_without_faults_that_passes() {
         [(1, 1, Outcome::Failed), (usize::MAX, 0, Outcome::Inconclusive)]
     {
         let limits = Limits { runs: Some(1), ..Limits::default() };
-        let (mut search, mut controls) = (Search::new(copier_faults(), 1, limits), 0);
+        let (mut search, mut controls) = (Search::of(copier_faults(), limits), 0);
         while let Some(task) = search.next_task() {
             controls += usize::from(task.plan.faults.is_empty());
             let trial = match task.plan.faults.is_empty() {
@@ -186,7 +184,7 @@ fn a_finding_needs_a_later_run_without_faults_that_passes() {
 
 #[test]
 fn an_interruption_keeps_a_failure_that_was_not_yet_rerun() {
-    let mut search = Search::new(copier_faults(), 1, Limits::default());
+    let mut search = Search::of(copier_faults(), Limits::default());
     let task = search.next_task().unwrap();
     let trial = unexplained(&task.plan, ViolationKind::Lost);
     search.record(task, trial, Duration::ZERO);
@@ -213,7 +211,7 @@ fn late_search(
     limits: Limits,
     mut program: impl FnMut(&Plan) -> Trial<()>,
 ) -> (Search<()>, End) {
-    let mut search = Search::new(copier_faults(), 1, limits);
+    let mut search = Search::of(copier_faults(), limits);
     while let Some(task) = search.next_task() {
         let trial = program(&task.plan);
         search.stop(end);
@@ -287,7 +285,7 @@ fn parallel_search(
     count: usize,
     program: impl Fn(&Plan, usize, usize) -> Trial<()>,
 ) -> (Search<()>, usize) {
-    let mut search = Search::new(copier_faults(), 1, Limits::default());
+    let mut search = Search::of(copier_faults(), Limits::default());
     let mut tasks: VecDeque<_> = (0..count).map(|_| search.next_task().unwrap()).collect();
     let plans: Vec<_> = tasks.iter().map(|task| task.plan.to_string()).collect();
     let mut runs = vec![0; count];
@@ -335,7 +333,7 @@ fn faults_share_a_run_and_are_separated_if_it_fails() {
     faults.iter_mut().for_each(|it| it.recurs = it.kind.is_some());
     let (culprit, count) = (faults[1].clone(), faults.len());
     let limits = Limits { further_faults: 2, ..Limits::default() };
-    let (mut search, mut shared) = (Search::new(faults, 1, limits), 0);
+    let (mut search, mut shared) = (Search::of(faults, limits), 0);
     while let Some(task) = search.next_task() {
         shared += task.plan.faults.iter().filter(|it| it.wave > 0).count();
         assert!(task.plan.faults.iter().all(|it| it.wave == 0 || it.category != Category::Crash));
@@ -364,8 +362,8 @@ fn a_fault_that_a_shared_run_was_shrunk_to_has_failed() {
     faults.iter_mut().for_each(|it| it.recurs = it.kind.is_some());
     let culprit = faults[0].clone();
     let limits = Limits { further_faults: 2, findings: Some(1), ..Limits::default() };
-    let mut search = Search::new(faults, 1, limits);
-    while !search.has_enough_findings() {
+    let mut search = Search::of(faults, limits);
+    while !search.is_satisfied() {
         let task = search.next_task().unwrap();
         let is_broken = has(&task.plan, &culprit);
         let trial =
@@ -439,8 +437,7 @@ fn reruns_have_the_placement_of_the_run_that_failed() {
 fn only_the_fault_of_a_shared_run_that_tested_nothing_runs_again() {
     let mut faults = copier_faults();
     faults.iter_mut().for_each(|it| it.recurs = it.kind.is_some());
-    let mut search =
-        Search::<()>::new(faults, 1, Limits { further_faults: 2, ..Limits::default() });
+    let mut search = Search::<()>::of(faults, Limits { further_faults: 2, ..Limits::default() });
     let task = search.next_task().unwrap();
     let missed = task.plan.faults[1].in_wave(0);
     search.record(task, Trial::NotHit(vec![true, false, true]), Duration::ZERO);
@@ -448,15 +445,6 @@ fn only_the_fault_of_a_shared_run_that_tested_nothing_runs_again() {
     assert!(
         std::iter::from_fn(|| search.next_task()).any(|task| task.plan.faults == [missed.clone()])
     );
-}
-
-#[test]
-fn a_request_that_only_recovery_sends_is_faulted_once_even_after_the_default_time() {
-    let mut search = Search::<()>::new(copier_faults(), 1, Limits::default());
-    search.stop(End::Covered(Duration::ZERO));
-    (0..2).flat_map(|_| leader_change_recovery()).for_each(|fault| search.add(fault));
-    let plans = std::iter::from_fn(|| search.next_task()).map(|task| task.plan);
-    assert_eq!(plans.filter(|plan| plan.category() == Category::Recovery).count(), 4);
 }
 
 #[test]
@@ -475,7 +463,7 @@ fn a_loss_in_the_rerun_of_a_stall_is_a_finding() {
 #[test]
 fn a_failure_whose_control_the_time_limit_has_ended_is_unconfirmed() {
     let limits = Limits { runs: Some(1), ..Limits::default() };
-    let mut search = Search::new(copier_faults(), 1, limits);
+    let mut search = Search::of(copier_faults(), limits);
     let (task, limit) = (search.next_task().unwrap(), End::Time(Duration::ZERO));
     assert!(search.next_task().is_none());
     search.stop(limit);
@@ -485,74 +473,30 @@ fn a_failure_whose_control_the_time_limit_has_ended_is_unconfirmed() {
 }
 
 #[test]
-fn a_fault_during_recovery_that_is_not_hit_is_tried_again_and_then_reported() {
-    let mut search = Search::<()>::new(Vec::new(), 1, Limits::default());
-    search.add(leader_change_recovery().remove(0));
-    while let Some(task) = search.next_task() {
-        assert_eq!(task.plan.faults.len(), 2);
-        search.record(task, Trial::NotHit(vec![true, false]), Duration::ZERO);
-    }
-    assert_eq!(search.runs, 3);
-    assert!(search.untried()[0].description.ends_with("the first OffsetForLeaderEpoch"));
-}
-
-#[test]
-fn a_fault_during_recovery_gets_another_cause_if_it_was_not_hit() {
-    let mut search = Search::<()>::new(Vec::new(), 1, Limits::default());
-    search.add(leader_change_recovery().remove(0));
-    let task = search.next_task().unwrap();
-    search.record(task, Trial::NotHit(vec![true, false]), Duration::ZERO);
-    search.add(recovery_after("kill the leader").remove(0));
-    while let Some(task) = search.next_task() {
-        let is_hit = task.plan.to_string().starts_with("kill");
-        search.record(
-            task,
-            if is_hit { Trial::Passed } else { Trial::NotHit(Vec::new()) },
-            Duration::ZERO,
-        );
-    }
-    assert!(search.untried().is_empty());
-}
-
-#[test]
-fn a_fault_during_recovery_that_cannot_be_staged_leaves_the_search_its_verdict() {
-    let mut search = Search::<()>::new(Vec::new(), 1, Limits::default());
-    search.add(leader_change_recovery().remove(0));
-    while let Some(task) = search.next_task() {
-        search.record(task, Trial::Inconclusive("no other replica".into()), Duration::ZERO);
-    }
-    assert_eq!((search.finish(false).0, search.untried().len()), (End::Complete, 1));
-}
-
-#[test]
-fn shards_with_any_seeds_run_each_single_fault_once_and_different_combinations() {
-    let (mut singles, mut combinations) = (Vec::new(), BTreeSet::new());
+fn shards_run_each_single_fault_once() {
+    let mut singles = Vec::new();
     let mut all = Vec::from_iter(copier_faults().iter().map(Fault::to_string));
     for number in 1..=4 {
         let limits = Limits { shard: format!("{number}/4").parse().ok(), ..Limits::default() };
         let (search, end) = search(limits, |_| Trial::Passed);
-        let (drawn, own): (Vec<_>, Vec<_>) =
-            search.results.iter().partition(|it| it.category == Category::Combination);
+        let own = &search.results;
         assert!(
             end == End::Complete && own.len().abs_diff(all.len() / 4) < all.len() / 8,
             "{}",
             own.len()
         );
-        assert_eq!(Search::<()>::new(copier_faults(), number, limits).results.len(), own.len());
         singles.extend(own.iter().map(|it| it.description.clone()));
-        combinations.extend(drawn.iter().map(|it| it.description.clone()));
     }
     singles.sort();
     all.sort();
-    assert_eq!((singles, combinations.len()), (all, DEFAULT_COMBINATIONS));
+    assert_eq!(singles, all);
 }
 
 #[test]
 fn a_wave_without_a_fault_follows_each_fault_of_a_shared_run() {
     let mut faults = copier_faults();
     faults.iter_mut().for_each(|it| it.recurs = it.kind.is_some());
-    let mut search =
-        Search::<()>::new(faults, 1, Limits { further_faults: 2, ..Limits::default() });
+    let mut search = Search::<()>::of(faults, Limits { further_faults: 2, ..Limits::default() });
     let plan = search.next_task().unwrap().plan;
     assert_eq!(Vec::from_iter(plan.faults.iter().map(|it| it.wave)), [0, 2, 4]);
 }
@@ -565,7 +509,7 @@ fn a_brief_fault_runs_again_alone_if_the_program_gave_up_in_its_shared_run() {
         categories.map(|own| faults.iter().find(|it| it.category == own).unwrap().clone()).into();
     faults.iter_mut().for_each(|fault| fault.recurs = true);
     let limits = Limits { further_faults: 1, ..Limits::default() };
-    let mut search = Search::<()>::new(faults.clone(), 1, limits);
+    let mut search = Search::<()>::of(faults.clone(), limits);
     let shared = search.next_task().unwrap();
     assert_eq!(shared.plan.faults.len(), 2);
     search.record(shared, Tried { has_given_up: true, ..Trial::Passed.into() }, Duration::ZERO);

@@ -10,6 +10,7 @@ use testkit::model::internal::{Call, ClientHistory, MAIN_SERVICE, Part, is_chang
 use testkit::model::journal::{Entry, Event, ProgramChange, has_failed};
 
 use crate::explain::Recording;
+use crate::plan::is_recoverable;
 
 /// Failures that last longer are not brief. Load can only lengthen them, and so causes no warning.
 const BRIEF: Duration = Duration::from_secs(5);
@@ -99,10 +100,15 @@ impl<'a> Life<'a> {
             .filter(|call| self.recording.is_new_failure(*call))
     }
 
-    /// Its last failure, provided that all of them were brief and retriable.
+    /// Its last failure, provided that those since it last made progress in peace were brief and retriable.
     pub(super) fn brief_failure(&self) -> Option<Call<'a>> {
-        let (began, last) =
-            (self.failures().map(Call::started).min()?, self.failures().next_back()?);
+        let failures = Vec::from_iter(self.failures());
+        let is_related = |earlier: &Call<'_>, later: &Call<'_>| {
+            later.started() < earlier.ended() + BRIEF
+                || !self.has_progress(earlier.ended(), later.started())
+        };
+        let series = failures.chunk_by(is_related).next_back()?;
+        let (began, last) = (series.iter().map(|call| call.started()).min()?, *series.last()?);
         // A refused connection leaves nothing in the journal, so only a success shows the end.
         let is_recovery = |call: &&Call<'_>| {
             call.api == last.api && call.succeeded() && call.started() >= last.ended()
@@ -111,16 +117,24 @@ impl<'a> Life<'a> {
             self.calls.iter().find(is_recovery).map_or(self.lifetime.until, |call| call.started());
         // Clients disagree on whether a corrupt batch is retriable.
         let is_final = |call: &Call<'_>| {
-            call.errors.iter().any(|error| is_fatal_produce_error(error))
+            call.errors
+                .iter()
+                .any(|error| is_fatal_produce_error(error) && !is_recoverable(call.api, error))
                 || call.has_error(ErrorCode::CorruptMessage)
         };
+        // A client probes for versions and topics, and expects those errors.
+        let is_counted = |call: &Call<'_>| !call.is_lookup() || !call.faults.is_empty();
         let mut failed = self
             .calls
             .iter()
-            .filter(|call| call.ended() >= began && has_failed(call) && !call.is_lookup());
+            .filter(|call| call.ended() >= began && has_failed(call) && is_counted(call));
         let was_frozen =
             |entry: &Entry| self.owns(entry) && is_change(entry, ProgramChange::Frozen);
-        let is_excused = self.recording.has_long_fault
+        let mut recent = self.calls.iter().filter(|call| call.ended() + BRIEF >= began);
+        let is_long = |call: &Call<'_>| {
+            call.faults.iter().any(|hit| self.recording.long_faults.contains(&hit.id))
+        };
+        let is_excused = recent.any(is_long)
             || failed.any(is_final)
             || self.recording.journal.iter().any(was_frozen);
         (ended.saturating_sub(began) < BRIEF && !is_excused).then_some(last)

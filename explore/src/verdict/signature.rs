@@ -46,7 +46,9 @@ impl Signature {
     /// Returns `CAUSE[:ERROR][@SERVICE][/FAULTS]`. Users keep these ids, so they must not change. A
     /// replay does not know the family of its faults.
     pub(crate) fn id(&self, family: Option<Category>) -> String {
-        let error = self.last_error.as_deref().filter(|_| self.is_stall());
+        // Among random faults, the last error is a matter of chance.
+        let has_error = self.is_stall() && family != Some(Category::Random);
+        let error = self.last_error.as_deref().filter(|_| has_error);
         let family = family.filter(|_| self.is_stall());
         let mut id = self.cause.to_string();
         id.extend(
@@ -152,6 +154,7 @@ mod tests {
             (Outage, "long-outages"),
             (IrregularInput, "irregular-input-logs"),
             (Recovery, "faults-during-recovery"),
+            (Random, "random-runs"),
         ] {
             let id = finding_id(Stall, None, category, None);
             assert_eq!(id, format!("stall/{family}"));

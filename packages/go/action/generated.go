@@ -21,6 +21,8 @@ const ClientFaultActionStaleMetadata ClientFaultAction = "stale-metadata"
 const ClientFaultActionPause ClientFaultAction = "pause"
 const ClientFaultActionUnreachable ClientFaultAction = "unreachable"
 const ClientFaultActionMaxVersion ClientFaultAction = "max-version"
+const ClientFaultActionHideBroker ClientFaultAction = "hide-broker"
+const ClientFaultActionLimitFetch ClientFaultAction = "limit-fetch"
 
 // When: Whether a fault comes before or after the request takes effect.
 type When string
@@ -436,6 +438,10 @@ func (Drop) ActionName() string { return "drop" }
 //     fault was injected. With `topic` or `partition`, only those entries are stale, and the
 //     old brokers stay listed; without them, newer topics are unknown. Leader hints in Produce
 //     and Fetch responses (KIP-951) are never stale. Not on Apache Kafka.
+//   - `hide-broker` leaves `broker` out of Metadata responses, and reports the partitions that
+//     it leads as `LEADER_NOT_AVAILABLE`.
+//   - `limit-fetch` lowers the size limit of each Fetch to `max_bytes`. A response still has
+//     one whole batch, and can end in a part of another. The journal shows no fault for it.
 //
 // A request must match every filter that is set: `api`, `topic`, `partition`, `group`,
 // `transaction`, `with_records`, `with_acknowledgements`, `client_id`, `service` and `node`.
@@ -455,11 +461,14 @@ func (Drop) ActionName() string { return "drop" }
 // faults `with_records` come last.
 type ClientFault struct {
 	// `error`, `drop-response`, `disconnect`, `black-hole`, `delay`, `pause`, `throttle`,
-	// `stale-metadata`, `unreachable` or `max-version`.
+	// `stale-metadata`, `unreachable`, `max-version`, `hide-broker` or `limit-fetch`.
 	Action ClientFaultAction `json:"action"`
 
 	// A Kafka API, such as `Produce`.
 	API string `json:"api,omitzero"`
+
+	// The broker that `hide-broker` leaves out.
+	Broker *int `json:"broker,omitzero"`
 
 	// The client's `client.id`.
 	ClientID string `json:"client_id,omitzero"`
@@ -475,6 +484,9 @@ type ClientFault struct {
 
 	// A group that the request names. Fetch names none; match a consumer's fetches by `client_id`.
 	Group string `json:"group,omitzero"`
+
+	// The size of a response for `limit-fetch`, from 1.
+	MaxBytes *int `json:"max_bytes,omitzero"`
 
 	// A name by which later actions can refer to this fault.
 	Name string `json:"name,omitzero"`
@@ -633,6 +645,9 @@ type Compact struct {
 
 	// The offset of the record or marker that must disappear.
 	Offset int `json:"offset"`
+
+	// Whether to write no filler records, and to wait for every in-sync replica.
+	OnlyWait *bool `json:"only_wait,omitzero"`
 
 	// Partition index. The default is 0.
 	Partition *int `json:"partition,omitzero"`

@@ -7,7 +7,7 @@ export type Payload = string | null | { hex: string } | { base64: string };
 export type Plane = "data" | "control";
 
 /** The effect of a client fault. */
-export type ClientFaultAction = "error" | "drop-response" | "delay" | "throttle" | "disconnect" | "black-hole" | "stale-metadata" | "pause" | "unreachable" | "max-version";
+export type ClientFaultAction = "error" | "drop-response" | "delay" | "throttle" | "disconnect" | "black-hole" | "stale-metadata" | "pause" | "unreachable" | "max-version" | "hide-broker" | "limit-fetch";
 
 /** Whether a fault comes before or after the request takes effect. */
 export type When = "before" | "after";
@@ -350,6 +350,10 @@ export interface Drop {
  *   fault was injected. With `topic` or `partition`, only those entries are stale, and the old
  *   brokers stay listed; without them, newer topics are unknown. Leader hints in Produce and
  *   Fetch responses (KIP-951) are never stale. Not on Apache Kafka.
+ * - `hide-broker` leaves `broker` out of Metadata responses, and reports the partitions that it
+ *   leads as `LEADER_NOT_AVAILABLE`.
+ * - `limit-fetch` lowers the size limit of each Fetch to `max_bytes`. A response still has one
+ *   whole batch, and can end in a part of another. The journal shows no fault for it.
  *
  * A request must match every filter that is set: `api`, `topic`, `partition`, `group`,
  * `transaction`, `with_records`, `with_acknowledgements`, `client_id`, `service` and `node`.
@@ -371,11 +375,13 @@ export interface Drop {
 export interface ClientFault {
   /**
    * `error`, `drop-response`, `disconnect`, `black-hole`, `delay`, `pause`, `throttle`,
-   * `stale-metadata`, `unreachable` or `max-version`.
+   * `stale-metadata`, `unreachable`, `max-version`, `hide-broker` or `limit-fetch`.
    */
   action: ClientFaultAction;
   /** A Kafka API, such as `Produce`. */
   api?: string;
+  /** The broker that `hide-broker` leaves out. */
+  broker?: number;
   /** The client's `client.id`. */
   client_id?: string;
   /** Number of requests to affect. The default is all. */
@@ -389,6 +395,8 @@ export interface ClientFault {
    * `client_id`.
    */
   group?: string;
+  /** The size of a response for `limit-fetch`, from 1. */
+  max_bytes?: number;
   /** A name by which later actions can refer to this fault. */
   name?: string;
   /** The broker that receives the request. The default is `any`. */
@@ -508,6 +516,8 @@ export interface Compact {
   topic: string;
   /** The offset of the record or marker that must disappear. */
   offset: number;
+  /** Whether to write no filler records, and to wait for every in-sync replica. */
+  only_wait?: boolean;
   /** Partition index. The default is 0. */
   partition?: number;
 }

@@ -24,6 +24,8 @@ ClientFaultAction: TypeAlias = Literal[
     "pause",
     "unreachable",
     "max-version",
+    "hide-broker",
+    "limit-fetch",
 ]
 """The effect of a client fault."""
 
@@ -455,6 +457,10 @@ class ClientFault(Action):
       fault was injected. With `topic` or `partition`, only those entries are stale, and the
       old brokers stay listed; without them, newer topics are unknown. Leader hints in Produce
       and Fetch responses (KIP-951) are never stale. Not on Apache Kafka.
+    - `hide-broker` leaves `broker` out of Metadata responses, and reports the partitions that
+      it leads as `LEADER_NOT_AVAILABLE`.
+    - `limit-fetch` lowers the size limit of each Fetch to `max_bytes`. A response still has
+      one whole batch, and can end in a part of another. The journal shows no fault for it.
 
     A request must match every filter that is set: `api`, `topic`, `partition`, `group`,
     `transaction`, `with_records`, `with_acknowledgements`, `client_id`, `service` and `node`.
@@ -477,11 +483,13 @@ class ClientFault(Action):
     NAME: ClassVar[str] = "client-fault"
     action: ClientFaultAction
     """`error`, `drop-response`, `disconnect`, `black-hole`, `delay`, `pause`, `throttle`,
-    `stale-metadata`, `unreachable` or `max-version`.
+    `stale-metadata`, `unreachable`, `max-version`, `hide-broker` or `limit-fetch`.
     """
     _: KW_ONLY
     api: str | None = None
     """A Kafka API, such as `Produce`."""
+    broker: int | None = None
+    """The broker that `hide-broker` leaves out."""
     client_id: str | None = None
     """The client's `client.id`."""
     count: int | None = None
@@ -494,6 +502,8 @@ class ClientFault(Action):
     """A group that the request names. Fetch names none; match a consumer's fetches by
     `client_id`.
     """
+    max_bytes: int | None = None
+    """The size of a response for `limit-fetch`, from 1."""
     name: str | None = None
     """A name by which later actions can refer to this fault."""
     node: Endpoint | None = None
@@ -634,6 +644,8 @@ class Compact(Action):
     offset: int
     """The offset of the record or marker that must disappear."""
     _: KW_ONLY
+    only_wait: bool | None = None
+    """Whether to write no filler records, and to wait for every in-sync replica."""
     partition: int | None = None
     """Partition index. The default is 0."""
 

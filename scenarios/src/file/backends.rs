@@ -66,7 +66,11 @@ impl ScenarioFile {
                     report.add(step.position, "this step needs a command", help);
                     continue;
                 }
-                StepAction::AwaitOutput(_) if self.output_after(step, backend).is_none() => {
+                StepAction::AwaitOutput(_)
+                | StepAction::StreamInput(_)
+                | StepAction::Supervise(_)
+                    if self.output_after(step, backend).is_none() =>
+                {
                     let help = "add one, whose arguments this step also uses";
                     report.add(step.position, "no `expect-output` follows this step", help);
                     continue;

@@ -52,7 +52,8 @@ impl Data {
     }
 }
 
-/// Gives a run its data without a file and a deadline, and omits the closing count, which reads every log.
+/// Gives a run its data without a file and a deadline. Nobody reads its transcript, so that
+/// lacks what is expensive: the nodes' events, most replica states and the closing count.
 pub fn prepare_search(options: &mut RunOptions<'_>, data: Arc<Data>, deadline: Option<Instant>) {
-    (options.data, options.omits_count, options.deadline) = (Some(data), true, deadline);
+    (options.data, options.is_search, options.deadline) = (Some(data), true, deadline);
 }

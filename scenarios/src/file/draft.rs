@@ -48,6 +48,8 @@ pub struct Draft {
     pub only: Option<Vec<BackendKind>>,
     /// The names of the services that a run needs.
     pub services: Vec<String>,
+    /// The number of runs that must pass, if it is more than one.
+    pub repeat: Option<usize>,
     /// The cluster.
     pub cluster: ClusterSetup,
     /// The topics to create before the first step.
@@ -89,6 +91,7 @@ impl Draft {
             historical_bugs: file.historical_bugs(),
             expect_violation: file.expect_violation,
             services: file.services.clone(),
+            repeat: Some(file.repeat).filter(|runs| *runs > 1),
             topics: file.topics.clone(),
             script: steps
                 .iter()
@@ -115,6 +118,7 @@ impl Draft {
             ("bugs", json!((!bugs.is_empty()).then_some(bugs))),
             ("expect_violation", json!(self.expect_violation.then_some(true))),
             ("services", json!(Some(&self.services).filter(|it| !it.is_empty()))),
+            ("repeat", json!(self.repeat)),
             ("cluster", json!(self.cluster)),
         ];
         let present = header.iter().filter(|(_, value)| !value.is_null());

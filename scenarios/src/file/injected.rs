@@ -65,14 +65,16 @@ impl Injected {
         }
     }
 
-    /// Whether a client fault was an outage, or was to hit many requests.
-    pub(super) fn has_long_fault(&self) -> bool {
-        self.client_faults.iter().any(|FaultUse { fault, hits, .. }| match fault.action {
-            ClientFaultAction::Unreachable => true,
-            ClientFaultAction::BlackHole => *hits > 0,
-            ClientFaultAction::Pause | ClientFaultAction::MaxVersion => false,
-            _ => *hits > 0 && fault.count.is_none_or(|count| count > MAX_BRIEF_HITS),
-        })
+    /// The ids of the client faults that were outages, or were to hit many requests.
+    pub(super) fn long_faults(&self) -> Vec<u64> {
+        let is_long = |FaultUse { fault, .. }: &&FaultUse| match fault.action {
+            ClientFaultAction::Unreachable | ClientFaultAction::BlackHole => true,
+            ClientFaultAction::Pause
+            | ClientFaultAction::MaxVersion
+            | ClientFaultAction::LimitFetch => false,
+            _ => fault.count.is_none_or(|count| count > MAX_BRIEF_HITS),
+        };
+        self.client_faults.iter().filter(is_long).map(|used| used.id).collect()
     }
 
     pub(super) fn is_armed(&self) -> bool {

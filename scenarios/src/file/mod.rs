@@ -109,7 +109,7 @@ pub(crate) use mistake::quoted;
 pub use mistake::{Mistake, Mistakes, printable, shell_word};
 pub(crate) use narration::{ALL_ELEMENTS, ELEMENTS};
 pub use narration::{Choice, LessonStep, Observable, Panel, Question, Term};
-pub use output_step::ExpectOutput;
+pub use output_step::{ExpectOutput, StreamInput};
 pub use playback::{Performer, Playback, Played};
 #[cfg(feature = "host")]
 pub(crate) use report::Finished;
@@ -127,6 +127,7 @@ pub const VERSION: u32 = 1;
 /// The size limit of a file, and of its text once aliases are expanded.
 pub const MAX_FILE_BYTES: usize = 1 << 20;
 const MAX_STEPS: usize = 1000;
+const MAX_REPEAT: usize = 100;
 const MAX_TERMS: usize = 100;
 /// A transcript shows the events and replica states of this many partitions, starting with the first.
 const MAX_WATCHED: usize = 6;
@@ -178,6 +179,8 @@ pub struct ScenarioFile {
     pub variant: Option<String>,
     /// The names of the services that a run needs.
     pub services: Vec<String>,
+    /// The number of runs that must pass, because one may miss a race.
+    pub repeat: usize,
     /// The cluster.
     pub cluster: ClusterSetup,
     /// The topics that are created before the first step.
@@ -200,6 +203,8 @@ pub struct Step {
     pub only: Option<Vec<BackendKind>>,
     /// The variants that it belongs to, or `None` for all.
     pub variants: Option<Vec<String>>,
+    /// Whether the run goes on if the step fails.
+    pub may_fail: bool,
     /// The value of `as`.
     result_name: Option<String>,
     template: Option<results::Template>,
@@ -228,6 +233,10 @@ pub enum StepAction {
     Challenge(Challenge),
     /// Waits until the user's program is idle, with this many of its expected records written.
     AwaitOutput(usize),
+    /// Produces an entry of the data file's input gradually, beside the later steps.
+    StreamInput(StreamInput),
+    /// Sleeps for this many milliseconds, and meanwhile restarts the instances that fail.
+    Supervise(u64),
 }
 
 impl ScenarioFile {
@@ -290,6 +299,7 @@ impl Step {
             note: None,
             only: None,
             variants: None,
+            may_fail: false,
             result_name: None,
             template: None,
             position,

@@ -1,4 +1,4 @@
-//! The arguments of the `expect-output` step.
+//! The arguments of the `stream-input` and `expect-output` steps.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,6 +8,21 @@ use utoipa::ToSchema;
 
 use crate::output::fields::check_pointer;
 use crate::output::{Guarantee, Identity, KeyRecords};
+
+/// Produces an entry of the data file's input gradually. The later steps do not wait for it.
+#[derive(Clone, PartialEq, Debug, Default, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct StreamInput {
+    /// The entry's index.
+    pub entry: usize,
+    /// The time over which its batches are spread. By default, they are sent at once.
+    #[serde(default)]
+    pub duration_ms: u64,
+    /// The number of batches that are sent together. The default is 1.
+    #[schema(minimum = 1)]
+    pub burst: Option<usize>,
+}
 
 /// Supervises the command until it has finished, and then checks its `read_committed` output.
 #[derive(Clone, PartialEq, Debug, Default, Deserialize, ToSchema)]
@@ -44,6 +59,9 @@ pub struct ExpectOutput {
     /// Whether the workload may fail, as in an outage that it need not outlast. `--check` may then fail too.
     #[serde(default)]
     pub workload_may_fail: bool,
+    /// Whether only acknowledged records are expected if a step has sent SIGTERM to the command.
+    #[serde(default)]
+    pub may_be_terminated: bool,
     /// Whether exactly the ids that the workload acknowledges are expected, even if there are none.
     #[serde(default)]
     pub acked: bool,

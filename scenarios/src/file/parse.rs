@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
-use testkit::model::action::CreateTopic;
+use testkit::model::action::{ActionSpec, CreateTopic};
 use testkit::model::config::conflicts;
 use testkit::model::{self, Action, BackendKind, ClusterSetup};
 
@@ -19,13 +19,15 @@ use super::{
     Challenge, CommandStep, EventStep, ExpectOutput, LessonStep, MAX_TERMS, Question, ScenarioFile,
     Step, StepAction, Term, Trigger, VERSION, variants,
 };
-use crate::internal::{AWAIT_OUTPUT, STORED_INPUT};
+use crate::internal::{AWAIT_OUTPUT, STORED_INPUT, STREAM_INPUT, SUPERVISE};
 
 /// The keys that a step can have besides its action.
-pub(super) const STEP_OPTIONS: [&str; 4] = ["note", "only", "variants", "as"];
+pub(super) const STEP_OPTIONS: [&str; 5] = ["note", "only", "variants", "as", "may_fail"];
 /// The steps that cannot run at a moment that a client chooses.
-const NOT_IN_TRIGGER: [&str; 7] = [
+const NOT_IN_TRIGGER: [&str; 9] = [
     Trigger::NAME,
+    STREAM_INPUT,
+    SUPERVISE,
     AWAIT_OUTPUT,
     ExpectOutput::NAME,
     Challenge::NAME,
@@ -72,6 +74,7 @@ pub(super) fn parse(origin: &str, bytes: &[u8]) -> Result<(ScenarioFile, Report)
         rules: header.rules,
         aliases: header.aliases,
         services: header.services,
+        repeat: header.repeat.unwrap_or(1),
         only: backends(&root, &mut report),
         seed: header.seed,
         bugs: Vec::new(),
@@ -133,9 +136,17 @@ fn header(root: &Node, report: &mut Report) -> Header {
         let message = "`rules` lists the ids of replication rules here, and selects none";
         report.add(id.position, message, "write `cluster: {rules: kafka}`");
     }
-    for key in
-        ["title", "description", "rules", "aliases", "services", "seed", "bugs", "expect_violation"]
-    {
+    for key in [
+        "title",
+        "description",
+        "rules",
+        "aliases",
+        "services",
+        "seed",
+        "bugs",
+        "expect_violation",
+        "repeat",
+    ] {
         fields.extend(top_level(root, key, report).map(|value| (key.to_owned(), value)));
     }
     serde_json::from_value(Value::Object(fields)).unwrap_or_default()
@@ -249,9 +260,11 @@ fn step(node: &Node, scope: &mut Scope, report: &mut Report) -> Option<Step> {
     let names = &SCHEMA["$defs"]["VariantNames"];
     let variants = node.get("variants").and_then(|it| convert(it, names, "variants", report));
     let variants = variants.and_then(|names| serde_json::from_value(names).ok());
-    let is_conditional = node.get("only").or(node.get("variants")).is_some() || scope.is_in_trigger;
     let (key, arguments, schema) = find_action(node, report)?;
     let name = key.name();
+    let may_fail = may_fail(node, name, report);
+    let is_conditional =
+        node.get("only").or(node.get("variants")).is_some() || scope.is_in_trigger || may_fail;
     if matches!(arguments.kind, Kind::Null) && !schema::is_bare_step(name) {
         wrong_type(&arguments, schema::resolve(schema), name, report);
         return None;
@@ -264,7 +277,16 @@ fn step(node: &Node, scope: &mut Scope, report: &mut Report) -> Option<Step> {
     let result_name = node.get("as").and_then(|given| check_name(given, name, report));
     if name == Challenge::NAME {
         let action = StepAction::Challenge(Challenge::parse(&arguments, scope, report)?);
-        return Some(Step { action, note, only, variants, result_name, template: None, position });
+        return Some(Step {
+            action,
+            note,
+            only,
+            variants,
+            may_fail,
+            result_name,
+            template: None,
+            position,
+        });
     }
     let mut template = Template::default();
     let own = if name == Trigger::NAME { arguments.without("steps") } else { arguments.clone() };
@@ -291,6 +313,8 @@ fn step(node: &Node, scope: &mut Scope, report: &mut Report) -> Option<Step> {
         }
         _ if name == STORED_INPUT => StepAction::StoredInput(value.as_u64()? as usize),
         _ if name == AWAIT_OUTPUT => StepAction::AwaitOutput(value.as_u64()? as usize),
+        _ if name == SUPERVISE => StepAction::Supervise(value.as_u64()?),
+        _ if name == STREAM_INPUT => StepAction::StreamInput(serde_json::from_value(value).ok()?),
         _ if name == ExpectOutput::NAME => {
             StepAction::Output(output(value, key, &arguments, report)?)
         }
@@ -303,7 +327,18 @@ fn step(node: &Node, scope: &mut Scope, report: &mut Report) -> Option<Step> {
             None => StepAction::Cluster(action(name, value, key, &arguments, report)?),
         },
     };
-    Some(Step { action, note, only, variants, result_name, template, position })
+    Some(Step { action, note, only, variants, may_fail, result_name, template, position })
+}
+
+/// Reads the option of a step whose action is `name`. A check that may fail would check nothing.
+fn may_fail(step: &Node, name: &str, report: &mut Report) -> bool {
+    let Some(option) = step.get("may_fail") else { return false };
+    let is_action = ActionSpec::find(name).is_some() && name != "expect";
+    if !is_action && !CommandStep::has_name(name) {
+        let message = format!("`{name}` cannot have `may_fail`");
+        report.add(option.position, message, "remove it; it is for actions and command steps");
+    }
+    convert(option, &SCHEMA["$defs"]["MayFail"], "may_fail", report) == Some(true.into())
 }
 
 /// Returns whether a step, whose action is `key`, can be one of a trigger's.

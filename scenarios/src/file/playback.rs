@@ -224,6 +224,8 @@ impl Playback {
                 StepAction::Command(_)
                 | StepAction::Output(_)
                 | StepAction::StoredInput(_)
+                | StepAction::StreamInput(_)
+                | StepAction::Supervise(_)
                 | StepAction::AwaitOutput(_),
                 _,
             ) => {

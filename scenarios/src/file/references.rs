@@ -23,7 +23,8 @@ use super::{CommandStep, MAX_PARTITIONS, MAX_TOTAL_MS, Trigger};
 const INTERNAL_TOPICS: [&str; 3] =
     ["__consumer_offsets", "__transaction_state", "__share_group_state"];
 /// The arguments that hold broker ids, possibly in nested lists.
-const BROKER_ARGUMENTS: [&str; 10] = [
+const BROKER_ARGUMENTS: [&str; 11] = [
+    "broker",
     "replica",
     "replicas",
     "isr",
@@ -134,7 +135,7 @@ impl Scope {
                 self.check_controller(arguments.get("node").unwrap_or(arguments), report)
             }
             _ if ELEMENT_STEPS.contains(&action) => self.check_elements(arguments, report),
-            ("sleep", _) => self.add_time(arguments, report),
+            ("sleep" | crate::internal::SUPERVISE, _) => self.add_time(arguments, report),
             _ if reference(schema) == Some("Target") => self.check_target(arguments, false, report),
             (_, Some(topic)) => {
                 let index = arguments.get("partition");

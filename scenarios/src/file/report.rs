@@ -59,7 +59,7 @@ pub struct ProgramRun {
     /// The result of the last `expect-output` step that reached its comparison.
     pub output: Option<OutputCheck>,
     pub(crate) lifetimes: Vec<crate::internal::Lifetime>,
-    pub(crate) has_long_fault: bool,
+    pub(crate) long_faults: Vec<u64>,
     pub(crate) awaited: Vec<(std::time::Duration, usize)>,
     pub(crate) outsiders: std::collections::BTreeSet<String>,
     pub(crate) snapshot: Option<testkit::model::Snapshot>,

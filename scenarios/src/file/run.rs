@@ -34,7 +34,7 @@ pub struct RunOptions<'a> {
     /// Whether the program's output goes to the [`Report`] instead of this process's own.
     pub captures_output: bool,
     pub(super) data: Option<Arc<Data>>,
-    pub(super) omits_count: bool,
+    pub(super) is_search: bool,
     pub(super) deadline: Option<Instant>,
 }
 
@@ -83,7 +83,7 @@ impl ScenarioFile {
                 dropped_entries,
                 instances: results,
                 lifetimes,
-                has_long_fault: state.injected.has_long_fault(),
+                long_faults: state.injected.long_faults(),
                 output: state.output,
                 awaited: state.awaited,
                 outsiders: instances.launcher.outsiders(),
@@ -101,7 +101,10 @@ impl ScenarioFile {
         options: &RunOptions<'_>,
         listener: &mut dyn FnMut(&str),
     ) -> Report {
-        let cluster = Harness::real(&self.cluster, builder);
+        let reads_events = |step: &Step| matches!(step.action, StepAction::Events(_));
+        let is_traced = !options.is_search || self.steps_on(BackendKind::Real).any(reads_events);
+        let start = if is_traced { Harness::real } else { Harness::untraced };
+        let cluster = start(&self.cluster, builder);
         self.report_on_new(cluster, Cluster::bootstrap, options, listener)
     }
 
@@ -138,7 +141,7 @@ impl ScenarioFile {
         self.check_backend(kind, options.command.is_some())?;
         let needs_data = self.steps_on(kind).any(|step| match &step.action {
             StepAction::Output(output) => output.stored,
-            action => matches!(action, StepAction::StoredInput(_)),
+            action => matches!(action, StepAction::StoredInput(_) | StepAction::StreamInput(_)),
         });
         state.data = match &options.data {
             None if needs_data => Arc::new(Data::beside(self.origin())?),
@@ -157,7 +160,7 @@ impl ScenarioFile {
             columns: &self.columns(),
         };
         Ok(Runner::run_with(&heading, cluster, false, listener, &mut |runner| {
-            runner.omits_count = options.omits_count;
+            runner.is_search = options.is_search;
             runner.has_program |= options.command.is_some();
             if let Some(notice) = self.cluster.ignored_notice(kind) {
                 runner.line(&notice);

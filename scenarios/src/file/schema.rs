@@ -15,10 +15,10 @@ use super::results::{NAME_PATTERN, allow_references};
 use super::variants::MAX_VARIANTS;
 use super::yaml::Node;
 use super::{
-    Challenge, CommandStep, EventStep, ExpectOutput, LessonStep, MAX_STEPS, MAX_TERMS, Trigger,
-    VERSION, Variant,
+    Challenge, CommandStep, EventStep, ExpectOutput, LessonStep, MAX_REPEAT, MAX_STEPS, MAX_TERMS,
+    StreamInput, Trigger, VERSION, Variant,
 };
-use crate::internal::{AWAIT_OUTPUT, STORED_INPUT};
+use crate::internal::{AWAIT_OUTPUT, STORED_INPUT, STREAM_INPUT, SUPERVISE};
 
 /// The top-level keys that describe a scenario.
 #[derive(Default, Deserialize, ToSchema)]
@@ -47,6 +47,9 @@ pub(super) struct Header {
     /// Whether the run must violate an invariant. It then continues after the violation.
     #[serde(default)]
     pub(super) expect_violation: bool,
+    /// The number of runs that must pass, because one may miss a race. The default is 1.
+    #[schema(minimum = 1)]
+    pub(super) repeat: Option<usize>,
 }
 
 /// The lists that a file can also write as their only item.
@@ -109,6 +112,7 @@ fn generate() -> Value {
     LessonStep::schemas(&mut named);
     ExpectOutput::schemas(&mut named);
     named.push((ExpectOutput::name().into_owned(), ExpectOutput::schema()));
+    named.push((StreamInput::name().into_owned(), StreamInput::schema()));
     named.push((Variant::name().into_owned(), Variant::schema()));
     let mut definitions: Map<String, Value> =
         named.into_iter().map(|(name, schema)| (name, json!(schema))).collect();
@@ -128,6 +132,7 @@ fn generate() -> Value {
     });
     definitions.insert("Backends".into(), backends);
     definitions.insert("AwaitOutput".into(), json!({ "type": "integer", "minimum": 0 }));
+    definitions.insert("Supervise".into(), json!({ "type": "integer", "minimum": 0 }));
     let bugs: Vec<&str> = HistoricalBug::ALL.iter().map(|bug| bug.name()).collect();
     definitions.insert("Bug".into(), json!({ "type": "string", "enum": bugs }));
     definitions["Variant"]["properties"]["bugs"]["items"] = json!({ "$ref": "#/$defs/Bug" });
@@ -144,6 +149,9 @@ fn generate() -> Value {
         "pattern": format!("^{NAME_PATTERN}$"),
     });
     definitions.insert("ResultName".into(), name);
+    let may_fail =
+        json!({ "type": "boolean", "description": "Whether the run goes on if the step fails." });
+    definitions.insert("MayFail".into(), may_fail);
     definitions.values_mut().for_each(simplify);
     definitions.insert("Trigger".into(), Trigger::schema(&definitions["ClientFault"]));
     definitions.insert("StoredInput".into(), json!({ "type": "integer", "minimum": 0 }));
@@ -158,6 +166,7 @@ fn generate() -> Value {
     let mut properties = header["properties"].take();
     properties["version"] =
         json!({ "type": "integer", "description": "The version of the format.", "const": VERSION });
+    properties["repeat"]["maximum"] = MAX_REPEAT.into();
     properties["only"] = json!({ "$ref": "#/$defs/Backends" });
     properties["bugs"]["items"] = json!({ "$ref": "#/$defs/Bug" });
     properties["variants"] = json!({
@@ -214,12 +223,15 @@ fn step() -> Value {
         "AwaitOutput",
         "Waits until the command is idle, and leaves it running.",
     );
+    let streamed = other(STREAM_INPUT, "StreamInput", "Produces stored input beside later steps.");
+    let supervise =
+        other(SUPERVISE, "Supervise", "Sleeps in milliseconds, and restarts failed instances.");
     for mut variants in [
         json!(Action::schema()),
         json!(EventStep::schema()),
         json!(LessonStep::schema()),
         json!(CommandStep::schema()),
-        json!({ "oneOf": [trigger, output, challenge, stored, awaited] }),
+        json!({ "oneOf": [trigger, output, challenge, stored, awaited, streamed, supervise] }),
     ] {
         simplify(&mut variants);
         for variant in list(&variants["oneOf"]) {
@@ -254,6 +266,7 @@ fn step() -> Value {
                     "as": { "$ref": "#/$defs/ResultName" },
                     "only": { "$ref": "#/$defs/Backends" },
                     "variants": { "$ref": "#/$defs/VariantNames" },
+                    "may_fail": { "$ref": "#/$defs/MayFail" },
                 },
                 "additionalProperties": false,
             }));

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use testkit::model::action::{Acks, CreateTopic, Produce, Release};
+use testkit::model::internal::InputStream;
 use testkit::model::journal::Event;
 use testkit::model::{Action, BackendKind, Condition, ErrorKind, Outcome};
 
@@ -17,7 +18,7 @@ use super::results::{Results, bind_paused};
 use super::unawaited::Unawaited;
 use super::{
     Challenge, CommandStep, EventStep, ExpectEvents, LessonStep, MAX_WATCHED, RunOptions,
-    ScenarioFile, Step, StepAction, Trigger, partitions_of,
+    ScenarioFile, Step, StepAction, StreamInput, Trigger, partitions_of,
 };
 use crate::application::command::POLL_INTERVAL;
 use crate::application::instances::Instances;
@@ -46,6 +47,8 @@ pub(crate) struct RunState {
     pub(crate) has_abandoned_workload: bool,
     pub(crate) data: Arc<Data>,
     pub(crate) injected: Injected,
+    /// What `stream-input` steps have yet to write.
+    pub(crate) stream: InputStream,
     /// The result of the last `expect-output` step.
     pub(crate) output: Option<OutputCheck>,
     /// When each `await-output` step ended, and how many expected records there were by then.
@@ -202,7 +205,11 @@ impl<'s, 'r> Session<'s, 'r> {
         }
         match &action {
             StepAction::Cluster(action) => {
-                let outcome = self.act(step, action, note).map_err(|it| self.explain_pause(it))?;
+                let outcome = match self.act(step, action, note) {
+                    Ok(outcome) => outcome,
+                    Err(error) if step.may_fail => return self.skip(&error),
+                    Err(error) => return Err(self.explain_pause(error)),
+                };
                 self.checker.on_outcome(action, &outcome);
                 self.results.record(step, &outcome);
                 let injected = &mut self.state.injected;
@@ -226,7 +233,16 @@ impl<'s, 'r> Session<'s, 'r> {
             StepAction::Events(EventStep::Expect(expected)) => self.expect_events(expected, note),
             StepAction::Lesson(step) => self.narrate(step),
             StepAction::Challenge(challenge) => self.solve(challenge),
-            StepAction::Command(command) => self.run_command(command, note),
+            StepAction::Command(command) => match self.run_command(command, note) {
+                Err(error) if step.may_fail => self.skip(&error),
+                result => result,
+            },
+            StepAction::StreamInput(stream) => self.stream(stream, note),
+            StepAction::Supervise(ms) => {
+                let expected = self.file.output_after(step, self.runner.kind());
+                let expected = expected.context("no `expect-output` follows this step")?;
+                supervision::supervise(self, expected, Duration::from_millis(*ms), note)
+            }
             StepAction::Trigger(trigger) => self.arm(step.line(), trigger, note),
             StepAction::AwaitOutput(records) => {
                 let expected = self.file.output_after(step, self.runner.kind());
@@ -241,6 +257,33 @@ impl<'s, 'r> Session<'s, 'r> {
                 Ok(())
             }
         }
+    }
+
+    /// Goes on after a step that may fail has failed.
+    fn skip(&mut self, error: &anyhow::Error) -> Result<()> {
+        self.runner.report(&format!("skipped: {}", printable(&format!("{error:#}"))), ())
+    }
+
+    /// Queues stored input. Its records have one timestamp, so that no window depends on a fault.
+    fn stream(&mut self, stream: &StreamInput, note: Option<&str>) -> Result<()> {
+        let StreamInput { entry, duration_ms, burst } = *stream;
+        let data = Arc::clone(&self.state.data);
+        let batches = data.input.get(entry).context("the data file has no such input")?;
+        let what =
+            format!("stream {} batches of stored input over {duration_ms} ms", batches.len());
+        self.runner.step(note.unwrap_or(&what))?;
+        let (now, now_ms) =
+            self.runner.cluster.drive(|driver| (driver.now(), driver.wall_clock_ms()));
+        let since_ms = self.supervised.as_ref().map_or(now_ms, |supervised| supervised.since_ms);
+        let bursts = batches.chunks(burst.unwrap_or(1));
+        let interval = Duration::from_millis(duration_ms) / bursts.len().max(1) as u32;
+        for (burst, number) in bursts.zip(1..) {
+            for mut batch in burst.iter().cloned() {
+                batch.timestamp.get_or_insert(since_ms);
+                self.state.stream.push(now + interval * number, batch);
+            }
+        }
+        Ok(())
     }
 
     /// Performs a step's action. One that takes time is interrupted to [poll](Self::poll).
@@ -385,6 +428,10 @@ impl<'s, 'r> Session<'s, 'r> {
         self.state.instances.as_mut().map_or(Ok(()), Instances::finish_terminations)?;
         self.state.instances.iter_mut().for_each(Instances::sample);
         self.poll_workload()?;
+        if !self.state.stream.is_empty() {
+            let engine = self.runner.cluster.engine().clone();
+            self.runner.cluster.drive(|driver| self.state.stream.poll(&engine, driver))?;
+        }
         self.refresh_hits();
         while let Some((used, trigger)) = self.state.injected.take_reached() {
             self.fire(&used, &trigger)?;

@@ -9,6 +9,7 @@ mod tests;
 use std::fmt;
 use std::str::FromStr;
 
+use protocol::ApiKey;
 use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 
@@ -42,10 +43,14 @@ pub enum ClientFaultAction {
     Unreachable,
     /// Advertise and serve `api` only up to `version`.
     MaxVersion,
+    /// Leave `broker` out of Metadata responses.
+    HideBroker,
+    /// Return at most `max_bytes` for each Fetch.
+    LimitFetch,
 }
 
 impl ClientFaultAction {
-    const ALL: [Self; 10] = [
+    const ALL: [Self; 12] = [
         Self::Error,
         Self::DropResponse,
         Self::Delay,
@@ -56,7 +61,18 @@ impl ClientFaultAction {
         Self::Pause,
         Self::Unreachable,
         Self::MaxVersion,
+        Self::HideBroker,
+        Self::LimitFetch,
     ];
+
+    /// The API of an action that applies to no other.
+    fn only_api(self) -> Option<ApiKey> {
+        match self {
+            Self::HideBroker => Some(ApiKey::Metadata),
+            Self::LimitFetch => Some(ApiKey::Fetch),
+            _ => None,
+        }
+    }
 
     /// The serialized name, such as `drop-response`.
     pub fn name(self) -> &'static str {
@@ -71,6 +87,8 @@ impl ClientFaultAction {
             Self::Pause => "pause",
             Self::Unreachable => "unreachable",
             Self::MaxVersion => "max-version",
+            Self::HideBroker => "hide-broker",
+            Self::LimitFetch => "limit-fetch",
         }
     }
 }
@@ -110,7 +128,7 @@ arguments! {
         /// A name by which later actions can refer to this fault.
         pub name: Option<String>,
         /// `error`, `drop-response`, `disconnect`, `black-hole`, `delay`, `pause`, `throttle`,
-        /// `stale-metadata`, `unreachable` or `max-version`.
+        /// `stale-metadata`, `unreachable`, `max-version`, `hide-broker` or `limit-fetch`.
         pub action: ClientFaultAction,
         /// A Kafka API, such as `Produce`.
         pub api: Option<String>,
@@ -157,6 +175,10 @@ arguments! {
         /// Random seed for `probability`. The same seed affects the same matches.
         #[serde(default)]
         pub seed: u64,
+        /// The broker that `hide-broker` leaves out.
+        pub broker: Option<i32>,
+        /// The size of a response for `limit-fetch`, from 1.
+        pub max_bytes: Option<i32>,
     }
 }
 
@@ -173,7 +195,10 @@ impl fmt::Display for ClientFault {
         if let Some(version) = self.version {
             write!(f, " {version}")?;
         }
-        write!(f, " on {}", self.api.as_deref().unwrap_or("any API").escape_debug())?;
+        self.broker.iter().try_for_each(|broker| write!(f, " {broker}"))?;
+        self.max_bytes.iter().try_for_each(|bytes| write!(f, " {bytes} bytes"))?;
+        let implied = self.action.only_api().map_or("any API", ApiKey::name);
+        write!(f, " on {}", self.api.as_deref().unwrap_or(implied).escape_debug())?;
         let times = |count| if count == 1 { "once".to_owned() } else { format!("{count} times") };
         let details = [
             self.when.filter(|when| *when == When::After).map(|_| "after applying it".to_owned()),

@@ -3,6 +3,7 @@
 use serde_json::json;
 
 use crate::action::{Header, Payload};
+pub use crate::engine::stream::InputStream;
 use crate::journal::Sender;
 pub use crate::journal::history::*;
 pub use crate::journal::senders::{

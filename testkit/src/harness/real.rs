@@ -71,6 +71,10 @@ impl Host for KafkaCluster {
     }
 }
 
+fn observable(builder: ClusterBuilder) -> ClusterBuilder {
+    builder.timeout(DEFAULT_TIMEOUT).with_metrics(true).with_faults(true)
+}
+
 impl Harness<Cluster> {
     /// Starts Highwater nodes with fault injection, metrics and a trace, and waits until every
     /// broker is live. `builder` selects how the nodes are run.
@@ -80,14 +84,19 @@ impl Harness<Cluster> {
     pub fn real(setup: &ClusterSetup, builder: ClusterBuilder) -> Result<Self> {
         Self::traced(builder.setup(setup), |cluster| cluster)
     }
+
+    /// Like [`Harness::real`], without the trace, which takes much of an idle cluster's CPU time.
+    #[doc(hidden)]
+    pub fn untraced(setup: &ClusterSetup, builder: ClusterBuilder) -> Result<Self> {
+        Ok(Self::new(observable(builder.setup(setup)).start()?))
+    }
 }
 
 impl<H: Host> Harness<H> {
     pub(crate) fn traced(builder: ClusterBuilder, host: fn(Cluster) -> H) -> Result<Self> {
         let trace = TraceTail::new()?;
         let builder = builder.set("highwater.trace.file", trace.path().display());
-        let builder = builder.timeout(DEFAULT_TIMEOUT).with_metrics(true).with_faults(true);
-        Ok(Self { trace: Some(trace), ..Self::new(host(builder.start()?)) })
+        Ok(Self { trace: Some(trace), ..Self::new(host(observable(builder).start()?)) })
     }
 
     /// The JSON Lines trace of the nodes that [`Harness::real`] started. The file is deleted

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::is_internal_client;
+use super::{INPUT_CLIENT_ID, is_internal_client};
 
 /// Selects requests. A field that is `None` matches everything.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -44,6 +44,7 @@ impl Filter {
     pub(crate) fn matches_client(&self, client_id: &str) -> bool {
         self.client_id.as_deref().is_none_or(|wanted| wanted == client_id)
             && !is_internal_client(client_id)
+            && client_id != INPUT_CLIENT_ID
     }
 }
 
@@ -77,6 +78,10 @@ pub enum Effect {
     Unreachable,
     /// Advertise and serve the filter's API only up to this version, or not at all if it is -1.
     MaxVersion(i16),
+    /// Respond to Metadata as if this broker were fenced.
+    HideBroker(i32),
+    /// Lower the `max_bytes` of a Fetch to this.
+    LimitFetch(i32),
 }
 
 impl Effect {
@@ -93,6 +98,8 @@ impl Effect {
             Self::PauseBefore | Self::PauseAfter => "pause",
             Self::Unreachable => "unreachable",
             Self::MaxVersion(_) => "max-version",
+            Self::HideBroker(_) => "hide-broker",
+            Self::LimitFetch(_) => "limit-fetch",
         }
     }
 }

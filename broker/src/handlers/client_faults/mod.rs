@@ -10,7 +10,7 @@
 //! | `selection.rs` | which entries of a request a filter selects |
 //! | `fetch.rs` | errors that keep a fetch session consistent |
 //! | `share.rs` | the end of a share session that a fault reports as lost |
-//! | `stale.rs` | stale entries in metadata responses |
+//! | `stale.rs` | stale and missing entries in metadata responses |
 //! | `versions.rs` | what an older broker advertises and rejects |
 //! | `response.rs` | faults whose hits are decided once the response is ready |
 //!
@@ -73,6 +73,7 @@ struct Plan {
     failures: Vec<Failure>,
     /// Responses from old metadata, each with the filter that selects its entries.
     stale: Vec<(Filter, ResponseBody)>,
+    hidden_brokers: Vec<i32>,
     throttle: Duration,
     drops_response: bool,
     /// Delays of the response, by fault id.
@@ -152,7 +153,10 @@ impl Intercepted {
 
     fn apply(mut self: Box<Self>, installed: &InstalledRule) {
         let (id, filter) = (installed.rule.id, &installed.rule.filter);
-        self.context.observation().hit(id, installed.rule.effect.name());
+        // A limit is a property of the broker, so the journal shows no fault for it.
+        if !matches!(installed.rule.effect, Effect::LimitFetch(_)) {
+            self.context.observation().hit(id, installed.rule.effect.name());
+        }
         match installed.rule.effect {
             Effect::Disconnect | Effect::Unreachable => return (self.reply)(Outcome::Close),
             Effect::PauseBefore => return self.pause(installed),
@@ -166,6 +170,12 @@ impl Intercepted {
                 }
                 self.plan.version_limits.extend(limit);
             }
+            Effect::LimitFetch(max_bytes) => {
+                if let RequestBody::Fetch(fetch) = &mut self.request {
+                    fetch.max_bytes = fetch.max_bytes.min(max_bytes);
+                }
+            }
+            Effect::HideBroker(broker) => self.plan.hidden_brokers.push(broker),
             Effect::BlackHole => return self.black_hole(id),
             Effect::DelayBefore(delay) => {
                 let core = self.core.clone();
@@ -282,6 +292,7 @@ impl Plan {
             for (filter, stale) in self.stale.into_iter().rev() {
                 stale::merge(response, stale, &filter);
             }
+            self.hidden_brokers.iter().for_each(|broker| stale::hide_broker(response, *broker));
             versions::advertise(response, &self.version_limits);
         }
         // Nothing hits after a whole failure, so it comes first here.

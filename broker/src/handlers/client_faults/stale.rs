@@ -1,6 +1,6 @@
-//! Stale entries in Metadata and DescribeTopicPartitions responses.
+//! Stale and missing entries in Metadata and DescribeTopicPartitions responses.
 
-use protocol::{RequestBody, ResponseBody};
+use protocol::{ErrorCode, RequestBody, ResponseBody};
 
 use super::selection::names_entries;
 use crate::core::client_faults::rule::Filter;
@@ -67,5 +67,25 @@ pub(super) fn merge(response: &mut ResponseBody, stale: ResponseBody, filter: &F
             ResponseBody::DescribeTopicPartitions(mut from),
         ) => merge_topics!(into, from),
         _ => {}
+    }
+}
+
+/// Changes a Metadata response to that of a broker which has yet to learn that `broker` is unfenced.
+pub(super) fn hide_broker(response: &mut ResponseBody, broker: i32) {
+    let ResponseBody::Metadata(response) = response else { return };
+    response.brokers.retain(|listed| listed.node_id != broker);
+    if response.controller_id == broker {
+        response.controller_id = response.brokers.first().map_or(-1, |listed| listed.node_id);
+    }
+    for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+        if partition.leader_id == broker {
+            (partition.leader_id, partition.error_code) =
+                (-1, ErrorCode::LeaderNotAvailable.code());
+        }
+        if partition.replica_nodes.contains(&broker)
+            && !partition.offline_replicas.contains(&broker)
+        {
+            partition.offline_replicas.push(broker);
+        }
     }
 }

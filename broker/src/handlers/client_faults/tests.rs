@@ -322,3 +322,37 @@ fn a_failed_metadata_topic_is_not_created() {
     assert_eq!(broker.call(12, named(&["t"])).topics[0].error_code, 0);
     assert_eq!((broker.call(13, named(&[])).error_code, counter.total()), (rebootstrap, 1));
 }
+
+#[test]
+fn a_hidden_broker_is_not_listed_and_leads_nothing() {
+    let (broker, _) = leader();
+    inject(&broker, 1, &[(any(), Effect::HideBroker(1))]);
+    let view = || {
+        let response = broker.call(12, MetadataRequest { topics: None, ..Default::default() });
+        let partition = &response.topics[0].partitions[0];
+        let is_listed = response.brokers.iter().any(|listed| listed.node_id == 1);
+        (is_listed, partition.leader_id, ErrorCode::from_code(partition.error_code))
+    };
+    assert_eq!(
+        [view(), view()],
+        [(false, -1, ErrorCode::LeaderNotAvailable), (true, 1, ErrorCode::None)]
+    );
+}
+
+#[test]
+fn a_limited_fetch_returns_one_whole_batch_and_can_end_in_a_part_of_another() {
+    let (broker, id) = leader();
+    assert_eq!([write_errors(&broker), write_errors(&broker)], [[0, 0], [0, 0]]);
+    let size = |max_bytes: i32| {
+        inject(&broker, 1, &[(any(), Effect::LimitFetch(max_bytes))]);
+        let mut request = fetch(id, (0, -1), &[0]);
+        request.topics[0].partitions[0].partition_max_bytes = 1 << 20;
+        let response = broker.call(13, request);
+        response.responses[0].partitions[0]
+            .records
+            .as_ref()
+            .map_or(0, |records| records.len() as i32)
+    };
+    let batch = size(1);
+    assert_eq!([size(batch + 20), size(1 << 20)], [batch + 20, 2 * batch]);
+}

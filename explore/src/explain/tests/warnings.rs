@@ -90,10 +90,18 @@ fn an_exit_is_a_warning_only_if_every_fault_was_brief_and_retriable() {
     // Another broker's response does not show that the failure has ended.
     assert_silent(&exits(failed("NOT_COORDINATOR").fetch(4).fetch(4).later(9)));
     assert_silent(&exits(failed("UNKNOWN_MEMBER_ID")));
-    assert_silent(&exits(failed("ILLEGAL_GENERATION").commit(2).failing("NOT_COORDINATOR")));
+    assert_silent(&exits(failed("UNKNOWN_MEMBER_ID").commit(2).failing("NOT_COORDINATOR")));
     assert_silent(&exits(failed("NOT_COORDINATOR").commit(2).failing("NOT_COORDINATOR").later(6)));
     assert_silent(&exits(failed("NOT_COORDINATOR").program(json!("frozen"))));
-    assert_silent(&Recording { has_long_fault: true, ..exits(failed("NOT_COORDINATOR")) });
+    assert_warns(&exits(failed("ILLEGAL_GENERATION")), "gave-up");
+    let injected =
+        json!({"errors": ["UNKNOWN_SERVER_ERROR"], "faults": [{"id": 1, "action": "error"}]});
+    assert_silent(&exits(half_done().request("Metadata", injected)));
+    let long = || failed("NOT_COORDINATOR").with(json!({"faults": [{"id": 7, "action": "error"}]}));
+    assert_silent(&Recording { long_faults: vec![7], ..exits(long()) });
+    // It had recovered from that fault long before.
+    let again = long().commit(2).produce("cd", 2).commit(4).failing("NOT_COORDINATOR").later(9);
+    assert_warns(&Recording { long_faults: vec![7], ..exits(again) }, "gave-up");
 }
 
 #[test]

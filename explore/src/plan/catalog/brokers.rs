@@ -10,7 +10,7 @@ use crate::behavior::{Site, is_for_group_coordinator, is_for_leader};
 use crate::plan::Category::*;
 use crate::plan::placement::move_coordinator;
 use crate::plan::step::Step::{self, Cluster};
-use crate::plan::step::{Effect, after_response, discard, pause, release, sleep};
+use crate::plan::step::{Effect, after_response, pause, release, sleep};
 use crate::plan::topology::MAX_GATHERED_PARTITIONS;
 use crate::plan::{Fault, Moment};
 
@@ -43,24 +43,6 @@ impl Catalog<'_> {
         }
     }
 
-    /// The next transaction's requests are held until the outage, so that none of them is applied.
-    pub(super) fn outage_between_transactions(&mut self, rank: usize) {
-        let mut next = ClientFault::pause().named("next");
-        next.transaction.clone_from(&self.site.transaction);
-        let steps = [
-            Cluster(Action::ClientFault(next)),
-            release("response"),
-            sleep(200),
-            Cluster(Action::ClientFault(unreachable())),
-            discard("next"),
-            sleep(OUTAGE_MS),
-            release("outage"),
-        ];
-        let text = "make every broker unreachable for 25 s after the response to @";
-        let effect = pause(steps).after().named("response");
-        self.apart(" between transactions", |it| it.add(rank, Outage, text, effect));
-    }
-
     /// One broker leads the program's partitions and is its coordinators. It is the last one, because a
     /// program may know only the first.
     pub(super) fn fail_all_roles(&mut self, rank: usize) {
@@ -75,7 +57,7 @@ impl Catalog<'_> {
             && !moves.is_empty()
             && !keys.is_empty()
         {
-            moves.extend(keys.into_iter().map(|key| move_coordinator(key, last)));
+            moves.extend(keys.into_iter().map(|key| move_coordinator(key, Some(last))));
             self.setup = moves.into_iter().map(Cluster).collect();
             let text = "kill a broker that is both leader and coordinator just before @";
             let effect = pause([Cluster(Action::kill(last))]);
@@ -84,25 +66,9 @@ impl Catalog<'_> {
         }
     }
 
-    /// A client that only waits for its coordinator to return makes no progress.
-    fn lose_coordinator(&mut self, rank: usize) {
-        let is_possible =
-            self.topology.can_place_coordinators() && self.topology.survives_a_broker();
-        let key = self.site.coordinator().filter(|_| is_possible && self.site.has_data);
-        let Some(key) = key else { return };
-        let last = self.topology.brokers().end - 1;
-        self.setup = vec![Cluster(move_coordinator(key, last))];
-        let mut effect = pause([Cluster(Action::kill(last))]);
-        effect.is_lasting = true;
-        let text = "kill the coordinator just before @, and leave it down";
-        self.apart(" that last", |it| it.add(rank, Coordinator, text, effect));
-        self.setup.clear();
-    }
-
     pub(super) fn fail_coordinator(&mut self, rank: usize) {
         self.retriable(rank + 4, ErrorCode::CoordinatorLoadInProgress, FEW_ERRORS);
         self.retriable(rank + 12, ErrorCode::CoordinatorNotAvailable, MANY_ERRORS);
-        self.lose_coordinator(rank + 3);
         let is_group = is_for_group_coordinator(self.site.api);
         let Some(name) = (if is_group { &self.site.subject } else { &self.site.transaction })
         else {

@@ -59,24 +59,22 @@ impl Catalog<'_> {
         self.before(rank, Rebalance, "expire the consumer's session", action);
     }
 
-    fn second_name(&self) -> String {
-        let service = self.topology.behavior.service.as_ref();
-        service.map_or("second".to_owned(), |name| format!("{name}/second"))
-    }
-
     /// The steps that start a second instance, and give it the time that the first worked for.
     fn second_instance(&self, min_ms: u64) -> [Step; 3] {
         let Behavior { busy_time, start_time, .. } = self.topology.behavior;
         let busy_ms = busy_time.saturating_sub(*start_time).as_millis() as u64;
         let sleep_ms = (busy_ms * 3 / 2).next_multiple_of(1000).clamp(min_ms, 20_000);
-        let name = || self.second_name();
+        let name = || self.topology.behavior.second_instance();
         [Step::StartCommand { name: name() }, Step::AwaitCommand { name: name() }, sleep(sleep_ms)]
     }
 
     pub(super) fn add_member(&mut self, rank: usize) {
         if self.group().is_some() {
             let [start, join, wait] = self.second_instance(HEARTBEAT_MS);
-            let leave = Step::TerminateCommand { name: Some(self.second_name()), replace: false };
+            let leave = Step::TerminateCommand {
+                name: Some(self.topology.behavior.second_instance()),
+                replace: false,
+            };
             let steps = [start, join, wait, release("scaling"), sleep(SHARED_MS), leave];
             let text = "start a second instance during @, and stop it later";
             self.add(rank, Scaling, text, pause(steps).named("scaling"));

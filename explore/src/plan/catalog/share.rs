@@ -35,7 +35,7 @@ impl Catalog<'_> {
         self.add(6, LockTimeout, text, ClientFault::error(ErrorCode::InvalidRecordState).count(1));
         self.crash_before(8);
         self.retriable(18, ErrorCode::ShareSessionNotFound, 1);
-        self.retriable_after(24, ErrorCode::RequestTimedOut);
+        self.retriable_after(24, ErrorCode::CoordinatorNotAvailable);
         self.fatal(21, ErrorCode::GroupAuthorizationFailed);
         self.deploy(12);
         self.freeze(27);

@@ -71,10 +71,12 @@ fn a_rerun_with_another_cause_is_no_reproduction_whatever_is_accepted() {
 fn the_simplest_plan_is_the_finding_and_the_others_are_kept() {
     let mut faults = copier_faults();
     let position = |text: &str| faults.iter().position(|it| it.to_string().contains(text)).unwrap();
-    let (complex, simple) =
-        (position("and fail the next 2"), position("lose the response to the first Produce"));
+    let (complex, simple) = (
+        position("start a second instance during"),
+        position("lose the response to the first Produce"),
+    );
     faults = vec![faults[complex].clone(), faults[simple].clone()];
-    let mut search = Search::new(faults.clone(), 1, Limits { runs: Some(2), ..Limits::default() });
+    let mut search = Search::of(faults.clone(), Limits { runs: Some(2), ..Limits::default() });
     while let Some(task) = search.next_task() {
         let trial = match &task.plan.faults[..] {
             [] => Trial::Passed,

@@ -1,5 +1,6 @@
 //! The `expect-output` step: looks after the program as an orchestrator would until it has finished,
-//! and then compares its output with the expected records. `await-output` does only the first.
+//! and then compares its output with the expected records. `await-output` does only the first, and
+//! `supervise` only restarts instances.
 //!
 //! | module | responsibility |
 //! |---|---|
@@ -32,6 +33,7 @@ use self::activity::Activity;
 use self::decision::{Decision, Input, Life, NO_PROGRESS_TIMEOUT, Output, Situation};
 use self::logs::Logs;
 pub(crate) use self::logs::write_topics;
+pub(crate) use self::operator::supervise;
 use self::services::{Service, Services};
 use super::command::POLL_INTERVAL;
 use super::instances::{GRACE_PERIOD, Instances, Started};
@@ -90,8 +92,8 @@ struct Reading {
     orphans: Vec<String>,
 }
 
-/// What an `await-output` step leaves for the next one, or for `expect-output`.
-#[derive(Debug)]
+/// What an `await-output` or `supervise` step leaves for the next one, or for `expect-output`.
+#[derive(Debug, Default)]
 pub(crate) struct Supervised {
     services: Services,
     next_entry: u64,
@@ -138,6 +140,8 @@ struct Supervisor<'a, 's, 'r> {
     /// When the steps that left an outage ended.
     outage_since: Option<Duration>,
     had_outage: bool,
+    since_ms: i64,
+    is_behind: bool,
     /// The time of the first hit of each client fault that is to be removed.
     first_hits: BTreeMap<u64, Duration>,
     has_endless_fault: bool,
@@ -165,9 +169,6 @@ pub(crate) fn await_output(
     note: Option<&str>,
 ) -> Result<()> {
     session.runner.step(note.unwrap_or("wait until the command is idle"))?;
-    let now_ms = session.runner.cluster.drive(|driver| driver.wall_clock_ms());
-    let (since_ms, was_behind) =
-        session.supervised.as_ref().map_or((now_ms, false), |it| (it.since_ms, it.is_behind));
     let mut supervisor = Supervisor::new(session, step, Some(records))?;
     let decision = loop {
         match supervisor.wait_for_decision()? {
@@ -175,12 +176,10 @@ pub(crate) fn await_output(
             (decision, ..) => break decision,
         }
     };
-    let Supervisor { session, journal, services, next_entry, now, had_outage, reading, .. } =
-        supervisor;
-    let is_behind = was_behind || decision == Decision::Stuck || reading.found < records;
+    let Supervisor { session, journal, reading, is_behind, .. } = &mut supervisor;
+    *is_behind |= decision == Decision::Stuck || reading.found < records;
     session.state.awaited.push((journal.now(), reading.found));
-    session.supervised =
-        Some(Supervised { services, next_entry, now, had_outage, since_ms, is_behind });
+    supervisor.suspend();
     Ok(())
 }
 
@@ -205,10 +204,15 @@ impl<'a, 's, 'r> Supervisor<'a, 's, 'r> {
         let mut selected =
             &expectation.checked_topics() | &step.dead_letters.iter().cloned().collect();
         selected.retain(|_| !step.topics.is_empty());
-        let (services, next_entry, now, had_outage) = match session.supervised.take() {
-            Some(it) => (it.services, it.next_entry, it.now, it.had_outage),
-            None => (Services::new(session.instances()?, selected), 0, Duration::ZERO, false),
-        };
+        let Supervised { services, next_entry, now, had_outage, since_ms, is_behind } =
+            match session.supervised.take() {
+                Some(earlier) => earlier,
+                None => Supervised {
+                    services: Services::new(session.instances()?, selected),
+                    since_ms: session.runner.cluster.drive(|driver| driver.wall_clock_ms()),
+                    ..Supervised::default()
+                },
+            };
         Ok(Self {
             services,
             journal: journal.context("this cluster does not record its clients' requests")?,
@@ -228,14 +232,26 @@ impl<'a, 's, 'r> Supervisor<'a, 's, 'r> {
             fired: None,
             outage_since: None,
             had_outage,
+            since_ms,
+            is_behind,
             first_hits: BTreeMap::new(),
             has_endless_fault: false,
             is_overdue: false,
         })
     }
 
+    /// Leaves its state for the next step that supervises.
+    fn suspend(self) {
+        let Self { session, services, next_entry, now, had_outage, since_ms, is_behind, .. } = self;
+        session.supervised =
+            Some(Supervised { services, next_entry, now, had_outage, since_ms, is_behind });
+    }
+
     /// Supervises the program until it has ended for good, and returns what it left.
     fn run(&mut self) -> Result<Observation> {
+        let mut instances = self.session.instances()?.all.iter();
+        let is_cut_short =
+            self.step.may_be_terminated && instances.any(|it| it.instance.was_stopped);
         loop {
             let (decision, index, situations) = self.wait_for_decision()?;
             if decision == Decision::Restart {
@@ -247,8 +263,11 @@ impl<'a, 's, 'r> Supervisor<'a, 's, 'r> {
             if !self.stop(&situations[index])? {
                 continue;
             }
-            let end =
-                if decision == Decision::Wait { End::Finished } else { services::end(&situations) };
+            let end = match decision {
+                _ if is_cut_short => End::Failed,
+                Decision::Wait => End::Finished,
+                _ => services::end(&situations),
+            };
             open_transactions
                 .retain(|_| decision != Decision::Stuck && situations[index].life != Life::Failed);
             self.settle(&mut open_transactions)?;
@@ -340,7 +359,8 @@ impl<'a, 's, 'r> Supervisor<'a, 's, 'r> {
         self.now += if instances.is_busy() { elapsed / BUSY_SLOWDOWN } else { elapsed };
         let is_starting =
             instances.command().is_application() && instances.alive().any(|it| it.is_starting());
-        if is_starting || self.session.state.workload.is_pending() {
+        let state = &self.session.state;
+        if is_starting || state.workload.is_pending() || !state.stream.is_empty() {
             self.last_awaited = self.now;
         }
         if let Some((_, acked)) = self.session.state.workload.result().filter(|_| !self.has_acked) {
@@ -487,6 +507,7 @@ impl<'a, 's, 'r> Supervisor<'a, 's, 'r> {
             // What a frozen instance does once it is thawed is yet to be seen.
             is_unsettled: !reading.is_settled
                 || self.has_write_in_flight
+                || !session.state.stream.is_empty()
                 || instances.alive().any(|it| it.is_frozen || it.termination.is_some())
                 || (is_broken && self.awaited.is_some()),
             has_open_transaction: !reading.open_transactions.is_empty(),

@@ -3,20 +3,20 @@
 //! It never acts on a live instance, its group members or its transactions: that could cure a stall.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use testkit::model::Action;
 use testkit::model::action::ExpireMember;
 
-use super::decision::Life;
+use super::decision::{Decision, Life, Situation};
 use super::logs::Logs;
 use super::services::Service;
-use super::{Supervisor, repairs};
+use super::{READ_INTERVALS, Supervisor, repairs};
 use crate::application::command::{POLL_INTERVAL, describe};
 use crate::application::instances::{GRACE_PERIOD, label};
-use crate::file::CommandStep;
-use crate::file::session::release;
+use crate::file::session::{Session, release};
+use crate::file::{CommandStep, ExpectOutput};
 
 /// How long the program experiences an outage that the steps have left.
 const OUTAGE_TIME: Duration = Duration::from_millis(1500);
@@ -27,7 +27,55 @@ const FAILOVER_TIME: Duration = Duration::from_secs(15);
 /// The time that a new instance has to fence the transaction of a dead one.
 const FENCING_TIME: Duration = Duration::from_secs(1);
 
+/// Lets `time` pass, and restarts the instances that fail. It repairs nothing else, and returns early
+/// once the program has ended for good.
+pub(crate) fn supervise(
+    session: &mut Session<'_, '_>,
+    step: &ExpectOutput,
+    time: Duration,
+    note: Option<&str>,
+) -> Result<()> {
+    let what = format!("supervise the command for {} ms", time.as_millis());
+    session.runner.step(note.unwrap_or(&what))?;
+    let (mut supervisor, began) = (Supervisor::new(session, step, Some(0))?, Instant::now());
+    // Faults may be active, so no grace period ends.
+    supervisor.has_endless_fault = true;
+    while let Some(left) = time.checked_sub(began.elapsed())
+        && supervisor.replace_dead()?
+    {
+        std::thread::sleep(left.min(POLL_INTERVAL));
+    }
+    // The next step may repair what the restarts have failed on.
+    supervisor.services.disturb(supervisor.now, true);
+    supervisor.suspend();
+    Ok(())
+}
+
 impl Supervisor<'_, '_, '_> {
+    /// Restarts instances, and expires what dead ones have left, while the cluster allows that. Returns
+    /// whether the program is running, or may run again.
+    fn replace_dead(&mut self) -> Result<bool> {
+        self.tick()?;
+        let instances = self.session.instances()?;
+        let is_alive = instances.alive().next().is_some();
+        let has_deaths = instances.all.iter().any(|started| !started.is_alive());
+        let is_down = |service: &Service| !service.down(instances).is_empty();
+        let interval = READ_INTERVALS[usize::from(!self.services.all.iter().any(is_down))];
+        if has_deaths && self.reading.at.is_none_or(|at| self.now >= at + interval) {
+            self.read_logs()?;
+            (0..self.services.all.len()).try_for_each(|index| self.expire_orphans(index))?;
+            let is_due = |situation: &Situation| {
+                Situation { is_broken: false, ..*situation }.decide() == Decision::Restart
+            };
+            if let Some(index) = self.situations().iter().position(is_due)
+                && self.reading.is_available
+            {
+                self.restart(index)?;
+            }
+        }
+        Ok(is_alive || self.step.restart)
+    }
+
     /// Ends the faults that the program has had enough time to experience.
     pub(super) fn repair(&mut self) -> Result<()> {
         if self.fired.replace(self.session.fired) != Some(self.session.fired) {

@@ -48,8 +48,10 @@ pub(super) fn is_endless(FaultUse { fault, .. }: &FaultUse) -> bool {
 /// The time after its first hit at which a client fault is removed, or `None` if it can stay.
 pub(super) fn lifetime(used: &FaultUse) -> Option<Duration> {
     let FaultUse { fault, hits, is_trigger, .. } = used;
-    // An older broker is a property of the cluster, not a failure.
-    if *is_trigger || *hits == 0 || fault.action == ClientFaultAction::MaxVersion {
+    // These are properties of the cluster, not failures.
+    let is_limit =
+        matches!(fault.action, ClientFaultAction::MaxVersion | ClientFaultAction::LimitFetch);
+    if *is_trigger || *hits == 0 || is_limit {
         None
     } else if is_endless(used) {
         Some(ENDLESS_FAULT_TIME + Duration::from_millis(fault.delay_ms.unwrap_or(0)))

@@ -63,6 +63,7 @@ impl Supervisor<'_, '_, '_> {
         let all = &mut session.instances()?.all;
         all.iter_mut().for_each(|it| it.is_awaited = true);
         let was_killed = all.iter().any(|it| it.instance.was_killed);
+        let was_terminated = step.may_be_terminated && all.iter().any(|it| it.instance.was_stopped);
         let last = all.iter().rfind(|it| it.has_failed()).or(all.last());
         let name = last.map_or(MAIN_INSTANCE, |it| &it.instance.name);
         let ended = last.and_then(|it| it.instance.status).map(describe).unwrap_or_default();
@@ -79,7 +80,7 @@ impl Supervisor<'_, '_, '_> {
             && observation.check.is_none();
         let failure = match observation.end {
             _ if !comparison.violations.is_empty() => Some(printable(&comparison.to_string())),
-            End::Failed if !had_fault => {
+            End::Failed if !had_fault && !was_terminated => {
                 Some(format!("{ended}, although no fault had affected it"))
             }
             _ if expectation.acked && observation.acked.is_empty() && is_undisturbed => Some(

@@ -134,6 +134,9 @@ arguments! {
         pub partition: i32,
         /// The offset of the record or marker that must disappear.
         pub offset: i64,
+        /// Whether to write no filler records, and to wait for every in-sync replica.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub only_wait: bool,
     }
 
     /// Looks up an offset.

@@ -160,6 +160,10 @@ actions! {
         ///   the fault was injected. With `topic` or `partition`, only those entries are stale, and
         ///   the old brokers stay listed; without them, newer topics are unknown. Leader hints in
         ///   Produce and Fetch responses (KIP-951) are never stale. Not on Apache Kafka.
+        /// - `hide-broker` leaves `broker` out of Metadata responses, and reports the partitions
+        ///   that it leads as `LEADER_NOT_AVAILABLE`.
+        /// - `limit-fetch` lowers the size limit of each Fetch to `max_bytes`. A response still has
+        ///   one whole batch, and can end in a part of another. The journal shows no fault for it.
         ///
         /// A request must match every filter that is set: `api`, `topic`, `partition`, `group`,
         /// `transaction`, `with_records`, `with_acknowledgements`, `client_id`, `service` and `node`. Without

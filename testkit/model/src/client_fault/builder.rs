@@ -29,6 +29,8 @@ impl ClientFault {
             skip: 0,
             probability: None,
             seed: 0,
+            broker: None,
+            max_bytes: None,
         }
     }
 

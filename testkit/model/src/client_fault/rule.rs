@@ -103,7 +103,8 @@ impl ClientFault {
     pub(super) fn compile(&self) -> Result<(Filter, Effect), InvalidClientFault> {
         let api = self.api.as_deref().map(parse_api).transpose()?;
         let fetch = if self.with_acknowledgements { ApiKey::ShareFetch } else { ApiKey::Fetch };
-        let api = api.or(self.with_records.then_some(fetch));
+        let api = api.or(self.action.only_api()).or(self.with_records.then_some(fetch));
+        self.check_own_arguments(api)?;
         self.check_arguments()?;
         let effect = self.effect(api)?;
         self.check_with_records(api, &effect)?;
@@ -121,6 +122,36 @@ impl ClientFault {
         filter.with_records = self.with_records;
         filter.with_acknowledgements = self.with_acknowledgements;
         Ok((filter, effect))
+    }
+
+    /// Checks the arguments that belong to one action each, and the API of such an action.
+    fn check_own_arguments(&self, api: Option<ApiKey>) -> Result<(), InvalidClientFault> {
+        let action = self.action.name();
+        for (field, value, owner, least) in [
+            ("broker", self.broker, ClientFaultAction::HideBroker, 0),
+            ("max_bytes", self.max_bytes, ClientFaultAction::LimitFetch, 1),
+        ] {
+            match (value, self.action == owner) {
+                (Some(_), false) => {
+                    let remedy = format!("remove it, or use the {} action", owner.name());
+                    return invalid(field, format!("{action} takes no {field}; {remedy}"));
+                }
+                (None, true) => return invalid("action", format!("{action} requires {field}")),
+                (Some(value), true) if value < least => {
+                    return invalid(
+                        field,
+                        format!("{field} must be at least {least}, not {value}"),
+                    );
+                }
+                _ => {}
+            }
+        }
+        match self.action.only_api().filter(|only| Some(*only) != api) {
+            Some(only) => {
+                invalid("api", format!("{action} applies only to {}; remove `api`", only.name()))
+            }
+            None => Ok(()),
+        }
     }
 
     /// `unreachable` and `max-version` describe a broker, so they cannot pick among its requests.
@@ -228,6 +259,8 @@ impl ClientFault {
             (Action::Disconnect, None | Some(When::Before)) => Effect::Disconnect,
             (Action::BlackHole, None | Some(When::Before)) => Effect::BlackHole,
             (Action::StaleMetadata, None) => Effect::StaleMetadata(Vec::new()),
+            (Action::HideBroker, None) => Effect::HideBroker(self.broker.unwrap_or_default()),
+            (Action::LimitFetch, None) => Effect::LimitFetch(self.max_bytes.unwrap_or_default()),
             (Action::DropResponse, _) => {
                 let message = "drop-response always applies the request; use disconnect to close \
                                the connection before that";
@@ -237,7 +270,10 @@ impl ClientFault {
                 let remedy = "use drop-response, or a delay with when: after";
                 return invalid("when", format!("{action} never applies the request; {remedy}"));
             }
-            (Action::Throttle | Action::StaleMetadata, _) => {
+            (
+                Action::Throttle | Action::StaleMetadata | Action::HideBroker | Action::LimitFetch,
+                _,
+            ) => {
                 return invalid("when", format!("{action} takes no `when`; remove it"));
             }
         })

@@ -94,6 +94,11 @@ impl ClientFaultTable {
                 bail!("{role} is a role; pass a node id, or perform the fault as an action")
             }
         }
+        if let Some(broker) = fault.broker.filter(|broker| !brokers.contains(broker)) {
+            bail!(
+                "node {broker} is not a broker, so it cannot be hidden; the brokers are {brokers:?}"
+            );
+        }
         if let Effect::StaleMetadata(snapshot) = &mut effect {
             *snapshot = metadata()?;
         }

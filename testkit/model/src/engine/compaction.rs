@@ -57,7 +57,7 @@ impl Run<'_> {
 
     /// The cleaner skips the active segment, and only an append rolls it.
     pub(super) fn compact(&mut self, compact: &Compact) -> Result<Outcome> {
-        let Compact { topic, partition, offset } = compact;
+        let Compact { topic, partition, offset, only_wait } = compact;
         let key = Some(Text(FILLER.to_owned()));
         let filler = Produce { key, ..Produce::new(topic, &[FILLER]).partition(*partition) };
         let (start, timeout) = (self.driver.running_time(), self.driver.timeout());
@@ -65,9 +65,19 @@ impl Run<'_> {
         while self.driver.running_time().saturating_sub(start) < timeout {
             self.waiting_for(&what);
             self.driver.sleep(FILLER_INTERVAL)?;
-            let written = self.produce(&filler)?;
-            let leader = written.node.unwrap_or(-1);
-            if !self.has_record(leader, compact)? {
+            let (written, replicas) = if *only_wait {
+                let served = self.serving_leader(topic, *partition)?;
+                (Outcome { node: Some(served.leader), ..Outcome::default() }, served.isr)
+            } else {
+                let written = self.produce(&filler)?;
+                let leader = Vec::from_iter(written.node);
+                (written, leader)
+            };
+            let (leader, mut remains) = (written.node.unwrap_or(-1), false);
+            for replica in replicas {
+                remains |= self.has_record(replica, compact)?;
+            }
+            if !remains {
                 self.discover_compaction(topic)?;
                 let summary = format!("node {leader} has removed the record at offset {offset}");
                 return Ok(Outcome {

@@ -52,6 +52,7 @@ mod quorum;
 mod requests;
 mod share;
 mod state;
+pub(crate) mod stream;
 mod tier;
 mod topics;
 mod transactions;

@@ -246,7 +246,7 @@ impl Run<'_> {
         copies.values().sum()
     }
 
-    fn note_acknowledged(&self, produce: &Produce, base_offset: i64) {
+    pub(super) fn note_acknowledged(&self, produce: &Produce, base_offset: i64) {
         let (topic, partition) = (&produce.topic, produce.partition);
         for (position, value) in produce.value_texts() {
             let offset = base_offset + position;
@@ -264,7 +264,7 @@ impl Run<'_> {
         }
     }
 
-    fn produce_request(&mut self, produce: &Produce, node: NodeId) -> Result<Request> {
+    pub(super) fn produce_request(&mut self, produce: &Produce, node: NodeId) -> Result<Request> {
         let timestamp = produce.timestamp.unwrap_or_else(|| self.driver.wall_clock_ms());
         let (mut builder, mut version) = (BatchBuilder::new(Offset::ZERO), 12);
         if let Some(id) = &produce.transaction {

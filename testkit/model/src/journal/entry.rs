@@ -114,7 +114,10 @@ impl Entry {
     pub fn is_from_program(&self) -> bool {
         self.node.is_some()
             && self.sender.helper.is_none()
-            && self.client_id.as_deref() != Some(testkit_client::CLIENT_ID)
+            && !matches!(
+                self.client_id.as_deref(),
+                Some(testkit_client::CLIENT_ID | broker::internal::INPUT_CLIENT_ID)
+            )
     }
 }
 

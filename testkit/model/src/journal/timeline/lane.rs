@@ -52,7 +52,7 @@ impl Identity {
 
     /// Whether this is the client that performs actions.
     pub(super) fn is_own(&self) -> bool {
-        self.name == testkit_client::CLIENT_ID
+        [testkit_client::CLIENT_ID, broker::internal::INPUT_CLIENT_ID].contains(&&*self.name)
     }
 }
 

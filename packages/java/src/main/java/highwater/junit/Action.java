@@ -144,7 +144,9 @@ public abstract class Action {
         STALE_METADATA,
         PAUSE,
         UNREACHABLE,
-        MAX_VERSION;
+        MAX_VERSION,
+        HIDE_BROKER,
+        LIMIT_FETCH;
 
         @Override
         public String toString() {
@@ -1110,6 +1112,13 @@ public abstract class Action {
      * without them, newer topics are unknown. Leader hints in Produce and Fetch responses
      * (KIP-951) are never stale. Not on Apache Kafka.
      *
+     * <br>- <code>hide-broker</code> leaves <code>broker</code> out of Metadata responses, and
+     * reports the partitions that it leads as <code>LEADER_NOT_AVAILABLE</code>.
+     *
+     * <br>- <code>limit-fetch</code> lowers the size limit of each Fetch to
+     * <code>max_bytes</code>. A response still has one whole batch, and can end in a part of
+     * another. The journal shows no fault for it.
+     *
      * <p>A request must match every filter that is set: <code>api</code>, <code>topic</code>,
      * <code>partition</code>, <code>group</code>, <code>transaction</code>,
      * <code>with_records</code>, <code>with_acknowledgements</code>, <code>client_id</code>,
@@ -1144,8 +1153,8 @@ public abstract class Action {
         /**
          * <code>error</code>, <code>drop-response</code>, <code>disconnect</code>,
          * <code>black-hole</code>, <code>delay</code>, <code>pause</code>,
-         * <code>throttle</code>, <code>stale-metadata</code>, <code>unreachable</code> or
-         * <code>max-version</code>.
+         * <code>throttle</code>, <code>stale-metadata</code>, <code>unreachable</code>,
+         * <code>max-version</code>, <code>hide-broker</code> or <code>limit-fetch</code>.
          */
         public ClientFault action(ClientFaultAction action) {
             arguments.put("action", action);
@@ -1155,6 +1164,12 @@ public abstract class Action {
         /** A Kafka API, such as <code>Produce</code>. */
         public ClientFault api(String api) {
             arguments.put("api", api);
+            return this;
+        }
+
+        /** The broker that <code>hide-broker</code> leaves out. */
+        public ClientFault broker(int broker) {
+            arguments.put("broker", broker);
             return this;
         }
 
@@ -1191,6 +1206,12 @@ public abstract class Action {
          */
         public ClientFault group(String group) {
             arguments.put("group", group);
+            return this;
+        }
+
+        /** The size of a response for <code>limit-fetch</code>, from 1. */
+        public ClientFault maxBytes(int maxBytes) {
+            arguments.put("max_bytes", maxBytes);
             return this;
         }
 
@@ -1530,6 +1551,12 @@ public abstract class Action {
         /** The offset of the record or marker that must disappear. */
         public Compact offset(long offset) {
             arguments.put("offset", offset);
+            return this;
+        }
+
+        /** Whether to write no filler records, and to wait for every in-sync replica. */
+        public Compact onlyWait(boolean onlyWait) {
+            arguments.put("only_wait", onlyWait);
             return this;
         }
 

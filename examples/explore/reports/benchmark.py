@@ -1,0 +1,195 @@
+"""Measures how many known bugs of clients and frameworks `highwater explore` finds.
+
+A bug is found if the search of the affected version reports its symptom, and a plan of that
+finding shows the symptom again with that version, but not with the fixed one. A search ends as soon as that is so.
+The parts are:
+  benchmark  the bugs that were chosen by a rule; two thirds must be found
+  earlier    the reports that earlier releases found; all must be found
+  staged     runs the scenario that shows each bug without a search; it runs only if it is named
+"""
+
+import argparse
+import json
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+PARTS = ("benchmark", "earlier", "staged")
+INPUT = (f"--input=orders={HERE / 'orders.jsonl'}", "--input-key=order")
+COPIER = (str(HERE.parent / "copier.yaml"),)
+EXACTLY_ONCE = "--guarantee=exactly-once"
+# The fewest replays that the fixed version must pass.
+MIN_REPLAYS = 3
+STAGED_RUNS = 4
+POLL_SECONDS = 2
+
+
+@dataclass(frozen=True)
+class Bug:
+    name: str
+    # A pattern for the start of its finding's id.
+    symptom: str
+    options: tuple[str, ...] = INPUT
+    has_fix: bool = True
+
+
+STALL = "stall|crash-loop"
+LOSS = r"(?!stall|crash|gave-up|busy-loop|protocol|shutdown-hangs)"
+BENCHMARK = [
+    Bug("aiokafka-727", STALL),
+    Bug("franz-go-650", STALL),
+    Bug("franz-go-undone-seek", LOSS, (*INPUT, EXACTLY_ONCE)),
+    Bug("kafka-python-1701", STALL),
+    Bug("kafka-python-3098", "busy-loop"),
+    Bug("kafka-python-3107", STALL),
+    Bug("kafka-python-3108", "shutdown-hangs", ()),
+    Bug("kafka-python-3131", STALL),
+    Bug("kafkajs-1351", "gave-up"),
+    Bug("kafkajs-1402", STALL),
+    Bug("kafkajs-1474", "gave-up"),
+    Bug("librdkafka-3325", f"{STALL}|{LOSS}", (EXACTLY_ONCE,)),
+    Bug("librdkafka-4804", STALL),
+    Bug("librdkafka-4964", "crashed"),
+    Bug("platformatic-318", STALL, ()),
+    Bug("platformatic-368", f"{STALL}|{LOSS}"),
+    Bug("platformatic-376", "protocol"),
+    Bug("quix-1125", STALL, (*INPUT, "--output-topic=invoices")),
+]
+EARLIER = [
+    Bug("aiokafka-1134", f"{STALL}|open-transaction", (*INPUT, EXACTLY_ONCE)),
+    Bug("faust-273", LOSS, COPIER),
+    Bug("faust-517", LOSS, (*COPIER, EXACTLY_ONCE), has_fix=False),
+    Bug("franz-go-57", LOSS, COPIER),
+    Bug("kafka-go-1332", LOSS, COPIER, has_fix=False),
+    Bug("librdkafka-4425", STALL),
+    Bug("librdkafka-4953", LOSS, (str(HERE.parent / "topics.yaml"), EXACTLY_ONCE), has_fix=False),
+    Bug("micronaut-607", LOSS, COPIER),
+    Bug("quix-333", LOSS, COPIER),
+    Bug("sarama-2619", LOSS, ()),
+]
+
+
+def program(bug: Bug, *variant: str) -> list[str]:
+    return ["--", str(HERE / "run"), bug.name, *variant]
+
+
+def install(bug: Bug) -> None:
+    for variant in [[], ["--fixed"]] if bug.has_fix else [[]]:
+        subprocess.run([HERE / "run", "--install", bug.name, *variant], check=True)
+
+
+def replay(binary: Path, file: Path, options: list[str]) -> tuple[int, str]:
+    """Returns the exit status and the output."""
+    command = [str(binary), "scenario", "run", str(file), "--real", *options]
+    result = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)
+    return result.returncode, result.stdout.decode(errors="replace")
+
+
+def shows_bug(binary: Path, bug: Bug, file: Path, finding_id: str) -> bool:
+    """Whether a finding's replay has its id with the old version, and passes with the fixed one."""
+    own = re.search(r"^repeat: (\d+)$", file.read_text(), re.MULTILINE)
+    runs = max(MIN_REPLAYS, int(own[1]) if own else 1)
+
+    def results(*variant: str) -> list[tuple[int, bool]]:
+        """Each replay's exit status apart from this id, and whether it had the id."""
+        # Only --json captures the program's output, which shows a panic.
+        options = ["--repeat=1", "--json", f"--accept={finding_id}", *program(bug, *variant)]
+        with ThreadPoolExecutor(MIN_REPLAYS) as pool:
+            replays = list(pool.map(lambda _: replay(binary, file, options), range(runs)))
+        return [(status, "matched no finding" not in text) for status, text in replays]
+
+    if bug.has_fix and any(result != (0, False) for result in results("--fixed")):
+        return False
+    return any(has_id for _, has_id in results())
+
+
+def search(bug: Bug, args: argparse.Namespace) -> str | None:
+    """Returns the id of the finding that shows the bug, and when it was reported."""
+    directory = args.out / bug.name
+    shutil.rmtree(directory, ignore_errors=True)
+    (seen := directory / "seen").mkdir(parents=True)
+    options = [*bug.options, *args.option, "--strict", "--verbose", f"--seconds={args.seconds}"]
+    with (directory / "result.json").open("w") as out, (directory / "log").open("w") as log:
+        command = [str(args.binary), "explore", "--json", *options, *program(bug)]
+        process = subprocess.Popen(command, cwd=directory, stdout=out, stderr=log)
+    started, is_running = time.monotonic(), True
+    texts: set[str] = set()
+    try:
+        while is_running:
+            is_running = process.poll() is None
+            time.sleep(POLL_SECONDS)
+            for file in sorted(directory.glob("findings/**/*.yaml")):
+                text, seconds = file.read_text(), time.monotonic() - started
+                line = re.search(r"^# Id: (.*)$", text, re.MULTILINE)
+                steps = text.partition("\nversion:")[2]
+                is_new = steps not in texts and "unconfirmed" not in file.name
+                if not (line and is_new and re.match(bug.symptom, line[1])):
+                    continue
+                texts.add(steps)
+                # The search replaces the file when it has a shorter plan.
+                for part in file.parent.glob(f"{file.stem}.*[ln]"):
+                    shutil.copy(part, seen / part.name.replace(file.stem, str(len(texts))))
+                copy = seen / f"{len(texts)}.yaml"
+                if shows_bug(args.binary, bug, copy, line[1]):
+                    return f"{line[1]} after {seconds:.0f} s, in {copy}"
+    finally:
+        process.send_signal(signal.SIGINT)
+        process.wait()
+    if error := json.loads((directory / "result.json").read_text()).get("error"):
+        sys.exit(f"the search of {bug.name} failed: {error}")
+    return None
+
+
+def stage(bug: Bug, args: argparse.Namespace) -> str | None:
+    """Some bugs are races, so one failure in several runs is enough."""
+    file = HERE / "staged" / f"{bug.name}.yaml"
+    old, _ = replay(args.binary, file, ["--strict", f"--repeat={STAGED_RUNS}", *program(bug)])
+    fixed, _ = replay(args.binary, file, ["--strict", *program(bug, "--fixed")])
+    return "fails, and passes with the fixed version" if (old, fixed) == (1, 0) else None
+
+
+def run_part(part: str, args: argparse.Namespace) -> bool:
+    """Returns whether enough of the selected bugs were found."""
+    known = EARLIER if part == "earlier" else BENCHMARK
+    names = set(args.names) - set(PARTS)
+    bugs = [bug for bug in known if bug.name in names or not names]
+    found = 0
+    for bug in bugs:
+        if not args.installed:
+            install(bug)
+        result = stage(bug, args) if part == "staged" else search(bug, args)
+        print(f"{part} {bug.name}: {result or 'MISSED'}", flush=True)
+        found += result is not None
+    print(f"{part}: {found} of {len(bugs)}, out of {len(known)} known\n")
+    return 3 * found >= 2 * len(bugs) if part == "benchmark" else found == len(bugs)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(
+        description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument("names", nargs="*", metavar="PART|BUG", help="default: all")
+    parser.add_argument("--binary", type=Path, required=True, help="the highwater binary")
+    parser.add_argument("--out", type=Path, default=HERE.parents[2] / "target/explore/benchmark")
+    parser.add_argument("--seconds", type=int, default=600, help="of each search")
+    parser.add_argument("--option", action="append", default=[], help="a further one of explore")
+    parser.add_argument("--installed", action="store_true", help="do not install the programs")
+    args = parser.parse_intermixed_args()
+    args.binary, args.out = args.binary.resolve(), args.out.resolve()
+    known = [*PARTS, *(bug.name for bug in BENCHMARK + EARLIER)]
+    if unknown := [name for name in args.names if name not in known]:
+        parser.error(f"unknown name {unknown[0]}; the names are: {' '.join(known)}")
+    parts = [part for part in PARTS if part in args.names] or PARTS[:2]
+    results = [run_part(part, args) for part in parts]
+    sys.exit(0 if all(results) else 1)
+
+
+if __name__ == "__main__":
+    main()

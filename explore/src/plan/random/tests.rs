@@ -1,0 +1,134 @@
+//! Random plans for the journals of typical programs.
+
+use std::collections::BTreeSet;
+
+use protocol::ErrorCode;
+use scenarios::file::ScenarioFile;
+use serde_json::{Value, json};
+use testkit::model::BackendKind;
+use testkit::model::journal::Entry;
+
+use super::pattern::RequestPattern::StaleMetadata;
+use super::*;
+use crate::plan::errors::{Applied, Needs, errors_of};
+use crate::plan::tests::{copier, journal, produce, share_copier, transactional_copier};
+
+const RECORDS: usize = 40;
+
+fn input(can_flow: bool) -> Input {
+    let records =
+        (0..RECORDS).map(|index| json!({"key": format!("k{index}"), "value": format!("v{index}")}));
+    let step = json!([{"produce": {"topic": "orders", "records": Vec::from_iter(records)}}]);
+    let mut input = Input::with_steps(&step.to_string()).unwrap();
+    input.flowing_topics.extend(can_flow.then(|| "orders".to_owned()));
+    input
+}
+
+fn plans_for(input: &Input, mut run: Vec<Entry>, seed: (u64, Option<Shard>)) -> RandomPlans {
+    run.extend(journal(
+        &["ApiVersions", "Metadata", "FindCoordinator"].map(|api| json!({"api": api})),
+    ));
+    RandomPlans::new([input.clone()].into(), &[Behavior::of(&[&run])], false, seed)
+}
+
+/// The plans of a program that copies records at least once.
+pub(crate) fn random_plans(seed: u64, shard: Option<Shard>) -> RandomPlans {
+    plans_for(&input(true), copier("billing"), (seed, shard))
+}
+
+fn faults(plans: RandomPlans) -> Vec<Fault> {
+    plans.take(400).flat_map(|plan| plan.faults).collect()
+}
+
+#[test]
+fn every_plan_is_a_valid_scenario_that_only_stale_metadata_keeps_from_kafka() {
+    for (input, run) in [
+        (input(true), copier("a \"group\": @")),
+        (input(true), transactional_copier("copier-1")),
+        (input(false), share_copier()),
+        (Input::on_demand(), journal(&[produce(1)])),
+    ] {
+        for plan in plans_for(&input, run, (1, None)).take(25) {
+            let text = input.scenario("t", &plan, &json!({"restart": true})).draft.to_yaml();
+            let parse =
+                |backend| ScenarioFile::parse_for("plan.yaml", text.as_bytes(), backend, true);
+            parse(BackendKind::Real).unwrap_or_else(|error| panic!("{error}\n{text}"));
+            let is_stale = |fault: &Fault| fault.pattern == Some(Pattern::Request(StaleMetadata));
+            assert_eq!(parse(BackendKind::Kafka).is_err(), plan.faults.iter().any(is_stale));
+        }
+    }
+}
+
+#[test]
+fn the_runs_together_have_every_pattern_and_api_and_each_only_some() {
+    let plans = || plans_for(&input(true), transactional_copier("copier-1"), (1, None));
+    let patterns = |faults: &[Fault]| BTreeSet::from_iter(faults.iter().flat_map(|it| it.pattern));
+    let all = faults(plans());
+    assert_eq!(patterns(&all), Pattern::all().collect());
+    assert!(
+        plans().take(400).all(|plan| patterns(&plan.faults).len() < Pattern::all().count() * 3 / 4)
+    );
+    for api in ["ApiVersions", "LeaveGroup", "Heartbeat", "OffsetForLeaderEpoch", "EndTxn"] {
+        let own = all.iter().map(|it| &it.effect.fault).filter(|it| it.api.as_deref() == Some(api));
+        let actions = BTreeSet::from_iter(own.map(|fault| fault.action.name()));
+        let wanted = ["error", "drop-response", "disconnect", "black-hole", "delay", "throttle"];
+        assert!(actions.is_superset(&wanted.into()), "{api}: {actions:?}");
+    }
+}
+
+#[test]
+fn an_error_is_one_that_kafka_can_return_whatever_its_state() {
+    let weak = faults(plans_for(&input(false), journal(&[produce(1)]), (1, None)));
+    let errors = BTreeSet::from_iter(weak.iter().filter_map(|it| it.effect.fault.error.as_deref()));
+    assert!(errors.contains("NOT_LEADER_OR_FOLLOWER") && !errors.contains("NOT_ENOUGH_REPLICAS"));
+    for Fault { effect: Effect { fault, .. }, .. } in faults(random_plans(1, None)) {
+        let Some(error) = &fault.error else { continue };
+        let api = ApiKey::ALL.into_iter().find(|api| fault.api.as_deref() == Some(api.name()));
+        let row =
+            errors_of(api.unwrap(), Some(11)).find(|row| row.error.kafka_name() == error).unwrap();
+        assert!(!matches!(row.needs, Needs::State | Needs::Request), "{fault}");
+        assert!(fault.when.is_none() || row.applied == Applied::Maybe, "{fault}");
+    }
+}
+
+#[test]
+fn an_unknown_version_gets_only_the_errors_of_all_versions() {
+    let has = |version| {
+        errors_of(ApiKey::Fetch, version).any(|row| row.error == ErrorCode::FencedLeaderEpoch)
+    };
+    assert_eq!([Some(8), Some(9), None].map(has), [false, true, false]);
+}
+
+#[test]
+fn a_seed_repeats_its_runs_and_another_seed_or_shard_has_others() {
+    let draw = |seed, shard: &str| Vec::from_iter(random_plans(seed, shard.parse().ok()).take(20));
+    assert_eq!(draw(1, "1/2"), draw(1, "1/2"));
+    for other in [draw(2, "1/2"), draw(1, "2/2"), draw(1, "")] {
+        assert!(draw(1, "1/2").iter().all(|plan| other.iter().all(|it| it.faults != plan.faults)));
+    }
+}
+
+#[test]
+fn the_input_arrives_once_and_in_order_and_its_end_after_every_fault() {
+    let input = input(true);
+    for plan in random_plans(1, None).take(60) {
+        let scenario = input.scenario("t", &plan, &json!({}));
+        let stored = |entry: &Value| json!(scenario.stored[entry.as_u64().unwrap() as usize]);
+        let batches = scenario.draft.script.iter().map(|step| match step {
+            _ if step["produce"].is_object() => json!([step["produce"]]),
+            _ if step["stored-input"].is_u64() => stored(&step["stored-input"]),
+            _ if step["stream-input"].is_object() => stored(&step["stream-input"]["entry"]),
+            _ => json!([]),
+        });
+        let batches = batches.flat_map(|batches| batches.as_array().unwrap().clone());
+        let records =
+            batches.flat_map(|batch| batch["records"].as_array().cloned().unwrap_or_default());
+        let values = records.map(|record| record["value"].as_str().unwrap().to_owned());
+        let visible = Vec::from_iter(values.filter(|value| !value.starts_with("hidden")));
+        assert_eq!(visible, Vec::from_iter((0..RECORDS).map(|index| format!("v{index}"))));
+        let script = &scenario.draft.script;
+        assert!(script[script.len() - 2]["stream-input"].is_object(), "{script:?}");
+        let time_ms: u64 = script.iter().filter_map(|step| step["supervise"].as_u64()).sum();
+        assert!((20_000..=32_000).contains(&time_ms), "{time_ms}");
+    }
+}
