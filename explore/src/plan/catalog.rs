@@ -19,7 +19,7 @@ use testkit::model::{Action, ClientFault};
 use super::Category::*;
 use super::Step::{self, Cluster, KillCommand};
 use super::errors::{Applied, errors_of};
-use super::step::{Effect, pause, sleep};
+use super::step::{Effect, discard, pause, release, sleep};
 use super::{Category, Fault, Moment, Topology};
 use crate::behavior::{Behavior, Site, is_for_group_coordinator, is_for_leader};
 
@@ -120,6 +120,7 @@ impl Catalog<'_> {
         self.add(14, Connection, text, pause([sleep(STALL_MS)]).discarded());
         if is_acknowledged {
             self.lose_response(2);
+            self.lose_response_and_fail(19, ErrorCode::NotLeaderOrFollower);
             self.fatal(3, ErrorCode::TopicAuthorizationFailed);
             let errors = [ErrorCode::NotLeaderOrFollower, ErrorCode::NotEnoughReplicas];
             self.retriable(10, errors[usize::from(is_replicated)], MANY_ERRORS);
@@ -200,6 +201,7 @@ impl Catalog<'_> {
         self.expire_transaction(21);
         self.lose_response(base + 16);
         if is_plain {
+            self.lose_response_and_fail(30, ErrorCode::NotCoordinator);
             self.fail_all_roles(25);
         }
         self.fatal(15, ErrorCode::GroupAuthorizationFailed);
@@ -228,6 +230,7 @@ impl Catalog<'_> {
         self.expire_members(22);
         self.deploy(13);
         self.outage(24);
+        self.lose_response_and_fail(21, ErrorCode::NotCoordinator);
         self.fail_all_roles(25);
         self.freeze(14);
         self.fail_coordinator(20);
@@ -287,6 +290,21 @@ impl Catalog<'_> {
 impl Catalog<'_> {
     fn lose_response(&mut self, rank: usize) {
         self.add(rank, Connection, "lose the response to @", ClientFault::drop_response().count(1));
+    }
+
+    /// As when a leader or coordinator steps down. The error does not mean that the request had no effect.
+    /// The retry is held so that later requests queue behind it, as they can once the program is under way.
+    fn lose_response_and_fail(&mut self, rank: usize, error: ErrorCode) {
+        let hold = self.inject(self.site, ClientFault::pause().named("retry").count(1));
+        let fail = self.inject(self.site, ClientFault::error(error).count(2));
+        let steps = [sleep(300), hold, discard("lost"), sleep(1000), fail, release("retry")];
+        let text = format!("lose the response to @, and fail the next 2 with {error}");
+        self.apart(" before errors", |it| {
+            it.add(rank, Connection, &text, pause(steps).after().named("lost"))
+        });
+        if let Some((_, fault)) = self.ranked.last_mut() {
+            *fault = fault.skipping((fault.requests - 1) / 2);
+        }
     }
 
     fn disconnect(&mut self, rank: usize) {

@@ -86,8 +86,17 @@ pub(super) fn pause(steps: impl IntoIterator<Item = Step>) -> Effect {
 
 /// The step that removes a fault, and resumes what it holds.
 pub(super) fn release(name: &str) -> Step {
+    remove(name, false)
+}
+
+/// The step that removes a fault, and closes the connections of what it holds.
+pub(super) fn discard(name: &str) -> Step {
+    remove(name, true)
+}
+
+fn remove(name: &str, lost: bool) -> Step {
     let mut release = Release::default();
-    release.name = Some(name.to_owned());
+    (release.name, release.lost) = (Some(name.to_owned()), lost);
     Step::Cluster(Action::Release(release))
 }
 

@@ -427,6 +427,13 @@ fn a_broker_that_is_killed_has_the_roles_that_the_plan_names() {
     let text = |fault| input().scenario("t", &Plan::of([fault]), &json!({})).draft.to_yaml();
     let all = text(named(&faults, "both leader and coordinator"));
     assert_eq!((all.matches("to: 3").count(), all.contains("kill: 3")), (2 + 2 + 2, true), "{all}");
+    let lasting = text(named(&faults, "EndTxn of producer copier-1, and leave it down"));
+    assert!(
+        ["transaction: copier-1, to: 3", "kill: 3", "leave_down"]
+            .iter()
+            .all(|it| lasting.contains(it)),
+        "{lasting}"
+    );
 }
 
 /// Gives the entries the times 0, 1, 2 and so on.
@@ -493,4 +500,28 @@ fn no_aimed_fault_has_an_error_that_its_version_lacks() {
         steps(&faults(&journal)).contains("TRANSACTION_ABORTABLE")
     };
     assert_eq!([10, 11, 12].map(aborts), [false, true, false]);
+}
+
+/// A consumer that validates its position after a leader has moved.
+pub(crate) fn leader_change_recovery() -> Vec<Fault> {
+    recovery_after("move the leader")
+}
+
+pub(crate) fn recovery_after(cause: &str) -> Vec<Fault> {
+    let later =
+        ["Metadata", "Heartbeat", "Fetch", "OffsetForLeaderEpoch"].map(|api| json!({"api": api}));
+    let (fault, behavior) = (named(&copier_faults(), cause), Behavior::of(&[&copier("billing")]));
+    let (input, behavior) = (&input(), &behavior);
+    let topology = Topology { input, behavior, unclean_elections: false, power_loss: false };
+    recovery_faults(&journal(&later), &[(&fault, Duration::ZERO)], &[topology])
+}
+
+#[test]
+fn a_second_fault_is_aimed_at_the_request_that_the_first_has_caused() {
+    let plan = Plan::of([leader_change_recovery().remove(0)]);
+    let second = "; move the input's leaders just before the first OffsetForLeaderEpoch";
+    assert!(
+        plan.to_string().starts_with("move the leader") && plan.to_string().ends_with(second),
+        "{plan}"
+    );
 }

@@ -34,7 +34,7 @@ use self::shrink::Shrinker;
 use crate::accept::Accepted;
 use crate::plan::{Fault, Plan, RandomPlans};
 use crate::trial::{Trial, Tried};
-use crate::{End, Outcome, PlanResult, Shard, Untried};
+use crate::{Category, End, Outcome, PlanResult, Shard, Untried};
 
 const RERUNS: usize = 3;
 /// A candidate's reruns, and its control.
@@ -143,20 +143,14 @@ fn not_run(plan: &Plan) -> PlanResult {
 
 impl<E> Search<E> {
     pub(crate) fn new(singles: Vec<Fault>, random: RandomPlans, limits: Limits) -> Self {
-        let (mut results, mut queue) = (Vec::new(), Queue::default());
-        let is_own = |fault: &Fault| limits.shard.is_none_or(|shard| shard.contains(fault.hash));
-        for fault in singles.into_iter().filter(is_own) {
-            results.push(not_run(&Plan::of([fault.clone()])));
-            queue.add(results.len() - 1, fault);
-        }
-        Self {
+        let mut search = Self {
             accepted: Accepted::default(),
             random: Some(random),
             has_failed_flow: false,
             deferred: VecDeque::new(),
             credit: 0,
-            results,
-            singles: queue,
+            results: Vec::new(),
+            singles: Queue::default(),
             limits,
             started: 0,
             drawn: 0,
@@ -170,6 +164,23 @@ impl<E> Search<E> {
             groups: Vec::new(),
             findings: Vec::new(),
             end: None,
+        };
+        let is_own = |fault: &Fault| limits.shard.is_none_or(|shard| shard.contains(fault.hash));
+        singles.into_iter().filter(is_own).for_each(|fault| search.add(fault));
+        search
+    }
+
+    /// Adds a single fault. One during a recovery gets another cause only if it was not hit.
+    pub(crate) fn add(&mut self, fault: Fault) {
+        let is_known = || {
+            let mut alike =
+                self.singles.faults.iter().filter(|(_, other)| other.kind == fault.kind);
+            alike.any(|(at, other)| *other == fault || self.results[*at].outcome != Outcome::NotHit)
+        };
+        if fault.category != Category::Recovery || !is_known() {
+            self.results.push(not_run(&Plan::of([fault.clone()])));
+            self.singles.add(self.results.len() - 1, fault);
+            self.end.take_if(|end| *end == End::Complete);
         }
     }
 
@@ -486,7 +497,8 @@ impl<E> Search<E> {
             std::mem::take(&mut group.waiting).into_iter().for_each(|other| group.set_aside(other));
         }
         // A failure that is no finding has just become inconclusive.
-        let is_gap = |it: &Untried| it.outcome != Outcome::NotHit;
+        let is_gap =
+            |it: &Untried| it.outcome != Outcome::NotHit && it.category != Category::Recovery;
         let is_uncovered = self.limits.runs.is_none()
             && !self.limits.is_open_ended
             && matches!(end, End::Complete | End::Covered(_))

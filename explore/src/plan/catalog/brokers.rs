@@ -66,9 +66,25 @@ impl Catalog<'_> {
         }
     }
 
+    /// A client that only waits for its coordinator to return makes no progress.
+    fn lose_coordinator(&mut self, rank: usize) {
+        let is_possible =
+            self.topology.can_place_coordinators() && self.topology.survives_a_broker();
+        let key = self.site.coordinator().filter(|_| is_possible && self.site.has_data);
+        let Some(key) = key else { return };
+        let last = self.topology.brokers().end - 1;
+        self.setup = vec![Cluster(move_coordinator(key, Some(last)))];
+        let mut effect = pause([Cluster(Action::kill(last))]);
+        effect.is_lasting = true;
+        let text = "kill the coordinator just before @, and leave it down";
+        self.apart(" that last", |it| it.add(rank, Coordinator, text, effect));
+        self.setup.clear();
+    }
+
     pub(super) fn fail_coordinator(&mut self, rank: usize) {
         self.retriable(rank + 4, ErrorCode::CoordinatorLoadInProgress, FEW_ERRORS);
         self.retriable(rank + 12, ErrorCode::CoordinatorNotAvailable, MANY_ERRORS);
+        self.lose_coordinator(rank + 3);
         let is_group = is_for_group_coordinator(self.site.api);
         let Some(name) = (if is_group { &self.site.subject } else { &self.site.transaction })
         else {
