@@ -230,6 +230,7 @@ TRUE_WARNINGS = {
         "dead-letters",
     ),
     r"gave-up.* request: EndTxn ": ("kafkajs_copier.js",),
+    r"gave-up.* request: TxnOffsetCommit .* broker stopped": ("franz_copier.go",),
     r"busy-loop: .* connections in ": ("aiokafka_copier.py",),
 }
 
