@@ -11,6 +11,8 @@ const JOBS_PER_CORE: RangeInclusive<usize> = 2..=10;
 const JOBS: RangeInclusive<usize> = 8..=64;
 /// No further run starts while this share of the cores is in use.
 const BUSY_SHARE: f32 = 0.85;
+/// The usual length of a random run, and the CPU time of its cluster.
+const RANDOM_RUN: (Duration, Duration) = (Duration::from_secs(40), Duration::from_secs(4));
 const SPARE_BYTES: u64 = 256 << 20;
 
 /// The machine's load.
@@ -23,6 +25,8 @@ struct Load {
 pub(crate) struct Capacity {
     /// The number of runs at a time on a busy machine, and on an idle one.
     pub(crate) jobs: RangeInclusive<usize>,
+    /// The number of runs that fit even if the cores seem busy.
+    assured: usize,
     cores: usize,
     system: System,
     sampled_at: Instant,
@@ -38,6 +42,7 @@ impl Capacity {
         let most = (cores * JOBS_PER_CORE.end()).min(*JOBS.end());
         let mut capacity = Self {
             jobs: jobs.map_or(least..=most, |jobs| jobs..=jobs),
+            assured: 0,
             cores,
             system: System::new(),
             sampled_at: Instant::now(),
@@ -76,6 +81,14 @@ impl Capacity {
         self.system.global_cpu_usage() as u32
     }
 
+    /// Admits as many random runs as the cores can take, if the program keeps them busy for
+    /// `busy_time` in each. The load does not show that, because one client that spins uses it all up.
+    pub(crate) fn assure_random_runs(&mut self, busy_time: Duration) {
+        let (length, cluster_time) = RANDOM_RUN;
+        self.assured =
+            length.div_duration_f32(busy_time + cluster_time / self.cores as u32) as usize;
+    }
+
     /// Whether another run can start beside `running` others.
     pub(crate) fn admits(&mut self, running: usize) -> bool {
         // One run is added for each sample, which then shows its effect.
@@ -93,7 +106,8 @@ impl Capacity {
         let run_bytes = self.initial_bytes.saturating_sub(available_bytes) / running.max(1) as u64;
         let has_memory =
             available_bytes >= 2 * run_bytes + SPARE_BYTES || running == 0 || least == most;
-        let is_idle = is_fresh && busy_cores < BUSY_SHARE * self.cores as f32;
+        let is_idle =
+            is_fresh && (busy_cores < BUSY_SHARE * self.cores as f32 || running < self.assured);
         has_memory && running < if is_idle { most } else { least }
     }
 }
@@ -101,6 +115,21 @@ impl Capacity {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_client_that_spins_does_not_displace_the_other_random_runs() {
+        for (busy_seconds, expected) in [(0, 20), (2, 10), (30, 4)] {
+            let mut capacity = Capacity {
+                jobs: 4..=20,
+                cores: 2,
+                initial_bytes: 4096 << 20,
+                ..Capacity::new(None)
+            };
+            capacity.load = Load { busy_cores: 2.0, available_bytes: 4096 << 20 };
+            capacity.assure_random_runs(Duration::from_secs(busy_seconds));
+            assert_eq!((0..).find(|running| !capacity.has_room(*running, true)), Some(expected));
+        }
+    }
 
     #[test]
     fn runs_are_added_while_cores_and_memory_are_free() {

@@ -195,7 +195,13 @@ impl Runner {
         };
         let mut options: RunOptions<'_> = self.options.clone();
         (options.check, options.interrupted) = (check.or(options.check), stop);
-        prepare_search(&mut options, Arc::new(self.data(scenario.stored)), deadline);
+        let spares_stalled = plan.flow.as_ref().is_some_and(|flow| flow.spares_stalled);
+        prepare_search(
+            &mut options,
+            Arc::new(self.data(scenario.stored)),
+            deadline,
+            spares_stalled,
+        );
         if let Backend::Highwater(rules) = backend {
             file.cluster.rules = rules;
         }

@@ -235,6 +235,9 @@ impl Session<'_> {
                 while capacity.admits(pool.running)
                     && let Some(task) = self.search.next_task()
                 {
+                    if task.plan.flow.as_ref().is_some_and(|flow| flow.spares_stalled) {
+                        capacity.assure_random_runs(self.estimate.busy_time);
+                    }
                     let deadline =
                         if task.confirms() { self.last_deadline } else { runner.deadline };
                     let stop = (Some(cancelled), deadline);

@@ -108,7 +108,7 @@ impl Tried {
         let has_given_up = recording.comparison.missing > 0
             || recording.lifetimes.iter().any(|lifetime| matches!(lifetime.fate, Fate::Error(_)));
         let failure = |Problem { signature, explanation, also_accepted }| Failure {
-            signature,
+            signature: Signature { is_random: plan.flow.is_some(), ..signature },
             title: explanation.title.clone(),
             also_accepted,
             hits: hits.iter().map(Option::is_some).collect(),
@@ -131,7 +131,11 @@ impl Tried {
             }
             None => Self::without_violation(plan, hits, run, recording.comparison, topologies),
         };
-        let warnings = verdict.warnings.into_iter().map(failure).collect();
+        let mut warnings = Vec::<Failure<Evidence>>::new();
+        for warning in verdict.warnings.into_iter().map(failure) {
+            let is_new = warnings.iter().all(|other| !other.signature.matches(&warning.signature));
+            warnings.extend(is_new.then_some(warning));
+        }
         let faulted = program_calls(&run.journal).filter(|call| !call.faults.is_empty());
         Self {
             warnings,

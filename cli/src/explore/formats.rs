@@ -1,5 +1,6 @@
 //! The result of a search as JSON, and as JUnit test cases.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
@@ -143,12 +144,16 @@ pub(super) fn cases(result: Result<&Summary, &anyhow::Error>) -> Vec<Case> {
         Case { time: plan.time, ..Case::not_run(&plan.description, verdict, &reason) }
     };
     let all = summary.findings.iter().chain(&summary.accepted).chain(&summary.warnings);
+    let mut seen = BTreeSet::new();
     let warnings = all.filter(|it| it.explanation.kind == ViolationKind::Behavior).map(|warning| {
         let fails = !warning.is_warning && !warning.is_accepted;
         let verdict = if fails { Verdict::Failed } else { Verdict::Skipped };
         let accepted = if warning.is_accepted { "accepted: " } else { "" };
         let reason = format!("{accepted}{}", describe_finding(warning, &warning.replay));
-        Case::not_run(&format!("warning {}", warning.id), verdict, &reason)
+        let mut name = format!("warning {}", warning.id);
+        // Random runs can have several warnings with one id.
+        name.extend((!seen.insert(&warning.id)).then(|| format!(" ({})", warning.file_name)));
+        Case::not_run(&name, verdict, &reason)
     });
     [search].into_iter().chain(warnings).chain(summary.coverage.plans.iter().map(plan)).collect()
 }

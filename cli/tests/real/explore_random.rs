@@ -1,7 +1,11 @@
 //! Random runs, and the steps that they are made of.
 
 use std::fs;
+use std::sync::Arc;
+use std::time::Duration;
 
+use scenarios::file::{RunOptions, ScenarioFile, UserCommand};
+use scenarios::internal::prepare_search;
 use serde_json::{Value, json};
 
 use super::scenario_applications::{project, run};
@@ -42,6 +46,51 @@ steps:
         until echo done | put out; do sleep 0.2; done; sleep 600";
     let printed = run(&project, REPLAY, &[("--service", service)], 0);
     assert_contains(&printed, &["restart the command", "skipped: "]);
+}
+
+#[test]
+fn the_time_of_a_supervise_step_begins_when_the_program_has_started_up() {
+    let _permit = permit::shared();
+    let project = project("steps: [start-command, supervise: 1, kill-command, expect-output: {}]");
+    let slow = "a=@timeout --foreground 2 sh -c 'while :; do :; done'; echo yes > loaded
+        echo a | put out; sleep 600";
+    run(&project, REPLAY, &[("--service", slow)], 0);
+    assert_eq!(project.read("loaded"), "yes\n");
+}
+
+#[test]
+fn the_steps_between_two_supervise_steps_do_not_shift_the_schedule() {
+    let _permit = permit::shared();
+    let project = project(
+        "steps: [start-command, supervise: 1, sleep: 8s, supervise: 8000, kill-command, expect-output: {}]",
+    );
+    let service = "a=@echo no > late; echo a | put out; sleep 15; echo yes > late; sleep 600";
+    run(&project, REPLAY, &[("--service", service)], 0);
+    assert_eq!(project.read("late"), "no\n");
+}
+
+#[test]
+fn only_the_first_run_of_a_plan_skips_the_faults_that_come_during_a_stall() {
+    let _permit = permit::shared();
+    let project = project(
+        "steps:
+- start-command
+- supervise: 5000
+- client-fault: {api: Produce, action: disconnect}
+- kill-command
+- expect-output: {}",
+    );
+    let file = ScenarioFile::parse("a.yaml", project.read("a.yaml").as_bytes()).expect("valid");
+    let producer = "echo a | $0 produce --bootstrap-server $KAFKA_BOOTSTRAP_SERVERS --topic out";
+    let words = ["sh", "-c", &format!("{producer}; sleep 600"), crate::support::BINARY];
+    let command = UserCommand::new(&words.map(Into::into), Duration::from_secs(60));
+    let mut options = RunOptions::default();
+    options.command = Some(command.expect("a command"));
+    let faults = [true, false].map(|spares_stalled| {
+        prepare_search(&mut options, Arc::default(), None, spares_stalled);
+        file.report_real(crate::support::cluster(), &options, &mut |_| {}).faults.len()
+    });
+    assert_eq!(faults, [0, 1]);
 }
 
 #[test]

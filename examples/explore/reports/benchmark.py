@@ -25,7 +25,8 @@ PARTS = ("benchmark", "earlier", "staged")
 INPUT = (f"--input=orders={HERE / 'orders.jsonl'}", "--input-key=order")
 COPIER = (str(HERE.parent / "copier.yaml"),)
 EXACTLY_ONCE = "--guarantee=exactly-once"
-# The fewest replays that the fixed version must pass.
+# The replays of a plan that was not rerun, and the fewest that the fixed version must pass.
+REPLAYS = 6
 MIN_REPLAYS = 3
 STAGED_RUNS = 4
 POLL_SECONDS = 2
@@ -38,10 +39,13 @@ class Bug:
     symptom: str
     options: tuple[str, ...] = INPUT
     has_fix: bool = True
+    # A pattern for the text of a warning, if the fixed version can get that id for other reasons.
+    text: str = ""
 
 
 STALL = "stall|crash-loop"
-LOSS = r"(?!stall|crash|gave-up|busy-loop|protocol|shutdown-hangs)"
+WARNINGS = ("crashed", "gave-up", "busy-loop", "protocol", "shutdown-hangs")
+LOSS = f"(?!{STALL}|{'|'.join(WARNINGS)})"
 BENCHMARK = [
     Bug("aiokafka-727", STALL),
     Bug("franz-go-650", STALL),
@@ -51,15 +55,15 @@ BENCHMARK = [
     Bug("kafka-python-3107", STALL),
     Bug("kafka-python-3108", "shutdown-hangs", ()),
     Bug("kafka-python-3131", STALL),
-    Bug("kafkajs-1351", "gave-up"),
+    Bug("kafkajs-1351", "gave-up", text=r"Fetch [^.]*REPLICA_NOT_AVAILABLE"),
     Bug("kafkajs-1402", STALL),
-    Bug("kafkajs-1474", "gave-up"),
+    Bug("kafkajs-1474", "gave-up", text=r"OffsetCommit [^.]*ILLEGAL_GENERATION"),
     Bug("librdkafka-3325", f"{STALL}|{LOSS}", (EXACTLY_ONCE,)),
     Bug("librdkafka-4804", STALL),
     Bug("librdkafka-4964", "crashed"),
     Bug("platformatic-318", STALL, ()),
     Bug("platformatic-368", f"{STALL}|{LOSS}"),
-    Bug("platformatic-376", "protocol"),
+    Bug("platformatic-376", "protocol", text="after its last heartbeat"),
     Bug("quix-1125", STALL, (*INPUT, "--output-topic=invoices")),
 ]
 EARLIER = [
@@ -93,21 +97,30 @@ def replay(binary: Path, file: Path, options: list[str]) -> tuple[int, str]:
 
 
 def shows_bug(binary: Path, bug: Bug, file: Path, finding_id: str) -> bool:
-    """Whether a finding's replay has its id with the old version, and passes with the fixed one."""
+    """Whether a plan has its id again with the old version, and passes with the fixed one."""
     own = re.search(r"^repeat: (\d+)$", file.read_text(), re.MULTILINE)
-    runs = max(MIN_REPLAYS, int(own[1]) if own else 1)
+    has_recurred = re.search(r"^# It failed again in [1-9]", file.read_text(), re.MULTILINE)
+    runs = max(MIN_REPLAYS, int(own[1]) if own else 1) if has_recurred else REPLAYS
 
-    def results(*variant: str) -> list[tuple[int, bool]]:
-        """Each replay's exit status apart from this id, and whether it had the id."""
+    def has_id(output: str) -> bool:
+        pattern = f"warning {finding_id}: .*{bug.text}" if bug.text else ""
+        return "matched no finding" not in output and re.search(pattern, output) is not None
+
+    def shown(*variant: str) -> list[str]:
+        """What each replay shows: `bug`, `nothing`, or `other` for another failure."""
         # Only --json captures the program's output, which shows a panic.
         options = ["--repeat=1", "--json", f"--accept={finding_id}", *program(bug, *variant)]
-        with ThreadPoolExecutor(MIN_REPLAYS) as pool:
+        with ThreadPoolExecutor(REPLAYS) as pool:
             replays = list(pool.map(lambda _: replay(binary, file, options), range(runs)))
-        return [(status, "matched no finding" not in text) for status, text in replays]
+        results = [
+            "bug" if has_id(text) else "other" if status else "nothing" for status, text in replays
+        ]
+        print(f"  {file} {' '.join(variant)}: {' '.join(results)}", file=sys.stderr, flush=True)
+        return results
 
-    if bug.has_fix and any(result != (0, False) for result in results("--fixed")):
+    if not has_recurred and "bug" not in shown():
         return False
-    return any(has_id for _, has_id in results())
+    return not bug.has_fix or set(shown("--fixed")) == {"nothing"}
 
 
 def search(bug: Bug, args: argparse.Namespace) -> str | None:
@@ -115,7 +128,9 @@ def search(bug: Bug, args: argparse.Namespace) -> str | None:
     directory = args.out / bug.name
     shutil.rmtree(directory, ignore_errors=True)
     (seen := directory / "seen").mkdir(parents=True)
-    options = [*bug.options, *args.option, "--strict", "--verbose", f"--seconds={args.seconds}"]
+    options = [*bug.options, *args.option, "--verbose", f"--seconds={args.seconds}"]
+    # Only a finding is written before the search ends.
+    options += ["--strict"] if bug.symptom in WARNINGS else []
     with (directory / "result.json").open("w") as out, (directory / "log").open("w") as log:
         command = [str(args.binary), "explore", "--json", *options, *program(bug)]
         process = subprocess.Popen(command, cwd=directory, stdout=out, stderr=log)
@@ -130,6 +145,7 @@ def search(bug: Bug, args: argparse.Namespace) -> str | None:
                 line = re.search(r"^# Id: (.*)$", text, re.MULTILINE)
                 steps = text.partition("\nversion:")[2]
                 is_new = steps not in texts and "unconfirmed" not in file.name
+                is_new &= re.search(bug.text, text.replace("\n# ", " ")) is not None
                 if not (line and is_new and re.match(bug.symptom, line[1])):
                     continue
                 texts.add(steps)

@@ -14,6 +14,8 @@ use crate::plan::{Moment, Plan};
 const FLOWING_PERCENT: usize = 90;
 /// Larger input gets larger batches, because one batch is sent at a time.
 const MAX_BATCHES: usize = 250;
+/// Bursts get smaller so that there are this many, because an idle program meets few faults.
+const MIN_BURSTS: usize = 20;
 /// The time between the end of the faults and the last input.
 const HEALING_MS: u64 = 1500;
 
@@ -28,8 +30,11 @@ pub(crate) struct Flow {
     /// How much of the input precedes the program's start. Each partition has one record at least.
     pub(crate) backlog_percent: usize,
     pub(crate) batch_records: usize,
-    /// The number of batches that arrive together.
+    /// The number of batches that arrive together, if there are enough.
     pub(crate) burst: usize,
+    /// Whether faults are skipped while the program has stalled, because they could cure it. A rerun
+    /// has only those that were hit, and skips none.
+    pub(crate) spares_stalled: bool,
 }
 
 /// Splits batches into ones of `records`, and lets the partitions take turns.
@@ -81,10 +86,9 @@ impl Input {
         *self = rest;
         let steps = self.steps(backlog);
         self.draft.script.extend(steps);
-        let entry = self.stored.len();
+        let (entry, burst) = (self.stored.len(), (flowing.len() / MIN_BURSTS).clamp(1, flow.burst));
         self.stored.extend([flowing, last]);
-        let gradually =
-            json!({"entry": entry, "duration_ms": flow.duration_ms, "burst": flow.burst});
+        let gradually = json!({"entry": entry, "duration_ms": flow.duration_ms, "burst": burst});
         self.streams =
             Some([gradually, json!({"entry": entry + 1})].map(|it| json!({STREAM_INPUT: it})));
     }
@@ -99,13 +103,12 @@ impl Input {
             if let Some(steps) = step.pointer_mut("/trigger/steps").and_then(Value::as_array_mut) {
                 steps.iter_mut().for_each(tolerate);
             }
-            events.push(match step.pointer("/trigger/steps").and_then(Value::as_array) {
-                Some(steps) if !effect.is_anchored => (from_ms, steps.clone(), None),
-                _ => (from_ms, vec![step], Some(index)),
-            });
+            events.push((from_ms, vec![step], Some(index)));
             let mut undo = Vec::from_iter(effect.undo.iter().map(|step| json!(step)));
-            // The client fault itself is there for certain, unless its trigger has fired.
-            undo.iter_mut().filter(|_| !effect.steps.is_empty()).for_each(tolerate);
+            // The client fault is there for certain, unless it was skipped or its trigger has fired.
+            undo.iter_mut()
+                .filter(|_| flow.spares_stalled || !effect.steps.is_empty())
+                .for_each(tolerate);
             events.extend(until_ms.filter(|_| !undo.is_empty()).map(|ms| (ms, undo, None)));
         }
         events.sort_by_key(|(ms, ..)| *ms);
@@ -115,7 +118,10 @@ impl Input {
         };
         let (mut early, mut events): (Vec<_>, Vec<_>) = events.into_iter().partition(is_early);
         let [gradually, last] = self.streams.take().map_or([None, None], |it| it.map(Some));
-        early.push((0, self.beside.iter().cloned().chain(gradually).collect(), None));
+        early.push((0, self.beside.clone(), None));
+        // The first millisecond lasts until the program has connected.
+        let at = events.partition_point(|(ms, ..)| *ms == 0);
+        events.splice(at..at, gradually.map(|step| (1, vec![step], None)));
         let end_ms = events.last().map_or(0, |(ms, ..)| *ms).max(flow.duration_ms);
         events.extend(last.map(|step| (end_ms + HEALING_MS, vec![step], None)));
 

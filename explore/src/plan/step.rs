@@ -58,8 +58,6 @@ pub(crate) struct Effect {
     pub(super) fault: ClientFault,
     /// What happens while a pause holds the request.
     pub(crate) steps: Vec<Step>,
-    /// Whether those steps wait for the request.
-    pub(crate) is_anchored: bool,
     /// The steps that end it, in a random run.
     pub(crate) undo: Vec<Step>,
     pub(super) discard: bool,
@@ -69,14 +67,7 @@ pub(crate) struct Effect {
 
 impl From<ClientFault> for Effect {
     fn from(fault: ClientFault) -> Self {
-        Self {
-            fault,
-            steps: Vec::new(),
-            is_anchored: true,
-            undo: Vec::new(),
-            discard: false,
-            is_lasting: false,
-        }
+        Self { fault, steps: Vec::new(), undo: Vec::new(), discard: false, is_lasting: false }
     }
 }
 

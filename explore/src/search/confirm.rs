@@ -137,9 +137,8 @@ impl<E> Search<E> {
         };
         let is_confirmed = counts && best.is_confirmed() && group.doubt(&best).is_none();
         let has_changed = old != Some(essence(&best));
-        // A search without limits must stay short, so it spends that time only on a finding.
-        let has_time = counts || self.limits.random_runs.is_none();
-        let shrinks = has_time
+        // Old clients have many warnings, whose shrinking would leave no time to find anything.
+        let shrinks = counts
             && best.plan.flow.is_some()
             && best.reproduced > 0
             && best.is_credible()

@@ -30,14 +30,27 @@ pub(crate) struct Candidate<E> {
     /// The number of reruns that have yet to end.
     pub(super) running: usize,
     pub(crate) reproduced: usize,
+    /// How often the group's earlier random plans have recurred. Several plans that each recur once
+    /// are no more likely to be a slow machine than one that recurs twice.
+    pub(super) support: usize,
 }
 
 impl<E> Candidate<E> {
     pub(super) fn new(origin: Option<usize>, mut plan: Plan, failure: Failure<E>) -> Self {
         let mut hits = failure.hits.iter();
         plan.faults.retain(|_| hits.next() != Some(&false));
+        plan.flow.iter_mut().for_each(|flow| flow.spares_stalled = false);
         plan.placement.clone_from(&failure.placement);
-        Self { origin, plan, failure, is_shrunk: false, reruns: 0, running: 0, reproduced: 0 }
+        Self {
+            origin,
+            plan,
+            failure,
+            is_shrunk: false,
+            reruns: 0,
+            running: 0,
+            reproduced: 0,
+            support: 0,
+        }
     }
 
     pub(crate) fn id(&self) -> String {
@@ -46,7 +59,7 @@ impl<E> Candidate<E> {
 
     /// Whether its first reruns have ended, and are too few to confirm a random run that recurs.
     pub(super) fn deserves_more_reruns(&self) -> bool {
-        let is_undecided = (1..CONFIRMING_RERUNS).contains(&self.reproduced);
+        let is_undecided = self.reproduced > 0 && !self.is_confirmed();
         self.plan.flow.is_some() && self.reruns == RERUNS && is_undecided
     }
 
@@ -56,12 +69,17 @@ impl<E> Candidate<E> {
         (0.05_f64.ln() / passing.ln()).ceil().max(1.0) as usize
     }
 
+    /// The reruns that count for it, if `reproduced` of its own have failed.
+    fn recurrences(&self, reproduced: usize) -> usize {
+        if reproduced > 0 { reproduced + self.support } else { 0 }
+    }
+
     pub(super) fn is_confirmed(&self) -> bool {
-        self.reproduced >= CONFIRMING_RERUNS
+        self.recurrences(self.reproduced) >= CONFIRMING_RERUNS
     }
 
     pub(super) fn is_credible(&self) -> bool {
-        self.reproduced >= self.reruns_to_be_credible()
+        self.recurrences(self.reproduced) >= self.reruns_to_be_credible()
     }
 
     /// Wrong output is a fact even if it is rare, whereas silence may be a slow machine.
@@ -80,8 +98,8 @@ impl<E> Candidate<E> {
     /// Greater is better, if it were to fail in `reproduced` reruns.
     pub(super) fn rank(&self, reproduced: usize) -> impl Ord + use<E> {
         let trust = (
-            reproduced >= CONFIRMING_RERUNS,
-            reproduced >= self.reruns_to_be_credible(),
+            self.recurrences(reproduced) >= CONFIRMING_RERUNS,
+            self.recurrences(reproduced) >= self.reruns_to_be_credible(),
             reproduced > 0,
         );
         (trust, Reverse(self.plan.size()), self.failure.signature.cause.is_known(), reproduced)
@@ -189,7 +207,11 @@ impl<E> Group<E> {
         let is_done = self.attempts >= MAX_CANDIDATES
             || ((is_out_of_time || self.is_accepted) && has_finding);
         loop {
-            let next = self.waiting.pop_front()?;
+            let mut next = self.waiting.pop_front()?;
+            let earlier = self.best.as_ref().filter(|it| it.plan.flow.is_some());
+            if let Some(earlier) = earlier.filter(|_| next.plan.flow.is_some() && !next.is_shrunk) {
+                next.support = earlier.reproduced;
+            }
             let is_better = |best: &Candidate<E>| next.rank(RERUNS) > best.rank(best.reproduced);
             // Shrinking one random plan gains more than rerunning another.
             let is_wanted = match next.plan.flow {

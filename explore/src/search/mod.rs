@@ -42,7 +42,7 @@ pub(crate) const CONFIRMING_RUNS: usize = RERUNS + 1;
 /// A candidate that fails in this many reruns is confirmed.
 const CONFIRMING_RERUNS: usize = 2;
 /// The number of new plans between two runs that shrink a random one.
-const PLANS_PER_SHRINK: usize = 2;
+const PLANS_PER_SHRINK: usize = 3;
 
 /// A run to perform.
 pub(crate) struct Task {

@@ -100,15 +100,26 @@ impl<'a> Life<'a> {
             .filter(|call| self.recording.is_new_failure(*call))
     }
 
-    /// Its last failure, provided that those since it last made progress in peace were brief and retriable.
-    pub(super) fn brief_failure(&self) -> Option<Call<'a>> {
-        let failures = Vec::from_iter(self.failures());
+    /// Whether a failure, and the earlier ones that it had not overcome, were brief and retriable.
+    pub(super) fn is_brief(&self, last: Call<'a>) -> bool {
+        let is_overcome = |failure: &Call<'_>| {
+            let is_retry = |call: &&Call<'_>| {
+                (call.api, call.entry.node) == (failure.api, failure.entry.node)
+                    && call.succeeded()
+                    && call.started() >= failure.ended()
+                    && failure.parts().all(|part| call.parts().any(|it| it.has_partition_of(part)))
+            };
+            let retry = self.calls.iter().find(is_retry);
+            retry.is_some_and(|retry| self.has_progress(retry.ended(), last.started()))
+        };
+        let earlier = self.failures().take_while(|failure| failure.position <= last.position);
+        let failures = Vec::from_iter(earlier.filter(|failure| !is_overcome(failure)));
         let is_related = |earlier: &Call<'_>, later: &Call<'_>| {
             later.started() < earlier.ended() + BRIEF
                 || !self.has_progress(earlier.ended(), later.started())
         };
-        let series = failures.chunk_by(is_related).next_back()?;
-        let (began, last) = (series.iter().map(|call| call.started()).min()?, *series.last()?);
+        let series = failures.chunk_by(is_related).next_back().into_iter().flatten();
+        let began = series.map(|call| call.started()).fold(last.started(), Duration::min);
         // A refused connection leaves nothing in the journal, so only a success shows the end.
         let is_recovery = |call: &&Call<'_>| {
             call.api == last.api && call.succeeded() && call.started() >= last.ended()
@@ -124,20 +135,17 @@ impl<'a> Life<'a> {
         };
         // A client probes for versions and topics, and expects those errors.
         let is_counted = |call: &Call<'_>| !call.is_lookup() || !call.faults.is_empty();
-        let mut failed = self
-            .calls
-            .iter()
-            .filter(|call| call.ended() >= began && has_failed(call) && is_counted(call));
         let was_frozen =
             |entry: &Entry| self.owns(entry) && is_change(entry, ProgramChange::Frozen);
         let mut recent = self.calls.iter().filter(|call| call.ended() + BRIEF >= began);
+        let mut failed = recent.clone().filter(|call| has_failed(call) && is_counted(call));
         let is_long = |call: &Call<'_>| {
             call.faults.iter().any(|hit| self.recording.long_faults.contains(&hit.id))
         };
         let is_excused = recent.any(is_long)
             || failed.any(is_final)
             || self.recording.journal.iter().any(was_frozen);
-        (ended.saturating_sub(began) < BRIEF && !is_excused).then_some(last)
+        ended.saturating_sub(began) < BRIEF && !is_excused
     }
 
     /// Shows `visit` each of its requests with the history before that, until it returns a result.

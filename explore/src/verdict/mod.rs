@@ -76,7 +76,7 @@ impl Problem {
 pub(crate) struct Verdict {
     /// Why the output is wrong, if it is.
     pub(crate) failure: Option<Problem>,
-    /// At most one with each id.
+    /// At most one with each id, but a `gave-up` for each last failed request.
     pub(crate) warnings: Vec<Problem>,
 }
 
@@ -108,7 +108,9 @@ impl Verdict {
                     evidence,
                 };
                 let warning = Problem::new(explanation, recording);
-                if !warnings.iter().any(|other| other.signature.matches(&warning.signature)) {
+                let own = &warning.signature;
+                let mut others = warnings.iter().map(|other| &other.signature);
+                if others.all(|other| !own.matches(other) || own.has_other_reason(other)) {
                     warnings.push(warning);
                 }
             },

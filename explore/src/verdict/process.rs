@@ -43,7 +43,7 @@ pub(super) fn crash(life: &Life<'_>) -> Option<Sign> {
 
 pub(super) fn error_exit(life: &Life<'_>) -> Option<Sign> {
     let Fate::Error(status) = life.lifetime.fate else { return None };
-    life.brief_failure()?;
+    life.failures().next_back().filter(|last| life.is_brief(*last))?;
     let text = format!("exited with status {status}, although every fault was brief and retriable");
     let remedy = "Retry such a failure, or let the client retry it for longer. If the program exits \
                   by design, accept this warning.";
@@ -51,7 +51,6 @@ pub(super) fn error_exit(life: &Life<'_>) -> Option<Sign> {
 }
 
 pub(super) fn abandoned_write(life: &Life<'_>) -> Option<Sign> {
-    life.brief_failure()?;
     let Comparison { expectation, missing, .. } = &life.recording.comparison;
     // The program can send a record again with another timestamp or header.
     let is_complete = *missing == 0 && !expectation.acked && !expectation.records.is_empty();
@@ -73,8 +72,10 @@ pub(super) fn abandoned_write(life: &Life<'_>) -> Option<Sign> {
     life.clients.failed_batches().filter(is_abandoned).find_map(|failed| {
         let is_failed = |call: &Call<'_>| call.position == failed.position;
         // A transaction is repeated as a whole, perhaps with other records.
-        let call =
-            life.failures().find(is_failed).filter(|call| call.transactional_id.is_none())?;
+        let call = life
+            .failures()
+            .find(is_failed)
+            .filter(|call| call.transactional_id.is_none() && life.is_brief(*call))?;
         let ((topic, index), records) =
             (&failed.partition, count(failed.batch.record_count, "record"));
         Some(Sign {

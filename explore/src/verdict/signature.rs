@@ -1,7 +1,7 @@
 //! Whether two runs have failed in the same way, and the id of that failure.
 
 use scenarios::output::ViolationKind;
-use testkit::model::internal::Call;
+use testkit::model::internal::{ApiKey, Call};
 
 use crate::Category;
 use crate::explain::{Cause, Explanation, Recording};
@@ -14,24 +14,37 @@ pub(crate) struct Signature {
     pub(crate) service: Option<String>,
     /// How the last request of the evidence that failed has ended.
     pub(crate) last_error: Option<String>,
-    /// The same for a later failure that runs without faults have too. Ids of 0.5.0 name that one.
+    /// That request's API.
+    pub(crate) last_api: Option<ApiKey>,
+    /// The outcome of a later failure that runs without faults have too. Ids of 0.5.0 name that one.
     pub(crate) usual_error: Option<String>,
+    /// Whether it is from a random run. A program can give up there for many reasons, of which one
+    /// must not hide the others.
+    pub(crate) is_random: bool,
 }
 
 impl Signature {
     pub(super) fn of(explanation: &Explanation, recording: &Recording) -> Self {
         let Explanation { kind, cause, service, evidence, .. } = explanation.clone();
         let mut shown = evidence.iter().filter_map(|at| Call::of(&recording.journal[*at]));
-        let last_error = shown.rfind(|call| recording.is_new_failure(*call)).map(Call::outcome);
+        let last = shown.rfind(|call| recording.is_new_failure(*call));
+        let (last_error, last_api) = last.map(|call| (call.outcome(), call.api)).unzip();
         let usual_error = recording.last_usual_failure(service.as_deref()).map(Call::outcome);
-        Self { kind, cause, service, last_error, usual_error }
+        Self { kind, cause, service, last_error, last_api, usual_error, is_random: false }
     }
 
     /// A journal may show too little to name a cause. The violation then decides.
     pub(crate) fn matches(&self, other: &Self) -> bool {
         let has_causes = self.cause.is_known() && other.cause.is_known();
         let is_alike = if has_causes { self.cause == other.cause } else { self.kind == other.kind };
-        is_alike && self.service == other.service
+        let is_random = self.is_random || other.is_random;
+        is_alike && self.service == other.service && !(is_random && self.has_other_reason(other))
+    }
+
+    /// Whether it has given up after another failed request than `other`.
+    pub(super) fn has_other_reason(&self, other: &Self) -> bool {
+        self.cause == Cause::GaveUp
+            && (self.last_api, &self.last_error) != (other.last_api, &other.last_error)
     }
 
     pub(crate) fn is_warning(&self) -> bool {
@@ -79,7 +92,9 @@ impl Signature {
             cause,
             service: service.map(String::from),
             last_error: None,
+            last_api: None,
             usual_error: None,
+            is_random: false,
         }
     }
 }
@@ -115,6 +130,21 @@ mod tests {
             let again = Signature::new(kind, cause, Some(service));
             assert_eq!([found.matches(&again), again.matches(&found)], [expected; 2], "{again:?}");
         }
+    }
+
+    #[test]
+    fn a_random_run_that_gives_up_after_another_request_is_another_warning() {
+        let gave_up = |api, error: &str, is_random| Signature {
+            last_api: Some(api),
+            last_error: Some(error.to_owned()),
+            is_random,
+            ..Signature::new(ViolationKind::Behavior, GaveUp, None)
+        };
+        let aimed = gave_up(ApiKey::Fetch, "a", false);
+        assert!(aimed.matches(&gave_up(ApiKey::Produce, "b", false)));
+        assert!(aimed.matches(&gave_up(ApiKey::Fetch, "a", true)));
+        assert!(!aimed.matches(&gave_up(ApiKey::Fetch, "b", true)));
+        assert!(!aimed.matches(&gave_up(ApiKey::Produce, "a", true)));
     }
 
     #[test]

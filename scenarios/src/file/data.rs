@@ -54,6 +54,12 @@ impl Data {
 
 /// Gives a run its data without a file and a deadline. Nobody reads its transcript, so that
 /// lacks what is expensive: the nodes' events, most replica states and the closing count.
-pub fn prepare_search(options: &mut RunOptions<'_>, data: Arc<Data>, deadline: Option<Instant>) {
+pub fn prepare_search(
+    options: &mut RunOptions<'_>,
+    data: Arc<Data>,
+    deadline: Option<Instant>,
+    spares_stalled: bool,
+) {
     (options.data, options.is_search, options.deadline) = (Some(data), true, deadline);
+    options.spares_stalled = spares_stalled;
 }

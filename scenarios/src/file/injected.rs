@@ -7,6 +7,8 @@ use super::Trigger;
 
 /// A client fault that hits no more requests than this is brief.
 const MAX_BRIEF_HITS: u64 = 3;
+/// Nor is a delay of this length brief.
+const LONG_DELAY_MS: u64 = 5000;
 
 /// A `trigger` or `client-fault` step that has run.
 #[derive(Clone, PartialEq, Debug)]
@@ -41,6 +43,8 @@ pub(crate) struct Injected {
     pub(crate) network_faults: Vec<u64>,
     /// The triggers that have not fired, each with its index in `client_faults`.
     armed: Vec<(usize, Trigger)>,
+    /// Whether a client fault is waiting for its first request.
+    pub(crate) is_waiting: bool,
 }
 
 impl Injected {
@@ -57,21 +61,24 @@ impl Injected {
 
     /// Updates the hits, and forgets the triggers that a step has removed.
     pub(super) fn refresh(&mut self, driver: &mut dyn Driver) {
+        self.is_waiting = false;
         for (index, used) in self.client_faults.iter_mut().enumerate() {
             match driver.hits(used.id) {
+                Some(0) => self.is_waiting = true,
                 Some(hits) => used.hits = hits,
                 None => self.armed.retain(|(armed, _)| *armed != index),
             }
         }
     }
 
-    /// The ids of the client faults that were outages, or were to hit many requests.
+    /// The ids of the client faults that were outages or long delays, or were to hit many requests.
     pub(super) fn long_faults(&self) -> Vec<u64> {
         let is_long = |FaultUse { fault, .. }: &&FaultUse| match fault.action {
             ClientFaultAction::Unreachable | ClientFaultAction::BlackHole => true,
             ClientFaultAction::Pause
             | ClientFaultAction::MaxVersion
             | ClientFaultAction::LimitFetch => false,
+            _ if fault.delay_ms.is_some_and(|ms| ms >= LONG_DELAY_MS) => true,
             _ => fault.count.is_none_or(|count| count > MAX_BRIEF_HITS),
         };
         self.client_faults.iter().filter(is_long).map(|used| used.id).collect()

@@ -36,6 +36,8 @@ pub struct RunOptions<'a> {
     pub(super) data: Option<Arc<Data>>,
     pub(super) is_search: bool,
     pub(super) deadline: Option<Instant>,
+    /// Whether the faults that follow a `supervise` step are skipped if the program has stalled.
+    pub(crate) spares_stalled: bool,
 }
 
 impl RunOptions<'_> {

@@ -241,7 +241,9 @@ impl<'s, 'r> Session<'s, 'r> {
             StepAction::Supervise(ms) => {
                 let expected = self.file.output_after(step, self.runner.kind());
                 let expected = expected.context("no `expect-output` follows this step")?;
-                supervision::supervise(self, expected, Duration::from_millis(*ms), note)
+                supervision::supervise(self, expected, Duration::from_millis(*ms), note)?;
+                self.is_feeding = self.supervised.as_ref().is_some_and(|it| it.is_behind);
+                Ok(())
             }
             StepAction::Trigger(trigger) => self.arm(step.line(), trigger, note),
             StepAction::AwaitOutput(records) => {

@@ -105,6 +105,19 @@ fn an_exit_is_a_warning_only_if_every_fault_was_brief_and_retriable() {
 }
 
 #[test]
+fn a_failure_that_was_overcome_does_not_make_a_later_one_long() {
+    let first = || half_done().commit(2).failing("NOT_COORDINATOR");
+    let exits = |run: Run| {
+        let run = run.produce("cd", 2).commit(4).failing("NOT_COORDINATOR").later(4);
+        run.fetch(4).later(7).ending(Fate::Error(1))
+    };
+    assert_warns(&exits(first().commit(2)), "gave-up");
+    assert_silent(&exits(first()));
+    let other = json!({"partitions": [{"topic": "orders", "partition": 1, "offset": 2}]});
+    assert_silent(&exits(first().commit(2).with(other)));
+}
+
+#[test]
 fn a_write_is_abandoned_unless_it_is_sent_again_or_its_instance_is_killed() {
     let failed = |error| half_done().produce("cd", 2).failing(error);
     let incomplete = |run: Run| {

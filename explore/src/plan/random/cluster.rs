@@ -8,7 +8,7 @@ use testkit::model::action::Cut;
 use testkit::model::{Action, ClientFault};
 
 use super::pattern::ClusterPattern::{self, *};
-use super::{Draw, Drawn, RUN_MS, WAIT_MS};
+use super::{Draw, Drawn, RUN_MS, Role, WAIT_MS};
 use crate::behavior::Site;
 use crate::plan::placement::move_coordinator;
 use crate::plan::step::Step::{self, Cluster};
@@ -18,13 +18,21 @@ use crate::plan::topology::MAX_GATHERED_PARTITIONS;
 /// The time in which a broker that has returned catches up.
 const CATCH_UP_MS: u64 = 1500;
 
+impl Drawn {
+    /// Makes its steps follow those of `outage`, during which no request could start them.
+    fn during(self, mut outage: Self) -> Self {
+        outage.effect.steps.extend(self.effect.steps);
+        Self { text: format!("{}, and {}", outage.text, self.text), ..outage }
+    }
+}
+
 impl Draw<'_> {
     /// A fault at the next request of `api`.
     pub(super) fn cluster_fault(&mut self, pattern: ClusterPattern, api: ApiKey) -> Option<Drawn> {
         let is_busy = self.at_ms < self.brokers_busy_ms;
         let is_possible = match pattern {
             // One broker fails at a time, and a fault that may never be hit must not reserve that.
-            BrokerStop | BrokerCrash | DeposedLeader => !is_busy && !self.is_follow_up,
+            BrokerStop | BrokerCrash | DeposedLeader => !is_busy && self.role == Role::First,
             Outage | Scaling | Sigterm | Crash => true,
             // These steps would wait for a broker that only a later step brings back.
             _ => !is_busy || self.topology.can_do_without_a_broker(),
@@ -35,22 +43,17 @@ impl Draw<'_> {
         let Drawn { mut effect, text, duration_ms } = match pattern {
             BrokerStop | BrokerCrash | DeposedLeader => self.fail_broker(pattern),
             Outage => self.outage(),
+            Sigterm if self.chance(0.33) => self.change_instances(pattern)?.during(self.outage()),
             Scaling | Sigterm | Crash => self.change_instances(pattern)?,
             _ => self.change_roles(pattern)?,
         };
-        // An outage may have no request to wait for.
-        if pattern == Sigterm && self.is_follow_up && self.chance(0.5) {
-            self.at_ms += self.rng.random_range(0..WAIT_MS / 2);
-            effect.is_anchored = false;
-            return Some(Drawn { effect, text, duration_ms: 0 });
-        }
         effect.fault = effect.fault.api(api.name()).skip(self.skip(api));
         let request = match effect.fault.skip {
             0 => format!("the next {}", api.name()),
             skip => format!("{} number {}", api.name(), skip + 1),
         };
         let moment = match self.rng.random_range(0..3) {
-            0 => "just before",
+            choice if choice == 0 || self.role == Role::DuringHold => "just before",
             1 => {
                 effect = effect.after();
                 "before the response to"
@@ -143,11 +146,15 @@ impl Draw<'_> {
                 (vec![Action::expire_transaction(id)], format!("time out the transaction of {id}"))
             }
         };
-        Some(Drawn { effect: pause(actions.into_iter().map(Cluster)), text, duration_ms: WAIT_MS })
+        Some(Drawn {
+            effect: pause(actions.into_iter().map(Cluster)),
+            text,
+            duration_ms: self.wait_ms,
+        })
     }
 
     fn change_instances(&mut self, pattern: ClusterPattern) -> Option<Drawn> {
-        let (behavior, mut duration_ms) = (self.topology.behavior, WAIT_MS);
+        let (behavior, mut duration_ms) = (self.topology.behavior, self.wait_ms);
         let (name, replace) = (behavior.service.clone(), behavior.is_restarted());
         let (effect, text) = match pattern {
             Scaling if behavior.consumes() && !behavior.groups.is_empty() => {

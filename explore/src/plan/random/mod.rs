@@ -2,7 +2,8 @@
 //!
 //! A run enables a random subset of the patterns and of the APIs (swarm testing), because one fault
 //! often cures what another has broken. Its faults come in *episodes*: one fault, and at the same
-//! time further ones that wait for the requests with which the client recovers from it.
+//! time further ones that wait for the requests with which the client recovers from it. Some of those
+//! requests are *held* for seconds, so that the client's timers and a further fault meet that state.
 //!
 //! Every fault is drawn before the run, as a step that waits for a request during a window of time.
 //! Those that were hit are therefore a scenario already.
@@ -31,7 +32,7 @@ use testkit::model::{ClientFault, ClientFaultAction};
 use twox_hash::XxHash3_64;
 
 pub(crate) use self::pattern::Pattern;
-use self::pattern::RequestPattern;
+use self::pattern::{ClusterPattern, RequestPattern};
 use super::step::{Effect, pause, release};
 use super::{Fault, Moment, Plan, Topology};
 use crate::Shard;
@@ -43,17 +44,16 @@ pub(crate) const RUN_MS: RangeInclusive<u64> = 20_000..=30_000;
 /// How long a fault waits for its request.
 const WAIT_MS: u64 = 4000;
 /// A run has at most one episode in this time, on average.
-const EPISODE_MS: u64 = 2500;
+const EPISODE_MS: u64 = 1500;
 /// The share of the patterns that a run enables, and of the APIs.
 const PATTERN_SHARE: Range<f64> = 0.2..0.6;
-const API_SHARE: f64 = 0.75;
-/// The chance that a run keeps its fatal errors. They end most programs, whose restart hides the rest.
-const FATAL_ERROR_CHANCE: f64 = 0.33;
-/// The share of the APIs for recovery that are slow in a run with latency.
-const SLOW_API_SHARE: f64 = 0.25;
-/// The chance that an episode has a further fault for an API. It is lower for one that the program
-/// sends all the time, because such a fault is always hit.
-const FOLLOW_UP_CHANCE: f64 = 0.6;
+const API_SHARE: f64 = 0.8;
+/// The share of the runs that hold requests for recovery, and the chance for each in an episode.
+const HOLD_SHARE: f64 = 0.8;
+const HOLD_CHANCE: f64 = 0.3;
+/// The chance that it has another fault for an API. It is lower for one that the program sends all the
+/// time, because such a fault is always hit.
+const FOLLOW_UP_CHANCE: f64 = 0.4;
 const ROUTINE_FOLLOW_UP_CHANCE: f64 = 0.2;
 /// The APIs that a client needs only late or after a failure, each with one that it always uses.
 const IMPLIED_APIS: [(ApiKey, ApiKey); 4] = [
@@ -89,9 +89,10 @@ impl RandomPlans {
         Self { inputs, services, has_check, seed, drawn: 0 }
     }
 
-    /// The time from the start in which the program has work, unless its input flows.
+    /// The time from its first request in which the program has work, unless its input flows.
     fn busy_ms(&self) -> u64 {
-        self.services.iter().map(|it| it.busy_time.as_millis() as u64).max().unwrap_or(0)
+        let times = self.services.iter().map(|it| it.busy_time.saturating_sub(it.start_time));
+        times.max().unwrap_or_default().as_millis() as u64
     }
 
     /// The longest that the faults of a run last.
@@ -114,16 +115,18 @@ impl Iterator for RandomPlans {
             duration_ms: rng.random_range(RUN_MS).min(self.longest_ms()),
             backlog_percent: *[0, 0, 20, 50].choose(&mut rng)?,
             batch_records: *[1, 1, 3, 20].choose(&mut rng)?,
-            burst: *[1, 1, 4, 16].choose(&mut rng)?,
+            burst: *[1, 1, 4, 8].choose(&mut rng)?,
+            // A quick program must get its faults while it is still starting.
+            spares_stalled: self.longest_ms() >= *RUN_MS.start(),
         };
         let (input, behavior) = (&self.inputs[variant], self.services.first()?);
         let work_ms = if input.can_flow() { flow.duration_ms } else { self.busy_ms() };
         let mut draw = Draw {
             plans: self,
             topology: Topology { input, behavior, unclean_elections: false, power_loss: false },
-            end_ms: flow.duration_ms,
             at_ms: 0,
-            is_follow_up: false,
+            role: Role::First,
+            wait_ms: WAIT_MS,
             brokers_busy_ms: 0,
             faults: Vec::new(),
             rng,
@@ -140,17 +143,26 @@ impl Iterator for RandomPlans {
     }
 }
 
+/// What a fault is in its episode.
+#[derive(Clone, Copy, PartialEq)]
+enum Role {
+    First,
+    FollowUp,
+    /// It happens while a request is held.
+    DuringHold,
+}
+
 /// One plan while it is drawn.
 struct Draw<'a> {
     plans: &'a RandomPlans,
     /// That of the service which the episode is about.
     topology: Topology<'a>,
     rng: Xoshiro256PlusPlus,
-    end_ms: u64,
     /// When the episode begins.
     at_ms: u64,
-    /// Whether the episode has its first fault.
-    is_follow_up: bool,
+    role: Role,
+    /// How long the next fault waits for its request.
+    wait_ms: u64,
     /// Until when a broker is down or cut off, or has yet to catch up.
     brokers_busy_ms: u64,
     faults: Vec<Fault>,
@@ -160,23 +172,19 @@ impl<'a> Draw<'a> {
     /// Draws the faults of a program that has work until `work_ms`.
     fn run(&mut self, work_ms: u64) {
         let share = self.rng.random_range(PATTERN_SHARE);
-        let mut patterns = Vec::from_iter(Pattern::all().filter(|_| self.rng.random_bool(share)));
-        if !self.chance(FATAL_ERROR_CHANCE) {
-            patterns.retain(|pattern| *pattern != Pattern::Request(RequestPattern::FatalError));
-        }
+        let is_enabled = |it: &Pattern| !self.rng.random_bool((1.0 - share).powf(it.weight()));
+        let mut patterns = Vec::from_iter(Pattern::all().filter(is_enabled));
         let spared = Vec::from_iter(ApiKey::ALL.into_iter().filter(|_| !self.chance(API_SHARE)));
         for pattern in patterns.extract_if(.., |it| *it >= Pattern::FetchLimit) {
             self.shape_log(pattern);
         }
-        if patterns.contains(&Pattern::Request(RequestPattern::ApiLatency)) {
-            self.slow_recovery();
-        }
+        let has_holds = self.chance(HOLD_SHARE);
         let most = (work_ms / EPISODE_MS).max(2);
         let episodes = self.rng.random_range(most.div_ceil(3)..=most);
         let mut times = Vec::from_iter((0..episodes).map(|_| self.rng.random_range(0..=work_ms)));
         times.sort_unstable();
         // A client's first connections are a state of their own.
-        if self.chance(0.25) || work_ms < WAIT_MS {
+        if self.chance(0.67) || work_ms < WAIT_MS {
             times[0] = 0;
         }
         for at_ms in times {
@@ -184,7 +192,7 @@ impl<'a> Draw<'a> {
             (self.topology.behavior, self.at_ms) = (behavior, at_ms);
             let mut apis = self.apis();
             apis.retain(|api| !spared.contains(api));
-            self.episode(&patterns, &apis);
+            self.episode(&patterns, &apis, has_holds);
         }
     }
 
@@ -197,54 +205,50 @@ impl<'a> Draw<'a> {
         used.keys().copied().chain(implied.map(|(api, _)| api)).collect()
     }
 
-    /// Delays some of the APIs that a client needs only to start or to recover, for the whole run.
-    fn slow_recovery(&mut self) {
-        for behavior in &self.plans.services {
-            (self.topology.behavior, self.at_ms) = (behavior, 0);
-            for api in self.apis() {
-                if !self.is_routine(api) && self.chance(SLOW_API_SHARE) {
-                    let drawn = self.lasting_delay(api);
-                    self.add(Pattern::Request(RequestPattern::ApiLatency), drawn);
-                }
-            }
-        }
-    }
-
-    fn episode(&mut self, patterns: &[Pattern], apis: &[ApiKey]) {
+    fn episode(&mut self, patterns: &[Pattern], apis: &[ApiKey], has_holds: bool) {
         // While nothing has failed, only a starting client sends the other requests.
         let routine = apis.iter().filter(|api| self.at_ms == 0 || self.is_routine(**api));
         let (routine, known) = (Vec::from_iter(routine), self.faults.len());
-        self.is_follow_up = false;
+        (self.role, self.wait_ms) = (Role::First, WAIT_MS);
         // The first choice may not apply to this program, or not at this time.
         for _ in patterns {
-            let choice = patterns.choose(&mut self.rng).zip(routine.choose(&mut self.rng));
-            if let Some((pattern, api)) = choice.filter(|_| self.faults.len() == known) {
-                self.draw(*pattern, **api);
+            if let Some(api) = routine.choose(&mut self.rng).filter(|_| self.faults.len() == known)
+            {
+                self.draw(patterns, |_| true, **api);
             }
         }
-        let Some(Moment::Window(_, until_ms)) = self.faults.get(known).map(|it| &it.moment) else {
+        let Some(Fault { pattern, moment: Moment::Window(_, Some(until_ms)), .. }) =
+            self.faults.get(known)
+        else {
             return;
         };
-        let (first_ms, last_ms) = (self.at_ms, until_ms.unwrap_or(self.end_ms));
-        self.is_follow_up = true;
-        for api in apis {
-            let is_routine = self.is_routine(*api);
+        // A client also recovers when an outage has ended.
+        if *pattern == Some(Pattern::Cluster(ClusterPattern::Outage)) {
+            self.wait_ms += until_ms - self.at_ms;
+        }
+        let is_cluster = |pattern: Pattern| matches!(pattern, Pattern::Cluster(_));
+        for &api in apis {
+            let is_routine = self.is_routine(api);
             let chance = if is_routine { ROUTINE_FOLLOW_UP_CHANCE } else { FOLLOW_UP_CHANCE };
-            // A change to the cluster makes the client start its recovery over, so it is rarer.
-            let changes_cluster = self.chance(0.25);
-            let fitting = |it: &&Pattern| matches!(it, Pattern::Cluster(_)) == changes_cluster;
-            let pattern = patterns.iter().filter(fitting).choose(&mut self.rng);
-            if let Some(pattern) = pattern.filter(|_| self.rng.random_bool(chance)) {
-                // A client also recovers when a fault that lasts has ended.
-                let is_late = last_ms > first_ms + WAIT_MS && self.chance(0.33);
-                self.at_ms = if is_late { last_ms.min(self.end_ms - 1) } else { first_ms };
-                self.draw(*pattern, *api);
+            self.role = Role::FollowUp;
+            if !is_routine && has_holds && self.chance(HOLD_CHANCE) {
+                self.role = Role::DuringHold;
+                if self.chance(0.5) {
+                    self.draw(patterns, is_cluster, api);
+                }
+                self.draw(&[Pattern::Request(RequestPattern::ApiLatency)], |_| true, api);
+            } else if self.chance(chance) {
+                // A change to the cluster makes the client start its recovery over, so it is rarer.
+                let changes_cluster = self.chance(0.25);
+                self.draw(patterns, |pattern| is_cluster(pattern) == changes_cluster, api);
             }
         }
     }
 
-    /// Adds a fault of `pattern` at a request of `api`, if there is one.
-    fn draw(&mut self, pattern: Pattern, api: ApiKey) {
+    /// Adds a fault of a fitting pattern at a request of `api`, if there is one.
+    fn draw(&mut self, patterns: &[Pattern], fits: impl Fn(Pattern) -> bool, api: ApiKey) {
+        let weight = |it: &Pattern| if fits(*it) { it.weight() } else { 0.0 };
+        let Ok(&pattern) = patterns.choose_weighted(&mut self.rng, weight) else { return };
         let is_waiting = |fault: &&Fault| matches!(fault.moment, Moment::Window(_, until) if until.is_none_or(|ms| ms >= self.at_ms));
         if self.faults.len() >= MAX_FAULTS
             || self.faults.iter().filter(is_waiting).count() >= MAX_WAITING_FAULTS
@@ -261,20 +265,18 @@ impl<'a> Draw<'a> {
 
     fn add(&mut self, pattern: Pattern, Drawn { mut effect, text, duration_ms }: Drawn) {
         let name = self.name();
-        effect.undo.splice(..0, effect.is_anchored.then(|| release(&name)));
+        effect.undo.insert(0, release(&name));
         effect.fault.name = Some(name);
         effect.fault.service.clone_from(&self.topology.behavior.service);
         let until_ms = self.until_ms(duration_ms);
-        self.at_ms = self.at_ms.min(until_ms);
         let sender = effect.fault.service.as_ref().map_or(String::new(), |it| format!(" ({it})"));
         let text = format!("{}: {text}{sender}", describe_window(self.at_ms, until_ms));
         self.push(pattern, Moment::Window(self.at_ms, Some(until_ms)), effect, &text);
     }
 
-    /// The end of a fault of the episode. Its time does not count before the service has started up.
+    /// The end of a fault of the episode.
     fn until_ms(&self, duration_ms: u64) -> u64 {
-        let start_ms = self.topology.behavior.start_time.as_millis() as u64;
-        (self.at_ms.max(start_ms) + duration_ms).min(*RUN_MS.end())
+        (self.at_ms + duration_ms).min(*RUN_MS.end())
     }
 
     fn push(&mut self, pattern: Pattern, moment: Moment, effect: Effect, text: &str) {

@@ -81,6 +81,19 @@ impl Pattern {
         PATTERNS.into_iter().find(|(pattern, ..)| *pattern == self).expect("each has a row")
     }
 
+    /// How much likelier than the others it is enabled, and chosen.
+    pub(super) fn weight(self) -> f64 {
+        match self {
+            // Each error takes another path through a client.
+            Request(RetriableError) => 4.0,
+            // These two make a client rebuild most of its state, and are over in a moment.
+            Cluster(ExpiredMember | LeaderMove) => 3.0,
+            // These end most programs, whose restart hides the rest.
+            Request(FatalError) => 0.33,
+            _ => 1.0,
+        }
+    }
+
     pub(super) fn category(self) -> Category {
         self.row().2
     }

@@ -8,24 +8,21 @@ use rand::seq::{IndexedRandom, IteratorRandom};
 use testkit::model::{ClientFault, ClientFaultAction};
 
 use super::pattern::RequestPattern::{self, *};
-use super::{Draw, Drawn, WAIT_MS};
+use super::{Draw, Drawn, Role, WAIT_MS};
 use crate::plan::errors::{Applied, KafkaError, Level, Needs, Requests, errors_of};
 
 /// Outlasts the intervals of heartbeats and commits, but no client's default request timeout.
 const MAX_DELAY_MS: u64 = 8000;
 /// More than the retries that clients with a limit make by default.
 const MAX_COUNT: u64 = 12;
+/// The time that a fault waits for each retry: the longest usual backoff.
+const RETRY_MS: u64 = 1000;
+/// The chance that a fault hits every request for some time, instead of a number of them.
+const LASTING_CHANCE: f64 = 0.2;
 
 impl Draw<'_> {
-    /// A delay for every request of `api` until the faults end.
-    pub(super) fn lasting_delay(&mut self, api: ApiKey) -> Drawn {
-        let (fault, what) = self.delay();
-        let text = what.replace('@', &format!("each {}", api.name()));
-        Drawn { effect: fault.api(api.name()).into(), text, duration_ms: self.end_ms }
-    }
-
     fn delay(&mut self) -> (ClientFault, String) {
-        let is_long = self.chance(0.5);
+        let is_long = self.role == Role::DuringHold || self.chance(0.33);
         let ms = if is_long {
             self.rng.random_range(1000..=MAX_DELAY_MS)
         } else {
@@ -43,15 +40,18 @@ impl Draw<'_> {
         pattern: RequestPattern,
         mut api: ApiKey,
     ) -> Option<Drawn> {
-        let is_lasting = match pattern {
-            BrokerLatency | StaleMetadata => true,
-            ApiLatency => !self.is_follow_up,
-            _ => false,
-        };
         if matches!(pattern, StaleMetadata | IncompleteMetadata) {
             api = ApiKey::Metadata;
         }
         let (mut fault, what) = self.change(pattern, api)?;
+        // A client that rejoins, or opens a new fetch session, cannot get that error again at once.
+        let is_single = self.role == Role::DuringHold
+            || self.possible_errors(api).any(|row| {
+                fault.error.as_deref() == Some(row.error.kafka_name())
+                    && (row.needs == Needs::Rebalance || row.requests == Requests::Incremental)
+            });
+        let is_lasting = matches!(pattern, BrokerLatency | StaleMetadata)
+            || (!is_single && self.chance(LASTING_CHANCE));
         let mut requests = api.name().to_owned();
         if pattern == BrokerLatency {
             let broker = self.broker();
@@ -60,12 +60,14 @@ impl Draw<'_> {
             fault = fault.api(api.name());
         }
         if is_lasting {
-            let duration_ms =
-                self.rng.random_range(1000..=self.end_ms / 2).max(fault.delay_ms.unwrap_or(0));
+            let duration_ms = self
+                .rng
+                .random_range(1000..=WAIT_MS + MAX_DELAY_MS)
+                .max(fault.delay_ms.unwrap_or(0));
             let text = what.replace('@', &format!("each {requests}"));
             return Some(Drawn { effect: fault.into(), text, duration_ms });
         }
-        let count = if self.chance(0.6) { 1 } else { self.log_uniform(2..=MAX_COUNT) };
+        let count = if is_single || self.chance(0.6) { 1 } else { self.log_uniform(2..=MAX_COUNT) };
         let next = if count == 1 { requests } else { format!("{count} {requests} requests") };
         let skip = self.skip(api);
         let skipped =
@@ -73,7 +75,7 @@ impl Draw<'_> {
         let text = what.replace('@', &format!("the next {next}")) + &skipped;
         let duration_ms = match pattern {
             Hang => self.rng.random_range(1000..=WAIT_MS + MAX_DELAY_MS),
-            _ => WAIT_MS + fault.delay_ms.unwrap_or(0),
+            _ => self.wait_ms + (count - 1) * RETRY_MS + fault.delay_ms.unwrap_or(0),
         };
         Some(Drawn { effect: fault.count(count).skip(skip).into(), text, duration_ms })
     }

@@ -65,9 +65,9 @@ fn the_runs_together_have_every_pattern_and_api_and_each_only_some() {
     let patterns = |faults: &[Fault]| BTreeSet::from_iter(faults.iter().flat_map(|it| it.pattern));
     let all = faults(plans());
     assert_eq!(patterns(&all), Pattern::all().collect());
-    assert!(
-        plans().take(400).all(|plan| patterns(&plan.faults).len() < Pattern::all().count() * 3 / 4)
-    );
+    let counts = Vec::from_iter(plans().take(400).map(|plan| patterns(&plan.faults).len()));
+    assert!(counts.iter().all(|count| *count < Pattern::all().count()));
+    assert!(counts.iter().sum::<usize>() / counts.len() <= Pattern::all().count() / 2);
     for api in ["ApiVersions", "LeaveGroup", "Heartbeat", "OffsetForLeaderEpoch", "EndTxn"] {
         let own = all.iter().map(|it| &it.effect.fault).filter(|it| it.api.as_deref() == Some(api));
         let actions = BTreeSet::from_iter(own.map(|fault| fault.action.name()));
@@ -88,7 +88,21 @@ fn an_error_is_one_that_kafka_can_return_whatever_its_state() {
             errors_of(api.unwrap(), Some(11)).find(|row| row.error.kafka_name() == error).unwrap();
         assert!(!matches!(row.needs, Needs::State | Needs::Request), "{fault}");
         assert!(fault.when.is_none() || row.applied == Applied::Maybe, "{fault}");
+        assert!(row.needs != Needs::Rebalance || fault.count == Some(1), "{fault}");
     }
+}
+
+#[test]
+fn each_request_for_recovery_is_sometimes_held_while_the_group_or_the_cluster_changes() {
+    let all = faults(random_plans(1, None));
+    let held = all.windows(2).filter_map(|pair| {
+        let [change, hold] = [&pair[0].effect, &pair[1].effect];
+        let is_held = hold.fault.delay_ms >= Some(1000) && hold.fault.api == change.fault.api;
+        hold.fault.api.as_deref().filter(|_| is_held && !change.steps.is_empty())
+    });
+    let wanted =
+        ["Metadata", "FindCoordinator", "JoinGroup", "ListOffsets", "OffsetForLeaderEpoch"];
+    assert!(BTreeSet::from_iter(held).is_superset(&wanted.into()));
 }
 
 #[test]

@@ -8,9 +8,9 @@ fn few(runs: usize) -> Limits {
     Limits { random_runs: Some(runs), ..Limits::default() }
 }
 
-/// The first random plan with many faults, and its number.
+/// The first random plan with as many faults as a real run hits, and its number.
 fn long_plan() -> (Plan, usize) {
-    random_plans(1, None).zip(1..).find(|(plan, _)| plan.faults.len() >= 16).unwrap()
+    random_plans(1, None).zip(1..).find(|(plan, _)| (16..=40).contains(&plan.faults.len())).unwrap()
 }
 
 fn fails_if(is_broken: bool, plan: &Plan, (kind, cause): (ViolationKind, Cause)) -> Trial<()> {
@@ -38,13 +38,16 @@ fn a_random_run_is_shrunk_to_a_small_part_with_the_faults_that_it_needs() {
     assert!(needed.iter().all(|fault| best.plan.faults.contains(fault)));
     assert!(best.plan.faults.len() <= long.faults.len() / 5 && best.reproduced == RERUNS);
     assert_eq!((best.id().as_str(), best.replays()), ("stall/random-runs", 1));
+    let spares = |plan: &Plan| plan.flow.as_ref().unwrap().spares_stalled;
+    assert_eq!([&long, &best.plan].map(spares), [true, false]);
 }
 
 #[test]
 fn the_long_form_is_kept_if_the_short_one_does_not_fail_again() {
     let ((long, number), mut is_lucky) = (long_plan(), true);
     let (search, _) = search(few(number), |plan| {
-        let is_part = plan.flow == long.flow && plan.faults != long.faults;
+        let is_part = plan.to_string().starts_with(&format!("random run {number}:"))
+            && plan.faults != long.faults;
         fails_if(
             plan.faults == long.faults || (is_part && std::mem::take(&mut is_lucky)),
             plan,
@@ -137,4 +140,18 @@ fn an_accepted_random_stall_hides_no_other() {
     assert!(random_plans(1, None).take(20).any(|plan| has_outage(&plan)));
     let (search, _) = search_accepting(&["stall/long-outages"], few(20), stalls);
     assert_eq!((search.finding_count(), search.unaccepted_count()), (2, 1));
+}
+
+#[test]
+fn two_stalls_that_each_recur_once_are_a_finding() {
+    for (stalling, findings) in [([3, 3], 0), ([3, 9], 1)] {
+        let mut runs = BTreeMap::<usize, usize>::new();
+        let (search, _) = search(few(12), |plan| {
+            let flow = plan.flow.as_ref().filter(|_| !plan.faults.is_empty());
+            let number = flow.map_or(0, |flow| flow.number);
+            let run = runs.entry(number).and_modify(|runs| *runs += 1).or_default();
+            fails_if(stalling.contains(&number) && *run < 2, plan, STALL)
+        });
+        assert_eq!(search.finding_count(), findings, "{stalling:?}");
+    }
 }

@@ -515,7 +515,7 @@ impl<'a, 's, 'r> Supervisor<'a, 's, 'r> {
             // A refused connection leaves nothing in the journal.
             is_backing_off: activity.is_backing_off()
                 || faults.iter().any(|it| it.fault.action == ClientFaultAction::Unreachable),
-            has_unreached_fault: faults.iter().any(|it| it.hits == 0),
+            has_unreached_fault: session.state.injected.is_waiting,
             has_recovered: self.awaited.is_none()
                 && session
                     .state

@@ -9,12 +9,12 @@ use anyhow::Result;
 use testkit::model::Action;
 use testkit::model::action::ExpireMember;
 
-use super::decision::{Decision, Life, Situation};
+use super::decision::{Decision, Input, Life, Situation};
 use super::logs::Logs;
 use super::services::Service;
 use super::{READ_INTERVALS, Supervisor, repairs};
 use crate::application::command::{POLL_INTERVAL, describe};
-use crate::application::instances::{GRACE_PERIOD, label};
+use crate::application::instances::{GRACE_PERIOD, MAX_START_UP, Started, label};
 use crate::file::session::{Session, release};
 use crate::file::{CommandStep, ExpectOutput};
 
@@ -26,9 +26,12 @@ const MAX_OUTAGE_TIME: Duration = Duration::from_secs(10);
 const FAILOVER_TIME: Duration = Duration::from_secs(15);
 /// The time that a new instance has to fence the transaction of a dead one.
 const FENCING_TIME: Duration = Duration::from_secs(1);
+/// A program that has work, and has made no progress for this long, may have stalled.
+const STALL_TIME: Duration = Duration::from_secs(1);
 
-/// Lets `time` pass, and restarts the instances that fail. It repairs nothing else, and returns early
-/// once the program has ended for good.
+/// Restarts the instances that fail, until `time` after the end of the last such step. Neither slow steps
+/// nor slow start-ups therefore shift a file's schedule. It repairs nothing else, and returns early once
+/// the program has ended for good.
 pub(crate) fn supervise(
     session: &mut Session<'_, '_>,
     step: &ExpectOutput,
@@ -37,14 +40,24 @@ pub(crate) fn supervise(
 ) -> Result<()> {
     let what = format!("supervise the command for {} ms", time.as_millis());
     session.runner.step(note.unwrap_or(&what))?;
-    let (mut supervisor, began) = (Supervisor::new(session, step, Some(0))?, Instant::now());
+    let (mut supervisor, mut last) = (Supervisor::new(session, step, Some(0))?, Instant::now());
+    let mut due = supervisor.services.schedule.unwrap_or(last) + time;
     // Faults may be active, so no grace period ends.
     supervisor.has_endless_fault = true;
-    while let Some(left) = time.checked_sub(began.elapsed())
-        && supervisor.replace_dead()?
-    {
-        std::thread::sleep(left.min(POLL_INTERVAL));
+    while supervisor.replace_dead()? {
+        let passed = std::mem::replace(&mut last, Instant::now()).elapsed();
+        if supervisor.services.uncounted < MAX_START_UP && supervisor.is_loading()? {
+            supervisor.services.uncounted += passed;
+            due += passed;
+            std::thread::sleep(POLL_INTERVAL);
+        } else if last < due {
+            std::thread::sleep(POLL_INTERVAL.min(due - last));
+        } else {
+            break;
+        }
     }
+    supervisor.services.schedule = Some(due.min(last));
+    supervisor.is_behind = supervisor.session.options.spares_stalled && supervisor.has_stalled()?;
     // The next step may repair what the restarts have failed on.
     supervisor.services.disturb(supervisor.now, true);
     supervisor.suspend();
@@ -52,6 +65,27 @@ pub(crate) fn supervise(
 }
 
 impl Supervisor<'_, '_, '_> {
+    /// Whether an instance has yet to connect. How long that takes depends on the machine's load.
+    fn is_loading(&mut self) -> Result<bool> {
+        let mut silent = self.services.all.iter().filter(|it| it.activity.connected_at.is_none());
+        let instances = self.session.instances()?;
+        // A service of an application may never connect, and a restart may meet an outage.
+        let will_connect = instances.all.len() == 1 && !instances.command().is_application();
+        let is_loading = |it: &&Started| will_connect || it.is_starting();
+        Ok(silent.any(|service| {
+            instances.alive().filter(is_loading).any(|it| it.instance.service == service.name)
+        }))
+    }
+
+    fn has_stalled(&mut self) -> Result<bool> {
+        if self.now < self.services.latest(|it| it.last_progress) + STALL_TIME {
+            return Ok(false);
+        }
+        self.read_logs()?;
+        let has_work = |it: &Service| matches!(it.input, None | Some(Input::None | Input::Unread));
+        Ok(self.services.all.iter().any(has_work))
+    }
+
     /// Restarts instances, and expires what dead ones have left, while the cluster allows that. Returns
     /// whether the program is running, or may run again.
     fn replace_dead(&mut self) -> Result<bool> {

@@ -1,7 +1,7 @@
 //! Splits the journal among the services, and decides for all of them together.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use testkit::model::internal::{ApiKey, Call, program_calls};
 use testkit::model::journal::{Entry, Event, Page};
@@ -65,6 +65,9 @@ pub(super) struct Services {
     /// The topics that steps or the workload have written, and whether the program had been started.
     fed: BTreeMap<String, bool>,
     is_started: bool,
+    /// When the last `supervise` step was due to end, and the time of start-ups that none has counted.
+    pub(super) schedule: Option<Instant>,
+    pub(super) uncounted: Duration,
 }
 
 impl Services {

@@ -33,6 +33,8 @@ pub struct InputStream {
     retry_at: Duration,
     /// The leader of each partition. It is looked up again for a retry.
     leaders: BTreeMap<(String, i32), NodeId>,
+    /// The connections whose last request got its response.
+    idle: BTreeMap<NodeId, Pending>,
 }
 
 impl fmt::Debug for InputStream {
@@ -68,7 +70,10 @@ impl InputStream {
             self.pending = (now < deadline).then_some((pending, deadline));
             return Ok(());
         }
+        let connection = run.driver.keep_connection(&pending);
         let response = run.driver.receive(pending).ok().flatten();
+        let node = self.request.as_ref().map(|request| request.node);
+        self.idle.extend(node.zip(connection).filter(|_| response.is_some()));
         let response = response.and_then(|body| responses::of_produce(body).ok());
         let result = response.map(|it| (ErrorCode::from_code(it.error_code), it.base_offset));
         match (result, self.queue.front()) {
@@ -111,7 +116,11 @@ impl InputStream {
                 run.produce_request(batch, node)?
             }
         };
-        if let Ok(pending) = run.driver.send_as(INPUT_CLIENT_ID, request.clone()) {
+        let sent = match self.idle.remove(&node) {
+            Some(connection) => run.driver.send_behind(&connection, request.clone()),
+            None => run.driver.send_as(INPUT_CLIENT_ID, request.clone()),
+        };
+        if let Ok(pending) = sent {
             (self.pending, self.retry_at) = (Some((pending, now + request.timeout)), now);
         }
         self.request = Some(request);
