@@ -39,25 +39,24 @@ class Bug:
     symptom: str
     options: tuple[str, ...] = INPUT
     has_fix: bool = True
-    # A pattern for the text of a warning, if the fixed version can get that id for other reasons.
+    # A pattern for its explanation, if either version can get that id for other reasons.
     text: str = ""
 
 
 STALL = "stall|crash-loop"
-WARNINGS = ("crashed", "gave-up", "busy-loop", "protocol", "shutdown-hangs")
-LOSS = f"(?!{STALL}|{'|'.join(WARNINGS)})"
+LOSS = r"(?!stall|crash|gave-up|busy-loop|protocol|shutdown-hangs)"
 BENCHMARK = [
     Bug("aiokafka-727", STALL),
     Bug("franz-go-650", STALL),
     Bug("franz-go-undone-seek", LOSS, (*INPUT, EXACTLY_ONCE)),
     Bug("kafka-python-1701", STALL),
     Bug("kafka-python-3098", "busy-loop"),
-    Bug("kafka-python-3107", STALL),
+    Bug("kafka-python-3107", STALL, text="last request was OffsetForLeaderEpoch"),
     Bug("kafka-python-3108", "shutdown-hangs", ()),
     Bug("kafka-python-3131", STALL),
-    Bug("kafkajs-1351", "gave-up", text=r"Fetch [^.]*REPLICA_NOT_AVAILABLE"),
+    Bug("kafkajs-1351", "gave-up", text=r"request: Fetch [^.]*REPLICA_NOT_AVAILABLE"),
     Bug("kafkajs-1402", STALL),
-    Bug("kafkajs-1474", "gave-up", text=r"OffsetCommit [^.]*ILLEGAL_GENERATION"),
+    Bug("kafkajs-1474", "gave-up", text=r"request: OffsetCommit [^.]*ILLEGAL_GENERATION"),
     Bug("librdkafka-3325", f"{STALL}|{LOSS}", (EXACTLY_ONCE,)),
     Bug("librdkafka-4804", STALL),
     Bug("librdkafka-4964", "crashed"),
@@ -103,8 +102,7 @@ def shows_bug(binary: Path, bug: Bug, file: Path, finding_id: str) -> bool:
     runs = max(MIN_REPLAYS, int(own[1]) if own else 1) if has_recurred else REPLAYS
 
     def has_id(output: str) -> bool:
-        pattern = f"warning {finding_id}: .*{bug.text}" if bug.text else ""
-        return "matched no finding" not in output and re.search(pattern, output) is not None
+        return "matched no finding" not in output and re.search(bug.text, output) is not None
 
     def shown(*variant: str) -> list[str]:
         """What each replay shows: `bug`, `nothing`, or `other` for another failure."""
@@ -129,8 +127,6 @@ def search(bug: Bug, args: argparse.Namespace) -> str | None:
     shutil.rmtree(directory, ignore_errors=True)
     (seen := directory / "seen").mkdir(parents=True)
     options = [*bug.options, *args.option, "--verbose", f"--seconds={args.seconds}"]
-    # Only a finding is written before the search ends.
-    options += ["--strict"] if bug.symptom in WARNINGS else []
     with (directory / "result.json").open("w") as out, (directory / "log").open("w") as log:
         command = [str(args.binary), "explore", "--json", *options, *program(bug)]
         process = subprocess.Popen(command, cwd=directory, stdout=out, stderr=log)
