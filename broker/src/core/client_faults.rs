@@ -14,7 +14,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use controller::ClusterImage;
 use controller::records::MetadataSnapshot;
 use parking_lot::Mutex;
-use protocol::ApiKey;
+use protocol::messages::MetadataResponse;
+use protocol::{ApiKey, Message};
 use serde::{Deserialize, Serialize};
 
 use super::metadata_cache::MetadataCache;
@@ -84,7 +85,7 @@ pub trait Arbiter: Send + Sync {
 pub(crate) struct InstalledRule {
     pub(crate) rule: rule::Rule,
     /// The decoded snapshot of [`rule::Effect::StaleMetadata`].
-    pub(crate) stale: Option<MetadataCache>,
+    pub(crate) stale: Option<Snapshot>,
     arbiter: Arc<dyn Arbiter>,
     is_exhausted: AtomicBool,
 }
@@ -92,7 +93,7 @@ pub(crate) struct InstalledRule {
 impl InstalledRule {
     fn new(rule: rule::Rule, arbiter: Arc<dyn Arbiter>) -> Self {
         let stale = match &rule.effect {
-            rule::Effect::StaleMetadata(bytes) => decode_metadata(bytes)
+            rule::Effect::StaleMetadata(bytes) => Snapshot::decode(bytes)
                 .inspect_err(|error| tracing::error!(rule.id, error, "invalid metadata snapshot"))
                 .ok(),
             _ => None,
@@ -105,10 +106,33 @@ impl InstalledRule {
     }
 }
 
-fn decode_metadata(bytes: &[u8]) -> Result<MetadataCache, String> {
-    let snapshot = MetadataSnapshot::from_bytes(bytes).map_err(|error| error.to_string())?;
-    let image = ClusterImage::from_snapshot(&snapshot).map_err(|error| error.to_string())?;
-    Ok(MetadataCache { image, ..MetadataCache::empty() })
+/// The metadata that [`rule::Effect::StaleMetadata`] serves.
+pub(crate) enum Snapshot {
+    Image(Box<MetadataCache>),
+    /// Apache Kafka's response for all topics.
+    Response(Box<MetadataResponse>),
+}
+
+impl Snapshot {
+    /// The first Metadata version with topic ids in requests.
+    pub(crate) const RESPONSE_VERSION: i16 = 12;
+
+    /// The result starts with a throttle time of zero, which no protobuf message does.
+    pub(crate) fn encode_response(mut response: MetadataResponse) -> Result<Vec<u8>, String> {
+        response.throttle_time_ms = 0;
+        Ok(response.to_bytes(Self::RESPONSE_VERSION).map_err(|error| error.to_string())?.to_vec())
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, String> {
+        if bytes.first() == Some(&0) {
+            let response =
+                MetadataResponse::from_bytes(bytes.to_vec().into(), Self::RESPONSE_VERSION);
+            return Ok(Self::Response(Box::new(response.map_err(|error| error.to_string())?)));
+        }
+        let snapshot = MetadataSnapshot::from_bytes(bytes).map_err(|error| error.to_string())?;
+        let image = ClusterImage::from_snapshot(&snapshot).map_err(|error| error.to_string())?;
+        Ok(Self::Image(Box::new(MetadataCache { image, ..MetadataCache::empty() })))
+    }
 }
 
 /// Continues a held request. The argument is false if the fault does not apply any more.

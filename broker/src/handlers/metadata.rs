@@ -58,7 +58,7 @@ fn creates_topics(core: &Broker, request: &MetadataRequest) -> bool {
     core.config.auto_create_topics && request.allow_auto_topic_creation
 }
 
-fn is_for_all_topics(request: &MetadataRequest, version: i16) -> bool {
+pub(super) fn is_for_all_topics(request: &MetadataRequest, version: i16) -> bool {
     request.topics.as_ref().is_none_or(|topics| version == 0 && topics.is_empty())
 }
 

@@ -44,7 +44,6 @@ fn without_a_checkout_an_unset_kafka_home_is_reported_with_what_to_get() {
 #[test]
 fn what_kafka_cannot_stage_is_refused_by_name() {
     for (options, step, name) in [
-        ("", "client-fault: {action: stale-metadata}", "stale-metadata"),
         ("", "lose-records: {topic: t, count: 1}", "lose-records"),
         ("", "trigger: {api: Produce, steps: [{full-disk: 1}]}", "full-disk"),
         (" --set sasl.enabled.mechanisms=PLAIN", "sleep: 1", "sasl.enabled.mechanisms"),

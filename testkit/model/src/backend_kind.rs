@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::text::{quote, suggestion};
-use crate::{Action, ClientFaultAction, Error, ErrorKind};
+use crate::{Action, Error, ErrorKind};
 
 /// A kind of cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize, ToSchema)]
@@ -52,15 +52,6 @@ impl BackendKind {
     /// # Errors
     /// [`ErrorKind::Unsupported`], with the field if only one argument is unsupported.
     pub fn check(self, action: &Action) -> Result<(), Error> {
-        if let (Self::Kafka, Action::ClientFault(fault)) = (self, action)
-            && fault.action == ClientFaultAction::StaleMetadata
-        {
-            let message = "the kafka backend does not support client-fault with stale-metadata";
-            return Err(Error {
-                field: Some("action"),
-                ..Error::new(ErrorKind::Unsupported, message)
-            });
-        }
         let is_set = |argument: &str| action.arguments().contains_key(argument);
         let mut lacking = action.spec().unsupported.iter().filter(|(kind, _)| *kind == self);
         let Some(&(_, field)) = lacking.find(|(_, field)| field.is_none_or(is_set)) else {

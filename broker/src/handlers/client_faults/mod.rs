@@ -197,7 +197,7 @@ impl Intercepted {
             }
             Effect::StaleMetadata(_) => {
                 let respond =
-                    |old| stale::response(self.core.broker()?, &self.context, &self.request, old);
+                    |old| stale::response(self.core.broker(), &self.context, &self.request, old);
                 let response = installed.stale.as_ref().and_then(respond);
                 self.plan.stale.extend(response.map(|response| (filter.clone(), response)));
             }

@@ -1,30 +1,62 @@
 //! Stale and missing entries in Metadata and DescribeTopicPartitions responses.
 
+use protocol::messages::metadata_request::MetadataRequestTopic;
+use protocol::messages::metadata_response::MetadataResponseTopic;
+use protocol::messages::{MetadataRequest, MetadataResponse};
 use protocol::{ErrorCode, RequestBody, ResponseBody};
 
 use super::selection::names_entries;
+use crate::core::client_faults::Snapshot;
 use crate::core::client_faults::rule::Filter;
-use crate::core::metadata_cache::MetadataCache;
 use crate::core::{Broker, CallContext};
 use crate::handlers::entries::upsert;
 use crate::handlers::{describe_topic_partitions, metadata};
 
 /// The response that a broker with `old` metadata would send.
 pub(super) fn response(
-    core: &Broker,
+    core: Option<&Broker>,
     context: &CallContext,
     request: &RequestBody,
-    old: &MetadataCache,
+    old: &Snapshot,
 ) -> Option<ResponseBody> {
-    match request {
-        RequestBody::Metadata(request) => {
-            Some(metadata::describe_from(core, context, request, old, &mut Vec::new()).into())
+    Some(match (request, old) {
+        (RequestBody::Metadata(request), Snapshot::Image(old)) => {
+            metadata::describe_from(core?, context, request, old, &mut Vec::new()).into()
         }
-        RequestBody::DescribeTopicPartitions(request) => {
-            Some(describe_topic_partitions::describe_from(core, context, request, old).into())
+        (RequestBody::DescribeTopicPartitions(request), Snapshot::Image(old)) => {
+            describe_topic_partitions::describe_from(core?, context, request, old).into()
         }
-        _ => None,
+        (RequestBody::Metadata(request), Snapshot::Response(all)) => {
+            select_topics(all, request, context.api_version).into()
+        }
+        _ => return None,
+    })
+}
+
+/// The part of a response for all topics that `request` asks for.
+fn select_topics(
+    all: &MetadataResponse,
+    request: &MetadataRequest,
+    version: i16,
+) -> MetadataResponse {
+    let look_up = |MetadataRequestTopic { name, topic_id, .. }: &MetadataRequestTopic| {
+        let (found, error) = if topic_id.is_zero() {
+            (all.topics.iter().find(|it| it.name == *name), ErrorCode::UnknownTopicOrPartition)
+        } else {
+            (all.topics.iter().find(|it| it.topic_id == *topic_id), ErrorCode::UnknownTopicId)
+        };
+        found.cloned().unwrap_or_else(|| MetadataResponseTopic {
+            error_code: error.code(),
+            name: name.clone(),
+            topic_id: *topic_id,
+            ..MetadataResponseTopic::default()
+        })
+    };
+    let mut response = all.clone();
+    if !metadata::is_for_all_topics(request, version) {
+        response.topics = request.topics.iter().flatten().map(look_up).collect();
     }
+    response
 }
 
 /// Replaces the topics or partitions of `response` that `filter` selects with their old state.

@@ -300,6 +300,40 @@ fn stale_metadata_has_the_old_leaders_of_the_matching_partitions() {
 }
 
 #[test]
+fn stale_metadata_can_come_from_a_response_for_all_topics() {
+    let broker = TestBroker::new();
+    let id = broker.add_topic("t", 1, &[(2, &[2, 1])]);
+    let all = MetadataRequest { topics: None, ..Default::default() };
+    let old = crate::core::client_faults::Snapshot::encode_response(broker.call(12, all.clone()));
+    broker.elect(id, 0, 1);
+    let new_id = broker.add_topic("u", 2, &[(2, &[2])]);
+    inject(&broker, 4, &[(any(), Effect::StaleMetadata(old.unwrap()))]);
+    let named = |name: &str| MetadataRequestTopic { name: Some(name.into()), ..Default::default() };
+    let by_id = |topic_id| MetadataRequestTopic { topic_id, name: None, ..Default::default() };
+    for (topics, expected) in [
+        (None, vec![(ErrorCode::None, Some(2))]),
+        (Some(vec![]), vec![]),
+        (
+            Some(vec![named("u"), named("t")]),
+            vec![(ErrorCode::UnknownTopicOrPartition, None), (ErrorCode::None, Some(2))],
+        ),
+        (
+            Some(vec![by_id(id), by_id(new_id)]),
+            vec![(ErrorCode::None, Some(2)), (ErrorCode::UnknownTopicId, None)],
+        ),
+    ] {
+        let response = broker.call(12, MetadataRequest { topics, ..Default::default() });
+        let leaders = response.topics.iter().map(|topic| {
+            (
+                ErrorCode::from_code(topic.error_code),
+                topic.partitions.first().map(|it| it.leader_id),
+            )
+        });
+        assert_eq!(leaders.collect::<Vec<_>>(), expected);
+    }
+}
+
+#[test]
 fn a_failed_metadata_topic_is_not_created() {
     let (broker, _) = leader();
     let named = |names: &[&str]| {

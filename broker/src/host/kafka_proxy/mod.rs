@@ -20,11 +20,14 @@ use controller::records::{self, MetadataRecord};
 use controller::{ImageDelta, records::metadata_record::Kind};
 use parking_lot::Mutex;
 use protocol::ResponseBody;
+use protocol::messages::MetadataResponse;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use self::forwarder::Forwarder;
 use self::upstream::Upstream;
 use super::agent::{AgentTask, attach_journal};
+use crate::core::client_faults::{METADATA_CALL, Snapshot};
 use crate::core::metadata_cache::MetadataCache;
 use crate::handlers::client_service::ClientService;
 use crate::network::{BoundListeners, ListenerAddress, NetworkSettings};
@@ -32,6 +35,8 @@ use crate::network::{BoundListeners, ListenerAddress, NetworkSettings};
 const HOST: &str = "127.0.0.1";
 /// How often a broker that is down is tried.
 const CONNECT_INTERVAL: Duration = Duration::from_millis(20);
+/// How long a snapshot waits for a broker, which may be frozen.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The proxies of one cluster.
 #[derive(Debug)]
@@ -81,6 +86,9 @@ impl KafkaProxy {
         let forwarder = Arc::new(Forwarder::new(self.clone(), node, target, versions));
         let service: Arc<dyn ClientService> = forwarder.clone();
         super::client_faults::attach(agent.agent(), &service, listeners.resetter());
+        // The image that `attach` would send has only the names of topics.
+        let (proxy, runtime) = (self.clone(), Handle::current());
+        agent.agent().serve(METADATA_CALL, move |(): ()| proxy.snapshot(&runtime, target));
         attach_journal(agent.agent(), &service);
         let server = listeners.serve(Arc::new(forwarder));
         self.listening.lock().insert(node);
@@ -92,6 +100,23 @@ impl KafkaProxy {
         service.client_faults().close();
         self.listening.lock().remove(&node);
         Ok(())
+    }
+
+    /// The metadata of the broker on `target`, after the sum of its leader epochs, which shows its age.
+    fn snapshot(&self, runtime: &Handle, target: u16) -> Result<(i64, Vec<u8>), String> {
+        let (sender, receiver) = std::sync::mpsc::channel();
+        let task = runtime.spawn(async move {
+            let _ = sender.send(Upstream::new(target).metadata().await);
+        });
+        let received = receiver.recv_timeout(SNAPSHOT_TIMEOUT);
+        task.abort();
+        let Ok(Ok(mut response)) = received else { return Err("Kafka sent no metadata".into()) };
+        rewrite::rewrite(&mut response, &self.ports);
+        let response =
+            MetadataResponse::try_from(response).map_err(|_| "a response of another API")?;
+        let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+        let epochs = partitions.map(|partition| i64::from(partition.leader_epoch) + 1).sum();
+        Ok((epochs, Snapshot::encode_response(response)?))
     }
 
     /// Whether the proxy of a broker accepts connections. If not, it delivers no response either.

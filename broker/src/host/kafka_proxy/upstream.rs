@@ -6,14 +6,16 @@ use std::io;
 
 use fetcher::{Caller, RoundTripError, send_request};
 use protocol::messages::describe_configs_request::DescribeConfigsResource;
-use protocol::messages::{ApiVersionsRequest, DescribeConfigsRequest, ShareFetchRequest};
+use protocol::messages::{
+    ApiVersionsRequest, DescribeConfigsRequest, MetadataRequest, ShareFetchRequest,
+};
 use protocol::{ApiKey, RequestBody, ResponseBody, SessionEpoch, frame};
 use replication::fetch_session::{PartitionKey, SessionRequest, SharePartitionId};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
 use super::HOST;
-use crate::core::client_faults::INTERNAL_CLIENT_ID;
+use crate::core::client_faults::{INTERNAL_CLIENT_ID, Snapshot};
 use crate::core::journal::ShareConfig;
 
 /// Larger than any response to a client with Kafka's default limits.
@@ -77,6 +79,13 @@ impl Upstream {
             }
             _ => Err(RoundTripError::WrongApi),
         }
+    }
+
+    /// The broker's response for all topics.
+    pub(super) async fn metadata(&mut self) -> Result<ResponseBody, RoundTripError> {
+        let request = MetadataRequest { topics: None, ..Default::default() }.into();
+        let response = self.call(INTERNAL_CLIENT_ID, Snapshot::RESPONSE_VERSION, &request).await?;
+        response.ok_or(RoundTripError::WrongApi)
     }
 
     /// The settings of a share group, which no response to its members has.

@@ -159,7 +159,8 @@ actions! {
         /// - `stale-metadata` serves the Metadata and DescribeTopicPartitions responses from when
         ///   the fault was injected. With `topic` or `partition`, only those entries are stale, and
         ///   the old brokers stay listed; without them, newer topics are unknown. Leader hints in
-        ///   Produce and Fetch responses (KIP-951) are never stale. Not on Apache Kafka.
+        ///   Produce and Fetch responses (KIP-951) are never stale. On Apache Kafka, only
+        ///   Metadata is.
         /// - `hide-broker` leaves `broker` out of Metadata responses, and reports the partitions
         ///   that it leads as `LEADER_NOT_AVAILABLE`.
         /// - `limit-fetch` lowers the size limit of each Fetch to `max_bytes`. A response still has

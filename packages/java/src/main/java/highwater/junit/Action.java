@@ -1110,7 +1110,7 @@ public abstract class Action {
      * responses from when the fault was injected. With <code>topic</code> or
      * <code>partition</code>, only those entries are stale, and the old brokers stay listed;
      * without them, newer topics are unknown. Leader hints in Produce and Fetch responses
-     * (KIP-951) are never stale. Not on Apache Kafka.
+     * (KIP-951) are never stale. On Apache Kafka, only Metadata is.
      *
      * <br>- <code>hide-broker</code> leaves <code>broker</code> out of Metadata responses, and
      * reports the partitions that it leads as <code>LEADER_NOT_AVAILABLE</code>.
