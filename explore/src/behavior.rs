@@ -85,6 +85,8 @@ pub(crate) struct Behavior {
     pub(crate) apis: BTreeMap<ApiKey, i16>,
     /// Whether it sends incremental fetches.
     pub(crate) has_fetch_sessions: bool,
+    /// The APIs whose requests name a current leader epoch.
+    pub(crate) apis_with_epoch: BTreeSet<ApiKey>,
     /// The topics that the program received records from, unless it only reads back its own.
     pub(crate) inputs: BTreeSet<String>,
     /// The consumer and share groups that it joins in every run, in that order.
@@ -281,7 +283,10 @@ impl Behavior {
             inputs: inputs.into_iter().collect(),
             apis: calls().map(|call| (call.api, call.version)).collect(),
             has_fetch_sessions: calls()
-                .any(|call| call.session_epoch.is_some_and(|epoch| epoch > 0)),
+                .any(|call| call.incremental || call.session_epoch > Some(0)),
+            apis_with_epoch: calls()
+                .filter_map(|call| call.with_leader_epoch.then_some(call.api))
+                .collect(),
             service: None,
             is_served: false,
             groups,

@@ -12,7 +12,7 @@ use crate::plan::Plan;
 use crate::pool;
 use crate::runner::{Backend, Runner};
 use crate::search::Candidate;
-use crate::trial::{Evidence, Trial, Tried};
+use crate::trial::{Evidence, Failure, Trial, Tried};
 
 /// The number of runs of each finding.
 const RUNS: usize = 3;
@@ -58,7 +58,7 @@ impl Confirmation {
     fn add(&mut self, found: &Candidate<Evidence>, mut tried: Tried) -> String {
         self.runs += 1;
         let trial = match tried.take(&found.failure.signature) {
-            Some(failure) if !failure.hits.contains(&false) => {
+            Some(failure) if has_met_faults(&failure, &found.plan) => {
                 self.reproduced += 1;
                 self.evidence.get_or_insert(failure.evidence);
                 return "the run reproduced it".to_owned();
@@ -71,6 +71,11 @@ impl Confirmation {
     }
 }
 
+/// Many faults of a random run play no part in its failure, and their requests need not come again.
+fn has_met_faults<E>(failure: &Failure<E>, plan: &Plan) -> bool {
+    if plan.flow.is_some() { failure.hits.contains(&true) } else { !failure.hits.contains(&false) }
+}
+
 /// How a run ended that did not reproduce a finding.
 fn describe(trial: &Trial<Evidence>, plan: &Plan) -> String {
     match trial {
@@ -81,7 +86,7 @@ fn describe(trial: &Trial<Evidence>, plan: &Plan) -> String {
         },
         Trial::Failed(failure) => {
             let manner =
-                if failure.hits.contains(&false) { " before its faults were hit" } else { "" };
+                if has_met_faults(failure, plan) { "" } else { " before its faults were hit" };
             format!("the run failed{manner} with \"{}\"", failure.evidence.explanation.title)
         }
         Trial::Inconclusive(reason) | Trial::Detached(reason) => {

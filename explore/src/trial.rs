@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use protocol::ApiKey;
 use scenarios::file::{ProgramRun, Report};
-use scenarios::internal::{Fate, final_snapshot};
+use scenarios::internal::{Fate, final_snapshot, has_skipped_step};
 use scenarios::output::{Comparison, End};
 use testkit::model::internal::program_calls;
 
 use crate::accept::Accepted;
 use crate::explain::{Explanation, Recording};
-use crate::plan::{Fault, Pattern, Placement, Plan, Topology, recovery_faults};
+use crate::plan::{Pattern, Placement, Plan, Topology};
 use crate::verdict::{Problem, Signature, Verdict};
 
 /// When each of a plan's faults was hit, if it was. It is 0 for one that waits for no request.
@@ -57,8 +57,6 @@ pub(crate) struct Tried<E = Evidence> {
     pub(crate) has_given_up: bool,
     /// What it has not checked, unless it failed.
     pub(crate) omissions: Vec<String>,
-    /// The faults for the requests that no run without faults has, if it passed.
-    pub(crate) recoveries: Vec<Fault>,
     /// The patterns of its faults that were hit.
     pub(crate) patterns: BTreeSet<Pattern>,
     /// The APIs of the requests that a fault has hit.
@@ -72,7 +70,6 @@ impl<E> From<Trial<E>> for Tried<E> {
             warnings: Vec::new(),
             has_given_up: false,
             omissions: Vec::new(),
-            recoveries: Vec::new(),
             patterns: BTreeSet::new(),
             apis: BTreeSet::new(),
         }
@@ -116,9 +113,10 @@ impl Tried {
             placement: Placement::of(run, topologies),
             evidence: Evidence { explanation, run: run.clone() },
         };
-        let tested = plan.faults.iter().zip(hits).filter(|(fault, hit)| {
+        let tested = plan.faults.iter().zip(hits).filter(|(fault, _)| fault.pattern.is_some());
+        let tested = tested.filter(|(fault, hit)| {
             let is_tested = |at| fault.untested(&run.journal, at, final_snapshot(run)).is_none();
-            fault.pattern.is_some() && hit.is_some_and(is_tested)
+            hit.is_some_and(is_tested) && !has_skipped_step(report, fault.name())
         });
         let patterns = BTreeSet::from_iter(tested.filter_map(|(fault, _)| fault.pattern));
         let tried = match verdict.failure {
@@ -129,7 +127,7 @@ impl Tried {
                     if patterns.is_empty() { Trial::NotHit(Vec::new()) } else { Trial::Passed };
                 Self { omissions: recording.comparison.not_checked, ..trial.into() }
             }
-            None => Self::without_violation(plan, hits, run, recording.comparison, topologies),
+            None => Self::without_violation(plan, hits, run, recording.comparison),
         };
         let mut warnings = Vec::<Failure<Evidence>>::new();
         for warning in verdict.warnings.into_iter().map(failure) {
@@ -152,21 +150,18 @@ impl Tried {
         hits: &Hits,
         run: &ProgramRun,
         Comparison { end, not_checked: mut omissions, .. }: Comparison,
-        topologies: &[Topology<'_>],
     ) -> Self {
         if hits.is_empty() && end == End::Failed {
             return Trial::Inconclusive("the program exited with an error".to_owned()).into();
         }
-        let (mut causes, mut tested) = (Vec::new(), Vec::new());
+        let mut tested = Vec::new();
         for (fault, hit) in plan.faults.iter().zip(hits) {
             let missed = hit.and_then(|at| fault.untested(&run.journal, at, final_snapshot(run)));
             omissions.extend(missed.map(String::from));
             tested.push(hit.is_some() && missed.is_none());
-            causes.extend(hit.map(|at| (fault, at)));
         }
-        let recoveries = recovery_faults(&run.journal, &causes, topologies);
         let trial = if tested.contains(&false) { Trial::NotHit(tested) } else { Trial::Passed };
-        Self { omissions, recoveries, ..trial.into() }
+        Self { omissions, ..trial.into() }
     }
 
     /// Revises a result that may say nothing about the plan, for the reason in `phrase`. `shifted` is
@@ -174,12 +169,9 @@ impl Tried {
     pub(crate) fn doubted(self, phrase: &str, shifted: Option<Trial<Evidence>>) -> Self {
         match shifted {
             Some(Trial::Passed) => self,
-            None | Some(Trial::NotHit(_) | Trial::Failed(_)) => Self {
-                trial: Trial::NotHit(Vec::new()),
-                omissions: vec![phrase.into()],
-                recoveries: Vec::new(),
-                ..self
-            },
+            None | Some(Trial::NotHit(_) | Trial::Failed(_)) => {
+                Self { trial: Trial::NotHit(Vec::new()), omissions: vec![phrase.into()], ..self }
+            }
             Some(_) => {
                 let reason = "the output differs, and the run with shifted offsets gave no verdict";
                 Trial::Inconclusive(reason.to_owned()).into()

@@ -62,7 +62,10 @@ pub(crate) fn render(
         Some(evidence) => (&evidence.explanation, &evidence.run, "Apache Kafka"),
         None => (&finding.explanation, &finding.run, "Highwater"),
     };
-    let reruns = format!("{} of {}", finding.reproduced, count(finding.reruns, "rerun"));
+    let reruns = match finding.reruns {
+        0 => "was not rerun".to_owned(),
+        runs => format!("recurred there in {} of {}", finding.reproduced, count(runs, "rerun")),
+    };
     let kafka = finding
         .kafka
         .as_ref()
@@ -70,9 +73,8 @@ pub(crate) fn render(
     let mut text = format!("{MARKER}\n# {}\n\n", escape(&explanation.heading()));
     text += &format!("{}\n\n", escape(&explanation.to_string()));
     text += &format!("- It was {}.\n", escape(&kafka));
-    text += &format!(
-        "- It was found on Highwater, a Kafka-compatible test cluster, and recurred there in {reruns}.\n"
-    );
+    text +=
+        &format!("- It was found on Highwater, a Kafka-compatible test cluster, and {reruns}.\n");
     text += &format!("- Versions: {}.\n\n## Steps\n\n", escape(&Versions::of(finding).to_string()));
 
     let mut steps = vec![describe_cluster(draft.cluster.clone(), options)];

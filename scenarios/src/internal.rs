@@ -34,6 +34,12 @@ pub fn lifetimes(run: &crate::file::ProgramRun) -> (&[Lifetime], &[u64]) {
     (&run.lifetimes, &run.long_faults)
 }
 
+/// Whether a step with `may_fail` has failed in the trigger with this name.
+#[cfg(feature = "host")]
+pub fn has_skipped_step(report: &crate::file::Report, trigger: Option<&String>) -> bool {
+    report.faults.iter().any(|used| used.has_skipped_step && used.fault.name.as_ref() == trigger)
+}
+
 /// When each `await-output` step of a run ended, and how many expected records there were by then.
 #[cfg(feature = "host")]
 pub fn awaited_output(run: &crate::file::ProgramRun) -> &[(std::time::Duration, usize)] {

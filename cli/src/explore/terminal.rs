@@ -116,7 +116,11 @@ impl<'a> Terminal<'a> {
             .chain(&summary.warnings)
         {
             let (path, title) = (out.join(file_name), printable(&explanation.heading()));
-            text += &format!("  {}  {title} (reproduced {reproduced}/{reruns})\n", path.display());
+            let result = match reruns {
+                0 => "not rerun".to_owned(),
+                _ => format!("reproduced {reproduced}/{reruns}"),
+            };
+            text += &format!("  {}  {title} ({result})\n", path.display());
             text.extend(
                 rules_cause.iter().map(|cause| paragraph("    ", &cause.replace("\n ", ""))),
             );

@@ -9,9 +9,9 @@ use protocol::ErrorCode;
 use protocol::messages::DescribeClusterRequest;
 use rustix::process::Signal;
 use serde_json::Value;
-use testkit::client::{CoordinatorType, batch_of, find_coordinator_request};
+use testkit::client::{Client, CoordinatorType, batch_of, find_coordinator_request};
 use testkit::harness::Harness;
-use testkit::model::{Action, ClusterSetup};
+use testkit::model::{Action, ClientFault, ClusterSetup};
 
 use crate::real::scenario_files::{Project, assert_contains};
 use crate::support::process::{Process, stdout_of, text};
@@ -104,6 +104,24 @@ fn every_address_that_a_client_learns_is_that_of_a_proxy() -> Result<()> {
     Ok(())
 }
 
+#[test]
+#[ignore = "needs Java and Apache Kafka"]
+fn stale_metadata_has_the_former_leader_and_its_proxy() -> Result<()> {
+    let _permit = permit::exclusive();
+    let mut cluster = Harness::kafka(&ClusterSetup::with_brokers(2))?;
+    cluster.perform(&Action::create_topic("t", &[&[2, 1]], &[]))?;
+    let id = cluster.perform(&Action::ClientFault(ClientFault::stale_metadata()))?.fault_ids[0];
+    cluster.perform(&Action::move_leader("t", 0, None))?;
+    let (mut client, address) =
+        (Client::connect(&cluster.host().address(1), TIMEOUT)?, cluster.host().address(2));
+    let stale = client.metadata()?;
+    assert_eq!(stale.topics[0].partitions[0].leader_id, 2);
+    assert!(stale.brokers.iter().any(|broker| format!("127.0.0.1:{}", broker.port) == address));
+    cluster.perform(&Action::release(id))?;
+    assert_eq!(client.metadata()?.topics[0].partitions[0].leader_id, 1);
+    Ok(())
+}
+
 const WITHOUT_ACKS: &str = "
 version: 1
 title: Output that no response acknowledges is still checked
@@ -174,6 +192,50 @@ fn a_live_member_and_an_open_transaction_expire_after_their_timeouts() {
     let (out, _) = run(replay, 0);
     assert_contains(&out, &["expired 1 member of group g", "aborted x and fenced"]);
     assert_contains(&out, &["not committed:"]);
+}
+
+const SCHEDULE: &str = "
+version: 1
+title: The wait for an expiry leaves a later fault its time
+cluster: {brokers: 1, preset: fast, config: {broker.session.timeout.ms: 30000}}
+topics: {in: , out: }
+steps:
+  - produce: {topic: in, values: [a]}
+  - start-command
+  - wait: {topic: out, values: [a]}
+  - supervise: 1
+  - expire-member: {group: g}
+  - client-fault: {name: later, api: JoinGroup, action: delay, delay_ms: 1}
+  - client-fault: {api: Heartbeat, action: error, error: REBALANCE_IN_PROGRESS}
+  - supervise: 5000
+  - wait: {fault: later, hits: 2, timeout_ms: 1}
+  - heal
+  - expect-output: {records: {out: [{ids: [a]}]}}
+";
+
+const COPIER: &str = r#"
+import os
+from confluent_kafka import Consumer, Producer
+brokers = {"bootstrap.servers": os.environ["KAFKA_BOOTSTRAP_SERVERS"]}
+consumer = Consumer({**brokers, "group.id": "g", "auto.offset.reset": "earliest",
+                     "session.timeout.ms": 6000, "heartbeat.interval.ms": 200})
+consumer.subscribe(["in"])
+producer = Producer(brokers)
+while True:
+    if record := consumer.poll(0.1):
+        producer.produce("out", record.value())
+        producer.flush()
+"#;
+
+#[test]
+#[ignore = "needs Java, Apache Kafka and confluent-kafka"]
+fn the_wait_for_an_expiry_does_not_use_up_the_time_of_a_supervise_step() {
+    let _permit = permit::exclusive();
+    let project = Project::new(&[("a.yaml", SCHEDULE), ("app.py", COPIER)]);
+    let script =
+        format!("exec '{}/target/python-clients/bin/python' app.py", workspace_root().display());
+    let replay = command(&project, &kafka::home(), "scenario run a.yaml --kafka", Some(&script));
+    assert_contains(&run(replay, 0).0, &["result: PASSED"]);
 }
 
 /// Searches a program whose bug needs a group, and returns its project and its finding.

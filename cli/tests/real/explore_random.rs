@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use scenarios::file::{RunOptions, ScenarioFile, UserCommand};
-use scenarios::internal::prepare_search;
+use scenarios::internal::{has_skipped_step, prepare_search};
 use serde_json::{Value, json};
 
 use super::scenario_applications::{project, run};
@@ -91,6 +91,27 @@ fn only_the_first_run_of_a_plan_skips_the_faults_that_come_during_a_stall() {
         file.report_real(crate::support::cluster(), &options, &mut |_| {}).faults.len()
     });
     assert_eq!(faults, [0, 1]);
+}
+
+#[test]
+fn a_trigger_reports_that_one_of_its_steps_was_skipped() {
+    let _permit = permit::shared();
+    let project = project(
+        "steps:
+- trigger: {name: futile, api: Produce, steps: [{start: 1, may_fail: true}]}
+- trigger: {name: useful, api: Metadata, steps: [sleep: 1ms]}
+- start-command
+- expect-output: {records: {out: [{ids: [a]}]}}",
+    );
+    let file = ScenarioFile::parse("a.yaml", project.read("a.yaml").as_bytes()).expect("valid");
+    let producer = "echo a | $0 produce --bootstrap-server $KAFKA_BOOTSTRAP_SERVERS --topic out";
+    let words = ["sh", "-c", producer, crate::support::BINARY];
+    let command = UserCommand::new(&words.map(Into::into), Duration::from_secs(60));
+    let mut options = RunOptions::default();
+    options.command = Some(command.expect("a command"));
+    let report = file.report_real(crate::support::cluster(), &options, &mut |_| {});
+    let skipped = ["futile", "useful"].map(|name| has_skipped_step(&report, Some(&name.into())));
+    assert_eq!(skipped, [true, false], "{}", report.transcript);
 }
 
 #[test]

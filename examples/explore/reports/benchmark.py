@@ -71,7 +71,7 @@ EARLIER = [
     Bug("faust-517", LOSS, (*COPIER, EXACTLY_ONCE), has_fix=False),
     Bug("franz-go-57", LOSS, COPIER),
     Bug("kafka-go-1332", LOSS, COPIER, has_fix=False),
-    Bug("librdkafka-4425", STALL),
+    Bug("librdkafka-4425", f"{STALL}|busy-loop", text="OffsetForLeaderEpoch"),
     Bug("librdkafka-4953", LOSS, (str(HERE.parent / "topics.yaml"), EXACTLY_ONCE), has_fix=False),
     Bug("micronaut-607", LOSS, COPIER),
     Bug("quix-333", LOSS, COPIER),

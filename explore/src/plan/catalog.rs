@@ -164,9 +164,11 @@ impl Catalog<'_> {
         self.lose_response(22);
         self.retriable(26, ErrorCode::NotLeaderOrFollower, FEW_ERRORS);
         self.retriable(42, ErrorCode::NotLeaderOrFollower, MANY_ERRORS);
-        self.retriable(44, ErrorCode::FencedLeaderEpoch, 1);
-        // Unlike the others, this one is retried without new metadata.
-        self.retriable(46, ErrorCode::UnknownLeaderEpoch, 1);
+        if self.topology.behavior.apis_with_epoch.contains(&ApiKey::Fetch) {
+            self.retriable(44, ErrorCode::FencedLeaderEpoch, 1);
+            // Unlike the others, this one is retried without new metadata.
+            self.retriable(46, ErrorCode::UnknownLeaderEpoch, 1);
+        }
         self.fatal(23, ErrorCode::TopicAuthorizationFailed);
         // Some consumers retry these, and others raise them.
         self.fatal(45, ErrorCode::CorruptMessage);

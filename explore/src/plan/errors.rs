@@ -6,6 +6,8 @@ use std::sync::LazyLock;
 use protocol::{ApiKey, ErrorCode};
 use serde::{Deserialize, Deserializer, de};
 
+use crate::behavior::Behavior;
+
 static TABLE: LazyLock<Vec<KafkaError>> = LazyLock::new(|| {
     let mut format = csv::ReaderBuilder::new();
     let text = include_bytes!("errors.tsv").as_slice();
@@ -34,6 +36,28 @@ impl KafkaError {
         // A member that has been removed was away for its whole session.
         let is_member = self.needs != Needs::State || self.error == ErrorCode::MemberIdRequired;
         self.retry == Retry::Yes || (self.retry == Retry::Rejoin && is_member)
+    }
+
+    /// Whether the program's requests are of the kind that can get it.
+    pub(super) fn fits(&self, behavior: &Behavior) -> bool {
+        let mut own = behavior.sites.iter().filter(|site| site.api == self.api);
+        match self.requests {
+            Requests::All => true,
+            Requests::AcksAll => own.all(|site| site.acks == Some(-1)),
+            Requests::Transactional if self.api == ApiKey::OffsetFetch => {
+                behavior.sends(ApiKey::TxnOffsetCommit)
+            }
+            Requests::Transactional => {
+                behavior.sends(self.api) && own.all(|site| site.is_transactional)
+            }
+            Requests::NonTransactional => behavior.sites.iter().all(|site| !site.is_transactional),
+            Requests::Incremental => behavior.has_fetch_sessions,
+            // A client validates its position only if it fetches with epochs.
+            Requests::WithEpoch if self.api == ApiKey::OffsetForLeaderEpoch => {
+                behavior.apis_with_epoch.contains(&ApiKey::Fetch)
+            }
+            Requests::WithEpoch => behavior.apis_with_epoch.contains(&self.api),
+        }
     }
 }
 
@@ -88,6 +112,7 @@ pub(super) enum Requests {
     Transactional,
     NonTransactional,
     Incremental,
+    WithEpoch,
 }
 
 /// The errors for this version of `api`, or those that all its versions have.

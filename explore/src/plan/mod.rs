@@ -5,7 +5,6 @@
 //! | `catalog` | the single faults for each kind of request |
 //! | `topology` | what the cluster allows |
 //! | `errors` | the errors that Kafka can return |
-//! | `recovery` | aims a second fault at the requests that a first one has caused |
 //! | `random` | draws the plans of random runs |
 //! | `precondition` | whether a fault that was hit has tested anything |
 //! | `placement` | makes a rerun use the brokers that the failed run used |
@@ -15,7 +14,6 @@ mod errors;
 mod placement;
 mod precondition;
 mod random;
-mod recovery;
 mod step;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -30,7 +28,6 @@ pub(crate) use placement::Placement;
 #[cfg(test)]
 pub(crate) use random::tests::random_plans;
 pub(crate) use random::{Pattern, RandomPlans};
-pub(crate) use recovery::recovery_faults;
 use step::{Effect, Step};
 pub(crate) use topology::Topology;
 use twox_hash::XxHash3_64;
@@ -77,7 +74,7 @@ pub enum Category {
     Outage,
     /// The input has transactions, gaps or a log start offset above 0.
     IrregularInput,
-    /// A second fault hits a request that the program sends only to recover from the first.
+    /// No search has such a plan. Ids of earlier releases name it, and accept a random run.
     Recovery,
     /// A long run with random faults.
     Random,
@@ -147,8 +144,6 @@ pub(crate) struct Fault {
     pub(crate) wave: usize,
     /// The steps that prepare the cluster for it.
     pub(crate) setup: Vec<Step>,
-    /// The faults that make the program send its request.
-    causes: Vec<Fault>,
     /// The pattern that it was drawn from, unless it is aimed.
     pub(crate) pattern: Option<Pattern>,
     pub(crate) moment: Moment,
@@ -173,7 +168,6 @@ impl Fault {
             recurs: false,
             wave: 0,
             setup: Vec::new(),
-            causes: Vec::new(),
             pattern: None,
             moment: Moment::Request,
             effect,
@@ -190,6 +184,11 @@ impl Fault {
 
     pub(crate) fn in_wave(&self, wave: usize) -> Self {
         Self { wave, ..self.clone() }
+    }
+
+    /// The name of its client fault or trigger.
+    pub(crate) fn name(&self) -> Option<&String> {
+        self.effect.fault.name.as_ref()
     }
 
     /// Whether they differ at most in their wave.
@@ -228,10 +227,9 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// These aimed faults and their causes. It leaves the placement to the cluster.
+    /// These aimed faults. It leaves the placement to the cluster.
     pub(crate) fn of(faults: impl IntoIterator<Item = Fault>) -> Self {
-        let with_causes = |fault: Fault| [fault.causes.clone(), vec![fault]].concat();
-        Self { faults: faults.into_iter().flat_map(with_causes).collect(), ..Self::default() }
+        Self { faults: faults.into_iter().collect(), ..Self::default() }
     }
 
     /// The simpler of two plans has the smaller size.
@@ -259,7 +257,6 @@ impl Plan {
         match self.faults.as_slice() {
             _ if self.flow.is_some() => Category::Random,
             [fault] => fault.category,
-            [.., last] if last.category == Category::Recovery => Category::Recovery,
             _ => Category::Combination,
         }
     }

@@ -38,7 +38,10 @@ impl Plan {
     pub(crate) fn untested(&self, run: &Observation, result: &Comparison) -> Option<&'static str> {
         let is_correct = result.violations.is_empty() && !self.faults.is_empty();
         if is_correct && run.workload.as_ref().is_some_and(|workload| !workload.passed) {
-            Some("a long outage, since the workload failed during it")
+            Some(match self.flow {
+                Some(_) => "overlapping faults, since the workload failed during them",
+                None => "a long outage, since the workload failed during it",
+            })
         } else if is_correct
             && result.expectation.acked
             && run.acked.is_empty()

@@ -98,8 +98,10 @@ impl<E> Search<E> {
     }
 
     fn add_to_group(&mut self, candidate: Candidate<E>) {
+        // Old clients have many warnings, whose long reruns would leave no time to find anything.
+        let is_rerun = candidate.plan.flow.is_none() || self.counts(&candidate.failure.signature);
         let index = group::join(&mut self.groups, candidate, &self.accepted);
-        self.rerun_next(index);
+        if is_rerun { self.rerun_next(index) } else { self.groups[index].keep_newest() }
     }
 
     /// Starts the reruns of a group's next candidate that could be better than its best.
@@ -137,9 +139,7 @@ impl<E> Search<E> {
         };
         let is_confirmed = counts && best.is_confirmed() && group.doubt(&best).is_none();
         let has_changed = old != Some(essence(&best));
-        // Old clients have many warnings, whose shrinking would leave no time to find anything.
-        let shrinks = counts
-            && best.plan.flow.is_some()
+        let shrinks = best.plan.flow.is_some()
             && best.reproduced > 0
             && best.is_credible()
             && !group.is_accepted;

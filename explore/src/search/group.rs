@@ -65,7 +65,9 @@ impl<E> Candidate<E> {
 
     /// The number of replays among which one fails with a probability of 95%.
     pub(crate) fn replays(&self) -> usize {
-        let passing = (self.reruns - self.reproduced) as f64 / (self.reruns + 1) as f64;
+        let reruns =
+            if self.reruns == 0 && self.plan.flow.is_some() { RERUNS } else { self.reruns };
+        let passing = (reruns - self.reproduced) as f64 / (reruns + 1) as f64;
         (0.05_f64.ln() / passing.ln()).ceil().max(1.0) as usize
     }
 
@@ -79,30 +81,30 @@ impl<E> Candidate<E> {
     }
 
     pub(super) fn is_credible(&self) -> bool {
-        self.recurrences(self.reproduced) >= self.reruns_to_be_credible()
-    }
-
-    /// Wrong output is a fact even if it is rare, whereas silence may be a slow machine.
-    fn reruns_to_be_credible(&self) -> usize {
-        match self.failure.signature.kind {
-            ViolationKind::NoProgress => CONFIRMING_RERUNS,
-            ViolationKind::Lost | ViolationKind::OpenTransaction | ViolationKind::CheckFailed => {
-                usize::from(self.failure.assumes_idle)
-            }
-            // A test suite may be flaky by itself.
-            ViolationKind::WorkloadFailed => 1,
-            _ => 0,
-        }
+        self.recurrences(self.reproduced) >= reruns_to_be_credible(&self.failure)
     }
 
     /// Greater is better, if it were to fail in `reproduced` reruns.
     pub(super) fn rank(&self, reproduced: usize) -> impl Ord + use<E> {
         let trust = (
             self.recurrences(reproduced) >= CONFIRMING_RERUNS,
-            self.recurrences(reproduced) >= self.reruns_to_be_credible(),
+            self.recurrences(reproduced) >= reruns_to_be_credible(&self.failure),
             reproduced > 0,
         );
         (trust, Reverse(self.plan.size()), self.failure.signature.cause.is_known(), reproduced)
+    }
+}
+
+/// Wrong output is a fact even if it is rare, whereas silence may be a slow machine.
+pub(super) fn reruns_to_be_credible<E>(failure: &Failure<E>) -> usize {
+    match failure.signature.kind {
+        ViolationKind::NoProgress => CONFIRMING_RERUNS,
+        ViolationKind::Lost | ViolationKind::OpenTransaction | ViolationKind::CheckFailed => {
+            usize::from(failure.assumes_idle)
+        }
+        // A test suite may be flaky by itself.
+        ViolationKind::WorkloadFailed => 1,
+        _ => 0,
     }
 }
 
@@ -224,6 +226,16 @@ impl<E> Group<E> {
                 return Some(next);
             }
             self.set_aside(next);
+        }
+    }
+
+    /// Keeps the candidate that has just joined, without rerunning it.
+    pub(super) fn keep_newest(&mut self) {
+        let newest = self.waiting.pop_back();
+        if self.best.is_none() && self.rerunning.is_none() {
+            self.best = newest;
+        } else {
+            newest.into_iter().for_each(|candidate| self.set_aside(candidate));
         }
     }
 

@@ -10,7 +10,8 @@
 //! A random plan takes minutes to shrink, so it joins its group as it is, and is shrunk once it has
 //! recurred. The short form is another candidate, which replaces it only if it recurs too.
 //!
-//! A warning is shrunk, grouped and rerun in the same way. It is a finding only in a strict search.
+//! A warning is shrunk, grouped and rerun in the same way. It is a finding only in a strict search,
+//! and only such a search reruns that of a random run.
 //!
 //! `E` is the evidence of a failed run, which this module only keeps.
 
@@ -27,14 +28,14 @@ use std::time::Duration;
 use scenarios::output::ViolationKind;
 
 use self::confirm::reruns;
-use self::group::Control;
 pub(crate) use self::group::{Candidate, Group};
+use self::group::{Control, reruns_to_be_credible};
 use self::queue::Queue;
 use self::shrink::Shrinker;
 use crate::accept::Accepted;
 use crate::plan::{Fault, Plan, RandomPlans};
 use crate::trial::{Trial, Tried};
-use crate::{Category, End, Outcome, PlanResult, Shard, Untried};
+use crate::{End, Outcome, PlanResult, Shard, Untried};
 
 const RERUNS: usize = 3;
 /// A candidate's reruns, and its control.
@@ -99,7 +100,7 @@ pub(crate) enum Change<E> {
 
 pub(crate) struct Search<E> {
     singles: Queue,
-    /// `None` once two random runs without faults have failed. One may be due to the load.
+    /// `None` once a random run without faults has failed, or two if the load can explain the first.
     random: Option<RandomPlans>,
     has_failed_flow: bool,
     limits: Limits,
@@ -166,22 +167,11 @@ impl<E> Search<E> {
             end: None,
         };
         let is_own = |fault: &Fault| limits.shard.is_none_or(|shard| shard.contains(fault.hash));
-        singles.into_iter().filter(is_own).for_each(|fault| search.add(fault));
-        search
-    }
-
-    /// Adds a single fault. One during a recovery gets another cause only if it was not hit.
-    pub(crate) fn add(&mut self, fault: Fault) {
-        let is_known = || {
-            let mut alike =
-                self.singles.faults.iter().filter(|(_, other)| other.kind == fault.kind);
-            alike.any(|(at, other)| *other == fault || self.results[*at].outcome != Outcome::NotHit)
-        };
-        if fault.category != Category::Recovery || !is_known() {
-            self.results.push(not_run(&Plan::of([fault.clone()])));
-            self.singles.add(self.results.len() - 1, fault);
-            self.end.take_if(|end| *end == End::Complete);
+        for fault in singles.into_iter().filter(is_own) {
+            search.results.push(not_run(&Plan::of([fault.clone()])));
+            search.singles.add(search.results.len() - 1, fault);
         }
+        search
     }
 
     /// Number of plans that will be run if time allows. `None` if only time limits them.
@@ -338,7 +328,10 @@ impl<E> Search<E> {
                         failure,
                     ));
                     Trial::Inconclusive("the program made no progress before any fault".to_owned())
-                } else if task.plan.flow.is_some() && !self.has_failed_flow {
+                } else if task.plan.flow.is_some()
+                    && !self.has_failed_flow
+                    && reruns_to_be_credible(&failure) > 0
+                {
                     self.has_failed_flow = true;
                     Trial::Inconclusive("the run failed although no fault was hit".to_owned())
                 } else if task.plan.flow.is_some() {
@@ -497,12 +490,10 @@ impl<E> Search<E> {
             std::mem::take(&mut group.waiting).into_iter().for_each(|other| group.set_aside(other));
         }
         // A failure that is no finding has just become inconclusive.
-        let is_gap =
-            |it: &Untried| it.outcome != Outcome::NotHit && it.category != Category::Recovery;
         let is_uncovered = self.limits.runs.is_none()
             && !self.limits.is_open_ended
             && matches!(end, End::Complete | End::Covered(_))
-            && self.untried().iter().any(is_gap);
+            && self.untried().iter().any(|it| it.outcome != Outcome::NotHit);
         (
             if is_uncovered { End::Uncovered } else { end },
             (reported + 1..=self.findings.len()).collect(),

@@ -24,9 +24,15 @@ pub struct FaultUse {
     pub fault: ClientFault,
     /// The number of requests that it affected.
     pub hits: u64,
+    /// Whether it is a trigger with a step that was allowed to fail, and did.
+    pub(crate) has_skipped_step: bool,
 }
 
 impl FaultUse {
+    fn new(line: usize, id: u64, is_trigger: bool, fault: &ClientFault) -> Self {
+        Self { line, id, is_trigger, fault: fault.clone(), hits: 0, has_skipped_step: false }
+    }
+
     /// Describes a fault that affected no request.
     pub(super) fn omission(&self) -> Option<String> {
         let step = if self.is_trigger { "trigger" } else { "client fault" };
@@ -49,14 +55,12 @@ pub(crate) struct Injected {
 
 impl Injected {
     pub(super) fn add(&mut self, line: usize, id: u64, fault: &ClientFault) {
-        let fault = fault.clone();
-        self.client_faults.push(FaultUse { line, id, is_trigger: false, fault, hits: 0 });
+        self.client_faults.push(FaultUse::new(line, id, false, fault));
     }
 
     pub(super) fn arm(&mut self, line: usize, id: u64, trigger: &Trigger) {
         self.armed.push((self.client_faults.len(), trigger.clone()));
-        let fault = trigger.pause.clone();
-        self.client_faults.push(FaultUse { line, id, is_trigger: true, fault, hits: 0 });
+        self.client_faults.push(FaultUse::new(line, id, true, &trigger.pause));
     }
 
     /// Updates the hits, and forgets the triggers that a step has removed.

@@ -49,6 +49,8 @@ pub(crate) struct RunState {
     pub(crate) injected: Injected,
     /// What `stream-input` steps have yet to write.
     pub(crate) stream: InputStream,
+    /// The wait for Kafka's own timeouts that `supervise` has yet to add to its schedule.
+    pub(crate) expiry_time: Duration,
     /// The result of the last `expect-output` step.
     pub(crate) output: Option<OutputCheck>,
     /// When each `await-output` step ended, and how many expected records there were by then.
@@ -263,6 +265,10 @@ impl<'s, 'r> Session<'s, 'r> {
 
     /// Goes on after a step that may fail has failed.
     fn skip(&mut self, error: &anyhow::Error) -> Result<()> {
+        let mut faults = self.state.injected.client_faults.iter_mut();
+        if let Some(trigger) = faults.find(|used| Some(used.id) == self.paused) {
+            trigger.has_skipped_step = true;
+        }
         self.runner.report(&format!("skipped: {}", printable(&format!("{error:#}"))), ())
     }
 
@@ -331,7 +337,15 @@ impl<'s, 'r> Session<'s, 'r> {
         if !matches!(action, Action::Wait(_) | Action::Expect(_)) {
             self.record(|| action.to_string());
         }
-        self.runner.perform(action, note)
+        let (began, outcome) = (self.now(), self.runner.perform(action, note));
+        if self.runner.kind() == BackendKind::Kafka
+            && matches!(action, Action::ExpireMember(_) | Action::ExpireTransaction(_))
+        {
+            let waited = self.now().saturating_sub(began);
+            self.state.expiry_time += waited;
+            self.state.stream.postpone(waited);
+        }
+        outcome
     }
 
     fn record(&self, text: impl FnOnce() -> String) {

@@ -66,6 +66,12 @@ pub struct Request {
     /// The isolation level of a Fetch or ListOffsets request.
     #[serde(skip_serializing_if = "is_default")]
     pub read_committed: Option<bool>,
+    /// Whether a Fetch, ListOffsets or OffsetForLeaderEpoch request names a current leader epoch.
+    #[serde(skip_serializing_if = "is_default")]
+    pub with_leader_epoch: bool,
+    /// Whether a Fetch continues a fetch session.
+    #[serde(skip_serializing_if = "is_default")]
+    pub incremental: bool,
     /// The keys of a FindCoordinator request.
     #[serde(skip_serializing_if = "is_default")]
     pub coordinators: Vec<Coordinator>,

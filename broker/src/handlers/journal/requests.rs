@@ -101,8 +101,21 @@ fn note_fields(request: &mut Request, body: &RequestBody) {
             request.acks = Some(it.acks);
             request.transactional_id = it.transactional_id.as_deref().map(clipped);
         }
-        RequestBody::Fetch(it) => request.read_committed = Some(it.isolation_level == 1),
-        RequestBody::ListOffsets(it) => request.read_committed = Some(it.isolation_level == 1),
+        RequestBody::Fetch(it) => {
+            let mut partitions = it.topics.iter().flat_map(|topic| &topic.partitions);
+            request.with_leader_epoch = partitions.any(|it| it.current_leader_epoch >= 0);
+            request.read_committed = Some(it.isolation_level == 1);
+            request.incremental = it.session_epoch > 0;
+        }
+        RequestBody::ListOffsets(it) => {
+            let mut partitions = it.topics.iter().flat_map(|topic| &topic.partitions);
+            request.with_leader_epoch = partitions.any(|it| it.current_leader_epoch >= 0);
+            request.read_committed = Some(it.isolation_level == 1);
+        }
+        RequestBody::OffsetForLeaderEpoch(it) => {
+            let mut partitions = it.topics.iter().flat_map(|topic| &topic.partitions);
+            request.with_leader_epoch = partitions.any(|it| it.current_leader_epoch >= 0);
+        }
         RequestBody::Metadata(it) => {
             request.topics = names(it.topics.iter().flatten().filter_map(|it| it.name.as_ref()));
         }

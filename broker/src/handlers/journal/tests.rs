@@ -96,6 +96,22 @@ fn a_fetch_reports_its_offsets_and_leaves_the_records_in_their_file() {
 }
 
 #[test]
+fn a_fetch_reports_whether_it_has_a_leader_epoch_and_continues_a_session() {
+    for (current_leader_epoch, session_epoch, expected) in
+        [(-1, -1, (false, false)), (0, 0, (true, false)), (-1, 1, (false, true))]
+    {
+        let (broker, sink) = journaled();
+        let partitions =
+            vec![fetch_request::FetchPartition { current_leader_epoch, ..Default::default() }];
+        let topics =
+            vec![fetch_request::FetchTopic { topic: "t".into(), partitions, ..Default::default() }];
+        broker.send(12, FetchRequest { topics, session_epoch, ..FetchRequest::default() });
+        let request = sink.store().remove(0);
+        assert_eq!((request.with_leader_epoch, request.incremental), expected);
+    }
+}
+
+#[test]
 fn a_large_request_is_summarized_within_the_bounds() {
     let (broker, sink) = journaled();
     let value = vec![0xff; 20_000];

@@ -15,7 +15,7 @@ use crate::plan::step::Step::{self, Cluster};
 use crate::plan::step::{Effect, pause, release, sleep};
 use crate::plan::topology::MAX_GATHERED_PARTITIONS;
 
-/// The time in which a broker that has returned catches up.
+/// The time in which a broker that has returned catches up, or an instance shuts down.
 const CATCH_UP_MS: u64 = 1500;
 
 impl Drawn {
@@ -27,19 +27,21 @@ impl Drawn {
 }
 
 impl Draw<'_> {
-    /// A fault at the next request of `api`.
-    pub(super) fn cluster_fault(&mut self, pattern: ClusterPattern, api: ApiKey) -> Option<Drawn> {
+    /// Whether the episode can have such a fault now.
+    pub(super) fn is_possible(&self, pattern: ClusterPattern) -> bool {
         let is_busy = self.at_ms < self.brokers_busy_ms;
-        let is_possible = match pattern {
+        match pattern {
             // One broker fails at a time, and a fault that may never be hit must not reserve that.
             BrokerStop | BrokerCrash | DeposedLeader => !is_busy && self.role == Role::First,
-            Outage | Scaling | Sigterm | Crash => true,
+            Scaling => self.at_ms >= self.scaled_until_ms,
+            Outage | Sigterm | Crash => true,
             // These steps would wait for a broker that only a later step brings back.
             _ => !is_busy || self.topology.can_do_without_a_broker(),
-        };
-        if !is_possible {
-            return None;
         }
+    }
+
+    /// A fault at the next request of `api`.
+    pub(super) fn cluster_fault(&mut self, pattern: ClusterPattern, api: ApiKey) -> Option<Drawn> {
         let Drawn { mut effect, text, duration_ms } = match pattern {
             BrokerStop | BrokerCrash | DeposedLeader => self.fail_broker(pattern),
             Outage => self.outage(),
@@ -75,7 +77,7 @@ impl Draw<'_> {
     }
 
     fn fail_broker(&mut self, pattern: ClusterPattern) -> Drawn {
-        let (broker, duration_ms) = (self.broker(), self.failure_ms());
+        let (broker, duration_ms) = (self.focus.broker, self.failure_ms());
         let (action, undo, mut text) = match pattern {
             BrokerStop => (Action::stop(broker), Cluster(Action::start(broker)), "stop"),
             BrokerCrash => (Action::kill(broker), Cluster(Action::start(broker)), "kill"),
@@ -103,7 +105,7 @@ impl Draw<'_> {
         let (mut fault, mut subject) =
             (ClientFault::unreachable().named(&name), "every broker".into());
         if self.chance(0.33) {
-            let broker = self.broker();
+            let broker = self.focus.broker;
             (fault, subject) = (fault.node(broker), format!("broker {broker}"));
         }
         let effect = pause([Cluster(Action::ClientFault(fault))]);
@@ -118,13 +120,12 @@ impl Draw<'_> {
         let behavior = self.topology.behavior;
         let (actions, text) = match pattern {
             LeaderMove => {
-                let (topic, partitions) = self.topic()?;
+                let (topic, partitions, index) = self.focus.topic?;
                 self.topology.replication_factor(topic).filter(|replicas| *replicas > 1)?;
-                let (indexes, text) = match self.rng.random_range(0..partitions) {
-                    _ if self.chance(0.5) => {
-                        (0..partitions.min(MAX_GATHERED_PARTITIONS), format!("leaders of {topic}"))
-                    }
-                    index => (index..index + 1, format!("leader of {topic}-{index}")),
+                let (indexes, text) = if self.chance(0.5) {
+                    (0..partitions.min(MAX_GATHERED_PARTITIONS), format!("leaders of {topic}"))
+                } else {
+                    (index..index + 1, format!("leader of {topic}-{index}"))
                 };
                 let moves = indexes.map(|index| Action::move_leader(topic, index, None));
                 (moves.collect(), format!("move the {text}"))
@@ -163,6 +164,7 @@ impl Draw<'_> {
                 let join = pause([Step::StartCommand { name }]);
                 duration_ms = behavior.start_time.as_millis() as u64
                     + self.rng.random_range(1000..=3 * WAIT_MS);
+                self.scaled_until_ms = self.until_ms(duration_ms) + CATCH_UP_MS;
                 (Effect { undo: vec![leave], ..join }, "start a second instance")
             }
             Sigterm if replace => (

@@ -4,6 +4,8 @@
 //! often cures what another has broken. Its faults come in *episodes*: one fault, and at the same
 //! time further ones that wait for the requests with which the client recovers from it. Some of those
 //! requests are *held* for seconds, so that the client's timers and a further fault meet that state.
+//! Those that name a partition or a broker name the same one, and a change to the cluster tends to
+//! happen again.
 //!
 //! Every fault is drawn before the run, as a step that waits for a request during a window of time.
 //! Those that were hit are therefore a scenario already.
@@ -52,9 +54,11 @@ const API_SHARE: f64 = 0.8;
 const HOLD_SHARE: f64 = 0.8;
 const HOLD_CHANCE: f64 = 0.3;
 /// The chance that it has another fault for an API. It is lower for one that the program sends all the
-/// time, because such a fault is always hit.
+/// time, because such a fault is always hit, unless it waits for the retry of the first fault's request.
 const FOLLOW_UP_CHANCE: f64 = 0.4;
 const ROUTINE_FOLLOW_UP_CHANCE: f64 = 0.2;
+/// How much likelier it is that a further change to the cluster repeats the episode's first one.
+const REPEAT_WEIGHT: f64 = 4.0;
 /// The APIs that a client needs only late or after a failure, each with one that it always uses.
 const IMPLIED_APIS: [(ApiKey, ApiKey); 4] = [
     (ApiKey::OffsetForLeaderEpoch, ApiKey::Fetch),
@@ -125,9 +129,11 @@ impl Iterator for RandomPlans {
             plans: self,
             topology: Topology { input, behavior, unclean_elections: false, power_loss: false },
             at_ms: 0,
+            focus: Focus::default(),
             role: Role::First,
             wait_ms: WAIT_MS,
             brokers_busy_ms: 0,
+            scaled_until_ms: 0,
             faults: Vec::new(),
             rng,
         };
@@ -152,6 +158,18 @@ enum Role {
     DuringHold,
 }
 
+/// What the faults of an episode have in common.
+#[derive(Default)]
+struct Focus<'a> {
+    /// A topic of the program, with its number of partitions and one of them.
+    topic: Option<(&'a str, i32, i32)>,
+    broker: i32,
+    /// The share of its requests that a quick program has sent by then.
+    progress: f64,
+    /// Its first fault, if that changes the cluster.
+    first: Option<Pattern>,
+}
+
 /// One plan while it is drawn.
 struct Draw<'a> {
     plans: &'a RandomPlans,
@@ -160,11 +178,14 @@ struct Draw<'a> {
     rng: Xoshiro256PlusPlus,
     /// When the episode begins.
     at_ms: u64,
+    focus: Focus<'a>,
     role: Role,
     /// How long the next fault waits for its request.
     wait_ms: u64,
     /// Until when a broker is down or cut off, or has yet to catch up.
     brokers_busy_ms: u64,
+    /// Until when there may be a second instance.
+    scaled_until_ms: u64,
     faults: Vec<Fault>,
 }
 
@@ -190,10 +211,21 @@ impl<'a> Draw<'a> {
         for at_ms in times {
             let Some(behavior) = self.plans.services.choose(&mut self.rng) else { return };
             (self.topology.behavior, self.at_ms) = (behavior, at_ms);
+            self.focus = self.focus();
             let mut apis = self.apis();
             apis.retain(|api| !spared.contains(api));
             self.episode(&patterns, &apis, has_holds);
         }
+    }
+
+    fn focus(&mut self) -> Focus<'a> {
+        let site = self.sites().filter(|site| !site.partitions.is_empty()).choose(&mut self.rng);
+        let topic = site.and_then(|site| {
+            let partitions = self.topology.partitions(site);
+            Some((site.subject.as_deref()?, partitions, self.rng.random_range(0..partitions)))
+        });
+        let broker = self.rng.random_range(self.topology.brokers());
+        Focus { topic, broker, progress: self.rng.random(), first: None }
     }
 
     /// The APIs that the service uses, or would use after a failure.
@@ -217,7 +249,7 @@ impl<'a> Draw<'a> {
                 self.draw(patterns, |_| true, **api);
             }
         }
-        let Some(Fault { pattern, moment: Moment::Window(_, Some(until_ms)), .. }) =
+        let Some(Fault { pattern, moment: Moment::Window(_, Some(until_ms)), effect, .. }) =
             self.faults.get(known)
         else {
             return;
@@ -227,9 +259,12 @@ impl<'a> Draw<'a> {
             self.wait_ms += until_ms - self.at_ms;
         }
         let is_cluster = |pattern: Pattern| matches!(pattern, Pattern::Cluster(_));
+        self.focus.first = pattern.filter(|it| is_cluster(*it));
+        let retried = effect.fault.api.clone().filter(|_| self.focus.first.is_none());
         for &api in apis {
             let is_routine = self.is_routine(api);
-            let chance = if is_routine { ROUTINE_FOLLOW_UP_CHANCE } else { FOLLOW_UP_CHANCE };
+            let is_rare = is_routine && retried.as_deref() != Some(api.name());
+            let chance = if is_rare { ROUTINE_FOLLOW_UP_CHANCE } else { FOLLOW_UP_CHANCE };
             self.role = Role::FollowUp;
             if !is_routine && has_holds && self.chance(HOLD_CHANCE) {
                 self.role = Role::DuringHold;
@@ -247,8 +282,14 @@ impl<'a> Draw<'a> {
 
     /// Adds a fault of a fitting pattern at a request of `api`, if there is one.
     fn draw(&mut self, patterns: &[Pattern], fits: impl Fn(Pattern) -> bool, api: ApiKey) {
-        let weight = |it: &Pattern| if fits(*it) { it.weight() } else { 0.0 };
-        let Ok(&pattern) = patterns.choose_weighted(&mut self.rng, weight) else { return };
+        let weight = |pattern: Pattern| match pattern {
+            Pattern::Cluster(change) if !self.is_possible(change) => 0.0,
+            _ if self.focus.first == Some(pattern) => REPEAT_WEIGHT * pattern.weight(),
+            _ => pattern.weight(),
+        };
+        let fitting =
+            Vec::from_iter(patterns.iter().filter(|it| fits(**it)).map(|it| (*it, weight(*it))));
+        let Ok(&(pattern, _)) = fitting.choose_weighted(&mut self.rng, |it| it.1) else { return };
         let is_waiting = |fault: &&Fault| matches!(fault.moment, Moment::Window(_, until) if until.is_none_or(|ms| ms >= self.at_ms));
         if self.faults.len() >= MAX_FAULTS
             || self.faults.iter().filter(is_waiting).count() >= MAX_WAITING_FAULTS
@@ -326,16 +367,6 @@ impl<'a> Draw<'a> {
 
     fn sites(&self) -> impl Iterator<Item = &'a Site> + use<'a> {
         self.topology.behavior.sites.iter()
-    }
-
-    /// A topic of the program, with its number of partitions.
-    fn topic(&mut self) -> Option<(&'a str, i32)> {
-        let site = self.sites().filter(|site| !site.partitions.is_empty()).choose(&mut self.rng)?;
-        Some((site.subject.as_deref()?, self.topology.partitions(site)))
-    }
-
-    fn broker(&mut self) -> i32 {
-        self.rng.random_range(self.topology.brokers())
     }
 
     fn chance(&mut self, probability: f64) -> bool {

@@ -54,7 +54,7 @@ impl Draw<'_> {
             || (!is_single && self.chance(LASTING_CHANCE));
         let mut requests = api.name().to_owned();
         if pattern == BrokerLatency {
-            let broker = self.broker();
+            let broker = self.focus.broker;
             (fault, requests) = (fault.node(broker), format!("request to broker {broker}"));
         } else {
             fault = fault.api(api.name());
@@ -81,11 +81,11 @@ impl Draw<'_> {
     }
 
     /// A program that is done in an instant is reached only by faults that wait from its start.
-    pub(super) fn skip(&mut self, api: ApiKey) -> u64 {
+    pub(super) fn skip(&self, api: ApiKey) -> u64 {
         let is_quick = self.at_ms == 0 && !self.topology.input.can_flow();
         let sent =
             self.sites().filter(|site| site.api == api && is_quick).map(|site| site.requests);
-        self.rng.random_range(0..sent.sum::<u64>().max(1))
+        (sent.sum::<u64>() as f64 * self.focus.progress) as u64
     }
 
     /// The fault without its filter, and its description, in which `@` stands for the requests.
@@ -111,10 +111,12 @@ impl Draw<'_> {
                 (ClientFault::disconnect(), "lose @ with the connection".to_owned())
             }
             Hang => (ClientFault::black_hole(), "ignore @, and disconnect in the end".to_owned()),
+            // A single broker may be down, and its metadata has nothing that could change.
+            StaleMetadata if self.topology.brokers().len() == 1 => return None,
             StaleMetadata => (ClientFault::stale_metadata(), "serve old metadata for @".to_owned()),
             IncompleteMetadata if self.chance(0.33) => {
                 let (mut fault, broker) =
-                    (ClientFault::new(ClientFaultAction::HideBroker), self.broker());
+                    (ClientFault::new(ClientFaultAction::HideBroker), self.focus.broker);
                 fault.broker = Some(broker);
                 let is_possible = self.topology.brokers().len() > 1;
                 is_possible.then(|| (fault, format!("leave broker {broker} out of @")))?
@@ -130,22 +132,10 @@ impl Draw<'_> {
     /// The errors that Kafka could return to the program's next request of `api`, whatever its state.
     fn possible_errors(&self, api: ApiKey) -> impl Iterator<Item = &'static KafkaError> {
         let behavior = self.topology.behavior;
-        let own = move || self.sites().filter(move |site| site.api == api);
         errors_of(api, behavior.apis.get(&api).copied()).filter(move |row| {
             !matches!(row.needs, Needs::State | Needs::Request)
                 && (row.needs != Needs::Rebalance || behavior.sends(ApiKey::JoinGroup))
-                && match row.requests {
-                    Requests::All => true,
-                    Requests::AcksAll => own().all(|site| site.acks == Some(-1)),
-                    Requests::Transactional if api == ApiKey::OffsetFetch => {
-                        behavior.sends(ApiKey::TxnOffsetCommit)
-                    }
-                    Requests::Transactional => {
-                        behavior.sends(api) && own().all(|site| site.is_transactional)
-                    }
-                    Requests::NonTransactional => self.sites().all(|site| !site.is_transactional),
-                    Requests::Incremental => behavior.has_fetch_sessions,
-                }
+                && row.fits(behavior)
         })
     }
 
@@ -153,8 +143,7 @@ impl Draw<'_> {
         let (mut fault, mut scope) = (ClientFault::error(row.error), String::new());
         // Without a filter, a Metadata response has the error for each topic.
         if row.api == ApiKey::Metadata && row.at == Level::Partition {
-            let (topic, partitions) = self.topic()?;
-            let index = self.rng.random_range(0..partitions);
+            let (topic, _, index) = self.focus.topic?;
             (fault, scope) = (fault.topic(topic).partition(index), format!(" for {topic}-{index}"));
         }
         Some(match row.applied == Applied::Maybe && self.chance(0.5) {

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use testkit::model::BackendKind;
 use testkit::model::journal::Entry;
 
-use super::pattern::RequestPattern::StaleMetadata;
 use super::*;
+use crate::Category;
 use crate::plan::errors::{Applied, Needs, errors_of};
 use crate::plan::tests::{copier, journal, produce, share_copier, transactional_copier};
 
@@ -41,7 +41,7 @@ fn faults(plans: RandomPlans) -> Vec<Fault> {
 }
 
 #[test]
-fn every_plan_is_a_valid_scenario_that_only_stale_metadata_keeps_from_kafka() {
+fn every_plan_is_a_valid_scenario_on_highwater_and_on_kafka() {
     for (input, run) in [
         (input(true), copier("a \"group\": @")),
         (input(true), transactional_copier("copier-1")),
@@ -50,11 +50,10 @@ fn every_plan_is_a_valid_scenario_that_only_stale_metadata_keeps_from_kafka() {
     ] {
         for plan in plans_for(&input, run, (1, None)).take(25) {
             let text = input.scenario("t", &plan, &json!({"restart": true})).draft.to_yaml();
-            let parse =
-                |backend| ScenarioFile::parse_for("plan.yaml", text.as_bytes(), backend, true);
-            parse(BackendKind::Real).unwrap_or_else(|error| panic!("{error}\n{text}"));
-            let is_stale = |fault: &Fault| fault.pattern == Some(Pattern::Request(StaleMetadata));
-            assert_eq!(parse(BackendKind::Kafka).is_err(), plan.faults.iter().any(is_stale));
+            for backend in [BackendKind::Real, BackendKind::Kafka] {
+                let parsed = ScenarioFile::parse_for("plan.yaml", text.as_bytes(), backend, true);
+                parsed.unwrap_or_else(|error| panic!("{error}\n{text}"));
+            }
         }
     }
 }
@@ -93,6 +92,45 @@ fn an_error_is_one_that_kafka_can_return_whatever_its_state() {
 }
 
 #[test]
+fn errors_about_epochs_and_sessions_need_a_client_that_uses_them() {
+    for (field, error) in [
+        ("with_leader_epoch", "FENCED_LEADER_EPOCH"),
+        ("incremental", "INVALID_FETCH_SESSION_EPOCH"),
+    ] {
+        for is_used in [false, true] {
+            let partitions = json!([{"topic": "orders", "offset": 0, "end_offset": 4}]);
+            let run = journal(&[json!({"api": "Fetch", field: is_used, "partitions": partitions})]);
+            let has_error = |fault: &Fault| fault.effect.fault.error.as_deref() == Some(error);
+            let all = faults(plans_for(&input(true), run, (1, None)));
+            assert_eq!(all.iter().any(has_error), is_used, "{error}");
+        }
+    }
+}
+
+#[test]
+fn the_faults_of_an_episode_are_about_one_partition_and_one_place_in_the_run() {
+    let begins =
+        |fault: &Fault| if let Moment::Window(ms, _) = fault.moment { ms } else { u64::MAX };
+    let quick = plans_for(&input(false), journal(&vec![produce(-1); 100]), (1, None));
+    let (mut retries, mut repeats, mut mixed) = (0, 0, 0);
+    for plan in quick.take(400).chain(random_plans(1, None).take(400)) {
+        for episode in plan.faults.chunk_by(|a, b| begins(a) == begins(b)) {
+            let faults = episode.iter().map(|it| &it.effect.fault);
+            let skips = faults.filter(|it| it.skip > 0 && it.api.as_deref() == Some("Produce"));
+            let skips = Vec::from_iter(skips.map(|it| it.skip));
+            retries += skips.windows(2).filter(|pair| pair[0] == pair[1]).count();
+            let moved = episode.iter().filter(|it| it.to_string().contains("move the leader"));
+            let topics = Vec::from_iter(moved.map(|it| it.to_string().contains("orders")));
+            let is_mixed = topics.contains(&true) && topics.contains(&false);
+            mixed += usize::from(is_mixed && begins(&episode[0]) > 0);
+            repeats += topics.len().saturating_sub(1);
+        }
+    }
+    // Two episodes can begin in the same millisecond.
+    assert!(retries >= 15 && repeats >= 1000 && mixed <= 3, "{retries} {repeats} {mixed}");
+}
+
+#[test]
 fn each_request_for_recovery_is_sometimes_held_while_the_group_or_the_cluster_changes() {
     let all = faults(random_plans(1, None));
     let held = all.windows(2).filter_map(|pair| {
@@ -103,6 +141,33 @@ fn each_request_for_recovery_is_sometimes_held_while_the_group_or_the_cluster_ch
     let wanted =
         ["Metadata", "FindCoordinator", "JoinGroup", "ListOffsets", "OffsetForLeaderEpoch"];
     assert!(BTreeSet::from_iter(held).is_superset(&wanted.into()));
+}
+
+#[test]
+fn a_second_instance_has_left_before_the_next_one_starts() {
+    let mut pairs = 0;
+    for plan in random_plans(1, None).take(400) {
+        let scaling = plan.faults.iter().filter(|fault| fault.category == Category::Scaling);
+        for pair in Vec::from_iter(scaling.map(|fault| &fault.moment)).windows(2) {
+            let [Moment::Window(_, Some(end)), Moment::Window(start, _)] = pair else { panic!() };
+            assert!(end < start, "{plan}");
+            pairs += 1;
+        }
+    }
+    assert!(pairs > 0);
+}
+
+#[test]
+fn a_single_broker_has_no_stale_metadata() {
+    for (brokers, expected) in [(1, false), (3, true)] {
+        let text =
+            format!("version: 1\ntitle: t\ncluster: {{brokers: {brokers}}}\nsteps: [sleep: 1]");
+        let input =
+            Input::of(&ScenarioFile::parse("input.yaml", text.as_bytes()).unwrap()).unwrap();
+        let all = faults(plans_for(&input, copier("billing"), (1, None)));
+        let is_stale = |it: &Fault| it.effect.fault.action == ClientFaultAction::StaleMetadata;
+        assert_eq!(all.iter().any(is_stale), expected);
+    }
 }
 
 #[test]

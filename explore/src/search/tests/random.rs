@@ -155,3 +155,33 @@ fn two_stalls_that_each_recur_once_are_a_finding() {
         assert_eq!(search.finding_count(), findings, "{stalling:?}");
     }
 }
+
+#[test]
+fn only_a_strict_search_reruns_the_warning_of_a_random_run() {
+    let crashes = |plan: &Plan| {
+        let signature = Signature::new(ViolationKind::Behavior, Cause::Crashed, None);
+        let warnings = Vec::from_iter(plan.flow.as_ref().map(|_| failure(plan, signature)));
+        Tried { warnings, ..Trial::Passed.into() }
+    };
+    let (search, _) = search_accepting(&[], few(3), crashes);
+    let [warning] = Vec::from_iter(search.warnings())[..] else { panic!("one warning") };
+    let best = warning.best.as_ref().unwrap();
+    assert_eq!((best.reruns, best.replays(), warning.others.len()), (0, 11, 2));
+    let (search, _) = search_accepting(&[], Limits { is_strict: true, ..few(3) }, crashes);
+    assert_eq!(search.best(1).map(|(best, _)| best.reproduced), Some(RERUNS));
+}
+
+#[test]
+fn one_control_with_wrong_output_ends_the_random_runs_unless_load_can_explain_it() {
+    for (kind, findings) in [(ViolationKind::Unexpected, 0), (ViolationKind::NoProgress, 1)] {
+        let (mut search, mut controls) = (Search::of(Vec::new(), few(1)), 0);
+        while let Some(task) = search.next_task() {
+            controls += usize::from(task.plan.faults.is_empty());
+            let is_broken = !task.plan.faults.is_empty() || controls == 1;
+            let trial = fails_if(is_broken, &task.plan, (kind, Cause::Unexplained(kind)));
+            search.record(task, trial, Duration::ZERO);
+        }
+        search.finish(false);
+        assert_eq!(search.finding_count(), findings, "{kind:?}");
+    }
+}

@@ -46,6 +46,7 @@ pub(crate) fn supervise(
     supervisor.has_endless_fault = true;
     while supervisor.replace_dead()? {
         let passed = std::mem::replace(&mut last, Instant::now()).elapsed();
+        due += std::mem::take(&mut supervisor.session.state.expiry_time);
         if supervisor.services.uncounted < MAX_START_UP && supervisor.is_loading()? {
             supervisor.services.uncounted += passed;
             due += passed;
@@ -77,13 +78,20 @@ impl Supervisor<'_, '_, '_> {
         }))
     }
 
+    /// A service without input may be idle by design, so it counts only if the others are silent too.
     fn has_stalled(&mut self) -> Result<bool> {
-        if self.now < self.services.latest(|it| it.last_progress) + STALL_TIME {
+        let now = self.now;
+        let is_silent = |it: &Service| now >= it.activity.last_progress + STALL_TIME;
+        if !self.services.all.iter().any(is_silent) {
             return Ok(false);
         }
         self.read_logs()?;
-        let has_work = |it: &Service| matches!(it.input, None | Some(Input::None | Input::Unread));
-        Ok(self.services.all.iter().any(has_work))
+        let has_stalled = |it: &Service| match it.input {
+            Some(Input::Unread) => is_silent(it),
+            None | Some(Input::None) => self.services.all.iter().all(is_silent),
+            _ => false,
+        };
+        Ok(self.services.all.iter().any(has_stalled))
     }
 
     /// Restarts instances, and expires what dead ones have left, while the cluster allows that. Returns

@@ -50,6 +50,11 @@ impl InputStream {
         self.queue.push_back((due, Produce { producer, timeout_ms, acks: Acks::All, ..batch }));
     }
 
+    /// Makes each batch due later.
+    pub fn postpone(&mut self, delay: Duration) {
+        self.queue.iter_mut().for_each(|(due, _)| *due += delay);
+    }
+
     /// Whether every batch has been acknowledged.
     pub fn is_empty(&self) -> bool {
         self.queue.is_empty()
