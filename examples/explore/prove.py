@@ -9,7 +9,7 @@ The parts are:
   busy          does the same with keyed input, while every core is busy
   deep          tries every single fault on a few correct programs
   random        divides --random-runs among the repaired programs and the copiers, half of them
-                while every core is busy
+                while every core is busy; a finding is true if it reproduces on Apache Kafka
   applications  does what `bugs --first` and `correct` do for the applications that are made of
                 services, and checks which service each finding blames
   frameworks    searches the quick-start copiers of frameworks with the aimed faults, and
@@ -264,7 +264,8 @@ class Workspace:
     def explore(self, program: Program, options: list[str], *, repaired: bool) -> dict[str, Any]:
         file = [str(HERE / program.file)] if program.file else []
         options = [*file, "--guarantee", program.guarantee, "--id", program.id, "--json", *options]
-        options += [*program.options, *(["--confirm=kafka"] if self.backend == "--kafka" else [])]
+        confirms = self.backend == "--kafka" or "--only=random" in program.options
+        options += [*program.options, *(["--confirm=kafka"] if confirms else [])]
         status = self.run(["explore", *options, *program.command(repaired=repaired)])
         if status not in (0, 1):
             raise ProofError(f"the search exited with {status}")
@@ -272,7 +273,7 @@ class Workspace:
         if status != bool(summary["findings"]):
             raise ProofError(f"exit status {status} with {len(summary['findings'])} findings")
         for finding in summary["findings"]:
-            if self.backend == "--kafka" and not finding["kafka"]["reproduced"]:
+            if confirms and not finding["kafka"]["reproduced"]:
                 raise ProofError(f"Kafka does not confirm '{finding['title']}': {finding['kafka']}")
         return summary
 
@@ -335,16 +336,20 @@ def replay(workspace: Workspace, program: Program, finding: str, *options: str) 
 def run_reproducers(root: Workspace) -> int:
     """Returns the number of reproducers with a wrong result.
 
-    The first line of each has its command, whose last flag turns the program's workaround off.
+    The first line of each has its command. Its last flag, if it has one, turns
+    the program's workaround off.
     """
     failures = 0
     for file in sorted((HERE / "reproducers").glob("*.yaml")):
-        _, *arguments, flag = file.read_text().splitlines()[0].split(" -- ")[1].split()
-        workspace, command = root.at(f"clients/{file.stem}"), ["--", str(HERE / "run"), *arguments]
+        _, name, *flags = file.read_text().splitlines()[0].split(" -- ")[1].split()
+        workspace = root.at(f"clients/{file.stem}")
+        command = ["--", str(HERE / "run"), name, *flags[:-1]]
         repaired = workspace.at("repaired")
         result = f"reproduced, and passes {REPLAYS} runs with the workaround"
-        if not any(workspace.fails(file, [*command, flag]) for _ in range(REPRODUCER_RUNS)):
+        if not any(workspace.fails(file, [*command, *flags[-1:]]) for _ in range(REPRODUCER_RUNS)):
             result = "FAILED: not reproduced"
+        elif not flags:
+            result = "reproduced; the program has no workaround"
         elif any(repaired.fails(file, [*command, "--repaired"]) for _ in range(REPLAYS)):
             result = "FAILED: it also fails with the workaround"
         failures += result.startswith("FAILED")
@@ -367,15 +372,18 @@ def find_nothing(workspace: Workspace, program: Program, runs: int) -> tuple[str
     summary = workspace.explore(program, options, repaired=has_repair)
     # Faults that follow each other exhaust any number of retries, so no list could be complete.
     false = [it for it in summary["warnings"] if not (is_random or is_true(it, program))]
-    if problems := summary["findings"] + false:
-        raise ProofError("; ".join(f"{it['id']}: {it['title']}" for it in problems))
+    # Kafka has confirmed each finding of a random run.
+    findings = "; ".join(f"{it['id']}: {it['title']}" for it in summary["findings"] + false)
+    if findings and not is_random:
+        raise ProofError(findings)
     coverage = summary["coverage"]
     passed = [plan["category"] for plan in coverage["plans"] if plan["outcome"] == "passed"]
     if len(passed) * 2 < len(coverage["plans"]) - coverage["not_run"]:
         raise ProofError(f"only {len(passed)} of {coverage['runs']} runs tested anything")
     counts = ", ".join(f"{coverage[key]} {key}" for key in ("passed", "not_hit", "inconclusive"))
     warnings = "".join(f"; {warning['id']}" for warning in summary["warnings"])
-    return f"no finding: {counts} in {time.monotonic() - started:.0f} s{warnings}", passed
+    result = f"true on Kafka ({findings})" if findings else "no finding"
+    return f"{result}: {counts} in {time.monotonic() - started:.0f} s{warnings}", passed
 
 
 def search_framework(workspace: Workspace, framework: Framework) -> str:
@@ -462,7 +470,8 @@ def run_applications(root: Workspace, programs: list[Program], args: argparse.Na
 def with_random_runs(program: Program, seed: int) -> Program:
     """A copier gets enough input for a long run, with keys whose order is checked."""
     options = (*program.options, "--only=random", f"--seed={seed}")
-    if program.file != "copier.yaml":
+    # The database's check knows only the orders of copier.yaml.
+    if program.file != "copier.yaml" or program.has_database:
         return replace(program, options=options)
     orders = input_options("reports/orders.jsonl", "amount")
     return replace(program, file="topics.yaml", options=(*options, *orders))

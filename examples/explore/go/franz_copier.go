@@ -24,7 +24,13 @@ func main() {
 	ctx := context.Background()
 	for {
 		orders := session.PollRecords(ctx, 2)
-		orders.EachError(func(_ string, _ int32, err error) { log.Print(err) })
+		orders.EachError(func(topic string, _ int32, err error) {
+			// The client rejoins its group by itself, but can drop a partition that has an error.
+			if topic != "" {
+				log.Fatal(err)
+			}
+			log.Print(err)
+		})
 		if orders.NumRecords() == 0 {
 			continue
 		}

@@ -41,16 +41,18 @@ class Bug:
     has_fix: bool = True
     # A pattern for its explanation, if either version can get that id for other reasons.
     text: str = ""
+    # A pattern for a fault that it needs, if the fixed version has repaired other bugs too.
+    fault: str = ""
 
 
 STALL = "stall|crash-loop"
 LOSS = r"(?!stall|crash|gave-up|busy-loop|protocol|shutdown-hangs)"
 BENCHMARK = [
-    Bug("aiokafka-727", STALL),
-    Bug("franz-go-650", STALL),
+    Bug("aiokafka-727", STALL, fault="JoinGroup|SyncGroup"),
+    Bug("franz-go-650", STALL, fault="FindCoordinator"),
     Bug("franz-go-undone-seek", LOSS, (*INPUT, EXACTLY_ONCE)),
-    Bug("kafka-python-1701", STALL),
-    Bug("kafka-python-3098", "busy-loop"),
+    Bug("kafka-python-1701", f"{STALL}|busy-loop", fault="(?=.*compaction)(?=.*for each Fetch)"),
+    Bug("kafka-python-3098", "busy-loop", fault="ApiVersions|unreachable"),
     Bug("kafka-python-3107", STALL, text="last request was OffsetForLeaderEpoch"),
     Bug("kafka-python-3108", "shutdown-hangs", ()),
     Bug("kafka-python-3131", STALL),
@@ -58,15 +60,15 @@ BENCHMARK = [
     Bug("kafkajs-1402", STALL),
     Bug("kafkajs-1474", "gave-up", text=r"request: OffsetCommit [^.]*ILLEGAL_GENERATION"),
     Bug("librdkafka-3325", f"{STALL}|{LOSS}", (EXACTLY_ONCE,)),
-    Bug("librdkafka-4804", STALL),
+    Bug("librdkafka-4804", STALL, fault="Metadata[^.]* with UNKNOWN_TOPIC_OR_PARTITION"),
     Bug("librdkafka-4964", "crashed"),
     Bug("platformatic-318", STALL, ()),
-    Bug("platformatic-368", f"{STALL}|{LOSS}"),
+    Bug("platformatic-368", f"{STALL}|{LOSS}", fault="ListOffsets|OffsetFetch"),
     Bug("platformatic-376", "protocol", text="after its last heartbeat"),
     Bug("quix-1125", STALL, (*INPUT, "--output-topic=invoices")),
 ]
 EARLIER = [
-    Bug("aiokafka-1134", f"{STALL}|open-transaction", (*INPUT, EXACTLY_ONCE)),
+    Bug("aiokafka-1134", f"{STALL}|open-transaction", (*INPUT, EXACTLY_ONCE), fault="down"),
     Bug("faust-273", LOSS, COPIER),
     Bug("faust-517", LOSS, (*COPIER, EXACTLY_ONCE), has_fix=False),
     Bug("franz-go-57", LOSS, COPIER),
@@ -141,7 +143,8 @@ def search(bug: Bug, args: argparse.Namespace) -> str | None:
                 line = re.search(r"^# Id: (.*)$", text, re.MULTILINE)
                 steps = text.partition("\nversion:")[2]
                 is_new = steps not in texts and "unconfirmed" not in file.name
-                is_new &= re.search(bug.text, text.replace("\n# ", " ")) is not None
+                comments = text.partition("\nversion:")[0].replace("\n# ", " ").replace("\n#", "")
+                is_new &= all(re.search(pattern, comments) for pattern in (bug.text, bug.fault))
                 if not (line and is_new and re.match(bug.symptom, line[1])):
                     continue
                 texts.add(steps)

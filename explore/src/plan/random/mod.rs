@@ -50,8 +50,9 @@ const EPISODE_MS: u64 = 1500;
 /// The share of the patterns that a run enables, and of the APIs.
 const PATTERN_SHARE: Range<f64> = 0.2..0.6;
 const API_SHARE: f64 = 0.8;
-/// The share of the runs that hold requests for recovery, and the chance for each in an episode.
-const HOLD_SHARE: f64 = 0.8;
+/// The share of the runs that have only brief faults. No other run can show that a program gives up.
+const BRIEF_SHARE: f64 = 0.25;
+/// In the other runs, the chance that an episode holds a request for recovery.
 const HOLD_CHANCE: f64 = 0.3;
 /// The chance that it has another fault for an API. It is lower for one that the program sends all the
 /// time, because such a fault is always hit, unless it waits for the retry of the first fault's request.
@@ -128,6 +129,7 @@ impl Iterator for RandomPlans {
         let mut draw = Draw {
             plans: self,
             topology: Topology { input, behavior, unclean_elections: false, power_loss: false },
+            is_brief: false,
             at_ms: 0,
             focus: Focus::default(),
             role: Role::First,
@@ -176,6 +178,8 @@ struct Draw<'a> {
     /// That of the service which the episode is about.
     topology: Topology<'a>,
     rng: Xoshiro256PlusPlus,
+    /// Whether every client should get over each of its faults.
+    is_brief: bool,
     /// When the episode begins.
     at_ms: u64,
     focus: Focus<'a>,
@@ -199,7 +203,8 @@ impl<'a> Draw<'a> {
         for pattern in patterns.extract_if(.., |it| *it >= Pattern::FetchLimit) {
             self.shape_log(pattern);
         }
-        let has_holds = self.chance(HOLD_SHARE);
+        self.is_brief = self.chance(BRIEF_SHARE);
+        patterns.retain(|pattern| !self.is_brief || pattern.can_be_brief());
         let most = (work_ms / EPISODE_MS).max(2);
         let episodes = self.rng.random_range(most.div_ceil(3)..=most);
         let mut times = Vec::from_iter((0..episodes).map(|_| self.rng.random_range(0..=work_ms)));
@@ -214,7 +219,7 @@ impl<'a> Draw<'a> {
             self.focus = self.focus();
             let mut apis = self.apis();
             apis.retain(|api| !spared.contains(api));
-            self.episode(&patterns, &apis, has_holds);
+            self.episode(&patterns, &apis);
         }
     }
 
@@ -237,7 +242,7 @@ impl<'a> Draw<'a> {
         used.keys().copied().chain(implied.map(|(api, _)| api)).collect()
     }
 
-    fn episode(&mut self, patterns: &[Pattern], apis: &[ApiKey], has_holds: bool) {
+    fn episode(&mut self, patterns: &[Pattern], apis: &[ApiKey]) {
         // While nothing has failed, only a starting client sends the other requests.
         let routine = apis.iter().filter(|api| self.at_ms == 0 || self.is_routine(**api));
         let (routine, known) = (Vec::from_iter(routine), self.faults.len());
@@ -266,7 +271,7 @@ impl<'a> Draw<'a> {
             let is_rare = is_routine && retried.as_deref() != Some(api.name());
             let chance = if is_rare { ROUTINE_FOLLOW_UP_CHANCE } else { FOLLOW_UP_CHANCE };
             self.role = Role::FollowUp;
-            if !is_routine && has_holds && self.chance(HOLD_CHANCE) {
+            if !is_routine && !self.is_brief && self.chance(HOLD_CHANCE) {
                 self.role = Role::DuringHold;
                 if self.chance(0.5) {
                     self.draw(patterns, is_cluster, api);

@@ -94,6 +94,14 @@ impl Pattern {
         }
     }
 
+    pub(super) fn can_be_brief(self) -> bool {
+        !matches!(
+            self,
+            Request(BrokerLatency | FatalError | Hang | StaleMetadata)
+                | Cluster(BrokerStop | BrokerCrash | DeposedLeader | Outage | Sigterm)
+        )
+    }
+
     pub(super) fn category(self) -> Category {
         self.row().2
     }

@@ -22,7 +22,7 @@ const LASTING_CHANCE: f64 = 0.2;
 
 impl Draw<'_> {
     fn delay(&mut self) -> (ClientFault, String) {
-        let is_long = self.role == Role::DuringHold || self.chance(0.33);
+        let is_long = self.role == Role::DuringHold || (!self.is_brief && self.chance(0.33));
         let ms = if is_long {
             self.rng.random_range(1000..=MAX_DELAY_MS)
         } else {
@@ -45,7 +45,8 @@ impl Draw<'_> {
         }
         let (mut fault, what) = self.change(pattern, api)?;
         // A client that rejoins, or opens a new fetch session, cannot get that error again at once.
-        let is_single = self.role == Role::DuringHold
+        let is_single = self.is_brief
+            || self.role == Role::DuringHold
             || self.possible_errors(api).any(|row| {
                 fault.error.as_deref() == Some(row.error.kafka_name())
                     && (row.needs == Needs::Rebalance || row.requests == Requests::Incremental)

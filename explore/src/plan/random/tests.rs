@@ -158,6 +158,19 @@ fn a_second_instance_has_left_before_the_next_one_starts() {
 }
 
 #[test]
+fn a_quarter_of_the_runs_have_only_faults_that_excuse_no_exit() {
+    let is_brief = |Fault { effect: Effect { fault, .. }, category, .. }: &Fault| {
+        let is_single = fault.count == Some(1) || *category == Category::IrregularInput;
+        is_single
+            && fault.delay_ms < Some(5000)
+            && !matches!(category, Category::FatalError | Category::Outage)
+    };
+    let plans = random_plans(1, None).take(400).filter(|plan| plan.faults.len() >= 10);
+    let brief = plans.filter(|plan| plan.faults.iter().all(is_brief)).count();
+    assert!((60..=130).contains(&brief), "{brief}");
+}
+
+#[test]
 fn a_single_broker_has_no_stale_metadata() {
     for (brokers, expected) in [(1, false), (3, true)] {
         let text =
