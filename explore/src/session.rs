@@ -277,6 +277,7 @@ impl Session<'_> {
         for phrase in tried.omissions.drain(..) {
             *self.omissions.entry(phrase).or_default() += 1;
         }
+        tried.recoveries.drain(..).for_each(|fault| self.search.add(fault));
         let has_verdict = matches!(tried.trial, Trial::Passed | Trial::Failed(_));
         if task.plan.flow.is_some() && !task.confirms() && has_verdict {
             let RandomRuns { runs, behaviors, apis } = &mut self.random;

@@ -11,7 +11,7 @@ use testkit::model::internal::program_calls;
 
 use crate::accept::Accepted;
 use crate::explain::{Explanation, Recording};
-use crate::plan::{Pattern, Placement, Plan, Topology};
+use crate::plan::{Fault, Pattern, Placement, Plan, Topology, recovery_faults};
 use crate::verdict::{Problem, Signature, Verdict};
 
 /// When each of a plan's faults was hit, if it was. It is 0 for one that waits for no request.
@@ -57,6 +57,8 @@ pub(crate) struct Tried<E = Evidence> {
     pub(crate) has_given_up: bool,
     /// What it has not checked, unless it failed.
     pub(crate) omissions: Vec<String>,
+    /// The faults for the requests that no run without faults has, if it passed.
+    pub(crate) recoveries: Vec<Fault>,
     /// The patterns of its faults that were hit.
     pub(crate) patterns: BTreeSet<Pattern>,
     /// The APIs of the requests that a fault has hit.
@@ -70,6 +72,7 @@ impl<E> From<Trial<E>> for Tried<E> {
             warnings: Vec::new(),
             has_given_up: false,
             omissions: Vec::new(),
+            recoveries: Vec::new(),
             patterns: BTreeSet::new(),
             apis: BTreeSet::new(),
         }
@@ -127,7 +130,7 @@ impl Tried {
                     if patterns.is_empty() { Trial::NotHit(Vec::new()) } else { Trial::Passed };
                 Self { omissions: recording.comparison.not_checked, ..trial.into() }
             }
-            None => Self::without_violation(plan, hits, run, recording.comparison),
+            None => Self::without_violation(plan, hits, run, recording.comparison, topologies),
         };
         let mut warnings = Vec::<Failure<Evidence>>::new();
         for warning in verdict.warnings.into_iter().map(failure) {
@@ -150,18 +153,21 @@ impl Tried {
         hits: &Hits,
         run: &ProgramRun,
         Comparison { end, not_checked: mut omissions, .. }: Comparison,
+        topologies: &[Topology<'_>],
     ) -> Self {
         if hits.is_empty() && end == End::Failed {
             return Trial::Inconclusive("the program exited with an error".to_owned()).into();
         }
-        let mut tested = Vec::new();
+        let (mut causes, mut tested) = (Vec::new(), Vec::new());
         for (fault, hit) in plan.faults.iter().zip(hits) {
             let missed = hit.and_then(|at| fault.untested(&run.journal, at, final_snapshot(run)));
             omissions.extend(missed.map(String::from));
             tested.push(hit.is_some() && missed.is_none());
+            causes.extend(hit.map(|at| (fault, at)));
         }
+        let recoveries = recovery_faults(&run.journal, &causes, topologies);
         let trial = if tested.contains(&false) { Trial::NotHit(tested) } else { Trial::Passed };
-        Self { omissions, ..trial.into() }
+        Self { omissions, recoveries, ..trial.into() }
     }
 
     /// Revises a result that may say nothing about the plan, for the reason in `phrase`. `shifted` is
@@ -169,9 +175,12 @@ impl Tried {
     pub(crate) fn doubted(self, phrase: &str, shifted: Option<Trial<Evidence>>) -> Self {
         match shifted {
             Some(Trial::Passed) => self,
-            None | Some(Trial::NotHit(_) | Trial::Failed(_)) => {
-                Self { trial: Trial::NotHit(Vec::new()), omissions: vec![phrase.into()], ..self }
-            }
+            None | Some(Trial::NotHit(_) | Trial::Failed(_)) => Self {
+                trial: Trial::NotHit(Vec::new()),
+                omissions: vec![phrase.into()],
+                recoveries: Vec::new(),
+                ..self
+            },
             Some(_) => {
                 let reason = "the output differs, and the run with shifted offsets gave no verdict";
                 Trial::Inconclusive(reason.to_owned()).into()

@@ -5,6 +5,7 @@
 //! | `catalog` | the single faults for each kind of request |
 //! | `topology` | what the cluster allows |
 //! | `errors` | the errors that Kafka can return |
+//! | `recovery` | aims a second fault at the requests that a first one has caused |
 //! | `random` | draws the plans of random runs |
 //! | `precondition` | whether a fault that was hit has tested anything |
 //! | `placement` | makes a rerun use the brokers that the failed run used |
@@ -14,6 +15,7 @@ mod errors;
 mod placement;
 mod precondition;
 mod random;
+mod recovery;
 mod step;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -28,6 +30,7 @@ pub(crate) use placement::Placement;
 #[cfg(test)]
 pub(crate) use random::tests::random_plans;
 pub(crate) use random::{Pattern, RandomPlans};
+pub(crate) use recovery::recovery_faults;
 use step::{Effect, Step};
 pub(crate) use topology::Topology;
 use twox_hash::XxHash3_64;
@@ -74,7 +77,7 @@ pub enum Category {
     Outage,
     /// The input has transactions, gaps or a log start offset above 0.
     IrregularInput,
-    /// No search has such a plan. Ids of earlier releases name it, and accept a random run.
+    /// A second fault hits a request that the program sends only to recover from the first.
     Recovery,
     /// A long run with random faults.
     Random,
@@ -144,6 +147,8 @@ pub(crate) struct Fault {
     pub(crate) wave: usize,
     /// The steps that prepare the cluster for it.
     pub(crate) setup: Vec<Step>,
+    /// The faults that make the program send its request.
+    causes: Vec<Fault>,
     /// The pattern that it was drawn from, unless it is aimed.
     pub(crate) pattern: Option<Pattern>,
     pub(crate) moment: Moment,
@@ -168,6 +173,7 @@ impl Fault {
             recurs: false,
             wave: 0,
             setup: Vec::new(),
+            causes: Vec::new(),
             pattern: None,
             moment: Moment::Request,
             effect,
@@ -227,9 +233,10 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// These aimed faults. It leaves the placement to the cluster.
+    /// These aimed faults and their causes. It leaves the placement to the cluster.
     pub(crate) fn of(faults: impl IntoIterator<Item = Fault>) -> Self {
-        Self { faults: faults.into_iter().collect(), ..Self::default() }
+        let with_causes = |fault: Fault| [fault.causes.clone(), vec![fault]].concat();
+        Self { faults: faults.into_iter().flat_map(with_causes).collect(), ..Self::default() }
     }
 
     /// The simpler of two plans has the smaller size.
@@ -257,6 +264,7 @@ impl Plan {
         match self.faults.as_slice() {
             _ if self.flow.is_some() => Category::Random,
             [fault] => fault.category,
+            [.., last] if last.category == Category::Recovery => Category::Recovery,
             _ => Category::Combination,
         }
     }

@@ -501,3 +501,27 @@ fn no_aimed_fault_has_an_error_that_its_version_lacks() {
     };
     assert_eq!([10, 11, 12].map(aborts), [false, true, false]);
 }
+
+/// A consumer that validates its position after a leader has moved.
+pub(crate) fn leader_change_recovery() -> Vec<Fault> {
+    recovery_after("move the leader")
+}
+
+pub(crate) fn recovery_after(cause: &str) -> Vec<Fault> {
+    let later =
+        ["Metadata", "Heartbeat", "Fetch", "OffsetForLeaderEpoch"].map(|api| json!({"api": api}));
+    let (fault, behavior) = (named(&copier_faults(), cause), Behavior::of(&[&copier("billing")]));
+    let (input, behavior) = (&input(), &behavior);
+    let topology = Topology { input, behavior, unclean_elections: false, power_loss: false };
+    recovery_faults(&journal(&later), &[(&fault, Duration::ZERO)], &[topology])
+}
+
+#[test]
+fn a_second_fault_is_aimed_at_the_request_that_the_first_has_caused() {
+    let plan = Plan::of([leader_change_recovery().remove(0)]);
+    let second = "; move the input's leaders just before the first OffsetForLeaderEpoch";
+    assert!(
+        plan.to_string().starts_with("move the leader") && plan.to_string().ends_with(second),
+        "{plan}"
+    );
+}

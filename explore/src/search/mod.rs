@@ -35,7 +35,7 @@ use self::shrink::Shrinker;
 use crate::accept::Accepted;
 use crate::plan::{Fault, Plan, RandomPlans};
 use crate::trial::{Trial, Tried};
-use crate::{End, Outcome, PlanResult, Shard, Untried};
+use crate::{Category, End, Outcome, PlanResult, Shard, Untried};
 
 const RERUNS: usize = 3;
 /// A candidate's reruns, and its control.
@@ -167,11 +167,22 @@ impl<E> Search<E> {
             end: None,
         };
         let is_own = |fault: &Fault| limits.shard.is_none_or(|shard| shard.contains(fault.hash));
-        for fault in singles.into_iter().filter(is_own) {
-            search.results.push(not_run(&Plan::of([fault.clone()])));
-            search.singles.add(search.results.len() - 1, fault);
-        }
+        singles.into_iter().filter(is_own).for_each(|fault| search.add(fault));
         search
+    }
+
+    /// Adds a single fault. One during a recovery gets another cause only if it was not hit.
+    pub(crate) fn add(&mut self, fault: Fault) {
+        let is_known = || {
+            let mut alike =
+                self.singles.faults.iter().filter(|(_, other)| other.kind == fault.kind);
+            alike.any(|(at, other)| *other == fault || self.results[*at].outcome != Outcome::NotHit)
+        };
+        if fault.category != Category::Recovery || !is_known() {
+            self.results.push(not_run(&Plan::of([fault.clone()])));
+            self.singles.add(self.results.len() - 1, fault);
+            self.end.take_if(|end| *end == End::Complete);
+        }
     }
 
     /// Number of plans that will be run if time allows. `None` if only time limits them.
@@ -490,10 +501,12 @@ impl<E> Search<E> {
             std::mem::take(&mut group.waiting).into_iter().for_each(|other| group.set_aside(other));
         }
         // A failure that is no finding has just become inconclusive.
+        let is_gap =
+            |it: &Untried| it.outcome != Outcome::NotHit && it.category != Category::Recovery;
         let is_uncovered = self.limits.runs.is_none()
             && !self.limits.is_open_ended
             && matches!(end, End::Complete | End::Covered(_))
-            && self.untried().iter().any(|it| it.outcome != Outcome::NotHit);
+            && self.untried().iter().any(is_gap);
         (
             if is_uncovered { End::Uncovered } else { end },
             (reported + 1..=self.findings.len()).collect(),

@@ -7,11 +7,10 @@ use std::collections::BTreeSet;
 
 use super::group::MAX_CANDIDATES;
 use super::*;
-use crate::Category;
 use crate::explain::Cause;
 use crate::plan::Placement;
 use crate::plan::random_plans;
-use crate::plan::tests::copier_faults;
+use crate::plan::tests::{copier_faults, leader_change_recovery, recovery_after};
 use crate::trial::Failure;
 use crate::verdict::Signature;
 
@@ -514,4 +513,53 @@ fn a_brief_fault_runs_again_alone_if_the_program_gave_up_in_its_shared_run() {
     assert_eq!(shared.plan.faults.len(), 2);
     search.record(shared, Tried { has_given_up: true, ..Trial::Passed.into() }, Duration::ZERO);
     assert_eq!(search.next_task().unwrap().plan.faults, faults[..1]);
+}
+
+#[test]
+fn a_request_that_only_recovery_sends_is_faulted_once_even_after_the_default_time() {
+    let mut search = Search::<()>::of(copier_faults(), Limits::default());
+    search.stop(End::Covered(Duration::ZERO));
+    (0..2).flat_map(|_| leader_change_recovery()).for_each(|fault| search.add(fault));
+    let plans = std::iter::from_fn(|| search.next_task()).map(|task| task.plan);
+    assert_eq!(plans.filter(|plan| plan.category() == Category::Recovery).count(), 4);
+}
+
+#[test]
+fn a_fault_during_recovery_that_is_not_hit_is_tried_again_and_then_reported() {
+    let mut search = Search::<()>::of(Vec::new(), Limits::default());
+    search.add(leader_change_recovery().remove(0));
+    while let Some(task) = search.next_task() {
+        assert_eq!(task.plan.faults.len(), 2);
+        search.record(task, Trial::NotHit(vec![true, false]), Duration::ZERO);
+    }
+    assert_eq!(search.runs, 3);
+    assert!(search.untried()[0].description.ends_with("the first OffsetForLeaderEpoch"));
+}
+
+#[test]
+fn a_fault_during_recovery_gets_another_cause_if_it_was_not_hit() {
+    let mut search = Search::<()>::of(Vec::new(), Limits::default());
+    search.add(leader_change_recovery().remove(0));
+    let task = search.next_task().unwrap();
+    search.record(task, Trial::NotHit(vec![true, false]), Duration::ZERO);
+    search.add(recovery_after("kill the leader").remove(0));
+    while let Some(task) = search.next_task() {
+        let is_hit = task.plan.to_string().starts_with("kill");
+        search.record(
+            task,
+            if is_hit { Trial::Passed } else { Trial::NotHit(Vec::new()) },
+            Duration::ZERO,
+        );
+    }
+    assert!(search.untried().is_empty());
+}
+
+#[test]
+fn a_fault_during_recovery_that_cannot_be_staged_leaves_the_search_its_verdict() {
+    let mut search = Search::<()>::of(Vec::new(), Limits::default());
+    search.add(leader_change_recovery().remove(0));
+    while let Some(task) = search.next_task() {
+        search.record(task, Trial::Inconclusive("no other replica".into()), Duration::ZERO);
+    }
+    assert_eq!((search.finish(false).0, search.untried().len()), (End::Complete, 1));
 }

@@ -160,7 +160,9 @@ fn a_second_instance_has_left_before_the_next_one_starts() {
 #[test]
 fn a_quarter_of_the_runs_have_only_faults_that_excuse_no_exit() {
     let is_brief = |Fault { effect: Effect { fault, .. }, category, .. }: &Fault| {
-        let is_single = fault.count == Some(1) || *category == Category::IrregularInput;
+        let is_single = fault.count == Some(1)
+            || fault.action == ClientFaultAction::Pause
+            || *category == Category::IrregularInput;
         is_single
             && fault.delay_ms < Some(5000)
             && !matches!(category, Category::FatalError | Category::Outage)
