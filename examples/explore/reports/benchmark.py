@@ -70,7 +70,7 @@ BENCHMARK = [
 EARLIER = [
     Bug("aiokafka-1134", f"{STALL}|open-transaction", (*INPUT, EXACTLY_ONCE), fault="down"),
     Bug("faust-273", LOSS, COPIER),
-    Bug("faust-517", LOSS, (*COPIER, EXACTLY_ONCE), has_fix=False),
+    Bug("faust-517", "output-outside-transaction", (*COPIER, EXACTLY_ONCE), has_fix=False),
     Bug("franz-go-57", LOSS, COPIER),
     Bug("kafka-go-1332", LOSS, COPIER, has_fix=False),
     Bug("librdkafka-4425", f"{STALL}|busy-loop", text="OffsetForLeaderEpoch"),
