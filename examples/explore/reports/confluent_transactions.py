@@ -43,7 +43,9 @@ def write_transaction(numbers: range) -> bool:
 stopping = threading.Event()
 signal.signal(signal.SIGTERM, lambda *_: stopping.set())
 servers = os.environ["KAFKA_BOOTSTRAP_SERVERS"]
-producer = Producer({"bootstrap.servers": servers, "transactional.id": "billing"})
+producer = Producer(
+    {"bootstrap.servers": servers, "transactional.id": "billing", "transaction.timeout.ms": 10_000}
+)
 retry(producer.init_transactions)
 written = 0
 while written < 200 and not stopping.is_set():

@@ -11,13 +11,11 @@ steps:
   - wait: {fault: commit, hits: 1}
   - sleep: 100ms
   - client-fault: {action: unreachable}
-  # Longer than the default transaction.timeout.ms, which also limits message.timeout.ms.
-  - sleep: 65s
+  # Longer than the program's transaction.timeout.ms, which also limits message.timeout.ms.
+  - sleep: 25s
   - heal
   - expect-output:
       guarantee: exactly-once
-      # The next transaction stalls for 60 s too.
-      timeout_ms: 75000
       records:
         invoices:
           - key: customer-0
