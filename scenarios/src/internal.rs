@@ -28,10 +28,11 @@ pub const PAUSED_TRANSACTION: &str = "$paused.transaction";
 /// The entry of `usual_warnings` for a service that always ignores SIGTERM.
 pub const SHUTDOWN_HANGS: &str = "shutdown-hangs";
 
-/// The instances of a run, and the ids of its outages and of its faults on many requests.
+/// The instances of a run, the ids of its outages and of its faults on many requests, and whether
+/// every broker accepted connections throughout.
 #[cfg(feature = "host")]
-pub fn lifetimes(run: &crate::file::ProgramRun) -> (&[Lifetime], &[u64]) {
-    (&run.lifetimes, &run.long_faults)
+pub fn lifetimes(run: &crate::file::ProgramRun) -> (&[Lifetime], &[u64], bool) {
+    (&run.lifetimes, &run.long_faults, run.was_reachable)
 }
 
 /// Whether a step with `may_fail` has failed in the trigger with this name.

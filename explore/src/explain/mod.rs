@@ -58,6 +58,9 @@ pub struct Recording {
     /// The ids of the run's outages, and of its faults on many requests.
     #[serde(default)]
     pub(crate) long_faults: Vec<u64>,
+    /// Whether every broker accepted connections throughout.
+    #[serde(default)]
+    pub(crate) was_reachable: bool,
 }
 
 /// The mistake behind a finding. Runs with one cause need the same repair.
@@ -193,11 +196,12 @@ impl Recording {
     /// Returns `None` if the run did not reach a verdict.
     pub fn of(run: &ProgramRun) -> Option<Self> {
         let comparison = run.output.as_ref()?.comparison.clone();
-        let (lifetimes, long_faults) = lifetimes(run);
+        let (lifetimes, long_faults, was_reachable) = lifetimes(run);
         Some(Self {
             comparison,
             lifetimes: lifetimes.to_vec(),
             long_faults: long_faults.to_vec(),
+            was_reachable,
             dropped_entries: run.dropped_entries,
             journal: run.journal.clone(),
         })

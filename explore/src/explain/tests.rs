@@ -141,6 +141,7 @@ impl Run {
             journal,
             lifetimes: Vec::new(),
             long_faults: Vec::new(),
+            was_reachable: false,
         }
     }
 

@@ -100,6 +100,18 @@ impl<'a> Life<'a> {
             .filter(|call| self.recording.is_new_failure(*call))
     }
 
+    /// The failure that may have ended it. One that leaves its group unasked is ending already.
+    pub(super) fn last_failure(&self) -> Option<Call<'a>> {
+        let was_stopped = self.stopped_at().is_some();
+        self.failures().rfind(|call| was_stopped || !call.is_leave())
+    }
+
+    /// When it was sent SIGTERM.
+    pub(super) fn stopped_at(&self) -> Option<Duration> {
+        let is_stop = |entry: &&Entry| self.owns(entry) && is_change(entry, ProgramChange::Stopped);
+        self.recording.journal.iter().find(is_stop).map(Entry::at)
+    }
+
     /// Whether a failure, and the earlier ones that it had not overcome, were brief and retriable.
     pub(super) fn is_brief(&self, last: Call<'a>) -> bool {
         let is_overcome = |failure: &Call<'_>| {
@@ -120,12 +132,13 @@ impl<'a> Life<'a> {
         };
         let series = failures.chunk_by(is_related).next_back().into_iter().flatten();
         let began = series.map(|call| call.started()).fold(last.started(), Duration::min);
-        // A refused connection leaves nothing in the journal, so only a success shows the end.
+        // A refused connection leaves nothing in the journal, so only a success shows an outage's end.
         let is_recovery = |call: &&Call<'_>| {
             call.api == last.api && call.succeeded() && call.started() >= last.ended()
         };
-        let ended =
+        let recovered =
             self.calls.iter().find(is_recovery).map_or(self.lifetime.until, |call| call.started());
+        let ended = if self.recording.was_reachable { last.ended() } else { recovered };
         // Clients disagree on whether a corrupt batch is retriable.
         let is_final = |call: &Call<'_>| {
             call.errors

@@ -24,7 +24,7 @@ const MIN_BUSY_SHARE: f64 = 0.2;
 
 /// A sign about the end of an instance.
 fn ending(life: &Life<'_>, title: &'static str, text: &str, remedy: &'static str) -> Sign {
-    let failure = life.failures().next_back();
+    let failure = life.last_failure();
     let cause = failure.map(|call| format!(" Its last failed request: {}.", describe(call)));
     let (text, mut evidence) = (format!("{text}.{}", cause.unwrap_or_default()), life.end());
     evidence.extend(failure.map(|call| call.position));
@@ -43,7 +43,7 @@ pub(super) fn crash(life: &Life<'_>) -> Option<Sign> {
 
 pub(super) fn error_exit(life: &Life<'_>) -> Option<Sign> {
     let Fate::Error(status) = life.lifetime.fate else { return None };
-    life.failures().next_back().filter(|last| life.is_brief(*last))?;
+    life.last_failure().filter(|last| life.is_brief(*last))?;
     let text = format!("exited with status {status}, although every fault was brief and retriable");
     let remedy = "Retry such a failure, or let the client retry it for longer. If the program exits \
                   by design, accept this warning.";

@@ -4,10 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use protocol::{ApiKey, ErrorCode};
-use testkit::model::internal::{
-    Call, ClientHistory, Group, Member, Part, is_change, program_calls,
-};
-use testkit::model::journal::{Entry, ProgramChange};
+use testkit::model::internal::{Call, ClientHistory, Group, Member, Part, program_calls};
+use testkit::model::journal::Entry;
 
 use super::{Life, Sign};
 
@@ -173,8 +171,7 @@ pub(super) fn reused_sequence(life: &Life<'_>) -> Option<Sign> {
 }
 
 pub(super) fn missing_heartbeats(life: &Life<'_>) -> Option<Sign> {
-    let is_stop = |entry: &&Entry| life.owns(entry) && is_change(entry, ProgramChange::Stopped);
-    let stop = life.recording.journal.iter().find(is_stop).map_or(Duration::MAX, Entry::at);
+    let stop = life.stopped_at().unwrap_or(Duration::MAX);
     let calls = life.calls.iter().filter(|call| call.started() < stop);
     let last_time = |call: &Call<'_>| call.times().next_back().max(Some(call.ended()));
     // A client that waits for its coordinator, or looks for it, cannot send heartbeats.

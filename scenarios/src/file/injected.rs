@@ -1,7 +1,7 @@
 //! The faults and triggers that a file's steps have injected, and their hits.
 
 use testkit::client::CLIENT_ID;
-use testkit::model::{ClientFault, ClientFaultAction, Driver};
+use testkit::model::{Action, ClientFault, ClientFaultAction, Driver};
 
 use super::Trigger;
 
@@ -51,9 +51,22 @@ pub(crate) struct Injected {
     armed: Vec<(usize, Trigger)>,
     /// Whether a client fault is waiting for its first request.
     pub(crate) is_waiting: bool,
+    /// Whether an action may have made a broker refuse connections.
+    pub(super) may_have_refused: bool,
 }
 
 impl Injected {
+    pub(super) fn observe(&mut self, action: &Action) {
+        use Action::*;
+        self.may_have_refused |= match action {
+            ClientFault(fault) => fault.action == ClientFaultAction::Unreachable,
+            Release(_) | Heal | Wait(_) | Expect(_) | CreateTopic(_) | Compact(_) => false,
+            Produce(_) | AwaitProduce | Commit(_) | Abort(_) => false,
+            MoveLeader(_) | MoveCoordinator(_) | ExpireMember(_) | ExpireTransaction(_) => false,
+            _ => true,
+        };
+    }
+
     pub(super) fn add(&mut self, line: usize, id: u64, fault: &ClientFault) {
         self.client_faults.push(FaultUse::new(line, id, false, fault));
     }

@@ -60,6 +60,7 @@ pub struct ProgramRun {
     pub output: Option<OutputCheck>,
     pub(crate) lifetimes: Vec<crate::internal::Lifetime>,
     pub(crate) long_faults: Vec<u64>,
+    pub(crate) was_reachable: bool,
     pub(crate) awaited: Vec<(std::time::Duration, usize)>,
     pub(crate) outsiders: std::collections::BTreeSet<String>,
     pub(crate) snapshot: Option<testkit::model::Snapshot>,

@@ -86,6 +86,7 @@ impl ScenarioFile {
                 instances: results,
                 lifetimes,
                 long_faults: state.injected.long_faults(),
+                was_reachable: !state.injected.may_have_refused,
                 output: state.output,
                 awaited: state.awaited,
                 outsiders: instances.launcher.outsiders(),

@@ -337,6 +337,7 @@ impl<'s, 'r> Session<'s, 'r> {
         if !matches!(action, Action::Wait(_) | Action::Expect(_)) {
             self.record(|| action.to_string());
         }
+        self.state.injected.observe(action);
         let (began, outcome) = (self.now(), self.runner.perform(action, note));
         if self.runner.kind() == BackendKind::Kafka
             && matches!(action, Action::ExpireMember(_) | Action::ExpireTransaction(_))

@@ -7,8 +7,6 @@ topics:
   invoices: {replicas: [[1, 2, 3]]}
 steps:
   - produce: {topic: orders, key: eva, values: [a, b]}
-  # One error crashes the consumer, but only after the other brokers' fetches have waited for up to
-  # 5 s. `gave-up` needs an earlier exit, so the fetches of all three fail.
-  - client-fault: {api: Fetch, action: error, error: REPLICA_NOT_AVAILABLE, count: 3}
+  - client-fault: {api: Fetch, action: error, error: REPLICA_NOT_AVAILABLE, count: 1}
   - start-command
   - expect-output: {restart: true, records: {invoices: [{key: eva, ids: [a, b]}]}}

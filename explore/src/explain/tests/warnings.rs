@@ -105,6 +105,25 @@ fn an_exit_is_a_warning_only_if_every_fault_was_brief_and_retriable() {
 }
 
 #[test]
+fn a_slow_exit_does_not_make_a_failure_long_unless_connections_were_refused() {
+    let failed = || half_done().commit(2).failing("NOT_COORDINATOR");
+    let exits = |run: Run| Recording { was_reachable: true, ..run.ending(Fate::Error(1)) };
+    assert_warns(&exits(failed().fetch(4).later(9)), "gave-up");
+    assert_silent(&Recording { was_reachable: false, ..exits(failed().fetch(4).later(9)) });
+    assert_silent(&exits(failed().commit(2).failing("NOT_COORDINATOR").later(6)));
+}
+
+#[test]
+fn a_failure_to_leave_the_group_explains_only_an_exit_after_sigterm() {
+    let failed = || half_done().commit(2).failing("NOT_COORDINATOR");
+    for (run, api) in [(failed(), "OffsetCommit"), (failed().program(json!("stopped")), "Leave")] {
+        let run = run.request("LeaveGroup", json!({"errors": ["COORDINATOR_NOT_AVAILABLE"]}));
+        let warnings = warnings(&run.ending(Fate::Error(1)));
+        assert!(warnings[0].contains(&format!("last failed request: {api}")), "{warnings:?}");
+    }
+}
+
+#[test]
 fn a_failure_that_was_overcome_does_not_make_a_later_one_long() {
     let first = || half_done().commit(2).failing("NOT_COORDINATOR");
     let exits = |run: Run| {
