@@ -145,7 +145,8 @@ impl Fault {
             let mut entries = entries_of(journal, service);
             let mut has = |wanted| entries.any(|entry| is_change(entry, wanted));
             // Every service gets SIGTERM in the end, but is not started again.
-            has(wanted) && (wanted != ProgramChange::Stopped || has(ProgramChange::Started))
+            let is_replaced = matches!(step, Step::TerminateCommand { replace: true, .. });
+            has(wanted) && (!is_replaced || has(ProgramChange::Started))
         })
     }
 

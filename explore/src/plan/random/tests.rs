@@ -226,3 +226,15 @@ fn the_input_arrives_once_and_in_order_and_its_end_after_every_fault() {
         assert!((20_000..=32_000).contains(&time_ms), "{time_ms}");
     }
 }
+
+#[test]
+fn sigterm_is_tested_on_a_program_that_is_not_replaced() {
+    let faults = faults(plans_for(&Input::on_demand(), journal(&[produce(1)]), (1, None)));
+    let sigterm =
+        faults.iter().find(|it| it.pattern == Some(Pattern::Cluster(ClusterPattern::Sigterm)));
+    let stopped = json!({"event": "program", "name": "main", "change": "stopped", "node": null});
+    for (entry, is_tested) in [(stopped, true), (produce(1), false)] {
+        let missed = sigterm.unwrap().untested(&journal(&[entry]), Default::default(), None);
+        assert_eq!(missed.is_none(), is_tested);
+    }
+}
