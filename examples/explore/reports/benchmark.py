@@ -5,7 +5,9 @@ finding shows the symptom again with that version, but not with the fixed one. A
 The parts are:
   benchmark  the bugs that were chosen by a rule; two thirds must be found
   earlier    the reports that earlier releases found; all must be found
-  staged     runs the scenario that shows each bug without a search; it runs only if it is named
+  further    the bugs that were chosen once the search was final; any number may be found
+  staged     runs the scenarios that show the benchmark's and the further bugs without a search
+The last two run only if they are named.
 """
 
 import argparse
@@ -21,7 +23,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-PARTS = ("benchmark", "earlier", "staged")
+PARTS = ("benchmark", "earlier", "further", "staged")
 INPUT = (f"--input=orders={HERE / 'orders.jsonl'}", "--input-key=order")
 COPIER = (str(HERE.parent / "copier.yaml"),)
 EXACTLY_ONCE = "--guarantee=exactly-once"
@@ -79,6 +81,21 @@ EARLIER = [
     Bug("quix-333", LOSS, COPIER),
     Bug("sarama-2619", LOSS, ()),
 ]
+FURTHER = [
+    Bug("aiokafka-1151", "gave-up", (*INPUT, EXACTLY_ONCE), fault="kill|stop broker|coordinator"),
+    Bug("franz-go-unconfirmed-commit", LOSS, (*INPUT, EXACTLY_ONCE), fault="EndTxn[^.]*UNKNOWN_S"),
+    Bug("kafka-go-1022", STALL, text="Heartbeat|OffsetCommit|OffsetFetch"),
+    Bug("kafka-python-3180", STALL),
+    Bug("kafka-python-3182", f"{STALL}|shutdown-hangs", ()),
+    Bug("kafkajs-1362", f"{STALL}|protocol", fault="second instance"),
+    Bug("librdkafka-5585", "gave-up", text="FENCED_INSTANCE_ID"),
+    Bug("platformatic-aborted-records", LOSS, fault="aborted"),
+    Bug("quix-recovery-overshoot", STALL, (*INPUT, "--output-topic=invoices")),
+    Bug("sarama-3851", f"{STALL}|busy-loop", text="It fetched offset|The last: Fetch"),
+]
+BUGS = dict(zip(PARTS, (BENCHMARK, EARLIER, FURTHER, BENCHMARK + FURTHER), strict=True))
+# The thirds of each part's bugs that must be found.
+REQUIRED_THIRDS = {"benchmark": 2, "earlier": 3, "further": 0, "staged": 3}
 
 
 def program(bug: Bug, *variant: str) -> list[str]:
@@ -172,7 +189,7 @@ def stage(bug: Bug, args: argparse.Namespace) -> str | None:
 
 def run_part(part: str, args: argparse.Namespace) -> bool:
     """Returns whether enough of the selected bugs were found."""
-    known = EARLIER if part == "earlier" else BENCHMARK
+    known = BUGS[part]
     names = set(args.names) - set(PARTS)
     bugs = [bug for bug in known if bug.name in names or not names]
     found = 0
@@ -183,7 +200,7 @@ def run_part(part: str, args: argparse.Namespace) -> bool:
         print(f"{part} {bug.name}: {result or 'MISSED'}", flush=True)
         found += result is not None
     print(f"{part}: {found} of {len(bugs)}, out of {len(known)} known\n")
-    return 3 * found >= 2 * len(bugs) if part == "benchmark" else found == len(bugs)
+    return 3 * found >= REQUIRED_THIRDS[part] * len(bugs)
 
 
 def main() -> None:
@@ -198,7 +215,7 @@ def main() -> None:
     parser.add_argument("--installed", action="store_true", help="do not install the programs")
     args = parser.parse_intermixed_args()
     args.binary, args.out = args.binary.resolve(), args.out.resolve()
-    known = [*PARTS, *(bug.name for bug in BENCHMARK + EARLIER)]
+    known = [*PARTS, *(bug.name for bug in BENCHMARK + EARLIER + FURTHER)]
     if unknown := [name for name in args.names if name not in known]:
         parser.error(f"unknown name {unknown[0]}; the names are: {' '.join(known)}")
     parts = [part for part in PARTS if part in args.names] or PARTS[:2]
