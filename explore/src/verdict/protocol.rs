@@ -21,9 +21,12 @@ fn sign(title: &'static str, text: String, calls: &[Call<'_>]) -> Option<Sign> {
     Some(Sign { at, title, text, remedy: LIBRARY, evidence })
 }
 
+fn commits(api: ApiKey) -> bool {
+    matches!(api, ApiKey::OffsetCommit | ApiKey::TxnOffsetCommit)
+}
+
 fn is_commit(part: &Part<'_>) -> bool {
-    matches!(part.call.api, ApiKey::OffsetCommit | ApiKey::TxnOffsetCommit)
-        && part.partition.applied
+    commits(part.call.api) && part.partition.applied
 }
 
 /// The members that the sender of a fetch may be, with their groups.
@@ -176,9 +179,7 @@ pub(super) fn missing_heartbeats(life: &Life<'_>) -> Option<Sign> {
     let last_time = |call: &Call<'_>| call.times().next_back().max(Some(call.ended()));
     // A client that waits for its coordinator, or looks for it, cannot send heartbeats.
     let is_contact = |call: &&Call<'_>| match call.api {
-        ApiKey::OffsetCommit | ApiKey::TxnOffsetCommit => {
-            !call.succeeded() || !call.faults.is_empty()
-        }
+        api if commits(api) => !call.succeeded() || !call.faults.is_empty(),
         api => api == ApiKey::FindCoordinator || call.group.is_some(),
     };
     let joined = calls.clone().rfind(|call| call.assignment.is_some() || call.is_leave())?;
@@ -190,7 +191,15 @@ pub(super) fn missing_heartbeats(life: &Life<'_>) -> Option<Sign> {
     let mut beats = heartbeats.flat_map(|call| call.times());
     let (first, second) = (beats.next()?, beats.next()?);
     let silence = SILENCE.max(second.saturating_sub(first) * 3);
-    let silent_from = last_time(contact)?.checked_add(silence)?;
+    // Between two undisturbed commits, it could have sent one too, so a later contact excuses nothing.
+    let contacts = calls.clone().filter(is_contact);
+    let as_member = contacts.filter(|it| !commits(it.api) && it.api != ApiKey::FindCoordinator);
+    let period = as_member.filter_map(last_time).max()?..contact.started();
+    let between = calls.clone().filter(|call| period.contains(&call.started()));
+    let between = Vec::from_iter(between.filter(|call| commits(call.api) || is_contact(call)));
+    let undisturbed = between.windows(2).filter(|pair| !pair.iter().any(is_contact));
+    let unused = undisturbed.map(|pair| pair[1].started().saturating_sub(pair[0].ended())).sum();
+    let silent_from = last_time(contact)?.checked_add(silence.saturating_sub(unused))?;
     let is_assigned = |part: Part<'_>| {
         joined.assignment.iter().flatten().any(|it| it.topic == part.partition.topic)
     };

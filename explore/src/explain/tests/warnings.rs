@@ -283,6 +283,12 @@ fn a_member_that_goes_on_fetching_must_send_heartbeats() {
     assert_silent(&idle(5, 12).passing());
     assert_silent(&idle(5, 60).request("LeaveGroup", json!({})).of("main").passing());
     assert_silent(&idle(5, 60).request("FindCoordinator", json!({})).later(25).passing());
+    // A failed commit excuses the time in which it recovers, but not that between good commits.
+    let failed = |run: Run| run.commit(4).failing("NOT_COORDINATOR").later(22).passing();
+    assert_warns(&failed(idle(5, 60).commit(2).later(6).commit(3).later(21)), "protocol");
+    assert_silent(&failed(idle(5, 60).commit(2).later(20).commit(3).later(21)));
+    let disturbed = idle(5, 60).commit(2).failing("NOT_COORDINATOR").later(6);
+    assert_silent(&failed(disturbed.commit(3).later(21)));
 }
 
 #[test]
