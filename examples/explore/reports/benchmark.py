@@ -1,7 +1,9 @@
 """Measures how many known bugs of clients and frameworks `highwater explore` finds.
 
 A bug is found if the search of the affected version reports its symptom, and a plan of that
-finding shows the symptom again with that version, but not with the fixed one. A search ends as soon as that is so.
+finding shows the symptom again with that version, but not with the fixed one. A search ends as soon
+as that is so. If no plan recurs, the finding must name the cause, and a search of the fixed version
+must not.
 The parts are:
   benchmark  the bugs that were chosen by a rule; two thirds must be found
   earlier    the reports that earlier releases found; all must be found
@@ -18,7 +20,9 @@ import signal
 import subprocess
 import sys
 import time
+from collections.abc import Generator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -45,6 +49,8 @@ class Bug:
     text: str = ""
     # A pattern for a fault that it needs, if the fixed version has repaired other bugs too.
     fault: str = ""
+    # What the fixed version prints when it gets past this bug, and meets another in the same run.
+    next_bug: str | None = None
 
 
 STALL = "stall|crash-loop"
@@ -53,7 +59,12 @@ BENCHMARK = [
     Bug("aiokafka-727", STALL, fault="JoinGroup|SyncGroup"),
     Bug("franz-go-650", STALL, fault="FindCoordinator"),
     Bug("franz-go-undone-seek", LOSS, (*INPUT, EXACTLY_ONCE)),
-    Bug("kafka-python-1701", f"{STALL}|busy-loop", fault="(?=.*compaction)(?=.*for each Fetch)"),
+    Bug(
+        "kafka-python-1701",
+        f"{STALL}|busy-loop",
+        fault="(?=.*compaction)(?=.*for each Fetch)",
+        next_bug="last_offset = unpacked[-1].offset",
+    ),
     Bug("kafka-python-3098", "busy-loop", fault="ApiVersions|unreachable"),
     Bug("kafka-python-3107", STALL, text="last request was OffsetForLeaderEpoch"),
     Bug("kafka-python-3108", "shutdown-hangs", ()),
@@ -114,14 +125,17 @@ def replay(binary: Path, file: Path, options: list[str]) -> tuple[int, str]:
     return result.returncode, result.stdout.decode(errors="replace")
 
 
-def shows_bug(binary: Path, bug: Bug, file: Path, finding_id: str) -> bool:
-    """Whether a plan has its id again with the old version, and passes with the fixed one."""
+def shows_bug(binary: Path, bug: Bug, file: Path, finding_id: str) -> bool | None:
+    """Whether a plan passes with the fixed version, or None if it does not recur with the old."""
     own = re.search(r"^repeat: (\d+)$", file.read_text(), re.MULTILINE)
     has_recurred = re.search(r"^# It failed again in [1-9]", file.read_text(), re.MULTILINE)
     runs = max(MIN_REPLAYS, int(own[1]) if own else 1) if has_recurred else REPLAYS
 
     def has_id(output: str) -> bool:
         return "matched no finding" not in output and re.search(bug.text, output) is not None
+
+    def has_other_failure(status: int, output: str) -> bool:
+        return status != 0 and not (bug.next_bug and bug.next_bug in output)
 
     def shown(*variant: str) -> list[str]:
         """What each replay shows: `bug`, `nothing`, or `other` for another failure."""
@@ -130,24 +144,27 @@ def shows_bug(binary: Path, bug: Bug, file: Path, finding_id: str) -> bool:
         with ThreadPoolExecutor(REPLAYS) as pool:
             replays = list(pool.map(lambda _: replay(binary, file, options), range(runs)))
         results = [
-            "bug" if has_id(text) else "other" if status else "nothing" for status, text in replays
+            "bug" if has_id(text) else "other" if has_other_failure(status, text) else "nothing"
+            for status, text in replays
         ]
         print(f"  {file} {' '.join(variant)}: {' '.join(results)}", file=sys.stderr, flush=True)
         return results
 
     if not has_recurred and "bug" not in shown():
-        return False
+        return None
     return not bug.has_fix or set(shown("--fixed")) == {"nothing"}
 
 
-def search(bug: Bug, args: argparse.Namespace) -> str | None:
-    """Returns the id of the finding that shows the bug, and when it was reported."""
-    directory = args.out / bug.name
+def reports(
+    bug: Bug, args: argparse.Namespace, *variant: str
+) -> Generator[tuple[Path, str, float], None, None]:
+    """Searches one version. Yields each plan that fits the bug, with its id and its time."""
+    directory = args.out / "".join((bug.name, *variant))
     shutil.rmtree(directory, ignore_errors=True)
     (seen := directory / "seen").mkdir(parents=True)
     options = [*bug.options, *args.option, "--verbose", f"--seconds={args.seconds}"]
     with (directory / "result.json").open("w") as out, (directory / "log").open("w") as log:
-        command = [str(args.binary), "explore", "--json", *options, *program(bug)]
+        command = [str(args.binary), "explore", "--json", *options, *program(bug, *variant)]
         process = subprocess.Popen(command, cwd=directory, stdout=out, stderr=log)
     started, is_running = time.monotonic(), True
     texts: set[str] = set()
@@ -168,15 +185,27 @@ def search(bug: Bug, args: argparse.Namespace) -> str | None:
                 # The search replaces the file when it has a shorter plan.
                 for part in file.parent.glob(f"{file.stem}.*[ln]"):
                     shutil.copy(part, seen / part.name.replace(file.stem, str(len(texts))))
-                copy = seen / f"{len(texts)}.yaml"
-                if shows_bug(args.binary, bug, copy, line[1]):
-                    return f"{line[1]} after {seconds:.0f} s, in {copy}"
+                yield seen / f"{len(texts)}.yaml", line[1], seconds
     finally:
         process.send_signal(signal.SIGINT)
         process.wait()
     if error := json.loads((directory / "result.json").read_text()).get("error"):
         sys.exit(f"the search of {bug.name} failed: {error}")
-    return None
+
+
+def search(bug: Bug, args: argparse.Namespace) -> str | None:
+    """Returns the id of the finding that shows the bug, and when it was reported."""
+    results = {}
+    with closing(reports(bug, args)) as plans:
+        for file, finding_id, seconds in plans:
+            text = f"{finding_id} after {seconds:.0f} s, in {file}"
+            results[text] = shows_bug(args.binary, bug, file, finding_id)
+            if results[text]:
+                return text
+    if not (bug.text and bug.has_fix and set(results.values()) == {None}):
+        return None
+    with closing(reports(bug, args, "--fixed")) as plans:
+        return None if any(plans) else f"{next(iter(results))}, which did not recur"
 
 
 def stage(bug: Bug, args: argparse.Namespace) -> str | None:
