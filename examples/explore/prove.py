@@ -40,6 +40,7 @@ from typing import Any
 
 HERE = Path(__file__).resolve().parent
 PARTS = ("bugs", "warnings", "correct", "busy", "deep", "random", "applications", "frameworks")
+NO_VERDICT = 2
 REPLAYS = 3
 WARNING_RUNS = 16
 # More than any program has single faults.
@@ -267,9 +268,12 @@ class Workspace:
         confirms = self.backend == "--kafka" or "--only=random" in program.options
         options += [*program.options, *(["--confirm=kafka"] if confirms else [])]
         status = self.run(["explore", *options, *program.command(repaired=repaired)])
+        summary: dict[str, Any] = json.loads((self.directory / "stdout").read_text() or "{}")
+        # A random run can meet a rare race in the client. The search reports no finding for it.
+        if status == NO_VERDICT and "--only=random" in options and summary.get("unconfirmed"):
+            return summary
         if status not in (0, 1):
             raise ProofError(f"the search exited with {status}")
-        summary: dict[str, Any] = json.loads((self.directory / "stdout").read_text())
         if status != bool(summary["findings"]):
             raise ProofError(f"exit status {status} with {len(summary['findings'])} findings")
         for finding in summary["findings"]:
@@ -382,6 +386,7 @@ def find_nothing(workspace: Workspace, program: Program, runs: int) -> tuple[str
         raise ProofError(f"only {len(passed)} of {coverage['runs']} runs tested anything")
     counts = ", ".join(f"{coverage[key]} {key}" for key in ("passed", "not_hit", "inconclusive"))
     warnings = "".join(f"; {warning['id']}" for warning in summary["warnings"])
+    warnings += "".join(f"; unconfirmed {it['id']}" for it in summary["unconfirmed"])
     result = f"true on Kafka ({findings})" if findings else "no finding"
     return f"{result}: {counts} in {time.monotonic() - started:.0f} s{warnings}", passed
 

@@ -42,6 +42,9 @@ pub(crate) fn finding_text(finding: &Finding, draft: &Draft) -> String {
     let versions = [format!("Versions: {}.", Versions::of(finding))];
     let facts = faults.into_iter().chain(rules).chain(causes).chain(kafka).chain(versions);
     let reruns = match (reproduced, reruns) {
+        (_, 0) if finding.replays > 1 => {
+            format!("It was not rerun, so this command runs it up to {} times:", finding.replays)
+        }
         (_, 0) => "It was not rerun. This command replays it:".to_owned(),
         _ if finding.replays > 1 => format!(
             "It failed again in {reproduced} of {reruns} reruns, so this command runs it up to {} \

@@ -191,6 +191,14 @@ impl Options<'_> {
         Ok(it)
     }
 
+    pub(crate) fn check_part(&self) -> Result<(), Error> {
+        if self.only == Some(Only::Random) && (self.unclean_elections || self.power_loss) {
+            let message = "--unclean-elections and --power-loss add aimed faults; remove them, or --only random";
+            return Err(Error::Input(message.into()));
+        }
+        Ok(())
+    }
+
     pub(crate) fn time_limit(&self) -> Option<Duration> {
         let has_own_end = self.shard.is_some() && self.only != Some(Only::Random);
         self.time.or((self.runs.is_none() && !has_own_end).then_some(DEFAULT_TIME))

@@ -96,6 +96,7 @@ pub struct Progress {
 /// The options are invalid, the runs without faults fail or disagree, or a file cannot be written.
 pub fn run(options: &Options<'_>, listener: &mut dyn FnMut(Event<'_>)) -> Result<Summary, Error> {
     let began = Instant::now();
+    options.check_part()?;
     let (jobs, mut runner) = (options.job_count()?, Runner::new(options, began)?);
     let kafka = options.confirm_on_kafka.then(Installation::find).transpose();
     let kafka = kafka.map_err(|error| Error::Input(format!("--confirm kafka: {error:#}")))?;

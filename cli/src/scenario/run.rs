@@ -389,7 +389,11 @@ fn run_repeatedly(
         let case = run_case(plan, label, runnable, &mut |line| {
             listener(if line == PASSED && number < runs { "this run passed" } else { line });
         });
-        if number == runs || case.report.verdict != Verdict::Passed {
+        let has_passed = case.report.verdict == Verdict::Passed;
+        if has_passed && number == runs && runs > 1 {
+            listener(&format!("all {runs} runs passed"));
+        }
+        if number == runs || !has_passed {
             return Case { time: start.elapsed(), ..case };
         }
         number += 1;

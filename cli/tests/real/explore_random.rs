@@ -124,6 +124,8 @@ fn a_replay_repeats_itself_until_a_run_fails() {
     assert!(!printed.contains("run 3 of 3") && !printed.contains("PASSED"), "{printed}");
     fs::remove_dir(project.0.path().join("once")).expect("the first run's directory");
     assert_contains(&run(&project, &format!("{REPLAY} --repeat 1"), &racy, 0), &["PASSED"]);
+    let printed = run(&project, REPLAY, &[("--service", "a=@echo a | put out")], 0);
+    assert_contains(&printed, &["all 3 runs passed"]);
 }
 
 #[test]

@@ -328,6 +328,7 @@ fn invalid_options_are_rejected_without_their_commands() {
         ("explore", ("--service", "psql hunter2 a=b"), "--service number 1: expected NAME=COMMAND"),
         ("explore --service a=x", ("--service", "a=hunter2"), "--service a is given twice"),
         ("explore --check-only", ("--service", "a=hunter2"), "--check-only needs --check"),
+        ("explore --only random --power-loss", ("--service", "a=hunter2"), "add aimed faults"),
         ("explore --instances 17", ("--service", "a=hunter2"), "--instances is at most 16"),
         ("explore --input in=none.csv", ("--service", "a=hunter2"), "none.csv: cannot read it"),
     ] {

@@ -2,8 +2,8 @@
 
 A bug is found if the search of the affected version reports its symptom, and a plan of that
 finding shows the symptom again with that version, but not with the fixed one. A search ends as soon
-as that is so. If no plan recurs, the finding must name the cause, and a search of the fixed version
-must not.
+as that is so. A `gave-up` names the request and the error that caused it. If none of its plans
+recurs, it counts unless a search of the fixed version has it too.
 The parts are:
   benchmark  the bugs that were chosen by a rule; two thirds must be found
   earlier    the reports that earlier releases found; all must be found
@@ -135,7 +135,7 @@ def shows_bug(binary: Path, bug: Bug, file: Path, finding_id: str) -> bool | Non
         return "matched no finding" not in output and re.search(bug.text, output) is not None
 
     def has_other_failure(status: int, output: str) -> bool:
-        return status != 0 and not (bug.next_bug and bug.next_bug in output)
+        return status != 0 and not (status == 1 and bug.next_bug and bug.next_bug in output)
 
     def shown(*variant: str) -> list[str]:
         """What each replay shows: `bug`, `nothing`, or `other` for another failure."""
@@ -189,8 +189,13 @@ def reports(
     finally:
         process.send_signal(signal.SIGINT)
         process.wait()
-    if error := json.loads((directory / "result.json").read_text()).get("error"):
+    summary = json.loads((directory / "result.json").read_text())
+    if error := summary.get("error"):
         sys.exit(f"the search of {bug.name} failed: {error}")
+    runs = summary["coverage"]["random"]["runs"]
+    print(f"  {directory.name}: {runs} random runs", file=sys.stderr, flush=True)
+    if variant and not runs:
+        sys.exit(f"the search of {directory.name} had no random run; increase --seconds")
 
 
 def search(bug: Bug, args: argparse.Namespace) -> str | None:
@@ -202,7 +207,7 @@ def search(bug: Bug, args: argparse.Namespace) -> str | None:
             results[text] = shows_bug(args.binary, bug, file, finding_id)
             if results[text]:
                 return text
-    if not (bug.text and bug.has_fix and set(results.values()) == {None}):
+    if not (bug.symptom == "gave-up" and bug.text and set(results.values()) == {None}):
         return None
     with closing(reports(bug, args, "--fixed")) as plans:
         return None if any(plans) else f"{next(iter(results))}, which did not recur"
@@ -248,6 +253,9 @@ def main() -> None:
     if unknown := [name for name in args.names if name not in known]:
         parser.error(f"unknown name {unknown[0]}; the names are: {' '.join(known)}")
     parts = [part for part in PARTS if part in args.names] or PARTS[:2]
+    selectable = [*PARTS, *(bug.name for part in parts for bug in BUGS[part])]
+    if outside := [name for name in args.names if name not in selectable]:
+        parser.error(f"{outside[0]} is not in {' or '.join(parts)}; name its part too")
     results = [run_part(part, args) for part in parts]
     sys.exit(0 if all(results) else 1)
 

@@ -10,7 +10,7 @@ use testkit::model::journal::{Applied, Entry, Partition, ProgramChange};
 
 use super::history::{Call, History, Part};
 use super::unfinished::{describe, sentence};
-use super::{Cause, Match, has_failed};
+use super::{Cause, Match, Recording, has_failed};
 
 /// This many aborts after the last commit explain a lack of progress.
 const MIN_REPEATED_ABORTS: usize = 3;
@@ -42,6 +42,10 @@ pub(super) fn no_progress(history: &History<'_>, violation: &Violation) -> Match
                 format!(" The last failed request, seen {times} times: {}.", describe(failure))
             }
         };
+    }
+    if let Some(abandoned) = failure.and_then(|last| abandoned_before(last, calls, recording)) {
+        text += &format!(" Before that, {}, and was not sent again.", describe(abandoned));
+        evidence.push(abandoned.position);
     }
     if history.recording.comparison.end == End::KeptFailing {
         let is_exit = |change| matches!(change, ProgramChange::Exited { .. });
@@ -114,6 +118,21 @@ pub(super) fn no_progress(history: &History<'_>, violation: &Violation) -> Match
         }
     });
     Match { cause: Cause::Stall, title: "The program does not recover", text, remedy, evidence }
+}
+
+/// The failed request that a client never repeated, if `last` is only the lookup that followed.
+fn abandoned_before<'a>(
+    last: Call<'a>,
+    calls: &[Call<'a>],
+    recording: &Recording,
+) -> Option<Call<'a>> {
+    let is_lookup = |call: Call<'_>| call.is_lookup() || call.api == ApiKey::FindCoordinator;
+    let mut failures = calls.iter().copied().filter(|call| recording.is_new_failure(*call));
+    let failure = failures.rfind(|call| !is_lookup(*call) && !call.is_leave())?;
+    let is_retry = |call: &Call<'_>| {
+        call.api == failure.api && call.times().next_back() > Some(failure.ended())
+    };
+    (is_lookup(last) && !calls.iter().any(is_retry)).then_some(failure)
 }
 
 /// The last fetch of a partition that never got past an offset, the number of those fetches, and the

@@ -364,6 +364,23 @@ fn a_reset_to_the_end_is_not_blamed_on_the_commit_after_it() {
 }
 
 #[test]
+fn a_failed_lookup_does_not_hide_a_request_that_a_stalled_client_abandoned() {
+    let lookup =
+        json!({"errors": ["COORDINATOR_NOT_AVAILABLE"], "faults": [{"id": 1, "action": "error"}]});
+    let failed = || {
+        half_done().commit(2).failing("NOT_COORDINATOR").request("FindCoordinator", lookup.clone())
+    };
+    for (run, is_named) in [(failed(), true), (failed().commit(2), false)] {
+        let recording = run.recording("ab", |it| it.end = End::Stalled);
+        let verdict = Verdict::of(&recording, &Accepted::default(), Duration::ZERO);
+        let text = verdict.failure.expect("a stall").explanation.text;
+        let sentence =
+            "OffsetCommit to broker 1 failed with NOT_COORDINATOR, and was not sent again.";
+        assert_eq!(text.contains(sentence), is_named, "{text}");
+    }
+}
+
+#[test]
 fn unfinished_runs_say_what_the_client_did_last() {
     let run = half_done().with(transactional("tx")).produce("cd", 2).with(transactional("tx"));
     let open =

@@ -100,10 +100,18 @@ impl<'a> Life<'a> {
             .filter(|call| self.recording.is_new_failure(*call))
     }
 
-    /// The failure that may have ended it. One that leaves its group unasked is ending already.
+    /// The failure that may have ended it. One that leaves its group after a failure is ending already.
     pub(super) fn last_failure(&self) -> Option<Call<'a>> {
-        let was_stopped = self.stopped_at().is_some();
-        self.failures().rfind(|call| was_stopped || !call.is_leave())
+        let began_end = |call: &Call<'_>| {
+            self.stopped_at().is_none() && !self.has_progress(call.ended(), Duration::MAX)
+        };
+        let earlier = self.failures().rfind(|call| !call.is_leave());
+        earlier.filter(began_end).or_else(|| self.failures().next_back())
+    }
+
+    pub(super) fn was_frozen(&self) -> bool {
+        let is_freeze = |entry: &Entry| self.owns(entry) && is_change(entry, ProgramChange::Frozen);
+        self.recording.journal.iter().any(is_freeze)
     }
 
     /// When it was sent SIGTERM.
@@ -138,7 +146,15 @@ impl<'a> Life<'a> {
         };
         let recovered =
             self.calls.iter().find(is_recovery).map_or(self.lifetime.until, |call| call.started());
-        let ended = if self.recording.was_reachable { last.ended() } else { recovered };
+        let is_wait = |call: &&Call<'_>| {
+            let is_rebalance = matches!(call.api, ApiKey::JoinGroup | ApiKey::SyncGroup);
+            let is_disturbed =
+                has_failed(call) || !call.errors.is_empty() || !call.faults.is_empty();
+            (is_rebalance || is_disturbed) && !call.is_leave() && call.started() < recovered
+        };
+        let waits = self.calls.iter().filter(is_wait).map(|call| call.ended().min(recovered));
+        let waited = waits.fold(last.ended(), Duration::max);
+        let ended = if self.recording.was_reachable { waited } else { recovered };
         // Clients disagree on whether a corrupt batch is retriable.
         let is_final = |call: &Call<'_>| {
             call.errors
@@ -148,16 +164,13 @@ impl<'a> Life<'a> {
         };
         // A client probes for versions and topics, and expects those errors.
         let is_counted = |call: &Call<'_>| !call.is_lookup() || !call.faults.is_empty();
-        let was_frozen =
-            |entry: &Entry| self.owns(entry) && is_change(entry, ProgramChange::Frozen);
-        let mut recent = self.calls.iter().filter(|call| call.ended() + BRIEF >= began);
+        let mut recent =
+            self.calls.iter().filter(|call| call.ended().saturating_add(BRIEF) >= began);
         let mut failed = recent.clone().filter(|call| has_failed(call) && is_counted(call));
         let is_long = |call: &Call<'_>| {
             call.faults.iter().any(|hit| self.recording.long_faults.contains(&hit.id))
         };
-        let is_excused = recent.any(is_long)
-            || failed.any(is_final)
-            || self.recording.journal.iter().any(was_frozen);
+        let is_excused = recent.any(is_long) || failed.any(is_final) || self.was_frozen();
         ended.saturating_sub(began) < BRIEF && !is_excused
     }
 

@@ -197,7 +197,10 @@ pub(super) fn missing_heartbeats(life: &Life<'_>) -> Option<Sign> {
     let period = as_member.filter_map(last_time).max()?..contact.started();
     let between = calls.clone().filter(|call| period.contains(&call.started()));
     let between = Vec::from_iter(between.filter(|call| commits(call.api) || is_contact(call)));
-    let undisturbed = between.windows(2).filter(|pair| !pair.iter().any(is_contact));
+    let is_undisturbed = |call: &Call<'_>| call.api == ApiKey::OffsetCommit && !is_contact(&call);
+    let was_frozen = life.was_frozen();
+    let undisturbed =
+        between.windows(2).filter(|it| !was_frozen && it.iter().copied().all(is_undisturbed));
     let unused = undisturbed.map(|pair| pair[1].started().saturating_sub(pair[0].ended())).sum();
     let silent_from = last_time(contact)?.checked_add(silence.saturating_sub(unused))?;
     let is_assigned = |part: Part<'_>| {

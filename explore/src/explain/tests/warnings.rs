@@ -111,15 +111,23 @@ fn a_slow_exit_does_not_make_a_failure_long_unless_connections_were_refused() {
     assert_warns(&exits(failed().fetch(4).later(9)), "gave-up");
     assert_silent(&Recording { was_reachable: false, ..exits(failed().fetch(4).later(9)) });
     assert_silent(&exits(failed().commit(2).failing("NOT_COORDINATOR").later(6)));
+    let delayed = json!({"faults": [{"id": 1, "action": "delay"}]});
+    assert_silent(&exits(failed().request("FindCoordinator", delayed).later(6)));
+    assert_silent(&exits(failed().request("JoinGroup", json!({})).later(6)));
 }
 
 #[test]
-fn a_failure_to_leave_the_group_explains_only_an_exit_after_sigterm() {
+fn a_failure_to_leave_the_group_explains_no_exit_that_another_failure_began() {
     let failed = || half_done().commit(2).failing("NOT_COORDINATOR");
-    for (run, api) in [(failed(), "OffsetCommit"), (failed().program(json!("stopped")), "Leave")] {
+    for (run, fate, api) in [
+        (failed(), Fate::Error(1), "OffsetCommit"),
+        (half_done(), Fate::Error(1), "LeaveGroup"),
+        (failed().commit(2).produce("cd", 2), Fate::Error(1), "LeaveGroup"),
+        (failed().program(json!("stopped")), Fate::Hung, "LeaveGroup"),
+    ] {
         let run = run.request("LeaveGroup", json!({"errors": ["COORDINATOR_NOT_AVAILABLE"]}));
-        let warnings = warnings(&run.ending(Fate::Error(1)));
-        assert!(warnings[0].contains(&format!("last failed request: {api}")), "{warnings:?}");
+        let (warnings, cause) = (warnings(&run.ending(fate)), format!("failed request: {api}"));
+        assert!(matches!(&warnings[..], [only] if only.contains(&cause)), "{api}: {warnings:?}");
     }
 }
 
@@ -289,6 +297,11 @@ fn a_member_that_goes_on_fetching_must_send_heartbeats() {
     assert_silent(&failed(idle(5, 60).commit(2).later(20).commit(3).later(21)));
     let disturbed = idle(5, 60).commit(2).failing("NOT_COORDINATOR").later(6);
     assert_silent(&failed(disturbed.commit(3).later(21)));
+    let frozen = idle(5, 60).commit(2).later(6).program(json!("frozen")).later(7);
+    assert_silent(&failed(frozen.commit(3).later(21)));
+    // A producer's connection says nothing about the consumer's.
+    let in_transaction = |run: Run| run.request("TxnOffsetCommit", json!({"group": "billing"}));
+    assert_silent(&failed(in_transaction(in_transaction(idle(5, 60)).later(6)).later(21)));
 }
 
 #[test]
