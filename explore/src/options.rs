@@ -19,6 +19,7 @@ use crate::{Error, Shard};
 
 /// After this time, a search without limits of the user's only tries the kinds of fault that are left.
 const DEFAULT_TIME: Duration = Duration::from_secs(90);
+const SHRINK_TIME: Duration = Duration::from_secs(90);
 const DEFAULT_COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// One of the two parts of a search.
@@ -204,6 +205,12 @@ impl Options<'_> {
         self.time.or((self.runs.is_none() && !has_own_end).then_some(DEFAULT_TIME))
     }
 
+    /// How long random runs are shrunk after the last plan has started, unless the user's time ends that.
+    /// Kafka needs the shortest form: steps take longer there, so each needless one shifts the others.
+    pub(crate) fn shrink_time(&self) -> Option<Duration> {
+        (!self.confirm_on_kafka).then_some(SHRINK_TIME)
+    }
+
     /// The number of runs at a time, or `None` if only the machine limits it. Runs that share a port
     /// or an external system cannot overlap.
     pub(crate) fn job_count(&self) -> Result<Option<usize>, Error> {
@@ -293,6 +300,12 @@ mod tests {
 
     fn options() -> Options<'static> {
         Options::new(vec!["app".into(), "it's".into(), "".into()], ClusterBuilder::default())
+    }
+
+    #[test]
+    fn a_finding_that_kafka_is_to_confirm_is_shrunk_to_the_end() {
+        assert_eq!(options().shrink_time(), Some(SHRINK_TIME));
+        assert_eq!(Options { confirm_on_kafka: true, ..options() }.shrink_time(), None);
     }
 
     #[test]

@@ -32,8 +32,6 @@ const TICK: Duration = Duration::from_millis(200);
 const CONFIRM_TIME: Duration = Duration::from_secs(60);
 /// The random runs of a search without limits. They take one round, unless only one runs at a time.
 const DEFAULT_RANDOM_RUNS: RangeInclusive<usize> = 2..=4;
-/// Without a time limit of the user's, a search shrinks random runs for this long after it has stopped.
-const SHRINK_TIME: Duration = Duration::from_secs(90);
 
 /// What a search reports while it runs.
 #[derive(Clone, Copy, Debug)]
@@ -227,8 +225,10 @@ impl Session<'_> {
                 {
                     self.search.stop(self.options.time.map_or(End::Covered(limit), End::Time));
                 }
-                if self.search.has_started_all() {
-                    self.shrink_until.get_or_insert(Instant::now() + SHRINK_TIME);
+                if self.search.has_started_all()
+                    && let Some(time) = self.options.shrink_time()
+                {
+                    self.shrink_until.get_or_insert(Instant::now() + time);
                 }
                 if has_passed(self.shrink_until) {
                     self.search.stop_shrinking();
