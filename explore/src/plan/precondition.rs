@@ -137,7 +137,9 @@ impl Fault {
             let (wanted, service) = match step {
                 Step::KillCommand => (ProgramChange::Killed, own),
                 Step::FreezeCommand => (ProgramChange::Frozen, own),
-                Step::TerminateCommand { name: None, .. } => (ProgramChange::Stopped, own),
+                Step::TerminateCommand { name, .. } if name.is_none() || name.as_ref() == own => {
+                    (ProgramChange::Stopped, own)
+                }
                 Step::KillNamed { name } => (ProgramChange::Killed, Some(name)),
                 Step::FreezeNamed { name } => (ProgramChange::Frozen, Some(name)),
                 _ => return true,

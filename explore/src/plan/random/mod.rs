@@ -89,6 +89,7 @@ impl RandomPlans {
         has_check: bool,
         (seed, shard): (u64, Option<Shard>),
     ) -> Self {
+        let shard = shard.filter(|shard| shard.count > 1);
         let seed = XxHash3_64::oneshot(format!("{seed} {shard:?}").as_bytes());
         let services = services.iter().filter(|it| !it.apis.is_empty()).cloned().collect();
         Self { inputs, services, has_check, seed, drawn: 0 }

@@ -197,6 +197,7 @@ fn an_unknown_version_gets_only_the_errors_of_all_versions() {
 fn a_seed_repeats_its_runs_and_another_seed_or_shard_has_others() {
     let draw = |seed, shard: &str| Vec::from_iter(random_plans(seed, shard.parse().ok()).take(20));
     assert_eq!(draw(1, "1/2"), draw(1, "1/2"));
+    assert!(draw(1, "1/1") == draw(1, ""), "a single shard is the whole search");
     for other in [draw(2, "1/2"), draw(1, "2/2"), draw(1, "")] {
         assert!(draw(1, "1/2").iter().all(|plan| other.iter().all(|it| it.faults != plan.faults)));
     }
@@ -236,5 +237,19 @@ fn sigterm_is_tested_on_a_program_that_is_not_replaced() {
     for (entry, is_tested) in [(stopped, true), (produce(1), false)] {
         let missed = sigterm.unwrap().untested(&journal(&[entry]), Default::default(), None);
         assert_eq!(missed.is_none(), is_tested);
+    }
+}
+
+#[test]
+fn sigterm_is_not_tested_on_a_service_that_had_exited() {
+    let behavior =
+        Behavior { service: Some("pay".into()), ..Behavior::of(&[&journal(&[produce(1)])]) };
+    let plans = RandomPlans::new([Input::on_demand()].into(), &[behavior], false, (1, None));
+    let is_sigterm = |it: &Fault| it.pattern == Some(Pattern::Cluster(ClusterPattern::Sigterm));
+    let sigterm = faults(plans).into_iter().find(is_sigterm).unwrap();
+    for (service, is_tested) in [("pay", true), ("ship", false)] {
+        let change = |change| json!({"event": "program", "name": service, "service": service, "change": change, "node": null});
+        let run = journal(&["stopped", "started"].map(change));
+        assert_eq!(sigterm.untested(&run, Default::default(), None).is_none(), is_tested);
     }
 }
