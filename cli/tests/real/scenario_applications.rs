@@ -196,7 +196,11 @@ fn large_input_is_stored_beside_a_finding_that_names_its_service() {
         &["3000 records lost"],
     );
     run(&project, replay, &[("--service", &copier(">>"))], 0);
-    std::fs::remove_file(project.0.path().join("findings/finding-1.data.json")).expect("the data");
+    let data = project.0.path().join("findings/finding-1.data.json");
+    std::fs::write(&data, "{").expect("the data");
+    let printed = run(&project, replay, &[("--service", &copier(">>"))], 1);
+    assert_contains(&printed, &["finding-1.data.json is not a valid data file: EOF while"]);
+    std::fs::remove_file(data).expect("the data");
     let printed = run(&project, replay, &[("--service", &copier(">>"))], 1);
     assert_contains(&printed, &["cannot read findings/finding-1.data.json"]);
 }

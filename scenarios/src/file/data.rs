@@ -39,16 +39,14 @@ impl Data {
 
     pub(super) fn beside(origin: &str) -> Result<Self> {
         let path = Path::new(origin).with_extension(Self::EXTENSION);
-        let read = || -> Result<Self> {
-            let data: Self =
-                serde_json::from_reader(BufReader::new(File::open(&path)?.take(MAX_BYTES)))?;
-            ensure!(data.version == VERSION, "it has version {}; upgrade Highwater", data.version);
-            Ok(data)
-        };
-        read().with_context(|| {
-            let path = printable(&path.to_string_lossy());
-            format!("cannot read {path}, which must be copied and renamed with its scenario file")
-        })
+        let name = printable(&path.to_string_lossy());
+        let file = File::open(&path).with_context(|| {
+            format!("cannot read {name}, which must be copied and renamed with its scenario file")
+        })?;
+        let data: Self = serde_json::from_reader(BufReader::new(file.take(MAX_BYTES)))
+            .with_context(|| format!("{name} is not a valid data file"))?;
+        ensure!(data.version == VERSION, "{name} has version {}; upgrade Highwater", data.version);
+        Ok(data)
     }
 }
 

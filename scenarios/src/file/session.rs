@@ -277,8 +277,8 @@ impl<'s, 'r> Session<'s, 'r> {
         let StreamInput { entry, duration_ms, burst } = *stream;
         let data = Arc::clone(&self.state.data);
         let batches = data.input.get(entry).context("the data file has no such input")?;
-        let what =
-            format!("stream {} batches of stored input over {duration_ms} ms", batches.len());
+        let noun = if batches.len() == 1 { "batch" } else { "batches" };
+        let what = format!("stream {} {noun} of stored input over {duration_ms} ms", batches.len());
         self.runner.step(note.unwrap_or(&what))?;
         let (now, now_ms) =
             self.runner.cluster.drive(|driver| (driver.now(), driver.wall_clock_ms()));
