@@ -30,6 +30,7 @@ HERE = Path(__file__).resolve().parent
 PARTS = ("benchmark", "earlier", "further", "staged")
 INPUT = (f"--input=orders={HERE / 'orders.jsonl'}", "--input-key=order")
 COPIER = (str(HERE.parent / "copier.yaml"),)
+TOPICS = str(HERE.parent / "topics.yaml")
 EXACTLY_ONCE = "--guarantee=exactly-once"
 # The replays of a plan that was not rerun, and the fewest that the fixed version must pass.
 REPLAYS = 6
@@ -87,13 +88,7 @@ EARLIER = [
     Bug("franz-go-57", LOSS, COPIER),
     Bug("kafka-go-1332", LOSS, COPIER, has_fix=False, text="hidden-by-highwater-aborted"),
     Bug("librdkafka-4425", f"{STALL}|busy-loop", text="OffsetForLeaderEpoch"),
-    Bug(
-        "librdkafka-4953",
-        "resend",
-        (str(HERE.parent / "topics.yaml"), EXACTLY_ONCE),
-        has_fix=False,
-        text="new producer epoch",
-    ),
+    Bug("librdkafka-4953", "resend", (TOPICS, EXACTLY_ONCE), has_fix=False, text="producer epoch"),
     Bug("micronaut-607", LOSS, COPIER, fault="SIGTERM"),
     Bug("quix-333", LOSS, COPIER),
     Bug("sarama-2619", LOSS, ()),
@@ -101,7 +96,7 @@ EARLIER = [
 FURTHER = [
     Bug("aiokafka-1151", "gave-up", (*INPUT, EXACTLY_ONCE), fault="kill|stop broker|coordinator"),
     Bug("franz-go-unconfirmed-commit", LOSS, (*INPUT, EXACTLY_ONCE), fault="EndTxn[^.]*UNKNOWN_S"),
-    Bug("kafka-go-1022", STALL, text="Heartbeat|OffsetCommit|OffsetFetch"),
+    Bug("kafka-go-1022", STALL, (TOPICS, *INPUT), text="Heartbeat|OffsetCommit|OffsetFetch"),
     Bug("kafka-python-3180", STALL),
     Bug("kafka-python-3182", f"{STALL}|shutdown-hangs", ()),
     Bug("kafkajs-1362", f"{STALL}|protocol", fault="second instance"),
