@@ -191,12 +191,12 @@ def reports(
         process.send_signal(signal.SIGINT)
         process.wait()
     summary = json.loads((directory / "result.json").read_text())
-    if error := summary.get("error"):
-        sys.exit(f"the search of {bug.name} failed: {error}")
-    runs = summary["coverage"]["random"]["runs"]
-    print(f"  {directory.name}: {runs} random runs", file=sys.stderr, flush=True)
+    # An affected version that fails even without faults is a miss.
+    error = summary.get("error")
+    runs = 0 if error else summary["coverage"]["random"]["runs"]
+    print(f"  {directory.name}: {error or f'{runs} random runs'}", file=sys.stderr, flush=True)
     if variant and not runs:
-        sys.exit(f"the search of {directory.name} had no random run; increase --seconds")
+        sys.exit(f"the search of {directory.name} had no random run; {error or 'raise --seconds'}")
 
 
 def search(bug: Bug, args: argparse.Namespace) -> str | None:
