@@ -42,6 +42,8 @@ public final class AbortWithoutRewind {
                     producer.abortTransaction();
                     if (Common.isRepaired(arguments)) {
                         rewind(consumer);
+                        // An expired member's transactions fail until its next heartbeat.
+                        LockSupport.parkNanos(Duration.ofMillis(100).toNanos());
                     }
                 }
             }
