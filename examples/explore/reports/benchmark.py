@@ -97,7 +97,8 @@ FURTHER = [
     Bug("aiokafka-1151", "gave-up", (*INPUT, EXACTLY_ONCE), fault="kill|stop broker|coordinator"),
     Bug("franz-go-unconfirmed-commit", LOSS, (*INPUT, EXACTLY_ONCE), fault="EndTxn[^.]*UNKNOWN_S"),
     Bug("kafka-go-1022", STALL, (TOPICS, *INPUT), text="Heartbeat|OffsetCommit|OffsetFetch"),
-    Bug("kafka-python-3180", STALL),
+    # Its affected version can also stall before the first Fetch, which is another bug.
+    Bug("kafka-python-3180", STALL, text=r"(?s)\A(?!.*never\s+fetched)"),
     Bug("kafka-python-3182", f"{STALL}|shutdown-hangs", ()),
     Bug("kafkajs-1362", f"{STALL}|protocol", fault="second instance"),
     Bug("librdkafka-5585", "gave-up", text="FENCED_INSTANCE_ID"),
