@@ -4,7 +4,6 @@
 //! The reports travel as Protocol Buffers in a tagged field of BrokerHeartbeat. Every heartbeat
 //! repeats them, so a new active controller needs no stored state. Changes must be additive.
 
-use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 
 use prost::Message;
@@ -178,23 +177,30 @@ impl LogReport {
         self.log_end <= 0
     }
 
-    fn last_epoch(&self) -> Option<i32> {
+    /// The log end offset.
+    pub(crate) fn end(&self) -> Offset {
+        Offset(self.log_end)
+    }
+
+    /// `None` if the log has no records.
+    pub(crate) fn last_epoch(&self) -> Option<i32> {
         self.epochs.last().map(|entry| entry.epoch)
     }
 
-    /// Compares by last epoch, then by log end offset. A log whose records have all been deleted
-    /// has no epoch, so only its end counts.
-    pub(crate) fn compare(&self, other: &LogReport) -> Ordering {
-        let epochs = self.last_epoch().zip(other.last_epoch());
-        let by_epoch = epochs.map_or(Ordering::Equal, |(ours, theirs)| ours.cmp(&theirs));
-        by_epoch.then(self.log_end.cmp(&other.log_end))
+    /// Whether this log has an earlier last epoch than `other`, or else a lower end. If either has no
+    /// epoch, only the ends count. This is not transitive, so it cannot order more than two logs.
+    fn is_behind(&self, other: &LogReport) -> bool {
+        match self.last_epoch().zip(other.last_epoch()) {
+            Some((ours, theirs)) => (ours, self.log_end) < (theirs, other.log_end),
+            None => self.log_end < other.log_end,
+        }
     }
 
     /// Whether this log is known to have all of `other`'s records that can be committed.
     pub(crate) fn may_replace(&self, other: &LogReport) -> bool {
         // Without an epoch to compare, only the high watermark shows that the logs agree.
         let is_comparable = other.last_epoch().or(other.last_deleted_epoch).is_some();
-        self.compare(other).is_ge()
+        !self.is_behind(other)
             && !self.is_abandoned_branch_of(other)
             && (is_comparable || self.high_watermark >= other.log_end)
     }

@@ -12,6 +12,9 @@
 //!
 //! Reports are not replicated. Brokers repeat them, and the timeouts restart on failover.
 
+mod best;
+
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash, Hasher};
 use std::time::Duration;
@@ -21,6 +24,7 @@ use protocol::types::{BrokerEpoch, LeaderEpoch, NodeId, TopicId};
 use replication::bugs::HistoricalBug;
 use replication::time::Instant;
 
+use self::best::{Candidate, Preference, best};
 use super::ControllerState;
 use super::partition_change::Election;
 use crate::image::{ClusterImage, PartitionImage};
@@ -392,8 +396,7 @@ impl Logs<'_> {
         self.best(|id| self.is_electable(id), |_| true)
     }
 
-    /// The candidate with the most complete log. Among equals, prefers one that is available, then
-    /// an intact one, then a listed one, then the first in replica order.
+    /// The candidate with the most complete log.
     fn best(
         &self,
         is_candidate: impl Fn(NodeId) -> bool,
@@ -401,39 +404,22 @@ impl Logs<'_> {
     ) -> Option<NodeId> {
         let listed = &self.partition.last_known_elr;
         let log_of = |id: NodeId| self.recovery.reports.get(&id).map(|report| &report.log);
-        let last_leader = listed.first().filter(|_| listed.len() == 1).and_then(|id| log_of(*id));
-        let is_intact = |id: NodeId| !self.recovery.lost.contains(&id);
-        let rank = |id: NodeId| (is_available(id), is_intact(id), listed.contains(&id));
-        // `max_by` returns the last of equal elements.
-        let candidates = self.partition.replicas.iter().rev().filter(|id| is_candidate(**id));
-        let logs = candidates.filter_map(|id| Some((*id, log_of(*id)?)));
-        let is_ruled_out = |log: &LogReport| {
-            logs.clone().any(|(_, other)| {
-                log.lacks_deleted_record_of(other) || log.has_gap_filled_by(other)
-            })
-        };
-        let last_leader = last_leader.filter(|log| !is_ruled_out(log));
-        // Each of these has every committed record, or has lost a suffix of them. The best of them
-        // is thus complete unless they have all lost data, and only a log that contains it may win.
-        let was_complete =
-            |id: NodeId| is_intact(id) && (self.former_elr.contains(&id) || listed[..] == [id]);
-        // Two such logs conflict in a committed record only if one is a restored snapshot. That can be
-        // the last leader's, so only a high watermark rules out the later epoch.
-        let is_abandoned = |id: NodeId, log: &LogReport| {
-            last_leader.is_some_and(|last| log.is_abandoned_branch_of(last))
-                && (!was_complete(id)
-                    || logs.clone().any(|(_, other)| log.conflicts_with_committed(other)))
-        };
-        let logs = logs.clone().filter(|(id, log)| !is_ruled_out(log) && !is_abandoned(*id, log));
-        let order = |a: &(NodeId, &LogReport), b: &(NodeId, &LogReport)| {
-            a.1.compare(b.1).then(rank(a.0).cmp(&rank(b.0)))
-        };
-        let anchor = logs.clone().filter(|(id, _)| was_complete(*id)).max_by(order);
-        logs.filter(|(id, log)| {
-            anchor.is_none_or(|(own, anchor)| *id == own || log.may_replace(anchor))
-        })
-        .max_by(order)
-        .map(|(id, _)| id)
+        let last_leader = listed.first().copied().filter(|_| listed.len() == 1);
+        let mut candidates = Vec::new();
+        for (position, id) in self.partition.replicas.iter().copied().enumerate() {
+            let Some(log) = log_of(id).filter(|_| is_candidate(id)) else { continue };
+            let is_intact = !self.recovery.lost.contains(&id);
+            let preference = Preference {
+                is_available: is_available(id),
+                is_intact,
+                is_listed: listed.contains(&id),
+                position: Reverse(position),
+            };
+            let was_eligible = self.former_elr.contains(&id) || last_leader == Some(id);
+            let was_complete = is_intact && was_eligible;
+            candidates.push(Candidate { id, log, was_complete, preference });
+        }
+        best(&candidates, last_leader.and_then(log_of))
     }
 
     /// The replica to elect now, or `None` to keep waiting.
