@@ -61,6 +61,13 @@ pub trait Disk: Clone + Debug + Send + Sync + 'static {
     fn list(&self, dir: &Path) -> io::Result<Vec<DirEntry>>;
     /// Creates a directory and its parents. Succeeds if it already exists.
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
+    /// Like [`Disk::create_dir_all`], but fails with [`io::ErrorKind::NotFound`] without the parent.
+    fn create_dir(&self, dir: &Path) -> io::Result<()> {
+        match dir.parent() {
+            Some(parent) if !self.exists(parent)? => Err(io::ErrorKind::NotFound.into()),
+            _ => self.create_dir_all(dir),
+        }
+    }
     /// Makes a directory's entries durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
     /// Gives the file at `from` the new name `to` as well. Only a disk whose data need not survive a

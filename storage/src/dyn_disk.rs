@@ -115,6 +115,7 @@ macro_rules! disk_methods {
             fn remove_file(path: &Path) -> io::Result<()>;
             fn remove_dir(path: &Path) -> io::Result<()>;
             fn create_dir_all(dir: &Path) -> io::Result<()>;
+            fn create_dir(dir: &Path) -> io::Result<()>;
             fn link(from: &Path, to: &Path) -> io::Result<()>;
             fn can_sync_tree(dir: &Path) -> bool;
             fn sync_tree(dir: &Path, witness: Option<&fs::File>) -> io::Result<()>;

@@ -55,6 +55,10 @@ impl Disk for Gated<DynDisk> {
         self.run(|disk| disk.create_dir_all(dir))
     }
 
+    fn create_dir(&self, dir: &Path) -> io::Result<()> {
+        self.run(|disk| disk.create_dir(dir))
+    }
+
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         self.sync(|disk| disk.sync_dir(dir))
     }

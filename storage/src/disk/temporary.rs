@@ -38,6 +38,10 @@ impl Disk for TemporaryDisk {
         RealDisk.create_dir_all(dir)
     }
 
+    fn create_dir(&self, dir: &Path) -> io::Result<()> {
+        RealDisk.create_dir(dir)
+    }
+
     /// Like a real sync, this fails if the directory is gone, which reveals a failed disk.
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         std::fs::File::open(dir).map(drop)

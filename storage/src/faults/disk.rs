@@ -137,6 +137,10 @@ impl Disk for FaultyDisk {
         RealDisk.create_dir_all(dir)
     }
 
+    fn create_dir(&self, dir: &Path) -> io::Result<()> {
+        RealDisk.create_dir(dir)
+    }
+
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         self.delay_sync()?;
         if self.0.is_temporary { TemporaryDisk.sync_dir(dir) } else { RealDisk.sync_dir(dir) }

@@ -132,19 +132,20 @@ impl<D: Disk> Log<D> {
     /// # Errors
     /// Returns an error on storage failure.
     pub fn open(open: OpenLog<'_, D>, now: Now) -> Result<Log<D>> {
-        Log::open_at_startup(open, false, now)
+        let is_new = ensure_dir(open.disk, &open.dir)?;
+        Log::load(open, is_new, false, now)
     }
 
-    /// Like [`Log::open`]. If the broker `has_tier`, the log may be tiered although no file says so.
-    pub(crate) fn open_at_startup(
-        open: OpenLog<'_, D>,
-        has_tier: bool,
-        now: Now,
-    ) -> Result<Log<D>> {
+    /// Like [`Log::open`], but creates no directory. If the broker `has_tier`, the log may be tiered
+    /// although no file says so.
+    pub(crate) fn open_existing(open: OpenLog<'_, D>, has_tier: bool, now: Now) -> Result<Log<D>> {
+        Log::load(open, false, has_tier, now)
+    }
+
+    fn load(open: OpenLog<'_, D>, is_new: bool, has_tier: bool, now: Now) -> Result<Log<D>> {
         let mut clean_shutdown = open.clean_shutdown;
         let mut log = Log::unloaded(open);
         let disk = &log.disk.clone();
-        let is_new = ensure_dir(disk, &log.dir)?;
         let (mut stored_offset, mut deleted_indexes) = (None, Vec::new());
         if is_new {
             let start = log.log_start_offset;
@@ -466,7 +467,7 @@ fn reconcile_epoch(epochs: &mut LeaderEpochCache, view: &BatchView<'_>) {
 }
 
 /// Creates the partition directory if needed. Returns true if it was created.
-fn ensure_dir(disk: &DynDisk, dir: &Path) -> Result<bool> {
+fn ensure_dir(disk: &impl Disk, dir: &Path) -> Result<bool> {
     let is_new = !disk.exists(dir).at("stat", dir)?;
     if is_new {
         disk.create_dir_all(dir).at("create", dir)?;

@@ -68,7 +68,7 @@ impl Prefix {
     ) -> Result<Log> {
         let (disk, dir) = (open.disk, &open.dir);
         remove_partition_dir(disk, dir)?;
-        disk.create_dir_all(dir).at("create", dir)?;
+        disk.create_dir(dir).at("create", dir)?;
         checkpoint::write_leader_epochs(disk, dir, &self.epochs())?;
         let path = dir.join(files::file_name(self.offset(), files::LOG));
         let file = disk.open(&path, OpenMode::Truncate).at("create", &path)?;
@@ -80,7 +80,7 @@ impl Prefix {
         }
         file.sync_data().at("sync", &path)?;
         self.write(disk, dir)?;
-        Log::open(OpenLog { recovery_point: self.offset(), ..open }, now)
+        Log::open_existing(OpenLog { recovery_point: self.offset(), ..open }, false, now)
     }
 }
 

@@ -115,7 +115,7 @@ impl<D: Disk> LogDir<D> {
             tracing::warn!(dir = %self.path.display(), count, first, "skipping directories that are not live partitions");
         }
         let mut has_lost_committed = false;
-        let open = |open| Log::open_at_startup(open, has_tier, now);
+        let open = |open| Log::open_existing(open, has_tier, now);
         for opened in map_in_parallel(work, options.threads, open) {
             let log = opened?;
             let (partition, clean) = (log.topic_partition(), log.cleaner_offset());

@@ -56,7 +56,6 @@ impl Tier {
 
     /// Creates an empty file, and syncs this many of the directories above it.
     fn create_file(&self, dir: &Path, name: &str, levels: usize) -> Result<()> {
-        self.disk.create_dir_all(dir).at("create", dir)?;
         let path = dir.join(name);
         self.disk.open(&path, OpenMode::Create).at("create", &path)?;
         dir.ancestors().take(levels).try_for_each(|dir| self.disk.sync_dir(dir).at("sync", dir))
@@ -73,7 +72,9 @@ impl Listing {
     ) -> Result<(), RemoteError> {
         match self.tier.check_present() {
             Err(RemoteError::Unavailable(_)) if !self.claims.is_empty() || is_unused() => {
-                self.tier.create_file(&self.tier.root, MARKER, 2)?;
+                let Tier { disk, root } = &self.tier;
+                disk.create_dir_all(root).at("create", root)?;
+                self.tier.create_file(root, MARKER, 2)?;
             }
             checked => checked?,
         }
@@ -96,6 +97,10 @@ impl Listing {
         let claim = format!("{}-{start}-{}.leader", leader.epoch, leader.id);
         if !self.entries.contains_key(&claim) {
             self.tier.check_present()?;
+            // The tier can go away at any moment, and no write may then create it again.
+            for missing in dir.parent().into_iter().chain([&**dir]).filter(|_| !self.exists) {
+                disk.create_dir(missing).at("create", missing)?;
+            }
             self.tier.create_file(dir, &claim, if self.claims.is_empty() { 3 } else { 1 })?;
         }
         for (name, entry) in &self.entries {

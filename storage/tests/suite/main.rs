@@ -23,6 +23,7 @@ mod recovery;
 mod removal;
 mod replacement;
 mod retention;
+mod tier_absence;
 mod tier_damage;
 mod tiered;
 mod truncation;
