@@ -120,8 +120,10 @@ pub fn run(arguments: &UpArguments) -> Result<()> {
         "broker::core::log_reporter",
         "controller::rpc::admission",
         "storage::log::copied",
-        "storage::log::gap",
+        "storage::log::damage",
+        "storage::log::migration",
         "storage::log::open",
+        "storage::log::recovery",
     ];
     logging::start(&format!("error,{}", warning.map(|logger| format!("{logger}=warn")).join(",")));
     let mut spec = arguments.spec()?;

@@ -7,6 +7,7 @@ use protocol::types::NodeId;
 use crate::PartitionImage;
 pub use crate::config::remote_storage::{check_local_retention, remote_dir_key};
 pub use crate::config::secrets::redact;
+use crate::log_reports::{DamageReport, LogReports, PartitionKey};
 pub use crate::node::receipts::{RequestId, needs_request_id, on_attempt};
 pub use crate::node::timeouts::fire_on;
 pub use crate::remote_writers::RemoteWriters;
@@ -27,6 +28,19 @@ pub fn must_report_log(partition: &PartitionImage, node: NodeId) -> bool {
 /// Whether `node` could be elected, and so must report that it found no intact log at startup (C09).
 pub fn must_report_missing(partition: &PartitionImage, node: NodeId) -> bool {
     must_report_log(partition, node) || partition.relies_on(node)
+}
+
+/// Whether `node` must leave the ISR and ELR if its log is damaged (D03). Their last member stays, because
+/// no other replica is known to have the committed records that it can still serve.
+pub fn must_report_damage(partition: &PartitionImage, node: NodeId) -> bool {
+    let mut eligible = partition.isr.iter().chain(&partition.eligible_leader_replicas);
+    eligible.clone().any(|id| *id == node) && eligible.any(|id| *id != node)
+}
+
+/// Adds the damaged logs to a heartbeat's reports, each with its partition epoch.
+pub fn report_damage(reports: &mut LogReports, damaged: &[(PartitionKey, i32)]) {
+    let report = |&(partition, partition_epoch)| DamageReport { partition, partition_epoch };
+    reports.damaged = damaged.iter().map(report).collect();
 }
 
 /// The request that checks a broker's `join` of a ZooKeeper stand-in, without applying its settings.

@@ -29,6 +29,19 @@ pub struct LogReports {
     /// The logs of leaderless partitions.
     #[prost(message, repeated, tag = "2")]
     pub logs: Vec<LogReport>,
+    /// Replicas whose logs are damaged, and that are in the ISR or ELR with another (D03).
+    #[prost(message, repeated, tag = "3")]
+    pub(crate) damaged: Vec<DamageReport>,
+}
+
+/// A damaged replica. A delayed report must not affect it after its repair, so it names the state of the
+/// partition to which it applies.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct DamageReport {
+    #[prost(message, required, tag = "1")]
+    pub(crate) partition: PartitionKey,
+    #[prost(int32, tag = "2")]
+    pub(crate) partition_epoch: i32,
 }
 
 impl LogReports {

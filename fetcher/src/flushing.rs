@@ -1,8 +1,8 @@
-//! Withholds a partition from fetches while its log is being flushed for `flush.messages`, or while
-//! it is starting from the remote tier (R04).
+//! Withholds a partition from fetches while its log is being flushed for `flush.messages` or for its
+//! manifest (I02), or while it is starting from the remote tier (R04).
 //!
-//! The next fetch offset acknowledges the appended records, so it must wait for the flush. The other
-//! partitions keep replicating, with short fetches so that this one can rejoin soon.
+//! The next fetch acknowledges the appended records and the log start offset, so it must wait for the
+//! flush. The other partitions keep replicating, with short fetches so that this one can rejoin soon.
 
 use std::time::Duration;
 

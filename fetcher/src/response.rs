@@ -235,6 +235,7 @@ impl FetcherCore {
         match appended {
             Ok(log) => {
                 state.early_tries = 0;
+                let has_new_start = log.log_start_offset != state.log_start_offset;
                 state.lag =
                     Some(data.high_watermark.saturating_sub(log.log_end_offset.get()).max(0));
                 if has_records {
@@ -242,7 +243,7 @@ impl FetcherCore {
                 }
                 let lags = state.lag.is_some_and(|lag| lag > 0);
                 let throttle = if lags { access.hold(&state.partition) } else { Duration::ZERO };
-                if has_records {
+                if has_records || has_new_start {
                     self.await_flush(access, key, now);
                 }
                 self.resume_at(key, &log);

@@ -420,6 +420,8 @@ export interface ReplicaView {
   log_start: number;
   /** Set if it is above `log_start`. The records in between are only in the remote tier. */
   local_log_start?: number;
+  /** Set while its log is damaged: the first offset that is affected. */
+  damaged_from?: number;
   last_stable: number;
   high_watermark: number;
   log_end: number;

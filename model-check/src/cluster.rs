@@ -50,7 +50,7 @@ pub(crate) struct Model {
 
 impl Model {
     pub(crate) fn new(settings: Settings) -> Self {
-        Self { logs: Logs::new(settings.flush), settings, ..Self::default() }
+        Self { logs: Logs::new(settings.flush, settings.rules), settings, ..Self::default() }
     }
 
     fn share(&self, replica: Replica) -> Shared<Replica> {

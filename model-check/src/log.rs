@@ -11,11 +11,12 @@ use foldhash::HashMap;
 use parking_lot::Mutex;
 use protocol::records::{BatchBuilder, Batches};
 use protocol::{BrokerEpoch, LeaderEpoch, NodeId, Offset, TopicPartition, Uuid};
-use replication::{LeaderEpochCache, LogFacts};
+use replication::{LeaderEpochCache, LogFacts, Rules};
 use storage::checkpoint::{
     HIGH_WATERMARKS, LOG_START_OFFSETS, PartitionOffsets, RECOVERY_POINTS, read_leader_epochs,
     read_offsets,
 };
+use storage::internal::{is_manifest_owed, keep_manifest_under, load_logs};
 use storage::memory::{Crash, CrashKind, SimDisk, SimRandom};
 use storage::{DynDisk, FlushScope, Identity, LeaderAppendOptions, LoadOptions, LogConfig, LogDir};
 
@@ -134,8 +135,8 @@ impl Log {
         records - records.below(self.contents.start) - self.contents.records
     }
 
-    fn after(history: Vec<Operation>, config: &LogConfig) -> Result<Self> {
-        let mut volume = Volume::open(SimDisk::new(), config)?;
+    fn after(history: Vec<Operation>, config: &LogConfig, rules: Rules) -> Result<Self> {
+        let mut volume = Volume::open(SimDisk::new(), config, rules)?;
         for operation in &history {
             volume = volume.apply(*operation)?;
         }
@@ -199,20 +200,21 @@ type Transitions = HashMap<(Shared<Log>, Operation), Shared<Log>>;
 #[derive(Default)]
 pub(crate) struct Logs {
     config: LogConfig,
+    rules: Rules,
     pool: Pool<Log>,
     empty: OnceLock<Shared<Log>>,
     transitions: Mutex<Transitions>,
 }
 
 impl Logs {
-    pub(crate) fn new(syncs_each_record: bool) -> Self {
+    pub(crate) fn new(syncs_each_record: bool, rules: Rules) -> Self {
         let config = LogConfig {
             retention_bytes: 0,
             segment_index_bytes: 1024,
             flush_messages: if syncs_each_record { 1 } else { i64::MAX },
             ..LogConfig::default()
         };
-        Self { config, ..Self::default() }
+        Self { config, rules, ..Self::default() }
     }
 
     pub(crate) fn empty(&self) -> Shared<Log> {
@@ -229,7 +231,7 @@ impl Logs {
     }
 
     fn build(&self, history: Vec<Operation>) -> Shared<Log> {
-        let log = Log::after(history.clone(), &self.config);
+        let log = Log::after(history.clone(), &self.config, self.rules);
         self.pool.share(log.unwrap_or_else(|error| panic!("{history:?} failed: {error:#}")))
     }
 
@@ -270,6 +272,7 @@ struct Volume {
     disk: SimDisk,
     dir: LogDir,
     log: storage::Log,
+    rules: Rules,
 }
 
 fn offsets(offset: Option<Offset>) -> PartitionOffsets {
@@ -282,22 +285,23 @@ fn batch(offset: Offset, epoch: LeaderEpoch) -> Result<Bytes> {
     Ok(batch.build()?)
 }
 
-fn create_log(dir: &LogDir, config: &LogConfig) -> Result<storage::Log> {
+fn create_log(dir: &LogDir, config: &LogConfig, rules: Rules) -> Result<storage::Log> {
     let mut log = dir.create_log(&TopicPartition::new(TOPIC, 0), ANY_ID, config.clone(), NOW)?;
+    keep_manifest_under(&mut log, rules);
     log.sync_dir()?;
     dir.sync_dir()?;
     Ok(log)
 }
 
 impl Volume {
-    fn open(disk: SimDisk, config: &LogConfig) -> Result<Self> {
+    fn open(disk: SimDisk, config: &LogConfig, rules: Rules) -> Result<Self> {
         let identity = Identity { cluster_id: TOPIC.to_owned(), node_id: NodeId(1) };
         let dir =
             LogDir::open(&DynDisk::new(disk.clone()), Path::new(DIRECTORY), &identity, ANY_ID)?;
-        let mut loaded =
-            dir.load(LoadOptions { config_of: &|_| config.clone(), threads: 1 }, NOW)?;
-        let log = loaded.logs.pop().map_or_else(|| create_log(&dir, config), Ok)?;
-        Ok(Self { disk, dir, log })
+        let options = LoadOptions { config_of: &|_| config.clone(), threads: 1 };
+        let mut loaded = load_logs(&dir, options, false, rules, NOW)?;
+        let log = loaded.logs.pop().map_or_else(|| create_log(&dir, config, rules), Ok)?;
+        Ok(Self { disk, dir, log, rules })
     }
 
     fn apply(mut self, operation: Operation) -> Result<Self> {
@@ -321,14 +325,22 @@ impl Volume {
             }
             Operation::Truncate(offset) => _ = log.truncate_to(offset, NOW)?,
             Operation::Reset(offset) => log.truncate_fully_and_start_at(offset, None, NOW)?,
-            Operation::RaiseStart(offset) => _ = log.increment_log_start(offset)?,
+            Operation::RaiseStart(offset) => {
+                log.increment_log_start(offset)?;
+                if is_manifest_owed(log)
+                    && let Some(ticket) = log.begin_flush_of(FlushScope::Manifest)?
+                {
+                    ticket.sync()?;
+                    log.complete_flush(&ticket);
+                }
+            }
             Operation::Retain(high_watermark) => {
                 _ = log.delete_old_segments(high_watermark, NOW)?
             }
             Operation::SetAside => {
                 log.begin_flush_of(FlushScope::All)?.map_or(Ok(()), |ticket| ticket.sync())?;
                 log.rename_unsynced(true)?;
-                self.log = create_log(&self.dir, log.config())?;
+                self.log = create_log(&self.dir, log.config(), self.rules)?;
             }
             Operation::Restart(outage, high_watermark) => {
                 return self.restart(outage, high_watermark);
@@ -338,7 +350,7 @@ impl Volume {
     }
 
     fn restart(self, outage: Outage, high_watermark: Offset) -> Result<Self> {
-        let Self { disk, dir, mut log } = self;
+        let Self { disk, dir, mut log, rules } = self;
         let high_watermarks = offsets(Some(high_watermark));
         for checkpoint in outage.checkpoints() {
             match checkpoint {
@@ -367,6 +379,6 @@ impl Volume {
             Shutdown::PowerLoss => disk.discard_unsynced_writes(),
             Shutdown::Wipe => disk.replace(),
         }
-        Self::open(disk, &config).context("recovery failed")
+        Self::open(disk, &config, rules).context("recovery failed")
     }
 }

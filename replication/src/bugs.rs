@@ -126,6 +126,8 @@ pub enum HistoricalBug {
     StrayLogNotRestored,
     /// Ignores new settings and fenced brokers until a log changes, as Kafka 4.4.0 does (H06).
     HighWatermarkWaitsForAppend,
+    /// Keeps no manifest, and neither detects nor repairs damage, as Kafka 4.4.0 does (D01 to D03).
+    DamageNotRepaired,
 }
 
 /// The name, origin and effect of a bug.
@@ -199,6 +201,7 @@ impl HistoricalBug {
         HistoricalBug::ShareStateSurvivesTruncation,
         HistoricalBug::StrayLogNotRestored,
         HistoricalBug::HighWatermarkWaitsForAppend,
+        HistoricalBug::DamageNotRepaired,
     ];
 
     /// Finds a bug by its current or released name.
@@ -484,6 +487,11 @@ impl HistoricalBug {
                 "high-watermark-waits-for-append",
                 "Kafka 4.4.0, H06",
                 "a lower min.insync.replicas commits nothing until a log or the partition changes",
+            ),
+            HistoricalBug::DamageNotRepaired => description(
+                "damage-not-repaired",
+                "Kafka 4.4.0, D03",
+                "a replica trusts its files, and keeps its role although they are damaged",
             ),
         }
     }

@@ -21,6 +21,7 @@ use crate::{EpochEndOffset, EpochEntry, LeaderEpochCache, PartitionState, remova
 const TAG: u32 = removal::TAG + 1;
 /// A copy starts again if it has missed more epochs with records than a report holds.
 const MAX_REPORTED_EPOCHS: usize = 64;
+const UNKNOWN_TARGET: Offset = Offset(i64::MAX);
 
 /// What a leader reports about its compacted log.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -109,6 +110,11 @@ impl CopySource {
         let (log_start_offset, high_watermark, target) = (start, start, start);
         Self { leader_epoch, log_start_offset, high_watermark, compaction, target }
     }
+
+    /// A source that has not responded yet. Its first high watermark becomes the target.
+    pub fn unknown(leader_epoch: LeaderEpoch, start: Offset) -> Self {
+        Self { target: UNKNOWN_TARGET, ..Self::unbounded(leader_epoch, start, Offset::ZERO) }
+    }
 }
 
 /// How much of a copy can continue from another source.
@@ -145,7 +151,8 @@ impl CopyProgress {
     /// Records the high watermark of a response from the current source.
     pub fn on_high_watermark(&mut self, high_watermark: Offset) {
         self.source.high_watermark = high_watermark;
-        self.source.target = self.source.target.max(high_watermark);
+        let known = Some(self.source.target).filter(|target| *target != UNKNOWN_TARGET);
+        self.source.target = known.unwrap_or_default().max(high_watermark);
     }
 
     /// Whether a log that ends at `end` is a full replacement for one that has records.

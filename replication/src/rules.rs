@@ -40,6 +40,7 @@ pub const DIFFERENCES: &[(HistoricalBug, &str)] = &[
     (DowngradeRebalanceForgotten, "starts the rebalance again"),
     (ShareStartOffsetNotStored, "stores the start offset before the first delivery"),
     (ShareStateSurvivesTruncation, "discards the state above the truncation point"),
+    (DamageNotRepaired, "checks them against a manifest, and copies a damaged log again"),
 ];
 
 /// The rules that a cluster follows: Highwater's, Kafka's, or Highwater's with some of Kafka's.

@@ -12,6 +12,9 @@
 //! | `log-start-offset-checkpoint` | log dir | `topic partition offset` |
 //! | `cleaner-offset-checkpoint` | log dir | `topic partition offset` |
 //!
+//! A log directory's checkpoints start with the entry `#crc32c 0 <checksum of the other entries>`. No topic
+//! can have that name, so earlier releases ignore it. A file without it is accepted.
+//!
 //! `meta.properties`, `partition.metadata` and `.kafka_cleanshutdown` have their own formats.
 //! `remote-log-checkpoint` and a remote segment's `manifest` are JSON, after its CRC-32C in hexadecimal.
 
@@ -50,6 +53,8 @@ pub const PARTITION_METADATA: &str = "partition.metadata";
 pub const META_PROPERTIES: &str = "meta.properties";
 /// Name of the clean shutdown marker.
 pub const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
+
+const CHECKSUM_TOPIC: &str = "#crc32c";
 
 /// The contents of an offset checkpoint.
 pub type PartitionOffsets = BTreeMap<TopicPartition, Offset>;
@@ -186,7 +191,14 @@ pub fn read_offsets<D: Disk>(disk: &D, dir: &Path, name: &str) -> Result<Partiti
         offsets.insert(partition, Offset(offset.parse().ok()?));
         Some(())
     })?;
-    Ok(offsets)
+    match offsets.remove(&TopicPartition::new(CHECKSUM_TOPIC, 0)) {
+        Some(stored)
+            if stored.get() != i64::from(crc32c::crc32c(entries_text(&offsets).as_bytes())) =>
+        {
+            Err(malformed(&dir.join(name), 2, "checksum mismatch"))
+        }
+        _ => Ok(offsets),
+    }
 }
 
 /// Replaces one of the log directory's offset checkpoints.
@@ -196,11 +208,27 @@ pub fn write_offsets<D: Disk>(
     name: &str,
     offsets: &PartitionOffsets,
 ) -> Result<()> {
-    let mut text = format!("0\n{}\n", offsets.len());
-    for (partition, offset) in offsets {
-        text.push_str(&format!("{} {} {offset}\n", partition.topic, partition.partition));
-    }
+    let text = format!("0\n{}\n{}", offsets.len(), entries_text(offsets));
     write_atomically(disk, dir, name, text.as_bytes())
+}
+
+/// Like [`write_offsets`], with a checksum.
+pub(crate) fn write_checked_offsets(
+    disk: &impl Disk,
+    dir: &Path,
+    name: &str,
+    offsets: &PartitionOffsets,
+) -> Result<()> {
+    let entries = entries_text(offsets);
+    let (count, checksum) = (offsets.len() + 1, crc32c::crc32c(entries.as_bytes()));
+    let text = format!("0\n{count}\n{CHECKSUM_TOPIC} 0 {checksum}\n{entries}");
+    write_atomically(disk, dir, name, text.as_bytes())
+}
+
+fn entries_text(offsets: &PartitionOffsets) -> String {
+    let line =
+        |(of, offset): (&TopicPartition, _)| format!("{} {} {offset}\n", of.topic, of.partition);
+    offsets.iter().map(line).collect()
 }
 
 /// Reads a partition's leader epochs and their start offsets. A missing file is treated as empty.

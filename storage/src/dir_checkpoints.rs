@@ -51,7 +51,7 @@ impl DirCheckpoints {
         }
         // A failed write may leave either version, so invalidate the cache first.
         cache.remove(name);
-        checkpoint::write_offsets(&self.disk, &self.path, name, offsets)?;
+        checkpoint::write_checked_offsets(&self.disk, &self.path, name, offsets)?;
         cache.insert(name, offsets.clone());
         Ok(())
     }
@@ -118,12 +118,12 @@ impl DirCheckpoints {
         Ok(at(cache.entry(name).or_default()))
     }
 
-    /// A missing or corrupt cleaner checkpoint is treated as empty. Cleaning again from the log
-    /// start costs extra work but is safe.
+    /// A missing or corrupt checkpoint is treated as empty. The manifests have the log start offsets, and
+    /// a lower value of any other offset only costs extra work.
     fn read_file(&self, name: &str) -> Result<PartitionOffsets> {
         match checkpoint::read_offsets(&self.disk, &self.path, name) {
-            Err(error @ LogError::CorruptFile { .. }) if name == checkpoint::CLEANER_OFFSETS => {
-                tracing::warn!(%error, "corrupt cleaner checkpoint; cleaning from the log start");
+            Err(error @ LogError::CorruptFile { .. }) => {
+                tracing::warn!(%error, "ignoring a corrupt checkpoint");
                 Ok(PartitionOffsets::new())
             }
             read => read,

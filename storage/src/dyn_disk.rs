@@ -52,6 +52,10 @@ impl DynDisk {
         Self(self.0, self.1, Mode::ReadOnly)
     }
 
+    pub(crate) fn is_temporary(&self) -> bool {
+        self.2 == Mode::Temporary
+    }
+
     pub(crate) fn is_read_only(&self) -> bool {
         self.2 == Mode::ReadOnly
     }

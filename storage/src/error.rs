@@ -109,6 +109,18 @@ impl LogError {
         matches!(self, LogError::Storage { source, .. } if is_out_of_descriptors(source))
     }
 
+    /// Whether the contents or the absence of one file can be the cause, rather than the disk.
+    pub(crate) fn may_be_damage(&self) -> bool {
+        use io::ErrorKind::{InvalidData, UnexpectedEof};
+        match self {
+            LogError::Storage { source, .. } => {
+                matches!(source.kind(), InvalidData | UnexpectedEof)
+                    || MissingFile::is_cause_of(source)
+            }
+            other => matches!(other, LogError::CorruptFile { .. }),
+        }
+    }
+
     pub(crate) fn missing_file(&self) -> Option<&Path> {
         match self {
             LogError::Storage { path, source, .. } if MissingFile::is_cause_of(source) => {

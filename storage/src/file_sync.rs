@@ -37,6 +37,11 @@ impl Checksum {
         Self { positions: position..position, crc: 0 }
     }
 
+    /// The end position and the CRC.
+    pub(crate) fn summary(&self) -> (u64, u32) {
+        (self.positions.end, self.crc)
+    }
+
     pub(crate) fn append(&mut self, bytes: &[u8]) {
         self.positions.end += bytes.len() as u64;
         self.crc = crc32c::crc32c_append(self.crc, bytes);

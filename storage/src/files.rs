@@ -16,6 +16,8 @@ pub(crate) const SNAPSHOT: &str = "snapshot";
 pub(crate) const TIERED: &str = "tiered";
 /// Suffix of a file awaiting delayed removal.
 pub(crate) const DELETED: &str = "deleted";
+/// Suffix of a log file that was damaged, or cut off by damage.
+pub(crate) const STRAY: &str = "stray";
 /// Suffix of an incomplete file, which recovery discards.
 pub(crate) const TEMPORARY: &str = "tmp";
 /// Suffix of an incomplete file written by the log cleaner.

@@ -11,7 +11,7 @@
 //!
 //! Delaying writes is safe because recovery rebuilds indexes from the batches after an unclean
 //! shutdown. A sealed index that was deleted from outside reads as empty, so lookups scan its segment
-//! until a restart rebuilds it. Any other failure to open an index is a disk error (C08).
+//! until it is rebuilt. Any other failure to open an index is a disk error (C08).
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -96,6 +96,37 @@ impl<const N: usize> IndexFile<N> {
         }
     }
 
+    /// Takes the checksum of a sealed index from its file.
+    pub(crate) fn read_checksum(&mut self) -> io::Result<()> {
+        if self.resident.is_none() && self.count > 0 {
+            self.sealed = Checksum::of(&self.path.open()?.read_all()?);
+        }
+        Ok(())
+    }
+
+    /// Fails if the file of a sealed index has changed. A missing one reads as empty, which is safe.
+    pub(crate) fn verify(&self) -> io::Result<()> {
+        if self.resident.is_none()
+            && self.sealed != Checksum::default()
+            && let Some(file) = self.path.open_if_exists()?
+            && Checksum::of(&file.read_all()?) != self.sealed
+        {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "checksum mismatch"));
+        }
+        Ok(())
+    }
+
+    /// Removes all entries, whatever the state of the file.
+    pub(crate) fn clear(&mut self) -> io::Result<()> {
+        let path = self.path.clone();
+        *self = if self.persisted > 0 {
+            Self::create(path)?
+        } else {
+            Self { has_file: self.has_file, ..Self::absent(path) }
+        };
+        Ok(())
+    }
+
     pub(crate) fn count(&self) -> usize {
         self.count
     }
@@ -178,7 +209,7 @@ impl<const N: usize> IndexFile<N> {
                     if !self.is_reported_missing.swap(true, Ordering::Relaxed) {
                         tracing::warn!(
                             path = %self.path.path().display(),
-                            "an index file is missing; scanning its segment until a restart rebuilds it"
+                            "an index file is missing; scanning its segment until it is rebuilt"
                         );
                     }
                     return Ok(IndexReader { count: 0, entries: Entries::Memory(&[]) });

@@ -5,7 +5,7 @@ use std::io;
 use std::ops::Deref;
 use std::path::PathBuf;
 
-use protocol::records::{BATCH_HEADER_BYTES, BatchHeader, BatchView};
+use protocol::records::{BATCH_HEADER_BYTES, BatchError, BatchHeader, BatchView};
 
 use crate::disk::DiskFile;
 use crate::error::LogError;
@@ -96,11 +96,18 @@ pub(crate) struct BatchScan<'a, F> {
     end: u64,
     chunk: Vec<u8>,
     chunk_start: u64,
+    is_tolerant: bool,
 }
 
 impl<'a, F: DiskFile> BatchScan<'a, F> {
     pub(crate) fn new(file: &'a F, position: u64, end: u64) -> Self {
-        Self { file, position, end, chunk: Vec::new(), chunk_start: position }
+        Self { file, position, end, chunk: Vec::new(), chunk_start: position, is_tolerant: false }
+    }
+
+    /// Accepts a batch whose CRC has every bit inverted. The action `corrupt-records` does that to test
+    /// clients, so a running broker must not repair it.
+    pub(crate) fn tolerating_inverted_crcs(self) -> Self {
+        Self { is_tolerant: true, ..self }
     }
 
     pub(crate) fn next(&mut self) -> io::Result<Step<BatchView<'_>>> {
@@ -125,7 +132,15 @@ impl<'a, F: DiskFile> BatchScan<'a, F> {
         self.position = position + size as u64;
         let at = (position - self.chunk_start) as usize;
         let view = BatchView::parse(&self.chunk[at..at + size]);
-        match view.and_then(|view| view.check_crc().map(|()| view)) {
+        let check_crc = |view: &BatchView<'_>| match view.check_crc() {
+            Err(BatchError::Checksum { stored, computed })
+                if self.is_tolerant && stored == !computed =>
+            {
+                Ok(())
+            }
+            checked => checked,
+        };
+        match view.and_then(|view| check_crc(&view).map(|()| view)) {
             Ok(view) => Ok(Step::Batch(position, view)),
             Err(error) => Ok(Step::Invalid(position, error.to_string())),
         }

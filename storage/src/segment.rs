@@ -6,7 +6,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use protocol::Offset;
@@ -16,8 +16,9 @@ use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::dyn_disk::{DynDisk, DynFile};
 use crate::error::{IoContext, LogError, Result, is_out_of_descriptors};
 use crate::file_cache::CachedFile;
-use crate::file_sync::{Checksum, FileSync, Unsynced, Written};
+use crate::file_sync::Unsynced;
 use crate::files;
+use crate::manifest::SegmentEntry;
 use crate::offset_index::{OffsetIndex, OffsetReader};
 use crate::recent::{BatchLocation, RecentBatches};
 use crate::scan::HeaderScan;
@@ -25,6 +26,7 @@ use crate::segment_path::SegmentPath;
 use crate::slice::LogSlice;
 use crate::time_index::{TimeIndex, TimestampOffset};
 use crate::txn_index::{AbortedTransaction, TxnIndex};
+use crate::validation::batch_checksum;
 
 /// Index density and size limits.
 #[derive(Clone, Copy, Debug)]
@@ -40,6 +42,8 @@ pub(crate) struct BatchSummary {
     pub(crate) last_offset: Offset,
     pub(crate) max_timestamp_ms: i64,
     pub(crate) size_bytes: usize,
+    /// See [`batch_checksum`].
+    pub(crate) checksum: u32,
 }
 
 impl From<&BatchHeader> for BatchSummary {
@@ -49,6 +53,7 @@ impl From<&BatchHeader> for BatchSummary {
             last_offset: header.last_offset(),
             max_timestamp_ms: header.max_timestamp(),
             size_bytes: header.size_in_bytes(),
+            checksum: batch_checksum(header),
         }
     }
 }
@@ -64,6 +69,10 @@ pub(crate) struct Segment {
     pub(crate) log: CachedFile,
     pub(crate) size_bytes: u64,
     pub(crate) next_offset: Offset,
+    /// The sum of [`batch_checksum`] over the batches. Unknown in a log that keeps no manifest.
+    pub(crate) checksum: u32,
+    /// The manifest's entry for the leading batches, if it has or had one.
+    pub(crate) listed: Option<SegmentEntry>,
     pub(crate) offset_index: OffsetIndex,
     pub(crate) time_index: TimeIndex,
     pub(crate) txn_index: TxnIndex,
@@ -142,6 +151,8 @@ impl Segment {
             log: CachedFile::default(),
             size_bytes: 0,
             next_offset: base_offset,
+            checksum: 0,
+            listed: None,
             offset_index: OffsetIndex::absent(file_path(files::INDEX)),
             time_index: TimeIndex::absent(file_path(files::TIME_INDEX)),
             txn_index: TxnIndex::absent(file_path(files::TXN_INDEX)),
@@ -273,6 +284,7 @@ impl Segment {
             position,
             size_bytes: u32::try_from(batch.size_bytes).map_err(|_| self.too_large())?,
         });
+        self.checksum = self.checksum.wrapping_add(batch.checksum);
         self.size_bytes += batch.size_bytes as u64;
         self.bytes_since_index += batch.size_bytes as u64;
         self.next_offset = batch.last_offset.next();
@@ -348,8 +360,16 @@ impl Segment {
             return Ok(None);
         }
         let start = index.lookup(offset).map_err(self.failed("read", files::INDEX))?;
-        let mut scan = self.headers_from(u64::from(start.position))?;
+        let start = u64::from(start.position);
+        let wrong_entry = || self.corrupt(start, "the offset index does not match the batches");
+        if start > 0 && start >= self.size_bytes {
+            return Err(wrong_entry());
+        }
+        let mut scan = self.headers_from(start)?;
         while let Some((position, header)) = self.next_header(&mut scan)? {
+            if position > 0 && position == start && header.base_offset() > offset {
+                return Err(wrong_entry());
+            }
             if header.last_offset() >= offset {
                 return Ok(Some(BatchLocation {
                     base_offset: header.base_offset(),
@@ -436,71 +456,6 @@ impl Segment {
     pub(crate) fn persist_indexes(&mut self) -> Result<()> {
         self.offset_index.file_mut().persist().map_err(self.failed("write", files::INDEX))?;
         self.time_index.file_mut().persist().map_err(self.failed("write", files::TIME_INDEX))
-    }
-
-    /// Syncs the segment's files, but not the directory.
-    pub(crate) fn sync(&mut self) -> Result<()> {
-        self.persist_indexes()?;
-        self.log_sync().run(&self.disk)?;
-        self.index_syncs().try_for_each(|index| index.run(&self.disk))?;
-        self.unsynced = self.unsynced_from_end(None);
-        Ok(())
-    }
-
-    /// Plans the sync of the log file. Pass it to [`Segment::on_synced`] once it has run.
-    pub(crate) fn log_sync(&self) -> FileSync {
-        let next = self.unsynced_from_end(self.log.if_open().as_ref());
-        let first = self.unsynced.clone();
-        self.file_sync(files::LOG, Written::Batches { file: self.log.clone(), first, next })
-    }
-
-    /// Plans the syncs of the index files.
-    pub(crate) fn index_syncs(&self) -> impl Iterator<Item = FileSync> {
-        self.extensions().filter_map(|extension| {
-            let checksum = match extension {
-                files::INDEX => self.offset_index.file().checksum(),
-                files::TIME_INDEX => self.time_index.file().checksum(),
-                files::TXN_INDEX => self.txn_index.checksum(),
-                _ => return None,
-            };
-            Some(self.file_sync(extension, Written::Bytes(checksum)))
-        })
-    }
-
-    /// Plans the sync of the producer snapshot at the base offset. Loading detects a lost write.
-    pub(crate) fn snapshot_sync(&self) -> FileSync {
-        self.file_sync(files::SNAPSHOT, Written::Bytes(Checksum::default()))
-    }
-
-    fn file_sync(&self, extension: &str, written: Written) -> FileSync {
-        let (path, version) = (self.path(extension), Arc::downgrade(&self.version));
-        FileSync { base_offset: self.base_offset, version, path, written }
-    }
-
-    pub(crate) fn on_synced(&mut self, sync: &FileSync) {
-        if let Written::Batches { next, .. } = &sync.written
-            && self.has_version(&sync.version)
-            && next.position > self.unsynced.position
-        {
-            self.unsynced = next.clone();
-        }
-    }
-
-    pub(crate) fn has_version(&self, version: &Weak<()>) -> bool {
-        std::ptr::eq(version.as_ptr(), Arc::as_ptr(&self.version))
-    }
-
-    /// The batches that will follow the current end, given the log `file` if it is open.
-    pub(crate) fn unsynced_from_end(&self, file: Option<&Arc<DynFile>>) -> Unsynced {
-        let witness = file.map(Arc::downgrade).unwrap_or_default();
-        Unsynced { position: self.size_bytes, offset: self.next_offset, witness }
-    }
-
-    /// Whether a sync would read back more than `bytes`.
-    pub(crate) fn reads_back_over(&self, bytes: u64) -> bool {
-        self.disk.reads_back()
-            && self.size_bytes - self.unsynced.position > bytes
-            && !self.log.if_open().is_some_and(|file| self.unsynced.is_witnessed_by(&file))
     }
 
     /// The log file, which stays open while the result is held.

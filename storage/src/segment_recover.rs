@@ -1,8 +1,4 @@
 //! Segment loading, recovery and truncation.
-//!
-//! After a clean shutdown, only the index tails are checked, plus each segment's batch headers
-//! after its last index entry. After an unclean shutdown, every batch is validated, the file is
-//! truncated at the first invalid one, and the indexes are rebuilt.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -24,6 +20,7 @@ use crate::segment::{BatchSummary, IndexLimits, Segment};
 use crate::segment_path::SegmentPath;
 use crate::time_index::{TimeIndex, TimestampOffset};
 use crate::txn_index::{AbortedTransaction, TxnIndex};
+use crate::validation::batch_checksum;
 
 /// A segment as found on disk.
 #[derive(Debug)]
@@ -85,6 +82,8 @@ impl Segment {
             log: CachedFile::new(log, disk.cache()),
             size_bytes,
             next_offset: base,
+            checksum: 0,
+            listed: None,
             offset_index,
             time_index,
             txn_index: txn_index.unwrap_or_else(|| TxnIndex::absent(file_path(files::TXN_INDEX))),
@@ -196,7 +195,7 @@ impl Segment {
         let log = self.log_file()?;
         let file_bytes = log.len().at("read", &log_path)?;
         self.reset_indexes()?;
-        self.size_bytes = 0;
+        (self.size_bytes, self.checksum) = (0, 0);
         self.next_offset = self.base_offset;
         self.unsynced = self.unsynced_from_end(Some(&log));
         let (mut scan, mut reread_at) = (BatchScan::new(&*log, 0, file_bytes), None);
@@ -236,7 +235,7 @@ impl Segment {
 
     /// Truncates and syncs the file. If a later crash undid the truncation, the invalid bytes would
     /// follow flushed batches that recovery no longer checks.
-    fn set_end(&self, end: u64) -> Result<()> {
+    pub(crate) fn set_end(&self, end: u64) -> Result<()> {
         let path = self.path(files::LOG);
         let log = self.log_file()?;
         log.set_len(end).at("truncate", &path)?;
@@ -253,12 +252,8 @@ impl Segment {
     }
 
     fn reset_indexes(&mut self) -> Result<()> {
-        let index_path = self.path(files::INDEX);
-        self.offset_index.file_mut().make_resident().at("read", &index_path)?;
-        self.offset_index.file_mut().truncate(0).at("truncate", &index_path)?;
-        let time_path = self.path(files::TIME_INDEX);
-        self.time_index.file_mut().make_resident().at("read", &time_path)?;
-        self.time_index.file_mut().truncate(0).at("truncate", &time_path)?;
+        self.offset_index.file_mut().clear().map_err(self.failed("truncate", files::INDEX))?;
+        self.time_index.file_mut().clear().map_err(self.failed("truncate", files::TIME_INDEX))?;
         self.txn_index = TxnIndex::absent(self.txn_index.path_mut().clone());
         crate::segment::remove_if_exists(&self.disk, &self.path(files::TXN_INDEX))?;
         self.bytes_since_index = 0;
@@ -276,12 +271,14 @@ impl Segment {
         copy: Option<PrefixCopy>,
     ) -> Result<Offset> {
         self.version = Arc::default();
+        self.listed.take_if(|entry| entry.end_offset > offset);
         let Some(first_dropped) = self.locate(offset)? else {
             self.load_tail()?;
             self.next_offset = offset;
             return Ok(offset);
         };
         let end = offset.min(first_dropped.base_offset);
+        self.checksum = self.checksum_before(u64::from(first_dropped.position))?;
         let index_path = self.path(files::INDEX);
         self.offset_index.truncate_to(end).at("truncate", &index_path)?;
         self.time_index.truncate_to(end).at("truncate", &index_path)?;
@@ -290,6 +287,15 @@ impl Segment {
         self.load_tail()?;
         self.next_offset = end;
         Ok(end)
+    }
+
+    /// The checksum of the batches before `position`.
+    fn checksum_before(&self, position: u64) -> Result<u32> {
+        let (mut later, mut checksum) = (self.headers_from(position)?, self.checksum);
+        while let Some((_, header)) = self.next_header(&mut later)? {
+            checksum = checksum.wrapping_sub(batch_checksum(&header));
+        }
+        Ok(checksum)
     }
 
     /// Truncates the log file, or replaces it with a copy of its prefix if a reader holds a slice.

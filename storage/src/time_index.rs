@@ -76,6 +76,7 @@ impl TimeIndex {
     pub(crate) fn lookup(&self, timestamp_ms: i64) -> io::Result<TimestampOffset> {
         let start = TimestampOffset { timestamp_ms: -1, offset: self.base_offset };
         let base_offset = self.base_offset;
+        self.entries.verify()?;
         let mut entries = self.entries.read()?;
         let count = entries
             .partition_point(|entry| decode(base_offset, *entry).timestamp_ms <= timestamp_ms)?;

@@ -137,6 +137,8 @@ impl TxnIndex {
         let mut bytes = vec![0; self.count * ENTRY_BYTES];
         if self.path.reopen()?.read_at(&mut bytes, 0)? != bytes.len() {
             return Err(io::ErrorKind::UnexpectedEof.into());
+        } else if Checksum::of(&bytes) != self.checksum {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "checksum mismatch"));
         }
         bytes
             .chunks(ENTRY_BYTES)

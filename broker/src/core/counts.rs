@@ -163,6 +163,8 @@ pub struct ReplicaCounts {
     pub cleaner: CleanerCounts,
     /// Compacted logs that kept expired tombstones and markers for a follower in the last scan.
     pub logs_awaiting_followers: Counter,
+    /// Damaged logs that a new copy has replaced.
+    pub(crate) log_repairs: Counter,
 }
 
 impl ReplicaCounts {

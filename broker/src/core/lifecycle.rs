@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use controller::image::CASE_INSENSITIVE_FEATURE;
-use controller::internal::{RemoteWriters, rules_field};
+use controller::internal::{RemoteWriters, report_damage, rules_field};
 use controller::log_reports::{LogReport, LogReports, PartitionKey};
 use controller::state::default_features;
 use parking_lot::Mutex;
@@ -127,6 +127,8 @@ struct Inner {
     last_rejection: Option<ErrorCode>,
     /// Logs that were missing at startup. Reported until the broker is unfenced (C09).
     missing_logs: Vec<PartitionKey>,
+    /// The damaged logs that must leave the ISR and ELR, with their partition epochs (D03).
+    damaged_logs: Vec<(PartitionKey, i32)>,
     /// The logs of leaderless partitions, repeated in heartbeats (C09).
     log_reports: BTreeMap<(TopicId, i32), LogReport>,
     /// The position in `log_reports` at which the next heartbeat starts.
@@ -165,6 +167,7 @@ impl BrokerLifecycle {
             unreported_since: None,
             last_rejection: None,
             missing_logs: Vec::new(),
+            damaged_logs: Vec::new(),
             log_reports: BTreeMap::new(),
             next_report: 0,
             has_case_insensitive_dir: false,
@@ -241,6 +244,13 @@ impl BrokerLifecycle {
     /// broker request unfencing.
     pub(crate) fn set_missing_logs(&self, missing: Vec<PartitionKey>) {
         self.inner.lock().missing_logs = missing;
+    }
+
+    /// Sets the damaged logs to report. A change triggers an immediate heartbeat.
+    pub(crate) fn set_damaged_logs(&self, damaged: Vec<(PartitionKey, i32)>) {
+        let is_urgent = !damaged.is_empty() && self.inner.lock().damaged_logs != damaged;
+        self.inner.lock().damaged_logs = damaged;
+        self.update_log_reports(Vec::new(), is_urgent);
     }
 
     /// Adds or, for `None`, withdraws log reports. `is_urgent` triggers an immediate heartbeat.
@@ -515,6 +525,7 @@ impl Inner {
     fn next_reports(&mut self) -> LogReports {
         let mut reports = LogReports::default();
         reports.missing.clone_from(&self.missing_logs);
+        report_damage(&mut reports, &self.damaged_logs);
         let count = self.log_reports.len().min(MAX_REPORTS_PER_HEARTBEAT);
         let logs = self.log_reports.values().cycle().skip(self.next_report);
         reports.logs = logs.take(count).cloned().collect();

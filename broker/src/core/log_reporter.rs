@@ -1,17 +1,17 @@
 //! Collects the log reports that heartbeats carry to the controller (C09): logs that were missing
-//! or damaged at startup, and the epoch and end offset of every leaderless partition's log.
+//! at startup, logs that are damaged (D03), and the epoch and end offset of every leaderless partition's log.
 //!
 //! Reports are taken when metadata changes, so sending a heartbeat never needs a partition lock.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use controller::internal::{must_report_log, must_report_missing, report_gap};
+use controller::internal::{must_report_damage, must_report_log, must_report_missing, report_gap};
 use controller::log_reports::{LogReport, PartitionKey};
 use controller::{ClusterImage, ImageDelta};
 use parking_lot::Mutex;
-use protocol::{TopicId, TopicIdPartition, TopicPartition, Uuid};
-use storage::internal::first_gap;
+use protocol::{LeaderEpoch, TopicId, TopicIdPartition, TopicPartition, Uuid};
+use storage::internal::{damage, mark_unverified};
 
 use super::lifecycle::BrokerLifecycle;
 use super::log_manager::Slot;
@@ -30,7 +30,7 @@ pub(super) struct LogReporter {
 
 impl LogReporter {
     pub(super) fn new(replicas: Arc<ReplicaManager>, lifecycle: Arc<BrokerLifecycle>) -> Self {
-        let damaged = replicas.logs().damaged_logs();
+        let damaged = replicas.logs().shortened_logs();
         for (id, _) in &damaged {
             tracing::warn!(
                 partition = %id.topic_partition,
@@ -46,15 +46,17 @@ impl LogReporter {
         let (node, logs) = (self.replicas.node(), self.replicas.logs());
         let mut missing = Vec::new();
         for (topic, index, partition) in image.partitions() {
+            let topic_partition = TopicPartition::new(topic.name.clone(), index);
+            let id = TopicIdPartition { topic_id: topic.id, topic_partition };
+            let is_marked = self.check_log(&id, partition.leader_epoch);
             if !must_report_missing(partition, node)
                 || logs.may_be_offline(partition.directory_of(node))
             {
                 continue;
             }
-            let topic_partition = TopicPartition::new(topic.name.clone(), index);
-            let id = TopicIdPartition { topic_id: topic.id, topic_partition };
             let is_damaged = |dir| self.damaged.contains(&(id.clone(), dir));
             if !logs.has_log(&id.topic_partition, topic.id)
+                || is_marked
                 || is_damaged(None)
                 || is_damaged(Some(partition.directory_of(node)))
             {
@@ -68,6 +70,31 @@ impl LogReporter {
             );
         }
         self.lifecycle.set_missing_logs(missing);
+    }
+
+    /// Whether the partition's log is damaged. It is if it has a batch from after the partition's current
+    /// `leader_epoch`, which recovery cannot tell from the first batch of a new epoch.
+    fn check_log(&self, id: &TopicIdPartition, leader_epoch: LeaderEpoch) -> bool {
+        let logs = self.replicas.logs();
+        let Some(Slot::Online(partition)) = logs.get(&id.topic_partition) else { return false };
+        if partition.id() == id && partition.lock().log.latest_epoch() > Some(leader_epoch) {
+            mark_unverified(&mut partition.lock().log);
+            logs.note_damage(&partition);
+        }
+        partition.id() == id && damage(&partition.lock().log).is_some()
+    }
+
+    fn report_damage(&self) {
+        let damaged = self.replicas.logs().damaged_partitions();
+        let (metadata, node) = (self.replicas.metadata(), self.replicas.node());
+        let reports = damaged.iter().filter_map(|partition| {
+            let (topic_id, index) =
+                (partition.id().topic_id, partition.id().topic_partition.partition);
+            let image = metadata.image.partition(topic_id, index)?;
+            let report = (PartitionKey::new(topic_id, index), image.partition_epoch.get());
+            must_report_damage(image, node).then_some(report)
+        });
+        self.lifecycle.set_damaged_logs(reports.collect());
     }
 
     /// Updates the reports after `delta` has been applied to the replicas.
@@ -89,6 +116,7 @@ impl LogReporter {
     }
 
     fn refresh(&self, outdated: &mut BTreeSet<(TopicId, i32)>) {
+        self.report_damage();
         if outdated.is_empty() {
             return;
         }
@@ -123,7 +151,7 @@ impl LogReporter {
                 replica.log.log_end_offset(),
             )
             .with_last_deleted_epoch(replica.log.last_deleted_epoch());
-            report_gap(&mut report, first_gap(&replica.log));
+            report_gap(&mut report, damage(&replica.log).map(|offsets| offsets.start));
             updates.push(((topic_id, index), Some(report)));
             is_urgent |= image.isr.is_empty() && image.eligible_leader_replicas.is_empty();
             false

@@ -96,6 +96,7 @@ mod tests {
         };
         let inbox = broker.send(2, request);
         let now = broker.core.host.clock.now();
+        broker.core.replicas.on_flush_tick();
         broker.core.replicas.expire(now);
         let topics = response_of::<DeleteRecordsRequest>(&inbox, 2).topics.into_iter();
         topics

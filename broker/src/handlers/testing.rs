@@ -376,7 +376,11 @@ impl TestBroker {
 
     /// Sends a request that must complete immediately, and checks that the response encodes.
     pub(crate) fn call<R: Request>(&self, version: i16, request: R) -> R::Response {
-        response_of::<R>(&self.send(version, request), version)
+        let inbox = self.send(version, request);
+        if R::KEY == protocol::ApiKey::DeleteRecords {
+            self.core.replicas.on_flush_tick();
+        }
+        response_of::<R>(&inbox, version)
     }
 
     /// Drains the recorded controller requests.

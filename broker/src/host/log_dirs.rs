@@ -73,6 +73,10 @@ pub(super) fn lock_dirs(config: &BrokerConfig, cluster_id: &str) -> Result<Locke
         }
     }
     for dir in logs.iter().filter_map(|dir| dir.opened.as_ref().ok()).chain(&locked) {
+        // A disk that has failed is taken offline by its first real use.
+        if let Err(error) = storage::internal::adjust_reserve(&disk, dir.path()) {
+            tracing::warn!(%error, "failed to adjust the reserve of disk space");
+        }
         kafka_data::adopt(dir.path())?;
     }
     if !config.roles.broker {

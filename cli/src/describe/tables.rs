@@ -80,7 +80,9 @@ fn replica_row(
         json!(ids(&partition.isr)),
     ]);
     let mark = disagreement(partition, replica).map(|_| "!".to_owned());
-    row.iter().map(cell).chain(mark).collect()
+    let damage = replica.damaged_from.map(|offset| format!("damaged from offset {offset}"));
+    let notes = Vec::from_iter(mark.into_iter().chain(damage)).join(" ");
+    row.iter().map(cell).chain(Some(notes).filter(|notes| !notes.is_empty())).collect()
 }
 
 /// Pads each column to its widest cell. A row may have more cells than there are columns.

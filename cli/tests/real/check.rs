@@ -32,7 +32,12 @@ fn check(cluster: &Cluster, seconds: &str) -> Process {
 }
 
 fn start() -> Cluster {
-    let mut cluster = cluster().fast_failover().start().expect("a cluster");
+    start_with_rules("highwater")
+}
+
+fn start_with_rules(rules: &str) -> Cluster {
+    let mut cluster =
+        cluster().fast_failover().set("highwater.rules", rules).start().expect("a cluster");
     let settings = [("min.insync.replicas", "2")];
     cluster.perform(&Action::create_topic(TOPIC, &[&[1, 2, 3]], &settings)).expect("a topic");
     cluster
@@ -83,7 +88,7 @@ fn an_unresponsive_broker_is_reported_without_failing_the_check() {
 #[test]
 fn a_modified_replica_is_reported() {
     let _permit = permit::shared();
-    let mut cluster = start();
+    let mut cluster = start_with_rules("damage-not-repaired");
     let mut producer = RetryingProducer::new(&cluster.bootstrap(), TOPIC, 0).expect("a producer");
     produce(&mut producer, 5);
     let follower = (1..=3).find(|node| *node != leader_of(&cluster, TOPIC, 0).expect("a leader"));

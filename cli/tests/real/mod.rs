@@ -16,6 +16,7 @@ mod configuration;
 mod connections;
 mod consumer_actions;
 mod control_api;
+mod damaged_files;
 mod describe;
 mod disk_faults;
 mod drop_in;

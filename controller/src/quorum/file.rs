@@ -5,10 +5,11 @@
 //! - `<sequence>.log`: entries, see [`segment`]. Synced once per batch of entries.
 //! - `<index>-<epoch>.checkpoint`: the latest snapshot.
 //! - `voters`: the configured voters, see [`static_voters`].
-//!
-//! Recovery truncates a torn write at the end of the last segment. Any other corruption is an error
-//! naming the file, because acknowledged entries must not be lost (INV-I13).
+//! - `progress`: how far the others have come, see [`progress`].
 
+mod formats;
+pub(super) mod open;
+mod progress;
 mod retry;
 mod segment;
 pub(super) mod static_voters;
@@ -22,17 +23,16 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
+use self::formats::{HARD_STATE, decode_snapshot, encode_hard_state, encode_snapshot};
+use self::progress::{Progress, ProgressFile, ballot};
 use self::retry::retry_on_fd_exhaustion;
-use self::segment::{EntryLocation, read_u32, read_u64};
+use self::segment::EntryLocation;
 use super::{HardState, LogEntry, QuorumError, QuorumSnapshot, QuorumStorage};
 
 /// Size at which a segment rolls.
 const SEGMENT_BYTES: u64 = 8 * 1024 * 1024;
 /// Maximum entry data per frame.
 const FRAME_BYTES: usize = 32 * 1024 * 1024;
-const HARD_STATE_MAGIC: &[u8; 8] = b"HWQVOTE\x01";
-const SNAPSHOT_MAGIC: &[u8; 8] = b"HWQSNAP\x01";
-const SNAPSHOT_HEADER_BYTES: usize = 8 + 8 + 8 + 8 + 4;
 
 /// An on-disk [`QuorumStorage`]. Each member needs its own directory.
 #[derive(Debug)]
@@ -48,6 +48,7 @@ pub struct FileQuorumStorage {
     /// Keyed by sequence number. The last segment is the active one.
     segments: BTreeMap<u64, Segment>,
     needs_sync: bool,
+    evidence: ProgressFile,
     write_hook: write_hook::WriteHook,
 }
 
@@ -77,7 +78,6 @@ impl FileQuorumStorage {
     ) -> Result<Self, QuorumError> {
         let dir = dir.into();
         fs::create_dir_all(&dir).map_err(io_error(&dir))?;
-        let names = DirListing::list(&dir)?;
         let mut storage = Self {
             hard_state: HardState::default(),
             snapshot: (0, 0),
@@ -85,14 +85,12 @@ impl FileQuorumStorage {
             locations: VecDeque::new(),
             segments: BTreeMap::new(),
             needs_sync: false,
+            evidence: ProgressFile::open(&dir).map_err(io_error(&dir))?,
             write_hook: Default::default(),
             segment_bytes,
             dir,
         };
-        storage.open_snapshots(&names)?;
-        storage.open_segments(&names)?;
-        storage.resolve_log_start()?;
-        storage.open_hard_state()?;
+        storage.load()?;
         Ok(storage)
     }
 
@@ -101,146 +99,20 @@ impl FileQuorumStorage {
         &self.dir
     }
 
-    fn open_snapshots(&mut self, names: &DirListing) -> Result<(), QuorumError> {
-        if let Some(newest) = names.snapshots.last() {
-            self.snapshot = *newest;
-            self.read_snapshot()?;
-        }
-        for (index, term) in names.snapshots.iter().rev().skip(1) {
-            let path = self.snapshot_path(*index, *term);
-            fs::remove_file(&path).map_err(io_error(&path))?;
-        }
-        Ok(())
+    fn record(&mut self, progress: Progress) -> Result<(), QuorumError> {
+        self.evidence.write(progress).map_err(io_error(&self.dir))
     }
 
-    fn open_segments(&mut self, names: &DirListing) -> Result<(), QuorumError> {
-        let last = names.segments.last().copied();
-        for (position, sequence) in names.segments.iter().enumerate() {
-            if *sequence != names.segments[0] + position as u64 {
-                let missing = self.segment_path(names.segments[0] + position as u64);
-                return Err(corrupt(&missing, "segment file is missing".to_owned()));
-            }
-            self.open_segment(*sequence, Some(*sequence) == last)?;
-        }
-        Ok(())
+    fn record_durably(&mut self, progress: Progress) -> Result<(), QuorumError> {
+        self.record(progress)?;
+        self.write_hook.sync(&self.evidence.file, File::sync_data).map_err(io_error(&self.dir))
     }
 
-    fn open_segment(&mut self, sequence: u64, is_last: bool) -> Result<(), QuorumError> {
-        let path = self.segment_path(sequence);
-        let bytes = fs::read(&path).map_err(io_error(&path))?;
-        if is_last && bytes.len() < segment::HEADER_BYTES {
-            // The process crashed before the header was synced, so the segment never held entries.
-            fs::remove_file(&path).map_err(io_error(&path))?;
-            return Ok(());
+    /// Withdraws the evidence of the entries after `last_index`, which are about to be replaced.
+    fn withdraw_after(&mut self, last_index: u64) -> Result<(), QuorumError> {
+        if self.evidence.progress.last_index > last_index {
+            self.record_durably(Progress { last_index, ..self.evidence.progress })?;
         }
-        let Some(scan) = segment::scan(&bytes, sequence) else {
-            return Err(corrupt(&path, "invalid segment header".to_owned()));
-        };
-        if let Some(position) = scan.frame_after_corruption {
-            let reason = format!(
-                "invalid data at byte {} precedes a valid frame at byte {position}",
-                scan.valid_bytes
-            );
-            return Err(corrupt(&path, reason));
-        }
-        let file =
-            OpenOptions::new().read(true).write(true).open(&path).map_err(io_error(&path))?;
-        if scan.valid_bytes < bytes.len() {
-            if !is_last {
-                let reason =
-                    format!("invalid data at byte {} of a sealed segment", scan.valid_bytes);
-                return Err(corrupt(&path, reason));
-            }
-            let truncated_bytes = bytes.len() - scan.valid_bytes;
-            tracing::warn!(path = %path.display(), truncated_bytes, "truncating a torn write at the end of the metadata log");
-            file.set_len(scan.valid_bytes as u64).map_err(io_error(&path))?;
-            file.sync_all().map_err(io_error(&path))?;
-        }
-        for frame in scan.frames {
-            self.replay(&path, sequence, frame)?;
-        }
-        let segment = Segment { path, file, bytes: scan.valid_bytes as u64 };
-        self.segments.insert(sequence, segment);
-        Ok(())
-    }
-
-    fn replay(
-        &mut self,
-        path: &Path,
-        sequence: u64,
-        frame: segment::Frame,
-    ) -> Result<(), QuorumError> {
-        let first = frame.first_index;
-        if self.locations.is_empty() {
-            self.prev_entry = (first - 1, 0);
-        }
-        let next = self.last_index() + 1;
-        if first > next && first > self.snapshot.0 + 1 {
-            return Err(corrupt(path, format!("gap: entry {first} follows entry {}", next - 1)));
-        }
-        if first > next || first <= self.prev_entry.0 {
-            // The frame follows an installed snapshot or overwrites all retained entries.
-            self.locations.clear();
-            self.prev_entry = (first - 1, 0);
-        }
-        self.locations.truncate((first - self.prev_entry.0 - 1) as usize);
-        self.locations.extend(frame.locations.into_iter().map(|location| (sequence, location)));
-        Ok(())
-    }
-
-    /// Sets the log start: directly after the snapshot, or earlier, in which case the first entry
-    /// is kept only for its epoch. A log that conflicts with the snapshot was superseded and is
-    /// dropped.
-    fn resolve_log_start(&mut self) -> Result<(), QuorumError> {
-        let (index, term) = self.snapshot;
-        if self.locations.is_empty() {
-            self.prev_entry = self.snapshot;
-            return Ok(());
-        }
-        let base = self.prev_entry.0 + 1;
-        if base > index + 1 {
-            let reason = format!("the log starts at {base} but the snapshot ends at {index}");
-            return Err(corrupt(&self.dir, reason));
-        }
-        let continues = index < base || self.term(index) == Some(term);
-        if !continues || self.last_index() < index {
-            return self.drop_log();
-        }
-        if base == index + 1 {
-            self.prev_entry = self.snapshot;
-        } else if base == 1 {
-            self.prev_entry = (0, 0);
-        } else if let Some((_, location)) = self.locations.pop_front() {
-            self.prev_entry = (base, location.term);
-        }
-        Ok(())
-    }
-
-    fn open_hard_state(&mut self) -> Result<(), QuorumError> {
-        let path = self.dir.join("hard-state");
-        let bytes = match fs::read(&path) {
-            Ok(bytes) => bytes,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                if self.last_index() > 0 {
-                    let reason =
-                        "the hard state file is missing but the log is not empty".to_owned();
-                    return Err(corrupt(&path, reason));
-                }
-                return Ok(());
-            }
-            Err(error) => return Err(io_error(&path)(error)),
-        };
-        let state = decode_hard_state(&bytes)
-            .ok_or_else(|| corrupt(&path, "invalid hard state file".to_owned()))?;
-        if state.commit > self.last_index() {
-            let reason = format!(
-                "entry {} was committed but the log ends at {}",
-                state.commit,
-                self.last_index()
-            );
-            return Err(corrupt(&self.dir, reason));
-        }
-        self.hard_state = state;
         Ok(())
     }
 
@@ -259,13 +131,7 @@ impl FileQuorumStorage {
 
     fn write_snapshot(&mut self, snapshot: &QuorumSnapshot) -> Result<(), QuorumError> {
         self.before_write()?;
-        let mut bytes = Vec::with_capacity(SNAPSHOT_HEADER_BYTES + snapshot.data.len());
-        bytes.extend_from_slice(SNAPSHOT_MAGIC);
-        for word in [snapshot.index, snapshot.term, snapshot.data.len() as u64] {
-            bytes.extend_from_slice(&word.to_be_bytes());
-        }
-        bytes.extend_from_slice(&crc32c::crc32c(&snapshot.data).to_be_bytes());
-        bytes.extend_from_slice(&snapshot.data);
+        let bytes = encode_snapshot(snapshot);
         let old = self.snapshot;
         let path = self.snapshot_path(snapshot.index, snapshot.term);
         self.replace_file(&path, &bytes)?;
@@ -458,6 +324,7 @@ impl QuorumStorage for FileQuorumStorage {
             // A crash may tear at most one frame, so that recovery can distinguish it from
             // corruption.
             self.sync()?;
+            self.withdraw_after(rest[0].index - 1)?;
             let mut bytes = 0;
             let count = rest.iter().take_while(|entry| {
                 let fits = bytes == 0 || bytes + entry.data.len() <= FRAME_BYTES;
@@ -473,16 +340,26 @@ impl QuorumStorage for FileQuorumStorage {
 
     fn set_hard_state(&mut self, state: HardState) -> Result<(), QuorumError> {
         self.before_write()?;
-        let path = self.dir.join("hard-state");
+        let path = self.dir.join(HARD_STATE);
         self.replace_file(&path, &encode_hard_state(state))?;
         self.hard_state = state;
-        Ok(())
+        self.record(Progress {
+            ballot: ballot(state),
+            is_in_doubt: false,
+            ..self.evidence.progress
+        })
+    }
+
+    fn may_have_lost_entries(&self) -> bool {
+        self.evidence.progress.is_in_doubt
     }
 
     fn install_snapshot(&mut self, snapshot: &QuorumSnapshot) -> Result<(), QuorumError> {
+        self.withdraw_after(snapshot.index)?;
         self.write_snapshot(snapshot)?;
         self.needs_sync = false;
-        self.drop_log()
+        self.drop_log()?;
+        self.record(Progress { last_index: snapshot.index, ..self.evidence.progress })
     }
 
     fn create_snapshot(&mut self, snapshot: &QuorumSnapshot) -> Result<(), QuorumError> {
@@ -512,72 +389,11 @@ impl QuorumStorage for FileQuorumStorage {
             && let Some((_, active)) = self.segments.last_key_value()
         {
             self.write_hook.sync(&active.file, File::sync_data).map_err(io_error(&active.path))?;
+            self.record(Progress { last_index: self.last_index(), ..self.evidence.progress })?;
         }
         self.needs_sync = false;
         Ok(())
     }
-}
-
-/// Sorted segments and snapshots in a directory. Listing also deletes leftover temporary files.
-struct DirListing {
-    segments: Vec<u64>,
-    snapshots: Vec<(u64, u64)>,
-}
-
-impl DirListing {
-    fn list(dir: &Path) -> Result<Self, QuorumError> {
-        let mut names = DirListing { segments: Vec::new(), snapshots: Vec::new() };
-        for item in fs::read_dir(dir).map_err(io_error(dir))? {
-            let path = item.map_err(io_error(dir))?.path();
-            let Some(name) = path.file_name().and_then(|name| name.to_str()) else {
-                continue;
-            };
-            if name.ends_with(".tmp") {
-                fs::remove_file(&path).map_err(io_error(&path))?;
-            } else if let Some(stem) = name.strip_suffix(".log") {
-                let sequence = stem.parse::<u64>().ok();
-                names.segments.extend(sequence);
-            } else if let Some((index, term)) =
-                name.strip_suffix(".checkpoint").and_then(|stem| stem.split_once('-'))
-            {
-                let position = index.parse::<u64>().ok().zip(term.parse::<u64>().ok());
-                names.snapshots.extend(position);
-            }
-        }
-        names.segments.sort_unstable();
-        names.snapshots.sort_unstable();
-        Ok(names)
-    }
-}
-
-fn encode_hard_state(state: HardState) -> Vec<u8> {
-    let mut bytes = HARD_STATE_MAGIC.to_vec();
-    for word in [state.term, state.vote, state.commit] {
-        bytes.extend_from_slice(&word.to_be_bytes());
-    }
-    let crc = crc32c::crc32c(&bytes);
-    bytes.extend_from_slice(&crc.to_be_bytes());
-    bytes
-}
-
-fn decode_hard_state(bytes: &[u8]) -> Option<HardState> {
-    let magic_matches = bytes.get(..8)? == HARD_STATE_MAGIC && bytes.len() == 36;
-    let crc_matches = read_u32(bytes, 32)? == crc32c::crc32c(bytes.get(..32)?);
-    let state = HardState {
-        term: read_u64(bytes, 8)?,
-        vote: read_u64(bytes, 16)?,
-        commit: read_u64(bytes, 24)?,
-    };
-    (magic_matches && crc_matches).then_some(state)
-}
-
-fn decode_snapshot(bytes: &Bytes, position: (u64, u64)) -> Option<Bytes> {
-    let data_length = bytes.len().checked_sub(SNAPSHOT_HEADER_BYTES)?;
-    let matches = bytes.get(..8)? == SNAPSHOT_MAGIC
-        && (read_u64(bytes, 8)?, read_u64(bytes, 16)?) == position
-        && read_u64(bytes, 24)? == data_length as u64;
-    let data = bytes.slice(SNAPSHOT_HEADER_BYTES..);
-    (matches && read_u32(bytes, 32)? == crc32c::crc32c(&data)).then_some(data)
 }
 
 fn io_error(path: &Path) -> impl FnOnce(io::Error) -> QuorumError + use<'_> {

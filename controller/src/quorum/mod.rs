@@ -25,6 +25,8 @@ mod timing;
 
 pub use codec::is_granted_vote;
 #[cfg(feature = "host")]
+pub(crate) use file::open::set_aside;
+#[cfg(feature = "host")]
 pub(crate) use file::static_voters::{
     HOW_TO_CHANGE_VOTERS, check_voters, list_voters, record_voters,
 };

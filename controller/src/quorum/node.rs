@@ -215,6 +215,7 @@ impl<S: QuorumStorage> QuorumNode<S> {
             is_replaced: false,
             leader_log_end: None,
         };
+        node.recover_if_in_doubt(now)?;
         node.after_input(now);
         Ok(node)
     }

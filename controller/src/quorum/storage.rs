@@ -93,6 +93,12 @@ pub trait QuorumStorage {
 
     /// Makes every append so far durable.
     fn sync(&mut self) -> Result<(), QuorumError>;
+
+    /// Whether the log may lack an entry that was once durable (Q08). That holds until the next
+    /// [`QuorumStorage::set_hard_state`], across restarts.
+    fn may_have_lost_entries(&self) -> bool {
+        false
+    }
 }
 
 /// An in-memory [`QuorumStorage`], for tests and as a reference implementation.

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use protocol::messages::RequestBody;
 use protocol::types::{NodeId, Offset};
 use replication::Rules;
+use replication::bugs::HistoricalBug;
 use replication::time::{Instant, Now};
 use replication::trace::TraceSink;
 use tokio::sync::{oneshot, watch};
@@ -27,6 +28,7 @@ use crate::node::receipts::{RequestId, on_attempt};
 use crate::node::{
     CallOutcome, ControllerNode, MetadataRead, NodeConfig, NodeError, NodeStatus, ReplyToken,
 };
+use crate::quorum::set_aside;
 use crate::quorum::{
     FileQuorumStorage, HOW_TO_CHANGE_VOTERS, QuorumError, QuorumRole, QuorumWait, WriteHook,
     check_voters, record_voters,
@@ -371,8 +373,8 @@ fn run_thread(
     end: oneshot::Sender<Result<(), HostError>>,
 ) {
     let clock = config.clock;
-    let open_storage = || FileQuorumStorage::open(&config.dir);
-    let storage = tasks.gate().map_or_else(|| Ok(open_storage()), |gate| gate.run(open_storage));
+    let open = || open_storage(&config);
+    let storage = tasks.gate().map_or_else(|| Ok(open()), |gate| gate.run(open));
     let Ok(storage) = storage else { return };
     let storage = storage.map_err(NodeError::from);
     let restored = storage.and_then(|storage| restore(&config, storage.with_write_hook(hook)));
@@ -431,6 +433,23 @@ fn run_thread(
     // Close the storage before reporting the exit.
     drop(thread);
     let _ = end.send(result);
+}
+
+/// Opens the metadata log. A damaged one is set aside if other voters can replace it (Q08). In a dynamic
+/// quorum only that log says whether there are any.
+fn open_storage(config: &ControllerHostConfig) -> Result<FileQuorumStorage, QuorumError> {
+    let (quorum, rules) = (&config.node.quorum, rules_of(&config.node.state.properties));
+    let can_recover = !quorum.is_dynamic
+        && quorum.voters.len() > 1
+        && !rules.has(HistoricalBug::DamageNotRepaired);
+    match FileQuorumStorage::open(&config.dir) {
+        Err(error @ QuorumError::Corrupt { .. }) if can_recover => {
+            tracing::error!(%error, "keeping the metadata log as .stray files, and fetching it again");
+            set_aside(&config.dir, config.clock.now().wall_clock_ms)?;
+            FileQuorumStorage::open(&config.dir)
+        }
+        opened => opened,
+    }
 }
 
 /// Restores the controller, and returns whether its configured voters have yet to be recorded.

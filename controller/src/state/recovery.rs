@@ -128,6 +128,13 @@ impl ControllerState {
                 self.exclude_lost_replica(topic, index, id);
             }
         }
+        for report in reports.damaged {
+            let (topic, index) = report.partition.get();
+            let partition = self.image.partition(topic, index);
+            if partition.is_some_and(|now| now.partition_epoch.get() == report.partition_epoch) {
+                self.exclude_lost_replica(topic, index, id);
+            }
+        }
         let broker_epoch = BrokerEpoch(heartbeat.broker_epoch);
         for log in reports.logs {
             let recovery = self.recovery_mut(log.partition(), id);

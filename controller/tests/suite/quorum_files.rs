@@ -68,12 +68,52 @@ fn torn_write_loses_exactly_the_last_append() {
                 continue;
             }
             fs::write(log_file(dir.path()), &bytes).expect("written");
+            // A frame that was never synced is not in this file.
+            fs::remove_file(dir.path().join("progress")).expect("removed");
             let mut storage = open(dir.path());
             assert_eq!(storage.last_index(), 3, "torn by {torn}, {zeros} zeros");
+            assert_eq!(storage.may_have_lost_entries(), (torn, zeros) != (last_frame, 0));
             storage.append(&[entry(4, 3, "again")]).expect("written");
             storage.sync().expect("synced");
             drop(storage);
             assert_eq!(all(&open(dir.path()))[3], entry(4, 3, "again"));
+        }
+    }
+}
+
+#[test]
+fn q08_no_damage_to_one_file_goes_unnoticed() {
+    let write = |dir: &Path| {
+        let mut storage = three_frames(dir);
+        let data = Bytes::from_static(b"state");
+        storage.create_snapshot(&QuorumSnapshot { index: 2, term: 1, data }).expect("written");
+        let older = Vec::from_iter(fs::read_dir(dir).unwrap().flatten().map(|it| it.path()));
+        let older = Vec::from_iter(older.into_iter().map(|path| (fs::read(&path).unwrap(), path)));
+        storage.set_hard_state(HardState { term: 3, vote: 2, commit: 2 }).expect("written");
+        storage.append(&[entry(6, 3, "six")]).and_then(|()| storage.sync()).expect("written");
+        (older, storage.hard_state())
+    };
+    let dir = tempfile::tempdir().expect("temporary directory");
+    let (older, hard_state) = write(dir.path());
+    assert_eq!(older.len(), 4);
+    let intact = Vec::from_iter(older.iter().map(|(_, path)| (path, fs::read(path).unwrap())));
+    for ((path, whole), (older, _)) in intact.iter().zip(&older) {
+        let mut damaged = vec![None, Some(vec![0; whole.len()]), Some(older.clone())];
+        for at in 0..whole.len() {
+            let mut flipped = whole.clone();
+            flipped[at] ^= 1 << (at % 8);
+            damaged.extend([Some(flipped), Some(whole[..at].to_vec())]);
+        }
+        for bytes in damaged {
+            intact.iter().for_each(|(path, whole)| fs::write(path, whole).unwrap());
+            bytes.as_ref().map_or_else(|| fs::remove_file(path), |it| fs::write(path, it)).unwrap();
+            match FileQuorumStorage::open(dir.path()) {
+                Ok(storage) => {
+                    let found = (storage.last_index(), storage.hard_state());
+                    assert_eq!(found, (6, hard_state), "{path:?}: {bytes:?}");
+                }
+                Err(error) => assert!(matches!(error, QuorumError::Corrupt { .. }), "{error}"),
+            }
         }
     }
 }

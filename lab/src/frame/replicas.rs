@@ -77,6 +77,7 @@ impl<'a> Scene<'a> {
             parked: fetches.filter_map(|arrow| arrow.parked).next_back(),
             log_start: state.log_start,
             local_log_start: Some(state.local_log_start).filter(|it| *it > state.log_start),
+            damaged_from: state.damaged_from,
             last_stable: self.last_stable(state),
             high_watermark: state.high_watermark,
             log_end: state.log_end,

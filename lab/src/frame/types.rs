@@ -130,6 +130,8 @@ pub(super) struct ReplicaView {
     pub(super) log_start: i64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) local_log_start: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) damaged_from: Option<i64>,
     pub(super) last_stable: i64,
     pub(super) high_watermark: i64,
     pub(super) log_end: i64,

@@ -22,6 +22,8 @@ pub(crate) struct ReplicaState {
     pub(crate) log_start: i64,
     /// The records from `log_start` up to here are only in the remote tier.
     pub(crate) local_log_start: i64,
+    /// The offset from which its log is damaged, as of the last snapshot.
+    pub(crate) damaged_from: Option<i64>,
     pub(crate) log_end: i64,
     pub(crate) high_watermark: i64,
     /// The last stable offset, if it is below the high watermark.

@@ -190,6 +190,7 @@ impl PartitionHistory {
                     replica.high_watermark = reported.high_watermark.unwrap_or(0);
                 }
                 if reported.log_end.is_some() {
+                    replica.damaged_from = reported.damaged_from;
                     let is_behind = reported.last_stable_offset < reported.high_watermark;
                     replica.unstable_from = reported.last_stable_offset.filter(|_| is_behind);
                     // A snapshot that is recorded late must not undo a fetch.

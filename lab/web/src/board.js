@@ -151,13 +151,18 @@ function conditions(node) {
 }
 
 /** @param {ReplicaView} replica */
-function membership({ in_isr, in_elr, lag }) {
+function membership({ in_isr, in_elr, lag, damaged_from }) {
   /**
    * @param {string} element
    * @param {Parameters<typeof badge>} parts
    */
   const named = (element, ...parts) =>
     isShown(element) && h("span.membership", { class: [emphasis(element)] }, badge(...parts));
+  if (damaged_from !== undefined) {
+    return named("isr", in_isr ? "Damaged" : "Repairing", "waiting", undefined, {
+      title: `Its log is damaged from offset ${damaged_from}, until it has copied an intact leader's`,
+    });
+  }
   if (in_isr && lag && isShown("lag")) {
     return named("lag", [ring(lag), `ISR ${remaining(lag)}`], "waiting", undefined, {
       title: "Time until it leaves the in-sync replicas",

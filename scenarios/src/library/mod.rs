@@ -146,4 +146,5 @@ pub(crate) static ENTRIES: &[Entry] = &[
     ),
     yaml!("differences/share-start-offset-not-stored"),
     yaml!("differences/share-state-survives-truncation"),
+    yaml!("differences/damage-not-repaired"),
 ];

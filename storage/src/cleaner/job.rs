@@ -23,6 +23,7 @@ use crate::scan::{BatchScan, Step};
 use crate::segment::{BatchSummary, IndexLimits, Segment};
 use crate::segment_path::SegmentPath;
 use crate::txn_index::AbortedTransaction;
+use crate::validation::batch_checksum;
 
 /// Write buffer size for cleaned batches.
 const WRITE_BYTES: usize = 256 * 1024;
@@ -40,6 +41,8 @@ pub(crate) struct Source {
     /// See [`Segment::version`].
     pub(crate) version: Weak<()>,
     pub(crate) size_bytes: u64,
+    /// See [`Segment::checksum`].
+    pub(crate) checksum: Option<u32>,
     /// Sizes of its offset index and its time index.
     pub(crate) index_bytes: [usize; 2],
     pub(crate) modified_ms: i64,
@@ -120,6 +123,8 @@ struct Group {
     sources: Range<usize>,
     at: usize,
     position: u64,
+    /// The checksum of the current source so far. The new segment must not conceal damage.
+    checksum: u32,
     segment: Segment,
     pending: Vec<u8>,
     batches: Vec<BatchSummary>,
@@ -380,6 +385,7 @@ impl<D: Disk> Cleaning<D> {
             sources: at..at + count,
             at,
             position: 0,
+            checksum: 0,
             segment,
             pending: Vec::new(),
             batches: Vec::new(),
@@ -451,13 +457,16 @@ impl<D: Disk> Cleaning<D> {
                 Step::Batch(batch_position, batch) => {
                     read += batch.size_in_bytes() as u64;
                     group.position = batch_position + batch.size_in_bytes() as u64;
+                    group.checksum = group.checksum.wrapping_add(batch_checksum(batch.header()));
                     if let Err(reason) = self.copy_batch(map, group, &source, &batch)? {
                         return Err(self.corrupt(at, batch_position, reason));
                     }
                 }
+                Step::End if source.checksum.is_some_and(|written| written != group.checksum) => {
+                    return Err(self.corrupt(at, 0, "checksum mismatch".to_owned()));
+                }
                 Step::End => {
-                    group.at += 1;
-                    group.position = 0;
+                    (group.at, group.position, group.checksum) = (at + 1, 0, 0);
                     break;
                 }
                 Step::Invalid(batch_position, reason) => {

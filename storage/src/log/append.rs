@@ -8,7 +8,7 @@
 //! neither an append nor a roll syncs anything.
 
 use bytes::Bytes;
-use protocol::records::{BATCH_HEADER_BYTES, BatchView, BatchViews, TimestampType};
+use protocol::records::{BATCH_HEADER_BYTES, BatchHeader, BatchView, BatchViews, TimestampType};
 use protocol::{LeaderEpoch, Offset};
 use replication::LogOffsetMetadata;
 use replication::producer_state::{
@@ -210,6 +210,7 @@ impl<D: Disk> Log<D> {
             self.accept_straddling(first.summary, now)?;
         }
         check_ascending(&incoming[..1], self.log_end_offset())?;
+        self.note_gaps(&incoming)?;
         let mut total: Option<AppendInfo> = None;
         let mut rest = &incoming[..];
         while !rest.is_empty() {
@@ -224,6 +225,23 @@ impl<D: Disk> Log<D> {
             rest = others;
         }
         Ok(total)
+    }
+
+    /// Records the gaps that the leader's compaction has left, so that recovery accepts them. After
+    /// [`Log::defer_flushes`], the caller writes the manifest before it acknowledges the batches.
+    fn note_gaps(&mut self, batches: &[Incoming<'_>]) -> Result<()> {
+        let (mut next, before) = (self.log_end_offset(), self.sparse_below);
+        for BatchSummary { base_offset, last_offset, .. } in
+            batches.iter().map(|batch| batch.summary)
+        {
+            if std::mem::replace(&mut next, last_offset.next()) < base_offset {
+                self.sparse_below = self.sparse_below.max(base_offset);
+            }
+        }
+        if self.sparse_below > before && !self.defers_flushes {
+            self.flush_now(FlushScope::Manifest).inspect_err(|_| self.sparse_below = before)?;
+        }
+        Ok(())
     }
 
     /// If the log start offset is inside a batch, the leader returns the whole batch. An empty log
@@ -303,7 +321,7 @@ impl<D: Disk> Log<D> {
         self.assert_appended(end, batches[batches.len() - 1].epoch);
         self.unflushed_since.get_or_insert(now.monotonic);
         if flushes {
-            self.flush()?;
+            self.flush_active()?;
         } else if is_flush_due {
             self.flush_target = end;
         }
@@ -453,9 +471,9 @@ fn assign_offsets(
 ) -> Result<HeaderBytes> {
     let delta = i64::from(batch.view.last_offset_delta());
     let last_offset = base_offset.0.checked_add(delta).filter(|last| *last < i64::MAX);
-    let Some(last_offset) = last_offset.map(Offset) else {
+    if last_offset.is_none() {
         return Err(LogError::InvalidRecord("log offset overflow".into()));
-    };
+    }
     let mut header = [0; BATCH_HEADER_BYTES];
     header.copy_from_slice(&batch.view.as_bytes()[..BATCH_HEADER_BYTES]);
     patch::set_offset_and_epoch(&mut header, base_offset, epoch);
@@ -466,13 +484,12 @@ fn assign_offsets(
     };
     if let Some((timestamp_type, max)) = stamp {
         patch::set_timestamp(&mut header, timestamp_type, max, batch.view.payload());
-        batch.summary.max_timestamp_ms = max;
         if let Some(producer) = &mut batch.producer {
             producer.max_timestamp_ms = max;
         }
     }
-    batch.summary.base_offset = base_offset;
-    batch.summary.last_offset = last_offset;
+    let patched = BatchHeader::parse(&header);
+    batch.summary = (&patched.map_err(|error| LogError::CorruptBatch(error.to_string()))?).into();
     batch.epoch = epoch;
     if let Some(producer) = &mut batch.producer {
         producer.base_offset = base_offset;
@@ -490,5 +507,6 @@ fn merged(batches: &[Incoming<'_>], size_bytes: usize) -> BatchSummary {
         last_offset: last,
         max_timestamp_ms: newest.unwrap_or(-1),
         size_bytes,
+        checksum: 0,
     }
 }

@@ -18,11 +18,14 @@ use protocol::{LeaderEpoch, Offset, ProducerId};
 use replication::bugs::HistoricalBug;
 use replication::time::Now;
 
+use super::damage::damage;
+use super::manifest_state::{ManifestWrite, complete_manifest};
 use super::{Log, Removal};
 use crate::cleaner::{CleanedSegment, Cleaning, LastRecord, Source};
 use crate::disk::Disk;
 use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, Result};
+use crate::manifest::SegmentEntry;
 use crate::scan::Step;
 use crate::segment::Segment;
 
@@ -66,8 +69,8 @@ pub struct Swap {
 /// The renames that the next sync makes durable.
 #[derive(Debug)]
 enum SwapPhase {
-    /// Nothing is renamed yet, and the sync writes this removal offset.
-    Removing(Removal, Box<CleanedSegment>),
+    /// Nothing is renamed yet. The sync writes the new removal offset, and lists the new segment.
+    Announced(Box<CleanedSegment>, Option<Box<ManifestWrite>>),
     /// The new segment has the `.swap` suffix.
     Staged(Box<CleanedSegment>),
     /// The old segments are `.deleted`, and the new one with this base offset serves reads.
@@ -90,7 +93,10 @@ impl Swap {
     /// Returns an error on storage failure.
     pub fn sync(&self) -> Result<()> {
         match &self.phase {
-            SwapPhase::Removing(removal, _) => removal.write(&self.disk, &self.dir),
+            SwapPhase::Announced(cleaned, manifest) => {
+                cleaned.removal.map_or(Ok(()), |removal| removal.write(&self.disk, &self.dir))?;
+                manifest.as_ref().map_or(Ok(()), |manifest| manifest.run())
+            }
             _ => self.disk.sync_dir(&self.dir).at("sync", &self.dir),
         }
     }
@@ -103,7 +109,7 @@ impl<D: Disk> Log<D> {
     /// Returns an error on storage failure.
     pub fn cleanable(&self, last_stable_offset: Offset, now: Now) -> Result<Option<Cleanable>> {
         self.check_not_interrupted()?;
-        if !self.config.compact {
+        if !self.config.compact || damage(self).is_some() {
             return Ok(None);
         }
         let valid = self.log_start_offset..=self.log_end_offset();
@@ -171,6 +177,7 @@ impl<D: Disk> Log<D> {
                 path: segment.log_path(),
                 version: Arc::downgrade(&segment.version),
                 size_bytes: segment.size_bytes(),
+                checksum: self.manifest.is_enabled.then_some(segment.checksum),
                 index_bytes: segment.index_bytes(),
                 modified_ms: segment.modified_ms,
             })
@@ -248,9 +255,14 @@ impl<D: Disk> Log<D> {
             if !log.is_being_cleaned_by(cleaning) || log.range_of(&cleaned.sources).is_none() {
                 return cleaned.segment.remove_files().map(|()| None);
             }
-            let phase = match cleaned.removal {
-                Some(removal) => SwapPhase::Removing(removal, Box::new(cleaned)),
-                None => SwapPhase::staged(Box::new(cleaned))?,
+            let end_offset = cleaned.sources.last().map_or(Offset::ZERO, |last| last.end_offset);
+            log.sparse_below = log.sparse_below.max(end_offset);
+            log.manifest.swap = Some(SegmentEntry { end_offset, ..cleaned.segment.entry() });
+            let mut manifest = log.manifest(&[]);
+            manifest.removal = cleaned.removal.map(Removal::pair).or(manifest.removal);
+            let phase = match log.prepare_manifest(manifest) {
+                None if cleaned.removal.is_none() => SwapPhase::staged(Box::new(cleaned))?,
+                manifest => SwapPhase::Announced(Box::new(cleaned), manifest.map(Box::new)),
             };
             Ok(Some(Swap { disk: log.disk.clone(), dir: log.dir.clone(), phase }))
         })
@@ -271,7 +283,10 @@ impl<D: Disk> Log<D> {
         self.run_interruptible(|log| {
             synced?;
             let phase = match swap.phase {
-                SwapPhase::Removing(_, cleaned) => Some(SwapPhase::staged(cleaned)?),
+                SwapPhase::Announced(cleaned, manifest) => {
+                    manifest.inspect(|manifest| complete_manifest(log, manifest));
+                    Some(SwapPhase::staged(cleaned)?)
+                }
                 SwapPhase::Staged(cleaned) => log.replace_sources(*cleaned, now)?,
                 SwapPhase::Replaced(base_offset) => {
                     let at = log.segment_at(base_offset);
@@ -288,6 +303,7 @@ impl<D: Disk> Log<D> {
     }
 
     fn replace_sources(&mut self, cleaned: CleanedSegment, now: Now) -> Result<Option<SwapPhase>> {
+        self.manifest.swap = None;
         let Some(range) = self.range_of(&cleaned.sources) else {
             // The next `begin_swap` finds no cleaned segment, which ends the cleaning.
             self.dir_version += 1;

@@ -10,13 +10,24 @@ use protocol::{LeaderEpoch, Offset};
 use replication::time::Now;
 
 use super::{Log, Prefix};
-use crate::checkpoint::{self, REMOTE_COPY};
+use crate::checkpoint::{self, REMOTE_COPY, REMOTE_LOG};
 use crate::disk::Disk;
 use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, Result};
 use crate::segment::{Segment, remove_if_exists};
 
 impl<D: Disk> Log<D> {
+    /// Reads `remote-log-checkpoint` and `remote-copy-checkpoint`, if they are intact.
+    pub(super) fn load_tier_checkpoints(&mut self) -> Result<(Option<Prefix>, Option<Prefix>)> {
+        let read = |name| match self.is_tiered {
+            true => checkpoint::read_json::<Prefix>(&self.disk, &self.dir.join(name)),
+            false => Ok(None),
+        };
+        let (stored, copied) = (read(REMOTE_LOG)?, read(REMOTE_COPY)?);
+        self.copied_below = copied.as_ref().map(Prefix::offset).unwrap_or_default();
+        Ok((stored, copied))
+    }
+
     /// Durably removes the checkpoint if it covers `offset`.
     pub(super) fn forget_copied(&mut self, offset: Offset) -> Result<()> {
         if self.copied_below > offset {
@@ -40,10 +51,13 @@ impl<D: Disk> Log<D> {
         if found.is_err() {
             Segment::create(&self.disk, &self.dir, first, now.wall_clock_ms)?;
         }
-        self.keep_as_strays(0..found.unwrap_or_else(|at| at), now)?;
+        for segment in &self.segments[..found.unwrap_or_else(|at| at)] {
+            self.keep_as_stray(segment.base_offset(), now)?;
+        }
         self.segments.clear();
         self.has_lost_segments = true;
         copied.log_start_offset = copied.log_start_offset.max(self.log_start_offset.get());
+        self.snapshots.insert(first);
         copied.write(&self.disk, &self.dir)
     }
 }
@@ -92,7 +106,7 @@ pub fn copied_epoch_at(log: &Log, offset: Offset) -> Result<Option<LeaderEpoch>>
     Ok(copied.epochs().into_iter().rfind(|(_, start)| *start <= offset).map(|(epoch, _)| epoch))
 }
 
-/// Whether the log has lost flushed records before its last segment. The tier may lack them.
+/// Whether loading has dropped flushed records before the last segment. The tier may lack them.
 pub fn has_lost_segments(log: &Log) -> bool {
-    log.has_lost_segments || log.gap.is_some()
+    log.has_lost_segments
 }

@@ -40,7 +40,13 @@ pub(super) struct EpochWrite {
 
 impl EpochCheckpoint {
     pub(super) fn new(on_disk: Entries) -> Self {
-        Self { durable: Some(on_disk), version: 0, written: Arc::default(), last_deleted: None }
+        let last_deleted = on_disk.first().copied().filter(|_| on_disk.len() == 1);
+        Self { durable: Some(on_disk), version: 0, written: Arc::default(), last_deleted }
+    }
+
+    /// The state of a log whose manifest has `entries`, which the file repeats if it `is_current`.
+    pub(super) fn from_manifest(entries: Entries, is_current: bool) -> Self {
+        Self { durable: is_current.then(|| entries.clone()), ..Self::new(entries) }
     }
 
     /// The state for a copy of the log, whose file holds `on_disk`.
@@ -51,12 +57,8 @@ impl EpochCheckpoint {
     /// Takes the last deleted record from the file. Other entries below `log_start` say nothing about
     /// it, because they can predate a truncation.
     pub(super) fn on_loaded(&mut self, log_start: Offset) {
-        if let Some(&[entry]) = self.durable.as_deref()
-            && log_start > Offset::ZERO
-            && entry.1.get() == log_start.get() - 1
-        {
-            self.last_deleted = Some(entry);
-        }
+        let is_last = |offset: Offset| offset >= Offset::ZERO && offset == log_start - 1;
+        self.last_deleted.take_if(|(_, offset)| !is_last(*offset));
     }
 
     /// Call this before `epochs` forgets the records below `log_start`.

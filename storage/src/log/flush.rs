@@ -14,6 +14,7 @@ use protocol::{Offset, TopicId};
 use replication::bugs::HistoricalBug;
 use replication::time::{Instant, Now};
 
+use super::manifest_state::complete_manifest;
 use super::{FlushTicket, Log};
 use crate::disk::Disk;
 use crate::error::{IoContext, Result};
@@ -25,7 +26,7 @@ const MAX_ROLLED_SEGMENTS: usize = 8;
 /// page cache and a shutdown has few of them left.
 const MAX_READ_BACK_BYTES: u64 = 1 << 20;
 
-/// What a flush makes durable. Each scope includes the previous one.
+/// What a flush makes durable. Each of the first three scopes includes the previous one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum FlushScope {
@@ -35,6 +36,8 @@ pub enum FlushScope {
     Rolled,
     /// Everything, including the active segment.
     All,
+    /// Like `Pending`, and the manifest with the log start offset. Every scope writes the manifest.
+    Manifest,
 }
 
 /// What must be durable before the next append, in addition to the partition directory.
@@ -63,12 +66,13 @@ impl<D: Disk> Log<D> {
         self.check_not_interrupted()?;
         let end = self.log_end_offset();
         let (has_work, max_sealed) = match scope {
-            FlushScope::Pending => (false, 0),
+            FlushScope::Pending | FlushScope::Manifest => (false, 0),
             FlushScope::Rolled => {
                 (self.has_unflushed_segments() || self.has_unflushed_epochs(), MAX_ROLLED_SEGMENTS)
             }
             FlushScope::All => (end > self.recovery_point || !self.is_flush_ready(), usize::MAX),
         };
+        let has_work = has_work || (scope != FlushScope::Pending && self.is_manifest_stale());
         if !has_work && self.pending_sync.is_none() {
             if scope == FlushScope::All {
                 // A repair sets this without leaving anything to flush. It must not stay overdue.
@@ -82,6 +86,7 @@ impl<D: Disk> Log<D> {
             files: Vec::new(),
             pending: self.pending_sync,
             epochs: self.epoch_checkpoint.prepare(&self.epochs, end),
+            manifest: None,
             dir_version: (!self.is_dir_synced()).then_some(self.dir_version),
             log_end: end,
             up_to: if scope == FlushScope::All { end } else { self.segments[0].base_offset() },
@@ -104,6 +109,7 @@ impl<D: Disk> Log<D> {
         {
             ticket.files.push(self.active().log_sync());
         }
+        ticket.manifest = self.prepare_manifest(self.manifest(&ticket.sealed));
         Ok(Some(ticket))
     }
 
@@ -141,6 +147,9 @@ impl<D: Disk> Log<D> {
         if let Some(epochs) = &ticket.epochs {
             self.epoch_checkpoint.complete(epochs);
         }
+        if let Some(manifest) = &ticket.manifest {
+            complete_manifest(self, manifest);
+        }
         if ticket.pending == self.pending_sync {
             self.pending_sync = None;
         }
@@ -158,6 +167,16 @@ impl<D: Disk> Log<D> {
     /// Returns an error on storage failure.
     pub fn flush(&mut self) -> Result<()> {
         self.flush_now(FlushScope::All)
+    }
+
+    /// Flushes an append. The manifest is left to a later flush, because it needs a descriptor.
+    pub(super) fn flush_active(&mut self) -> Result<()> {
+        if let Some(ticket) = self.begin_flush()? {
+            let ticket = FlushTicket { manifest: None, ..ticket };
+            ticket.sync()?;
+            self.complete_flush(&ticket);
+        }
+        Ok(())
     }
 
     pub(super) fn flush_now(&mut self, scope: FlushScope) -> Result<()> {
@@ -272,6 +291,9 @@ impl<D: Disk> Log<D> {
         let mut ticket = self.begin_flush()?;
         if let Some(ticket) = ticket.as_mut().filter(|_| is_written) {
             ticket.files.extend(self.active().index_syncs());
+            let active = Some(self.active()).filter(|active| active.size_bytes() > 0);
+            let synced = ticket.sealed.iter().copied().chain(active.map(Segment::base_offset));
+            ticket.manifest = self.prepare_manifest(self.manifest(&Vec::from_iter(synced)));
         }
         Ok(ticket)
     }

@@ -10,6 +10,7 @@ use protocol::{Offset, TopicId};
 
 use super::epoch_checkpoint::EpochWrite;
 use super::flush::PendingSync;
+use super::manifest_state::ManifestWrite;
 use crate::checkpoint::{self, Staged};
 use crate::disk::{Disk, DiskFile};
 use crate::dyn_disk::{DynDisk, DynFile};
@@ -49,6 +50,8 @@ pub struct FlushTicket<D: Disk = DynDisk> {
     pub(super) files: Vec<FileSync>,
     pub(super) pending: Option<PendingSync>,
     pub(super) epochs: Option<EpochWrite>,
+    /// It is written last, because it must list only what is durable.
+    pub(super) manifest: Option<ManifestWrite>,
     /// The directory version that this flush covers, if the directory needs syncing.
     pub(super) dir_version: Option<u64>,
     /// The log end offset when the flush began.
@@ -80,7 +83,7 @@ impl<D: Disk> FlushTicket<D> {
         if needs_dir_sync {
             self.disk.sync_dir(&self.dir).at("sync", &self.dir)?;
         }
-        Ok(())
+        self.manifest.iter().try_for_each(ManifestWrite::run)
     }
 
     /// A link to the same content saves an inode and a block, where the disk supports it.
@@ -129,15 +132,26 @@ impl<D: Disk> FlushTicket<D> {
     fn sync_tree(dir: &Path, lock: &DynFile, tickets: &[&Self], threads: usize) -> Result<()> {
         let disk = &tickets[0].disk;
         let claims: Vec<_> = tickets.iter().map(|it| it.epochs.as_ref()?.begin()).collect();
+        let manifests = tickets.iter().filter_map(|ticket| ticket.manifest.as_ref());
+        let mut manifests =
+            Vec::from_iter(manifests.filter_map(|write| Some((write, write.begin()?))));
         let work = tickets.iter().zip(claims.iter().map(Option::is_some)).collect();
         let staged =
             map_in_parallel(work, threads, |(ticket, is_claimed)| ticket.stage(is_claimed));
-        let staged: Vec<Vec<Staged>> = staged.into_iter().collect::<Result<_>>()?;
+        let mut staged: Vec<Vec<Staged>> = staged.into_iter().collect::<Result<_>>()?;
+        let writes = manifests.iter().map(|(write, _)| *write).collect();
+        let staged_manifests = map_in_parallel(writes, threads, ManifestWrite::stage);
+        staged.push(staged_manifests.into_iter().collect::<Result<_>>()?);
         disk.sync_tree(dir, lock.as_std()).at("sync", dir)?;
         let staged = staged.into_iter().flatten().collect();
         let renamed = map_in_parallel(staged, threads, |file: Staged| file.rename(disk));
         renamed.into_iter().collect::<Result<()>>()?;
-        disk.sync_tree(dir, lock.as_std()).at("sync", dir)
+        disk.sync_tree(dir, lock.as_std()).at("sync", dir)?;
+        let mut has_new_marker = false;
+        for (write, written) in &mut manifests {
+            has_new_marker |= write.advance_marker(written)?;
+        }
+        if has_new_marker { disk.sync_tree(dir, lock.as_std()).at("sync", dir) } else { Ok(()) }
     }
 
     /// Writes the files that this flush replaces.

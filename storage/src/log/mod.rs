@@ -3,7 +3,12 @@
 //!
 //! | file | responsibility |
 //! |---|---|
-//! | `open.rs` | opening and crash recovery (T12) |
+//! | `open.rs` | opening (T12) |
+//! | `survey.rs`, `decision.rs`, `recovery.rs` | recovery by the manifest (D02) |
+//! | `migration.rs` | adopting a log that has no manifest |
+//! | `manifest_state.rs` | what the manifest lists, and when it is written (D01) |
+//! | `damage.rs` | segments that contradict the manifest (D03) |
+//! | `scrub.rs` | rereading a segment of an open log (D03) |
 //! | `append.rs` | leader appends (X01), follower appends (T11, X05), rolling |
 //! | `read.rs` | reads (F01, F05), positions, aborted transactions (F03) |
 //! | `batch_slice.rs` | the batch headers of a read, for share fetches |
@@ -31,23 +36,29 @@ mod append;
 mod batch_slice;
 mod clean;
 pub(crate) mod copied;
+pub(crate) mod damage;
+mod decision;
 mod digest;
 mod epoch_checkpoint;
 mod flush;
 mod flush_ticket;
-pub(crate) mod gap;
 mod invariants;
+pub(crate) mod manifest_state;
+mod migration;
 mod open;
 pub(crate) mod prefix;
 mod producers;
 mod read;
 mod recover_dir;
+mod recovery;
 mod relocate;
 mod remote_segment;
 mod removal;
 mod repair;
 pub(crate) mod replace;
-mod retention;
+pub(crate) mod retention;
+pub(crate) mod scrub;
+mod survey;
 pub(crate) mod tiered;
 mod timestamps;
 mod truncate;
@@ -76,6 +87,7 @@ pub use digest::Digest;
 pub use flush::FlushScope;
 pub use flush_ticket::FlushTicket;
 pub(crate) use flush_ticket::Volume;
+pub(crate) use open::Startup;
 pub use open::{OpenLog, complete_epochs};
 pub use prefix::Prefix;
 pub use read::FetchDataInfo;
@@ -124,8 +136,11 @@ pub struct Log<D: Disk = DynDisk> {
     copied_below: Offset,
     /// Whether loading has raised the local log start offset, without checking the tier.
     has_lost_segments: bool,
-    /// The first offsets that are missing between two flushed segments.
-    gap: Option<std::ops::Range<Offset>>,
+    /// Whether a segment has been marked as damaged. It may have been deleted since.
+    has_damage: bool,
+    /// See [`crate::manifest::Manifest::sparse_below`].
+    sparse_below: Offset,
+    pub(crate) manifest: manifest_state::ManifestState,
     pub(crate) rules: replication::Rules,
     recovery_point: Offset,
     epochs: LeaderEpochCache,
@@ -182,7 +197,9 @@ impl<D: Disk> Log<D> {
             may_become_tiered: self.may_become_tiered,
             copied_below: self.copied_below,
             has_lost_segments: self.has_lost_segments,
-            gap: self.gap,
+            has_damage: self.has_damage,
+            sparse_below: self.sparse_below,
+            manifest: self.manifest,
             rules: self.rules,
             recovery_point: self.recovery_point,
             epochs: self.epochs,
@@ -268,6 +285,12 @@ impl<D: Disk> Log<D> {
     pub fn set_config(&mut self, config: LogConfig) {
         self.producers.set_expiration(config.producer_id_expiration);
         self.config = config;
+    }
+
+    /// Cancels the prepared writes of the epochs and the manifest.
+    fn cancel_writes(&mut self) {
+        self.epoch_checkpoint.cancel_writes();
+        self.manifest.cancel_writes();
     }
 
     /// First offset that may be read.

@@ -1,34 +1,30 @@
-//! Log loading and crash recovery.
-//!
-//! After a clean shutdown the files are trusted. Otherwise every segment that extends past the
-//! recovery point is validated. The log is truncated at the first invalid batch, later segments are
-//! deleted, indexes are rebuilt, and the epoch cache and producer state are reconciled with the
-//! remaining batches (T12). A tiered log is always validated in full, because the tier would spread the
-//! damage of its files (R07). A broker with a tier rebuilds the indexes of its other logs too, because
-//! they may have lost the files that say that they are tiered.
+//! Opens a log. Its manifest decides what becomes of the segments (`recovery.rs`), and a log without one
+//! is migrated (`migration.rs`). The offsets, the epoch cache and the producer state are then reconciled
+//! with the remaining batches (T12).
 
 use std::marker::PhantomData;
-use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use protocol::records::BatchView;
 use protocol::{LeaderEpoch, Offset, TopicPartition};
 use replication::LeaderEpochCache;
+use replication::bugs::{self, HistoricalBug};
 use replication::producer_state::ProducerStateManager;
 use replication::time::Now;
 
 use super::epoch_checkpoint::EpochCheckpoint;
 use super::flush::PendingSync;
+use super::manifest_state::ManifestState;
 use super::recover_dir::{DirContents, recover_dir};
-use super::{Log, Prefix, epoch_entries};
+use super::{FlushScope, Log};
 use crate::batches;
-use crate::checkpoint;
 use crate::config::LogConfig;
 use crate::disk::Disk;
 use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, LogError, Result};
 use crate::files;
-use crate::segment::{IndexLimits, Segment, remove_if_exists};
+use crate::manifest::{ACCEPT_LOSS, Manifest, disown_manifest};
+use crate::segment::{Segment, remove_if_exists};
 
 /// Parameters for [`Log::open`].
 #[derive(Clone, Debug)]
@@ -76,10 +72,43 @@ impl<'a> OpenLog<'a, DynDisk> {
 }
 
 /// What is known about a log before its files are read.
-#[derive(Clone, Copy)]
-struct Startup {
-    is_clean: bool,
-    has_tier: bool,
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Startup {
+    /// See [`super::manifest_state::ManifestState::is_enabled`].
+    pub(crate) keeps_manifest: bool,
+    /// Whether the broker has a tier, so that a log may be tiered although no file says so.
+    pub(crate) has_tier: bool,
+    /// Whether the given log start offset counts only for a log without a manifest.
+    pub(crate) prefers_manifest: bool,
+    /// Whether the checkpoint that had the log start offset is corrupt.
+    pub(crate) has_lost_start: bool,
+    pub(super) is_clean: bool,
+    /// A log up to this size is read in full, although it seems unchanged.
+    pub(crate) verified_bytes: u64,
+    /// Whether to rebuild the indexes even of the segments that are unchanged.
+    pub(super) rebuilds_all: bool,
+}
+
+impl Startup {
+    pub(crate) fn new(keeps_manifest: bool) -> Self {
+        Self {
+            keeps_manifest,
+            has_tier: false,
+            prefers_manifest: false,
+            has_lost_start: false,
+            is_clean: false,
+            verified_bytes: 0,
+            rebuilds_all: false,
+        }
+    }
+}
+
+/// The result of loading a log's segments.
+pub(super) struct Loaded {
+    /// The offset in `remote-log-checkpoint`, if that is intact.
+    pub(super) stored_offset: Option<Offset>,
+    /// False if the files contradict a clean shutdown.
+    pub(super) is_unchanged: bool,
 }
 
 impl<D: Disk> Log<D> {
@@ -103,7 +132,9 @@ impl<D: Disk> Log<D> {
             may_become_tiered: false,
             copied_below: Offset::ZERO,
             has_lost_segments: false,
-            gap: None,
+            has_damage: false,
+            sparse_below: Offset::ZERO,
+            manifest: ManifestState::default(),
             rules: replication::Rules::HIGHWATER,
             recovery_point: open.recovery_point,
             producers,
@@ -133,29 +164,45 @@ impl<D: Disk> Log<D> {
     /// Returns an error on storage failure.
     pub fn open(open: OpenLog<'_, D>, now: Now) -> Result<Log<D>> {
         let is_new = ensure_dir(open.disk, &open.dir)?;
-        Log::load(open, is_new, false, now)
+        Log::load(open, is_new, Startup::new(true), now)
     }
 
-    /// Like [`Log::open`], but creates no directory. If the broker `has_tier`, the log may be tiered
-    /// although no file says so.
-    pub(crate) fn open_existing(open: OpenLog<'_, D>, has_tier: bool, now: Now) -> Result<Log<D>> {
-        Log::load(open, false, has_tier, now)
+    /// Like [`Log::open`], but creates no directory.
+    pub(crate) fn open_existing(
+        open: OpenLog<'_, D>,
+        startup: Startup,
+        now: Now,
+    ) -> Result<Log<D>> {
+        Log::load(open, false, startup, now)
     }
 
-    fn load(open: OpenLog<'_, D>, is_new: bool, has_tier: bool, now: Now) -> Result<Log<D>> {
+    fn load(open: OpenLog<'_, D>, is_new: bool, startup: Startup, now: Now) -> Result<Log<D>> {
+        match Log::load_once(open.clone(), is_new, startup, now) {
+            // Rebuilding the producer state can reach an invalid batch in a segment that was not read.
+            Err(error) if error.may_be_damage() && startup.keeps_manifest => {
+                Log::load_once(open, false, Startup { rebuilds_all: true, ..startup }, now)
+            }
+            loaded => loaded,
+        }
+    }
+
+    fn load_once(open: OpenLog<'_, D>, is_new: bool, startup: Startup, now: Now) -> Result<Log<D>> {
         let mut clean_shutdown = open.clean_shutdown;
         let mut log = Log::unloaded(open);
+        log.manifest.is_enabled = startup.keeps_manifest;
         let disk = &log.disk.clone();
-        let (mut stored_offset, mut deleted_indexes) = (None, Vec::new());
+        let (mut stored_offset, mut leftovers, mut accepts_loss) = (None, Vec::new(), false);
         if is_new {
             let start = log.log_start_offset;
             log.segments.push(Segment::create_first(disk, &log.dir, start, now.wall_clock_ms)?);
         } else {
             let mut found = recover_dir(disk, &log.dir)?;
-            deleted_indexes = std::mem::take(&mut found.deleted_indexes);
+            (leftovers, accepts_loss) = (std::mem::take(&mut found.leftovers), found.accepts_loss);
             clean_shutdown &= !found.is_tiered;
-            let startup = Startup { is_clean: clean_shutdown, has_tier };
-            stored_offset = log.load_files(found, startup, now)?;
+            let loaded =
+                log.load_files(found, Startup { is_clean: clean_shutdown, ..startup }, now)?;
+            stored_offset = loaded.stored_offset;
+            clean_shutdown &= loaded.is_unchanged;
         }
         log.reconcile_offsets(clean_shutdown, now)?;
         let end = log.log_end_offset();
@@ -174,8 +221,11 @@ impl<D: Disk> Log<D> {
         if !log.epoch_checkpoint.is_recoverable(&log.epochs, log.recovery_point) {
             log.write_epochs_below(end)?;
         }
-        for path in deleted_indexes {
-            remove_if_exists(disk, &path)?;
+        for (base, path) in leftovers {
+            // A segment whose log file is missing still needs its transaction index.
+            if !log.segment_base_offsets().any(|known| Some(known) == base) {
+                remove_if_exists(disk, &path)?;
+            }
         }
         log.drop_stray_snapshots()?;
         log.assert_nothing_beyond_end();
@@ -193,178 +243,74 @@ impl<D: Disk> Log<D> {
             // The clean shutdown synced the directory, and loading has created nothing in it.
             log.synced_dir_version = log.dir_version;
         }
+        log.settle_manifest(accepts_loss)?;
         Ok(log)
     }
 
-    /// Returns the offset in `remote-log-checkpoint`, if that is intact.
-    fn load_files(
-        &mut self,
-        found: DirContents,
-        startup: Startup,
-        now: Now,
-    ) -> Result<Option<Offset>> {
-        let (disk, dir) = (&self.disk, &self.dir);
-        let epochs = match checkpoint::read_leader_epochs(disk, dir) {
-            Err(LogError::CorruptFile { .. }) if found.is_tiered => Vec::new(),
-            Ok(read) if !read.is_empty() && checkpoint::are_epochs_torn(disk, dir)? => Vec::new(),
-            read => read?,
-        };
-        let read_prefix = |name| match found.is_tiered {
-            true => checkpoint::read_json::<Prefix>(disk, &dir.join(name)),
-            false => Ok(None),
-        };
-        let stored = read_prefix(checkpoint::REMOTE_LOG)?;
-        let copied = read_prefix(checkpoint::REMOTE_COPY)?;
-        self.copied_below = copied.as_ref().map(Prefix::offset).unwrap_or_default();
-        let stored_offset = stored.as_ref().map(Prefix::offset);
-        self.epochs = LeaderEpochCache::from_entries(epoch_entries(epochs.clone()));
-        self.epoch_checkpoint = EpochCheckpoint::new(epochs);
-        self.removal = super::Removal::read(disk, dir)?;
-        self.topic_id = checkpoint::read_topic_id(disk, dir)?;
-        self.was_empty = found.snapshots.is_empty();
-        self.snapshots = found.snapshots.into_iter().collect();
-        self.is_tiered = found.is_tiered;
+    fn load_files(&mut self, found: DirContents, startup: Startup, now: Now) -> Result<Loaded> {
+        self.snapshots = found.snapshots.iter().copied().collect();
         if found.is_replaced {
             self.recovery_point = Offset(i64::MAX);
         }
-        let mut bases = found.segments;
-        if let Some(expected) = stored_offset.or(found.markers.last().copied())
-            && bases.first().is_none_or(|first| *first > expected && !found.markers.contains(first))
-        {
-            tracing::warn!(dir = %dir.display(), "the local segment at offset {expected} is missing");
-            // Only committed records may be below the local log. Otherwise it ends at the damage.
-            // A marker alone is no evidence of that: retention in 0.4.0 removes it last.
-            let committed = self.high_watermark.max(self.copied_below).max(self.log_start_offset);
-            if bases.first().is_none_or(|first| stored.is_some() && *first > committed) {
-                bases.insert(
-                    0,
-                    Segment::create(disk, dir, expected, now.wall_clock_ms)?.base_offset(),
-                );
-            }
-            self.has_lost_segments |= bases[0] > expected.max(self.log_start_offset);
+        // Bug (R07): the manifest would supply the log start offset.
+        let is_ignored =
+            !startup.keeps_manifest || bugs::is_active(HistoricalBug::TieredLogStartInferred);
+        if is_ignored && found.manifest_marker.is_some() {
+            disown_manifest(&self.disk, &self.dir)?;
         }
-        // A tiered log can lose every file that says so, and its missing segments are then in the tier.
-        let is_untiered = !self.is_tiered && (found.is_marked_untiered || !startup.has_tier);
-        if is_untiered && !found.has_deleted_files {
-            self.fill_lost_start(&mut bases, now)?;
-        }
-        let bases = self.load_markers(found.markers, bases)?;
-        let first = bases.first().copied().unwrap_or_default();
-        self.load_prefix(stored.as_ref(), first)?;
-        self.drop_partial_prefix(stored_offset, first)?;
-        let is_loaded = self.load_segments(bases, startup, now)?;
-        let Some(copied) = copied.filter(|_| !is_loaded) else { return Ok(stored_offset) };
-        self.skip_copied(copied, now)?;
-        self.load_files(recover_dir(&self.disk, &self.dir)?, startup, now)
+        let Some(marker) = found.manifest_marker.filter(|_| !is_ignored) else {
+            self.manifest.is_unverified = startup.has_lost_start;
+            return self.migrate(found, startup, now);
+        };
+        let stored = Manifest::read(&self.disk, &self.dir, marker)?;
+        self.manifest.on_loaded(marker, stored.as_ref());
+        let Some((manifest, _)) = stored else {
+            tracing::warn!(dir = %self.dir.display(), "the manifest is missing, corrupt or outdated");
+            self.manifest.is_unverified = true;
+            return self.migrate(found, startup, now);
+        };
+        self.recover(found, &manifest, startup, now)
     }
 
-    /// Returns false, and discards no segment, if the log is damaged where the tier has its records.
-    fn load_segments(&mut self, bases: Vec<Offset>, startup: Startup, now: Now) -> Result<bool> {
-        let mut recover = Vec::with_capacity(bases.len());
-        for base in &bases {
-            let opened = Segment::open(&self.disk, &self.dir, *base, now.wall_clock_ms)?;
-            self.was_empty &= *base == Offset::ZERO && opened.segment.is_empty();
-            self.segments.push(opened.segment);
-            recover.push(opened.needs_recovery);
-        }
-        for (segment, next) in self.segments.iter_mut().zip(bases.iter().skip(1)) {
-            segment.set_next_offset(*next);
-        }
-        for (at, recover) in recover.iter_mut().enumerate() {
-            *recover = *recover || self.must_validate(at, startup)?;
-        }
-        let mut state = None;
-        let mut at = 0;
-        let checkpointed = self.epochs.clone();
-        while at < self.segments.len() {
-            if !recover[at] {
-                if at > 0 && recover[at - 1] {
-                    // Epochs that were rebuilt from earlier segments would seem to cover this one.
-                    self.epochs = checkpointed.clone();
-                }
-                self.check_for_gap(at)?;
-            } else if !self.recover_segment(at, &mut state, now)? {
-                if self.is_copied_beyond(self.segments[at].next_offset()) {
-                    return Ok(false);
-                }
-                self.keep_as_strays(at + 1..self.segments.len(), now)?;
-                self.delete_segments(at + 1..self.segments.len(), now)?;
-            }
-            at += 1;
-        }
-        if let Some(last) = self.segments.last_mut()
-            && last.load_tail()? > 0
-            && last.next_offset() == last.base_offset()
-        {
-            // The index points at a torn batch, so it does not show where the others end.
-            self.recover_segment(self.segments.len() - 1, &mut state, now)?;
-            self.active_mut().load_tail()?;
-        }
-        let end = self.segments.last().map(Segment::next_offset);
-        Ok(!self.is_copied_beyond(end.unwrap_or_default()))
-    }
-
-    /// Whether the segment at this index cannot be trusted, although its indexes are well-formed.
-    fn must_validate(&self, at: usize, startup: Startup) -> Result<bool> {
-        let next = self.segments.get(at + 1).map(Segment::base_offset);
-        let has_records = self.segments[at].size_bytes() > 0;
-        // A flush skips the active segment's indexes, even if that segment rolls immediately afterwards.
-        // So the segment with the last flushed batch counts too.
-        let is_flushed =
-            |next| next < self.recovery_point || (next == self.recovery_point && !has_records);
-        if !startup.is_clean && !next.is_some_and(is_flushed) {
-            return Ok(true);
-        }
-        if next.is_some_and(|next| next <= self.log_start_offset) {
-            return Ok(false);
-        }
-        if self.is_tiered || !startup.has_tier || !has_records {
-            return Ok(self.is_tiered);
-        }
-        // The log may well be untiered, so this must only rebuild indexes, and never truncate it.
-        Ok(self.gap_after(at)?.is_none() && self.segments[at].is_valid()?)
-    }
-
-    /// Keeps segments that damage has cut off as `.stray` files, if they were flushed or the log is
-    /// tiered. They may be the last copy of their records.
-    pub(super) fn keep_as_strays(&self, range: Range<usize>, now: Now) -> Result<()> {
-        for segment in &self.segments[range] {
-            let was_flushed = segment.base_offset() < self.recovery_point;
-            if (self.is_tiered || was_flushed) && segment.size_bytes() > 0 {
-                let extension = format!("log.{}.stray", now.wall_clock_ms);
-                let (path, stray) = (segment.path(files::LOG), segment.path(&extension));
-                tracing::warn!(path = %stray.display(), "setting aside a segment of a damaged log");
-                self.disk.rename(&path, &stray).at("rename", &path)?;
-            }
+    /// Rewrites a manifest that loading has outdated. A migrated log gets its first one from a flush.
+    fn settle_manifest(&mut self, accepts_loss: bool) -> Result<()> {
+        self.manifest.durable_offsets = (self.log_start_offset, self.sparse_below);
+        self.manifest.is_unverified &= !accepts_loss && !self.is_unused();
+        if !self.manifest.is_enabled {
+            self.has_lost_segments |= std::mem::take(&mut self.has_damage);
+            self.segments.iter_mut().for_each(|segment| segment.listed = None);
+        } else if accepts_loss && self.first_damaged().is_none() {
+            self.flush()?;
+            remove_if_exists(&self.disk, &self.dir.join(ACCEPT_LOSS))?;
+            self.disk.sync_dir(&self.dir).at("sync", &self.dir)?;
+        } else if self.manifest.exists() {
+            self.flush_now(FlushScope::Manifest)?;
         }
         Ok(())
     }
 
-    /// Recovers one segment. Returns false if later segments must be discarded. `state` carries
-    /// producer state between consecutive segments.
-    ///
-    /// A segment can lose its tail at a batch boundary while its successor survives, so a gap
-    /// counts as data loss. Ranges that may have been cleaned, and so were flushed, are exempt.
-    fn recover_segment(
+    /// Validates a segment's batches and rebuilds its indexes. `state` carries producer state between
+    /// consecutive segments. Returns the number of bytes that were truncated.
+    pub(super) fn rebuild_segment(
         &mut self,
         at: usize,
         state: &mut Option<ProducerStateManager>,
+        on_epoch: fn(&mut LeaderEpochCache, LeaderEpoch, Offset),
         now: Now,
-    ) -> Result<bool> {
+    ) -> Result<u64> {
         let base = self.segments[at].base_offset();
         let mut producers = match state.take() {
             Some(producers) if producers.map_end_offset() == base => producers,
             _ => self.producers_at(base, now)?,
         };
-        let limits = IndexLimits {
-            interval_bytes: self.config.index_interval_bytes,
-            max_bytes: self.config.segment_index_bytes,
-        };
-        let mut epochs = std::mem::take(&mut self.epochs);
-        let segment = &mut self.segments[at];
-        let path = segment.path(files::LOG);
-        let truncated_bytes = segment.recover(limits, &mut |view: &BatchView<'_>| {
-            reconcile_epoch(&mut epochs, view);
+        let (limits, mut next) = (self.index_limits(), base);
+        let Log { segments, epochs, sparse_below, .. } = self;
+        let path = segments[at].path(files::LOG);
+        let truncated_bytes = segments[at].recover(limits, &mut |view: &BatchView<'_>| {
+            on_epoch(epochs, view.partition_leader_epoch(), view.base_offset());
+            if std::mem::replace(&mut next, view.next_offset()) < view.base_offset() {
+                *sparse_below = view.base_offset().max(*sparse_below);
+            }
             let batch = batches::producer_batch(view, view.base_offset());
             let batch = batch.map_err(|error| LogError::CorruptFile {
                 path: path.clone(),
@@ -373,23 +319,10 @@ impl<D: Disk> Log<D> {
             })?;
             let ended = batch.and_then(|batch| producers.update(&batch));
             Ok(ended.as_ref().and_then(batches::aborted))
-        });
-        self.epochs = epochs;
-        let truncated_bytes = truncated_bytes?;
-        let next = self.segments.get(at + 1).map(Segment::base_offset);
-        let end = self.segments[at].next_offset();
-        let follows = |next| end == next || (end < next && self.may_be_compacted_below(next));
-        let keep_next = truncated_bytes == 0 && next.is_none_or(follows);
-        let segment = &mut self.segments[at];
-        if let Some(next) = next.filter(|_| keep_next) {
-            segment.set_next_offset(next);
-        }
-        producers.set_map_end_offset(segment.next_offset());
-        if next.is_some() {
-            segment.seal()?;
-        }
+        })?;
+        producers.set_map_end_offset(next);
         *state = Some(producers);
-        Ok(keep_next)
+        Ok(truncated_bytes)
     }
 
     /// Ensures that the log start offset, recovery point and cleaner offset are within the log.
@@ -457,12 +390,11 @@ pub fn complete_epochs<D: Disk>(log: &mut Log<D>) -> Result<()> {
     Ok(())
 }
 
-/// Corrects the epoch cache wherever it disagrees with a recovered batch.
-fn reconcile_epoch(epochs: &mut LeaderEpochCache, view: &BatchView<'_>) {
-    let (epoch, base) = (view.partition_leader_epoch(), view.base_offset());
-    if epoch > LeaderEpoch::NONE && epochs.epoch_at(base) != Some(epoch) {
-        epochs.truncate_from_end(base);
-        epochs.assign(epoch, base);
+/// Treats a corrupt file like a missing one.
+pub(super) fn unless_corrupt<T>(read: Result<T>) -> Result<Option<T>> {
+    match read {
+        Err(LogError::CorruptFile { .. }) => Ok(None),
+        read => read.map(Some),
     }
 }
 

@@ -167,7 +167,7 @@ pub fn mark_tiered(log: &mut Log, is_just_loaded: bool, now: Now) -> Result<()> 
     // The directory is synced before any segment is deleted.
     remove_if_exists(&log.disk, &log.dir.join(UNTIERED))?;
     log.store_prefix(now)?;
-    log.is_tiered = true;
+    (log.is_tiered, log.manifest.awaits_tiering) = (true, false);
     Ok(())
 }
 
@@ -178,6 +178,7 @@ pub fn mark_tiered(log: &mut Log, is_just_loaded: bool, now: Now) -> Result<()> 
 /// # Errors
 /// Returns an error on storage failure.
 pub fn mark_untiered(log: &mut Log) -> Result<()> {
+    log.manifest.awaits_tiering = false;
     if !std::mem::replace(&mut log.may_become_tiered, true) && !log.is_tiered {
         let path = log.dir.join(UNTIERED);
         log.disk.open(&path, OpenMode::Create).at("create", &path)?;

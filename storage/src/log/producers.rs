@@ -62,7 +62,8 @@ impl<D: Disk> Log<D> {
         let from = producers.reload(start, found, now.wall_clock_ms);
         self.for_each_batch(from, end, |segment, position, header| {
             if header.has_producer_id() {
-                replay_batch(segment, position, header, &mut producers)?;
+                let replayed = replay_batch(segment, position, header, &mut producers);
+                segment.up_to_damage(replayed.map(Some))?;
             }
             Ok(true)
         })?;
@@ -95,10 +96,10 @@ impl<D: Disk> Log<D> {
     ) -> Result<()> {
         let first = self.segment_at(from);
         for segment in self.segments[first..].iter().take_while(|next| next.base_offset() < to) {
-            let Some(start) = self.skip_gap(segment, segment.locate(from))? else { continue };
+            let Some(start) = segment.up_to_damage(segment.locate(from))? else { continue };
             let mut scan = segment.headers_from(u64::from(start.position))?;
             while let Some((position, header)) =
-                self.skip_gap(segment, segment.next_header(&mut scan))?
+                segment.up_to_damage(segment.next_header(&mut scan))?
             {
                 if header.base_offset() >= to {
                     break;

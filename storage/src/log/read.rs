@@ -107,7 +107,10 @@ impl<D: Disk> Log<D> {
         }
         let first_batch = found.size_bytes as usize;
         let size_limit = if min_one_batch { max_bytes.max(first_batch) } else { max_bytes };
-        let len = usize::try_from(readable).unwrap_or(usize::MAX).min(size_limit);
+        let mut len = usize::try_from(readable).unwrap_or(usize::MAX).min(size_limit);
+        if segment.is_damaged() && len >= first_batch {
+            len = self.valid_len(segment, (offset, found), len)?;
+        }
         let records = if len == 0 {
             Records::empty()
         } else {
@@ -118,6 +121,7 @@ impl<D: Disk> Log<D> {
             first_batch_incomplete: size_limit < first_batch,
             upper_bound_offset: segment
                 .offset_bound_at(&mut index, u64::from(found.position) + len as u64)?
+                .filter(|_| !segment.is_damaged())
                 .unwrap_or(segment.next_offset()),
             records,
         })
@@ -137,6 +141,10 @@ impl<D: Disk> Log<D> {
         let mut found = Vec::new();
         for segment in &self.segments[self.segment_at(offset)..] {
             let index = segment.txn_index();
+            let listed = segment.listed.filter(|entry| entry.is_damaged);
+            if listed.is_some_and(|entry| entry.indexes[2] != index.checksum().summary()) {
+                return Err(segment.corrupt(0, "the transaction index cannot be rebuilt"));
+            }
             let search = index.search(offset, upper_bound);
             let search = search.map_err(segment.failed("read", crate::files::TXN_INDEX))?;
             found.extend(search.found);
@@ -159,6 +167,12 @@ impl<D: Disk> Log<D> {
         let end = self.log_end();
         if offset == end.offset {
             return Ok(end);
+        }
+        let segment = &self.segments[self.segment_at(offset)];
+        if segment.is_damaged() && segment.up_to_damage(segment.locate(offset))?.is_none() {
+            // As the bound of a read, this lets it reach all valid batches.
+            let position = u32::try_from(segment.size_bytes()).unwrap_or(u32::MAX);
+            return Ok(LogOffsetMetadata::new(offset, segment.base_offset(), position));
         }
         Ok(match self.locate(offset)? {
             None => end,
@@ -188,6 +202,8 @@ impl<D: Disk> Log<D> {
             let mut index = segment.offset_index.reader();
             if let Some(batch) = segment.locate_by(&mut index, offset)? {
                 return Ok(Some(Located { at, batch, index }));
+            } else if segment.is_damaged() {
+                return Err(segment.corrupt(segment.size_bytes(), "the segment lacks records"));
             }
         }
         Ok(None)

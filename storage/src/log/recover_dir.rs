@@ -5,7 +5,7 @@
 //!
 //! | file | meaning | action |
 //! |---|---|---|
-//! | `.tmp`, `.deleted` | not part of the log | remove |
+//! | `.tmp`, `.deleted` | not part of the log | remove, except the manifest's marker |
 //! | `.cleaned` | the new segment may be incomplete | remove, with every `.swap` at or above its base offset (KAFKA-6264) |
 //! | `.log.swap` | the new segment is complete; old ones may remain | remove the old segments in its range, then rename |
 //! | index `.swap` only | the log file is already renamed | rename, unless the target exists |
@@ -23,6 +23,7 @@ use crate::disk::{DirEntry, Disk, DiskFile, OpenMode};
 use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, Result};
 use crate::files;
+use crate::manifest::{ACCEPT_LOSS, marker_version};
 use crate::scan::{HeaderScan, Step};
 use crate::segment::remove_if_exists;
 
@@ -43,8 +44,13 @@ pub(super) struct DirContents {
     pub(super) is_replaced: bool,
     /// Whether there were `.deleted` files, which show that the log itself has dropped segments.
     pub(super) has_deleted_files: bool,
-    /// The indexes among them. They stay as evidence until the leader epochs are checkpointed.
-    pub(super) deleted_indexes: Vec<PathBuf>,
+    /// Files to remove once the log is loaded: the `.deleted` indexes, which are evidence until the leader
+    /// epochs are checkpointed, and the indexes that have no log file, with their base offsets.
+    pub(super) leftovers: Vec<(Option<Offset>, PathBuf)>,
+    /// The version in the manifest's marker.
+    pub(super) manifest_marker: Option<u64>,
+    /// Whether there is an `accept-loss` file.
+    pub(super) accepts_loss: bool,
 }
 
 /// Segment file extensions, log file first.
@@ -59,9 +65,16 @@ pub(super) fn recover_dir(disk: &DynDisk, dir: &Path) -> Result<DirContents> {
         entries = disk.list(dir).at("list", dir)?;
     }
     let has_deleted_files = entries.iter().any(|entry| entry.name.ends_with(files::DELETED));
-    entries.retain(|entry| !is_deleted_index(&entry.name));
+    let marker = entries.iter().filter_map(|entry| marker_version(&entry.name)).max();
+    let is_marker = |name: &str| marker.is_some() && marker_version(name) == marker;
+    entries.retain(|entry| !is_deleted_index(&entry.name) && !is_marker(&entry.name));
     complete_swaps(disk, dir, entries)?;
-    let mut contents = DirContents { is_replaced, has_deleted_files, ..DirContents::default() };
+    let mut contents = DirContents {
+        is_replaced,
+        has_deleted_files,
+        manifest_marker: marker,
+        ..DirContents::default()
+    };
     let mut indexes = Vec::new();
     for entry in disk.list(dir).at("list", dir)? {
         let (name, path) = (&entry.name, dir.join(&entry.name));
@@ -77,7 +90,9 @@ pub(super) fn recover_dir(disk: &DynDisk, dir: &Path) -> Result<DirContents> {
         } else if name == UNTIERED {
             contents.is_marked_untiered = true;
         } else if is_deleted_index(name) {
-            contents.deleted_indexes.push(path);
+            contents.leftovers.push((None, path));
+        } else if name == ACCEPT_LOSS {
+            contents.accepts_loss = true;
         } else {
             for index in [files::INDEX, files::TIME_INDEX, files::TXN_INDEX] {
                 indexes
@@ -91,8 +106,7 @@ pub(super) fn recover_dir(disk: &DynDisk, dir: &Path) -> Result<DirContents> {
     }
     for (base, path) in indexes {
         if contents.segments.binary_search(&base).is_err() {
-            tracing::warn!(path = %path.display(), "deleting orphaned index file");
-            remove_if_exists(disk, &path)?;
+            contents.leftovers.push((Some(base), path));
         }
     }
     Ok(contents)

@@ -331,6 +331,8 @@ impl<D: Disk> Log<D> {
             is_caught_up
                 && synced.end >= self.recovery_point
                 && synced.tiered_below == self.tiered_below
+                // The copy has no manifest yet, so only its checkpoint keeps records deleted (I02).
+                && synced.checkpoints.contains(&(checkpoint::LOG_START_OFFSETS, self.checkpointed_log_start()))
         };
         let Some(synced) = copy.synced.clone().filter(is_durable) else { return Ok(false) };
         copy.copy(u64::MAX)?;
@@ -350,9 +352,11 @@ impl<D: Disk> Log<D> {
                 |extension: &'static str| copy.files[&(segment.base_offset(), extension)].is_synced;
             let is_synced = segment.extensions().all(is_synced);
             segment.synced &= is_synced;
+            segment.listed.take_if(|entry| !is_synced && !entry.is_damaged);
             segment.log = CachedFile::default();
         }
-        self.epoch_checkpoint.cancel_writes();
+        self.cancel_writes();
+        self.manifest.forget_file();
         self.epoch_checkpoint = self.epoch_checkpoint.of_copy(synced.epochs);
         // These files are removed with the old directory.
         self.deleted.clear();

@@ -16,7 +16,7 @@ use crate::dyn_disk::DynDisk;
 use crate::error::Result;
 
 /// The entry in `removal-offset-checkpoint`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Removal {
     /// The latest leader epoch that `offset` applies to. A later epoch starts below `offset` only
     /// after an unclean election, and nothing has been removed from it.
@@ -25,6 +25,14 @@ pub(crate) struct Removal {
 }
 
 impl Removal {
+    pub(super) fn new(epoch: i32, offset: i64) -> Self {
+        Self { epoch: LeaderEpoch(epoch), offset: Offset(offset) }
+    }
+
+    pub(super) fn pair(self) -> (i32, i64) {
+        (self.epoch.get(), self.offset.get())
+    }
+
     pub(super) fn read(disk: &DynDisk, dir: &Path) -> Result<Option<Removal>> {
         let entries = checkpoint::read_epoch_offsets(disk, dir, checkpoint::REMOVAL_OFFSET)?;
         Ok(entries.last().map(|&(epoch, offset)| Removal { epoch, offset }))

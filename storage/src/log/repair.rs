@@ -17,7 +17,7 @@ use std::path::PathBuf;
 use protocol::{Offset, TopicPartition};
 use replication::time::Now;
 
-use super::{Log, OpenLog};
+use super::{Log, OpenLog, Startup};
 use crate::config::LogConfig;
 use crate::disk::Disk;
 use crate::dyn_disk::DynDisk;
@@ -37,6 +37,7 @@ pub struct Repair {
     recovery_point: Offset,
     high_watermark: Offset,
     cleaner_offset: Option<Offset>,
+    keeps_manifest: bool,
 }
 
 impl Repair {
@@ -56,7 +57,7 @@ impl Repair {
             cleaner_offset: self.cleaner_offset,
             clean_shutdown: false,
         };
-        Log::open(open, now)
+        Log::open_existing(open, Startup::new(self.keeps_manifest), now)
     }
 }
 
@@ -79,7 +80,7 @@ impl<D: Disk> Log<D> {
 
     /// The first step of [`Log::repair`]. The log keeps rejecting operations until the last.
     pub fn begin_repair(&mut self) -> Repair {
-        self.epoch_checkpoint.cancel_writes();
+        self.cancel_writes();
         Repair {
             disk: self.disk.clone(),
             dir: self.dir.clone(),
@@ -89,6 +90,7 @@ impl<D: Disk> Log<D> {
             recovery_point: self.recovery_point,
             high_watermark: self.high_watermark,
             cleaner_offset: self.cleaner_offset,
+            keeps_manifest: self.manifest.is_enabled,
         }
     }
 
@@ -104,6 +106,7 @@ impl<D: Disk> Log<D> {
         // Invalidate any flush or cleaning in progress.
         repaired.truncations = self.truncations + 1;
         repaired.swaps = self.swaps;
+        repaired.manifest.is_unverified |= self.manifest.is_unverified;
         repaired.rules = self.rules;
         repaired.unflushed_since = Some(now.monotonic);
         repaired.defers_flushes = self.defers_flushes;
@@ -125,14 +128,15 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Runs a multi-file change and marks the log interrupted if it runs out of descriptors.
+    /// Runs a multi-file change and marks the log interrupted if it runs out of descriptors or
+    /// meets a damaged file.
     pub(super) fn run_interruptible<T>(
         &mut self,
         change: impl FnOnce(&mut Self) -> Result<T>,
     ) -> Result<T> {
         self.check_not_interrupted()?;
         let changed = change(self).map_err(LogError::escalate);
-        self.interrupted = matches!(&changed, Err(error) if error.is_out_of_descriptors());
+        self.interrupted = matches!(&changed, Err(error) if error.is_out_of_descriptors() || error.may_be_damage());
         changed
     }
 }

@@ -23,7 +23,9 @@ use crate::config::LogConfig;
 use crate::disk::{DirEntry, Disk};
 use crate::dyn_disk::DynDisk;
 use crate::error::{IoContext, Result};
+use crate::files;
 use crate::log_dir::LogDir;
+use crate::manifest::LOG_MANIFEST;
 use crate::segment::remove_if_exists;
 
 const PARTIAL: &str = "copy";
@@ -91,7 +93,7 @@ pub fn replace_with_copy(log: &mut Log, mut copy: Log) -> Result<()> {
     log.check_not_interrupted()?;
     assert_eq!(copy.recovery_point, copy.log_end_offset(), "the copy has not been flushed");
     log.disk.rename(&copy.dir, &log.dir.join(COMPLETE)).at("rename", &copy.dir)?;
-    log.epoch_checkpoint.cancel_writes();
+    log.cancel_writes();
     copy.deleted.clear();
     copy.continue_in(&log.dir);
     copy.set_config(log.config.clone());
@@ -164,6 +166,8 @@ pub(super) fn resolve_copy(disk: &DynDisk, dir: &Path, entries: &[DirEntry]) -> 
 /// Whether a file describes the log's records. The names of segments and snapshots are offsets.
 fn is_log_file(name: &str) -> bool {
     let offset = name.split('.').next().unwrap_or_default();
-    (offset.len() == 20 && offset.bytes().all(|byte| byte.is_ascii_digit()))
+    let is_numbered = offset.len() == 20 && offset.bytes().all(|byte| byte.is_ascii_digit());
+    (is_numbered && !name.ends_with(files::STRAY))
+        || name.starts_with(LOG_MANIFEST)
         || [LEADER_EPOCHS, REMOTE_COPY, REMOTE_LOG, REMOVAL_OFFSET].contains(&name)
 }

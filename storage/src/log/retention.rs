@@ -12,6 +12,7 @@ use std::sync::Arc;
 use protocol::{Offset, Uuid};
 use replication::time::{Instant, Now};
 
+use super::manifest_state::Withdrawal;
 use super::{FlushScope, Log, Retention};
 use crate::disk::Disk;
 use crate::error::{IoContext, Result};
@@ -32,21 +33,14 @@ impl<D: Disk> Log<D> {
     /// # Errors
     /// Returns an error on storage failure.
     pub fn delete_old_segments(&mut self, high_watermark: Offset, now: Now) -> Result<usize> {
-        self.check_not_interrupted()?;
-        // Records that are only in the remote tier must expire first (R06).
-        let has_remote = self.is_tiered && self.log_start_offset < self.local_log_start_offset();
-        let applies = self.config.delete && !has_remote;
-        let limit = |value: i64| if applies { value } else { -1 };
-        let (ms, bytes) = (limit(self.config.retention_ms), limit(self.config.retention_bytes));
-        let expired = self.count_expired(Retention { ms, bytes }, high_watermark, now);
-        if expired == 0 {
-            return Ok(0);
-        }
-        if expired == self.segments.len() {
-            // A log always needs an active segment, so roll before deleting the current one.
-            self.roll(now)?;
-        }
-        let first = self.segments[expired].base_offset();
+        let Some(first) = plan_retention(self, high_watermark, now)? else { return Ok(0) };
+        self.delete_below(first, high_watermark, now)
+    }
+
+    /// Deletes the segments below the one at `first`, and returns their number.
+    fn delete_below(&mut self, first: Offset, high_watermark: Offset, now: Now) -> Result<usize> {
+        let expired = self.segment_at(first);
+        self.withdraw(Withdrawal::Below(first))?;
         if self.is_tiered {
             let mut prefix = self.prefix(first, now)?;
             prefix.log_start_offset = first.get();
@@ -68,8 +62,8 @@ impl<D: Disk> Log<D> {
             let is_kept = next.unwrap_or(segment.next_offset()) > limit
                 || (next.is_none() && segment.size_bytes() == 0);
             let below_start = next.is_some_and(|next| next <= self.log_start_offset);
-            // An empty segment in place of lost ones has no age of its own.
-            let is_lost = segment.size_bytes() == 0 && self.gap.is_some();
+            // A migration does not know the age of a lost segment.
+            let is_lost = segment.is_damaged() && segment.largest_timestamp().timestamp_ms < 0;
             let aged = self.segments.get(at + 1).filter(|_| is_lost).unwrap_or(segment);
             (!is_kept).then(|| (segment.size_bytes(), aged.retention_timestamp_ms(), below_start))
         });
@@ -113,7 +107,7 @@ impl<D: Disk> Log<D> {
     /// Returns the files whose delay has elapsed, for the caller to remove. Unlinking a large file
     /// is too slow for the partition lock.
     ///
-    /// Flush the leader epochs first. Otherwise the next start can take the segments for lost ones.
+    /// Flush the log's metadata first. Otherwise the next start can take the segments for lost ones.
     pub fn take_deleted_files(&mut self, now: Instant) -> Vec<PathBuf> {
         let due = self.deleted.iter().take_while(|files| files.due <= now).count();
         self.deleted.drain(..due).flat_map(|files| files.paths).collect()
@@ -180,7 +174,7 @@ impl<D: Disk> Log<D> {
             target = target_of(&format!("{unique}.{attempt}"));
         }
         // A flush in progress refers to the old path.
-        self.epoch_checkpoint.cancel_writes();
+        self.cancel_writes();
         self.truncations += 1;
         self.disk.rename(&self.dir, &target).at("rename", &self.dir)?;
         self.continue_in(&target);
@@ -210,6 +204,46 @@ impl<D: Disk> Log<D> {
     pub fn remove(self) -> Result<()> {
         remove_partition_dir(&self.disk, &self.dir)
     }
+}
+
+/// The first step of [`Log::delete_old_segments`]. Returns the base offset of the first segment to keep,
+/// unless that is the first one. Withdraw the others from the manifest, and call [`apply_retention`].
+///
+/// # Errors
+/// Returns an error on storage failure.
+pub fn plan_retention<D: Disk>(
+    log: &mut Log<D>,
+    high_watermark: Offset,
+    now: Now,
+) -> Result<Option<Offset>> {
+    log.check_not_interrupted()?;
+    // Records that are only in the remote tier must expire first (R06).
+    let has_remote = log.is_tiered && log.log_start_offset < log.local_log_start_offset();
+    let applies = log.config.delete && !has_remote;
+    let limit = |value: i64| if applies { value } else { -1 };
+    let (ms, bytes) = (limit(log.config.retention_ms), limit(log.config.retention_bytes));
+    let expired = log.count_expired(Retention { ms, bytes }, high_watermark, now);
+    if expired == 0 {
+        return Ok(None);
+    }
+    if expired == log.segments.len() {
+        // A log always needs an active segment, so roll before deleting the current one.
+        log.roll(now)?;
+    }
+    Ok(Some(log.segments[expired].base_offset()))
+}
+
+/// The last step of [`Log::delete_old_segments`], with no truncation or swap since the first.
+///
+/// # Errors
+/// Returns an error on storage failure.
+pub fn apply_retention(
+    log: &mut Log,
+    first: Offset,
+    high_watermark: Offset,
+    now: Now,
+) -> Result<usize> {
+    log.delete_below(first, high_watermark, now)
 }
 
 /// Recursively removes a partition directory. Succeeds if it does not exist.

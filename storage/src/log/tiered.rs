@@ -15,7 +15,7 @@ use protocol::{FileRegion, Offset, TopicPartition};
 use replication::time::Now;
 
 use super::recover_dir::SEGMENT_FILES;
-use super::{Log, OpenLog, Prefix, remove_partition_dir};
+use super::{Log, OpenLog, Prefix, Startup, remove_partition_dir};
 use crate::checkpoint;
 use crate::config::LogConfig;
 use crate::disk::{Disk, DiskFile, OpenMode};
@@ -80,7 +80,9 @@ impl Prefix {
         }
         file.sync_data().at("sync", &path)?;
         self.write(disk, dir)?;
-        Log::open_existing(OpenLog { recovery_point: self.offset(), ..open }, false, now)
+        // A remote segment has a manifest of another kind.
+        let startup = Startup::new(batches.is_none());
+        Log::open_existing(OpenLog { recovery_point: self.offset(), ..open }, startup, now)
     }
 }
 
@@ -92,6 +94,8 @@ pub struct Upload {
     partition: TopicPartition,
     config: LogConfig,
     batches: LogSlice<DynFile>,
+    /// The size and, if it is known, the checksum of the batches as they were written.
+    expected: (u64, Option<u32>),
     version: Weak<()>,
 }
 
@@ -101,7 +105,10 @@ impl Upload {
     pub(crate) fn write(&self, disk: &DynDisk, dir: PathBuf, now: Now) -> Result<()> {
         let open = OpenLog::at(disk, dir, (self.partition.clone(), self.config.clone()), Offset(0));
         let mut log = self.prefix.create_log(open, Some(&self.batches), now)?;
-        if log.size_bytes() != self.batches.len() as u64 {
+        let (size_bytes, checksum) = self.expected;
+        if log.size_bytes() != size_bytes
+            || checksum.is_some_and(|sum| sum != log.active().checksum)
+        {
             let (base, at) = (self.prefix.offset(), log.log_end_offset());
             let reason = format!("the local segment at offset {base} is invalid from offset {at}");
             return Err(LogError::CorruptBatch(reason));
@@ -183,7 +190,9 @@ pub fn upload(log: &mut Log, offset: Offset, stable: Offset, now: Now) -> Result
     };
     let prefix = log.prefix(log.segments[at].base_offset(), now)?;
     let segment = &log.segments[at];
+    let written = segment.listed.filter(|entry| entry.is_damaged).unwrap_or(segment.entry());
     Ok(Some(Upload {
+        expected: (written.size_bytes, log.manifest.is_enabled.then_some(written.checksum)),
         prefix,
         end,
         partition: log.topic_partition.clone(),

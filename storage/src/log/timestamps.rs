@@ -65,11 +65,13 @@ impl Segment {
         timestamp_ms: i64,
         from: Offset,
     ) -> Result<Option<TimestampAndOffset>> {
+        if self.is_damaged() && from < self.next_offset() {
+            return Err(self.corrupt(0, "the segment lacks records"));
+        }
         // Records up to the preceding index entry are too old, so scan from that entry's batch.
         let older = self.time_index.lookup(timestamp_ms.saturating_sub(1));
         let older = older.map_err(self.failed("read", files::TIME_INDEX))?;
-        let start = self.offset_index.reader().lookup(older.offset.max(from));
-        let start = start.map_err(self.failed("read", files::INDEX))?;
+        let Some(start) = self.locate(older.offset.max(from))? else { return Ok(None) };
         let mut scan = self.headers_from(u64::from(start.position))?;
         while let Some((position, header)) = self.next_header(&mut scan)? {
             if header.max_timestamp() < timestamp_ms || header.last_offset() < from {

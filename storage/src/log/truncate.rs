@@ -10,6 +10,7 @@ use protocol::Offset;
 use replication::bugs::{self, HistoricalBug};
 use replication::time::Now;
 
+use super::manifest_state::Withdrawal;
 use super::{FlushScope, Log, Prefix, snapshot_path};
 use crate::disk::Disk;
 use crate::error::{LogError, Result};
@@ -75,7 +76,7 @@ impl<D: Disk> Log<D> {
         }
         let segment = &self.segments[self.segment_at(target)];
         let first_dropped =
-            self.skip_gap(segment, segment.locate(target)).map_err(LogError::escalate)?;
+            segment.up_to_damage(segment.locate(target)).map_err(LogError::escalate)?;
         Ok(first_dropped.map_or(target, |batch| target.min(batch.base_offset)))
     }
 
@@ -96,6 +97,7 @@ impl<D: Disk> Log<D> {
             self.reset_to(target.min(self.log_start_offset), None, now)?;
             return Ok(true);
         }
+        self.withdraw(Withdrawal::From(self.truncation_point(target)?))?;
         self.forget_copied(target)?;
         self.begin_truncation();
         let keep = self.segment_at(target);
@@ -103,7 +105,7 @@ impl<D: Disk> Log<D> {
         let new_end = self.active_mut().truncate_to(target, copy)?;
         self.log_start_offset = self.log_start_offset.min(new_end);
         self.recovery_point = self.recovery_point.min(new_end);
-        self.gap.take_if(|gap| new_end <= gap.start);
+        self.sparse_below = self.sparse_below.min(new_end);
         self.cleaner_offset = self.cleaner_offset.map(|cleaned| cleaned.min(new_end));
         self.remove_snapshots(|offset| offset > new_end)?;
         // The injected bug (KAFKA-10706) keeps entries that may conflict with the new leader's.
@@ -156,6 +158,9 @@ impl<D: Disk> Log<D> {
         log_start_offset: Option<Offset>,
         now: Now,
     ) -> Result<()> {
+        if self.size_bytes() > 0 || self.has_damage {
+            self.withdraw(Withdrawal::All(start))?;
+        }
         if self.is_tiered {
             self.forget_copied(Offset::ZERO)?;
             Prefix::empty(start).write_checkpoint(&self.disk, &self.dir)?;
@@ -172,7 +177,7 @@ impl<D: Disk> Log<D> {
         self.segments.drain(..retired);
         self.epochs.clear();
         self.producers.clear(start);
-        self.gap = None;
+        self.sparse_below = Offset::ZERO;
         self.log_start_offset = log_start_offset.unwrap_or(start);
         // The pending sync raises it to `start`. Until then a crash can restore the old segments.
         self.recovery_point = self.recovery_point.min(start);

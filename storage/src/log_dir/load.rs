@@ -8,11 +8,14 @@ use crate::checkpoint::{self, PartitionOffsets};
 use crate::config::LogConfig;
 use crate::disk::Disk;
 use crate::dyn_disk::DynDisk;
-use crate::error::IoContext;
+use crate::error::{IoContext, LogError};
 use crate::files::{DirKind, METADATA_DIR, dir_kind};
 use crate::log::replace::commit_copy;
-use crate::log::{Log, OpenLog, remove_partition_dir};
+use crate::log::{Log, OpenLog, Startup, remove_partition_dir};
 use crate::parallel::map_in_parallel;
+
+/// Loading verifies this much, in equal shares for the logs. The scrub finds damage to the others later.
+const VERIFIED_BYTES: u64 = 64 << 20;
 
 /// The result of [`LogDir::load`].
 #[derive(Debug)]
@@ -42,15 +45,16 @@ impl<D: Disk> LogDir<D> {
     /// # Errors
     /// A storage failure in any partition makes the whole directory unusable.
     pub fn load(&self, options: LoadOptions<'_>, now: Now) -> Result<LoadedLogs<D>, LogDirError> {
-        self.load_logs(options, false, now)
+        self.load_logs(options, Startup::new(true), now)
     }
 
     pub(crate) fn load_logs(
         &self,
         options: LoadOptions<'_>,
-        has_tier: bool,
+        mut startup: Startup,
         now: Now,
     ) -> Result<LoadedLogs<D>, LogDirError> {
+        startup.has_lost_start = self.check_checkpoints(startup.keeps_manifest)?;
         let mut starts = self.checkpoints.read(checkpoint::LOG_START_OFFSETS)?;
         let mut points = self.checkpoints.read(checkpoint::RECOVERY_POINTS)?;
         let mut cleaned = self.checkpoints.read(checkpoint::CLEANER_OFFSETS)?;
@@ -114,8 +118,9 @@ impl<D: Disk> LogDir<D> {
             let count = loaded.left_alone.len();
             tracing::warn!(dir = %self.path.display(), count, first, "skipping directories that are not live partitions");
         }
+        startup.verified_bytes = VERIFIED_BYTES / work.len().max(1) as u64;
         let mut has_lost_committed = false;
-        let open = |open| Log::open_existing(open, has_tier, now);
+        let open = |open| Log::open_existing(open, startup, now);
         for opened in map_in_parallel(work, options.threads, open) {
             let log = opened?;
             let (partition, clean) = (log.topic_partition(), log.cleaner_offset());
@@ -134,5 +139,19 @@ impl<D: Disk> LogDir<D> {
             self.write_high_watermarks(&loaded.high_watermarks)?;
         }
         Ok(loaded)
+    }
+
+    /// Returns whether the log start offsets are corrupt. As in Kafka, a corrupt checkpoint fails a
+    /// directory whose logs have no manifests.
+    fn check_checkpoints(&self, keeps_manifests: bool) -> Result<bool, LogError> {
+        let read = |name| checkpoint::read_offsets(&self.disk, &self.path, name).map(|_| false);
+        if !keeps_manifests {
+            read(checkpoint::RECOVERY_POINTS)?;
+            read(checkpoint::HIGH_WATERMARKS)?;
+        }
+        match read(checkpoint::LOG_START_OFFSETS) {
+            Err(LogError::CorruptFile { .. }) if keeps_manifests => Ok(true),
+            read => read,
+        }
     }
 }

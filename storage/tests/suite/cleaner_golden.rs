@@ -152,11 +152,14 @@ fn assert_matches_kafka(before: &str, after: &str) {
     }
     assert_eq!(mine.next(), None);
     assert!(extra <= 8, "{extra} empty batches more than Kafka's");
-    let end = log.log_end_offset();
-    assert_eq!(
-        log.aborted_transactions(Offset(0), end).expect("searched"),
-        kafka_log.aborted_transactions(Offset(0), end).expect("searched")
-    );
+    let transaction_indexes = |dir: &Path| {
+        let mut paths =
+            Vec::from_iter(std::fs::read_dir(dir).unwrap().map(|it| it.unwrap().path()));
+        paths.retain(|path| path.extension().is_some_and(|extension| extension == "txnindex"));
+        paths.sort();
+        Vec::from_iter(paths.iter().flat_map(|path| std::fs::read(path).unwrap()))
+    };
+    assert_eq!(transaction_indexes(log.dir()), transaction_indexes(&data(after)));
 }
 
 #[test]

@@ -1,9 +1,10 @@
-//! Flushed segments of an untiered log that are lost or shortened while it is closed (C09).
+//! Flushed segments of an untiered log without a manifest that are lost or shortened while it is closed
+//! (C09).
 
 use std::path::{Path, PathBuf};
 
 use protocol::Offset;
-use storage::internal::{first_gap, has_lost_segments, mark_tiered, mark_untiered};
+use storage::internal::{damage, disown_manifest, mark_tiered, mark_untiered};
 use storage::memory::{Crash, SimDisk};
 use storage::{Disk, DiskFile, Log, LogConfig, OpenMode};
 
@@ -24,6 +25,7 @@ fn path(base: i64, extension: &str) -> PathBuf {
 }
 
 fn restart(disk: &SimDisk, recovery_point: i64, is_clean: bool) -> Log {
+    disown_manifest(disk, Path::new(DIR)).unwrap();
     let mut builder = LogBuilder::new(disk, Path::new(DIR), small());
     (builder.recovery_point, builder.clean) = (recovery_point, is_clean);
     builder.open().cast()
@@ -37,9 +39,13 @@ fn c09_lost_first_segments_are_a_gap_and_do_not_raise_the_log_start_offset() {
         (0..first).step_by(20).for_each(|base| disk.remove_file(&path(base, "log")).unwrap());
         for _ in 0..2 {
             let log = restart(&disk, recovery_point, is_clean);
-            assert_eq!((log.log_start_offset(), first_gap(&log)), (Offset(0), Some(Offset(0))));
-            assert!(has_lost_segments(&log));
-            let offsets = records(&read_all(&log, Offset(0))).into_iter().map(|record| record.0);
+            assert_eq!(
+                (log.log_start_offset(), damage(&log).map(|offsets| offsets.start)),
+                (Offset(0), Some(Offset(0)))
+            );
+            assert!(log.read(Offset(0), 1, log.log_end(), true).is_err());
+            let offsets =
+                records(&read_all(&log, Offset(first))).into_iter().map(|record| record.0);
             assert!(offsets.eq(first..50));
         }
     }
@@ -67,7 +73,7 @@ fn c09_retention_is_not_taken_for_a_lost_segment() {
             assert!(log.remove_deleted_files(now(1_000_000).monotonic).unwrap() > 0);
         }
         let log = restart(&disk.after_crash(Crash::KeepAll), 50, false);
-        assert_eq!((log.log_start_offset(), has_lost_segments(&log)), (Offset(start), false));
+        assert_eq!((log.log_start_offset(), damage(&log).is_some()), (Offset(start), false));
     }
 }
 
@@ -78,12 +84,13 @@ fn c09_retention_is_not_taken_for_a_lost_segment_after_a_crash_during_startup() 
         log.set_config(LogConfig { retention_ms: 1, ..small() });
         log.delete_old_segments(Offset(20), now(2_000)).unwrap();
         let disk = disk.after_crash(Crash::KeepAll);
+        disown_manifest(&disk, Path::new(DIR)).unwrap();
         disk.fail_after(operations);
         let mut builder = LogBuilder::new(&disk, Path::new(DIR), small());
         builder.recovery_point = 50;
         let has_started = builder.try_open().is_ok();
         let log = restart(&disk.after_crash(Crash::KeepAll), 50, false);
-        assert_eq!((log.log_start_offset(), has_lost_segments(&log)), (Offset(20), false));
+        assert_eq!((log.log_start_offset(), damage(&log).is_some()), (Offset(20), false));
         if has_started {
             break;
         }
@@ -99,7 +106,7 @@ fn c09_a_lost_first_segment_expires_with_the_next() {
     log.set_config(LogConfig { retention_ms: 100, ..small() });
     // The second segment's newest record has the timestamp 1,039.
     let deleted = [1_120, 1_141].map(|ms| log.delete_old_segments(Offset(50), now(ms)).unwrap());
-    assert_eq!((deleted, first_gap(&log)), ([0, 2], None));
+    assert_eq!((deleted, damage(&log).map(|offsets| offsets.start)), ([0, 2], None));
 }
 
 #[test]

@@ -60,7 +60,8 @@ fn r07_a_broker_with_a_tier_rebuilds_the_indexes_of_an_unmarked_log_and_truncate
     disk.open(&index, OpenMode::Truncate).expect("emptied");
     disk.flip_bit(&segment, bytes.len() - 1, 0).expect("flipped");
 
-    let loaded = load_logs(&open(), options(&|_| small()), true, now(2)).expect("loads");
+    let loaded =
+        load_logs(&open(), options(&|_| small()), true, Default::default(), now(2)).expect("loads");
     assert_eq!(loaded.logs[0].log_end_offset(), end);
     assert_eq!(disk.files(Path::new("/data"), ".txnindex"), [(index, entries)]);
 }

@@ -126,14 +126,15 @@ fn after_a_failed_tree_sync_each_log_is_synced_alone() {
 }
 
 #[test]
-fn shutdown_shares_two_syncs_and_skips_unchanged_logs() {
+fn shutdown_shares_its_syncs_and_skips_unchanged_logs() {
     // The marker takes this many, and so does the checkpoint of the new recovery points.
     const PER_FILE: u64 = 2;
     let disk = SimDisk::unordered();
     let (dir, mut logs) = written(&disk);
     let before = disk.syncs();
     shut_down(&dir, &mut logs).expect("stops");
-    assert_eq!(disk.syncs() - before, 2 + 2 * PER_FILE);
+    // The third shared sync is for the markers of first manifests.
+    assert_eq!(disk.syncs() - before, 3 + 2 * PER_FILE);
 
     let disk = disk.after_crash(Crash::LoseUnsynced);
     let (dir, mut logs) = load(&disk);

@@ -5,6 +5,7 @@ use std::path::Path;
 use protocol::records::BATCH_HEADER_BYTES;
 use protocol::{LeaderEpoch, Offset};
 use replication::{FetchPosition, validate_fetch_position};
+use storage::internal::{Withdrawal, complete_manifest, plan_withdrawal};
 use storage::memory::{Crash, SimDisk, SimFile};
 use storage::{Disk, DiskFile, FlushScope, Log, LogConfig, OpenMode, checkpoint};
 
@@ -199,6 +200,9 @@ fn unsynced_truncation_is_durable_before_the_next_append() {
         append_records(&mut log, 2, at, 1);
     }
     log.flush().expect("flushed");
+    let withdrawal = plan_withdrawal(&mut log, Withdrawal::From(Offset(4))).expect("listed");
+    withdrawal.run().expect("written");
+    complete_manifest(&mut log, &withdrawal);
     let before = disk.syncs();
     log.truncate_unsynced(Offset(4), None, now(1)).expect("truncated");
     assert_eq!((disk.syncs(), log.has_pending_sync()), (before, true));

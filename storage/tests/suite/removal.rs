@@ -156,6 +156,7 @@ fn the_cleaner_offset_does_not_outlive_the_records_lost_in_recovery() {
     let mut harness = cleaned(&[plain(&[1]), plain(&[2]), plain(&[3])]);
     shorten(&harness, 0, 10);
     harness.flushed = 0;
+    storage::internal::disown_manifest(&harness.disk, Path::new(DIR)).expect("removed");
     harness.log = harness.try_reopen(&harness.disk).expect("opens");
     assert_eq!(harness.log.log_end_offset(), Offset::ZERO);
     assert_eq!(harness.log.cleaner_offset(), None);

@@ -293,8 +293,9 @@ fn assert_same(tier: &SimDisk, reopened: &Log, log: &Log, case: &str) {
 }
 
 #[test]
-fn r07_no_damaged_local_file_raises_the_log_start_or_leaves_a_gap() {
+fn r07_without_a_manifest_no_damaged_file_raises_the_log_start_or_leaves_a_gap() {
     let (tier, intact, log) = stopped();
+    internal::disown_manifest(&intact, Path::new(DIR)).unwrap();
     let (end, segments) = (log.log_end_offset(), paths(&intact, DIR, ".log"));
     for path in paths(&intact, DIR, "") {
         for damage in DAMAGES {
@@ -341,7 +342,8 @@ fn r07_damage_to_copied_segments_loses_no_record() {
         }
     }
     segments.iter().for_each(|path| intact.remove_file(path).unwrap());
-    assert_eq!(Some(restart(&intact, end).log_end_offset()), bases(&log).pop());
+    let damage = internal::damage(&restart(&intact, end));
+    assert_eq!(damage, bases(&log).pop().map(|active| active..end));
 }
 
 #[test]
@@ -528,7 +530,8 @@ fn t12_an_untiered_log_without_its_epochs_survives_damage_to_any_other_file() {
     for path in paths(&intact, DIR, "") {
         for damage in DAMAGES {
             let reopened = restart(&damaged(&intact, &path, damage), log.log_end_offset());
-            let end = internal::first_gap(&reopened).unwrap_or(reopened.log_end_offset());
+            let end =
+                internal::damage(&reopened).map_or(reopened.log_end_offset(), |gap| gap.start);
             for offset in (reopened.log_start_offset().get()..end.get()).map(Offset) {
                 let [found, expected] = [&reopened, &log].map(|log| log.epochs().epoch_at(offset));
                 assert_eq!(found, expected, "{damage:?} {path:?} at {offset}");
@@ -540,6 +543,7 @@ fn t12_an_untiered_log_without_its_epochs_survives_damage_to_any_other_file() {
 #[test]
 fn r07_lost_first_segments_do_not_pass_for_committed_ones() {
     let (_, disk, log) = stopped();
+    internal::disown_manifest(&disk, Path::new(DIR)).unwrap();
     disk.remove_file(&paths(&disk, DIR, ".log")[0]).unwrap();
     let reopened = LogBuilder::new(&disk, Path::new(DIR), small()).open();
     assert_eq!(reopened.log_end_offset(), log.local_log_start_offset());
@@ -555,6 +559,7 @@ fn t12_a_torn_last_batch_with_an_index_entry_loses_no_earlier_one() {
     let kept = log.log_end_offset();
     fill(&mut log, 1, 1);
     log.close().unwrap();
+    internal::disown_manifest(&disk, Path::new(DIR)).unwrap();
     let disk = damaged(&disk, &paths(&disk, DIR, ".log")[0], Damage::DropTwoBytes);
     assert_eq!(restart(&disk, log.log_end_offset()).log_end_offset(), kept);
 }

@@ -188,6 +188,7 @@ fn t12_records_whose_deletion_a_crash_has_undone_get_their_epochs_back() {
     log.increment_log_start(Offset(42)).unwrap();
     log.begin_flush_of(FlushScope::Rolled).unwrap().expect("the epochs").sync().unwrap();
     let crashed = disk.after_crash(Crash::KeepAll);
+    internal::disown_manifest(&crashed, Path::new(DIR)).unwrap();
     let mut builder = LogBuilder::new(&crashed, Path::new(DIR), small());
     builder.recovery_point = log.log_end_offset().get();
     let mut log: Log = builder.open().cast();

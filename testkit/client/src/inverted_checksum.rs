@@ -1,4 +1,5 @@
-//! The damage that `corrupt-records` does: every bit of a batch's stored checksum is inverted.
+//! The damage that `corrupt-records` does: every bit of a batch's stored checksum is inverted, or
+//! half of them.
 //!
 //! Accidental damage almost never has that form, so a test's own checkers can see through it.
 
@@ -8,13 +9,20 @@ use protocol::records::{BatchError, BatchView, BatchViews};
 /// The position of the big-endian checksum in a batch.
 pub const CHECKSUM_POSITION: usize = 17;
 
+/// The bits that are inverted with `repair`. A broker ignores only a checksum that is wholly inverted.
+pub const REPAIRABLE_MASK: u32 = 0xffff;
+
 /// The checksum that a batch was written with.
 ///
 /// # Errors
 /// The batch has any other damage than an inverted checksum.
 pub fn original_checksum(batch: &BatchView<'_>) -> Result<u32, BatchError> {
     match batch.check_crc() {
-        Err(BatchError::Checksum { stored, computed }) if stored == !computed => Ok(computed),
+        Err(BatchError::Checksum { stored, computed })
+            if matches!(stored ^ computed, u32::MAX | REPAIRABLE_MASK) =>
+        {
+            Ok(computed)
+        }
         checked => checked.map(|()| batch.header().crc()),
     }
 }

@@ -14,7 +14,7 @@ use protocol::{Offset, TopicPartition};
 use storage::log_dir::partition_in_other_case;
 use storage::{Disk, DiskFile, DynDisk, OpenMode, checkpoint};
 use testkit_client::intact_batches;
-use testkit_client::inverted_checksum::{CHECKSUM_POSITION, original_checksum};
+use testkit_client::inverted_checksum::{CHECKSUM_POSITION, REPAIRABLE_MASK, original_checksum};
 
 use crate::Record;
 use crate::driver::NodeFiles;
@@ -163,6 +163,7 @@ impl ReplicaFiles {
         self.lower_checkpoint(checkpoint::RECOVERY_POINTS, *base)?;
         self.lower_checkpoint(checkpoint::HIGH_WATERMARKS, end)?;
         self.lower_checkpoint(checkpoint::CLEANER_OFFSETS, end)?;
+        storage::internal::disown_manifest(disk, &self.dir())?;
         let copied = self.dir().join(storage::internal::REMOTE_COPY_CHECKPOINT);
         if disk.exists(&copied)? {
             disk.remove_file(&copied)?;
@@ -193,7 +194,7 @@ impl ReplicaFiles {
 
     /// Inverts the checksum of the batch that holds `offset`, unless that has been done. Returns the
     /// batch's offsets, or `None` if there is no such batch.
-    pub(crate) fn corrupt(&self, offset: i64) -> Result<Option<Range<i64>>> {
+    pub(crate) fn corrupt(&self, offset: i64, is_repairable: bool) -> Result<Option<Range<i64>>> {
         let files = self.numbered_files()?;
         let found = files.iter().rfind(|(base, path)| *base <= offset && is_segment(path));
         let Some((_, path)) = found else { return Ok(None) };
@@ -202,7 +203,8 @@ impl ReplicaFiles {
         for batch in BatchViews::new(&bytes).map_while(Result::ok) {
             let offsets = batch.base_offset().get()..batch.next_offset().get();
             if offsets.contains(&offset) {
-                let inverted = !original_checksum(&batch)?;
+                let mask = if is_repairable { REPAIRABLE_MASK } else { u32::MAX };
+                let inverted = original_checksum(&batch)? ^ mask;
                 segment.write_at(&[&inverted.to_be_bytes()], (start + CHECKSUM_POSITION) as u64)?;
                 segment.sync_data()?;
                 return Ok(Some(offsets));

@@ -185,6 +185,9 @@ pub struct Replica {
     /// without tiering.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub local_log_start: Option<i64>,
+    /// The offset from which its log is damaged. Omitted once it has been repaired, or without damage.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub damaged_from: Option<i64>,
     /// Log end offset: the offset after the last record.
     #[schema(required)]
     pub log_end: Option<i64>,

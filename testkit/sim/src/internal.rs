@@ -2,4 +2,5 @@
 
 pub use testkit_checker::internal::definitions;
 
+pub use crate::file_damage::FileDamage;
 pub use crate::observe::facts::{partition_facts, replica_facts};

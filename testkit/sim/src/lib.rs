@@ -54,6 +54,7 @@ mod disk_actions;
 mod disk_jobs;
 mod driver;
 mod event_queue;
+mod file_damage;
 mod file_loss;
 #[doc(hidden)]
 pub mod internal;

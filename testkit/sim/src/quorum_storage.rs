@@ -19,6 +19,8 @@ struct State {
     /// Appends not yet applied to `durable`, oldest first.
     unsynced: Vec<Vec<LogEntry>>,
     is_full: bool,
+    /// See [`QuorumStorage::may_have_lost_entries`].
+    is_in_doubt: bool,
     /// The latency of each write, accumulated in `spent`.
     latency: Duration,
     spent: Duration,
@@ -63,6 +65,22 @@ impl SimQuorumStorage {
             state.durable.append(&entries)?;
         }
         state.seen = state.durable.clone();
+        Ok(())
+    }
+
+    /// Drops the last entry of a stopped node, as the recovery of a damaged one does.
+    pub(super) fn lose_last_entry(&self) -> Result<(), QuorumError> {
+        let mut state = self.state.lock();
+        let (old, mut new) = (&state.seen, MemoryQuorumStorage::default());
+        let (first, last) = (old.snapshot_position().0 + 1, old.last_index());
+        if first <= last {
+            old.snapshot()?.map_or(Ok(()), |snapshot| new.install_snapshot(&snapshot))?;
+            new.append(&old.entries(first, last, u64::MAX)?)?;
+            let commit = old.hard_state().commit.min(last - 1);
+            new.set_hard_state(HardState { commit, ..old.hard_state() })?;
+            *state =
+                State { seen: new.clone(), durable: new, is_in_doubt: true, ..State::default() };
+        }
         Ok(())
     }
 
@@ -132,6 +150,7 @@ impl QuorumStorage for SimQuorumStorage {
         let mut state = self.state.lock();
         state.before_write()?;
         state.seen.set_hard_state(hard_state)?;
+        state.is_in_doubt = false;
         // After a crash, the commit index must not exceed the end of the durable log.
         let commit = hard_state.commit.min(state.durable.last_index());
         state.durable.set_hard_state(HardState { commit, ..hard_state })
@@ -150,6 +169,10 @@ impl QuorumStorage for SimQuorumStorage {
         state.before_write()?;
         state.durable.create_snapshot(snapshot)?;
         state.seen.create_snapshot(snapshot)
+    }
+
+    fn may_have_lost_entries(&self) -> bool {
+        self.state.lock().is_in_doubt
     }
 
     fn compact(&mut self, index: u64) -> Result<(), QuorumError> {

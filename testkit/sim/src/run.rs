@@ -5,6 +5,7 @@
 //! executes the script or any subset of it, and `shrink` minimizes a failing one.
 
 mod churn;
+mod damage;
 mod disk_faults;
 mod disk_loss;
 mod event;
@@ -110,6 +111,8 @@ struct Run<'a> {
     corrupted: Option<NodeId>,
     /// The latest copy of each disk.
     backups: BTreeMap<NodeId, Backup>,
+    /// When the `recovering` node's scrub will have found its damaged file.
+    scrubbed_at: Option<Instant>,
     /// A disk was wiped since the cluster was last fully replicated.
     has_wiped: bool,
     /// The `recovering` node was restored or has lost segments, so no other fault is injected.
@@ -221,6 +224,7 @@ impl<'a> Run<'a> {
             is_crash_free: true,
             corrupted: None,
             backups: BTreeMap::new(),
+            scrubbed_at: None,
             has_wiped: false,
             is_restored: false,
             is_tiered: false,
@@ -321,6 +325,7 @@ impl<'a> Run<'a> {
         self.simulation.run_until("all sends to complete", timeout, |simulation| {
             simulation.producers_are_done()
         })?;
+        self.await_scrub()?;
         self.simulation.wait_until_healthy(timeout)?;
         let has_share_transactions = self.share.as_ref().is_some_and(|it| it.has_transactions);
         if self.plan.transactions > 0 && !self.plan.unclean || has_share_transactions {

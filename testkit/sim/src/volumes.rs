@@ -16,7 +16,7 @@ use super::world::Simulation;
 
 /// A copy of a node's log directories, made by [`Simulation::back_up`].
 #[derive(Clone, Debug)]
-pub struct Backup(SimDisk);
+pub struct Backup(pub(crate) SimDisk);
 
 impl Simulation {
     /// Replaces a stopped node's log directories with empty ones, which get new directory ids. Its

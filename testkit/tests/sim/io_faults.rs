@@ -62,10 +62,9 @@ fn a_stalled_sync_delays_only_the_acknowledgement() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A documented limit of the fault model. The batch CRC does not cover the base offset, and a
-/// follower must accept gaps because compaction leaves them.
+/// The batch CRC does not cover the base offset.
 #[test]
-fn a_corrupt_base_offset_spreads_to_a_follower() -> anyhow::Result<()> {
+fn d02_a_corrupt_base_offset_does_not_spread_to_a_follower() -> anyhow::Result<()> {
     const BASE_OFFSET_LOW_BYTE: usize = 7;
     let mut simulation = cluster(3, &[1, 2], &[("min.insync.replicas", "1")], &[])?;
     simulation.stop_and_wait(NodeId(2))?;
@@ -74,7 +73,9 @@ fn a_corrupt_base_offset_spreads_to_a_follower() -> anyhow::Result<()> {
     let segments = disk.files(&log_dir(0).join(format!("{TOPIC}-0")), ".log");
     disk.flip_bit(&segments[0].0, BASE_OFFSET_LOW_BYTE, 2)?;
     simulation.start(NodeId(2))?;
-    let error = format!("{:#}", healthy(&mut simulation).expect_err("the replicas differ"));
-    assert!(error.contains("INV-I1: t-0: broker 2"), "{error}");
+    simulation.run_for(Duration::from_secs(2))?;
+    assert_eq!(crate::support::offsets(&simulation, 2), (0, 0));
+    let snapshot = simulation.snapshot(false);
+    assert_eq!(snapshot.topics[0].partitions[0].replicas[0].damaged_from, Some(0));
     Ok(())
 }

@@ -6,6 +6,7 @@ use anyhow::{Context, Result, bail, ensure};
 use controller::image::directory_id;
 use protocol::records::BatchBuilder;
 use protocol::{ApiKey, NodeId, Offset, ResponseBody};
+use replication::Rules;
 use storage::{Disk, DiskFile, OpenMode};
 use testkit::client::{
     delete_topics_request, fetch_request, metadata_request, produce_request, reassignment_request,
@@ -22,8 +23,12 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Three nodes with two directories each, and partitions with these replicas.
 fn cluster(partitions: &[&[i32]]) -> Result<Simulation> {
+    cluster_under(Rules::HIGHWATER, partitions)
+}
+
+fn cluster_under(rules: Rules, partitions: &[&[i32]]) -> Result<Simulation> {
     let mut config = SimSetup::new(21);
-    config.cluster.log_dirs = 2;
+    (config.cluster.log_dirs, config.cluster.rules) = (2, rules);
     let mut simulation = config.start()?;
     simulation.wait_until_all_live()?;
     simulation.create_topic(TOPIC, partitions, &[])?;
@@ -204,7 +209,7 @@ fn manually_moved_replica_is_reported_to_the_controller_kip_858() -> Result<()> 
 /// As in Kafka, a corrupt file takes its log directory offline while the other one stays in
 /// service.
 #[test]
-fn corrupt_file_fails_its_directory_but_not_the_node_c08() -> Result<()> {
+fn without_manifests_a_corrupt_file_fails_its_directory_but_not_the_node_c08() -> Result<()> {
     let damaged = [
         "replication-offset-checkpoint",
         "recovery-point-offset-checkpoint",
@@ -212,8 +217,9 @@ fn corrupt_file_fails_its_directory_but_not_the_node_c08() -> Result<()> {
         "t-0/partition.metadata",
         "t-0/leader-epoch-checkpoint",
     ];
+    let rules = "damage-not-repaired".parse().expect("a difference");
     for name in damaged {
-        let mut simulation = cluster(&[&[1, 2, 3], &[1, 2, 3]])?;
+        let mut simulation = cluster_under(rules, &[&[1, 2, 3], &[1, 2, 3]])?;
         for index in 0..2 {
             ensure!(produce(&mut simulation, ONE, index, "kept")? == 0);
         }

@@ -117,7 +117,10 @@ fn c09_a_log_damaged_after_a_clean_shutdown_waits_for_the_intact_replica() -> Re
         let last_batch = bytes.len() - bytes.len() / RECORDS;
         match damage {
             "short file" => disk.open(path, OpenMode::ReadWrite)?.set_len(last_batch as u64)?,
-            "topic id" => disk.remove_file(&path.with_file_name("partition.metadata"))?,
+            "topic id" => {
+                disk.remove_file(&path.with_file_name("partition.metadata"))?;
+                disk.remove_file(&path.with_file_name("log-manifest"))?;
+            }
             "record and index" => {
                 disk.flip_bit(path, bytes.len() - 2, 0)?;
                 disk.remove_file(&path.with_extension("timeindex"))?;

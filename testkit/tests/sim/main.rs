@@ -19,6 +19,7 @@ mod compaction;
 mod configuration;
 mod controllers;
 mod coordinator_actions;
+mod damage;
 mod dedicated_controllers;
 mod disk_actions;
 mod eligible;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use protocol::NodeId;
 use replication::bugs::HistoricalBug;
 use replication::trace::{Event, Why};
-use testkit::sim::{RandomRun, Recording, RunReport, ShareGroups, SimPlan, TraceEntry};
+use testkit::sim::{Faults, RandomRun, Recording, RunReport, ShareGroups, SimPlan, TraceEntry};
 
 use crate::support::seeds_from_env;
 
@@ -193,7 +193,8 @@ fn a_broker_starts_with_two_logs_of_a_partition() {
 
 #[test]
 fn a_run_repairs_a_file_that_takes_one_of_two_log_directories_offline() {
-    assert_reaches(&with!(tiered(), operations = Some(true)), 171_700_812, |run| {
+    let rules = "damage-not-repaired".parse().expect("a difference");
+    assert_reaches(&with!(tiered(), operations = Some(true), rules = rules), 171_700_812, |run| {
         let damaged = run.damage(&["removal-offset-checkpoint is shortened"])?;
         let killed = format!("kill {}, which has an offline log directory", run.node);
         run.fault(&[&killed]).filter(|at| damaged < *at)
@@ -214,8 +215,51 @@ fn a_stray_does_not_hide_a_deleted_log() {
 /// The share coordinator's pruning deletes the epochs that would show the divergence (T11).
 #[test]
 fn pruning_does_not_hide_a_followers_divergence() {
-    let plan = with!(SimPlan::default(), share_groups = ShareGroups::Always);
+    // The defect needs a log start offset that a crash can lower.
+    let rules = "damage-not-repaired".parse().expect("a difference");
+    let plan = with!(SimPlan::default(), share_groups = ShareGroups::Always, rules = rules);
     assert_exposes(&plan, 106_426, HistoricalBug::DeletedRecordsUnverified, "I1");
+}
+
+/// The run must survive `damage`, and lose committed records to it once nothing is repaired.
+#[track_caller]
+fn assert_damage_spreads_unless_repaired(seed: u64, damage: &str) {
+    let faults = Faults { bit_flips: true, lossy_crashes: true, elections: true, ..Faults::NONE };
+    let plan = with!(SimPlan::default(), faults = faults, patterns = Vec::new());
+    let plan = with!(plan, share_groups = ShareGroups::Always);
+    let buggy = with!(plan.clone(), bugs = vec![HistoricalBug::DamageNotRepaired]);
+    assert_seed(seed, |seed| {
+        let script = buggy.script(seed);
+        let mut events = script.events.iter().map(|event| event.to_string());
+        events.any(|event| event.contains("and damage a file"))
+            && RandomRun::new(script, &buggy).play(None).is_err_and(|failure| {
+                if std::env::var_os("DBG").is_some() {
+                    println!(
+                        "{seed} {} {:?} {}",
+                        failure.by,
+                        failure.whole.lines().find(|l| l.contains("is damaged")),
+                        failure.what
+                    );
+                }
+                failure.by.starts_with('I') && failure.whole.contains(damage)
+            })
+            && plan.run(seed).is_ok()
+    });
+}
+
+#[test]
+fn a_wrong_bit_in_the_log_start_checkpoint_deletes_nothing() {
+    assert_damage_spreads_unless_repaired(0, "log-start-offset-checkpoint is damaged: WrongBit");
+}
+
+#[test]
+fn a_wrong_base_offset_leaves_no_hole() {
+    assert_damage_spreads_unless_repaired(0, ".log is damaged: WrongBit outside a CRC");
+}
+
+#[test]
+fn a_zeroed_time_index_does_not_expire_its_segment() {
+    assert_damage_spreads_unless_repaired(0, ".timeindex is damaged: Zeroed");
 }
 
 #[test]

@@ -293,7 +293,7 @@ fn t13_stopping_the_broker_of_a_stalled_follower_lets_tombstones_expire() -> Res
 fn t13_an_unclean_election_restores_a_value_that_a_follower_had_compacted() -> Result<()> {
     let (compacting, behind) = (NodeId(4), NodeId(5));
     let mut removals = 0;
-    for changes in 0..30 {
+    for changes in 0..70 {
         let mut config = eager_cleaning(5).set("unclean.leader.election.enable", true);
         config.model.unclean_elections = true;
         config = config.set("replica.high.watermark.checkpoint.interval.ms", 3_600_000);
@@ -315,6 +315,6 @@ fn t13_an_unclean_election_restores_a_value_that_a_follower_had_compacted() -> R
         healthy(&mut simulation)?;
         ensure!(has(&simulation, 4, TOPIC, old), "after {changes} changes, `k` has no value");
     }
-    assert!((1..30).contains(&removals), "{removals} of the crashes came after the removal");
+    assert!((1..70).contains(&removals), "{removals} of the crashes came after the removal");
     Ok(())
 }

@@ -381,6 +381,7 @@ impl LogManager {
             let name = &partition.id().topic_partition;
             tracing::error!(partition = %name, %error, "log is corrupt; marking it uncleanable");
             self.uncleanable.lock().insert(partition.id().clone());
+            self.suspect(partition);
         } else {
             self.on_storage_failure(partition, error, events);
         }

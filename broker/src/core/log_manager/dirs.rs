@@ -3,8 +3,8 @@
 //! A failure takes only that directory's replicas offline. They return `KAFKA_STORAGE_ERROR`, stop
 //! fetching, and are never recreated in another directory (KAFKA-16234). An immediate heartbeat
 //! informs the controller, which elects new leaders. The directory stays offline until restart. An
-//! I/O error or corrupt file at startup has the same effect. A segment file that was deleted from
-//! outside fails only the requests that read it.
+//! I/O error at startup has the same effect. A file that is damaged or missing fails only the requests that
+//! read it, and its log is scrubbed (D03). Under Kafka's rules a corrupt file fails the directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use protocol::{BrokerEpoch, Uuid};
 use replication::time::Instant;
-use storage::internal::missing_file;
+use storage::internal::{may_be_damage, missing_file};
 use storage::{Disk, DynDisk, Identity, LogDir, LogDirError, LogError};
 
 use super::{LogEvent, LogManager, Slot};
@@ -148,6 +148,10 @@ impl LogManager {
             );
             return;
         }
+        if self.repairs_damage() && may_be_damage(error) {
+            tracing::debug!(partition = %name, %error, "a file may be damaged");
+            return self.suspect(partition);
+        }
         self.on_dir_error(partition.dir(), error, name, events);
     }
 
@@ -179,6 +183,11 @@ impl LogManager {
     pub(crate) fn on_read_error(&self, path: &Path, error: &io::Error, events: &mut Vec<LogEvent>) {
         if storage::is_out_of_descriptors(error) {
             return;
+        }
+        let is_short = self.repairs_damage() && error.kind() == io::ErrorKind::UnexpectedEof;
+        let mut partitions = is_short.then(|| self.online_partitions()).into_iter().flatten();
+        if let Some(partition) = partitions.find(|partition| partition.lock().log.dir() == path) {
+            return self.suspect(&partition);
         }
         let dir = self.dirs.lock().iter().position(|state| path.starts_with(&state.path));
         if let Some(dir) = dir {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use protocol::TopicPartition;
 use replication::time::Instant;
 use storage::Log;
+use storage::internal::{is_manifest_owed, is_manifest_stale};
 
 use super::LogManager;
 use crate::core::partition::{Partition, Task};
@@ -19,7 +20,7 @@ pub(super) struct FileDeadlines {
     /// The same entries, in two orders.
     by_name: BTreeMap<TopicPartition, Instant>,
     by_time: BTreeSet<(Instant, TopicPartition)>,
-    /// The partitions whose `leader-epoch-checkpoint` is out of date.
+    /// The partitions whose `leader-epoch-checkpoint` or manifest is out of date.
     new_epochs: BTreeSet<TopicPartition>,
 }
 
@@ -59,7 +60,8 @@ impl LogManager {
         for (name, partition) in self.take_changed(Task::Files) {
             let (deadline, has_new_epochs) = partition.map_or((None, false), |partition| {
                 let deadline = files_deadline(&partition, now);
-                (deadline, partition.lock().log.has_unflushed_epochs())
+                let log = &partition.lock().log;
+                (deadline, log.has_unflushed_epochs() || is_manifest_stale(log))
             });
             index.set(name, deadline, has_new_epochs);
         }
@@ -80,7 +82,7 @@ pub(super) fn files_deadline(partition: &Partition, now: Instant) -> Option<Inst
     let log: &Log = &partition.lock().log;
     // The pending sync of a new log belongs to its creation.
     let needs_sync = log.has_pending_sync() && partition.is_durable();
-    if log.is_interrupted() || log.has_unflushed_segments() || needs_sync {
+    if log.is_interrupted() || log.has_unflushed_segments() || needs_sync || is_manifest_owed(log) {
         return Some(now);
     }
     log.next_flush().into_iter().chain(log.next_file_removal()).min()

@@ -1,11 +1,12 @@
 //! Flushes logs without their partition locks, and queues the flushes that `flush.messages`
-//! requires. Appends made during one flush share the next.
+//! or a new log start offset requires. Appends made during one flush share the next.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use protocol::TopicIdPartition;
 use replication::time::Instant;
+use storage::internal::{Withdrawal, complete_manifest, plan_withdrawal};
 use storage::{FlushScope, FlushTicket, LogError};
 
 use super::{LogEvent, LogManager, RETRY_BACKOFF};
@@ -26,6 +27,18 @@ impl FilesGuard<'_> {
         self.partition().enqueue(Task::Files);
         Ok(())
     }
+
+    /// Removes records from the manifest, before they are removed from the log (D01).
+    pub(crate) fn withdraw(&self, withdrawal: Withdrawal) -> Result<(), LogError> {
+        let write = plan_withdrawal(&mut self.partition().lock().untracked().log, withdrawal);
+        if let Some(write) = write {
+            // If the records stay after all, maintenance lists them again.
+            self.partition().enqueue(Task::Files);
+            write.run()?;
+            complete_manifest(&mut self.partition().lock().untracked().log, &write);
+        }
+        Ok(())
+    }
 }
 
 impl LogManager {
@@ -42,7 +55,10 @@ impl LogManager {
     pub(crate) fn on_flush_tick(&self, events: &mut Vec<LogEvent>) -> Option<Instant> {
         let queued = std::mem::take(&mut *self.flush_queue.lock());
         let mut retry_at = None;
-        let flush = |files: &FilesGuard<'_>| files.flush(FlushScope::All);
+        let flush = |files: &FilesGuard<'_>| {
+            let has_records = files.partition().lock().log.is_flush_owed();
+            files.flush(if has_records { FlushScope::All } else { FlushScope::Manifest })
+        };
         for (partition, flushed) in self.on_files_of(queued.into_values().collect(), &flush) {
             let Err(error) = flushed else {
                 events.push(LogEvent::Flushed(partition));

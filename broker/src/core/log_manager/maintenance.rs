@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use replication::time::{Instant, Now};
+use storage::internal::{Withdrawal, apply_retention, plan_retention};
 use storage::{Disk, FlushScope, LogError};
 
 use super::file_deadlines::{DueFiles, files_deadline};
@@ -252,28 +253,15 @@ impl LogManager {
             if partition.lock().state.is_leader() {
                 files.remove_copy();
             }
-            let mut locked = partition.lock();
-            if !locked.has_role() || partition.is_removed() {
-                continue;
-            }
-            let replica = locked.untracked();
-            // The file cache can make a flush due without any change to the partition.
-            if replica.log.next_flush().is_some_and(|at| at <= now.monotonic) {
-                partition.enqueue(Task::Files);
-            }
-            let high_watermark = replica.state.high_watermark().offset;
-            let before = replica.log.log_start_offset();
-            let deleted = replica.log.delete_old_segments(high_watermark, now);
-            let start = replica.log.log_start_offset();
+            let deleted = apply_retention_to(&files, now);
+            drop(files);
+            let replica = partition.lock();
+            let (start, first) =
+                (replica.log.log_start_offset(), replica.log.segment_base_offsets().next());
             // No claim in the tier explains this deletion, should the log lose its own files (R07).
-            needs_checkpoint |= matches!(deleted, Ok(1..))
-                && replica.log.checkpointed_log_start()
-                    == replica.log.segment_base_offsets().next();
-            // Deleting the last segment rolls a new one, even if the start offset stays.
-            if start != before || !matches!(deleted, Ok(0)) {
-                locked.note_change();
-            }
-            drop((locked, files));
+            needs_checkpoint |=
+                matches!(deleted, Ok(1..)) && replica.log.checkpointed_log_start() == first;
+            drop(replica);
             match deleted {
                 Ok(0) => {}
                 Ok(count) => {
@@ -289,4 +277,27 @@ impl LogManager {
             self.checkpoint_log_starts(events);
         }
     }
+}
+
+/// Deletes a partition's expired segments, and returns their number.
+fn apply_retention_to(files: &FilesGuard<'_>, now: Now) -> Result<usize, LogError> {
+    let partition = files.partition();
+    let mut locked = partition.lock();
+    if !locked.has_role() || partition.is_removed() {
+        return Ok(0);
+    }
+    let replica = locked.untracked();
+    // The file cache can make a flush due without any change to the partition.
+    if replica.log.next_flush().is_some_and(|at| at <= now.monotonic) {
+        partition.enqueue(Task::Files);
+    }
+    let high_watermark = replica.state.high_watermark().offset;
+    let first = plan_retention(&mut replica.log, high_watermark, now).transpose();
+    let Some(first) = first else { return Ok(0) };
+    // Before the last segment is deleted, a new one is rolled.
+    locked.note_change();
+    drop(locked);
+    let first = first?;
+    files.withdraw(Withdrawal::Below(first))?;
+    apply_retention(&mut partition.lock().log, first, high_watermark, now)
 }

@@ -4,12 +4,13 @@
 //! and compaction. It never calls the replica manager. Anything that affects replication or delayed
 //! requests is appended to a list of `LogEvent`s, which the caller handles with no lock held.
 //!
-//! Lock order: cleaner or mover, a partition's files, checkpoints, directories, then a partition or the
+//! Lock order: cleaner, scrubber or mover, a partition's files, checkpoints, directories, then a partition or the
 //! partition table. Only the first three are held across a sync, and requests and timers never take
 //! them (`workers.rs`). The files of several partitions are locked in name order.
 
 mod checkpoints;
 mod cleaner;
+mod damaged;
 mod descriptors;
 mod dirs;
 mod file_deadlines;
@@ -18,10 +19,11 @@ mod maintenance;
 mod moves;
 mod placement;
 mod recovery;
+mod scrubber;
 mod workers;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
@@ -70,6 +72,8 @@ pub(crate) enum LogEvent {
     DirFailed(Vec<Arc<Partition>>),
     /// An interrupted operation on this partition's log was repaired.
     Repaired(Arc<Partition>, DeferredEffects),
+    /// This partition's log has been found to be damaged (D03).
+    Damaged(Arc<Partition>),
     /// A requested flush of this partition's log has completed.
     Flushed(Arc<Partition>),
     /// This replica has moved, and the metadata does not have its directory id yet.
@@ -116,6 +120,11 @@ pub struct LogManager {
     cleaner: Mutex<cleaner::Cleaner>,
     /// Logs with a corrupt or missing file, which the cleaner skips.
     uncleanable: Mutex<BTreeSet<TopicIdPartition>>,
+    scrubber: Mutex<scrubber::Scrubber>,
+    /// The logs that have failed a read, and wait for the scrubber.
+    suspects: Mutex<BTreeSet<TopicPartition>>,
+    /// Includes every damaged log. Taken before a partition.
+    damaged: Mutex<BTreeMap<TopicIdPartition, Weak<Partition>>>,
     flush_queue: Mutex<flusher::FlushQueue>,
     moves: moves::Moves,
     workers: OnceLock<Box<dyn DiskWorkers>>,

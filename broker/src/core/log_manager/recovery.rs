@@ -18,6 +18,7 @@ use storage::{Disk, DynDisk, LoadOptions, LogDir, LogDirError};
 
 use super::dirs::{DirState, DirToLoad};
 use super::maintenance::Schedule;
+use super::scrubber::Scrubber;
 use super::{LogManager, LogManagerConfig, Slot};
 use crate::core::counts::ReplicaCounts;
 use crate::core::host::Host;
@@ -73,7 +74,7 @@ fn usable_end(partition: &Partition) -> Offset {
 
 impl LogManager {
     /// Loads the directories, recovering logs after an unclean shutdown (T12). A directory with an
-    /// I/O error or corrupt file starts offline (C08).
+    /// I/O error starts offline (C08).
     pub(crate) fn open(
         mut open: OpenReplicas<'_>,
         config: LogManagerConfig,
@@ -97,6 +98,9 @@ impl LogManager {
             missing_files: Mutex::default(),
             cleaner: Mutex::default(),
             uncleanable: Mutex::default(),
+            scrubber: Mutex::new(Scrubber::new(now.monotonic)),
+            suspects: Mutex::default(),
+            damaged: Mutex::default(),
             flush_queue: Mutex::default(),
             moves: Default::default(),
             workers: OnceLock::new(),
@@ -145,7 +149,7 @@ impl LogManager {
     /// tick, which can replace the checkpoint.
     ///
     /// Each comes with its directory's id if the partition has a second log.
-    pub(crate) fn damaged_logs(&self) -> BTreeSet<(TopicIdPartition, Option<Uuid>)> {
+    pub(crate) fn shortened_logs(&self) -> BTreeSet<(TopicIdPartition, Option<Uuid>)> {
         let duplicates = self.duplicates.lock().clone();
         let logs = [self.online_partitions(), duplicates.clone()].concat();
         let mut damaged = BTreeSet::new();
@@ -165,9 +169,9 @@ impl LogManager {
     }
 
     /// Returns `epoch`, the result of [`super::previous_broker_epoch`], or -1 if loading found a
-    /// damaged or duplicate log. The broker then counts as crashed, even if it stops before reporting it.
+    /// shortened or duplicate log. The broker then counts as crashed, even if it stops before reporting it.
     pub fn confirm_clean_shutdown(&self, epoch: BrokerEpoch) -> BrokerEpoch {
-        let is_intact = self.damaged_logs().is_empty() && self.duplicates.lock().is_empty();
+        let is_intact = self.shortened_logs().is_empty() && self.duplicates.lock().is_empty();
         if is_intact { epoch } else { BrokerEpoch::NONE }
     }
 
@@ -182,7 +186,13 @@ impl LogManager {
     ) -> Result<Result<LoadedLogs, String>, StartupError> {
         let config_of = |partition: &TopicPartition| settings_of(partition).log.clone();
         let has_tier = remote_dir_key(&self.config.static_configs).is_some();
-        match load_logs(dir, LoadOptions { config_of: &config_of, threads }, has_tier, now) {
+        match load_logs(
+            dir,
+            LoadOptions { config_of: &config_of, threads },
+            has_tier,
+            self.rules(),
+            now,
+        ) {
             Ok(loaded) => Ok(Ok(loaded)),
             Err(LogDirError::Log(error)) if error.is_out_of_descriptors() => {
                 Err(StartupError::NoDescriptor(error))
@@ -221,6 +231,7 @@ impl LogManager {
             self.host.trace.emit(now, self.config.node, event);
             let counts = self.counts.topic(&name.topic);
             let partition = Arc::new(Partition::new(id, at, replica, settings, counts));
+            self.note_damage(&partition);
             self.register_log(name, partition)?;
         }
         Ok(())

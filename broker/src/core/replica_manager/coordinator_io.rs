@@ -11,6 +11,7 @@ use bytes::Bytes;
 use protocol::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
 use replication::partition::Wake;
 use replication::time::Now;
+use storage::internal::may_be_damage;
 use storage::{LeaderAppend, LeaderAppendOptions, LogError};
 
 use super::ReplicaManager;
@@ -35,10 +36,11 @@ impl CoordinatorEffects {
     }
 
     /// The backoff before retrying, if the operation ran out of file descriptors or needs a segment
-    /// file that is missing.
+    /// file that is missing or damaged.
     pub fn pause(&self) -> Option<Duration> {
         let failure = self.failure.as_ref();
-        failure.is_some_and(|error| !error.is_storage_failure()).then_some(RETRY_BACKOFF)
+        let is_temporary = |error: &LogError| !error.is_storage_failure() || may_be_damage(error);
+        failure.is_some_and(is_temporary).then_some(RETRY_BACKOFF)
     }
 
     /// Maps a log error to its code, recording it if it is a storage failure.

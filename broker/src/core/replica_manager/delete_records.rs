@@ -1,18 +1,22 @@
 //! DeleteRecords: the leader raises its log start offset immediately and responds once every live
-//! replica has done the same (I02).
+//! replica has made that offset durable (I02).
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use protocol::{ErrorCode, Offset, TopicPartition, Uuid};
-use replication::PartitionError;
 use replication::partition::Wake;
+use replication::{LogFacts, PartitionError};
+use storage::internal::{durable_log_start, is_manifest_owed};
 
 use super::ReplicaManager;
 use super::append::log_error_code;
 use super::delayed::{DelayedDeleteRecords, DelayedRequest, WaitingDeletion};
 use crate::core::internal_topics::is_internal_in;
 use crate::core::partition::{DeferredEffects, Partition};
+
+/// How long a request waits at least for the leader's own manifest.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The result for one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -60,8 +64,18 @@ impl ReplicaManager {
             }
             let metadata = manager.metadata();
             let replica = partition.lock();
-            replica.state.low_watermark(&replica.facts(), metadata.as_ref())
+            let durable =
+                LogFacts { log_start: durable_log_start(&replica.log), ..replica.facts() };
+            replica.state.low_watermark(&durable, metadata.as_ref())
         });
+        // Kafka responds at once in this case, so the request's timeout may be zero.
+        let awaits_only_flush =
+            waiting.iter().all(|WaitingDeletion { partition, required, .. }| {
+                let (metadata, replica) = (self.metadata(), partition.lock());
+                let low = replica.state.low_watermark(&replica.facts(), metadata.as_ref());
+                low.is_ok_and(|low| low >= *required)
+            });
+        let timeout = if awaits_only_flush { timeout.max(FLUSH_TIMEOUT) } else { timeout };
         let deletion = DelayedDeleteRecords { waiting, outcomes, low_watermark, reply };
         if deletion.is_complete() {
             self.complete_delete_records(deletion);
@@ -107,6 +121,9 @@ impl ReplicaManager {
         let target =
             replica.state.delete_records_target(requested, &facts).map_err(|error| error.code())?;
         let raised = replica.log.increment_log_start(target);
+        if is_manifest_owed(&replica.log) {
+            self.logs.request_flush(&partition);
+        }
         drop(replica);
         if let Err(error) = raised {
             if error.is_file_error() {

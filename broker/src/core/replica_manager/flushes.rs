@@ -27,13 +27,13 @@ impl ReplicaManager {
         self.with_logs(LogManager::on_flush_tick)
     }
 
-    /// Wakes the followers and producers that waited for a flush.
+    /// Wakes the requests that waited for a flush.
     pub(super) fn on_flushed(&self, partition: &Partition) {
         let (metadata, now) = (self.metadata(), self.now());
         let advanced = advance_to_flushed(&mut partition.lock(), &metadata, now);
         match advanced {
             Ok(deferred) => {
-                let wake = Wake { produce: true, fetch: true, ..Wake::NONE };
+                let wake = Wake::ALL;
                 self.apply_deferred(partition, deferred.then(DeferredEffects::waking(wake)));
             }
             Err(error) => self.on_storage_failure(partition, &error),

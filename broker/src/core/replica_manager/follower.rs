@@ -10,15 +10,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fetcher::{LeaderData, PartitionFailure, ReplicaAccess, ReplicaError, ReplicaLog};
-use protocol::{LeaderEpoch, NodeId, Offset, TopicIdPartition};
+use protocol::{LeaderEpoch, Offset, TopicIdPartition};
 use replication::EpochEndOffset;
 use replication::bugs::HistoricalBug;
 use replication::internal::{CopySource, LocalLogStart};
 use replication::partition::Wake;
 use replication::trace::{Event, Why};
 use replication::truncation::{FollowerLog, Truncation, decide_truncation};
-use storage::internal::first_gap;
-use storage::{FlushScope, LogError};
+use storage::internal::{Withdrawal, confirmed_bytes, is_manifest_owed, may_be_damage};
+use storage::{AppendInfo, FlushScope, Log, LogError};
 
 use super::ReplicaManager;
 use super::log_copy::active_copy;
@@ -42,7 +42,7 @@ impl ReplicaManager {
 
     /// Converts a log error for the fetcher, taking the directory offline on a storage failure.
     pub(super) fn replica_error(&self, partition: &Partition, error: LogError) -> ReplicaError {
-        if error.is_out_of_descriptors() {
+        if error.is_out_of_descriptors() || (may_be_damage(&error) && self.logs.repairs_damage()) {
             self.on_storage_failure(partition, &error);
             return ReplicaError::NotNow(error.to_string());
         }
@@ -70,7 +70,13 @@ impl ReplicaManager {
         removal: Removal,
     ) -> Result<(), ReplicaError> {
         let found = self.followed(partition)?;
-        if active_copy(&found, leader_epoch).is_some() {
+        let replica = found.lock();
+        let (needs_repair, start) = (self.needs_repair(&replica), replica.log.log_start_offset());
+        drop(replica);
+        if needs_repair {
+            let start = if removal == Removal::All { offset } else { start.min(offset) };
+            return self.begin_repair(&found, start);
+        } else if active_copy(&found, leader_epoch).is_some() {
             // The offset refers to the copy, not to the log.
             self.remove_copy(&found, leader_epoch);
             return Ok(());
@@ -80,38 +86,6 @@ impl ReplicaManager {
         let truncated = self.logs.blocking(truncate);
         self.apply_deferred(&found, deferred);
         truncated.unwrap_or_else(|error| Err(self.replica_error(&found, error)))
-    }
-
-    /// The gap in this replica's log, if it is outside the ISR and ELR and has a leader (C09).
-    pub(super) fn gap_to_fetch(&self, partition: &Partition) -> Option<Offset> {
-        let (gap, id) = (first_gap(&partition.lock().log)?, partition.id());
-        let metadata = self.metadata();
-        let image = metadata.image.partition(id.topic_id, id.topic_partition.partition)?;
-        let is_eligible = image
-            .isr
-            .iter()
-            .chain(&image.eligible_leader_replicas)
-            .any(|id| *id == self.config.node);
-        let is_ignored = self.rules().has(HistoricalBug::LostLogStaysEligible);
-        (image.leader != NodeId::NONE && !is_eligible && !is_ignored).then_some(gap)
-    }
-
-    /// Truncates at [`Self::gap_to_fetch`]. This must succeed before the first fetch in `epoch`.
-    pub(super) fn truncate_at_gap(
-        &self,
-        partition: &Partition,
-        epoch: LeaderEpoch,
-    ) -> Result<(), ReplicaError> {
-        let Some(gap) = self.gap_to_fetch(partition) else { return Ok(()) };
-        let replica = partition.lock();
-        let (offset, removal) = if gap > replica.log.local_log_start_offset() {
-            // The last whole batch goes too, because a truncation cannot begin at a torn one.
-            (gap - 1, Removal::Tail(Why::RecoveredFromDisk))
-        } else {
-            (replica.log.log_start_offset(), Removal::All)
-        };
-        drop(replica);
-        self.truncate(partition.id(), epoch, offset, removal)
     }
 
     /// Lowers the checkpoints, truncates and syncs. `deferred` is set even if the sync fails. The
@@ -126,6 +100,11 @@ impl ReplicaManager {
     ) -> Result<Result<(), ReplicaError>, LogError> {
         let files = partition.lock_files();
         let _checkpoints = self.logs.lower_checkpoints(partition, offset)?;
+        let withdrawal = match removal {
+            Removal::All => Withdrawal::All(offset),
+            Removal::Tail(_) => Withdrawal::From(partition.lock().log.truncation_point(offset)?),
+        };
+        files.withdraw(withdrawal)?;
         let mut replica = partition.lock();
         let mut copy =
             if removal == Removal::All { None } else { replica.log.prefix_copy(offset)? };
@@ -158,19 +137,37 @@ impl ReplicaManager {
         files.flush(FlushScope::Pending).map(Ok)
     }
 
+    /// Appends the leader's batches, up to one whose offsets or epoch are in doubt (D02).
+    pub(super) fn append_confirmed(
+        &self,
+        log: &mut Log,
+        data: &LeaderData,
+        bytes: &bytes::Bytes,
+    ) -> Result<Option<AppendInfo>, LogError> {
+        if bytes.is_empty() {
+            return Ok(None);
+        }
+        let len = match self.logs.repairs_damage() {
+            true => confirmed_bytes(log, bytes, data.leader_epoch, data.high_watermark)?,
+            false => bytes.len(),
+        };
+        log.append_as_follower(&bytes.slice(..len), data.leader_epoch, self.now())
+    }
+
     fn append_locked(
         &self,
         replica: &mut Replica,
         data: &LeaderData,
         bytes: &bytes::Bytes,
     ) -> Result<Option<(Offset, Offset)>, LogError> {
-        if bytes.is_empty() {
-            return Ok(None);
-        }
-        let now = self.now();
-        let info = replica.log.append_as_follower(bytes, data.leader_epoch, now)?;
+        let info = self.append_confirmed(&mut replica.log, data, bytes)?;
         Ok(info.map(|info| (info.base_offset, info.last_offset.next())))
     }
+}
+
+/// Whether the next fetch would acknowledge something that must be durable first.
+fn is_flush_owed(log: &Log) -> bool {
+    log.is_flush_owed() || is_manifest_owed(log)
 }
 
 fn log_of(replica: &Replica) -> ReplicaLog {
@@ -190,7 +187,14 @@ impl ReplicaAccess for ReplicaManager {
     fn log(&self, partition: &TopicIdPartition) -> Result<ReplicaLog, ReplicaError> {
         let found = self.followed(partition)?;
         let replica = found.lock();
-        Ok(active_copy(&found, replica.state.leader_epoch()).unwrap_or_else(|| log_of(&replica)))
+        let copy = active_copy(&found, replica.state.leader_epoch());
+        if copy.is_some() || !self.needs_repair(&replica) {
+            return Ok(copy.unwrap_or_else(|| log_of(&replica)));
+        }
+        let start = replica.log.log_start_offset();
+        drop(replica);
+        self.begin_repair(&found, start)?;
+        self.log(partition)
     }
 
     fn decide_truncation(
@@ -247,6 +251,10 @@ impl ReplicaAccess for ReplicaManager {
     ) -> Result<(), ReplicaError> {
         let found = self.followed(partition)?;
         let replica = found.lock();
+        if self.needs_repair(&replica) {
+            drop(replica);
+            return self.begin_repair(&found, source.log_start_offset.min(offset));
+        }
         // After an unclean election, the lost records may be the ones for which compaction has
         // removed earlier values, here or on the replica that this one copied (T13).
         let loses_committed = offset < replica.state.high_watermark().offset;
@@ -333,7 +341,7 @@ impl ReplicaAccess for ReplicaManager {
             return Err(ReplicaError::NotFollower);
         }
         let log_end_offset = replica.log.log_end_offset();
-        if data.fetch_offset != log_end_offset {
+        if data.fetch_offset != log_end_offset || self.needs_repair(&replica) {
             return Err(ReplicaError::UnexpectedOffset { log_end_offset });
         }
         let appended = self.append_locked(&mut replica, &data, &bytes);
@@ -352,7 +360,7 @@ impl ReplicaAccess for ReplicaManager {
             Ok((appended, replica.apply_effects(effects)?))
         });
         let log = log_of(&replica);
-        if replica.log.is_flush_owed() {
+        if is_flush_owed(&replica.log) {
             self.logs.request_flush(&found);
         }
         drop(replica);
@@ -394,7 +402,7 @@ impl ReplicaAccess for ReplicaManager {
     }
 
     fn is_flushing(&self, partition: &TopicIdPartition) -> bool {
-        self.followed(partition).is_ok_and(|found| found.lock().log.is_flush_owed())
+        self.followed(partition).is_ok_and(|found| is_flush_owed(&found.lock().log))
             || self.remote.as_ref().is_some_and(|remote| remote.is_restoring(partition))
     }
 

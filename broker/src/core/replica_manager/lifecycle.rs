@@ -114,9 +114,11 @@ impl ReplicaManager {
         let now = self.now();
         self.with_logs(|logs, events| logs.on_tick(now, events));
         let moves = self.with_logs(|logs, events| logs.on_move_tick(&self.metadata(), events));
+        let scrub = self.with_logs(|logs, events| logs.on_scrub_tick(now, events));
         self.retry_creations(now)
             .into_iter()
             .chain(moves)
+            .chain(scrub)
             .fold(self.logs.next_deadline(), Instant::min)
     }
 

@@ -1,4 +1,4 @@
-//! Copies a compacted log again, beside the old one, and then replaces it (T13).
+//! Copies a compacted or damaged log again, beside the old one, and then replaces it (T13, D03).
 //!
 //! Until then the old log is the replica: it is reported to the controller, leads if it is elected,
 //! and survives a restart. Only the fetcher sees the copy, and only in the leader epoch that the copy
@@ -15,10 +15,13 @@ use replication::partition::PartitionRegistration;
 use replication::time::Now;
 use replication::trace::{Event, Why};
 use replication::{LogFacts, LogOffsetMetadata};
-use storage::internal::{create_copy, flush_copy, is_copy_intact, replace_with_copy};
+use storage::internal::{
+    create_copy, damage, flush_copy, is_copy_intact, keep_damaged_files, replace_with_copy,
+};
 use storage::{AdoptedRemoval, FlushScope, Log, LogError};
 
 use super::ReplicaManager;
+use super::remote::apply_tiering;
 use crate::core::journal::EVENT_LOGGER;
 use crate::core::partition::{DeferredEffects, FilesGuard, LogCopy, Partition};
 
@@ -95,12 +98,16 @@ impl ReplicaManager {
         let replica = partition.lock();
         let (dir, config) = (replica.log.dir().to_path_buf(), replica.log.config().clone());
         let has_records = !is_empty(&replica.log);
+        let (cause, rule) =
+            if damage(&replica.log).is_some() { ("damage", "D03") } else { ("compaction", "T13") };
         drop(replica);
-        let log = create_copy(self.logs.disk(), &dir, (name.clone(), config), start, self.now())?;
+        let mut log =
+            create_copy(self.logs.disk(), &dir, (name.clone(), config), start, self.now())?;
+        storage::internal::keep_manifest_under(&mut log, self.logs.rules());
         if has_records {
             tracing::info!(
                 target: EVENT_LOGGER, node = %self.config.node,
-                "{name}: copying the log again after compaction, from offset {start} (T13)"
+                "{name}: copying the log again after {cause}, from offset {start} ({rule})"
             );
         }
         Ok(Box::new(LogCopy { log, progress: CopyProgress::new(source.clone()) }))
@@ -123,7 +130,7 @@ impl ReplicaManager {
             }
             progress.on_high_watermark(data.high_watermark);
             if !bytes.is_empty() {
-                log.append_as_follower(bytes, data.leader_epoch, self.now())?;
+                self.append_confirmed(log, data, bytes)?;
                 self.counts.replication_bytes_in.add(bytes.len() as u64);
                 self.record_fetched_from_leader(partition, bytes.len());
             }
@@ -157,6 +164,8 @@ impl ReplicaManager {
         change: impl FnOnce(&mut Option<Box<LogCopy>>) -> Result<(), CopyError>,
     ) -> Result<(), ReplicaError> {
         let mut deferred = DeferredEffects::default();
+        let is_damaged = || damage(&partition.lock().log).is_some();
+        let was_damaged = is_damaged();
         let changed = self.logs.blocking(|| {
             let files = partition.lock_files();
             if partition.is_removed() || !partition.lock().follows(leader_epoch) {
@@ -170,6 +179,10 @@ impl ReplicaManager {
             changed
         });
         self.apply_deferred(partition, deferred);
+        if was_damaged && !is_damaged() {
+            self.logs.note_repair(partition);
+            apply_tiering(self, partition);
+        }
         changed.map_err(|error| match error {
             CopyError::Log(error) => self.replica_error(partition, error),
             CopyError::Replica(error) => error,
@@ -201,6 +214,7 @@ impl ReplicaManager {
         let is_unused = from == start
             && replica.log.size_bytes() == 0
             && replica.log.first_unstable_offset().is_none();
+        keep_damaged_files(&replica.log, self.now())?;
         replace_with_copy(&mut replica.log, copy.log)?;
         // To the replication rules, the log has been emptied and has then received the copy.
         let (why, log_end) = (Why::BelowLeaderLogStart, LogOffsetMetadata::message_only(start));

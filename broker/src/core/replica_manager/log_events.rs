@@ -49,6 +49,7 @@ impl ReplicaManager {
         for event in events {
             match event {
                 LogEvent::DirFailed(partitions) => self.on_dir_failed(partitions),
+                LogEvent::Damaged(partition) => self.on_damaged(&partition),
                 LogEvent::Moved(id, dir) => self.assign(id, dir),
                 LogEvent::Flushed(partition) => self.on_flushed(&partition),
                 LogEvent::Repaired(partition, deferred) => {

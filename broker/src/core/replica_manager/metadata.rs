@@ -215,13 +215,6 @@ impl ReplicaManager {
         if let Err(error) = written {
             self.on_storage_failure(partition, &error);
         }
-        if let RoleChange::Follower { restart_fetcher: true } = role
-            && let Err(error) = self.truncate_at_gap(partition, registration.leader_epoch)
-        {
-            let name = &partition.id().topic_partition;
-            tracing::error!("{name} has a gap, and fetches nothing in this leader epoch: {error}");
-            changes.start.retain(|followed| followed.partition != *partition.id());
-        }
     }
 
     /// Restarts fetching from leaders whose registration changed, since their address may differ.
@@ -249,7 +242,6 @@ impl ReplicaManager {
                 || leader_epoch == LeaderEpoch::NONE
                 || !delta.changed_brokers.contains(&leader)
                 || metadata.alive(leader).is_none()
-                || self.gap_to_fetch(&partition).is_some()
             {
                 continue;
             }

@@ -29,6 +29,7 @@ mod offsets;
 mod outbox;
 mod read_error;
 pub(crate) mod remote;
+mod repair;
 mod request_trace;
 pub(crate) mod tasks;
 #[cfg(test)]

@@ -8,6 +8,7 @@ use replication::Rules;
 use replication::partition::FetchIsolation;
 use replication::time::Instant;
 use serde::{Deserialize, Serialize};
+use storage::internal::damage;
 
 use super::ReplicaManager;
 use crate::core::Broker;
@@ -28,6 +29,9 @@ pub struct NodeReport {
     /// The local log start offset of each tiered replica, by topic name and partition index.
     #[serde(default)]
     pub local_log_starts: BTreeMap<String, BTreeMap<i32, i64>>,
+    /// The first damaged offset of each damaged replica, by topic name and partition index.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub damaged_from: BTreeMap<String, BTreeMap<i32, i64>>,
     /// The rules that it follows. Earlier releases do not report them.
     pub rules: Option<Rules>,
 }
@@ -42,7 +46,8 @@ impl NodeReport {
     ) -> NodeReport {
         let local_log_starts = broker.map(|it| it.replicas.local_log_starts()).unwrap_or_default();
         let view = NodeView::of(broker, controller, internal);
-        NodeReport { view, local_log_starts, rules: Some(rules) }
+        let damaged_from = broker.map(|it| it.replicas.damaged_from()).unwrap_or_default();
+        NodeReport { view, local_log_starts, damaged_from, rules: Some(rules) }
     }
 }
 
@@ -75,6 +80,17 @@ impl ReplicaManager {
             }
         }
         views
+    }
+
+    fn damaged_from(&self) -> BTreeMap<String, BTreeMap<i32, i64>> {
+        let mut starts: BTreeMap<String, BTreeMap<i32, i64>> = BTreeMap::new();
+        for partition in self.logs.damaged_partitions() {
+            let name = &partition.id().topic_partition;
+            let start =
+                damage(&partition.lock().log).map(|offsets| (name.partition, offsets.start.get()));
+            starts.entry(name.topic.to_string()).or_default().extend(start);
+        }
+        starts
     }
 
     fn local_log_starts(&self) -> BTreeMap<String, BTreeMap<i32, i64>> {

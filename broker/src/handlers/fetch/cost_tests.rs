@@ -94,7 +94,7 @@ fn take_visits(broker: &TestBroker) -> Vec<u64> {
 }
 
 #[test]
-fn replicating_and_consuming_one_partition_never_visits_the_idle_ones() {
+fn replicating_and_consuming_one_partition_leaves_the_idle_ones_to_the_scrub() {
     let broker = broker(&[1, 2]);
     let mut follower = Session::open(&broker, FOLLOWER);
     let mut consumer = Session::open(&broker, CONSUMER);
@@ -110,7 +110,8 @@ fn replicating_and_consuming_one_partition_never_visits_the_idle_ones() {
         // This runs both the ISR check and the scan for file maintenance.
         tick(&broker, 15_000);
     }
-    assert_eq!(take_visits(&broker)[1..], [0; PARTITIONS as usize - 1]);
+    // The scrub visits each partition once in a pass, and a pass starts at every second tick.
+    assert_eq!(take_visits(&broker)[1..], [5; PARTITIONS as usize - 1]);
 }
 
 #[test]

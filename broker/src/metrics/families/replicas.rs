@@ -244,5 +244,15 @@ fn add_cleaner(page: &mut Page, replicas: &ReplicaManager, now: Instant) {
         "Compacted logs that keep expired tombstones and markers until a follower catches up.",
         replicas.counts().logs_awaiting_followers.get(),
     );
+    page.gauge(
+        "highwater_logs_damaged",
+        "Logs that are damaged, and have not been repaired yet.",
+        replicas.logs().damaged_partitions().len() as u64,
+    );
+    page.counter(
+        "highwater_log_repairs_total",
+        "Damaged logs that were replaced by a copy of their leader's.",
+        replicas.counts().log_repairs.get(),
+    );
     page.counter("highwater_logs_cleaned_total", "Logs cleaned.", counts.cleaned.get());
 }

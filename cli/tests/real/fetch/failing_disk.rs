@@ -20,7 +20,9 @@ fn f08_a_read_error_during_a_send_takes_only_its_log_directory_offline() {
     let root = tempfile::tempdir().expect("a directory");
     let dirs = [root.path().join("one"), root.path().join("two")];
     let both = format!("{},{}", dirs[0].display(), dirs[1].display());
-    let mut cluster = cluster().brokers(1).set_on(1, "log.dirs", both).start().expect("a node");
+    // Otherwise a short file counts as damage to its log alone (D03).
+    let builder = cluster().brokers(1).set("highwater.rules", "damage-not-repaired");
+    let mut cluster = builder.set_on(1, "log.dirs", both).start().expect("a node");
     cluster.perform(&Action::create_topic(TOPIC, &[&[1], &[1]], &[])).expect("a topic");
     super::wait_until_led(&mut cluster, TOPIC, 2);
     let partition_dir = |partition: i32| {

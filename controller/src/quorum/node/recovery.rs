@@ -7,6 +7,8 @@
 //! takes their most recent log position as its *floor*. It replicates again, but votes only for a
 //! candidate at or above the floor, and does not campaign until its own log has reached it.
 //!
+//! A voter whose storage reports that it may have lost entries recovers in the same way, and keeps its log.
+//!
 //! A poll is a pre-vote request for epoch 1 and an empty log, which every member with a log rejects.
 //! A release that does not know polls therefore still responds, though without its log position.
 
@@ -110,6 +112,18 @@ impl<S: QuorumStorage> QuorumNode<S> {
             || intact + self.members.majority() > peers.len() + 1
             || !peers.is_empty() && reports().count() == peers.len();
         recovery.reports.values().map(|report| report.position).max().filter(|_| is_known)
+    }
+
+    /// Begins a recovery if the storage may have lost entries. A sole voter has nobody to recover from.
+    pub(super) fn recover_if_in_doubt(&mut self, now: Now) -> Result<(), QuorumError> {
+        let is_alone = self.members.is_local_voter() && self.members.peers().is_empty();
+        if self.storage().may_have_lost_entries() && !is_alone {
+            let node = self.config.node_id;
+            tracing::warn!(%node, "the metadata log may have lost entries; polling the other voters");
+            self.begin_recovery(now);
+            self.persist_standing()?;
+        }
+        Ok(())
     }
 
     pub(super) fn begin_recovery(&mut self, now: Now) {

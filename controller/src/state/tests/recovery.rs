@@ -55,6 +55,7 @@ impl Cluster {
         let reports = LogReports {
             missing: is_missing.then_some(key).into_iter().collect(),
             logs: vec![report.with_last_deleted_epoch(deleted.map(|first| first.epoch))],
+            ..LogReports::default()
         };
         reports.attach_to(&mut request);
         assert_eq!(self.send(1, request).error_code, 0);

@@ -73,7 +73,12 @@ impl Action {
 
     /// [`Action::CorruptRecords`] on the leader.
     pub fn corrupt_records(topic: &str, partition: i32, offset: i64) -> Self {
-        Self::CorruptRecords(CorruptRecords { topic: topic.into(), partition, offset, node: None })
+        Self::CorruptRecords(CorruptRecords {
+            topic: topic.into(),
+            partition,
+            offset,
+            ..Default::default()
+        })
     }
 
     /// [`Action::CreateTopic`] with the replicas of each partition, preferred leader first.

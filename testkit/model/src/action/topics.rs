@@ -199,6 +199,9 @@ arguments! {
         pub offset: i64,
         /// The replica's broker. The default is the leader.
         pub node: Option<Target>,
+        /// Lets the broker find the damage and repair the replica. The default is false.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        pub repair: bool,
     }
 
     /// Makes a partition lose its last records.

@@ -34,13 +34,13 @@ impl Run<'_> {
             )))
         })?;
         let isr = committed.map_err(refuse)?;
-        let offsets = self.replica_files(node, topic, index)?.corrupt(offset)?;
+        let offsets = self.replica_files(node, topic, index)?.corrupt(offset, corrupt.repair)?;
         let offsets =
             offsets.ok_or_else(|| refuse("compaction has removed its batch".to_owned()))?;
         let mut injected = self.engine.injected();
         let damaged = injected.corrupted.entry((topic.to_owned(), index)).or_default();
-        damaged.insert(node);
-        let is_last_copy = isr.iter().all(|node| damaged.contains(node));
+        damaged.extend(Some(node).filter(|_| !corrupt.repair));
+        let is_last_copy = isr.iter().all(|member| *member == node || damaged.contains(member));
         drop(injected);
         if is_last_copy {
             self.expect_data_loss();

@@ -64,14 +64,15 @@ impl Snapshot {
     }
 }
 
-/// Like [`Snapshot::assemble`], with the rules and the local log start offsets of tiered replicas.
+/// Like [`Snapshot::assemble`], with the rules, the damage, and the local log start offsets.
 pub fn assemble_reports(
     mut nodes: Vec<Node>,
     reports: impl Iterator<Item = (NodeId, Result<NodeReport, String>)>,
 ) -> Snapshot {
-    let (mut views, mut starts) = (Vec::new(), BTreeMap::new());
+    let (mut views, mut starts, mut damaged) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
     for (node, report) in reports {
-        let view = report.map(|NodeReport { view, local_log_starts, rules }| {
+        let view = report.map(|NodeReport { view, local_log_starts, damaged_from, rules }| {
+            damaged.insert(node, damaged_from);
             nodes.iter_mut().filter(|own| own.id == node).for_each(|own| own.rules = rules);
             starts.extend((!local_log_starts.is_empty()).then_some((node, local_log_starts)));
             view
@@ -82,6 +83,9 @@ pub fn assemble_reports(
     for Topic { name, partitions } in &mut snapshot.topics {
         for Partition { partition, replicas, removed_replicas, .. } in partitions {
             for replica in replicas.iter_mut().chain(removed_replicas) {
+                let of_node = damaged.get(&replica.node);
+                replica.damaged_from =
+                    of_node.and_then(|topics| topics.get(name)?.get(partition).copied());
                 let local = starts.get(&replica.node).and_then(|it| it.get(name)?.get(partition));
                 // The log can change between the two parts of a report.
                 let bounds = replica.log_start.zip(replica.log_end);

@@ -14,7 +14,7 @@ use controller::config::ConfigLayers;
 use protocol::records::BatchView;
 use protocol::{ErrorCode, NodeId, Offset, Records, RequestBody, ResponseBody, TopicId};
 use protocol::{LeaderEpoch, TopicIdPartition, TopicPartition};
-use storage::internal::{first_gap, is_tiered, lost_prefix};
+use storage::internal::{damage, is_tiered, lost_prefix};
 use testkit_checker::internal::{Retention, TierChecks, TierFacts};
 use testkit_checker::invariants::LogChange;
 
@@ -24,14 +24,15 @@ use crate::world::Simulation;
 
 impl Simulation {
     /// Whether a replica has lost its topic id, or the files that say that it is tiered, and has no
-    /// role yet. Until then it serves nothing. Nor does one with a gap while it has no leader.
+    /// role yet. Until then it serves nothing. Nor can one be read that started with a damaged log.
     pub(super) fn is_unidentified(
         &self,
         id: NodeId,
         partition: &Partition,
         replica: &Replica,
     ) -> bool {
-        if replica.state.leader() == NodeId::NONE && first_gap(&replica.log).is_some() {
+        let key = (id, partition.id().topic_partition.clone());
+        if damage(&replica.log).is_some() && !self.observer.seen.contains_key(&key) {
             return true;
         }
         let mut lost = self.tier.iter().flat_map(|tier| &tier.lost_checkpoints);

@@ -38,6 +38,10 @@ pub(crate) enum Loss {
     Restore,
     /// Some files of a tiered partition, or their ends. They cost the replica records only `with_records`.
     Files { partition: i32, with_records: bool, seed: u64 },
+    /// One file of any kind is damaged. If the node `is_running`, no process ends.
+    OneFile { is_running: bool, seed: u64 },
+    /// The last entry of its metadata log is damaged, which looks like a torn write (Q08).
+    LastMetadataEntry,
 }
 
 /// A node's loss of data, and the downtime around it.
@@ -55,6 +59,9 @@ pub(crate) struct DiskLoss {
 impl std::fmt::Display for DiskLoss {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let DiskLoss { target, down, .. } = self;
+        if let Loss::OneFile { is_running: true, .. } = self.loss {
+            return write!(f, "damage a file of {target}");
+        }
         f.write_str(if self.is_clean { "stop " } else { "kill " })?;
         match self.outage {
             Some(others) => write!(f, "{target} for {down:?} and the others for {others:?}")?,
@@ -68,6 +75,8 @@ impl std::fmt::Display for DiskLoss {
                 let kind = if with_records { "files of any kind" } else { "rebuildable files" };
                 write!(f, ", and damage {kind} of partition {partition}")
             }
+            Loss::OneFile { .. } => f.write_str(", and damage a file"),
+            Loss::LastMetadataEntry => f.write_str(", and damage its last metadata entry"),
             Loss::Restore => f.write_str(", and restore its disk from the last backup"),
         }
     }
@@ -108,7 +117,7 @@ impl SimPlan {
         Event::merge(events, actions.into_iter().filter(|(at, _)| *at < self.duration));
     }
 
-    fn victim(&self, random: &mut SimRandom) -> Target {
+    pub(super) fn victim(&self, random: &mut SimRandom) -> Target {
         match random.below(3) {
             0 => Target::Leader(random.below(self.busy_partitions() as u64) as i32),
             _ => Target::Node(random.between(1, 4) as i32),
@@ -169,11 +178,13 @@ impl Run<'_> {
     pub(super) fn lose_disk(&mut self, node: NodeId, fault: &DiskLoss) -> Result<()> {
         if !self.may_lose_disk(node, fault) {
             return Ok(());
+        } else if let Loss::OneFile { is_running: true, seed } = fault.loss {
+            return self.damage_file(node, seed);
         }
         let mut downtimes = vec![(node, fault.down)];
         let others = self.simulation.node_ids().iter().copied().filter(|other| *other != node);
         downtimes.extend(others.zip(fault.outage.into_iter().flatten()));
-        if fault.loss == Loss::Restore {
+        if matches!(fault.loss, Loss::Restore | Loss::OneFile { .. }) {
             downtimes.iter_mut().for_each(|(_, down)| *down = fault.down.min(*down));
         }
         let committed = self.committed_offsets();
@@ -201,6 +212,8 @@ impl Run<'_> {
             is_compared && self.may_lose(node) && simulation.network.is_fault_free();
         match fault.loss {
             Loss::Restore => return self.backups.contains_key(&node) && may_lose_undetected,
+            Loss::OneFile { .. } => return may_lose_undetected,
+            Loss::LastMetadataEntry => return self.are_voters_intact(),
             Loss::Files { with_records, .. } => {
                 return self.is_tiered && (may_lose_undetected || !with_records);
             }
@@ -277,6 +290,12 @@ impl Run<'_> {
             }
             Loss::Files { partition, with_records, seed } => {
                 self.lose_files(node, partition, with_records, seed)
+            }
+            Loss::OneFile { seed, .. } => self.damage_file(node, seed),
+            Loss::LastMetadataEntry => {
+                self.log(format!("the last metadata entry of node {node} is damaged"));
+                self.has_wiped = true;
+                Ok(self.simulation.node(node).quorum_storage.lose_last_entry()?)
             }
             Loss::Restore => {
                 let Some(backup) = self.backups.get(&node).cloned() else { return Ok(()) };

@@ -77,6 +77,7 @@ impl SimPlan {
         self.add_rebalances(seed, &mut events);
         self.add_tiering(seed, &mut events, &mut properties);
         self.add_operations(seed, &mut events, &mut properties);
+        self.add_damage(seed, &mut events, &mut properties);
         Script { seed, min_isr, latency_max, snapshots, properties, events }
     }
 

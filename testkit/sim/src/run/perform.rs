@@ -396,6 +396,7 @@ impl Run<'_> {
     fn is_recovering(&mut self) -> bool {
         if let Some(node) = self.recovering
             && self.corrupted.is_none()
+            && self.scrubbed_at.is_none_or(|at| at <= self.simulation.now())
             && self.simulation.node(node).running().is_some()
             && self.simulation.is_replicated_everywhere()
         {

@@ -37,7 +37,8 @@ pub struct Faults {
     /// One-shot I/O faults: errors, torn writes and silent corruption.
     pub single_calls: bool,
     /// Bit rot in CRC-protected bytes, on one disk at a time. The disk is then replaced, so this is
-    /// a total data loss on that node and also requires `lossy_crashes`.
+    /// a total data loss on that node and also requires `lossy_crashes`. With both, some runs also
+    /// damage one file of any kind, which its node must repair by itself.
     pub bit_flips: bool,
     /// Partition reassignments.
     pub reassignments: bool,

@@ -293,6 +293,7 @@ impl<'a, S: Shard> Context<'a, S> {
             }
             Err(error) => {
                 tracing::error!(%partition, %error, "{} failed to load its partition", S::NAME);
+                replicas.logs().suspect(self.partition);
                 self.unload(shard);
             }
         }

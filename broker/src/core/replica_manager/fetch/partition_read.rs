@@ -15,7 +15,7 @@ use replication::time::Now;
 use replication::trace::{Event, Why};
 use replication::{EpochEndOffset, FollowerFetch, LogOffsetMetadata, removal};
 use storage::LogError;
-use storage::internal::is_epoch_lost;
+use storage::internal::{check_first_batch, is_epoch_lost};
 
 use super::types::{FetchParams, FetchResult, error_result};
 use crate::core::metadata_cache::MetadataCache;
@@ -244,6 +244,9 @@ impl ReplicaManager {
         if is_throttled {
             data.records = Records::empty();
         }
+        if !data.records.is_empty() && may_have_rejected_batch(replica, request) {
+            check_first_batch(&replica.log, &data)?;
+        }
         // The response has the high watermark from before this fetch advances it (H01).
         let mut result = self.offsets_result(replica, request);
         let deferred = self.update_follower(replica, request, data.start, &facts)?;
@@ -365,6 +368,16 @@ impl ReplicaManager {
             request.now.monotonic,
         )
     }
+}
+
+/// Whether a follower may have rejected the batch that it fetches, or left it for this fetch (D02). An
+/// in-sync follower fetches no committed records, and rarely the same offset twice.
+fn may_have_rejected_batch(replica: &Replica, request: &ReadRequest<'_>) -> bool {
+    let FetchReader::Replica(id) = request.params.reader else { return false };
+    let offset = request.requested.fetch.fetch_offset;
+    let follower = replica.state.follower(id).filter(|_| request.update_follower);
+    offset < replica.state.high_watermark().offset
+        || follower.is_some_and(|follower| follower.log_end.offset == offset)
 }
 
 /// The diverging epoch for a follower that may have to copy the log, although it is not below the

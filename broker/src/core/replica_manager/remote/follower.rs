@@ -57,6 +57,7 @@ pub(crate) fn restore(
         drop(replica);
         let (of, start) = ((name.clone(), config), (log_start, &prefix));
         let mut log = restore_copy(replicas.logs.disk(), &dir, of, start, replicas.now())?;
+        storage::internal::keep_manifest_under(&mut log, replicas.logs.rules());
         let adopted = log.begin_adoption(leader_epoch, removal);
         adopted.write()?;
         log.complete_adoption(&adopted);

@@ -239,8 +239,13 @@ impl Fixture {
     }
 
     fn checkpoint(&self) -> String {
-        let path = self.root.path().join("cleaner-offset-checkpoint");
-        fs::read_to_string(path).unwrap_or_default()
+        self.entries_of("cleaner-offset-checkpoint")
+    }
+
+    /// The lines of a checkpoint after its header and its checksum.
+    fn entries_of(&self, name: &str) -> String {
+        let text = fs::read_to_string(self.root.path().join(name)).unwrap_or_default();
+        text.split_inclusive('\n').skip(3).collect()
     }
 }
 
@@ -257,7 +262,7 @@ fn dirty_logs_are_cleaned_incrementally_and_checkpointed() {
     for partition in 0..3 {
         assert_eq!(fixture.offsets(partition), cleaned());
     }
-    assert_eq!(fixture.checkpoint(), "0\n3\nt 0 60\nt 1 60\nt 2 60\n");
+    assert_eq!(fixture.checkpoint(), "t 0 60\nt 1 60\nt 2 60\n");
     assert_eq!(fixture.tick_until_idle(), 1, "nothing is dirty any more");
     // The next scan is due after log.cleaner.backoff.ms.
     let now = fixture.clock.now().monotonic;
@@ -318,7 +323,7 @@ fn the_throttle_spreads_the_work_over_time() {
 }
 
 #[test]
-fn corrupt_log_is_skipped_and_stays_readable() {
+fn corrupt_log_is_skipped_and_stays_online() {
     let fixture = fixture(2, &[], |root| {
         let path = root.join("t-0").join("00000000000000000000.log");
         let mut bytes = fs::read(&path).expect("there");
@@ -327,9 +332,11 @@ fn corrupt_log_is_skipped_and_stays_readable() {
     });
     fixture.tick_until_idle();
     assert_eq!(fixture.offsets(1), cleaned());
-    assert_eq!(fixture.offsets(0).len(), 120, "the corrupt log is unchanged");
+    let corrupt = fixture.replicas.online_partitions()[0].clone();
+    let damage = storage::internal::damage(&corrupt.lock().log);
+    assert_eq!(damage.map(|offsets| offsets.start), Some(Offset::ZERO));
     assert_eq!(fixture.replicas.online_partitions().len(), 2);
-    assert_eq!(fixture.checkpoint(), "0\n1\nt 1 60\n");
+    assert_eq!(fixture.checkpoint(), "t 1 60\n");
     assert_eq!(fixture.replicas.logs.uncleanable().len(), 1);
 }
 
@@ -337,19 +344,16 @@ fn corrupt_log_is_skipped_and_stays_readable() {
 fn checkpoints_are_lowered_before_truncation() {
     let fixture = fixture(2, &[], |_| {});
     fixture.tick_until_idle();
-    assert_eq!(fixture.checkpoint(), "0\n2\nt 0 60\nt 1 60\n");
-    let recovery_points = || {
-        let path = fixture.root.path().join("recovery-point-offset-checkpoint");
-        fs::read_to_string(path).expect("written")
-    };
-    assert_eq!(recovery_points(), "0\n2\nt 0 120\nt 1 120\n");
+    assert_eq!(fixture.checkpoint(), "t 0 60\nt 1 60\n");
+    let recovery_points = || fixture.entries_of("recovery-point-offset-checkpoint");
+    assert_eq!(recovery_points(), "t 0 120\nt 1 120\n");
     let partition = fixture.replicas.online_partitions()[0].clone();
     drop(fixture.replicas.logs.lower_checkpoints(&partition, Offset(91)).expect("written"));
-    assert_eq!(recovery_points(), "0\n2\nt 0 90\nt 1 120\n", "truncation removes whole batches");
-    assert_eq!(fixture.checkpoint(), "0\n2\nt 0 60\nt 1 60\n");
+    assert_eq!(recovery_points(), "t 0 90\nt 1 120\n", "truncation removes whole batches");
+    assert_eq!(fixture.checkpoint(), "t 0 60\nt 1 60\n");
     drop(fixture.replicas.logs.lower_checkpoints(&partition, Offset(30)).expect("written"));
-    assert_eq!(recovery_points(), "0\n2\nt 0 30\nt 1 120\n");
-    assert_eq!(fixture.checkpoint(), "0\n2\nt 0 30\nt 1 60\n");
+    assert_eq!(recovery_points(), "t 0 30\nt 1 120\n");
+    assert_eq!(fixture.checkpoint(), "t 0 30\nt 1 60\n");
 }
 
 /// Topic configs arrive with the metadata, and they might specify unlimited retention.
@@ -393,7 +397,7 @@ fn a_log_whose_cleaning_keeps_failing_goes_last_and_is_retried() {
     };
     clean_and_back_off();
     clean_and_back_off();
-    assert_eq!(fixture.checkpoint(), "0\n2\nt 1 60\nt 2 60\n");
+    assert_eq!(fixture.checkpoint(), "t 1 60\nt 2 60\n");
     fs::remove_file(&marker).expect("removed");
     clean_and_back_off();
     assert_eq!(fixture.offsets(0), cleaned());
