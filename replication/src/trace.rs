@@ -491,7 +491,10 @@ impl fmt::Display for Event {
         }
         if self.is_compaction_discard() {
             // The format has no reason for this, so the event carries that of T11.
-            return write!(f, "replaced the log with a new copy after compaction (T13)");
+            return write!(
+                f,
+                "replaced the log with a new copy after compaction (T13) or damage (D03)"
+            );
         }
         self.fmt_what(f)?;
         write!(f, "; {}", self.why())

@@ -177,6 +177,8 @@ fn read_checkpoint<D: Disk>(
     Ok(())
 }
 
+pub(crate) const CHECKSUM_MISMATCH: &str = "checksum mismatch";
+
 /// Reads an offset checkpoint. A missing file is treated as empty.
 ///
 /// # Errors
@@ -195,7 +197,7 @@ pub fn read_offsets<D: Disk>(disk: &D, dir: &Path, name: &str) -> Result<Partiti
         Some(stored)
             if stored.get() != i64::from(crc32c::crc32c(entries_text(&offsets).as_bytes())) =>
         {
-            Err(malformed(&dir.join(name), 2, "checksum mismatch"))
+            Err(malformed(&dir.join(name), 2, CHECKSUM_MISMATCH))
         }
         _ => Ok(offsets),
     }

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use protocol::{Offset, TopicPartition};
@@ -30,17 +31,27 @@ pub(crate) struct DirCheckpoints {
     path: PathBuf,
     /// The contents of each file that has been read or written.
     cache: Mutex<BTreeMap<&'static str, PartitionOffsets>>,
+    /// Whether the files are written with checksums, which Kafka's lack.
+    pub(crate) is_checked: AtomicBool,
 }
 
 impl DirCheckpoints {
     pub(crate) fn new(disk: DynDisk, path: PathBuf) -> Self {
-        Self { disk, path, cache: Mutex::default() }
+        Self { disk, path, cache: Mutex::default(), is_checked: AtomicBool::new(true) }
     }
 
     /// Reloads the file, bypassing the cache.
     pub(crate) fn read(&self, name: &'static str) -> Result<PartitionOffsets> {
         self.cache.lock().remove(name);
         self.with_offsets(name, PartitionOffsets::clone)
+    }
+
+    fn write_file(&self, name: &str, offsets: &PartitionOffsets) -> Result<()> {
+        if self.is_checked.load(Ordering::Relaxed) {
+            checkpoint::write_checked_offsets(&self.disk, &self.path, name, offsets)
+        } else {
+            checkpoint::write_offsets(&self.disk, &self.path, name, offsets)
+        }
     }
 
     /// Replaces the file unless its contents are unchanged.
@@ -51,7 +62,7 @@ impl DirCheckpoints {
         }
         // A failed write may leave either version, so invalidate the cache first.
         cache.remove(name);
-        checkpoint::write_checked_offsets(&self.disk, &self.path, name, offsets)?;
+        self.write_file(name, offsets)?;
         cache.insert(name, offsets.clone());
         Ok(())
     }

@@ -70,6 +70,8 @@ pub(crate) struct Sequence<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct ValidPrefix {
     pub(crate) size_bytes: u64,
+    /// The offset after the last batch that was accepted.
+    pub(crate) end_offset: Option<Offset>,
     /// Why the prefix ends before the input does.
     pub(crate) problem: Option<String>,
     /// The size without the last batch, if that follows a gap or starts an epoch. Only a successor can
@@ -108,6 +110,7 @@ impl Sequence<'_> {
         prefix.size_bytes += header.size_in_bytes() as u64;
         prefix.epoch = prefix.epoch.max(Some(epoch));
         self.offsets.start = header.next_offset();
+        prefix.end_offset = Some(header.next_offset());
         true
     }
 

@@ -11,7 +11,7 @@ use controller::log_reports::{LogReport, PartitionKey};
 use controller::{ClusterImage, ImageDelta};
 use parking_lot::Mutex;
 use protocol::{LeaderEpoch, TopicId, TopicIdPartition, TopicPartition, Uuid};
-use storage::internal::{damage, mark_unverified};
+use storage::internal::{confirm_accepted_loss, damage, mark_unverified};
 
 use super::lifecycle::BrokerLifecycle;
 use super::log_manager::Slot;
@@ -92,7 +92,12 @@ impl LogReporter {
                 (partition.id().topic_id, partition.id().topic_partition.partition);
             let image = metadata.image.partition(topic_id, index)?;
             let report = (PartitionKey::new(topic_id, index), image.partition_epoch.get());
-            must_report_damage(image, node).then_some(report)
+            let has_successor = must_report_damage(image, node);
+            let mut replica = partition.lock();
+            if image.leader == node && !has_successor && confirm_accepted_loss(&mut replica.log) {
+                replica.note_change();
+            }
+            has_successor.then_some(report)
         });
         self.lifecycle.set_damaged_logs(reports.collect());
     }

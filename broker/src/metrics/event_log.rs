@@ -122,7 +122,7 @@ fn broker_change(event: &Event) -> Option<String> {
         }
         Event::Truncated { from, to, .. } if from > to => "log truncated".to_owned(),
         _ if event.is_compaction_discard() => {
-            "replaced the log with a new copy after compaction (T13)".to_owned()
+            "replaced the log with a new copy after compaction (T13) or damage (D03)".to_owned()
         }
         Event::TruncatedFully { .. } => "log fully truncated".to_owned(),
         Event::ReplicaOffline { .. } => "replica offline".to_owned(),

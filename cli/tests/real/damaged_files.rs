@@ -123,6 +123,46 @@ fn q08_a_voter_that_is_restored_from_a_backup_loses_no_entry() -> Result<()> {
     })
 }
 
+/// The third voter lacks the topic, and must not replace the logs that have it.
+#[test]
+fn q08_damaged_voters_wait_for_a_log_that_is_as_long_as_theirs() -> Result<()> {
+    let _permit = permit::shared();
+    let mut cluster = cluster().fast_failover().start()?;
+    cluster.perform(&Action::stop(3))?;
+    cluster.perform(&Action::create_topic("kept", &[&[1, 2]], &[]))?;
+    let dirs = [1, 2].map(|node| cluster.data_dir(node).join("__cluster_metadata-0"));
+    for (node, dir) in (1..).zip(&dirs) {
+        cluster.perform(&Action::kill(node))?;
+        fs::write(dir.join("hard-state"), "damaged")?;
+    }
+    (1..=3).try_for_each(|node| cluster.perform(&Action::start(node)).map(drop))?;
+    std::thread::sleep(std::time::Duration::from_secs(4));
+    for dir in dirs {
+        let mut names = read_files(&dir)?.into_iter().map(|(path, _)| path);
+        ensure!(!names.any(|path| path.extension().is_some_and(|extension| extension == "log")));
+    }
+    Ok(())
+}
+
+/// The copy of `progress` is later than that of the log.
+#[test]
+fn q08_a_copy_of_a_running_cluster_keeps_its_topics() -> Result<()> {
+    let _permit = permit::shared();
+    let mut cluster = cluster().fast_failover().start()?;
+    cluster.perform(&Action::create_topic("kept", &[&[1, 2, 3]], &[]))?;
+    let dirs = [1, 2, 3].map(|node| cluster.data_dir(node).join("__cluster_metadata-0"));
+    let mut older = Vec::new();
+    for dir in &dirs {
+        older.extend(read_files(dir)?.into_iter().filter(|(path, _)| !path.ends_with("progress")));
+    }
+    cluster.perform(&Action::create_topic("later", &[&[1, 2, 3]], &[]))?;
+    (1..=3).try_for_each(|node| cluster.perform(&Action::kill(node)).map(drop))?;
+    older.iter().try_for_each(|(path, bytes)| fs::write(path, bytes))?;
+    (1..=3).try_for_each(|node| cluster.perform(&Action::start(node)).map(drop))?;
+    cluster.wait(Condition::on("kept", 0).isr(&[1, 2, 3]))?;
+    Ok(())
+}
+
 #[test]
 #[ignore = "needs the privilege to mount a tmpfs"]
 fn a_node_on_a_full_disk_restarts_with_a_shorter_retention() -> Result<()> {

@@ -37,7 +37,10 @@ pub(super) fn encode(
 ) -> Option<(NodeId, Bytes)> {
     let to = node_id(message.to)?;
     let mut wire = to_wire(message);
-    address(&mut wire, members);
+    // A voter with a new directory must respond to polls too, or the others would wait for it (Q08).
+    if sender.poll_id == 0 {
+        address(&mut wire, members);
+    }
     let trailer = RaftTrailer { sender: Some(sender) };
     let mut bytes = Vec::with_capacity(wire.encoded_len() + trailer.encoded_len());
     wire.encode(&mut bytes).and_then(|()| trailer.encode(&mut bytes)).ok()?;

@@ -354,6 +354,10 @@ impl QuorumStorage for FileQuorumStorage {
         self.evidence.progress.is_in_doubt
     }
 
+    fn set_aside_index(&self) -> u64 {
+        self.evidence.progress.set_aside_index
+    }
+
     fn install_snapshot(&mut self, snapshot: &QuorumSnapshot) -> Result<(), QuorumError> {
         self.withdraw_after(snapshot.index)?;
         self.write_snapshot(snapshot)?;

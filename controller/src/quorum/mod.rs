@@ -25,7 +25,7 @@ mod timing;
 
 pub use codec::is_granted_vote;
 #[cfg(feature = "host")]
-pub(crate) use file::open::set_aside;
+pub(crate) use file::open::salvage;
 #[cfg(feature = "host")]
 pub(crate) use file::static_voters::{
     HOW_TO_CHANGE_VOTERS, check_voters, list_voters, record_voters,

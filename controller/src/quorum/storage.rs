@@ -99,6 +99,11 @@ pub trait QuorumStorage {
     fn may_have_lost_entries(&self) -> bool {
         false
     }
+
+    /// The last entry of a damaged log that was set aside and may yet be restored, or 0 (Q08).
+    fn set_aside_index(&self) -> u64 {
+        0
+    }
 }
 
 /// An in-memory [`QuorumStorage`], for tests and as a reference implementation.

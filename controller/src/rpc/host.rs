@@ -28,7 +28,7 @@ use crate::node::receipts::{RequestId, on_attempt};
 use crate::node::{
     CallOutcome, ControllerNode, MetadataRead, NodeConfig, NodeError, NodeStatus, ReplyToken,
 };
-use crate::quorum::set_aside;
+use crate::quorum::salvage;
 use crate::quorum::{
     FileQuorumStorage, HOW_TO_CHANGE_VOTERS, QuorumError, QuorumRole, QuorumWait, WriteHook,
     check_voters, record_voters,
@@ -435,7 +435,7 @@ fn run_thread(
     let _ = end.send(result);
 }
 
-/// Opens the metadata log. A damaged one is set aside if other voters can replace it (Q08). In a dynamic
+/// Opens the metadata log. A damaged one is salvaged if other voters can replace it (Q08). In a dynamic
 /// quorum only that log says whether there are any.
 fn open_storage(config: &ControllerHostConfig) -> Result<FileQuorumStorage, QuorumError> {
     let (quorum, rules) = (&config.node.quorum, rules_of(&config.node.state.properties));
@@ -444,9 +444,8 @@ fn open_storage(config: &ControllerHostConfig) -> Result<FileQuorumStorage, Quor
         && !rules.has(HistoricalBug::DamageNotRepaired);
     match FileQuorumStorage::open(&config.dir) {
         Err(error @ QuorumError::Corrupt { .. }) if can_recover => {
-            tracing::error!(%error, "keeping the metadata log as .stray files, and fetching it again");
-            set_aside(&config.dir, config.clock.now().wall_clock_ms)?;
-            FileQuorumStorage::open(&config.dir)
+            tracing::error!(%error, "the metadata log is damaged");
+            salvage(&config.dir, config.clock.now().wall_clock_ms)
         }
         opened => opened,
     }

@@ -94,7 +94,9 @@ fn q08_no_damage_to_one_file_goes_unnoticed() {
         (older, storage.hard_state())
     };
     let dir = tempfile::tempdir().expect("temporary directory");
-    let (older, hard_state) = write(dir.path());
+    let (mut older, hard_state) = write(dir.path());
+    // Once that file has been deleted, the directory counts as a copy.
+    older.sort_by_key(|(_, path)| path.ends_with("progress"));
     assert_eq!(older.len(), 4);
     let intact = Vec::from_iter(older.iter().map(|(_, path)| (path, fs::read(path).unwrap())));
     for ((path, whole), (older, _)) in intact.iter().zip(&older) {

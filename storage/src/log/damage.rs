@@ -9,15 +9,16 @@ use std::ops::Range;
 use protocol::{LeaderEpoch, Offset};
 use replication::time::Now;
 
+use super::recovery::note_epoch;
 use super::{FetchDataInfo, Log};
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::error::{IoContext, LogError, Result};
 use crate::files;
 use crate::manifest::SegmentEntry;
 use crate::recent::BatchLocation;
-use crate::scan::BatchScan;
+use crate::scan::{BatchScan, Step};
 use crate::segment::Segment;
-use crate::validation::Sequence;
+use crate::validation::{Sequence, batch_checksum};
 
 impl Segment {
     /// The error of an operation that needs the bytes at `position`.
@@ -45,6 +46,27 @@ impl<D: Disk> Log<D> {
         // No flush, cleaning or upload may use it any more.
         (segment.synced, segment.version) = (true, Default::default());
         self.has_damage = true;
+    }
+
+    /// Extends the entry of the damaged last segment by the valid batches that were appended after it
+    /// was listed, and up to the `next` segment. Otherwise their offsets would be used again.
+    pub(super) fn with_later_batches(
+        &mut self,
+        mut entry: SegmentEntry,
+        next: Option<Offset>,
+    ) -> Result<SegmentEntry> {
+        let (segment, position) = (self.active(), entry.size_bytes);
+        let offsets = entry.end_offset..next.unwrap_or(Offset(i64::MAX));
+        entry.size_bytes += self.check_unlisted(segment, position, offsets)?.size_bytes;
+        let (file, path) = (segment.log_file()?, segment.path(files::LOG));
+        let mut scan = BatchScan::new(&*file, position, entry.size_bytes);
+        while let Step::Batch(_, batch) = scan.next().at("read", &path)? {
+            entry.checksum = entry.checksum.wrapping_add(batch_checksum(batch.header()));
+            entry.end_offset = batch.next_offset();
+            entry.largest_timestamp_ms = entry.largest_timestamp_ms.max(batch.max_timestamp());
+            note_epoch(&mut self.epochs, batch.partition_leader_epoch(), batch.base_offset());
+        }
+        Ok(SegmentEntry { end_offset: next.unwrap_or(entry.end_offset), ..entry })
     }
 
     /// The first damaged segment with records that have not been deleted.
@@ -110,6 +132,14 @@ pub fn damage<D: Disk>(log: &Log<D>) -> Option<Range<Offset>> {
 /// Makes the whole log count as damaged, because of evidence from outside it.
 pub fn mark_unverified(log: &mut Log) {
     log.manifest.is_unverified |= log.manifest.is_enabled;
+}
+
+/// Makes a log count as intact if the operator has accepted its losses, and returns whether it has.
+/// Call this only for a leader whose records no other replica is known to have.
+pub fn confirm_accepted_loss(log: &mut Log) -> bool {
+    let accepts_loss = std::mem::take(&mut log.manifest.accepts_loss);
+    log.manifest.is_unverified &= !accepts_loss;
+    accepts_loss
 }
 
 /// Keeps the files of the damaged segments as strays. Call this just before replacing the log.

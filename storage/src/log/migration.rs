@@ -17,11 +17,13 @@ use super::epoch_checkpoint::EpochCheckpoint;
 use super::open::{Loaded, Startup};
 use super::recover_dir::{DirContents, recover_dir};
 use super::{Log, Prefix, Removal, epoch_entries};
-use crate::checkpoint;
 use crate::disk::Disk;
 use crate::error::{LogError, Result};
 use crate::manifest::SegmentEntry;
+use crate::scan::BatchScan;
 use crate::segment::Segment;
+use crate::validation::Sum;
+use crate::{checkpoint, files};
 
 impl<D: Disk> Log<D> {
     pub(super) fn migrate(
@@ -46,6 +48,9 @@ impl<D: Disk> Log<D> {
         self.manifest.awaits_tiering = !self.is_tiered && !is_untiered;
         if is_untiered && !found.has_deleted_files {
             self.fill_lost_start(&mut bases, now)?;
+        }
+        if startup.is_clean && self.manifest.is_enabled {
+            self.close_invalid_segment(&mut bases, now)?;
         }
         let bases = self.load_markers(found.markers, bases)?;
         let first = bases.first().copied().unwrap_or_default();
@@ -117,6 +122,23 @@ impl<D: Disk> Log<D> {
         if start < first && was_flushed && !was_emptied {
             Segment::create(&self.disk, &self.dir, start, now.wall_clock_ms)?;
             bases.insert(0, start);
+        }
+        Ok(())
+    }
+
+    /// Starts a new segment at the recovery point if the last one has an invalid batch below it. After a
+    /// clean shutdown that is damage, which must not be truncated like a torn write.
+    fn close_invalid_segment(&self, bases: &mut Vec<Offset>, now: Now) -> Result<()> {
+        let Some(&base) = bases.last() else { return Ok(()) };
+        let segment = Segment::open(&self.disk, &self.dir, base, now.wall_clock_ms)?.segment;
+        let (file, mut sum) = (segment.log_file()?, Sum::default());
+        let read = sum.extend(BatchScan::new(&*file, 0, segment.size_bytes()), u64::MAX);
+        let possible_ends = sum.end_offset.unwrap_or(base).next()..base + i64::from(i32::MAX);
+        if read.map_err(segment.failed("read", files::LOG))?.is_err()
+            && possible_ends.contains(&self.recovery_point)
+        {
+            Segment::create(&self.disk, &self.dir, self.recovery_point, now.wall_clock_ms)?;
+            bases.push(self.recovery_point);
         }
         Ok(())
     }

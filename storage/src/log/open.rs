@@ -275,7 +275,8 @@ impl<D: Disk> Log<D> {
     /// Rewrites a manifest that loading has outdated. A migrated log gets its first one from a flush.
     fn settle_manifest(&mut self, accepts_loss: bool) -> Result<()> {
         self.manifest.durable_offsets = (self.log_start_offset, self.sparse_below);
-        self.manifest.is_unverified &= !accepts_loss && !self.is_unused();
+        self.manifest.is_unverified &= !self.is_unused();
+        self.manifest.accepts_loss = accepts_loss;
         if !self.manifest.is_enabled {
             self.has_lost_segments |= std::mem::take(&mut self.has_damage);
             self.segments.iter_mut().for_each(|segment| segment.listed = None);

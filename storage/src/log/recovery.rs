@@ -160,7 +160,7 @@ impl<D: Disk> Log<D> {
         at: &mut Progress,
         now: Now,
     ) -> Result<Decision> {
-        let entry = at.listed.get(&base).copied();
+        let mut entry = at.listed.get(&base).copied();
         let path = self.dir.join(files::file_name(base, files::LOG));
         let (segment, survey) = self.open_and_survey(base, listing, at, now)?;
         let decision = decide(listing, survey.contents, at.accepts_loss);
@@ -195,23 +195,26 @@ impl<D: Disk> Log<D> {
         }
         self.push_recovered(segment)?;
         let index = self.segments.len() - 1;
-        match (decision, entry) {
+        match (decision, &mut entry) {
             (Decision::MarkDamaged, Some(entry)) => {
-                self.mark_damaged(index, entry, &survey.problem)
+                if at.listed.range(base.next()..).next().is_none() {
+                    let next = at.found.iter().copied().find(|next| *next >= entry.end_offset);
+                    *entry = self.with_later_batches(*entry, next.filter(|next| *next > base))?;
+                }
+                self.mark_damaged(index, *entry, &survey.problem);
             }
             (Decision::RebuildIndexes | Decision::Truncate, _) => {
-                let on_epoch = |epochs: &mut LeaderEpochCache, epoch, base| {
-                    if epoch > epochs.latest_epoch().unwrap_or(LeaderEpoch::NONE) {
-                        epochs.assign(epoch, base);
-                    }
-                };
-                self.rebuild_segment(index, &mut at.producers, on_epoch, now)?;
+                self.rebuild_segment(index, &mut at.producers, note_epoch, now)?;
             }
             _ => {}
         }
         let end = self.log_end_offset().max(entry.map_or(base, |entry| entry.end_offset));
         if is_given_up && entry.is_some() && at.accepts_loss {
+            let (path, from) = (path.display(), self.log_end_offset());
+            tracing::warn!(%path, "giving up the records in [{from}, {end})");
             self.sparse_below = self.sparse_below.max(end);
+            // Another replica may have them, so the log counts as damaged until it leads alone.
+            self.manifest.is_unverified = true;
         }
         self.active_mut().set_next_offset(end);
         at.end = (survey.contents != Contents::Torn).then_some(end);
@@ -263,5 +266,12 @@ impl<D: Disk> Log<D> {
         }
         self.segments.push(segment);
         Ok(())
+    }
+}
+
+/// Adds the epoch of a batch that is later than the manifest.
+pub(super) fn note_epoch(epochs: &mut LeaderEpochCache, epoch: LeaderEpoch, base: Offset) {
+    if epoch > epochs.latest_epoch().unwrap_or(LeaderEpoch::NONE) {
+        epochs.assign(epoch, base);
     }
 }

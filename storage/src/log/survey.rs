@@ -3,6 +3,8 @@
 //! The batches of a large log's listed segment are read only if its size or its indexes have changed.
 //! Reading the others is left to the scrub, so that the duration of a start does not depend on them.
 
+use std::ops::Range;
+
 use protocol::{LeaderEpoch, Offset};
 
 use super::Log;
@@ -13,7 +15,7 @@ use crate::files;
 use crate::manifest::SegmentEntry;
 use crate::scan::BatchScan;
 use crate::segment::Segment;
-use crate::validation::{Sequence, Sum};
+use crate::validation::{Sequence, Sum, ValidPrefix};
 
 /// What a segment holds.
 #[derive(Debug)]
@@ -78,20 +80,15 @@ impl<D: Disk> Log<D> {
             Err(mismatch) => (Sum::default(), Some(mismatch)),
         };
         let start = sum.end_offset.unwrap_or(segment.base_offset());
-        let relative_limit = Offset(segment.base_offset().get().saturating_add(1 << 31));
-        let sequence = Sequence {
-            offsets: start..limit.min(relative_limit),
-            sparse_below: self.sparse_below,
-            epochs: &self.epochs,
-            max_epoch: LeaderEpoch(i32::MAX),
-        };
-        let file = segment.log_file()?;
-        let rest = sequence.check(BatchScan::new(&*file, sum.position, segment.size_bytes()));
-        let rest = rest.map_err(segment.failed("read", files::LOG))?;
-        // A migration lists a segment that was already short, and only its end offset shows that.
-        let end = entry.map(|entry| entry.end_offset).filter(|end| *end > self.sparse_below);
-        let is_short = rest.size_bytes == 0 && end.is_some_and(|end| start < end);
-        let mismatch = mismatch.or(is_short.then(|| format!("the batches end at offset {start}")));
+        let rest = self.check_unlisted(segment, sum.position, start..limit)?;
+        // A migration lists a damaged segment without batches, so only its offsets are known.
+        let end = rest.end_offset.unwrap_or(start);
+        let is_incomplete = entry.is_some_and(|entry| {
+            (entry.is_damaged && entry.size_bytes == 0 && rest.problem.is_some())
+                || (end < entry.end_offset && entry.end_offset > self.sparse_below)
+        });
+        let mismatch =
+            mismatch.or(is_incomplete.then(|| format!("the valid batches end at offset {end}")));
         let contents = match (&mismatch, &rest.problem) {
             (Some(_), _) => Contents::Wrong,
             (None, Some(_)) => Contents::Torn,
@@ -99,5 +96,24 @@ impl<D: Disk> Log<D> {
         };
         let problem = mismatch.or(rest.problem).unwrap_or_default();
         Ok(Survey { contents, valid_bytes: sum.position + rest.size_bytes, problem })
+    }
+
+    /// Checks the batches from `position` on, which must continue the log within `offsets`.
+    pub(super) fn check_unlisted(
+        &self,
+        segment: &Segment,
+        position: u64,
+        offsets: Range<Offset>,
+    ) -> Result<ValidPrefix> {
+        let relative_limit = Offset(segment.base_offset().get().saturating_add(1 << 31));
+        let sequence = Sequence {
+            offsets: offsets.start..offsets.end.min(relative_limit),
+            sparse_below: self.sparse_below,
+            epochs: &self.epochs,
+            max_epoch: LeaderEpoch(i32::MAX),
+        };
+        let file = segment.log_file()?;
+        let scan = BatchScan::new(&*file, position, segment.size_bytes().max(position));
+        sequence.check(scan).map_err(segment.failed("read", files::LOG))
     }
 }

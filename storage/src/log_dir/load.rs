@@ -1,5 +1,7 @@
 //! Opens all logs of a log directory at startup.
 
+use std::sync::atomic::Ordering;
+
 use protocol::{Offset, TopicPartition};
 use replication::time::Now;
 
@@ -54,6 +56,7 @@ impl<D: Disk> LogDir<D> {
         mut startup: Startup,
         now: Now,
     ) -> Result<LoadedLogs<D>, LogDirError> {
+        self.checkpoints.is_checked.store(startup.keeps_manifest, Ordering::Relaxed);
         startup.has_lost_start = self.check_checkpoints(startup.keeps_manifest)?;
         let mut starts = self.checkpoints.read(checkpoint::LOG_START_OFFSETS)?;
         let mut points = self.checkpoints.read(checkpoint::RECOVERY_POINTS)?;
@@ -150,7 +153,10 @@ impl<D: Disk> LogDir<D> {
             read(checkpoint::HIGH_WATERMARKS)?;
         }
         match read(checkpoint::LOG_START_OFFSETS) {
-            Err(LogError::CorruptFile { .. }) if keeps_manifests => Ok(true),
+            // An earlier release changes entries, but not the checksum. A downgrade must condemn no log.
+            Err(LogError::CorruptFile { reason, .. }) if keeps_manifests => {
+                Ok(!reason.ends_with(checkpoint::CHECKSUM_MISMATCH))
+            }
             read => read,
         }
     }

@@ -118,3 +118,47 @@ fn c09_flushed_segments_after_a_corrupt_one_are_set_aside() {
     assert_eq!(restart(&disk, 50, true).log_end_offset(), Offset(0));
     assert_eq!(disk.files(Path::new(DIR), ".stray").len(), 2);
 }
+
+/// Restarts without disowning the manifest.
+fn reopen(disk: &SimDisk) -> Log {
+    LogBuilder::new(disk, Path::new(DIR), small()).open().cast()
+}
+
+fn flip_last_bit(disk: &SimDisk, base: i64) {
+    let size = disk.open(&path(base, "log"), OpenMode::Read).unwrap().len().unwrap();
+    disk.flip_bit(&path(base, "log"), size as usize - 1, 0).unwrap();
+}
+
+#[test]
+fn d02_damage_that_a_migration_finds_is_remembered_and_truncates_nothing() {
+    for (base, end) in [(20, 40), (40, 50)] {
+        let (disk, mut log) = flushed();
+        log.close().unwrap();
+        flip_last_bit(&disk, base);
+        restart(&disk, 50, true).close().unwrap();
+        let mut log = reopen(&disk);
+        assert_eq!(damage(&log), Some(Offset(base)..Offset(end)));
+        assert_eq!(log.log_end_offset(), Offset(50));
+        log.close().unwrap();
+        flip_last_bit(&disk, base);
+        let log = reopen(&disk);
+        assert_eq!((damage(&log), records(&read_all(&log, Offset(0))).len()), (None, 50));
+    }
+}
+
+#[test]
+fn d02_a_damaged_segment_keeps_the_batches_that_the_manifest_does_not_list() {
+    let (disk, mut log) = flushed();
+    log.close().unwrap();
+    fill(&mut reopen(&disk), 1, 2);
+    let disk = disk.after_crash(Crash::KeepAll);
+    let flip = || disk.flip_bit(&path(40, "log"), 70, 0).unwrap();
+    flip();
+    let mut log = reopen(&disk);
+    assert_eq!((damage(&log), log.log_end_offset()), (Some(Offset(40)..Offset(55)), Offset(55)));
+    assert_eq!(records(&read_all(&log, Offset(50))).len(), 5);
+    log.close().unwrap();
+    flip();
+    let log = reopen(&disk);
+    assert_eq!((damage(&log), records(&read_all(&log, Offset(0))).len()), (None, 55));
+}

@@ -561,5 +561,7 @@ fn t12_a_torn_last_batch_with_an_index_entry_loses_no_earlier_one() {
     log.close().unwrap();
     internal::disown_manifest(&disk, Path::new(DIR)).unwrap();
     let disk = damaged(&disk, &paths(&disk, DIR, ".log")[0], Damage::DropTwoBytes);
-    assert_eq!(restart(&disk, log.log_end_offset()).log_end_offset(), kept);
+    let flushed = restart(&disk.after_crash(Crash::KeepAll), log.log_end_offset());
+    assert_eq!(internal::damage(&flushed), Some(Offset::ZERO..log.log_end_offset()));
+    assert_eq!(restart(&disk, kept).log_end_offset(), kept);
 }

@@ -23,6 +23,19 @@ pub enum FileDamage {
     OlderCopy,
 }
 
+impl std::fmt::Display for FileDamage {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Deleted => "deleted",
+            Self::Emptied => "emptied",
+            Self::Shortened => "shortened",
+            Self::Zeroed => "zeroed",
+            Self::WrongBit => "given a wrong bit",
+            Self::OlderCopy => "replaced by an older copy",
+        })
+    }
+}
+
 impl FileDamage {
     /// Every kind.
     pub const ALL: [Self; 6] = [

@@ -475,7 +475,9 @@ fn read_batches(replica: &Replica, from: Offset) -> Result<(Vec<BatchEntry>, Vec
         let bytes: Bytes = data.records.read()?;
         ensure!(!bytes.is_empty(), "empty read at offset {next}, below log end {}", end.offset);
         parse_batches(bytes, &mut found, &mut sizes)?;
+        let before = next;
         next = found.last().map_or(next, |batch| batch.next);
+        ensure!(next > before, "the read at offset {before} returns only earlier records");
     }
     Ok((found, sizes))
 }

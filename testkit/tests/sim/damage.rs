@@ -285,7 +285,6 @@ fn d02_the_damage_that_kafkas_rules_spread_is_repaired() -> Result<()> {
         ensure!(survives(&case, selector, "highwater").with_context(|| format!("{case:?}"))?);
         let unrepaired = survives(&case, selector, "damage-not-repaired");
         ensure!(unrepaired.is_err(), "{case:?} does no harm");
-        println!("{:#}", unrepaired.unwrap_err());
     }
     Ok(())
 }
@@ -331,5 +330,20 @@ fn i02_deleted_records_do_not_return_after_all_brokers_are_killed() -> Result<()
                 .perform(json!({ "expect": { "topic": "t", "node": node, "log_start": start } }))?;
         }
     }
+    Ok(())
+}
+
+#[test]
+fn d03_accepting_a_loss_loses_nothing_that_another_replica_has() -> Result<()> {
+    let (mut cluster, responses, _) = stopped(Moment::AfterStop, "highwater")?;
+    let (disk, dir) = (cluster.simulation.node(VICTIM).disk.clone(), log_dir(0).join("plain-0"));
+    let (segment, _) = disk.files(&dir, ".log").swap_remove(1);
+    FileDamage::Emptied.apply((&disk, &disk), &segment, 0)?;
+    let accept = dir.join(storage::internal::ACCEPT_LOSS);
+    storage::Disk::open(&disk, &accept, storage::OpenMode::Create)?;
+    cluster.perform(json!({ "start": 1 }))?;
+    cluster.heal(Duration::from_secs(30))?;
+    cluster.perform(json!({ "move-leader": { "topic": "plain", "to": 1 } }))?;
+    ensure!(cluster.responses()? == responses);
     Ok(())
 }

@@ -221,45 +221,65 @@ fn pruning_does_not_hide_a_followers_divergence() {
     assert_exposes(&plan, 106_426, HistoricalBug::DeletedRecordsUnverified, "I1");
 }
 
-/// The run must survive `damage`, and lose committed records to it once nothing is repaired.
+/// The run must survive the `damage` of a `file`, and fail `by` it once nothing is repaired.
 #[track_caller]
-fn assert_damage_spreads_unless_repaired(seed: u64, damage: &str) {
+fn assert_damage_spreads(plan: SimPlan, seed: u64, (file, damage): (&str, &str), by: &str) {
     let faults = Faults { bit_flips: true, lossy_crashes: true, elections: true, ..Faults::NONE };
-    let plan = with!(SimPlan::default(), faults = faults, patterns = Vec::new());
-    let plan = with!(plan, share_groups = ShareGroups::Always);
+    let plan =
+        with!(plan, faults = faults, patterns = Vec::new(), share_groups = ShareGroups::Never);
+    let plan = with!(plan, operations = Some(false));
     let buggy = with!(plan.clone(), bugs = vec![HistoricalBug::DamageNotRepaired]);
     assert_seed(seed, |seed| {
         let script = buggy.script(seed);
         let mut events = script.events.iter().map(|event| event.to_string());
-        events.any(|event| event.contains("and damage a file"))
+        events.any(|event| event.contains(&format!("its files is {damage}")))
             && RandomRun::new(script, &buggy).play(None).is_err_and(|failure| {
                 if std::env::var_os("DBG").is_some() {
                     println!(
                         "{seed} {} {:?} {}",
                         failure.by,
-                        failure.whole.lines().find(|l| l.contains("is damaged")),
+                        failure.whole.lines().find(|l| l.contains("on node")),
                         failure.what
                     );
                 }
-                failure.by.starts_with('I') && failure.whole.contains(damage)
+                failure.by.starts_with(by) && failure.whole.contains(&format!("{file} is {damage}"))
             })
             && plan.run(seed).is_ok()
     });
 }
 
+/// Only a replica that has lost its manifest has the latest records.
+#[test]
+fn the_checker_follows_a_damaged_leader() {
+    let plan = with!(tiered(), transactions = 2);
+    assert_reaches(&plan, 921_000_788, |run| {
+        run.event(run.damage(&["log-manifest"])?, becomes_leader)
+    });
+}
+
 #[test]
 fn a_wrong_bit_in_the_log_start_checkpoint_deletes_nothing() {
-    assert_damage_spreads_unless_repaired(0, "log-start-offset-checkpoint is damaged: WrongBit");
+    assert_damage_spreads(tiered(), 0, ("log-start-offset-checkpoint", "given a wrong bit"), "R3");
 }
 
 #[test]
 fn a_wrong_base_offset_leaves_no_hole() {
-    assert_damage_spreads_unless_repaired(0, ".log is damaged: WrongBit outside a CRC");
+    assert_damage_spreads(
+        SimPlan::default(),
+        327,
+        (".log", "given a wrong bit"),
+        "the read at offset",
+    );
 }
 
 #[test]
 fn a_zeroed_time_index_does_not_expire_its_segment() {
-    assert_damage_spreads_unless_repaired(0, ".timeindex is damaged: Zeroed");
+    assert_damage_spreads(
+        SimPlan::default(),
+        12_735,
+        (".timeindex", "zeroed"),
+        "damage has deleted",
+    );
 }
 
 #[test]

@@ -28,7 +28,7 @@ impl LogManager {
         }
         tracing::error!(
             partition = %partition.id().topic_partition,
-            "the log is damaged between offsets {} and {}, and will be copied again from an intact \
+            "the log may lack records between offsets {} and {}, and will be copied again from an intact \
              replica. If there is none, reads of the lost records fail with KAFKA_STORAGE_ERROR: restore \
              the file and restart the broker, or give the records up by creating {} before the restart",
             offsets.start, offsets.end, file.display()

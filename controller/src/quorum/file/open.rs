@@ -13,13 +13,36 @@ use super::progress::{self, Progress, ProgressFile, ballot};
 use super::{FileQuorumStorage, Segment, corrupt, io_error, segment};
 use crate::quorum::{QuorumError, QuorumStorage};
 
-/// Renames the log, the snapshots and the hard state in `dir` to `.stray` files. The storage is then
-/// empty, and reports that it may have lost entries.
-pub(crate) fn set_aside(dir: &Path, now_ms: i64) -> Result<(), QuorumError> {
-    let rename_all = || -> io::Result<()> {
-        let mut evidence = ProgressFile::open(dir)?;
-        // A crash in between must not leave what looks like a shorter, intact log.
-        evidence.write(Progress { ballot: u64::MAX, ..evidence.progress })?;
+/// The ballot while files are being renamed. A crash must not leave what looks like a valid log.
+const SETTING_ASIDE: u64 = u64::MAX;
+
+/// Opens a storage that [`FileQuorumStorage::open`] has found corrupt, for a voter that can recover
+/// from others. A log that is valid but outdated is kept, and any other is set aside.
+pub(crate) fn salvage(dir: &Path, now_ms: i64) -> Result<FileQuorumStorage, QuorumError> {
+    let mut evidence = ProgressFile::open(dir).map_err(io_error(dir))?;
+    let in_doubt = evidence.write(Progress { is_in_doubt: true, ..evidence.progress });
+    in_doubt.and_then(|()| evidence.file.sync_data()).map_err(io_error(dir))?;
+    match FileQuorumStorage::open(dir) {
+        Err(QuorumError::Corrupt { .. }) => {
+            tracing::error!(
+                dir = %dir.display(),
+                "keeping the metadata log as .stray files, and fetching it again. If the other voters \
+                 may lack some of its entries too, this one waits: restore the files, or give those \
+                 entries up by deleting the file {}, and restart it", progress::FILE
+            );
+            set_aside(dir, evidence, now_ms).and_then(|()| FileQuorumStorage::open(dir))
+        }
+        opened => opened,
+    }
+}
+
+/// Renames the log, the snapshots and the hard state to `.stray` files.
+fn set_aside(dir: &Path, mut evidence: ProgressFile, now_ms: i64) -> Result<(), QuorumError> {
+    let Progress { last_index, set_aside_index, .. } = evidence.progress;
+    let set_aside_index = set_aside_index.max(last_index);
+    let emptied = Progress { is_in_doubt: true, set_aside_index, ..Progress::default() };
+    let mut rename_all = || -> io::Result<()> {
+        evidence.write(Progress { ballot: SETTING_ASIDE, ..emptied })?;
         evidence.file.sync_data()?;
         for entry in fs::read_dir(dir)? {
             let name = entry?.file_name().to_string_lossy().into_owned();
@@ -28,7 +51,7 @@ pub(crate) fn set_aside(dir: &Path, now_ms: i64) -> Result<(), QuorumError> {
             }
         }
         File::open(dir)?.sync_all()?;
-        evidence.write(Progress { is_in_doubt: true, ..Progress::default() })?;
+        evidence.write(emptied)?;
         evidence.file.sync_data()
     };
     rename_all().map_err(io_error(dir))
@@ -45,12 +68,20 @@ impl FileQuorumStorage {
         self.truncate_torn_write()
     }
 
-    fn check_progress(&self) -> Result<(), QuorumError> {
-        let (Progress { ballot: voted, last_index, .. }, end) =
-            (self.evidence.progress, self.last_index());
-        if last_index > end {
+    fn check_progress(&mut self) -> Result<(), QuorumError> {
+        let (known, end) = (self.evidence.progress, self.last_index());
+        let Progress { ballot: voted, last_index, is_in_doubt, .. } = known;
+        if is_in_doubt && voted != SETTING_ASIDE {
+            // The files of a copy can be from different moments.
+            self.withdraw_after(end)
+        } else if last_index > end {
             let last = self.segments.values().next_back().map_or(&self.dir, |last| &last.path);
-            Err(corrupt(last, format!("entry {last_index} was durable but the log ends at {end}")))
+            let reason = format!(
+                "entry {last_index} was durable but the log ends at {end}; to continue without the \
+                 rest, delete the file {}",
+                progress::FILE
+            );
+            Err(corrupt(last, reason))
         } else if voted > ballot(self.hard_state) {
             Err(corrupt(&self.dir.join(HARD_STATE), format!("it is older than {}", progress::FILE)))
         } else {

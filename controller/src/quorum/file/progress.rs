@@ -14,7 +14,7 @@ use crate::quorum::HardState;
 use crate::quorum::stored_vote::StoredVote;
 
 pub(super) const FILE: &str = "progress";
-const BYTES: usize = 4 * 8 + 4;
+const BYTES: usize = 5 * 8 + 4;
 
 /// What a member has made durable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -24,6 +24,8 @@ pub(super) struct Progress {
     pub(super) last_index: u64,
     /// Whether the log may lack an acknowledged entry, and the hard state does not say so yet.
     pub(super) is_in_doubt: bool,
+    /// The last entry of a log that has been set aside, or 0.
+    pub(super) set_aside_index: u64,
 }
 
 /// A number that grows with each new epoch and each vote.
@@ -53,13 +55,18 @@ impl ProgressFile {
         let word = |at: usize| read_u64(&bytes, 8 * at).filter(|_| is_intact).unwrap_or(0);
         let is_copy = word(3) != 0 && created_ns != 0 && word(3) != created_ns;
         let is_in_doubt = word(2) != 0 || is_copy;
-        let progress = Progress { ballot: word(0), last_index: word(1), is_in_doubt };
+        let progress = Progress {
+            ballot: word(0),
+            last_index: word(1),
+            is_in_doubt,
+            set_aside_index: word(4),
+        };
         Ok(Self { file, created_ns, progress })
     }
 
     pub(super) fn write(&mut self, progress: Progress) -> io::Result<()> {
-        let Progress { ballot, last_index, is_in_doubt } = progress;
-        let words = [ballot, last_index, is_in_doubt.into(), self.created_ns];
+        let Progress { ballot, last_index, is_in_doubt, set_aside_index } = progress;
+        let words = [ballot, last_index, is_in_doubt.into(), self.created_ns, set_aside_index];
         let mut bytes = words.map(u64::to_be_bytes).concat();
         bytes.extend(crc32c::crc32c(&bytes).to_be_bytes());
         self.progress = progress;

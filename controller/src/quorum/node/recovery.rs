@@ -107,11 +107,14 @@ impl<S: QuorumStorage> QuorumNode<S> {
         let peers = self.members.peers();
         let reports = || peers.iter().filter_map(|peer| recovery.reports.get(peer));
         let intact = reports().filter(|report| !report.is_recovering).count();
-        // If too many voters are recovering, the best surviving log is all that there is.
+        let best = recovery.reports.values().map(|report| report.position).max()?;
+        // If too many voters are recovering, the best surviving log is all that there is, unless an
+        // operator can still restore a better one.
+        let have_all_reported = !peers.is_empty() && reports().count() == peers.len();
         let is_known = recovery.has_dynamic_leader
             || intact + self.members.majority() > peers.len() + 1
-            || !peers.is_empty() && reports().count() == peers.len();
-        recovery.reports.values().map(|report| report.position).max().filter(|_| is_known)
+            || have_all_reported && best.1 >= self.storage().set_aside_index();
+        is_known.then_some(best)
     }
 
     /// Begins a recovery if the storage may have lost entries. A sole voter has nobody to recover from.

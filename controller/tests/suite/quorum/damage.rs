@@ -132,3 +132,20 @@ fn q08_a_sole_voter_continues_after_a_torn_write() {
     quorum.start(&[1]);
     quorum.commit("later");
 }
+
+#[test]
+fn q08_a_dynamic_quorum_recovers_from_torn_writes_and_a_replaced_disk() {
+    let mut quorum = Quorum { network: Network::new(3, 1), root: tempfile::tempdir().unwrap() };
+    quorum.network.first_voters = Some(3);
+    quorum.start(&[1, 2, 3]);
+    quorum.commit("first");
+    (1..=3).for_each(|id| drop(quorum.network.stop(NodeId(id))));
+    for id in [1, 2] {
+        let path = quorum.dir(id).join(format!("{:020}.log", 1));
+        fs::write(&path, [fs::read(&path).unwrap(), vec![0, 0, 0, 99]].concat()).unwrap();
+    }
+    fs::remove_dir_all(quorum.dir(3)).unwrap();
+    quorum.network.directories.insert(NodeId(3), 99);
+    quorum.start(&[1, 2, 3]);
+    assert!(quorum.network.run_until(LONG, |network| network.leader().is_some()));
+}

@@ -24,7 +24,7 @@ use crate::world::Simulation;
 
 impl Simulation {
     /// Whether a replica has lost its topic id, or the files that say that it is tiered, and has no
-    /// role yet. Until then it serves nothing. Nor can one be read that started with a damaged log.
+    /// role yet. Until then it serves nothing. Nor does one that started with a damaged log, unless it leads.
     pub(super) fn is_unidentified(
         &self,
         id: NodeId,
@@ -32,7 +32,8 @@ impl Simulation {
         replica: &Replica,
     ) -> bool {
         let key = (id, partition.id().topic_partition.clone());
-        if damage(&replica.log).is_some() && !self.observer.seen.contains_key(&key) {
+        let is_seen = self.observer.seen.contains_key(&key);
+        if damage(&replica.log).is_some() && !is_seen && replica.state.leader() != id {
             return true;
         }
         let mut lost = self.tier.iter().flat_map(|tier| &tier.lost_checkpoints);

@@ -7,12 +7,13 @@
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::Result;
-use protocol::NodeId;
+use anyhow::{Result, ensure};
+use protocol::{NodeId, Offset};
+use replication::bugs::HistoricalBug;
 
 use super::disk_loss::{DiskLoss, Loss};
 use super::event::{Action, Event};
-use super::{Run, SimPlan};
+use super::{Run, SimPlan, TOPIC};
 use crate::disk::{SimDisk, crc_protected_positions};
 use crate::file_damage::FileDamage;
 use crate::node::log_dir;
@@ -30,7 +31,9 @@ impl SimPlan {
         properties: &mut Vec<(String, String)>,
     ) {
         let random = &mut SimRandom::new(seed ^ 0xda3a_6ed0);
-        if !self.faults.bit_flips || !self.faults.lossy_crashes || !random.one_in(6) {
+        let is_enabled = self.faults.bit_flips && self.faults.lossy_crashes;
+        // Kafka's rules do not claim to survive this.
+        if !is_enabled || self.rules.has(HistoricalBug::DamageNotRepaired) || !random.one_in(6) {
             return;
         }
         let millis = |random: &mut SimRandom, limit: Duration| {
@@ -39,7 +42,10 @@ impl SimPlan {
         let (at, down) = (millis(random, self.duration), millis(random, Duration::from_secs(2)));
         let loss = match random.below(8) {
             0 => Loss::LastMetadataEntry,
-            kind => Loss::OneFile { is_running: kind <= 2, seed: random.next_u64() },
+            kind => {
+                let damage = *random.choose(&FileDamage::ALL).unwrap_or(&FileDamage::WrongBit);
+                Loss::OneFile { damage, is_running: kind <= 2, seed: random.next_u64() }
+            }
         };
         let outage =
             (matches!(loss, Loss::LastMetadataEntry) || random.one_in(3)).then_some([down; 2]);
@@ -56,7 +62,12 @@ impl SimPlan {
 
 impl Run<'_> {
     /// Damages one file of a node's log directory. Each kind of file is equally likely.
-    pub(super) fn damage_file(&mut self, node: NodeId, seed: u64) -> Result<()> {
+    pub(super) fn damage_file(
+        &mut self,
+        node: NodeId,
+        damage: FileDamage,
+        seed: u64,
+    ) -> Result<()> {
         let (disk, random) = (self.simulation.node(node).disk.clone(), &mut SimRandom::new(seed));
         let is_running = self.simulation.node(node).running().is_some();
         let mut files = disk.files(&log_dir(0), "");
@@ -71,30 +82,57 @@ impl Run<'_> {
         let kind = kind.unwrap_or(Some("log".into()));
         files.retain(|(path, _)| kind_of(path) == kind);
         let Some((path, bytes)) = random.choose(&files) else { return Ok(()) };
-        let damage = *random.choose(&FileDamage::ALL).unwrap_or(&FileDamage::WrongBit);
-        let (mut selector, mut place) = (random.next_u64(), "");
-        if damage == FileDamage::WrongBit && kind == Some("log".into()) {
-            let mut positions = Vec::from_iter(0..bytes.len());
-            let protected = Vec::from_iter(crc_protected_positions(bytes));
-            // Fetch is zero-copy, so until the scrub has found it, a wrong base offset or leader epoch
-            // reaches consumers. That is a documented limit.
-            let is_protected = is_running || random.one_in(2);
-            place = if is_protected { place } else { " outside a CRC" };
-            positions.retain(|at| protected.binary_search(at).is_ok() == is_protected);
-            selector = random.choose(&positions).map_or(0, |at| *at as u64) * 8 + selector % 8;
-        }
+        let (selector, place) = match damage {
+            FileDamage::WrongBit => choose_bit(path, bytes, is_running, random),
+            _ => (random.next_u64(), ""),
+        };
         let backup = self.backups.get(&node).map_or_else(SimDisk::new, |backup| backup.0.clone());
         if damage.apply((&disk, &backup), path, selector)? {
-            self.log(format!("on node {node}, {} is damaged: {damage:?}{place}", path.display()));
+            self.log(format!("on node {node}, {} is {damage}{place}", path.display()));
             (self.recovering, self.is_restored) = (Some(node), true);
             self.scrubbed_at = Some(self.simulation.after(SCRUB_TIME + Duration::from_secs(2)));
         }
         Ok(())
     }
 
-    /// Waits until a damaged file must have been found.
+    /// Waits until a damaged file must have been found, and checks that it has caused no deletion.
+    /// Nothing else deletes records of the test topic, unless it is tiered. INV-R3 covers that case.
     pub(super) fn await_scrub(&mut self) -> Result<()> {
-        let now = self.simulation.now();
-        self.scrubbed_at.map_or(Ok(()), |at| self.simulation.run_for(at.since(now)))
+        let Some(at) = self.scrubbed_at else { return Ok(()) };
+        self.simulation.run_for(at.since(self.simulation.now()))?;
+        for index in (0..self.partitions()).filter(|_| !self.plan.has_tiering()) {
+            for node in self.simulation.node_ids() {
+                let facts = self.simulation.replica(*node, TOPIC, index);
+                let start = facts.map_or(Offset::ZERO, |facts| facts.log_start);
+                ensure!(
+                    start == Offset::ZERO,
+                    "damage has deleted records: broker {node} starts {TOPIC}-{index} at {start}"
+                );
+            }
+        }
+        Ok(())
     }
+}
+
+/// A bit of a file, and words for its place. Half of the time it is one that leaves the file well-formed.
+fn choose_bit(
+    path: &Path,
+    bytes: &[u8],
+    is_running: bool,
+    random: &mut SimRandom,
+) -> (u64, &'static str) {
+    let (mut positions, is_subtle) = (Vec::from_iter(0..bytes.len()), random.one_in(2));
+    let (mut bits, mut place) = (8, "");
+    if path.extension().is_some_and(|extension| extension == "log") {
+        // Fetch is zero-copy, so until the scrub has found it, a wrong base offset or leader epoch
+        // reaches consumers. That is a documented limit.
+        let is_protected = is_running || !is_subtle;
+        let protected = Vec::from_iter(crc_protected_positions(bytes));
+        positions.retain(|at| protected.binary_search(at).is_ok() == is_protected);
+        place = if is_protected { place } else { " outside a CRC" };
+    } else if is_subtle && bytes.is_ascii() {
+        positions.retain(|at| bytes[*at].is_ascii_digit());
+        (bits, place) = (3, " in a number");
+    }
+    (random.choose(&positions).map_or(0, |at| *at as u64) * 8 + random.below(bits), place)
 }

@@ -19,6 +19,7 @@ use super::operations::Risk;
 use super::perform::Undo;
 use super::{FaultPattern, Run, SimPlan, TOPIC};
 use crate::disk::CrashKind;
+use crate::file_damage::FileDamage;
 use crate::node::log_dir;
 use crate::random::SimRandom;
 
@@ -39,7 +40,7 @@ pub(crate) enum Loss {
     /// Some files of a tiered partition, or their ends. They cost the replica records only `with_records`.
     Files { partition: i32, with_records: bool, seed: u64 },
     /// One file of any kind is damaged. If the node `is_running`, no process ends.
-    OneFile { is_running: bool, seed: u64 },
+    OneFile { damage: FileDamage, is_running: bool, seed: u64 },
     /// The last entry of its metadata log is damaged, which looks like a torn write (Q08).
     LastMetadataEntry,
 }
@@ -59,8 +60,8 @@ pub(crate) struct DiskLoss {
 impl std::fmt::Display for DiskLoss {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let DiskLoss { target, down, .. } = self;
-        if let Loss::OneFile { is_running: true, .. } = self.loss {
-            return write!(f, "damage a file of {target}");
+        if let Loss::OneFile { damage, is_running: true, .. } = self.loss {
+            return write!(f, "a file of {target} is {damage}");
         }
         f.write_str(if self.is_clean { "stop " } else { "kill " })?;
         match self.outage {
@@ -75,7 +76,7 @@ impl std::fmt::Display for DiskLoss {
                 let kind = if with_records { "files of any kind" } else { "rebuildable files" };
                 write!(f, ", and damage {kind} of partition {partition}")
             }
-            Loss::OneFile { .. } => f.write_str(", and damage a file"),
+            Loss::OneFile { damage, .. } => write!(f, ", and one of its files is {damage}"),
             Loss::LastMetadataEntry => f.write_str(", and damage its last metadata entry"),
             Loss::Restore => f.write_str(", and restore its disk from the last backup"),
         }
@@ -178,8 +179,8 @@ impl Run<'_> {
     pub(super) fn lose_disk(&mut self, node: NodeId, fault: &DiskLoss) -> Result<()> {
         if !self.may_lose_disk(node, fault) {
             return Ok(());
-        } else if let Loss::OneFile { is_running: true, seed } = fault.loss {
-            return self.damage_file(node, seed);
+        } else if let Loss::OneFile { damage, is_running: true, seed } = fault.loss {
+            return self.damage_file(node, damage, seed);
         }
         let mut downtimes = vec![(node, fault.down)];
         let others = self.simulation.node_ids().iter().copied().filter(|other| *other != node);
@@ -291,7 +292,7 @@ impl Run<'_> {
             Loss::Files { partition, with_records, seed } => {
                 self.lose_files(node, partition, with_records, seed)
             }
-            Loss::OneFile { seed, .. } => self.damage_file(node, seed),
+            Loss::OneFile { damage, seed, .. } => self.damage_file(node, damage, seed),
             Loss::LastMetadataEntry => {
                 self.log(format!("the last metadata entry of node {node} is damaged"));
                 self.has_wiped = true;

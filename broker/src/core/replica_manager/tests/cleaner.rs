@@ -337,7 +337,6 @@ fn corrupt_log_is_skipped_and_stays_online() {
     assert_eq!(damage.map(|offsets| offsets.start), Some(Offset::ZERO));
     assert_eq!(fixture.replicas.online_partitions().len(), 2);
     assert_eq!(fixture.checkpoint(), "t 1 60\n");
-    assert_eq!(fixture.replicas.logs.uncleanable().len(), 1);
 }
 
 #[test]
