@@ -772,7 +772,10 @@ class CorruptRecords(Action):
     - The other replicas stay intact, so `move-leader` lets consumers continue. A follower
       that has yet to copy the batch rejects it, and cannot catch up with this leader. - The
       damage survives a clean restart. If recovery after a crash rereads the batch, the broker
-      truncates its log there, and copies the rest from the new leader if there is one.
+      truncates its log there, and copies the rest from the new leader if there is one. - With
+      `repair`, only half of the checksum is inverted, and Highwater takes that for real
+      damage. It finds it within 20 seconds or at a follower's fetch, gives up the leadership
+      and copies the log again. Kafka and Kafka's rules repair nothing.
     - `consume`, `read-replica` and `highwater check` report the damage. To `values`, `lost`
       and a scenario's final count, the segment ends before the batch. A scenario's invariant
       checks treat the batch as intact.
@@ -790,6 +793,8 @@ class CorruptRecords(Action):
     """The replica's broker. The default is the leader."""
     partition: int | None = None
     """Partition index. The default is 0."""
+    repair: bool | None = None
+    """Lets the broker find the damage and repair the replica. The default is false."""
 
 
 @dataclass(frozen=True)

@@ -234,14 +234,6 @@ fn assert_damage_spreads(plan: SimPlan, seed: u64, (file, damage): (&str, &str),
         let mut events = script.events.iter().map(|event| event.to_string());
         events.any(|event| event.contains(&format!("its files is {damage}")))
             && RandomRun::new(script, &buggy).play(None).is_err_and(|failure| {
-                if std::env::var_os("DBG").is_some() {
-                    println!(
-                        "{seed} {} {:?} {}",
-                        failure.by,
-                        failure.whole.lines().find(|l| l.contains("on node")),
-                        failure.what
-                    );
-                }
                 failure.by.starts_with(by) && failure.whole.contains(&format!("{file} is {damage}"))
             })
             && plan.run(seed).is_ok()
@@ -259,7 +251,12 @@ fn the_checker_follows_a_damaged_leader() {
 
 #[test]
 fn a_wrong_bit_in_the_log_start_checkpoint_deletes_nothing() {
-    assert_damage_spreads(tiered(), 0, ("log-start-offset-checkpoint", "given a wrong bit"), "R3");
+    assert_damage_spreads(
+        tiered(),
+        327,
+        ("log-start-offset-checkpoint", "given a wrong bit"),
+        "I1",
+    );
 }
 
 #[test]

@@ -136,6 +136,7 @@ fn long_sweep_finds_every_bug() {
         HistoricalBug::AssignmentSentOnce,
         HistoricalBug::StaleMinIsrShrink,
         HistoricalBug::MinIsrChangeStrandsPartition,
+        HistoricalBug::DamageNotRepaired,
     ];
     let mut bugs = HistoricalBug::ALL.to_vec();
     bugs.retain(|bug| reached.contains(bug) || !replication::Rules::KAFKA.has(*bug));

@@ -1805,7 +1805,10 @@ public abstract class Action {
      * A follower that has yet to copy the batch rejects it, and cannot catch up with this
      * leader. - The damage survives a clean restart. If recovery after a crash rereads the
      * batch, the broker truncates its log there, and copies the rest from the new leader if
-     * there is one.
+     * there is one. - With <code>repair</code>, only half of the checksum is inverted, and
+     * Highwater takes that for real damage. It finds it within 20 seconds or at a follower's
+     * fetch, gives up the leadership and copies the log again. Kafka and Kafka's rules repair
+     * nothing.
      *
      * <br>- <code>consume</code>, <code>read-replica</code> and <code>highwater check</code>
      * report the damage. To <code>values</code>, <code>lost</code> and a scenario's final
@@ -1852,6 +1855,12 @@ public abstract class Action {
         /** Partition index. The default is 0. */
         public CorruptRecords partition(int partition) {
             arguments.put("partition", partition);
+            return this;
+        }
+
+        /** Lets the broker find the damage and repair the replica. The default is false. */
+        public CorruptRecords repair(boolean repair) {
+            arguments.put("repair", repair);
             return this;
         }
     }
