@@ -198,7 +198,8 @@ fn up_with_check_reports_violations_on_stderr() {
     produce(&mut producer, 5);
     child.interrupt();
     corrupt_first_batch(&data.path().join("node2/data"));
-    let mut child = up(&["--check"]);
+    // A repair could be quicker than the check.
+    let mut child = up(&["--check", "--rules", "damage-not-repaired"]);
     child.wait_for_output("checked-0:");
     let stderr = child.stderr();
     let printed = stderr.lines().find(|line| line.contains("VIOLATION")).expect(&stderr);

@@ -162,7 +162,9 @@ fn a_history_check_has_its_violations_and_what_it_skipped() {
 #[test]
 fn health_and_check_report_on_a_cluster() -> Result<()> {
     let _permit = permit::shared();
-    let mut cluster = cluster().brokers(1).with_faults(true).start()?;
+    // Once the scrub has found the corrupt batch, the broker would no longer serve it.
+    let builder = cluster().brokers(1).set("highwater.rules", "damage-not-repaired");
+    let mut cluster = builder.with_faults(true).start()?;
     for (topic, policy) in [("plain", "delete"), ("table", "compact")] {
         cluster.perform(&Action::create_topic(topic, &[&[1]], &[("cleanup.policy", policy)]))?;
     }

@@ -160,7 +160,9 @@ fn a_log_with_more_segments_than_descriptors_is_compacted() -> Result<()> {
 fn a_deleted_segment_fails_only_the_requests_that_read_it() -> Result<()> {
     const FILE: &str = "t-0/00000000000000000001.log";
     let _permit = permit::shared();
-    let mut cluster = cluster().brokers(1).under(&["sh", "-c", LIMIT]).start()?;
+    // The scrub would report the file too, and mark its segment as damaged until a restart.
+    let builder = cluster().brokers(1).set("highwater.rules", "damage-not-repaired");
+    let mut cluster = builder.under(&["sh", "-c", LIMIT]).start()?;
     // The cache holds 64 files.
     let mut client = write_segments(&mut cluster, "t", 100)?;
     let path = cluster.data_dir(1).join(FILE);
