@@ -4,7 +4,8 @@ use replication::bugs::HistoricalBug;
 
 pub use crate::log::copied::{copied_epoch_at, has_lost_segments, plan_copied, set_copied};
 pub use crate::log::damage::{
-    check_first_batch, confirm_accepted_loss, damage, keep_damaged_files, mark_unverified,
+    check_first_batch, confirm_accepted_loss, damage, first_gap, keep_damaged_files,
+    mark_unverified,
 };
 pub use crate::log::manifest_state::{
     ManifestWrite, Withdrawal, complete_manifest, durable_log_start, is_manifest_owed,

@@ -11,7 +11,7 @@ use controller::log_reports::{LogReport, PartitionKey};
 use controller::{ClusterImage, ImageDelta};
 use parking_lot::Mutex;
 use protocol::{LeaderEpoch, TopicId, TopicIdPartition, TopicPartition, Uuid};
-use storage::internal::{confirm_accepted_loss, damage, mark_unverified};
+use storage::internal::{confirm_accepted_loss, damage, first_gap, mark_unverified};
 
 use super::lifecycle::BrokerLifecycle;
 use super::log_manager::Slot;
@@ -156,7 +156,7 @@ impl LogReporter {
                 replica.log.log_end_offset(),
             )
             .with_last_deleted_epoch(replica.log.last_deleted_epoch());
-            report_gap(&mut report, damage(&replica.log).map(|offsets| offsets.start));
+            report_gap(&mut report, first_gap(&replica.log));
             updates.push(((topic_id, index), Some(report)));
             is_urgent |= image.isr.is_empty() && image.eligible_leader_replicas.is_empty();
             false

@@ -132,6 +132,14 @@ pub fn damage<D: Disk>(log: &Log<D>) -> Option<Range<Offset>> {
 /// Makes the whole log count as damaged, because of evidence from outside it.
 pub fn mark_unverified(log: &mut Log) {
     log.manifest.is_unverified |= log.manifest.is_enabled;
+    log.manifest.is_only_lost = false;
+}
+
+/// The offset from which a comparison of logs must take records to be missing (C09). A lost manifest
+/// is no evidence of that, and its log may be the only one with the latest records.
+pub fn first_gap<D: Disk>(log: &Log<D>) -> Option<Offset> {
+    let is_evident = log.first_damaged().is_some() || !log.manifest.is_only_lost;
+    damage(log).filter(|_| is_evident).map(|offsets| offsets.start)
 }
 
 /// Makes a log count as intact if the operator has accepted its losses, and returns whether it has.

@@ -34,6 +34,8 @@ pub(crate) struct ManifestState {
     /// The log start offset and [`Log::sparse_below`] that would survive a crash.
     pub(super) durable_offsets: (Offset, Offset),
     pub(super) is_unverified: bool,
+    /// Whether this start found no manifest, and there is no other reason for `is_unverified`.
+    pub(super) is_only_lost: bool,
     /// Whether the operator has asked this start to continue without lost records.
     pub(super) accepts_loss: bool,
     pub(super) swap: Option<SegmentEntry>,

@@ -266,7 +266,7 @@ impl<D: Disk> Log<D> {
         self.manifest.on_loaded(marker, stored.as_ref());
         let Some((manifest, _)) = stored else {
             tracing::warn!(dir = %self.dir.display(), "the manifest is missing, corrupt or outdated");
-            self.manifest.is_unverified = true;
+            (self.manifest.is_unverified, self.manifest.is_only_lost) = (true, true);
             return self.migrate(found, startup, now);
         };
         self.recover(found, &manifest, startup, now)

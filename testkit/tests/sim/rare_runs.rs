@@ -249,6 +249,15 @@ fn the_checker_follows_a_damaged_leader() {
     });
 }
 
+/// The others have shorter logs, which must not win the comparison (C09).
+#[test]
+fn a_lost_manifest_does_not_cost_the_longest_log_its_election() {
+    let plan = with!(tiered(), transactions = 2);
+    assert_reaches(&plan, 921_004_431, |run| {
+        run.event(run.damage(&["log-manifest is lost"])?, becomes_leader)
+    });
+}
+
 #[test]
 fn a_wrong_bit_in_the_log_start_checkpoint_deletes_nothing() {
     assert_damage_spreads(
