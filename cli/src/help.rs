@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use clap::Command;
+use kafka_tools::internal::help_examples;
 
 /// The commands by task.
 pub const TASKS: [(&str, &[&str]); 6] = [
@@ -42,10 +43,8 @@ const EXAMPLES: [(&str, [&str; 2]); 16] = [
 
 /// Groups the commands of `highwater`, and gives each its examples.
 pub fn arrange(root: Command) -> Command {
-    let root = EXAMPLES.iter().fold(root, |root, (path, [first, second])| {
-        let examples =
-            format!("Examples:\n  highwater {path} {first}\n  highwater {path} {second}");
-        append_help(root, path, &examples)
+    let root = EXAMPLES.iter().fold(root, |root, (path, examples)| {
+        append_help(root, path, &help_examples(path, *examples))
     });
     let commands = grouped(&root, TASKS.map(|(task, names)| (task, names.to_vec())));
     root.override_usage("highwater [COMMAND] [OPTIONS]").help_template(format!(

@@ -124,11 +124,8 @@ impl Invocation {
         let mut command = augment(Command::new(self.name))
             .version(env!("CARGO_PKG_VERSION"))
             .args_override_self(true);
-        if let Some([first, second]) = examples(self.tool).filter(|_| self.is_subcommand) {
-            let name = self.name;
-            command = command.after_help(format!(
-                "Examples:\n  highwater {name} {first}\n  highwater {name} {second}"
-            ));
+        if let Some(examples) = examples(self.tool).filter(|_| self.is_subcommand) {
+            command = command.after_help(crate::internal::help_examples(self.name, examples));
         }
         if command.has_subcommands() {
             return command;

@@ -47,8 +47,9 @@ impl Scene<'_> {
             return explanation;
         }
         let Some((_, leader)) = self.leader() else { return self.leader_uninformed(id) };
-        let loss = self.lost_records(id, counters);
-        (loss.clone().filter(|_| self.is_loss_recent()))
+        let election = self.losing_election();
+        let loss = self.lost_records(id, counters, election.as_ref());
+        (loss.clone().filter(|_| election.is_some_and(|it| it.is_recent(self.moment.at_us))))
             .or_else(|| self.stuck(id, leader))
             .or_else(|| self.below_min_isr(leader))
             .or_else(|| self.no_controller())

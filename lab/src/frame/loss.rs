@@ -13,7 +13,7 @@ const MAX_SEARCH: usize = 5000;
 const RECENT_US: u64 = 2_000_000;
 
 /// The election of the first leader that lacked a lost record.
-struct Election {
+pub(super) struct Election {
     at_us: u64,
     leader: i32,
     epoch: i32,
@@ -25,7 +25,12 @@ struct Election {
 }
 
 impl Scene<'_> {
-    pub(super) fn lost_records(&self, id: i32, counters: Counters) -> Option<Explanation> {
+    pub(super) fn lost_records(
+        &self,
+        id: i32,
+        counters: Counters,
+        election: Option<&Election>,
+    ) -> Option<Explanation> {
         let lost = self.lost();
         let (from, end) = (lost.first()?.0, lost.iter().map(|(_, end, _)| *end).max()?);
         let (records, are) = (
@@ -48,7 +53,7 @@ impl Scene<'_> {
                 || self.divergence(replica).is_some_and(|offset| offset < replica.high_watermark)
         });
         let explanation = Explanation::new(Tone::Danger, text);
-        if let Some(election) = self.losing_election()
+        if let Some(election) = election
             && (was_committed || election.follows_commit)
         {
             let (rule, detail) = election.describe();
@@ -71,11 +76,6 @@ impl Scene<'_> {
         Some(explanation.because(rule, detail))
     }
 
-    pub(super) fn is_loss_recent(&self) -> bool {
-        self.losing_election()
-            .is_some_and(|election| self.moment.at_us < election.at_us + RECENT_US)
-    }
-
     /// A further sentence if one of these brokers has lost data, and has not registered since.
     pub(super) fn unknown_loss(&self, nodes: &[i32]) -> Option<String> {
         nodes.iter().find_map(|node| {
@@ -84,7 +84,7 @@ impl Scene<'_> {
         })
     }
 
-    fn losing_election(&self) -> Option<Election> {
+    pub(super) fn losing_election(&self) -> Option<Election> {
         let (offset, _, written_in) = *self.lost().first()?;
         let events = &self.moment.recording.events;
         let past = events.range(..events.partition_point(|it| it.at_us <= self.moment.at_us));
@@ -126,6 +126,10 @@ impl Scene<'_> {
 }
 
 impl Election {
+    pub(super) fn is_recent(&self, now_us: u64) -> bool {
+        now_us < self.at_us + RECENT_US
+    }
+
     /// The rule that elected the leader, and what followed.
     fn describe(&self) -> (&'static str, String) {
         let Self { leader, epoch, why, truncated, .. } = self;
