@@ -19,6 +19,7 @@ use crate::machine;
 pub const CORRELATION_AT: usize = 4 + 2 + 2;
 /// Initial size of the receive buffer.
 const READ_BYTES: usize = 256 * 1024;
+const POLL_LIMIT: Duration = Duration::from_millis(100);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Checks a response, optionally replaces the next request, and returns the payload size in bytes.
@@ -33,6 +34,8 @@ pub struct Connection {
     api_key: protocol::ApiKey,
     version: i16,
     depth: usize,
+    /// When the next request is due, and the time between requests. Without it, each is due at once.
+    schedule: Option<(Instant, Duration)>,
     on_response: OnResponse,
     /// Bytes already written of a partially sent request.
     sending: Option<usize>,
@@ -52,7 +55,7 @@ pub struct Outcome {
     pub bytes: u64,
     /// CPU time of all nodes during the measurement.
     pub cpu: Duration,
-    /// Round-trip time of each request.
+    /// The time from when each request was due until its response.
     pub latencies: Vec<Duration>,
 }
 
@@ -100,6 +103,7 @@ impl Connection {
             api_key: body.api_key(),
             version,
             depth,
+            schedule: None,
             on_response,
             sending: None,
             in_flight: VecDeque::with_capacity(depth),
@@ -114,22 +118,29 @@ impl Connection {
         Ok(())
     }
 
-    /// Writes until the pipeline or the socket buffer is full.
+    /// When the next request is due, if the pipeline has room for it.
+    fn next_due(&self) -> Option<Instant> {
+        let has_room = self.sending.is_none() && self.in_flight.len() < self.depth;
+        has_room.then(|| self.schedule.map_or_else(Instant::now, |(due, _)| due))
+    }
+
+    /// Writes the requests that are due, until the pipeline or the socket buffer is full.
     fn send(&mut self) -> Result<()> {
         loop {
-            let done = match self.sending {
-                Some(done) => done,
-                None if self.in_flight.len() < self.depth => {
+            let done = match (self.sending, self.next_due()) {
+                (Some(done), _) => done,
+                (None, Some(due)) if self.schedule.is_none() || due <= Instant::now() => {
+                    self.schedule = self.schedule.map(|(_, interval)| (due + interval, interval));
                     if let Some(next) = self.rotation.pop_front() {
                         self.rotation.push_back(std::mem::replace(&mut self.request, next));
                     }
                     self.correlation_id = self.correlation_id.wrapping_add(1);
                     let id = self.correlation_id.to_be_bytes();
                     self.request[CORRELATION_AT..CORRELATION_AT + 4].copy_from_slice(&id);
-                    self.in_flight.push_back((self.correlation_id, Instant::now()));
+                    self.in_flight.push_back((self.correlation_id, due));
                     0
                 }
-                None => return Ok(()),
+                (None, _) => return Ok(()),
             };
             self.sending = Some(done);
             match self.stream.write(&self.request[done..]) {
@@ -176,6 +187,16 @@ impl Connection {
     }
 }
 
+/// Makes the connections take turns to send `per_second` requests in all. A request that must wait
+/// for room in its pipeline keeps its due time, so a stall counts against every request it delays.
+pub fn pace(connections: &mut [Connection], per_second: f64) {
+    let (start, gap) = (Instant::now(), Duration::from_secs_f64(1.0 / per_second));
+    let interval = gap * connections.len() as u32;
+    for (turn, connection) in (0..).zip(connections) {
+        connection.schedule = Some((start + gap * turn, interval));
+    }
+}
+
 /// Applies load for `duration`, after an unmeasured warm-up. `pids` are the servers' processes.
 pub fn run(
     pids: &[u32],
@@ -209,7 +230,9 @@ fn drive(connections: &mut [Connection], duration: Duration, outcome: &mut Outco
                 PollFd::new(&connection.stream, PollFlags::IN | write)
             })
             .collect();
-        let timeout = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
+        let due = connections.iter().filter_map(Connection::next_due).min();
+        let wait = due.map_or(POLL_LIMIT, |due| due.saturating_duration_since(Instant::now()));
+        let timeout = Timespec::try_from(wait.min(POLL_LIMIT))?;
         match poll(&mut polled, Some(&timeout)) {
             Ok(_) | Err(rustix::io::Errno::INTR) => {}
             Err(error) => return Err(error.into()),
@@ -226,4 +249,36 @@ fn drive(connections: &mut [Connection], duration: Duration, outcome: &mut Outco
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+
+    use protocol::messages::ApiVersionsRequest;
+
+    use super::*;
+
+    #[test]
+    fn a_paced_request_waits_until_it_is_due_and_keeps_that_time_if_it_is_late() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let request = RequestBody::from(ApiVersionsRequest::default());
+        let connect = || Connection::connect(&address, 0, &request, 2, Box::new(|_, _| Ok(0)));
+        let mut connections = [connect().unwrap(), connect().unwrap()];
+        let sent = |connection: &mut Connection| {
+            connection.send().unwrap();
+            Vec::from_iter(connection.in_flight.iter().map(|(_, due)| *due))
+        };
+
+        pace(&mut connections, 1.0 / 4096.0);
+        let (start, interval) = connections[0].schedule.unwrap();
+        assert_eq!(interval, Duration::from_secs(2 * 4096));
+        assert_eq!(connections.each_mut().map(sent), [vec![start], vec![]]);
+
+        let interval = Duration::from_millis(1);
+        let overdue = start - 10 * interval;
+        connections[1].schedule = Some((overdue, interval));
+        assert_eq!(sent(&mut connections[1]), [overdue, overdue + interval]);
+    }
 }

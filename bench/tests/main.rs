@@ -24,6 +24,7 @@ fn invalid_options_are_named() {
     for (flags, expected) in [
         ("--seconds 0", "--seconds must be greater than 0"),
         ("--rounds 0", "--rounds"),
+        ("--offered-load 50,0", "--offered-load"),
         ("--max-warm-up 1", "exceeds --max-warm-up"),
         ("--idle-partitions 20,10", "must increase, but is [20, 10]"),
         ("--against no-such-binary", "no-such-binary is not a file"),

@@ -32,6 +32,7 @@ pub fn run(options: ClusterOptions) -> Result<()> {
         min_warm_up: Duration::ZERO,
         max_warm_up: Duration::ZERO,
         idle_partitions: vec![1000],
+        offered_load: Vec::new(),
         kafka_idle_limit: 1000,
         megabytes: catch_up::MEGABYTES as u16,
         plot: None,

@@ -43,6 +43,8 @@ enum Part {
     /// Produce with 64 KB batches
     #[value(alias = "produce")]
     ProduceLarge,
+    /// Latency of 64 KB batches at each offered load
+    ProducePaced,
     /// Two consumers, and a bare sendfile loop
     Fetch,
     /// The same with six partitions and responses of up to 50 MB, which the consumers copy
@@ -94,6 +96,10 @@ pub struct Options {
     /// Stop warming Kafka after this long, even if its throughput is not flat
     #[arg(long, value_name = "SECONDS", default_value = "900", value_parser = crate::parse_seconds)]
     max_warm_up: Duration,
+    /// Offered loads of produce-paced in MB/s, separated by commas
+    #[arg(long, value_name = "MB_PER_SECOND", value_delimiter = ',', default_value = "50,100")]
+    #[arg(value_parser = value_parser!(u16).range(1..))]
+    offered_load: Vec<u16>,
     /// Numbers of idle partitions, separated by commas and in increasing order
     #[arg(long, value_delimiter = ',', default_value = "1000,4000,10000")]
     #[arg(value_parser = value_parser!(i32).range(1..))]
@@ -253,15 +259,21 @@ impl Run<'_> {
         for (subject, binary) in binaries {
             self.clusters.start_highwater(subject, binary)?;
         }
-        for (part, workload) in [
+        let produce = [
             (Part::ProduceSmall, Workload::ProduceSmall),
             (Part::ProduceLarge, Workload::ProduceLarge),
+        ];
+        let paced = options.offered_load.iter().map(|&megabytes_per_second| {
+            (Part::ProducePaced, Workload::ProducePaced { megabytes_per_second })
+        });
+        let others = [
             (Part::Fetch, Workload::Fetch),
             (Part::FetchWide, Workload::FetchWide),
             (Part::CatchUp, Workload::CatchUp),
             (Part::Tail, Workload::Tail),
             (Part::Busy, Workload::Busy { idle: 0, with_consumer: false }),
-        ] {
+        ];
+        for (part, workload) in produce.into_iter().chain(paced).chain(others) {
             if options.selects(part) {
                 self.rounds(workload);
             }

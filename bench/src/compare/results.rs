@@ -66,6 +66,14 @@ impl Metric {
                 Metric::rate("Produce, 64 KB batches, MB/s"),
                 Metric::cost("Produce, 64 KB batches, p99 in ms"),
             ],
+            Workload::ProducePaced { megabytes_per_second } => {
+                let load = format!("Produce, 64 KB batches, {megabytes_per_second} MB/s offered");
+                vec![
+                    Metric::rate(&format!("{load}, MB/s")),
+                    Metric::cost(&format!("{load}, p50 in ms")),
+                    Metric::cost(&format!("{load}, p99 in ms")),
+                ]
+            }
             Workload::Tail => vec![
                 Metric::cost("Producer to waiting consumer, p50 in ms"),
                 Metric::cost("Producer to waiting consumer, p99 in ms"),

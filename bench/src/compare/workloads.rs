@@ -4,7 +4,7 @@
 //!   leader, with five requests in flight on each connection. A request holds one uncompressed
 //!   batch for one partition, and the leader's partitions take turns. A 1 KB batch is one record of
 //!   950 bytes, and a 64 KB batch is 63 records of 1,024 bytes. Producers are not idempotent.
-//!   The same load runs on the [`Floor`].
+//!   The same load runs on the [`Floor`]. With an offered load, the requests follow a schedule.
 //! - **Fetch:** two consumers each read one partition of 64 KB batches from the page cache in a
 //!   loop, with one 1 MB fetch in flight, and discard the responses in the kernel. The bare loop
 //!   serves the same segment file to the same two readers.
@@ -41,6 +41,8 @@ const IN_FLIGHT: usize = 5;
 const CONSUMERS: usize = 2;
 const NARROW: Shape = Shape { partitions: 1, fetch_kb: 1 << 10, copies: false };
 const WIDE: Shape = Shape { partitions: PARTITIONS, fetch_kb: 50 << 10, copies: true };
+/// Below this share of the offered load, latencies measure a growing backlog.
+const MIN_SHARE_OF_LOAD: f64 = 0.9;
 const TAIL_RECORDS: usize = 1000;
 /// Upper bound on the unmeasured start of each load.
 const LEAD_IN: Duration = Duration::from_millis(500);
@@ -53,6 +55,7 @@ const MAX_TOPIC_PARTITIONS: i32 = 5000;
 pub enum Workload {
     ProduceSmall,
     ProduceLarge,
+    ProducePaced { megabytes_per_second: u16 },
     Fetch,
     FetchWide,
     CatchUp,
@@ -65,6 +68,7 @@ pub enum Workload {
 pub enum Job {
     ProduceSmall { on_floor: bool },
     ProduceLarge { on_floor: bool },
+    ProducePaced { megabytes_per_second: u16 },
     Fetch(Log),
     BareLoop(Vec<PathBuf>, Log),
     CatchUp { megabytes: usize },
@@ -77,6 +81,9 @@ impl Job {
         Ok(match workload {
             Workload::ProduceSmall => Job::ProduceSmall { on_floor: false },
             Workload::ProduceLarge => Job::ProduceLarge { on_floor: false },
+            Workload::ProducePaced { megabytes_per_second } => {
+                Job::ProducePaced { megabytes_per_second }
+            }
             Workload::Fetch => Job::Fetch(throughput::fill(system, megabytes, NARROW)?),
             Workload::FetchWide => Job::Fetch(throughput::fill(system, megabytes, WIDE)?),
             Workload::CatchUp => Job::CatchUp { megabytes },
@@ -110,13 +117,25 @@ impl Job {
     pub fn measure(&self, system: &System, duration: Duration) -> Result<Vec<f64>> {
         let rate = match self {
             Job::ProduceSmall { on_floor } => {
-                let mut outcome = produce(system, *on_floor, &small_batch()?, duration)?;
+                let mut outcome = produce(system, *on_floor, &small_batch()?, None, duration)?;
                 let cpu_us = outcome.cpu.as_secs_f64() * 1e6 / outcome.responses as f64;
                 return Ok(vec![outcome.per_second(), cpu_us, p99_ms(&mut outcome)]);
             }
             Job::ProduceLarge { on_floor } => {
-                let mut outcome = produce(system, *on_floor, &batch(63, 1024)?, duration)?;
+                let mut outcome = produce(system, *on_floor, &large_batch()?, None, duration)?;
                 return Ok(vec![outcome.megabytes_per_second(), p99_ms(&mut outcome)]);
+            }
+            Job::ProducePaced { megabytes_per_second } => {
+                let batch = large_batch()?;
+                let per_second = f64::from(*megabytes_per_second) * 1e6 / batch.len() as f64;
+                let mut outcome = produce(system, false, &batch, Some(per_second), duration)?;
+                let p50_ms = milliseconds(load::quantile(&mut outcome.latencies, 0.5));
+                let reached = outcome.megabytes_per_second();
+                ensure!(
+                    reached >= MIN_SHARE_OF_LOAD * f64::from(*megabytes_per_second),
+                    "only {reached:.0} MB/s were reached; lower --offered-load"
+                );
+                return Ok(vec![reached, p50_ms, p99_ms(&mut outcome)]);
             }
             Job::Fetch(log) => {
                 throughput::node(system, log, CONSUMERS, duration)?.megabytes_per_second()
@@ -149,14 +168,25 @@ fn small_batch() -> Result<Bytes> {
     batch(1, 950)
 }
 
-fn produce(system: &System, on_floor: bool, batch: &Bytes, duration: Duration) -> Result<Outcome> {
+fn large_batch() -> Result<Bytes> {
+    batch(63, 1024)
+}
+
+/// Sends `per_second` requests, or else as many as the cluster takes.
+fn produce(
+    system: &System,
+    on_floor: bool,
+    batch: &Bytes,
+    per_second: Option<f64>,
+    duration: Duration,
+) -> Result<Outcome> {
     let slices = duration.div_duration_f64(TOPIC_LIFETIME).ceil() as u32;
     let mut total = Outcome::default();
     for _ in 0..slices {
         let outcome = if on_floor {
             produce_to_floor(batch, duration / slices)?
         } else {
-            let outcome = produce_to_new_topic(system, batch, duration / slices);
+            let outcome = produce_to_new_topic(system, batch, per_second, duration / slices);
             let deleted = system.delete_topic(PRODUCE_TOPIC);
             outcome.and_then(|outcome| deleted.map(|()| outcome))?
         };
@@ -170,11 +200,20 @@ fn produce(system: &System, on_floor: bool, batch: &Bytes, duration: Duration) -
     Ok(total)
 }
 
-fn produce_to_new_topic(system: &System, batch: &Bytes, duration: Duration) -> Result<Outcome> {
+fn produce_to_new_topic(
+    system: &System,
+    batch: &Bytes,
+    per_second: Option<f64>,
+    duration: Duration,
+) -> Result<Outcome> {
     let leaders = system.create_topic(PRODUCE_TOPIC, PARTITIONS)?;
     write_to_each(system, PRODUCE_TOPIC, &leaders, batch)?;
-    let connections = producers(&leaders, |node| system.address(node), batch)?;
-    let outcome = load::run(&system.pids()?, connections, LEAD_IN.min(duration), duration)?;
+    let pids = system.pids()?;
+    let mut connections = producers(&leaders, |node| system.address(node), batch)?;
+    if let Some(per_second) = per_second {
+        load::pace(&mut connections, per_second);
+    }
+    let outcome = load::run(&pids, connections, LEAD_IN.min(duration), duration)?;
     // With a smaller ISR, acks=all would have been cheaper.
     check_health(system)?;
     Ok(outcome)
