@@ -81,6 +81,7 @@ fn rows_start_from_the_copied_state() {
         "one-copy [logs-1]",
     ];
     assert_eq!(effects(&report["before"]), before);
+    assert_contains(report["before"][1]["cause"].as_str().unwrap(), &["out of sync"]);
     let [zero, one] = [0, 1].map(|index| &report["failures"][index]["rows"]);
     let expected = [
         "rejects-acks-all [orders-0]",

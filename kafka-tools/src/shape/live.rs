@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
 use anyhow::Result;
 use protocol::messages::describe_configs_response::DescribeConfigsResult;
@@ -53,6 +54,8 @@ const TOPICS_PER_REQUEST: usize = 500;
 const MAX_IDS: usize = 10_000;
 /// A voter that has not fetched for this long counts as down.
 const VOTER_TIMEOUT_MS: i64 = 5000;
+/// How long a copy waits for the silent voter of a live broker.
+const VOTER_WAIT_SECONDS: u32 = 20;
 const ELR_FEATURE: &str = "eligible.leader.replicas.version";
 
 /// The shape of the cluster at `bootstrap`. `topics` selects some by name.
@@ -111,28 +114,32 @@ pub fn shape_of_cluster(
     Ok(complete(copy.shape, &brokers, topics))
 }
 
-/// A silent voter is down, unless it is a live broker. After an election, a new leader can take
-/// seconds to hear from a voter that is running.
+fn is_silent(voter: &ReplicaState, leader: &ReplicaState) -> bool {
+    leader.last_fetch_timestamp.saturating_sub(voter.last_fetch_timestamp) > VOTER_TIMEOUT_MS
+}
+
+/// Adds the voters that `read` reports with their leader. A silent one is down. A new leader can take
+/// seconds to hear from the others, so a live broker's silence must outlast the `rereads`.
 fn add_voters(
     shape: &mut Shape,
-    leader: &ReplicaState,
-    voters: &[ReplicaState],
     live_brokers: &[NodeId],
+    mut quorum: (ReplicaState, Vec<ReplicaState>),
+    mut rereads: impl Iterator<Item = (ReplicaState, Vec<ReplicaState>)>,
 ) {
+    let is_live = |voter: &ReplicaState| live_brokers.contains(&voter.replica_id);
+    while quorum.1.iter().any(|voter| is_live(voter) && is_silent(voter, &quorum.0)) {
+        let Some(next) = rereads.next() else { break };
+        quorum = next;
+    }
+    let (leader, voters) = quorum;
     for voter in voters {
         let id = voter.replica_id;
         shape.cluster.controller_list.push(id);
-        let silent_ms = leader.last_fetch_timestamp.saturating_sub(voter.last_fetch_timestamp);
-        if silent_ms <= VOTER_TIMEOUT_MS || shape.observed.down.contains(&id) {
-            continue;
-        }
-        if live_brokers.contains(&id) {
-            let note = format!(
-                "Voter {id} has not fetched recently. It is a live broker, so it counts as voting."
-            );
-            shape.observed.notes.push(note);
-        } else {
+        if is_silent(&voter, &leader) && !shape.observed.down.contains(&id) {
             shape.observed.down.push(id);
+            let note =
+                format!("Broker {id} is live, but counts as down: its voter is not fetching.");
+            shape.observed.notes.extend(is_live(&voter).then_some(note));
         }
     }
 }
@@ -267,9 +274,15 @@ impl Copier {
     }
 
     fn voters(&mut self, live_brokers: &[NodeId]) {
-        if let Some(Quorum { partition, leader, .. }) = self.optional("the quorum", Quorum::read) {
-            add_voters(&mut self.shape, &leader, &partition.current_voters, live_brokers);
-        }
+        let read = |cluster: &mut Cluster| {
+            Quorum::read(cluster).map(|quorum| (quorum.leader, quorum.partition.current_voters))
+        };
+        let Some(quorum) = self.optional("the quorum", read) else { return };
+        let rereads = (0..VOTER_WAIT_SECONDS).map_while(|_| {
+            std::thread::sleep(Duration::from_secs(1));
+            self.cluster.retry(read).ok()
+        });
+        add_voters(&mut self.shape, live_brokers, quorum, rereads);
     }
 
     fn settings(&mut self, broker: NodeId) {
@@ -333,17 +346,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_silent_voter_is_down_only_if_it_is_no_live_broker() {
-        let voter = |(replica_id, last_fetch_timestamp)| ReplicaState {
-            replica_id,
-            last_fetch_timestamp,
-            ..Default::default()
+    fn the_voter_of_a_live_broker_is_down_only_if_it_stays_silent() {
+        let quorum = |fetch_of_2| {
+            let voter = |(replica_id, last_fetch_timestamp)| ReplicaState {
+                replica_id,
+                last_fetch_timestamp,
+                ..Default::default()
+            };
+            let voters = [(1, 60_000), (2, fetch_of_2), (3, 1000), (3000, 59_000), (3001, -1)];
+            (voter(voters[0]), voters.map(voter).to_vec())
         };
-        let voters = [(1, 60_000), (2, -1), (3, 1000), (3000, 59_000), (3001, -1)].map(voter);
-        let mut shape = Shape::default();
-        add_voters(&mut shape, &voters[0], &voters, &[1, 2]);
-        assert_eq!(shape.observed.down, [3, 3001]);
-        assert!(matches!(&shape.observed.notes[..], [note] if note.starts_with("Voter 2 ")));
+        let observed = |rereads: &[i64]| {
+            let mut shape = Shape::default();
+            add_voters(&mut shape, &[1, 2], quorum(-1), rereads.iter().copied().map(quorum));
+            shape.observed
+        };
+        let late = observed(&[-1, 59_000, -1]);
+        assert_eq!((late.down, late.notes), (vec![3, 3001], vec![]));
+        let stuck = observed(&[-1, 1000]);
+        assert_eq!(stuck.down, [2, 3, 3001]);
+        assert!(matches!(&stuck.notes[..], [note] if note.starts_with("Broker 2 is live")));
     }
 
     #[test]

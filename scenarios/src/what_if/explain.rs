@@ -56,9 +56,9 @@ pub(super) fn effects(
         Write::NoLeader if left == 0 => Cause::Placement,
         Write::NoLeader if trial.has_quorum || partition.isr.is_empty() => Cause::NotInSync,
         Write::NoLeader | Write::TimedOut => Cause::NoController,
+        Write::Rejected if left >= partition.min_isr => Cause::NotInSync,
         Write::Rejected if partition.min_isr >= factor => Cause::MinIsrIsFactor,
-        Write::Rejected if left < partition.min_isr => Cause::Placement,
-        Write::Rejected => Cause::NotInSync,
+        Write::Rejected => Cause::Placement,
     };
     let effect = match (trial.write, &*partition.topic) {
         (Write::Acknowledged(copies), _) => (copies == 1).then_some(Effect::OneCopy),

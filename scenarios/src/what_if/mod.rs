@@ -144,6 +144,10 @@ impl WhatIf {
                     let (rack, known) =
                         (printable(rack), printable(&format!("{:?}", self.racks())));
                     ensure!(
+                        !self.racks().is_empty(),
+                        "no node is in rack {rack}; the file names no racks"
+                    );
+                    ensure!(
                         !members.is_empty(),
                         "no node is in rack {rack}; the racks are {known}"
                     );
