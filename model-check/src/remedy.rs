@@ -1,5 +1,7 @@
 //! Finds what prevents a violation, by repeating the search with one setting changed.
 
+use std::time::Instant;
+
 use replication::Rules;
 use replication::bugs::HistoricalBug::{LastKnownLeaderTrusted, LostLogStaysEligible};
 use replication::internal::RulesCause;
@@ -15,16 +17,18 @@ const WITHOUT_ELR: &str = "durability/no-elr-";
 /// A search of more replicas would take longer than the one that found the violation.
 const MAX_SUGGESTED_REPLICAS: u8 = 3;
 
-/// Says what prevents the violation that a search with the settings `used` has found.
+/// Says what prevents the violation that a search with the settings `used` has found. Its own
+/// searches share one time limit.
 pub(crate) fn remedy(used: &Settings, cause: Option<RulesCause>, limits: Limits) -> String {
     if !used.bugs.is_empty() {
         return "The nodes have a historical bug. Search without it to see if it is the cause."
             .into();
     }
     let case = case(used, cause);
-    let mut is_cut_short = false;
+    let (started, mut is_cut_short) = (Instant::now(), false);
     let change = changes(used).find(|(_, changed)| {
-        let violates = violates(changed, limits);
+        let time = limits.time.map(|time| time.saturating_sub(started.elapsed()));
+        let violates = violates(changed, Limits { time, ..limits });
         is_cut_short |= violates.is_none();
         violates == Some(false)
     });
@@ -96,4 +100,32 @@ fn case(used: &Settings, cause: Option<RulesCause>) -> Option<&'static str> {
 fn operator_action(case: &str) -> Option<String> {
     let paragraph = case.split("\n\n").find(|text| text.starts_with("**An operator can**"))?;
     Some(paragraph.replace("**", "").replace('\n', " "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_difference_that_loses_data_finds_its_case_in_the_manual() {
+        for (name, number) in [
+            ("last-known-leader-trusted", 1),
+            ("lost-log-stays-eligible", 3),
+            ("min-isr-capped-by-first-partition", 4),
+            ("cancellation-drops-added-replicas", 5),
+            ("min-isr-change-strands-partition", 6),
+            ("compaction-drops-epoch-start", 7),
+            ("uncoordinated-compaction", 8),
+            ("removed-replica-stays-eligible", 9),
+            ("stale-min-isr-shrink", 10),
+            ("rejected-isr-change-not-fenced", 11),
+            ("skipped-epochs-keep-offsets", 12),
+        ] {
+            let cause = RulesCause::Passes(name.parse().unwrap());
+            let case = case(&Settings::default(), Some(cause)).expect(name);
+            assert!(case.starts_with(&format!("{number}. ")), "{name}: {case}");
+            // No operator can prevent case 11.
+            assert_eq!(operator_action(case).is_some(), number != 11, "{name}");
+        }
+    }
 }
