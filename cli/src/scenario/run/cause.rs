@@ -4,7 +4,8 @@ use std::sync::atomic::Ordering;
 
 use replication::internal::rules_cause;
 use scenarios::file::{Report, Verdict};
-use testkit::model::{BackendKind, Rules};
+use testkit::model::{BackendKind, KafkaVersion, Rules};
+use testkit::real::internal::Installation;
 
 use super::{Plan, first_line, run_one};
 use crate::run_files::RunFiles;
@@ -62,13 +63,18 @@ fn disagreement(backend: BackendKind, rules: Rules, simulated: &Report) -> Strin
     if simulated.verdict != Verdict::Passed {
         return format!("The simulator has no verdict: {}", first_line(&simulated.reason));
     }
+    let kafka = (backend == BackendKind::Kafka).then(Installation::find).and_then(Result::ok);
     let system = if backend == BackendKind::Kafka { "Apache Kafka" } else { "real nodes" };
-    let conclusion = match simulated.omissions.iter().any(|line| line.starts_with("not run: ")) {
-        true => "Because of `only`, the simulator skips some of its steps.",
-        false => {
-            "Unless timing decides this scenario, the simulator is wrong here. The \
-                  manual's \"Differences from Apache Kafka\" has the known cases."
+    let conclusion = match kafka {
+        _ if simulated.omissions.iter().any(|line| line.starts_with("not run: ")) => {
+            "Because of `only`, the simulator skips some of its steps.".to_owned()
         }
+        Some(kafka) if kafka.mismatch(KafkaVersion::all().last()).is_some() => {
+            format!("The releases may differ, since it ran on {kafka}.")
+        }
+        _ => "Unless timing decides this scenario, the simulator is wrong here. The \
+              manual's \"Differences from Apache Kafka\" has the known cases."
+            .to_owned(),
     };
     format!(
         "It fails on {system}, but passes in the simulator under {}. {conclusion}",

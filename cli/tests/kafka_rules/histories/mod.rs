@@ -96,16 +96,24 @@ fn differences(
 }
 
 /// Followers race to join an ISR, so a partition's whole history must recur with one of a few seeds.
-fn compare(recording: &Recording, has_elr: bool) -> Result<()> {
-    let mut found = differences(recording, has_elr, Rules::KAFKA, 1)?;
+fn unmatched(
+    recording: &Recording,
+    has_elr: bool,
+    rules: Rules,
+) -> Result<BTreeMap<usize, String>> {
+    let mut found = differences(recording, has_elr, rules, 1)?;
     for seed in 2..=SEEDS {
         if !found.is_empty() {
             println!("{} histories need seed {seed}: {found:#?}", found.len());
-            let again = differences(recording, has_elr, Rules::KAFKA, seed)?;
+            let again = differences(recording, has_elr, rules, seed)?;
             found.retain(|number, _| again.contains_key(number));
         }
     }
-    let found = Vec::from_iter(found.into_values());
+    Ok(found)
+}
+
+fn compare(recording: &Recording, has_elr: bool) -> Result<()> {
+    let found = Vec::from_iter(unmatched(recording, has_elr, Rules::KAFKA)?.into_values());
     ensure!(found.is_empty(), "{} histories differ:\n{}", found.len(), found.join("\n"));
     Ok(())
 }
@@ -139,7 +147,7 @@ fn kafkas_rules_match_its_histories_without_the_elr() -> Result<()> {
 
 #[test]
 fn highwaters_rules_do_not_match_them() -> Result<()> {
-    let found = differences(&read(1)?, true, Rules::HIGHWATER, 1)?;
+    let found = unmatched(&read(1)?, true, Rules::HIGHWATER)?;
     let differing = found.range(..PARTITIONS).count();
     println!("{differing} of {PARTITIONS} histories differ");
     ensure!(differing >= 20, "only {differing} histories differ");
