@@ -315,6 +315,8 @@ export interface LessonPage {
     correct: boolean;
     /** What the run showed. */
     observed: string;
+    /** The same, and it names partition 0 if the topic has others. */
+    caption: string;
     feedback: string | null;
   } | null;
   /** The elements (docs/reference/lesson-files.md) and node ids to leave out. Never `all`. */

@@ -264,7 +264,7 @@ function questionView(lesson) {
  * @param {NonNullable<LessonPage["reveal"]>} reveal
  */
 function revealView({ choices, text }, reveal) {
-  const { question, chosen, answer: right, correct, observed, feedback } = reveal;
+  const { question, chosen, answer: right, correct, caption, feedback } = reveal;
   /**
    * Feedback is inside the box of the choice that it is about.
    * @param {number} index
@@ -280,7 +280,7 @@ function revealView({ choices, text }, reveal) {
         {},
         h("span.outcome-label", {}, `${label}: `),
         prose(choices[index], index === right ? "span.answer" : "span"),
-        index === right && h("p.observed", {}, observed[0].toUpperCase() + observed.slice(1)),
+        index === right && h("p.observed", {}, caption[0].toUpperCase() + caption.slice(1)),
         index === chosen && feedback && prose(feedback, "p.feedback"),
       ),
     );

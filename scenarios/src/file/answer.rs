@@ -21,6 +21,8 @@ pub struct Answer {
     pub choice: usize,
     /// The observed value with its name, such as `high watermark of broker 2: 0`.
     pub observed: String,
+    /// The same for the lab, which also names partition 0 if the topic has others.
+    pub(crate) caption: String,
 }
 
 /// The open question, and the response that it may be about.
@@ -73,7 +75,15 @@ impl Checker {
             true => format!("{name}: {{{value}}}"),
             false => observed,
         };
-        Ok(Answer { choice, observed })
+        let topic = question.topic.as_deref().unwrap_or_default();
+        let is_ambiguous = !question.observe.is_about_response()
+            && question.partition == 0
+            && evidence.snapshot.partition(topic, 1).is_some();
+        let caption = match is_ambiguous {
+            true => observed.replacen(':', " for partition 0:", 1),
+            false => observed.clone(),
+        };
+        Ok(Answer { choice, observed, caption })
     }
 }
 
@@ -217,7 +227,6 @@ fn of_partition(question: &Question, evidence: &mut Evidence<'_>) -> Result<(Str
     };
     let value =
         value.with_context(|| format!("broker {node} reports no {name}; is it running?"))?;
-    let is_alone = evidence.snapshot.partition(topic, 1).is_none();
-    let suffix = if is_alone { String::new() } else { format!(" for partition {index}") };
+    let suffix = if index == 0 { String::new() } else { format!(" for partition {index}") };
     Ok((format!("{name} of broker {node}{suffix}"), value))
 }

@@ -103,6 +103,8 @@ pub struct Reveal {
     pub correct: bool,
     /// The value that decided it.
     pub observed: String,
+    /// The lab's text for that value.
+    caption: String,
     /// The author's comment on the reader's choice.
     pub feedback: Option<String>,
 }
@@ -319,7 +321,7 @@ impl Lesson {
             }
             _ => {}
         }
-        if let Some(Answer { choice: answer, observed }) = answer
+        if let Some(Answer { choice: answer, observed, caption }) = answer
             && let Some((question, chosen)) = self.question.take()
         {
             let correct = chosen == Some(answer);
@@ -327,7 +329,8 @@ impl Lesson {
             self.score = (self.score.0 + usize::from(correct), self.score.1 + 1);
             (page.kind, page.choices) = (PageKind::Reveal, choices(&question));
             let question = question.question;
-            page.reveal = Some(Reveal { question, chosen, answer, correct, observed, feedback });
+            page.reveal =
+                Some(Reveal { question, chosen, answer, correct, observed, caption, feedback });
         }
         page
     }

@@ -378,3 +378,13 @@ fn any_text_survives_the_writer() -> Result<()> {
     assert!(file.expect_violation);
     Ok(())
 }
+
+#[test]
+fn only_the_labs_caption_names_partition_0_of_several() -> Result<()> {
+    let pages = read(&lesson::find("keys-and-partitions")?, 1)?;
+    let mut reveals = pages.into_iter().filter_map(|page| page.reveal);
+    let reveal = reveals.find(|it| it.observed == "log of broker 1: c, e, g").context("no page")?;
+    let caption = &serde_json::to_value(reveal)?["caption"];
+    assert_eq!(caption, "log of broker 1 for partition 0: c, e, g");
+    Ok(())
+}
