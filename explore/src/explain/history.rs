@@ -183,6 +183,11 @@ impl<'a> History<'a> {
         self.clients.transaction(call).is_some_and(|it| it.state == TransactionState::Committed)
     }
 
+    /// The first commit past an input record.
+    pub(super) fn commit_past(&self, source: &Source) -> Option<Part<'a>> {
+        self.commits.iter().copied().find(|it| source.is_in(*it) && it.offset() > source.offset)
+    }
+
     /// The last commit before `time`, of the partition of `source` if that is known.
     pub(super) fn commit_before(
         &self,

@@ -87,14 +87,8 @@ impl<'a> Missing<'_, 'a> {
         self.attempts.iter().map(|attempt| attempt.call.position)
     }
 
-    /// The first commit past the record's input.
     fn covering_commit(&self) -> Option<Part<'a>> {
-        let source = self.source?;
-        self.history
-            .commits
-            .iter()
-            .copied()
-            .find(|it| source.is_in(*it) && it.offset() > source.offset)
+        self.history.commit_past(self.source?)
     }
 
     /// The input offsets before `end`, in the same partition, whose output is missing.
@@ -416,7 +410,11 @@ fn commit_before_output(missing: &Missing<'_, '_>) -> Option<Match> {
         return None;
     }
     evidence.extend(resumed.map(|it| it.call.position));
-    Some(Match {
+    Some(premature_commit(text, evidence))
+}
+
+pub(super) fn premature_commit(text: String, evidence: Vec<usize>) -> Match {
+    Match {
         cause: Cause::CommitBeforeOutput,
         title: "Offsets are committed before the output is written",
         text,
@@ -425,7 +423,7 @@ fn commit_before_output(missing: &Missing<'_, '_>) -> Option<Match> {
              automatically, turn that off.",
         ),
         evidence,
-    })
+    }
 }
 
 /// The last failure that can keep a producer from sending a record at all.

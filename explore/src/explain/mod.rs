@@ -274,7 +274,8 @@ fn apply_rules(history: &History<'_>, violation: &Violation) -> Option<Match> {
         ViolationKind::OpenTransaction => unfinished::open_transaction(history, violation),
         ViolationKind::Lost => lost::explain(history, violation),
         ViolationKind::Duplicated => records.find_map(|it| repeated::duplicated(history, it)),
-        ViolationKind::Reordered => repeated::reordered(history, violation),
+        ViolationKind::Reordered => repeated::reordered(history, violation)
+            .or_else(|| repeated::overtaken_after_commit(history, violation)),
         ViolationKind::Unexpected => repeated::unexpected(history, violation),
         ViolationKind::NoProgress => lost::explain_skipped(history, violation)
             .or_else(|| Some(stall::no_progress(history, violation))),

@@ -1,4 +1,4 @@
-//! The rules for records that were sent more than once, and so are duplicated, reordered or changed.
+//! The rules for records that are duplicated, reordered or changed, mostly by being sent again.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use scenarios::output::{Difference, Violation};
 use testkit::model::journal::ProgramChange;
 
 use super::history::{Attempt, History, Redelivery, event};
-use super::lost::offsets_outside_transaction;
+use super::lost::{offsets_outside_transaction, premature_commit};
 use super::sources::{Source, name};
 use super::{Cause, MAX_TRIED_RECORDS, Match, share};
 
@@ -327,6 +327,47 @@ pub(super) fn reordered(history: &History<'_>, violation: &Violation) -> Option<
         );
         (batch.partition.sequence.is_none() && !is_interrupted(closed.call.started()))
             .then(|| retry_without_idempotence(text, evidence))
+    })
+}
+
+/// Another instance resumed behind a record whose output was still on its way, and overtook that.
+pub(super) fn overtaken_after_commit(
+    history: &History<'_>,
+    violation: &Violation,
+) -> Option<Match> {
+    let pairs = violation.records.as_chunks::<2>().0;
+    pairs.iter().take(MAX_TRIED_RECORDS).find_map(|[late, early]| {
+        let source = history.source(&late.record)?;
+        let commit = history.commit_past(source)?;
+        let precedes_commit = |it: &Attempt<'_>| {
+            it.batch.is_acknowledged() && it.call.ended() <= commit.call.started()
+        };
+        if history.attempts(&late.record).iter().any(precedes_commit) {
+            return None;
+        }
+        let delayed = writer(history, late, *late.found.first()?)?;
+        let overtaker = writer(history, early, *early.found.first()?)?;
+        let successor = &overtaker.call.entry.sender.instance;
+        let resumed = history.parts(ApiKey::OffsetFetch).find(|it| {
+            source.is_in(*it)
+                && it.offset() > source.offset
+                && it.call.entry.sender.instance == *successor
+                && it.call.ended() <= overtaker.call.started()
+        })?;
+        let text = format!(
+            "Group {} committed offset {} of {commit} before the output for offset {} was \
+             acknowledged. Another instance resumed at offset {}, and wrote {} to {} before {}.",
+            commit.group(),
+            commit.offset(),
+            source.offset,
+            resumed.offset(),
+            name(&early.record),
+            overtaker.batch,
+            name(&late.record)
+        );
+        let evidence = [commit.call, resumed.call, overtaker.call, delayed.call];
+        (delayed.call.entry.sender.instance != *successor)
+            .then(|| premature_commit(text, evidence.map(|it| it.position).to_vec()))
     })
 }
 

@@ -75,7 +75,11 @@ impl Signature {
     /// Its id, and the one that it had in earlier releases.
     pub(crate) fn ids(&self, family: Option<Category>) -> [String; 2] {
         let last_error = self.usual_error.clone().or(self.last_error.clone());
-        [self.id(family), Self { last_error, ..self.clone() }.id(family)]
+        let cause = match (self.kind, self.cause) {
+            (ViolationKind::Reordered, Cause::CommitBeforeOutput) => Cause::Unexplained(self.kind),
+            (_, cause) => cause,
+        };
+        [self.id(family), Self { cause, last_error, ..self.clone() }.id(family)]
     }
 }
 
