@@ -253,7 +253,7 @@ impl Recording {
         let mut explicable = violations.iter().filter(|_| self.dropped_entries == 0);
         let (Match { cause, title, text, remedy, mut evidence }, stage, own) = (explicable
             .find_map(|it| explain(it, apply_rules)))
-        .or_else(|| explain(gravest, |history, it| Some(unfinished::unexplained(history, it))))?;
+        .or_else(|| explain(gravest, |history, it| Some(last_resort(history, it))))?;
         let service = stage.service.filter(|name| name != MAIN_SERVICE);
         evidence.sort_unstable();
         evidence.dedup();
@@ -268,14 +268,25 @@ pub(crate) fn request_outcome(call: Call<'_>) -> String {
     printable(&format!("{} {}", call.api.name(), call.outcome()))
 }
 
+/// A reordering whose cause is known gets neither precedence over graver violations nor another
+/// title, since `--accept` names the run by those.
+fn last_resort(history: &History<'_>, violation: &Violation) -> Match {
+    let unexplained = unfinished::unexplained(history, violation);
+    let is_explicable =
+        violation.kind == ViolationKind::Reordered && history.recording.dropped_entries == 0;
+    match is_explicable.then(|| repeated::overtaken_after_commit(history, violation)).flatten() {
+        Some(found) => Match { title: unexplained.title, ..found },
+        None => unexplained,
+    }
+}
+
 fn apply_rules(history: &History<'_>, violation: &Violation) -> Option<Match> {
     let mut records = violation.records.iter().take(MAX_TRIED_RECORDS);
     let found = match violation.kind {
         ViolationKind::OpenTransaction => unfinished::open_transaction(history, violation),
         ViolationKind::Lost => lost::explain(history, violation),
         ViolationKind::Duplicated => records.find_map(|it| repeated::duplicated(history, it)),
-        ViolationKind::Reordered => repeated::reordered(history, violation)
-            .or_else(|| repeated::overtaken_after_commit(history, violation)),
+        ViolationKind::Reordered => repeated::reordered(history, violation),
         ViolationKind::Unexpected => repeated::unexpected(history, violation),
         ViolationKind::NoProgress => lost::explain_skipped(history, violation)
             .or_else(|| Some(stall::no_progress(history, violation))),

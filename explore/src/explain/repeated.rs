@@ -6,7 +6,7 @@ use protocol::ApiKey;
 use scenarios::output::{Difference, Violation};
 use testkit::model::journal::ProgramChange;
 
-use super::history::{Attempt, History, Redelivery, event};
+use super::history::{Attempt, Call, History, Redelivery, event};
 use super::lost::{offsets_outside_transaction, premature_commit};
 use super::sources::{Source, name};
 use super::{Cause, MAX_TRIED_RECORDS, Match, share};
@@ -330,7 +330,7 @@ pub(super) fn reordered(history: &History<'_>, violation: &Violation) -> Option<
     })
 }
 
-/// Another instance resumed behind a record whose output was still on its way, and overtook that.
+/// Another instance resumed past a record whose output was still on its way, and overtook that.
 pub(super) fn overtaken_after_commit(
     history: &History<'_>,
     violation: &Violation,
@@ -339,21 +339,21 @@ pub(super) fn overtaken_after_commit(
     pairs.iter().take(MAX_TRIED_RECORDS).find_map(|[late, early]| {
         let source = history.source(&late.record)?;
         let commit = history.commit_past(source)?;
-        let precedes_commit = |it: &Attempt<'_>| {
-            it.batch.is_acknowledged() && it.call.ended() <= commit.call.started()
-        };
-        if history.attempts(&late.record).iter().any(precedes_commit) {
-            return None;
-        }
         let delayed = writer(history, late, *late.found.first()?)?;
         let overtaker = writer(history, early, *early.found.first()?)?;
-        let successor = &overtaker.call.entry.sender.instance;
+        let is_of_successor =
+            |call: Call<'_>| call.entry.sender.instance == overtaker.call.entry.sender.instance;
         let resumed = history.parts(ApiKey::OffsetFetch).find(|it| {
-            source.is_in(*it)
-                && it.offset() > source.offset
-                && it.call.entry.sender.instance == *successor
-                && it.call.ended() <= overtaker.call.started()
+            source.is_in(*it) && it.offset() > source.offset && is_of_successor(it.call)
         })?;
+        let was_acknowledged = (history.attempts(&late.record).iter())
+            .any(|it| it.batch.is_acknowledged() && it.call.ended() <= commit.call.started());
+        // A successor that has fetched the record was not kept from it by the commit.
+        let was_fetched =
+            history.deliveries(Some(source)).iter().any(|it| is_of_successor(it.call));
+        if was_acknowledged || was_fetched {
+            return None;
+        }
         let text = format!(
             "Group {} committed offset {} of {commit} before the output for offset {} was \
              acknowledged. Another instance resumed at offset {}, and wrote {} to {} before {}.",
@@ -366,8 +366,7 @@ pub(super) fn overtaken_after_commit(
             name(&late.record)
         );
         let evidence = [commit.call, resumed.call, overtaker.call, delayed.call];
-        (delayed.call.entry.sender.instance != *successor)
-            .then(|| premature_commit(text, evidence.map(|it| it.position).to_vec()))
+        Some(premature_commit(text, evidence.map(|it| it.position).to_vec()))
     })
 }
 

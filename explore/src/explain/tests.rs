@@ -1,6 +1,7 @@
 //! The rules, on journals that are written here and on recorded ones.
 
 mod applications;
+mod overtaken;
 mod share;
 mod warnings;
 
@@ -164,45 +165,6 @@ fn half_done() -> Run {
 #[test]
 fn a_run_that_passed_has_no_explanation() {
     assert_eq!(half_done().produce("cd", 2).commit(4).gives("abcd").explain(), None);
-}
-
-/// A second instance resumes at `committed` and writes `bcd`, while the first has yet to write `a`.
-fn overtaken_by_successor(committed: i64, writer: &str) -> Recording {
-    let by = |instance: &str| json!({"instance": instance});
-    let run = Run::new().fetch(0).commit(committed).with(by("main")).program(json!("frozen"));
-    let run = run.input("OffsetFetch", Some(committed)).with(by("second")).fetch(committed);
-    run.produce("bcd", 0).with(by(writer)).produce("a", 3).with(by("main")).gives("bcda")
-}
-
-#[test]
-fn a_premature_commit_lets_a_successor_overtake_the_output() {
-    let recording = overtaken_by_successor(1, "second");
-    assert_explains(
-        &recording,
-        "commit-before-output",
-        "Group billing committed offset 1 of orders-0 before the output for offset 0 was \
-         acknowledged. Another instance resumed at offset 1, and wrote `b` to invoices-0 before `a`.",
-    );
-    let failure = Verdict::of(&recording, &Accepted::default(), Duration::ZERO).failure.unwrap();
-    assert_eq!(failure.signature.ids(None), ["commit-before-output", "unexplained-reordered"]);
-}
-
-#[test]
-fn a_commit_is_not_blamed_for_an_order_that_it_did_not_cause() {
-    for (committed, writer) in [(0, "second"), (1, "main"), (1, "third")] {
-        let cause = overtaken_by_successor(committed, writer).explain().unwrap().cause;
-        assert_eq!(cause, Cause::Unexplained(ViolationKind::Reordered), "{committed} {writer}");
-    }
-}
-
-#[test]
-fn a_commit_after_the_acknowledgement_is_not_blamed_for_the_order() {
-    // The first copy of `a` is truncated.
-    let run = Run::new().fetch(0).produce("a", 0).with(json!({"acks": 1})).commit(1);
-    let second = || json!({"instance": "second"});
-    let run = run.input("OffsetFetch", Some(1)).with(second()).produce("bcd", 0).with(second());
-    let cause = run.produce("a", 3).gives("bcda").explain().unwrap().cause;
-    assert_eq!(cause, Cause::Unexplained(ViolationKind::Reordered));
 }
 
 #[test]

@@ -36,7 +36,9 @@ impl Signature {
     /// A journal may show too little to name a cause. The violation then decides.
     pub(crate) fn matches(&self, other: &Self) -> bool {
         let has_causes = self.cause.is_known() && other.cause.is_known();
-        let is_alike = if has_causes { self.cause == other.cause } else { self.kind == other.kind };
+        let has_same_cause =
+            self.cause == other.cause && self.is_overtaken() == other.is_overtaken();
+        let is_alike = if has_causes { has_same_cause } else { self.kind == other.kind };
         let is_random = self.is_random || other.is_random;
         is_alike && self.service == other.service && !(is_random && self.has_other_reason(other))
     }
@@ -45,6 +47,11 @@ impl Signature {
     pub(super) fn has_other_reason(&self, other: &Self) -> bool {
         self.cause == Cause::GaveUp
             && (self.last_api, &self.last_error) != (other.last_api, &other.last_error)
+    }
+
+    /// Whether a premature commit has only reordered records. Accepting that must not accept a loss.
+    fn is_overtaken(&self) -> bool {
+        (self.kind, self.cause) == (ViolationKind::Reordered, Cause::CommitBeforeOutput)
     }
 
     pub(crate) fn is_warning(&self) -> bool {
@@ -75,10 +82,7 @@ impl Signature {
     /// Its id, and the one that it had in earlier releases.
     pub(crate) fn ids(&self, family: Option<Category>) -> [String; 2] {
         let last_error = self.usual_error.clone().or(self.last_error.clone());
-        let cause = match (self.kind, self.cause) {
-            (ViolationKind::Reordered, Cause::CommitBeforeOutput) => Cause::Unexplained(self.kind),
-            (_, cause) => cause,
-        };
+        let cause = if self.is_overtaken() { Cause::Unexplained(self.kind) } else { self.cause };
         [self.id(family), Self { cause, last_error, ..self.clone() }.id(family)]
     }
 }
@@ -134,6 +138,15 @@ mod tests {
             let again = Signature::new(kind, cause, Some(service));
             assert_eq!([found.matches(&again), again.matches(&found)], [expected; 2], "{again:?}");
         }
+    }
+
+    #[test]
+    fn a_reordering_is_kept_apart_from_a_loss_with_its_cause() {
+        let [lost, reordered] =
+            [Lost, ViolationKind::Reordered].map(|it| Signature::new(it, CommitBeforeOutput, None));
+        assert!(!lost.matches(&reordered) && !reordered.matches(&lost));
+        assert!(reordered.matches(&reordered));
+        assert_eq!(lost.ids(None), ["commit-before-output"; 2]);
     }
 
     #[test]
