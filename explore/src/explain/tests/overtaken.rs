@@ -11,7 +11,7 @@ fn frozen() -> Run {
     Run::new().fetch(0).with(by("main")).commit(1).with(by("main")).program(json!("frozen"))
 }
 
-/// An instance is told the committed offset, fetches from `from`, and writes `bcd` before `a` arrives.
+/// An instance reads the committed offset, fetches from `from`, and writes `bcd` before `a` arrives.
 fn overtake(run: Run, instance: &str, committed: i64, from: i64) -> Run {
     let run = run.input("OffsetFetch", Some(committed)).with(by(instance));
     let run = run.fetch(from).with(by(instance)).produce("bcd", 0).with(by(instance));
@@ -43,7 +43,7 @@ fn a_commit_is_not_blamed_for_an_order_that_it_did_not_cause() {
     let truncated = Run::new().fetch(0).produce("a", 0).with(json!({"acks": 1})).commit(1);
     for (case, run) in [
         ("the same instance", overtake(frozen(), "main", 1, 1)),
-        ("not told of the commit", overtake(frozen(), "second", 0, 1)),
+        ("an older committed offset", overtake(frozen(), "second", 0, 1)),
         ("fetched the record", overtake(frozen(), "second", 1, 0)),
         ("acknowledged before the commit", overtake(truncated, "second", 1, 1)),
     ] {
