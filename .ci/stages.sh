@@ -3,7 +3,9 @@
 
 RESULTS=target/ci-full
 # These variables change what a stage covers, so they are part of its record.
-SETTINGS='^((PAUSES|EXPLORE|REPLAY|ASSIGNMENTS)_ARGS|FUZZ_[A-Z]+|KAFKA_(SCENARIOS|HISTORY)|WHAT_IF_CLUSTERS|COMPARE|HIGHWATER_(BINARY|SCENARIOS|SEEDS|BUG))='
+SETTINGS='(PAUSES|EXPLORE|KNOWN_BUGS|REPLAY|ASSIGNMENTS)_ARGS|FUZZ_[A-Z]+|PROPTEST_CASES|COMPARE'
+SETTINGS+='|KAFKA_(SCENARIOS|HISTORY|STORIES)|WHAT_IF_CLUSTERS'
+SETTINGS+='|HIGHWATER_(BINARY|SCENARIOS|SEEDS|BUG|ELEMENTS|PORTABLE_IO|UPDATE_TRANSCRIPTS)'
 
 # Prints what a stage would test now: the commit, a hash of any uncommitted changes, and the settings.
 subject() {
@@ -12,7 +14,7 @@ subject() {
     {
         git rev-parse --short=8 HEAD
         [ -z "$changes" ] || echo "changes=$(git hash-object --stdin <<<"$changes" | cut -c 1-8)"
-        env | grep -E "$SETTINGS" | sort || true
+        env | grep -E "^($SETTINGS)=" | sort || true
     } | paste -s -d ' ' -
 }
 

@@ -1,6 +1,7 @@
 """Runs .ci/full and .ci/quick in a small repository, whose checks are stand-ins."""
 
 import os
+import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -101,6 +102,19 @@ def test_resume_repeats_what_passed_with_other_source_or_settings(repository):
     assert is_repeated() and not is_repeated()
     repository.write(".ci/lab", "#!/bin/sh\necho lab >>target/calls\necho edit >>cli/new.rs\n")
     assert is_repeated() and is_repeated()
+
+
+def test_a_result_names_each_variable_that_changes_what_was_covered(repository):
+    script = (repository.root / ".ci/full").read_text()
+    without_effect = {"CARGO_TARGET_DIR", "REFKAFKA_JVM"}
+    of_stages = set(re.findall(r"\$\{([A-Z_]+):-", script)) - without_effect
+    assert "KNOWN_BUGS_ARGS" in of_stages
+    of_tests = ["COMPARE", "KAFKA_STORIES", "PROPTEST_CASES", "WHAT_IF_CLUSTERS"]
+    of_tests += [f"HIGHWATER_{name}" for name in ["ELEMENTS", "PORTABLE_IO", "UPDATE_TRANSCRIPTS"]]
+    settings = dict.fromkeys([*of_stages, *of_tests], "1")
+    result = repository.run(".ci/full", "lab", HIGHWATER_CONTROL_TOKEN="secret", **settings)
+    _, *recorded = table(result)["lab"][1].split()
+    assert set(recorded) == {f"{name}=1" for name in settings}
 
 
 def test_quick_tests_the_crates_that_changed(repository):
