@@ -57,10 +57,12 @@ impl<E> Candidate<E> {
         self.failure.signature.id(Some(self.plan.category()))
     }
 
-    /// Whether its first reruns have ended, and are too few to confirm a random run that recurs.
+    /// Whether it has recurred in its first reruns, but too seldom to be believed or, if it is a random
+    /// run, confirmed.
     pub(super) fn deserves_more_reruns(&self) -> bool {
-        let is_undecided = self.reproduced > 0 && !self.is_confirmed();
-        self.plan.flow.is_some() && self.reruns == RERUNS && is_undecided
+        let is_decided =
+            if self.plan.flow.is_some() { self.is_confirmed() } else { self.is_credible() };
+        self.reruns == RERUNS && self.reproduced > 0 && !is_decided
     }
 
     /// The number of replays among which one fails with a probability of 95%.

@@ -134,6 +134,26 @@ fn wrong_output_counts_even_once_but_silence_only_if_it_reproduces() {
 }
 
 #[test]
+fn a_stall_that_recurs_once_gets_more_reruns() {
+    use ViolationKind::{Lost, NoProgress};
+    // The first run finds the failure, and its reruns follow.
+    for (kind, failing_runs, expected) in [
+        (NoProgress, &[1, 2, 7][..], Some((2, 6))),
+        (NoProgress, &[1, 2], None),
+        (NoProgress, &[1, 2, 4], Some((2, 3))),
+        (Lost, &[1, 2], Some((1, 3))),
+    ] {
+        let mut runs = 0;
+        let (search, _) = search(Limits::default(), |plan| {
+            runs += 1;
+            if failing_runs.contains(&runs) { unexplained(plan, kind) } else { Trial::Passed }
+        });
+        let found = search.best(1).map(|(best, _)| (best.reproduced, best.reruns));
+        assert_eq!(found, expected, "{kind} in the runs {failing_runs:?}");
+    }
+}
+
+#[test]
 fn a_loss_by_an_idle_service_counts_only_if_it_happens_again() {
     for (later, findings) in [(ViolationKind::Lost, 1), (ViolationKind::NoProgress, 0)] {
         let mut kinds = [ViolationKind::Lost, later].into_iter();
