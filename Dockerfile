@@ -9,7 +9,7 @@
 ARG BINARY=build
 ARG BASE=debian:bookworm-slim
 
-FROM rust:1-slim-bookworm AS build
+FROM rust:1.100-slim-bookworm AS build
 # --build-arg PGO=yes adds profile-guided optimization, which compiles everything twice.
 ARG PGO=no
 RUN [ "$PGO" != yes ] || rustup component add llvm-tools

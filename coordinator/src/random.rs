@@ -2,7 +2,7 @@
 
 use protocol::Uuid;
 use rand_xoshiro::SplitMix64;
-use rand_xoshiro::rand_core::{RngCore, SeedableRng};
+use rand_xoshiro::rand_core::{Rng, SeedableRng};
 
 /// A deterministic UUID generator. Not cryptographically secure.
 #[derive(Clone, Debug)]

@@ -44,7 +44,7 @@ impl Capacity {
             jobs: jobs.map_or(least..=most, |jobs| jobs..=jobs),
             assured: 0,
             cores,
-            system: System::new(),
+            system: System::new().expect("sysinfo supports Linux and macOS"),
             sampled_at: Instant::now(),
             initial_bytes: 0,
             load: Load { busy_cores: cores as f32, available_bytes: 0 },
@@ -60,7 +60,7 @@ impl Capacity {
         self.sampled_at = Instant::now();
         let limit = self.system.cgroup_limits().map(|it| it.total_memory.saturating_sub(it.rss));
         Load {
-            busy_cores: self.system.cpus().iter().map(|it| it.cpu_usage() / 100.0).sum(),
+            busy_cores: self.system.cpus().iter().map(|it| it.usage() / 100.0).sum(),
             available_bytes: self.system.available_memory().min(limit.unwrap_or(u64::MAX)),
         }
     }

@@ -33,7 +33,7 @@ pub(super) fn describe(
             name: logger.to_owned(),
             value: Some(level.name().to_owned()),
             config_source: LOGGER_SOURCE,
-            documentation: Some(String::new()).filter(|_| with_documentation),
+            documentation: with_documentation.then(String::new),
             ..DescribeConfigsResourceResult::default()
         });
     Ok(entries.collect())

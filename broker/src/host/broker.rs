@@ -12,7 +12,7 @@ use controller::rpc::{ControllerHost, MonotonicClock};
 use controller::tasks::TaskGroup;
 use fetcher::host::{ConnectionConfig, run_blocking};
 use protocol::{Offset, UnknownTaggedField};
-use rand::RngCore;
+use rand::Rng;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 

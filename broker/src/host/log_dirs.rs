@@ -2,7 +2,7 @@
 
 use controller::quorum::WriteHook;
 use protocol::Uuid;
-use rand::RngCore;
+use rand::Rng;
 use storage::{DynDisk, Identity, LogDir};
 
 use super::disk_faults::open_disk;

@@ -11,7 +11,7 @@ use controller::client::ControllerClientConfig;
 use controller::quorum::WriteHook;
 use controller::rpc::{ControllerHost, ControllerHostConfig, MonotonicClock};
 use protocol::{NodeId, Uuid};
-use rand::RngCore;
+use rand::Rng;
 use storage::METADATA_DIR;
 use tokio::net::TcpListener;
 

@@ -155,7 +155,7 @@ fn a_discarded_request_and_those_behind_it_are_never_applied() -> Result<()> {
             client.send(12, produce_request(TOPIC, 0, 1, batch_of(&[b"a"])?, TIMEOUT).into())?;
         }
         wait_for("the pause", || hits(&cluster, id) == 1);
-        let client = Some(client).filter(|_| !is_client_gone);
+        let client = (!is_client_gone).then_some(client);
         let mut other = cluster.client(1)?;
         assert_eq!(other.list_offset(TOPIC, 0, -1)?, (0, end + paused));
         cluster.perform(&Action::from_json(json!({"release": {"id": id, "lost": lost}}))?)?;

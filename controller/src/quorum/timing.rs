@@ -2,7 +2,7 @@
 //! function of (seed, node, term, round), which makes simulations reproducible.
 
 use protocol::types::{NodeId, Uuid};
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 use rand_xoshiro::SplitMix64;
 use replication::time::Now;
 use std::time::Duration;

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use controller::handshake::{Acceptor, Connector};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
@@ -46,6 +47,10 @@ impl Write for CapturedLogs {
     }
 }
 
+fn provider() -> Arc<CryptoProvider> {
+    Arc::new(security::trust::crypto_provider())
+}
+
 /// A test certificate authority.
 struct Authority {
     issuer: Issuer<'static, KeyPair>,
@@ -68,9 +73,12 @@ impl Authority {
         let key = KeyPair::generate().expect("a key");
         let params = CertificateParams::new(vec!["localhost".to_owned()]).expect("a name");
         let chain = vec![params.signed_by(&key, &self.issuer).expect("signed").der().clone()];
-        let builder = ServerConfig::builder();
+        let builder = ServerConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()
+            .expect("TLS versions");
         let builder = if client_auth {
-            let verifier = WebPkiClientVerifier::builder(self.roots.clone()).build();
+            let verifier =
+                WebPkiClientVerifier::builder_with_provider(self.roots.clone(), provider()).build();
             builder.with_client_cert_verifier(verifier.expect("roots"))
         } else {
             builder.with_no_client_auth()
@@ -81,7 +89,10 @@ impl Authority {
 
     /// A client config that trusts this CA and has no certificate.
     fn client(&self) -> Arc<ClientConfig> {
-        let builder = ClientConfig::builder().with_root_certificates(self.roots.clone());
+        let builder = ClientConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()
+            .expect("TLS versions")
+            .with_root_certificates(self.roots.clone());
         Arc::new(builder.with_no_client_auth())
     }
 }

@@ -9,7 +9,7 @@ use protocol::messages::visit_messages;
 use protocol::reflect::{Reflect, Value, Visitor};
 use protocol::{DecodeError, Decoder, EncodeError};
 use rand_xoshiro::SplitMix64;
-use rand_xoshiro::rand_core::{RngCore, SeedableRng};
+use rand_xoshiro::rand_core::{Rng, SeedableRng};
 
 /// One line of a golden file.
 pub struct Golden {

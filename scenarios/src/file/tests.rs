@@ -342,6 +342,13 @@ fn a_surrogate_pair_is_an_escape_only_in_double_quotes() {
     assert_eq!(actions(text), [Action::produce("orders", &["😀😀", pair, pair, pair, r"\😀"])]);
 }
 
+/// Released versions accept these, although the YAML specification does not.
+#[test]
+fn lenient_yaml_stays_valid() {
+    let text = with_steps("- produce: {topic: orders, values: [>a, |b, \"c\u{7f}\u{80}\"]}");
+    assert_eq!(actions(text), [Action::produce("orders", &[">a", "|b", "c\u{7f}\u{80}"])]);
+}
+
 #[test]
 fn encodings_and_line_endings_do_not_matter() {
     let text = with_steps("- produce: {topic: orders, values: [é🦀]} # note\n- kill:\t1\n- heal");

@@ -29,12 +29,17 @@ type Algorithm = &'static dyn SignatureVerificationAlgorithm;
 /// ```
 pub fn crypto_provider() -> CryptoProvider {
     static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(algorithms);
-    let mut provider = ring::default_provider();
+    let mut provider = ring_provider();
     provider.signature_verification_algorithms = *ALGORITHMS;
     provider.key_provider = &Keys;
     // A TLS 1.2 peer uses a P-521 certificate only if this group is offered too.
     provider.kx_groups.push(&P521Group);
     provider
+}
+
+#[expect(deprecated, reason = "ring lacks post-quantum key exchange, which Kafka does not offer")]
+fn ring_provider() -> CryptoProvider {
+    ring::default_provider()
 }
 
 /// Builds the tables once. They are leaked because rustls needs them to be static.
@@ -47,7 +52,7 @@ fn algorithms() -> WebPkiSupportedAlgorithms {
         &Ecdsa(Curve::P384, Hash::Sha512),
         &Ecdsa(Curve::P256, Hash::Sha512),
     ];
-    let base = ring::default_provider().signature_verification_algorithms;
+    let base = ring_provider().signature_verification_algorithms;
     let mut mapping = base.mapping.to_vec();
     for (scheme, algorithms) in &mut mapping {
         let added = match scheme {
@@ -200,7 +205,7 @@ struct P521Group;
 impl SupportedKxGroup for P521Group {
     fn start(&self) -> Result<Box<dyn ActiveKeyExchange>, Error> {
         let mut bytes = p521::elliptic_curve::zeroize::Zeroizing::new([0; 66]);
-        ring::default_provider().secure_random.fill(&mut *bytes)?;
+        ring_provider().secure_random.fill(&mut *bytes)?;
         // Of 521 random bits, one value in 2^260 is not a valid scalar.
         bytes[0] &= 1;
         let secret =

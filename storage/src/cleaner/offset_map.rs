@@ -185,12 +185,11 @@ fn siphash_128(seed: Hash, bytes: &[u8]) -> Hash {
         seed[0] ^ 0x6c79_6765_6e65_7261,
         seed[1] ^ 0x7465_6462_7974_6573,
     ];
-    let mut words = bytes.chunks_exact(8);
-    for word in &mut words {
-        absorb(&mut state, u64::from_le_bytes(word.try_into().unwrap_or_default()));
+    let (words, rest) = bytes.as_chunks();
+    for word in words {
+        absorb(&mut state, u64::from_le_bytes(*word));
     }
     let mut last = [0; 8];
-    let rest = words.remainder();
     last[..rest.len()].copy_from_slice(rest);
     last[7] = bytes.len() as u8;
     absorb(&mut state, u64::from_le_bytes(last));

@@ -197,8 +197,7 @@ impl<D: Disk> Log<D> {
 
     /// The segment and the batch that holds `offset`, or the first one after it (F05).
     fn locate(&self, offset: Offset) -> Result<Option<Located<'_>>> {
-        for at in self.segment_at(offset)..self.segments.len() {
-            let segment = &self.segments[at];
+        for (at, segment) in self.segments.iter().enumerate().skip(self.segment_at(offset)) {
             let mut index = segment.offset_index.reader();
             if let Some(batch) = segment.locate_by(&mut index, offset)? {
                 return Ok(Some(Located { at, batch, index }));

@@ -1,7 +1,7 @@
 //! The seeded random number generator behind simulated crashes and the rest of the simulator.
 
 use rand_xoshiro::SplitMix64;
-use rand_xoshiro::rand_core::{RngCore, SeedableRng};
+use rand_xoshiro::rand_core::{Rng, SeedableRng};
 
 /// A SplitMix64 generator. Range sampling is defined here so that sequences do not depend on the
 /// platform or the version of `rand`.

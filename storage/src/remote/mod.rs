@@ -96,9 +96,10 @@ impl Entry {
         };
         let writer = numbers.get(if kind.is_segment() { 4 } else { 2 }).copied();
         let epoch = LeaderEpoch(epoch.try_into().ok()?);
-        let pairs =
-            numbers.get(3..).filter(|_| kind == Kind::Claim).unwrap_or_default().chunks_exact(2);
-        let withdrawn = pairs.map(|pair| (Offset(pair[0]), LeaderEpoch(pair[1] as i32))).collect();
+        let (pairs, _) =
+            numbers.get(3..).filter(|_| kind == Kind::Claim).unwrap_or_default().as_chunks();
+        let withdrawn =
+            pairs.iter().map(|&[end, epoch]| (Offset(end), LeaderEpoch(epoch as i32))).collect();
         Some(Entry {
             kind,
             offsets: Offset(base)..Offset(end),

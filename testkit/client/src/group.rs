@@ -336,10 +336,7 @@ impl RawMember {
             }
             error => bail!("SyncGroup: {}", error.kafka_name()),
         }
-        let partitions = response
-            .assignment
-            .chunks_exact(4)
-            .map(|bytes| i32::from_be_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]));
+        let partitions = response.assignment.as_chunks().0.iter().copied().map(i32::from_be_bytes);
         self.history.push(Owned {
             generation: joined.generation_id,
             member_id: self.member_id.clone(),

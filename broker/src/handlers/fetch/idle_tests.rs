@@ -14,7 +14,7 @@ use protocol::records::ProducerStamp;
 use protocol::{TopicPartition, Uuid};
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use replication::time::{Instant, Now};
 
 use crate::handlers::testing::{Inbox, TestBroker, batch, log_end, produce, response_of};

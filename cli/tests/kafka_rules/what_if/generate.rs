@@ -68,8 +68,8 @@ impl Layout {
         let topics =
             ["orders", "payments", "logs", GROUP_TOPIC, TRANSACTION_TOPIC].map(topic).into();
         let odd = *random.choose(&brokers).unwrap();
-        let down = Some(odd).filter(|_| seed % 4 == 1 && voters != [odd]);
-        let lagging = Some(odd).filter(|_| seed % 4 == 2);
+        let down = (seed % 4 == 1 && voters != [odd]).then_some(odd);
+        let lagging = (seed % 4 == 2).then_some(odd);
         let mut failures = Vec::from_iter(brokers.iter().map(|id| vec![*id]).chain(racks));
         failures.iter_mut().for_each(|nodes| nodes.retain(|id| Some(*id) != down));
         let leaves_a_broker =

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::NodeId;
-use rand::Rng;
+use rand::RngExt;
 
 use super::network::{CrashStorage, Network};
 

@@ -1,7 +1,7 @@
 //! Draws what happens to brokers, groups and instances at a request.
 
 use protocol::ApiKey;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use scenarios::internal::PAUSED_TRANSACTION;
 use testkit::model::action::Cut;

@@ -27,7 +27,7 @@ use std::sync::Arc;
 
 use protocol::ApiKey;
 use rand::seq::{IndexedRandom, IteratorRandom};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 use scenarios::file::printable;
 use testkit::model::{ClientFault, ClientFaultAction};

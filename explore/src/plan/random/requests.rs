@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use protocol::ApiKey;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use testkit::model::{ClientFault, ClientFaultAction};
 

@@ -128,7 +128,7 @@ fn disable_header_table(frame: Bytes) -> io::Result<Bytes> {
         return Ok(frame);
     }
     let mut settings = Vec::new();
-    for setting in frame[HEADER_BYTES..].chunks_exact(SETTING_BYTES) {
+    for setting in frame[HEADER_BYTES..].as_chunks::<SETTING_BYTES>().0 {
         if setting[..2] != HEADER_TABLE_SIZE.to_be_bytes() {
             settings.extend_from_slice(setting);
         }

@@ -8,7 +8,7 @@ use broker::core::client_faults::rule::{Effect, Rule, RuleSet};
 use broker::core::client_faults::{Arbiter, Verdict};
 use parking_lot::Mutex;
 use rand_xoshiro::SplitMix64;
-use rand_xoshiro::rand_core::{RngCore, SeedableRng};
+use rand_xoshiro::rand_core::{Rng, SeedableRng};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 

@@ -39,7 +39,7 @@ impl Run<'_> {
             offsets.ok_or_else(|| refuse("compaction has removed its batch".to_owned()))?;
         let mut injected = self.engine.injected();
         let damaged = injected.corrupted.entry((topic.to_owned(), index)).or_default();
-        damaged.extend(Some(node).filter(|_| !corrupt.repair));
+        damaged.extend((!corrupt.repair).then_some(node));
         let is_last_copy = isr.iter().all(|member| *member == node || damaged.contains(member));
         drop(injected);
         if is_last_copy {

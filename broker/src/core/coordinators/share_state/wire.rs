@@ -39,12 +39,12 @@ fn encode_log_epochs(entries: &[EpochEntry]) -> UnknownTaggedField {
 
 fn decode_log_epochs(fields: &[UnknownTaggedField]) -> Vec<EpochEntry> {
     let field = fields.iter().find(|it| it.tag == LOG_EPOCHS_TAG);
-    let entries = field.into_iter().flat_map(|field| field.data.chunks_exact(LOG_EPOCH_BYTES));
+    let entries = field.into_iter().flat_map(|field| field.data.as_chunks::<LOG_EPOCH_BYTES>().0);
     let decode = |mut bytes: &[u8]| EpochEntry {
         epoch: LeaderEpoch(bytes.get_i32()),
         start_offset: Offset(bytes.get_i64()),
     };
-    entries.map(decode).collect()
+    entries.map(|entry| decode(entry)).collect()
 }
 
 /// The entries of one message, by topic id and partition.
