@@ -7,10 +7,12 @@ export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1}
 [ -z "${CI:-}" ] || export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 
 # Each release of Clippy and rustfmt has new opinions, so one release gives the verdict.
-LINT_RUST=1.95.0
+LINT_RUST=1.100.1
 NEXTEST_VERSION=0.9.132
 
 PYTHON_BIN=target/python-clients/bin
+# What `require_release` has installed, also for an earlier script.
+PATH=$PWD/target/conda/python/bin:$PWD/target/conda/nodejs/bin:$PWD/target/conda/openjdk/bin:$PATH
 
 step() { printf '\n== %s (at %d s)\n' "$*" "$SECONDS"; }
 
@@ -52,24 +54,31 @@ conda_install() {
     PATH=$prefix/bin:$PATH
 }
 
-# Installs Rust's standard library for the target $1 if it is missing. The copy from conda-forge
-# comes with its own compiler, which is then first on PATH.
-install_target() {
-    [ ! -d "$(rustc --print target-libdir --target "$1")" ] || return 0
-    if command -v micromamba >/dev/null; then
-        conda_install rust rust=1.94.0 rust-std-{wasm32-unknown-unknown,aarch64-apple-darwin}
-    else
-        rustup target add "$1"
-    fi
+# Installs release $2 of the conda-forge package $1, unless the program $3 has that or a later one.
+require_release() {
+    local found
+    found=$("$3" --version 2>/dev/null | grep -oE '[0-9][0-9.]*' | head -n 1) || true
+    printf '%s\n' "$2" "$found" | sort --version-sort --check=quiet || conda_install "$1" "$1=$2"
 }
+
+require_python() {
+    require_release python "$(<.python-version)" python3
+    python3 -c 'import ensurepip' 2>/dev/null || apt_install python3-venv
+}
+
+require_node() { require_release nodejs 26 node; }
+
+require_java() {
+    require_release openjdk 25 javac
+    require mvn:maven
+}
+
+# Installs Rust's standard library for the target $1 if it is missing.
+install_target() { [ -d "$(rustc --print target-libdir --target "$1")" ] || rustup target add "$1"; }
 
 # Makes `cargo` run Rust $1 with Clippy and rustfmt, and installs that release if it is missing.
 use_rust() {
-    if [[ $(rustc --version) == "rustc $1 "* ]] && cargo clippy --version &>/dev/null; then
-        return
-    elif command -v micromamba >/dev/null; then
-        conda_install "rust-$1" "rust=$1"
-    else
+    if [[ $(rustc --version) != "rustc $1 "* ]] || ! cargo clippy --version &>/dev/null; then
         rustup toolchain install "$1" --profile minimal --component clippy,rustfmt --no-self-update
         export RUSTUP_TOOLCHAIN=$1
     fi
@@ -127,7 +136,7 @@ pip_install() { "$PYTHON_BIN/pip" install --quiet --disable-pip-version-check "$
 
 # Installs the locked dependencies of the package in the directory $1.
 npm_install() {
-    require node:nodejs npm
+    require_node
     [ "$1/node_modules/.package-lock.json" -nt "$1/package-lock.json" ] ||
         npm ci --no-audit --no-fund --prefix "$1"
 }
@@ -135,10 +144,10 @@ npm_install() {
 # Debian's Go is older than our modules need, so it only downloads a newer one, as a module.
 install_go() {
     require go:golang-go
-    local minor=26 toolchain=$PWD/target/go module
+    local minor=27 toolchain=$PWD/target/go module
     [ ! -x "$toolchain/bin/go" ] || PATH=$toolchain/bin:$PATH
     [[ $(go env GOVERSION) =~ go1\.([0-9]+) ]] && [ "${BASH_REMATCH[1]}" -ge $minor ] && return
-    module=golang.org/toolchain@v0.0.1-go1.$minor.8.$(go env GOOS)-$(go env GOARCH)
+    module=golang.org/toolchain@v0.0.1-go1.$minor.5.$(go env GOOS)-$(go env GOARCH)
     (cd / && go mod download "$module")
     mkdir -p target
     rm -rf "$toolchain"
@@ -156,10 +165,9 @@ highwater_binary() {
 }
 
 install_python_clients() {
-    require python3
-    python3 -c 'import ensurepip' 2>/dev/null || apt_install python3-venv
+    require_python
     [ -x "$PYTHON_BIN/pip" ] || python3 -m venv target/python-clients
-    pip_install 'kafka-python==3.0.*' 'confluent-kafka==2.16.*' 'aiokafka==0.14.*' \
+    pip_install 'kafka-python==3.0.*' 'confluent-kafka==2.16.*' 'aiokafka==0.15.*' \
         lz4 zstandard python-snappy 'fastavro==1.*'
 }
 
@@ -168,7 +176,8 @@ install_python_package() { pip_install 'pytest==9.*' 'pytest-timeout==2.*' ./pyt
 
 # The external programs that ignored tests run, except Java.
 install_clients() {
-    require kcat strace ip:iproute2 node:nodejs npm
+    require kcat strace ip:iproute2
+    require_node
     install_python_clients
     [ -d target/node-clients/node_modules/kafkajs ] ||
         npm install --no-audit --no-fund --prefix target/node-clients 'kafkajs@2.2'

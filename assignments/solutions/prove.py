@@ -132,7 +132,9 @@ LAZY = {
 
 def expect(status: int, pattern: str, *command: str | Path) -> str:
     """Runs the command, and returns its output. `pattern` must match that as one line."""
-    done = subprocess.run(command, cwd=HANDOUT, capture_output=True, text=True, errors="replace")
+    done = subprocess.run(
+        command, cwd=HANDOUT, capture_output=True, text=True, errors="replace", check=False
+    )
     is_expected = done.returncode == status and re.search(pattern, " ".join(done.stdout.split()))
     assert is_expected, f"expected status {status} and {pattern}:\n{done.stdout}{done.stderr}"
     return done.stdout
@@ -360,7 +362,7 @@ def grader() -> None:
 
     def assert_stopped() -> None:
         ps = subprocess.run(
-            ["ps", "-o", "stat=", pid_file.read_text().strip()], stdout=subprocess.PIPE
+            ["ps", "-o", "stat=", pid_file.read_text().strip()], stdout=subprocess.PIPE, check=False
         )
         assert ps.stdout.strip()[:1] in (b"", b"Z"), "the submission is still running"
         pid_file.unlink()
@@ -400,7 +402,7 @@ def environment() -> None:
             shutil.copytree(HANDOUT / language, submissions / "ada", ignore=private)
         command: list[str | Path] = [HANDOUT / "grade", submissions, root / "out"]
         variables = {**os.environ, "PATH": str(tools)}
-        return subprocess.run(command, env=variables, capture_output=True, text=True)
+        return subprocess.run(command, env=variables, capture_output=True, text=True, check=False)
 
     def assert_refused(language: str, pattern: str) -> None:
         done = grade(language)

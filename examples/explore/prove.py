@@ -249,7 +249,7 @@ class Workspace:
     # The option of `scenario run` that selects the cluster of a replay.
     backend: str
 
-    def at(self, name: str) -> "Workspace":
+    def at(self, name: str) -> Workspace:
         """An empty subdirectory."""
         directory = self.directory / name
         shutil.rmtree(directory, ignore_errors=True)
@@ -257,10 +257,12 @@ class Workspace:
         return replace(self, directory=directory)
 
     def run(self, arguments: list[str]) -> int:
-        with (self.directory / "stdout").open("w") as out:
-            with (self.directory / "stderr").open("w") as err:
-                command = [str(self.binary), *arguments]
-                return subprocess.call(command, cwd=self.directory, stdout=out, stderr=err)
+        with (
+            (self.directory / "stdout").open("w") as out,
+            (self.directory / "stderr").open("w") as err,
+        ):
+            command = [str(self.binary), *arguments]
+            return subprocess.call(command, cwd=self.directory, stdout=out, stderr=err)
 
     def explore(self, program: Program, options: list[str], *, repaired: bool) -> dict[str, Any]:
         file = [str(HERE / program.file)] if program.file else []

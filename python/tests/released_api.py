@@ -7,7 +7,7 @@ from typing import Any, get_args
 import highwater
 
 
-def parameters(function: Any) -> list[list[str | None]]:  # noqa: ANN401
+def parameters(function: Any) -> list[list[str | None]]:
     """The name, kind and default of each parameter."""
     return [
         [each.name, each.kind.name, None if each.default is each.empty else repr(each.default)]

@@ -78,7 +78,7 @@ def matches(actual: object, expected: object) -> bool:
     if isinstance(expected, dict) and isinstance(actual, dict):
         return all(matches(actual.get(key), item) for key, item in expected.items())
     if isinstance(expected, list) and isinstance(actual, list):
-        return len(actual) == len(expected) and all(map(matches, actual, expected))
+        return len(actual) == len(expected) and all(map(matches, actual, expected, strict=True))
     return actual == expected
 
 

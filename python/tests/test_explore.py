@@ -72,13 +72,23 @@ def test_a_search_that_cannot_run_gives_the_reason():
 
 
 def test_the_service_and_inconclusive_plans_are_named():
-    finding = dict(number=1, title="T", service="pay", explanation="E", faults=[], replay="R")
-    plans = [dict(description="passed", reason=None), dict(description="freeze", reason="stuck")]
+    finding = {
+        "number": 1,
+        "title": "T",
+        "service": "pay",
+        "explanation": "E",
+        "faults": [],
+        "replay": "R",
+    }
+    plans = [
+        {"description": "passed", "reason": None},
+        {"description": "freeze", "reason": "stuck"},
+    ]
     for status, kind, findings, expected in [
         (1, AssertionError, [finding], "\nFinding 1: T\n  Service: pay\n  E\n  Replay: R"),
         (2, HighwaterError, [], "  freeze: stuck"),
     ]:
-        result = dict(verdict="V", report="P", findings=findings, coverage=dict(plans=plans))
+        result = {"verdict": "V", "report": "P", "findings": findings, "coverage": {"plans": plans}}
         binary = mock_binary(f"echo '{json.dumps(result)}'; exit {status}")
         assert failure(kind, [], binary=binary) == f"highwater explore: V\n{expected}\n\nReport: P"
 

@@ -52,7 +52,7 @@ def test_the_wheels_binary_comes_between_the_variable_and_path(
         command = [sys.executable, "-c", "import highwater; highwater.Cluster()"]
         environment["PATH"] = str(tmp_path / "path")
         return subprocess.run(
-            command, cwd=site, env=environment, capture_output=True, text=True
+            command, cwd=site, env=environment, capture_output=True, text=True, check=False
         ).stderr
 
     wheel = "highwater/__init__.py,,\n../../bin/highwater,sha256=x,1\n"

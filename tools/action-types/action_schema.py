@@ -17,7 +17,7 @@ class Type:
     ]  # fmt: skip
     name: str = ""
     """The name of an enum, choice or struct."""
-    items: "Type | None" = None
+    items: Type | None = None
     """The type of the values in a list or map."""
 
 

@@ -87,7 +87,7 @@ def run_test(seed: int, processes: bool) -> tuple[bool, int]:
         pauser.start()
         try:
             fail_over(cluster, pauser)
-        except Exception as error:
+        except Exception as error:  # noqa: BLE001 (any error fails this seed only)
             print(f"FAILED: seed {seed}: {error!r}\n{cluster.log}", flush=True)
             return False, pauser.pauses
         finally:

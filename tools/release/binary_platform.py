@@ -35,7 +35,7 @@ def read_platform(binary: bytes) -> Platform:
             return _linux(binary)
         if binary.startswith(MACH_O_64):
             return _macos(binary)
-    except (LookupError, struct.error):
+    except LookupError, struct.error:
         pass
     raise ValueError(SUPPORTED)
 

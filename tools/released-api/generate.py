@@ -121,12 +121,12 @@ class Crate:
             return f"{self.name}::{item_id} item"
         return f"{'::'.join(summary['path'])} {summary['kind']}"
 
-    def exports(self) -> list[tuple[str, "Crate", Json]]:
+    def exports(self) -> list[tuple[str, Crate, Json]]:
         """Every public path, with the defining crate and the item if that crate is one of ours."""
         found = self.walk(self.item(self.document["root"]), self.name)
         return sorted(found, key=lambda export: (export[0].count(":"), export[0]))
 
-    def walk(self, module: Json, prefix: str) -> Iterator[tuple[str, "Crate", Json]]:
+    def walk(self, module: Json, prefix: str) -> Iterator[tuple[str, Crate, Json]]:
         for item in map(self.item, module["inner"]["module"]["items"]):
             kind, inner = tagged(item["inner"])
             # These modules carry no compatibility promise.

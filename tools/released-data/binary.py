@@ -23,7 +23,9 @@ def run(binary: Path, *arguments: str, directory: Path | None = None) -> str:
 def capture(binary: Path, line: str, directory: Path, *more: str) -> dict[str, Any]:
     """Run a command that prints JSON, and return its arguments without `more`, status and output."""
     arguments = shlex.split(line)
-    result = subprocess.run([binary, *arguments, *more], cwd=directory, stdout=subprocess.PIPE)
+    result = subprocess.run(
+        [binary, *arguments, *more], cwd=directory, stdout=subprocess.PIPE, check=False
+    )
     output = json.loads(result.stdout)
     return {"arguments": arguments, "status": result.returncode, "output": output}
 

@@ -20,8 +20,10 @@ SEARCHES = {
         ["python/order_api.py", "python/post_orders.py", "python/web.py"],
     ),
     "finding-data": (
-        "topics.yaml --input=orders=orders.jsonl --id=payments=/order --ignore=/status"
-        " --service='pay=python3 pay.py' --service='ship=python3 ship.py'",
+        (
+            "topics.yaml --input=orders=orders.jsonl --id=payments=/order --ignore=/status"
+            " --service='pay=python3 pay.py' --service='ship=python3 ship.py'"
+        ),
         ["topics.yaml", "python/pay.py", "python/ship.py"],
     ),
 }

@@ -37,7 +37,7 @@ def record(binary: Path, output: Path) -> None:
         search = [str(binary), "explore", "--jobs=1", f"--check={CHECK}"]
         search += [f"--input={file}={file}" for file in FILES]
         program = [str(binary), "topics", "--list", "--bootstrap-server={bootstrap}"]
-        subprocess.run([*search, "--", *program], cwd=directory)
+        subprocess.run([*search, "--", *program], cwd=directory, check=False)
         if not (directory / "read").is_dir():
             sys.exit("the check did not run")
         (directory / "read").rename(directory / "released")

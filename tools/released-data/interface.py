@@ -170,7 +170,9 @@ class Lab:
                 shown = self.advance(shown, at_us + 5_000_000)
             yield self.share(shown)
         # The tables link to counterexamples, which the lab shows as lessons.
-        link = re.findall(r"^\[elr-3-2-acks-all\]: \S+#run=(\S+)", DURABILITY.read_text(), re.M)[0]
+        link = re.findall(
+            r"^\[elr-3-2-acks-all\]: \S+#run=(\S+)", DURABILITY.read_text(), re.MULTILINE
+        )[0]
         run = self.call("open", link=link)["run"]
         yield {"link": link, "shows": {f"/run/{key}": run[key] for key in ("title", "rules")}}
         for comparison in comparisons:
@@ -181,7 +183,7 @@ class Lab:
 def is_difference(binary: Path, bug: str) -> bool:
     """Whether Kafka still has the bug, so that `--rules` accepts its name."""
     command = [str(binary), "sim", f"--rules={bug}", "--help"]
-    return subprocess.run(command, capture_output=True).returncode == 0
+    return subprocess.run(command, capture_output=True, check=False).returncode == 0
 
 
 def record_lab(binary: Path, output: Path) -> None:

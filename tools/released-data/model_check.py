@@ -54,7 +54,9 @@ def record(binary: Path, output: Path) -> None:
             if capture(binary, search, directory)["status"] != 1:
                 sys.exit(f"{search} found nothing")
             replay = [str(binary), "scenario", "run", f"{case}.yaml"]
-            result = subprocess.run(replay, cwd=directory, capture_output=True, text=True)
+            result = subprocess.run(
+                replay, cwd=directory, capture_output=True, text=True, check=False
+            )
             line = next(line for line in result.stdout.splitlines() if line.startswith("result: "))
             # The parentheses describe the cluster's state, which is not part of the verdict.
             verdict = line.partition(" (")[0]

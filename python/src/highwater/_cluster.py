@@ -5,7 +5,7 @@ import os
 import selectors
 import subprocess
 import tempfile
-from typing import Any
+from typing import Any, Self
 
 from ._binary import find_binary
 from ._config import Arguments, Config, argument_list, config_text, warn
@@ -62,7 +62,7 @@ class Cluster(Control):
         if token := resolve_token(token):
             environment[TOKEN_VARIABLE] = token
         # A pipe that nobody reads would eventually block the cluster.
-        self._stderr = tempfile.TemporaryFile()
+        self._stderr = tempfile.TemporaryFile()  # noqa: SIM115 (it lives until `close`)
         self._log = ""
         try:
             self._process = subprocess.Popen(
@@ -134,7 +134,7 @@ class Cluster(Control):
         self._log = self.log
         self._stderr.close()
 
-    def __enter__(self) -> "Cluster":
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -33,7 +33,7 @@ class Record:
 class ClientFault:
     """A fault that was injected into client requests."""
 
-    def __init__(self, control: "Control", fault_id: int) -> None:
+    def __init__(self, control: Control, fault_id: int) -> None:
         self._control = control
         self._final_hits: int | None = None
         self.id = fault_id

@@ -2,7 +2,7 @@
   <modelVersion>4.0.0</modelVersion>
   <parent>
     <groupId>org.springframework.boot</groupId><artifactId>spring-boot-starter-parent</artifactId>
-    <version>4.2.0</version><relativePath/>
+    <version>4.2.1</version><relativePath/>
   </parent>
   <groupId>highwater</groupId><artifactId>explore-spring</artifactId><version>1</version>
   <dependencies>

@@ -1,6 +1,6 @@
 module highwater/explore-reports
 
-go 1.26.0
+go 1.27
 
 require github.com/twmb/franz-go v1.21.3
 
