@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use protocol::types::NodeId;
-use rand::{RngExt, seq::SliceRandom};
-use rand_chacha::ChaCha12Rng;
+use rand::rngs::StdRng;
+use rand::{Rng, seq::SliceRandom};
 
 /// A broker that replicas can be placed on.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,7 +50,7 @@ pub fn place_replicas(
     brokers: &[UsableBroker],
     partitions: usize,
     replication_factor: usize,
-    rng: &mut ChaCha12Rng,
+    rng: &mut StdRng,
 ) -> Result<Vec<Vec<NodeId>>, PlacementError> {
     if brokers.iter().all(|broker| broker.fenced) {
         return Err(PlacementError::AllFenced);
@@ -92,7 +92,7 @@ impl Ring {
         Some(self.brokers[at])
     }
 
-    fn shuffle(&mut self, rng: &mut ChaCha12Rng) {
+    fn shuffle(&mut self, rng: &mut StdRng) {
         self.brokers.shuffle(rng);
     }
 }
@@ -111,7 +111,7 @@ struct Racks {
 }
 
 impl Racks {
-    fn new(brokers: &[UsableBroker], rng: &mut ChaCha12Rng) -> Self {
+    fn new(brokers: &[UsableBroker], rng: &mut StdRng) -> Self {
         let mut by_name: BTreeMap<Option<&str>, Rack> = BTreeMap::new();
         for broker in brokers {
             let rack = by_name.entry(broker.rack.as_deref()).or_default();
@@ -134,7 +134,7 @@ impl Racks {
 
     /// Both loops terminate because the caller checked that there are enough brokers and one is
     /// unfenced.
-    fn place(&mut self, replication_factor: usize, rng: &mut ChaCha12Rng) -> Vec<NodeId> {
+    fn place(&mut self, replication_factor: usize, rng: &mut StdRng) -> Vec<NodeId> {
         if self.unfenced_count > 1
             && self.partition > 0
             && self.partition.is_multiple_of(self.unfenced_count)
@@ -170,7 +170,7 @@ impl Racks {
         replicas
     }
 
-    fn reshuffle(&mut self, rng: &mut ChaCha12Rng) {
+    fn reshuffle(&mut self, rng: &mut StdRng) {
         self.racks.shuffle(rng);
         for rack in &mut self.racks {
             rack.unfenced.shuffle(rng);
@@ -209,7 +209,7 @@ mod tests {
             wanted in 1..9usize,
             seed: u64,
         ) {
-            let mut rng = ChaCha12Rng::seed_from_u64(seed);
+            let mut rng = StdRng::seed_from_u64(seed);
             let placed = place_replicas(&brokers, partitions, wanted, &mut rng);
             if wanted > brokers.len() {
                 prop_assert!(placed.is_err());
@@ -241,7 +241,7 @@ mod tests {
             let racks = ["a", "b", "c"];
             let brokers: Vec<_> =
                 (0..6).map(|id| broker(id, Some(racks[id as usize % 3]), false)).collect();
-            let mut rng = ChaCha12Rng::seed_from_u64(seed);
+            let mut rng = StdRng::seed_from_u64(seed);
             let placed = place_replicas(&brokers, 6 * rounds, 3, &mut rng).unwrap();
             for id in 0..6 {
                 let leads = placed.iter().filter(|replicas| replicas[0] == NodeId(id)).count();
@@ -252,7 +252,7 @@ mod tests {
 
     #[test]
     fn placement_fails_without_enough_brokers() {
-        let mut rng = ChaCha12Rng::seed_from_u64(1);
+        let mut rng = StdRng::seed_from_u64(1);
         let all_fenced = [broker(1, None, true), broker(2, None, true)];
         assert_eq!(place_replicas(&all_fenced, 1, 1, &mut rng), Err(PlacementError::AllFenced));
         let two = [broker(1, None, false), broker(2, None, false)];

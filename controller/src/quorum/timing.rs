@@ -2,8 +2,8 @@
 //! function of (seed, node, term, round), which makes simulations reproducible.
 
 use protocol::types::{NodeId, Uuid};
-use rand::{Rng, SeedableRng};
 use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{Rng, SeedableRng};
 use replication::time::Now;
 use std::time::Duration;
 

@@ -44,7 +44,7 @@ use protocol::messages::{ApiVersionsResponse, RequestBody, ResponseBody};
 use protocol::types::{BrokerEpoch, LeaderEpoch, NodeId, Offset};
 use protocol::{ApiKey, ErrorCode};
 use rand::SeedableRng;
-use rand_chacha::ChaCha12Rng;
+use rand::rngs::StdRng;
 use replication::Rules;
 use replication::time::{Instant, Now};
 use security::acl::{Access, Authorizer};
@@ -115,7 +115,7 @@ pub struct ControllerState {
     /// `None` without stall compensation.
     running_time: Option<RunningTime>,
     recoveries: Recoveries,
-    rng: ChaCha12Rng,
+    rng: StdRng,
     next_rebalance: Instant,
     next_unclean_check: Instant,
     mutations: MutationQuotas,
@@ -171,7 +171,7 @@ impl ControllerState {
         now: Now,
     ) -> (Self, Vec<MetadataRecord>) {
         let sessions = BrokerSessions::new(&committed, config.session_timeout, now.monotonic);
-        let rng = ChaCha12Rng::seed_from_u64(config.seed ^ (epoch.get() as u64).rotate_left(32));
+        let rng = StdRng::seed_from_u64(config.seed ^ (epoch.get() as u64).rotate_left(32));
         let mut state = ControllerState {
             next_offset: committed.offset().next(),
             next_rebalance: now.monotonic + config.leader_imbalance_check_interval,

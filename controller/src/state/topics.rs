@@ -10,7 +10,7 @@ use protocol::messages::create_topics_request::CreatableTopic;
 use protocol::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
 use protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use protocol::types::{NodeId, TopicId, Uuid};
-use rand::RngExt;
+use rand::Rng;
 use security::acl::{Operation, ResourceType};
 
 use super::duplicates::duplicates;

@@ -53,3 +53,11 @@ pins!("4f2d64c7/api/":
     testkit_client testkit_checker testkit_model testkit_sim testkit_cluster kafka_tools scenarios lab
     explore model_check
 );
+
+// The generated pins infer the types of other crates, so they would accept another version of rand.
+pin!(
+    fn f() {
+        let _ =
+            controller::placement::place_replicas(v(), v(), v(), v::<&mut rand::rngs::StdRng>());
+    }
+);

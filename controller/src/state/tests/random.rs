@@ -12,7 +12,7 @@ use protocol::messages::{
     AlterPartitionReassignmentsRequest, CreatePartitionsRequest, DeleteTopicsRequest,
     ElectLeadersRequest, UnregisterBrokerRequest, create_partitions_request,
 };
-use rand::RngExt;
+use rand::Rng;
 use rand::seq::{IndexedRandom, SliceRandom};
 
 use super::directories::dir;
@@ -24,7 +24,7 @@ const DIRS: [u8; 2] = [1, 2];
 
 struct RandomWalk {
     cluster: Cluster,
-    rng: ChaCha12Rng,
+    rng: StdRng,
     /// The committed image. The cluster's image is ahead by the `uncommitted` batches.
     committed: ClusterImage,
     uncommitted: VecDeque<ClusterImage>,
@@ -41,7 +41,7 @@ impl RandomWalk {
         let committed = cluster.follower.clone();
         RandomWalk {
             cluster,
-            rng: ChaCha12Rng::seed_from_u64(seed),
+            rng: StdRng::seed_from_u64(seed),
             committed,
             uncommitted: VecDeque::new(),
             leaders: BTreeMap::new(),

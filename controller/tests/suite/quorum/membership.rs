@@ -7,7 +7,7 @@ use bytes::Bytes;
 use controller::quorum::QuorumRole;
 use controller::voters::VoterSet;
 use protocol::NodeId;
-use rand::RngExt;
+use rand::Rng;
 
 use super::network::{CrashStorage, Network, entry_of, voter};
 

@@ -12,8 +12,8 @@ use controller::quorum::{
 use controller::records::{Kind, MetadataSnapshot, decode_batch, encode_batch};
 use controller::voters::{Voter, VoterSet};
 use protocol::{NodeId, Uuid};
-use rand::{RngExt, SeedableRng};
-use rand_chacha::ChaCha12Rng;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
 use replication::time::{Instant, Now};
 
 /// Virtual time per step.
@@ -128,7 +128,7 @@ pub struct Network<S: QuorumStorage> {
     pub first_voters: Option<usize>,
     /// Directory ids of nodes whose disk was replaced.
     pub directories: BTreeMap<NodeId, u8>,
-    pub rng: ChaCha12Rng,
+    pub rng: StdRng,
     pub now: Instant,
     /// Message loss probability.
     pub loss_percent: u32,
@@ -171,7 +171,7 @@ impl<S: QuorumStorage> Network<S> {
             voters: (1..=voters).map(NodeId).collect(),
             first_voters: None,
             directories: BTreeMap::new(),
-            rng: ChaCha12Rng::seed_from_u64(seed),
+            rng: StdRng::seed_from_u64(seed),
             now: Instant::ZERO,
             loss_percent: 0,
             delay: Duration::from_millis(1),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use protocol::NodeId;
-use rand::RngExt;
+use rand::Rng;
 
 use super::network::{CrashStorage, Network};
 
