@@ -72,7 +72,7 @@ impl std::fmt::Debug for ReadBuffer {
 pub(super) enum Decoder<'a> {
     Gzip(Box<GzDecoder<&'a [u8]>>),
     Snappy(SnappyReader<'a>),
-    Lz4(Box<lz4_flex::frame::FrameDecoder<EofDetector<'a>>>),
+    Lz4(Box<lz4_flex::frame::FrameDecoder<&'a [u8]>>),
     Zstd(Box<dyn Read + Send + Sync + 'a>),
 }
 
@@ -91,7 +91,6 @@ impl<'a> Decoder<'a> {
             Compression::Snappy => Decoder::Snappy(SnappyReader::new(input, limit_bytes)),
             Compression::Lz4 => {
                 check_lz4_descriptor(input)?;
-                let input = EofDetector { rest: input, read_beyond: false };
                 Decoder::Lz4(Box::new(lz4_flex::frame::FrameDecoder::new(input)))
             }
             Compression::Zstd => Decoder::Zstd(zstandard::decoder(input, zstd_context)?),
@@ -104,10 +103,13 @@ impl Read for Decoder<'_> {
         match self {
             Decoder::Gzip(decoder) => read_gzip(decoder, out),
             Decoder::Snappy(decoder) => decoder.read(out),
-            Decoder::Lz4(decoder) => match decoder.read(out)? {
-                0 if decoder.get_ref().read_beyond => Err(invalid_data("the LZ4 frame has no end")),
-                count => Ok(count),
-            },
+            Decoder::Lz4(decoder) => {
+                match decoder.read(out).map_err(lz4_flex::frame::Error::from) {
+                    // As in Kafka, an empty block ends the frame even if it is marked as uncompressed.
+                    Err(lz4_flex::frame::Error::InvalidBlockInfo) => Ok(0),
+                    result => Ok(result?),
+                }
+            }
             Decoder::Zstd(decoder) => decoder.read(out),
         }
     }
@@ -122,20 +124,6 @@ fn read_gzip(decoder: &mut GzDecoder<&[u8]>, out: &mut [u8]) -> io::Result<usize
             }
             count => return Ok(count),
         }
-    }
-}
-
-/// Detects a read past the end of the input, which the LZ4 library would treat as the end of the
-/// frame.
-pub(super) struct EofDetector<'a> {
-    rest: &'a [u8],
-    read_beyond: bool,
-}
-
-impl Read for EofDetector<'_> {
-    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        self.read_beyond |= self.rest.is_empty() && !out.is_empty();
-        self.rest.read(out)
     }
 }
 

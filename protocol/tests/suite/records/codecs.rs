@@ -108,6 +108,8 @@ fn lz4_frames_must_end_and_have_independent_blocks() {
     assert_eq!(outcome(Compression::Lz4, &whole), Ok(()));
     assert_eq!(outcome(Compression::Lz4, &[&whole[..], b"zzzzzzzz"].concat()), Ok(()));
     assert!(is_decompression_error(&outcome(Compression::Lz4, &whole[..whole.len() - 4])));
+    let flagged_end = [&whole[..whole.len() - 4], &[0, 0, 0, 0x80]].concat();
+    assert_eq!(outcome(Compression::Lz4, &flagged_end), Ok(()));
     let linked = lz4(&records, BlockMode::Linked);
     assert!(is_decompression_error(&outcome(Compression::Lz4, &linked)));
     // Only the first frame counts.
