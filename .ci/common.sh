@@ -58,7 +58,9 @@ conda_install() {
 require_release() {
     local found
     found=$("$3" --version 2>/dev/null | grep -oE '[0-9][0-9.]*' | head -n 1) || true
-    printf '%s\n' "$2" "$found" | sort --version-sort --check=quiet || conda_install "$1" "$1=$2"
+    printf '%s\n' "$2" "$found" | sort --version-sort --check=quiet && return
+    rm -rf "target/conda/$1"
+    conda_install "$1" "$1=$2"
 }
 
 require_python() {
@@ -70,6 +72,8 @@ require_node() { require_release nodejs 26 node; }
 
 require_java() {
     require_release openjdk 25 javac
+    # Maven prefers this variable to the PATH.
+    unset JAVA_HOME
     require mvn:maven
 }
 
@@ -166,7 +170,8 @@ highwater_binary() {
 
 install_python_clients() {
     require_python
-    [ -x "$PYTHON_BIN/pip" ] || python3 -m venv target/python-clients
+    [[ -x $PYTHON_BIN/pip && $("$PYTHON_BIN/python" --version) == "$(python3 --version)" ]] ||
+        python3 -m venv --clear target/python-clients
     pip_install 'kafka-python==3.0.*' 'confluent-kafka==2.16.*' 'aiokafka==0.15.*' \
         lz4 zstandard python-snappy 'fastavro==1.*'
 }

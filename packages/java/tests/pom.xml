@@ -10,7 +10,7 @@
     <maven.compiler.release>25</maven.compiler.release>
     <maven.compiler.failOnWarning>true</maven.compiler.failOnWarning>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
-    <!-- Newer than the versions that the package is compiled against and that the example uses. -->
+    <!-- Newer than the versions that the package is compiled against. -->
     <junit.version>6.1.3</junit.version>
     <spring.version>7.1.1</spring.version>
   </properties>
