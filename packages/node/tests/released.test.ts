@@ -3,7 +3,7 @@
 import { readFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import * as highwater from "highwater-testkit";
-import ts from "typescript";
+import ts from "@typescript/typescript6";
 import { expect, test } from "vitest";
 
 const RELEASES = ["98c5ad4c", "56e54265", "4f2d64c7"];
