@@ -30,6 +30,7 @@ func roundTrip(ctx context.Context) (err error) {
 	}
 	client, err := kgo.NewClient(
 		kgo.SeedBrokers(brokers...),
+		kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelInfo, nil)),
 		kgo.AllowAutoTopicCreation(),
 		kgo.DefaultProduceTopic("events"),
 		kgo.ConsumeTopics("events"),
@@ -44,14 +45,14 @@ func roundTrip(ctx context.Context) (err error) {
 	values := []string{"one", "two", "three"}
 	for _, value := range values {
 		if err := client.ProduceSync(ctx, kgo.StringRecord(value)).FirstErr(); err != nil {
-			return err
+			return fmt.Errorf("produce %q: %w", value, err)
 		}
 	}
 	var received []string
 	for len(received) < len(values) {
 		fetches := client.PollFetches(ctx)
 		if err := fetches.Err(); err != nil {
-			return err
+			return fmt.Errorf("consume after %q: %w", received, err)
 		}
 		fetches.EachRecord(func(record *kgo.Record) { received = append(received, string(record.Value)) })
 	}
