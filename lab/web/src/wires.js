@@ -5,7 +5,7 @@
 /** @import { Box, Point, Space } from "./labels.js" */
 /** @import { Link } from "./links.js" */
 import { find, h, render } from "./dom.js";
-import { distance, findBox } from "./labels.js";
+import { SAMPLE_GAP, distance, fitLabel } from "./labels.js";
 import { QUORUM_ROW, isActive, isInward, linkEmphasis, linksOf, toneOf } from "./links.js";
 import { cargo } from "./log.js";
 import { state } from "./state.js";
@@ -22,7 +22,9 @@ import { clamp } from "./widgets.js";
 /** The room for arrowheads between the labels and the brokers. */
 const PORT_WIDTH = 14;
 const PORT_GAP = 15;
-const SAMPLE_GAP = 12;
+
+/** In a narrower space, the longest arc runs along the board's edge to make room for a label. */
+const NARROW_WIDTH = 200;
 
 /** The time in which a message whose latency is unknown crosses the board. */
 const REPLAY_MS = 600;
@@ -115,7 +117,8 @@ function route(links, rows) {
     if (isArc) {
       const start = port(link, link.row, own);
       // A long arc swings wide, so that the label of a shorter one fits inside it.
-      const x = end.x * (1 - Math.min(1.1, 0.2 + 0.85 * (drop / height) ** 2));
+      const swing = end.x < NARROW_WIDTH ? 1.1 : 0.85;
+      const x = end.x * (0.8 - Math.min(swing + 0.05, swing * (drop / height) ** 2));
       const curve = [start, { x, y: start.y }, { x, y: end.y }, end];
       return { link, curve, anchor: isDormant(link) ? 0.02 : brokers.length > 3 ? 0.2 : 0.3 };
     }
@@ -235,10 +238,7 @@ function place(element, wire, path, space, sizes) {
   const anchor = pointAt(wire.curve, wire.anchor);
   const isEmpty = wire.link.messages.length === 0;
   for (const size of [...(isEmpty ? [] : sizes), "dot"]) {
-    element.dataset.size = size;
-    const { offsetWidth: width, offsetHeight: height } = element;
-    const lift = wire.isLevel ? height / 2 + 5 : 0;
-    const box = findBox({ width, height }, { x: anchor.x, y: anchor.y - lift }, path, space);
+    const box = fitLabel(element, size, { anchor, path, isLevel: wire.isLevel }, space);
     if (!box) continue;
     space.taken.push(box);
     element.style.setProperty("translate", `${box.left}px ${box.top}px`);
@@ -268,6 +268,7 @@ function wireView({ link, curve }, frame) {
     "g.wire",
     {
       key: link.key,
+      "data-wire": link.key,
       class: [
         active && `active ${toneOf(main)}`,
         broken && "broken",

@@ -143,3 +143,21 @@ function findDefects(mayScroll) {
   }
   return [...found];
 }
+
+/** Names each label that covers the wire of another link. Where wires cross, some have to. */
+export function coveringLabels(page) {
+  return page.locator(".link:not([data-size=dot])").evaluateAll((labels) =>
+    labels.flatMap((label) => {
+      const { left, top, right, bottom } = label.getBoundingClientRect();
+      const isCovered = (line) =>
+        Array.from({ length: line.getTotalLength() }).some((_, length) => {
+          const { x, y } = line.getPointAtLength(length).matrixTransform(line.getScreenCTM());
+          return Math.min(x - left, right - x, y - top, bottom - y) > 1;
+        });
+      const { link } = label.dataset;
+      return [...label.closest(".board").querySelectorAll(".wire")]
+        .filter((wire) => wire.dataset.wire !== link && isCovered(wire.querySelector(".line")))
+        .map((wire) => `the label of ${link} covers the wire of ${wire.dataset.wire}`);
+    }),
+  );
+}

@@ -1,7 +1,7 @@
 // Every page of every lesson and challenge fits a projector, a tablet and a phone.
 
 import { expect, test } from "./fixtures.js";
-import { LESSONS, SIZES, defects, walkPages } from "./layout.js";
+import { LESSONS, SIZES, coveringLabels, defects, walkPages } from "./layout.js";
 
 for (const { file, id } of LESSONS) {
   test(`every page of ${file} fits`, async ({ lab, page, simulator }) => {
@@ -28,6 +28,26 @@ test("a broker stays in place while a lesson shows and hides others", async ({
   };
   await walkPages(lab, visit, { sizes: [SIZES[0]], pages: [1, 4, 5, 6, 7, 9, 12, 13] });
   expect([...positions]).toHaveLength(1);
+});
+
+test("a label fits between the wires of two followers", async ({ lab, page, simulator }) => {
+  const found = [];
+  await lab.goto(`${simulator}/#lesson=acks-and-min-isr`);
+  const visit = async ({ size }) => {
+    await expect(page.locator(".wire")).toHaveCount(3);
+    const whole = size.name === "phone" ? ":has(.main:last-child)" : "[data-size=full]";
+    await expect(page.locator(`.link${whole}:not([data-size=dot])`)).toHaveCount(3);
+    for (const label of await coveringLabels(page)) found.push(`${size.name}: ${label}`);
+  };
+  await walkPages(lab, visit, { pages: [2] });
+  expect(found).toEqual([]);
+
+  await page.locator('.link[data-link="number 2 1"]').evaluate(({ style }) => {
+    Object.assign(style, { translate: "0 0", width: "100%", maxWidth: "none", height: "100%" });
+  });
+  expect(await coveringLabels(page)).toContain(
+    "the label of number 2 1 covers the wire of number 3 1",
+  );
 });
 
 test("beside the sequence diagram, no label covers a wire", async ({ lab, page, simulator }) => {
