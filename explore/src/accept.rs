@@ -7,13 +7,23 @@ use scenarios::file::{ProgramRun, ScenarioFile, printable, shell_word};
 
 use crate::Category;
 use crate::explain::{Explanation, Recording};
-use crate::verdict::{Problem, Verdict};
+use crate::verdict::{Problem, Signature, Verdict};
 
 /// Precedes the id in the comments of a finding's file.
 pub(crate) const ID_COMMENT: &str = "# Id: ";
 
 fn without_family(id: &str) -> &str {
     id.split_once('/').map_or(id, |(rest, _)| rest)
+}
+
+/// The ids of a replay's failure, with the family of the `stored` id if that names the same stall.
+pub(crate) fn replayed_ids(signature: &Signature, stored: Option<&str>) -> [String; 2] {
+    let [id, former] = signature.ids(None);
+    let stored = stored.filter(|stored| without_family(stored) == id);
+    let family = stored.map_or("", |stored| &stored[id.len()..]);
+    // A former cause is no stall, so its id has no family.
+    let former_family = if signature.former_cause.is_some() { "" } else { family };
+    [id + family, former + former_family]
 }
 
 /// A failure or a warning of a replay.
@@ -90,10 +100,7 @@ impl Accepted {
                 // Its faults are of many families, any of which a search accepts.
                 (random, self.naming(&problem))
             } else {
-                let mut ids = problem.signature.ids(None);
-                let stored = stored.filter(|stored| without_family(stored) == ids[0]);
-                let family = stored.map_or("", |stored| &stored[ids[0].len()..]);
-                ids.iter_mut().for_each(|id| *id += family);
+                let ids = replayed_ids(&problem.signature, stored);
                 let Explanation { title, service, .. } = &problem.explanation;
                 (ids[0].clone(), self.matching(&ids, title, service.as_deref()))
             };

@@ -10,20 +10,15 @@ use testkit::model::journal::{Applied, Delivery, Event, ProgramChange};
 
 use super::history::{Attempt, Call, History, Part, event};
 use super::sources::{Source, name, offsets};
-use super::{Cause, MAX_TRIED_RECORDS, Match, share};
+use super::{Cause, MAX_TRIED_RECORDS, Match, rewind, share};
 
 const WEAK_ACKS: &str = "The producer does not wait for replication";
 
 type Rule = fn(&Missing<'_, '_>) -> Option<Match>;
 
 /// The rules that also explain why a program that is still running will never write a record.
-const SKIP_RULES: [Rule; 5] = [
-    reused_sequence,
-    acknowledged,
-    share::never_delivered_again,
-    reset_to_latest,
-    failed_transaction,
-];
+const SKIP_RULES: [Rule; 4] =
+    [reused_sequence, acknowledged, share::never_delivered_again, reset_to_latest];
 
 /// One missing record.
 pub(super) struct Missing<'h, 'a> {
@@ -37,12 +32,25 @@ pub(super) struct Missing<'h, 'a> {
 }
 
 pub(super) fn explain(history: &History<'_>, violation: &Violation) -> Option<Match> {
-    let rules: [Rule; 3] = [commit_before_output, failed_send, done_before_acknowledged];
+    let rules: [Rule; 4] =
+        [failed_transaction, commit_before_output, failed_send, done_before_acknowledged];
     first_match(history, violation, &[&SKIP_RULES[..], &rules].concat())
 }
 
 pub(super) fn explain_skipped(history: &History<'_>, violation: &Violation) -> Option<Match> {
-    first_match(history, violation, &SKIP_RULES)
+    let skipped_transaction: Rule = |missing| {
+        let found = failed_transaction(missing)?;
+        let is_stall = found.cause == Cause::AbortWithoutRedo
+            && missing.covering_commit().is_none()
+            && rewind::is_pending(missing.history, missing.source);
+        (!is_stall).then_some(found)
+    };
+    first_match(history, violation, &[&SKIP_RULES[..], &[skipped_transaction]].concat())
+}
+
+/// The cause that 0.5.0 named for a stall during a rewind. `--accept` still takes its id.
+pub(super) fn former_cause(history: &History<'_>, violation: &Violation) -> Option<Cause> {
+    Some(first_match(history, violation, &[failed_transaction])?.cause)
 }
 
 fn first_match(history: &History<'_>, violation: &Violation, rules: &[Rule]) -> Option<Match> {

@@ -10,6 +10,7 @@
 //! | `stage.rs` | the stage and the service that are to blame |
 //! | `lost.rs` | rules for missing records |
 //! | `repeated.rs` | rules for duplicated, reordered and unexpected records |
+//! | `rewind.rs` | whether a consumer stalled during a rewind |
 //! | `share.rs` | rules for the input of share groups |
 //! | `stall.rs` | stalls and crash loops |
 //! | `unfinished.rs` | open transactions, failed checks, and runs that match no rule |
@@ -17,6 +18,7 @@
 mod history;
 mod lost;
 mod repeated;
+mod rewind;
 mod share;
 mod sources;
 mod stage;
@@ -166,6 +168,9 @@ pub struct Explanation {
     pub remedy: Option<String>,
     /// The positions of the journal entries that show it, in ascending order.
     pub evidence: Vec<usize>,
+    /// The cause that an earlier release named instead.
+    #[serde(skip)]
+    pub(crate) former_cause: Option<Cause>,
 }
 
 impl Explanation {
@@ -254,12 +259,18 @@ impl Recording {
         let (Match { cause, title, text, remedy, mut evidence }, stage, own) = (explicable
             .find_map(|it| explain(it, apply_rules)))
         .or_else(|| explain(gravest, |history, it| Some(last_resort(history, it))))?;
+        let is_stall =
+            matches!(cause, Cause::Stall | Cause::CrashLoop) && self.dropped_entries == 0;
+        let former_cause = is_stall.then(|| lost::former_cause(&history(&stage), &own)).flatten();
         let service = stage.service.filter(|name| name != MAIN_SERVICE);
         evidence.sort_unstable();
         evidence.dedup();
         let (title, remedy) = (title.to_owned(), remedy.map(str::to_owned));
         let (kind, text) = (own.kind, printable(&text));
-        Some((Explanation { kind, cause, service, title, text, remedy, evidence }, own))
+        Some((
+            Explanation { kind, cause, service, title, text, remedy, evidence, former_cause },
+            own,
+        ))
     }
 }
 

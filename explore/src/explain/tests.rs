@@ -2,6 +2,7 @@
 
 mod applications;
 mod overtaken;
+mod rewind;
 mod share;
 mod warnings;
 

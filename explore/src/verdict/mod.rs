@@ -106,6 +106,7 @@ impl Verdict {
                     text: printable(&format!("{} {text}", life.subject())),
                     remedy: Some(remedy.to_owned()),
                     evidence,
+                    former_cause: None,
                 };
                 let warning = Problem::new(explanation, recording);
                 let own = &warning.signature;

@@ -18,6 +18,8 @@ pub(crate) struct Signature {
     pub(crate) last_api: Option<ApiKey>,
     /// The outcome of a later failure that runs without faults have too. Ids of 0.5.0 name that one.
     pub(crate) usual_error: Option<String>,
+    /// The cause that ids of 0.5.0 name instead.
+    pub(crate) former_cause: Option<Cause>,
     /// Whether it is from a random run. A program can give up there for many reasons, of which one
     /// must not hide the others.
     pub(crate) is_random: bool,
@@ -25,12 +27,21 @@ pub(crate) struct Signature {
 
 impl Signature {
     pub(super) fn of(explanation: &Explanation, recording: &Recording) -> Self {
-        let Explanation { kind, cause, service, evidence, .. } = explanation.clone();
+        let Explanation { kind, cause, service, evidence, former_cause, .. } = explanation.clone();
         let mut shown = evidence.iter().filter_map(|at| Call::of(&recording.journal[*at]));
         let last = shown.rfind(|call| recording.is_new_failure(*call));
         let (last_error, last_api) = last.map(|call| (call.outcome(), call.api)).unzip();
         let usual_error = recording.last_usual_failure(service.as_deref()).map(Call::outcome);
-        Self { kind, cause, service, last_error, last_api, usual_error, is_random: false }
+        Self {
+            kind,
+            cause,
+            service,
+            last_error,
+            last_api,
+            usual_error,
+            former_cause,
+            is_random: false,
+        }
     }
 
     /// A journal may show too little to name a cause. The violation then decides.
@@ -83,6 +94,7 @@ impl Signature {
     pub(crate) fn ids(&self, family: Option<Category>) -> [String; 2] {
         let last_error = self.usual_error.clone().or(self.last_error.clone());
         let cause = if self.is_overtaken() { Cause::Unexplained(self.kind) } else { self.cause };
+        let cause = self.former_cause.unwrap_or(cause);
         [self.id(family), Self { cause, last_error, ..self.clone() }.id(family)]
     }
 }
@@ -102,6 +114,7 @@ impl Signature {
             last_error: None,
             last_api: None,
             usual_error: None,
+            former_cause: None,
             is_random: false,
         }
     }
