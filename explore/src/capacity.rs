@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 
 use sysinfo::{MINIMUM_CPU_UPDATE_INTERVAL, System};
 
-/// A run mostly waits, so the least number runs even on a busy machine.
-const JOBS_PER_CORE: RangeInclusive<usize> = 2..=10;
+/// A run mostly waits, so the least number runs even on a busy machine. The most is about what fills
+/// a core if the program itself needs next to nothing.
+const JOBS_PER_CORE: RangeInclusive<usize> = 2..=20;
 const JOBS: RangeInclusive<usize> = 8..=64;
 /// No further run starts while this share of the cores is in use.
 const BUSY_SHARE: f32 = 0.85;
