@@ -66,7 +66,12 @@ BENCHMARK = [
         fault="(?=.*compaction)(?=.*for each Fetch)",
         next_bug="last_offset = unpacked[-1].offset",
     ),
-    Bug("kafka-python-3098", "busy-loop", fault="ApiVersions|unreachable"),
+    Bug(
+        "kafka-python-3098",
+        "busy-loop",
+        text="connections in|The last: ApiVersions",
+        fault="ApiVersions|unreachable",
+    ),
     Bug("kafka-python-3107", STALL, text="last request was OffsetForLeaderEpoch"),
     Bug("kafka-python-3108", "shutdown-hangs", ()),
     Bug("kafka-python-3131", STALL),
