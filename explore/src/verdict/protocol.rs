@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use protocol::{ApiKey, ErrorCode};
-use testkit::model::internal::{Call, ClientHistory, Group, Member, Part, program_calls};
+use testkit::model::internal::{
+    Call, ClientHistory, Group, Member, Part, heartbeat_interval, program_calls,
+};
 use testkit::model::journal::Entry;
 
 use super::{Life, Sign};
@@ -176,25 +178,18 @@ pub(super) fn reused_sequence(life: &Life<'_>) -> Option<Sign> {
 pub(super) fn missing_heartbeats(life: &Life<'_>) -> Option<Sign> {
     let stop = life.stopped_at().unwrap_or(Duration::MAX);
     let calls = life.calls.iter().filter(|call| call.started() < stop);
-    let last_time = |call: &Call<'_>| call.times().next_back().max(Some(call.ended()));
     // A client that waits for its coordinator, or looks for it, cannot send heartbeats.
     let is_contact = |call: &&Call<'_>| match call.api {
         api if commits(api) => !call.succeeded() || !call.faults.is_empty(),
         api => api == ApiKey::FindCoordinator || call.group.is_some(),
     };
     let joined = calls.clone().rfind(|call| call.assignment.is_some() || call.is_leave())?;
-    let contact = calls.clone().filter(is_contact).max_by_key(|call| last_time(call))?;
-    // No request has the heartbeat interval, but the first two heartbeats show it.
-    let heartbeats = calls
-        .clone()
-        .filter(|call| matches!(call.api, ApiKey::Heartbeat | ApiKey::ConsumerGroupHeartbeat));
-    let mut beats = heartbeats.flat_map(|call| call.times());
-    let (first, second) = (beats.next()?, beats.next()?);
-    let silence = SILENCE.max(second.saturating_sub(first) * 3);
+    let contact = calls.clone().filter(is_contact).max_by_key(|call| call.last_ended())?;
+    let silence = SILENCE.max(heartbeat_interval(calls.clone().copied())? * 3);
     // Between two undisturbed commits, it could have sent one too, so a later contact excuses nothing.
     let contacts = calls.clone().filter(is_contact);
     let as_member = contacts.filter(|it| !commits(it.api) && it.api != ApiKey::FindCoordinator);
-    let period = as_member.filter_map(last_time).max()?..contact.started();
+    let period = as_member.map(|call| call.last_ended()).max()?..contact.started();
     let between = calls.clone().filter(|call| period.contains(&call.started()));
     let between = Vec::from_iter(between.filter(|call| commits(call.api) || is_contact(call)));
     let is_undisturbed = |call: &Call<'_>| call.api == ApiKey::OffsetCommit && !is_contact(&call);
@@ -202,7 +197,7 @@ pub(super) fn missing_heartbeats(life: &Life<'_>) -> Option<Sign> {
     let undisturbed =
         between.windows(2).filter(|it| !was_frozen && it.iter().copied().all(is_undisturbed));
     let unused = undisturbed.map(|pair| pair[1].started().saturating_sub(pair[0].ended())).sum();
-    let silent_from = last_time(contact)?.checked_add(silence.saturating_sub(unused))?;
+    let silent_from = contact.last_ended().checked_add(silence.saturating_sub(unused))?;
     let is_assigned = |part: Part<'_>| {
         joined.assignment.iter().flatten().any(|it| it.topic == part.partition.topic)
     };

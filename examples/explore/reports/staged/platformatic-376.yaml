@@ -11,7 +11,6 @@ steps:
   - client-fault: {name: heartbeats, api: Heartbeat, action: error, error: COORDINATOR_NOT_AVAILABLE, skip: 2, count: 4}
   - start-command
   - wait: {fault: heartbeats, hits: 4, timeout_ms: 180000}
-  # The warning needs 15 s and then ten fetches, and an empty fetch takes 5 s. New input would
-  # hide the bug, because its commit reaches the coordinator.
-  - sleep: 40s
+  # The next heartbeat is then overdue, so the last step waits for it.
+  - sleep: 8s
   - expect-output: {restart: true, records: {invoices: [{key: eva, ids: [a, b]}]}}

@@ -287,6 +287,19 @@ fn a_member_that_goes_on_fetching_must_send_heartbeats() {
     assert_silent(&idle(28, 60).passing());
     let slow = Run::new().assigned("main", 1, &[0]).request("Heartbeat", until(20, 1)).of("main");
     assert_silent(&slow.fetch(4).with(until(50, 100)).with(json!({"group": null})).passing());
+    // Neither a rebalance nor a retry shows the interval.
+    let after = |first: Value, run: fn(Run) -> Run| {
+        let member =
+            run(Run::new().assigned("main", 1, &[0]).request("Heartbeat", first).of("main"));
+        member.of("main").fetch(4).with(until(50, 100)).with(json!({"group": null})).passing()
+    };
+    let rejoined = |run: Run| {
+        let repeated = json!({"generation": 2, "repeats": 1, "last_repeat_us": 23_000_000});
+        run.request("Heartbeat", repeated).later(20)
+    };
+    assert_warns(&after(json!({"generation": 1}), rejoined), "protocol");
+    let retried = |run: Run| run.request("Heartbeat", json!({})).later(1);
+    assert_silent(&after(json!({"errors": ["NOT_COORDINATOR"]}), retried));
     // A starved process does little of either.
     assert_silent(&idle(5, 12).passing());
     assert_silent(&idle(5, 60).request("LeaveGroup", json!({})).of("main").passing());

@@ -7,6 +7,7 @@
 //! | `activity` | summarizes the journal |
 //! | `services` | keeps that summary for each service, and combines their decisions |
 //! | `shares` | follows the records of share groups |
+//! | `heartbeats` | waits for a member whose heartbeat is overdue |
 //! | `logs` | reads the input and output topics |
 //! | `repairs` | finds what the steps have left broken |
 //! | `operator` | repairs that, and restarts instances |
@@ -15,6 +16,7 @@
 
 mod activity;
 mod decision;
+mod heartbeats;
 mod logs;
 mod operator;
 mod repairs;
@@ -256,6 +258,8 @@ impl<'a, 's, 'r> Supervisor<'a, 's, 'r> {
             let (decision, index, situations) = self.wait_for_decision()?;
             if decision == Decision::Restart {
                 self.restart(index)?;
+                continue;
+            } else if situations[index].output == Output::Complete && self.await_heartbeats()? {
                 continue;
             }
             self.session.abandon_workload()?;

@@ -22,6 +22,17 @@ pub fn deliveries<'a>(calls: impl Iterator<Item = Call<'a>>) -> impl Iterator<It
     fetched.filter(|part| part.is_acknowledged() && !part.offsets().is_empty())
 }
 
+/// The first time from a successful heartbeat to the next of its generation. No request has that
+/// setting, and a retry or a rebalance in between would hide it.
+pub fn heartbeat_interval<'a>(calls: impl Iterator<Item = Call<'a>>) -> Option<Duration> {
+    let heartbeats =
+        calls.filter(|call| matches!(call.api, ApiKey::Heartbeat | ApiKey::ConsumerGroupHeartbeat));
+    let mut times = heartbeats.flat_map(|call| call.times().map(move |at| (call, at))).peekable();
+    std::iter::from_fn(|| Some((times.next()?, *times.peek()?)))
+        .find(|((call, _), (next, _))| call.succeeded() && call.generation == next.generation)
+        .map(|((_, from), (_, until))| until.saturating_sub(from))
+}
+
 /// Whether an entry is this change of an instance.
 pub fn is_change(entry: &Entry, wanted: ProgramChange) -> bool {
     matches!(entry.event, Event::Program { change, .. } if change == wanted)
@@ -68,6 +79,11 @@ impl<'a> Call<'a> {
     /// When it ended, or the end of time if it has not.
     pub fn ended(self) -> Duration {
         if self.delivery == Delivery::Pending { Duration::MAX } else { self.entry.at() }
+    }
+
+    /// When the last of its repeats ended, or the end of time if it is pending.
+    pub fn last_ended(self) -> Duration {
+        self.ended().max(self.entry.last_repeat_us.map_or(Duration::ZERO, Duration::from_micros))
     }
 
     /// When it ended, and then about when each of its repeats did.

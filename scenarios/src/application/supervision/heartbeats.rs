@@ -1,0 +1,123 @@
+//! Keeps a run going while a group member's heartbeat is overdue. Only time shows whether its
+//! heartbeats have stopped, and the warning about that needs to see it.
+
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use testkit::model::internal::{ApiKey, heartbeat_interval, program_calls};
+use testkit::model::journal::{Entry, Event, ProgramChange};
+
+use super::{POLL_INTERVAL, READ_INTERVALS, Supervisor, all_entries};
+
+/// No heartbeat is overdue sooner, because a client can send one early, and so hide its interval.
+const MIN_SILENCE: Duration = Duration::from_secs(5);
+/// Outlasts the silence and the ten fetches of the warning, even if each waits for 5 s.
+const MAX_SILENCE: Duration = Duration::from_secs(75);
+
+impl Supervisor<'_, '_, '_> {
+    /// Returns whether it had to wait.
+    pub(super) fn await_heartbeats(&mut self) -> Result<bool> {
+        let mut has_waited = false;
+        while self.has_overdue_heartbeat()? {
+            has_waited = true;
+            let next_reading = Instant::now() + READ_INTERVALS[1];
+            while Instant::now() < next_reading {
+                std::thread::sleep(POLL_INTERVAL);
+                self.tick()?;
+                self.repair()?;
+            }
+        }
+        Ok(has_waited)
+    }
+
+    fn has_overdue_heartbeat(&mut self) -> Result<bool> {
+        let (entries, now) = (all_entries(&self.journal).0, self.journal.now());
+        Ok(self.session.instances()?.alive().any(|it| is_overdue(&entries, &it.instance.name, now)))
+    }
+}
+
+/// Whether an instance still fetches its assignment, two intervals after it last acted as a member.
+fn is_overdue(entries: &[Entry], instance: &str, now: Duration) -> bool {
+    use ApiKey::{ConsumerGroupHeartbeat, Heartbeat, JoinGroup, LeaveGroup, SyncGroup};
+    let start = Event::Program { name: instance.to_owned(), change: ProgramChange::Started };
+    let started = entries.iter().rposition(|entry| entry.event == start).unwrap_or(0);
+    let calls = program_calls(&entries[started..])
+        .filter(|call| call.entry.sender.instance.as_ref().is_none_or(|own| own == instance));
+    let as_member = calls.clone().filter(|call| {
+        matches!(call.api, Heartbeat | ConsumerGroupHeartbeat | JoinGroup | SyncGroup | LeaveGroup)
+    });
+    let last = as_member.max_by_key(|call| call.last_ended()).filter(|call| !call.is_leave());
+    let is_silent = last.zip(heartbeat_interval(calls.clone())).is_some_and(|(last, interval)| {
+        (MIN_SILENCE.max(2 * interval)..MAX_SILENCE)
+            .contains(&now.saturating_sub(last.last_ended()))
+    });
+    let assignment = calls.clone().rev().find_map(|call| call.request.assignment.as_ref());
+    let is_assigned = |topic: &str| assignment.into_iter().flatten().any(|it| it.topic == topic);
+    let mut fetches = calls.filter(|call| {
+        call.api == ApiKey::Fetch && now.saturating_sub(call.last_ended()) < MIN_SILENCE
+    });
+    is_silent && fetches.any(|call| call.partitions.iter().any(|it| is_assigned(&it.topic)))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn request(api: &str, second: u64) -> Value {
+        json!({
+            "index": 0, "at_us": second * 1_000_000, "node": 1, "client_id": "app", "instance": "main",
+            "event": "request", "api": api, "applied": "yes", "delivery": "delivered",
+        })
+    }
+
+    fn with(mut entry: Value, key: &str, value: impl Into<Value>) -> Value {
+        entry[key] = value.into();
+        entry
+    }
+
+    fn fetch(topic: &str, second: u64) -> Value {
+        with(request("Fetch", second), "partitions", json!([{"topic": topic, "partition": 0}]))
+    }
+
+    /// After an assignment, heartbeats at seconds 1 and 4, and these entries.
+    fn is_overdue_at(second: u64, later: &[Value]) -> bool {
+        let assignment = json!([{"topic": "orders", "partitions": [0]}]);
+        let assigned = with(request("SyncGroup", 0), "assignment", assignment);
+        let entries =
+            [&[assigned, request("Heartbeat", 1), request("Heartbeat", 4)], later].concat();
+        let entries: Vec<Entry> = serde_json::from_value(entries.into()).unwrap();
+        is_overdue(&entries, "main", Duration::from_secs(second))
+    }
+
+    #[test]
+    fn a_heartbeat_is_overdue_for_a_limited_time_while_its_member_fetches() {
+        let pending = [with(fetch("orders", 5), "delivery", "pending")];
+        let overdue = [9, 11, 78, 80].map(|second| is_overdue_at(second, &pending));
+        assert_eq!(overdue, [false, true, true, false]);
+        assert!(is_overdue_at(20, &[fetch("orders", 16)]));
+        assert!(!is_overdue_at(20, &[fetch("orders", 14), fetch("prices", 19)]));
+    }
+
+    #[test]
+    fn only_its_own_requests_as_a_member_end_the_silence_of_an_instance() {
+        let repeated = with(request("Heartbeat", 7), "last_repeat_us", 16_000_000);
+        let restart = json!({"index": 0, "at_us": 0, "event": "program", "name": "main", "change": "started"});
+        for (entry, expected) in [
+            (request("Heartbeat", 12), true),
+            (with(request("Heartbeat", 16), "instance", "second"), true),
+            (request("OffsetCommit", 16), true),
+            (with(repeated, "repeats", 3), false),
+            (with(request("JoinGroup", 5), "delivery", "pending"), false),
+            (request("LeaveGroup", 5), false),
+            (restart, false),
+        ] {
+            assert_eq!(
+                is_overdue_at(20, &[entry.clone(), fetch("orders", 19)]),
+                expected,
+                "{entry}"
+            );
+        }
+    }
+}
