@@ -72,7 +72,7 @@ impl Draw<'_> {
 
     /// Most failures are over in seconds, but some outlast a client's retries.
     fn failure_ms(&mut self) -> u64 {
-        let range = if self.chance(0.25) { 8000..=*RUN_MS.end() } else { 1000..=8000 };
+        let range = if self.is_long(0.25) { 8000..=*RUN_MS.end() } else { 1000..=8000 };
         self.log_uniform(range)
     }
 

@@ -45,14 +45,14 @@ use crate::input::{Flow, Input};
 pub(crate) const RUN_MS: RangeInclusive<u64> = 20_000..=30_000;
 /// How long a fault waits for its request.
 const WAIT_MS: u64 = 4000;
-/// A run has at most one episode in this time, on average.
-const EPISODE_MS: u64 = 1500;
+/// A run has at most one episode in this time on average, or in the second if its faults last.
+const EPISODE_MS: [u64; 2] = [1500, 5000];
 /// The share of the patterns that a run enables, and of the APIs.
 const PATTERN_SHARE: Range<f64> = 0.2..0.6;
 const API_SHARE: f64 = 0.8;
-/// The share of the runs that have only brief faults. No other run can show that a program gives up.
-const BRIEF_SHARE: f64 = 0.25;
-/// In the other runs, the chance that an episode holds a request for recovery.
+/// The lengths of the runs' faults, each as likely as the others.
+const LENGTHS: [Length; 4] = [Length::Brief, Length::Mixed, Length::Mixed, Length::Lasting];
+/// The chance that an episode holds a request for recovery, unless its faults are brief.
 const HOLD_CHANCE: f64 = 0.3;
 /// The chance that it has another fault for an API. It is lower for one that the program sends all the
 /// time, because such a fault is always hit, unless it waits for the retry of the first fault's request.
@@ -130,7 +130,7 @@ impl Iterator for RandomPlans {
         let mut draw = Draw {
             plans: self,
             topology: Topology { input, behavior, unclean_elections: false, power_loss: false },
-            is_brief: false,
+            length: Length::Mixed,
             at_ms: 0,
             focus: Focus::default(),
             role: Role::First,
@@ -151,6 +151,16 @@ impl Iterator for RandomPlans {
         });
         Some(Plan { faults: draw.faults, flow: Some(flow), ..Plan::default() })
     }
+}
+
+/// How long the faults of a run are.
+#[derive(Clone, Copy, PartialEq)]
+enum Length {
+    /// Every client should get over each of them. No other run can show that a program gives up.
+    Brief,
+    Mixed,
+    /// Each that can goes on for seconds, so that the client runs out of retries or of time.
+    Lasting,
 }
 
 /// What a fault is in its episode.
@@ -180,8 +190,7 @@ struct Draw<'a> {
     /// That of the service which the episode is about.
     topology: Topology<'a>,
     rng: Xoshiro256PlusPlus,
-    /// Whether every client should get over each of its faults.
-    is_brief: bool,
+    length: Length,
     /// When the episode begins.
     at_ms: u64,
     focus: Focus<'a>,
@@ -207,9 +216,9 @@ impl<'a> Draw<'a> {
         for pattern in patterns.extract_if(.., |it| *it >= Pattern::FetchLimit) {
             self.shape_log(pattern);
         }
-        self.is_brief = self.chance(BRIEF_SHARE);
-        patterns.retain(|pattern| !self.is_brief || pattern.can_be_brief());
-        let most = (work_ms / EPISODE_MS).max(2);
+        self.length = LENGTHS[self.rng.random_range(0..LENGTHS.len())];
+        patterns.retain(|pattern| self.length != Length::Brief || pattern.can_be_brief());
+        let most = (work_ms / EPISODE_MS[usize::from(self.length == Length::Lasting)]).max(2);
         let episodes = self.rng.random_range(most.div_ceil(3)..=most);
         let mut times = Vec::from_iter((0..episodes).map(|_| self.rng.random_range(0..=work_ms)));
         times.sort_unstable();
@@ -276,7 +285,7 @@ impl<'a> Draw<'a> {
             let is_rare = is_routine && retried.as_deref() != Some(api.name());
             let chance = if is_rare { ROUTINE_FOLLOW_UP_CHANCE } else { FOLLOW_UP_CHANCE };
             self.role = Role::FollowUp;
-            if !is_routine && !self.is_brief && self.chance(HOLD_CHANCE) {
+            if !is_routine && self.length != Length::Brief && self.chance(HOLD_CHANCE) {
                 self.role = Role::DuringHold;
                 if self.chance(0.5) {
                     self.draw(patterns, is_cluster, api);
@@ -377,6 +386,15 @@ impl<'a> Draw<'a> {
 
     fn sites(&self) -> impl Iterator<Item = &'a Site> + use<'a> {
         self.topology.behavior.sites.iter()
+    }
+
+    /// Whether the next fault goes on for long. That is the `mixed_chance` in a run of all lengths.
+    fn is_long(&mut self, mixed_chance: f64) -> bool {
+        match self.length {
+            Length::Brief => false,
+            Length::Mixed => self.chance(mixed_chance),
+            Length::Lasting => true,
+        }
     }
 
     fn chance(&mut self, probability: f64) -> bool {

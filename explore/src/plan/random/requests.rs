@@ -8,7 +8,7 @@ use rand::seq::{IndexedRandom, IteratorRandom};
 use testkit::model::{ClientFault, ClientFaultAction};
 
 use super::pattern::RequestPattern::{self, *};
-use super::{Draw, Drawn, Role, WAIT_MS};
+use super::{Draw, Drawn, Length, Role, WAIT_MS};
 use crate::plan::errors::{Applied, KafkaError, Level, Needs, Requests, errors_of};
 
 /// Outlasts the intervals of heartbeats and commits, but no client's default request timeout.
@@ -22,7 +22,7 @@ const LASTING_CHANCE: f64 = 0.2;
 
 impl Draw<'_> {
     fn delay(&mut self) -> (ClientFault, String) {
-        let is_long = self.role == Role::DuringHold || (!self.is_brief && self.chance(0.33));
+        let is_long = self.role == Role::DuringHold || self.is_long(0.33);
         let ms = if is_long {
             self.rng.random_range(1000..=MAX_DELAY_MS)
         } else {
@@ -45,14 +45,14 @@ impl Draw<'_> {
         }
         let (mut fault, what) = self.change(pattern, api)?;
         // A client that rejoins, or opens a new fetch session, cannot get that error again at once.
-        let is_single = self.is_brief
+        let is_single = self.length == Length::Brief
             || self.role == Role::DuringHold
             || self.possible_errors(api).any(|row| {
                 fault.error.as_deref() == Some(row.error.kafka_name())
                     && (row.needs == Needs::Rebalance || row.requests == Requests::Incremental)
             });
         let is_lasting = matches!(pattern, BrokerLatency | StaleMetadata)
-            || (!is_single && self.chance(LASTING_CHANCE));
+            || (!is_single && self.is_long(LASTING_CHANCE));
         let mut requests = api.name().to_owned();
         if pattern == BrokerLatency {
             let broker = self.focus.broker;

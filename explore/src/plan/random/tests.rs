@@ -193,6 +193,23 @@ fn a_quarter_of_the_runs_have_only_faults_that_excuse_no_exit() {
 }
 
 #[test]
+fn a_quarter_of_the_runs_have_faults_that_last_wherever_they_can() {
+    let is_repeatable = |fault: &&Fault| {
+        matches!(fault.effect.fault.action.name(), "disconnect" | "drop-response" | "throttle")
+    };
+    let counts = random_plans(1, None).take(1000).map(|plan| {
+        Vec::from_iter(plan.faults.iter().filter(is_repeatable).map(|it| it.effect.fault.count))
+    });
+    let counts = Vec::from_iter(counts.filter(|counts| counts.len() >= 3));
+    let lasting = counts.iter().filter(|counts| counts.iter().all(Option::is_none)).count();
+    assert!(
+        (counts.len() / 12..counts.len() / 3).contains(&lasting),
+        "{lasting} of {}",
+        counts.len()
+    );
+}
+
+#[test]
 fn a_single_broker_has_no_stale_metadata() {
     for (brokers, expected) in [(1, false), (3, true)] {
         let text =
