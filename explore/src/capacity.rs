@@ -82,12 +82,17 @@ impl Capacity {
         self.system.global_cpu_usage() as u32
     }
 
-    /// Admits as many random runs as the cores can take, if the program keeps them busy for
-    /// `busy_time` in each. The load does not show that, because one client that spins uses it all up.
-    pub(crate) fn assure_random_runs(&mut self, busy_time: Duration) {
+    /// The number of random runs that the cores can take, if the program keeps them busy for
+    /// `busy_time` in each.
+    pub(crate) fn random_jobs(&self, busy_time: Duration) -> usize {
         let (length, cluster_time) = RANDOM_RUN;
-        self.assured =
-            length.div_duration_f32(busy_time + cluster_time / self.cores as u32) as usize;
+        let jobs = length.div_duration_f32(busy_time + cluster_time / self.cores as u32) as usize;
+        jobs.clamp(*self.jobs.start(), *self.jobs.end())
+    }
+
+    /// Admits that many. The load does not show them, because one client that spins uses it all up.
+    pub(crate) fn assure_random_runs(&mut self, busy_time: Duration) {
+        self.assured = self.random_jobs(busy_time);
     }
 
     /// Whether another run can start beside `running` others.

@@ -23,6 +23,8 @@ pub(crate) struct Estimate {
     /// How long all cores need for a run with a fault.
     pub(crate) busy_time: Duration,
     pub(crate) jobs: RangeInclusive<usize>,
+    /// The number of random runs at a time, once the search has had time to fill the cores.
+    pub(crate) random_jobs: usize,
     /// How long the faults of a random run last.
     pub(crate) random_time: Duration,
     /// See [`Limits::random_runs`](crate::search::Limits::random_runs).
@@ -67,7 +69,7 @@ impl Estimate {
         let depth = end(self.times(select(false).take(runs.saturating_sub(select(true).count()))));
         let random_runs = self.random_runs.unwrap_or(runs.saturating_sub(singles.clone().count()));
         let rounds = random_runs.div_ceil(if options.runs.is_some() {
-            *self.jobs.end()
+            self.random_jobs
         } else {
             *self.jobs.start()
         });
@@ -96,6 +98,7 @@ mod tests {
             run_time: second,
             busy_time: second,
             jobs: 1..=1,
+            random_jobs: 1,
             since: second,
             random_time: second,
             random_runs: None,
@@ -110,5 +113,21 @@ mod tests {
         let (first, (half, _)) = (total(0, second), estimate.times(faults[..50].iter()));
         assert!(total(50, second + half).abs_diff(first) < second);
         assert!(total(50, second + 4 * half) > 3 * first);
+    }
+
+    #[test]
+    fn random_runs_take_as_many_rounds_as_the_cores_need() {
+        let estimate = Estimate {
+            run_time: Duration::from_secs(10),
+            busy_time: Duration::ZERO,
+            jobs: 4..=40,
+            random_jobs: 20,
+            since: Duration::ZERO,
+            random_time: Duration::from_secs(30),
+            random_runs: None,
+        };
+        let mut options = Options::new(Vec::new(), ClusterBuilder::default());
+        options.runs = 200.try_into().ok();
+        assert_eq!(estimate.total(std::iter::empty(), &options, Duration::ZERO).as_secs(), 400);
     }
 }

@@ -150,11 +150,13 @@ pub fn run(options: &Options<'_>, listener: &mut dyn FnMut(Event<'_>)) -> Result
     search.accepted = runner.accepted.clone();
     let faults = search.singles().count();
     let kinds = BTreeSet::from_iter(search.singles().flat_map(|(fault, _)| &fault.kind)).len();
+    // A run with a fault lasts longer, and often starts the program twice.
+    let busy_time = capacity.busy_time() * 5 / (2 * observed.run_count as u32);
     let estimate = Estimate {
         run_time: observed.run_time,
-        // A run with a fault lasts longer, and often starts the program twice.
-        busy_time: capacity.busy_time() * 5 / (2 * observed.run_count as u32),
+        busy_time,
         jobs: least..=most,
+        random_jobs: capacity.random_jobs(busy_time),
         random_time,
         random_runs,
         since: began.elapsed(),
