@@ -4,9 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use protocol::{ApiKey, ErrorCode};
-use testkit::model::internal::{
-    Call, ClientHistory, Group, Member, Part, heartbeat_interval, program_calls,
-};
+use testkit::model::internal::{Call, ClientHistory, Group, Member, Part, Silence, program_calls};
 use testkit::model::journal::Entry;
 
 use super::{Life, Sign};
@@ -14,21 +12,14 @@ use super::{Life, Sign};
 const LIBRARY: &str = "Unless the program does this itself, it is a bug in the client library.";
 /// One fetch can be on its way while a partition is revoked, so this many must follow.
 const STALE_FETCHES: usize = 2;
-/// A member that completes this many fetches after five default heartbeat intervals was not starved.
-const SILENT_FETCHES: usize = 10;
-const SILENCE: Duration = Duration::from_secs(15);
 
 fn sign(title: &'static str, text: String, calls: &[Call<'_>]) -> Option<Sign> {
     let (at, evidence) = (calls.last()?.ended(), calls.iter().map(|call| call.position).collect());
     Some(Sign { at, title, text, remedy: LIBRARY, evidence })
 }
 
-fn commits(api: ApiKey) -> bool {
-    matches!(api, ApiKey::OffsetCommit | ApiKey::TxnOffsetCommit)
-}
-
 fn is_commit(part: &Part<'_>) -> bool {
-    commits(part.call.api) && part.partition.applied
+    part.call.is_commit() && part.partition.applied
 }
 
 /// The members that the sender of a fetch may be, with their groups.
@@ -177,42 +168,13 @@ pub(super) fn reused_sequence(life: &Life<'_>) -> Option<Sign> {
 
 pub(super) fn missing_heartbeats(life: &Life<'_>) -> Option<Sign> {
     let stop = life.stopped_at().unwrap_or(Duration::MAX);
-    let calls = life.calls.iter().filter(|call| call.started() < stop);
-    // A client that waits for its coordinator, or looks for it, cannot send heartbeats.
-    let is_contact = |call: &&Call<'_>| match call.api {
-        api if commits(api) => !call.succeeded() || !call.faults.is_empty(),
-        api => api == ApiKey::FindCoordinator || call.group.is_some(),
-    };
-    let joined = calls.clone().rfind(|call| call.assignment.is_some() || call.is_leave())?;
-    let contact = calls.clone().filter(is_contact).max_by_key(|call| call.last_ended())?;
-    let silence = SILENCE.max(heartbeat_interval(calls.clone().copied())? * 3);
-    // Between two undisturbed commits, it could have sent one too, so a later contact excuses nothing.
-    let contacts = calls.clone().filter(is_contact);
-    let as_member = contacts.filter(|it| !commits(it.api) && it.api != ApiKey::FindCoordinator);
-    let period = as_member.map(|call| call.last_ended()).max()?..contact.started();
-    let between = calls.clone().filter(|call| period.contains(&call.started()));
-    let between = Vec::from_iter(between.filter(|call| commits(call.api) || is_contact(call)));
-    let is_undisturbed = |call: &Call<'_>| call.api == ApiKey::OffsetCommit && !is_contact(&call);
-    let was_frozen = life.was_frozen();
-    let undisturbed =
-        between.windows(2).filter(|it| !was_frozen && it.iter().copied().all(is_undisturbed));
-    let unused = undisturbed.map(|pair| pair[1].started().saturating_sub(pair[0].ended())).sum();
-    let silent_from = contact.last_ended().checked_add(silence.saturating_sub(unused))?;
-    let is_assigned = |part: Part<'_>| {
-        joined.assignment.iter().flatten().any(|it| it.topic == part.partition.topic)
-    };
-    let mut fetches =
-        calls.filter(|call| call.api == ApiKey::Fetch && call.parts().any(is_assigned));
-    let mut late = 0;
-    let fetch = fetches.find(|call| {
-        late += call.times().rev().take_while(|at| *at > silent_from).take(SILENT_FETCHES).count();
-        late >= SILENT_FETCHES
-    })?;
+    let calls = life.calls.iter().copied().filter(|call| call.started() < stop);
+    let Silence { group, contact, fetch, limit, exceeded_at } =
+        Silence::of(calls, life.was_frozen())?;
     let text = format!(
-        "went on fetching for more than {} s after its last heartbeat, and did not leave group {}.",
-        silence.as_secs(),
-        joined.group.as_deref()?
+        "went on fetching for more than {} s after its last heartbeat, and did not leave group {group}.",
+        limit.as_secs(),
     );
-    let sign = sign("The consumer stops its heartbeats", text, &[*contact, *fetch]);
-    sign.map(|sign| Sign { at: silent_from, ..sign })
+    let sign = sign("The consumer stops its heartbeats", text, &[contact, fetch]);
+    sign.map(|sign| Sign { at: exceeded_at, ..sign })
 }

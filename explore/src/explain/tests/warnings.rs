@@ -300,6 +300,15 @@ fn a_member_that_goes_on_fetching_must_send_heartbeats() {
     assert_warns(&after(json!({"generation": 1}), rejoined), "protocol");
     let retried = |run: Run| run.request("Heartbeat", json!({})).later(1);
     assert_silent(&after(json!({"errors": ["NOT_COORDINATOR"]}), retried));
+    // If every heartbeat fails, the wait for the first shows the interval.
+    let failing = |wait: u64, until_seconds: u64| {
+        let failure = json!({"errors": ["COORDINATOR_NOT_AVAILABLE"]});
+        let run = Run::new().assigned("main", 1, &[0]).request("Heartbeat", failure).later(wait);
+        let run = run.of("main").fetch(4).later(wait);
+        run.with(until(until_seconds, 100)).with(json!({"group": null})).passing()
+    };
+    assert_warns(&failing(3, 30), "protocol: The program went on fetching for more than 15 s");
+    assert_silent(&failing(10, 39));
     // A starved process does little of either.
     assert_silent(&idle(5, 12).passing());
     assert_silent(&idle(5, 60).request("LeaveGroup", json!({})).of("main").passing());

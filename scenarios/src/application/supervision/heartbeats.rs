@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use testkit::model::internal::{ApiKey, heartbeat_interval, program_calls};
+use testkit::model::internal::{ApiKey, Silence, heartbeat_interval, program_calls};
 use testkit::model::journal::{Entry, Event, ProgramChange};
 
 use super::{POLL_INTERVAL, READ_INTERVALS, Supervisor, all_entries};
@@ -15,11 +15,13 @@ const MIN_SILENCE: Duration = Duration::from_secs(5);
 const MAX_SILENCE: Duration = Duration::from_secs(75);
 
 impl Supervisor<'_, '_, '_> {
-    /// Returns whether it had to wait.
-    pub(super) fn await_heartbeats(&mut self) -> Result<bool> {
+    /// Returns whether it had to wait. `since` is when the step first did so. Later silences are not
+    /// awaited, because instances with long intervals could take turns for ever.
+    pub(super) fn await_heartbeats(&mut self, since: &mut Option<Duration>) -> Result<bool> {
         let mut has_waited = false;
-        while self.has_overdue_heartbeat()? {
+        while self.has_overdue_heartbeat(since.unwrap_or(Duration::MAX))? {
             has_waited = true;
+            since.get_or_insert(self.journal.now());
             let next_reading = Instant::now() + READ_INTERVALS[1];
             while Instant::now() < next_reading {
                 std::thread::sleep(POLL_INTERVAL);
@@ -30,14 +32,16 @@ impl Supervisor<'_, '_, '_> {
         Ok(has_waited)
     }
 
-    fn has_overdue_heartbeat(&mut self) -> Result<bool> {
+    fn has_overdue_heartbeat(&mut self, since: Duration) -> Result<bool> {
         let (entries, now) = (all_entries(&self.journal).0, self.journal.now());
-        Ok(self.session.instances()?.alive().any(|it| is_overdue(&entries, &it.instance.name, now)))
+        let mut alive = self.session.instances()?.alive();
+        Ok(alive.any(|it| is_overdue(&entries, &it.instance.name, since, now)))
     }
 }
 
-/// Whether an instance still fetches its assignment, two intervals after it last acted as a member.
-fn is_overdue(entries: &[Entry], instance: &str, now: Duration) -> bool {
+/// Whether an instance still fetches its assignment, two intervals after it last acted as a member,
+/// which was before `since`, and the warning needs more evidence.
+fn is_overdue(entries: &[Entry], instance: &str, since: Duration, now: Duration) -> bool {
     use ApiKey::{ConsumerGroupHeartbeat, Heartbeat, JoinGroup, LeaveGroup, SyncGroup};
     let start = Event::Program { name: instance.to_owned(), change: ProgramChange::Started };
     let started = entries.iter().rposition(|entry| entry.event == start).unwrap_or(0);
@@ -46,17 +50,20 @@ fn is_overdue(entries: &[Entry], instance: &str, now: Duration) -> bool {
     let as_member = calls.clone().filter(|call| {
         matches!(call.api, Heartbeat | ConsumerGroupHeartbeat | JoinGroup | SyncGroup | LeaveGroup)
     });
-    let last = as_member.max_by_key(|call| call.last_ended()).filter(|call| !call.is_leave());
+    let last = as_member.max_by_key(|call| call.last_ended());
+    let last = last.filter(|call| !call.is_leave() && call.last_ended() < since);
     let is_silent = last.zip(heartbeat_interval(calls.clone())).is_some_and(|(last, interval)| {
         (MIN_SILENCE.max(2 * interval)..MAX_SILENCE)
             .contains(&now.saturating_sub(last.last_ended()))
     });
     let assignment = calls.clone().rev().find_map(|call| call.request.assignment.as_ref());
     let is_assigned = |topic: &str| assignment.into_iter().flatten().any(|it| it.topic == topic);
-    let mut fetches = calls.filter(|call| {
+    let mut fetches = calls.clone().filter(|call| {
         call.api == ApiKey::Fetch && now.saturating_sub(call.last_ended()) < MIN_SILENCE
     });
-    is_silent && fetches.any(|call| call.partitions.iter().any(|it| is_assigned(&it.topic)))
+    is_silent
+        && fetches.any(|call| call.partitions.iter().any(|it| is_assigned(&it.topic)))
+        && Silence::of(calls, true).is_none()
 }
 
 #[cfg(test)]
@@ -65,9 +72,12 @@ mod tests {
 
     use super::*;
 
+    const WAITING_SINCE: u64 = 30;
+
     fn request(api: &str, second: u64) -> Value {
         json!({
             "index": 0, "at_us": second * 1_000_000, "node": 1, "client_id": "app", "instance": "main",
+            "group": (api != "Fetch").then_some("billing"),
             "event": "request", "api": api, "applied": "yes", "delivery": "delivered",
         })
     }
@@ -88,7 +98,12 @@ mod tests {
         let entries =
             [&[assigned, request("Heartbeat", 1), request("Heartbeat", 4)], later].concat();
         let entries: Vec<Entry> = serde_json::from_value(entries.into()).unwrap();
-        is_overdue(&entries, "main", Duration::from_secs(second))
+        is_overdue(
+            &entries,
+            "main",
+            Duration::from_secs(WAITING_SINCE),
+            Duration::from_secs(second),
+        )
     }
 
     #[test]
@@ -98,6 +113,20 @@ mod tests {
         assert_eq!(overdue, [false, true, true, false]);
         assert!(is_overdue_at(20, &[fetch("orders", 16)]));
         assert!(!is_overdue_at(20, &[fetch("orders", 14), fetch("prices", 19)]));
+    }
+
+    #[test]
+    fn the_wait_ends_once_the_warning_is_certain() {
+        let fetches = |until: u64| Vec::from_iter((5..=until).map(|it| fetch("orders", it)));
+        assert!(is_overdue_at(28, &fetches(28)));
+        assert!(!is_overdue_at(29, &fetches(29)));
+    }
+
+    #[test]
+    fn a_silence_that_begins_during_the_wait_does_not_prolong_it() {
+        let after = |heartbeat| [request("Heartbeat", heartbeat), fetch("orders", 44)];
+        assert!(is_overdue_at(45, &after(WAITING_SINCE - 1)));
+        assert!(!is_overdue_at(45, &after(WAITING_SINCE + 1)));
     }
 
     #[test]

@@ -12,6 +12,7 @@
 //! | `repairs` | finds what the steps have left broken |
 //! | `operator` | repairs that, and restarts instances |
 //! | `decision` | decides whether to wait, restart or finish, from a summary of all that |
+//! | `shutdown` | stops the program, and waits until the logs are final |
 //! | `verdict` | compares the output with the expectation |
 
 mod activity;
@@ -22,12 +23,13 @@ mod operator;
 mod repairs;
 mod services;
 mod shares;
+mod shutdown;
 mod verdict;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use testkit::model::ClientFaultAction;
 use testkit::model::journal::{Entry, Journal};
 
@@ -38,26 +40,19 @@ pub(crate) use self::logs::write_topics;
 pub(crate) use self::operator::supervise;
 use self::services::{Service, Services};
 use super::command::POLL_INTERVAL;
-use super::instances::{GRACE_PERIOD, Instances, Started};
+use super::instances::Instances;
 use crate::file::ExpectOutput;
 use crate::file::session::Session;
-use crate::internal::SHUTDOWN_HANGS;
 use crate::output::{Comparison, End, Expectation, Observation};
 
 /// The time that a program has to process a record whose lock has expired.
 const REDELIVERY_TIME: Duration = Duration::from_secs(5);
-/// The time between SIGTERM and SIGKILL for a service that always ignores it, if its exit cannot matter.
-const SHORT_GRACE_PERIOD: Duration = Duration::from_secs(2);
-/// The longest time between the two, however unhealthy the cluster is.
-const MAX_GRACE_PERIOD: Duration = GRACE_PERIOD.saturating_mul(3);
 /// Outlasts the default transaction timeout, and the coordinator's next check for expired ones.
 const MAX_ABORT_TIME: Duration = Duration::from_secs(75);
 /// The longest time without progress in `await-output`, which gives no verdict.
 const AWAIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The logs are read at most and at least this often.
 const READ_INTERVALS: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(1)];
-/// Once the program has ended, the time for the logs to replicate and to end transactions.
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// A longer tick means that this process was not scheduled, so the program and the nodes may not
 /// have been either.
 const MAX_TICK: Duration = Duration::from_millis(50);
@@ -254,12 +249,14 @@ impl<'a, 's, 'r> Supervisor<'a, 's, 'r> {
         let mut instances = self.session.instances()?.all.iter();
         let is_cut_short =
             self.step.may_be_terminated && instances.any(|it| it.instance.was_stopped);
+        let mut waiting_since = None;
         loop {
             let (decision, index, situations) = self.wait_for_decision()?;
+            let may_pass = situations[index].output != Output::Incomplete;
             if decision == Decision::Restart {
                 self.restart(index)?;
                 continue;
-            } else if situations[index].output == Output::Complete && self.await_heartbeats()? {
+            } else if may_pass && self.await_heartbeats(&mut waiting_since)? {
                 continue;
             }
             self.session.abandon_workload()?;
@@ -532,68 +529,6 @@ impl<'a, 's, 'r> Supervisor<'a, 's, 'r> {
                     .iter()
                     .any(|it| it.instance.service == service.name && it.has_failed()),
             has_check: session.options.check.is_some() && self.awaited.is_none(),
-        }
-    }
-
-    /// Stops the instances that are running. Returns false if a trigger fired meanwhile, after which
-    /// the program may have more to do.
-    fn stop(&mut self, situation: &Situation) -> Result<bool> {
-        if self.session.instances()?.alive().next().is_none() {
-            return Ok(true);
-        }
-        self.session.runner.step("stop the command")?;
-        self.session.instances()?.all.iter_mut().for_each(Started::terminate);
-        let is_moot = situation.output == Output::Complete
-            && !(situation.has_check || situation.has_unreached_fault);
-        let (began, fired) = (self.now, self.session.fired);
-        let usual = self.expectation.usual_warnings.clone();
-        let deadline = |started: &Started| match usual.get(&started.instance.service) {
-            Some(usual) if is_moot && usual.contains(SHUTDOWN_HANGS) => began + SHORT_GRACE_PERIOD,
-            _ => began + MAX_GRACE_PERIOD,
-        };
-        while self.session.instances()?.alive().any(|it| self.now < deadline(it)) {
-            std::thread::sleep(POLL_INTERVAL);
-            self.tick()?;
-            self.repair()?;
-            if !self.reading.is_available {
-                self.read_logs()?;
-            }
-            if self.session.fired != fired {
-                return Ok(false);
-            }
-        }
-        self.session.instances()?.kill_remaining();
-        Ok(true)
-    }
-
-    /// Waits until the logs are final. Of `left_open`, keeps the transactions that are still open.
-    /// Any other was interrupted by the end of the program, and is expired.
-    fn settle(&mut self, left_open: &mut Vec<String>) -> Result<()> {
-        let mut deadline = Instant::now() + SETTLE_TIMEOUT;
-        loop {
-            self.tick()?;
-            self.repair()?;
-            self.read_logs()?;
-            let Reading { open_transactions, orphans, is_available, .. } = &mut self.reading;
-            let open: Vec<String> = open_transactions.drain(..).chain(orphans.drain(..)).collect();
-            if *is_available {
-                left_open.retain(|id| open.contains(id));
-                for id in open.iter().filter(|id| !left_open.contains(id)) {
-                    // On Apache Kafka, this lasts as long as the transaction's timeout.
-                    let began = Instant::now();
-                    self.expire_transaction(id)?;
-                    deadline += began.elapsed();
-                }
-                let is_settled = self.reading.is_settled || !left_open.is_empty();
-                if is_settled && open.len() == left_open.len() && !self.has_write_in_flight {
-                    return Ok(());
-                }
-            }
-            ensure!(
-                Instant::now() < deadline,
-                "the output is still changing or unavailable {SETTLE_TIMEOUT:?} after the command ended"
-            );
-            std::thread::sleep(POLL_INTERVAL);
         }
     }
 }

@@ -22,17 +22,6 @@ pub fn deliveries<'a>(calls: impl Iterator<Item = Call<'a>>) -> impl Iterator<It
     fetched.filter(|part| part.is_acknowledged() && !part.offsets().is_empty())
 }
 
-/// The first time from a successful heartbeat to the next of its generation. No request has that
-/// setting, and a retry or a rebalance in between would hide it.
-pub fn heartbeat_interval<'a>(calls: impl Iterator<Item = Call<'a>>) -> Option<Duration> {
-    let heartbeats =
-        calls.filter(|call| matches!(call.api, ApiKey::Heartbeat | ApiKey::ConsumerGroupHeartbeat));
-    let mut times = heartbeats.flat_map(|call| call.times().map(move |at| (call, at))).peekable();
-    std::iter::from_fn(|| Some((times.next()?, *times.peek()?)))
-        .find(|((call, _), (next, _))| call.succeeded() && call.generation == next.generation)
-        .map(|((_, from), (_, until))| until.saturating_sub(from))
-}
-
 /// Whether an entry is this change of an instance.
 pub fn is_change(entry: &Entry, wanted: ProgramChange) -> bool {
     matches!(entry.event, Event::Program { change, .. } if change == wanted)
@@ -102,6 +91,11 @@ impl<'a> Call<'a> {
     /// Whether it is known to have had no effect. Of a Produce, each batch has a state of its own.
     pub fn is_rejected(self) -> bool {
         self.applied == Applied::No
+    }
+
+    /// Whether it commits offsets, in a transaction or not.
+    pub fn is_commit(self) -> bool {
+        matches!(self.api, ApiKey::OffsetCommit | ApiKey::TxnOffsetCommit)
     }
 
     /// Whether it writes records or offsets, or ends a transaction. A client repeats these until they succeed.

@@ -4,6 +4,7 @@
 mod batches;
 mod call;
 mod groups;
+mod heartbeats;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -13,7 +14,7 @@ use std::time::Duration;
 
 pub use protocol::ApiKey;
 
-pub use self::{batches::*, call::*, groups::*, transactions::*};
+pub use self::{batches::*, call::*, groups::*, heartbeats::*, transactions::*};
 use super::ProgramChange::{self, Exited, Frozen, Killed, Started, Stopped};
 use super::store::MAX_ENTRIES;
 use super::{Entry, Event, ShareRecords};
@@ -32,8 +33,7 @@ pub struct Commit {
 
 impl Commit {
     fn of(call: Call<'_>) -> impl Iterator<Item = Self> {
-        let is_commit = matches!(call.api, ApiKey::OffsetCommit | ApiKey::TxnOffsetCommit);
-        call.parts().filter(move |it| is_commit && it.partition.applied).map(|it| Self {
+        call.parts().filter(|it| it.call.is_commit() && it.partition.applied).map(|it| Self {
             position: it.call.position,
             group: it.group().to_owned(),
             partition: it.id(),
