@@ -1,12 +1,14 @@
 //! Keeps a run going while a group member's heartbeat is overdue. Only time shows whether its
 //! heartbeats have stopped, and the warning about that needs to see it.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use testkit::model::internal::{ApiKey, Silence, heartbeat_interval, program_calls};
 use testkit::model::journal::{Entry, Event, ProgramChange};
 
+use super::decision::{Decision, Output, Situation};
 use super::{POLL_INTERVAL, READ_INTERVALS, Supervisor, all_entries};
 
 /// No heartbeat is overdue sooner, because a client can send one early, and so hide its interval.
@@ -15,13 +17,32 @@ const MIN_SILENCE: Duration = Duration::from_secs(5);
 const MAX_SILENCE: Duration = Duration::from_secs(75);
 
 impl Supervisor<'_, '_, '_> {
-    /// Returns whether it had to wait. `since` is when the step first did so. Later silences are not
-    /// awaited, because instances with long intervals could take turns for ever.
-    pub(super) fn await_heartbeats(&mut self, since: &mut Option<Duration>) -> Result<bool> {
+    /// As `wait_for_decision`, but it decides again after an overdue heartbeat.
+    pub(super) fn wait_for_decision_and_heartbeats(
+        &mut self,
+    ) -> Result<(Decision, usize, Vec<Situation>)> {
+        // When each wait began, by the number of triggers that had fired. Without a further fault,
+        // no later silence is awaited, because instances with long intervals could take turns for ever.
+        let mut waits = BTreeMap::new();
+        loop {
+            let (decision, index, situations) = self.wait_for_decision()?;
+            let since = *waits.entry(self.session.fired).or_insert(self.journal.now());
+            let output = situations[index].output;
+            let may_pass = decision != Decision::Restart && output != Output::Incomplete;
+            if !(may_pass && self.await_heartbeats(since)?) {
+                return Ok((decision, index, situations));
+            } else if output == Output::Unknown {
+                // Only idleness shows that it has finished, so the wait must not use up its timeouts.
+                self.services.disturb(self.now, false);
+            }
+        }
+    }
+
+    /// Returns whether it had to wait.
+    fn await_heartbeats(&mut self, since: Duration) -> Result<bool> {
         let mut has_waited = false;
-        while self.has_overdue_heartbeat(since.unwrap_or(Duration::MAX))? {
+        while self.has_overdue_heartbeat(since)? {
             has_waited = true;
-            since.get_or_insert(self.journal.now());
             let next_reading = Instant::now() + READ_INTERVALS[1];
             while Instant::now() < next_reading {
                 std::thread::sleep(POLL_INTERVAL);

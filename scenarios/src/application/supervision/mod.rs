@@ -249,14 +249,10 @@ impl<'a, 's, 'r> Supervisor<'a, 's, 'r> {
         let mut instances = self.session.instances()?.all.iter();
         let is_cut_short =
             self.step.may_be_terminated && instances.any(|it| it.instance.was_stopped);
-        let mut waiting_since = None;
         loop {
-            let (decision, index, situations) = self.wait_for_decision()?;
-            let may_pass = situations[index].output != Output::Incomplete;
+            let (decision, index, situations) = self.wait_for_decision_and_heartbeats()?;
             if decision == Decision::Restart {
                 self.restart(index)?;
-                continue;
-            } else if may_pass && self.await_heartbeats(&mut waiting_since)? {
                 continue;
             }
             self.session.abandon_workload()?;
