@@ -76,7 +76,7 @@ impl Problem {
 pub(crate) struct Verdict {
     /// Why the output is wrong, if it is.
     pub(crate) failure: Option<Problem>,
-    /// At most one with each id, but a `gave-up` for each last failed request.
+    /// At most one with each id, but a `gave-up` for each last failed request, and each `protocol`.
     pub(crate) warnings: Vec<Problem>,
 }
 

@@ -11,6 +11,8 @@ use crate::explain::{Cause, Explanation, Recording};
 pub(crate) struct Signature {
     pub(crate) kind: ViolationKind,
     pub(crate) cause: Cause,
+    /// The title of a breach of the protocol. All have one cause, but one must not hide another.
+    pub(crate) breach: Option<String>,
     pub(crate) service: Option<String>,
     /// How the last request of the evidence that failed has ended.
     pub(crate) last_error: Option<String>,
@@ -27,7 +29,8 @@ pub(crate) struct Signature {
 
 impl Signature {
     pub(super) fn of(explanation: &Explanation, recording: &Recording) -> Self {
-        let Explanation { kind, cause, service, evidence, former_cause, .. } = explanation.clone();
+        let Explanation { kind, cause, service, title, evidence, former_cause, .. } =
+            explanation.clone();
         let mut shown = evidence.iter().filter_map(|at| Call::of(&recording.journal[*at]));
         let last = shown.rfind(|call| recording.is_new_failure(*call));
         let (last_error, last_api) = last.map(|call| (call.outcome(), call.api)).unzip();
@@ -35,6 +38,7 @@ impl Signature {
         Self {
             kind,
             cause,
+            breach: (cause == Cause::Protocol).then_some(title),
             service,
             last_error,
             last_api,
@@ -47,8 +51,9 @@ impl Signature {
     /// A journal may show too little to name a cause. The violation then decides.
     pub(crate) fn matches(&self, other: &Self) -> bool {
         let has_causes = self.cause.is_known() && other.cause.is_known();
-        let has_same_cause =
-            self.cause == other.cause && self.is_overtaken() == other.is_overtaken();
+        let has_same_cause = self.cause == other.cause
+            && self.breach == other.breach
+            && self.is_overtaken() == other.is_overtaken();
         let is_alike = if has_causes { has_same_cause } else { self.kind == other.kind };
         let is_random = self.is_random || other.is_random;
         is_alike && self.service == other.service && !(is_random && self.has_other_reason(other))
@@ -110,6 +115,7 @@ impl Signature {
         Self {
             kind,
             cause,
+            breach: None,
             service: service.map(String::from),
             last_error: None,
             last_api: None,

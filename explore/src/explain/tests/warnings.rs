@@ -235,6 +235,19 @@ fn a_commit_must_not_pass_what_was_delivered() {
 }
 
 #[test]
+fn one_breach_of_the_protocol_does_not_hide_another() {
+    let send = |run: Run, values| {
+        let sent = run.produce(values, 0).with(json!({"producer_id": 1}));
+        sent.with_partition(json!({"sequence": 0}))
+    };
+    let run = send(send(Run::new().fetch(0).commit(5), "a").without_response(), "b");
+    let warnings = Verdict::of(&run.passing(), &Accepted::default(), Duration::ZERO).warnings;
+    let [commit, sequence] = &warnings[..] else { panic!("{warnings:?}") };
+    assert!(!commit.signature.matches(&sequence.signature));
+    assert_eq!([commit, sequence].map(|it| it.signature.id(None)), ["protocol"; 2]);
+}
+
+#[test]
 fn a_reset_is_a_jump_from_a_valid_offset_after_a_failure() {
     let committed = || Run::new().assigned("main", 1, &[0]).fetch(0).commit(4).fetch(4);
     let reset = |run: Run, offset, end: i64| {
