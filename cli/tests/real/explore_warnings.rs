@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::scenario_applications::{RUN, project, run};
 use super::scenario_files::assert_contains;
-use crate::support::permit;
+use crate::support::{permit, workspace_root};
 
 /// Its first restart in each run dies of SIGSEGV.
 const CRASHING: (&str, &str) = (
@@ -106,4 +106,32 @@ fn a_topic_that_the_service_never_reads_does_not_turn_a_loss_into_a_stall() {
     );
     let service = ("--service", "a=@get in g | grep --line-buffered a | put out; sleep 600");
     assert_contains(&run(&project, RUN, &[service], 1), &["1 record lost"]);
+}
+
+const NO_RECORDS: &str =
+    "steps: [produce: {topic: in, values: [a, b]}, start-command, expect-output: {}]";
+
+/// A service whose third heartbeat comes after `first` seconds, and each further one after `interval`.
+fn member(name: &str, first: u32, interval: u32) -> String {
+    let program = workspace_root().join("cli/tests/programs/scripted_member.py");
+    format!("{name}=exec python3 '{}' {name} {first} {interval}", program.display())
+}
+
+#[test]
+#[ignore = "needs python3"]
+fn a_run_without_records_lasts_until_stopped_heartbeats_show() {
+    let _permit = permit::shared();
+    let service = ("--service", &*member("a", 600, 600));
+    let printed = run(&project(NO_RECORDS), &format!("{RUN} --strict --check true"), &[service], 1);
+    assert_contains(&printed, &["warning protocol@a", "after its last heartbeat"]);
+}
+
+#[test]
+#[ignore = "needs python3"]
+fn members_that_are_overdue_in_turn_do_not_keep_a_run_going() {
+    let _permit = permit::shared();
+    let members = [member("a", 7, 14), member("b", 14, 14)];
+    let services = members.each_ref().map(|it| ("--service", it.as_str()));
+    let printed = run(&project(NO_RECORDS), &format!("{RUN} --strict --check true"), &services, 0);
+    assert_contains(&printed, &["result: PASSED"]);
 }

@@ -60,8 +60,8 @@ impl Supervisor<'_, '_, '_> {
     }
 }
 
-/// Whether an instance still fetches its assignment, two intervals after it last acted as a member,
-/// which was before `since`, and the warning needs more evidence.
+/// Whether an instance still fetches its assignment, although its last request as a member failed or
+/// is two intervals ago. That request must precede `since`, and the warning must need more evidence.
 fn is_overdue(entries: &[Entry], instance: &str, since: Duration, now: Duration) -> bool {
     use ApiKey::{ConsumerGroupHeartbeat, Heartbeat, JoinGroup, LeaveGroup, SyncGroup};
     let start = Event::Program { name: instance.to_owned(), change: ProgramChange::Started };
@@ -74,8 +74,8 @@ fn is_overdue(entries: &[Entry], instance: &str, since: Duration, now: Duration)
     let last = as_member.max_by_key(|call| call.last_ended());
     let last = last.filter(|call| !call.is_leave() && call.last_ended() < since);
     let is_silent = last.zip(heartbeat_interval(calls.clone())).is_some_and(|(last, interval)| {
-        (MIN_SILENCE.max(2 * interval)..MAX_SILENCE)
-            .contains(&now.saturating_sub(last.last_ended()))
+        let due = if last.succeeded() { MIN_SILENCE.max(2 * interval) } else { Duration::ZERO };
+        (due..MAX_SILENCE).contains(&now.saturating_sub(last.last_ended()))
     });
     let assignment = calls.clone().rev().find_map(|call| call.request.assignment.as_ref());
     let is_assigned = |topic: &str| assignment.into_iter().flatten().any(|it| it.topic == topic);
@@ -134,6 +134,13 @@ mod tests {
         assert_eq!(overdue, [false, true, true, false]);
         assert!(is_overdue_at(20, &[fetch("orders", 16)]));
         assert!(!is_overdue_at(20, &[fetch("orders", 14), fetch("prices", 19)]));
+    }
+
+    #[test]
+    fn a_heartbeat_is_due_at_once_after_one_that_failed() {
+        let failed = with(request("Heartbeat", 7), "errors", json!(["NOT_COORDINATOR"]));
+        assert!(is_overdue_at(8, &[failed.clone(), fetch("orders", 7)]));
+        assert!(!is_overdue_at(8, &[failed, fetch("orders", 7), request("Heartbeat", 8)]));
     }
 
     #[test]
