@@ -2,7 +2,8 @@
 
 import { kafka, repaired } from "./common.js";
 
-const producer = kafka.producer();
+// The default backoff is random, and would outlast a long outage in about half of the runs.
+const producer = kafka.producer({ retry: { maxRetryTime: 2000 } });
 const consumer = kafka.consumer({
   groupId: "billing",
   retry: { retries: 2, restartOnFailure: async () => false },
