@@ -231,6 +231,7 @@ TRUE_WARNINGS = {
         "dead-letters",
     ),
     r"gave-up.* request: EndTxn ": ("kafkajs_copier.js",),
+    r"gave-up.* request: (JoinGroup|SyncGroup|OffsetFetch) ": ("stopped_consumer.js",),
     r"gave-up.* request: TxnOffsetCommit .* broker stopped": ("franz_copier.go",),
     r"busy-loop: .* connections in ": ("aiokafka_copier.py",),
 }
