@@ -114,7 +114,8 @@ const NO_RECORDS: &str =
 /// A service whose third heartbeat comes after `first` seconds, and each further one after `interval`.
 fn member(name: &str, first: u32, interval: u32) -> String {
     let program = workspace_root().join("cli/tests/programs/scripted_member.py");
-    format!("{name}=exec python3 '{}' {name} {first} {interval}", program.display())
+    let command = format!("python3 '{}' {name} {first} {interval}", program.display());
+    format!("{name}=@echo started | put out; exec {command}")
 }
 
 #[test]
@@ -124,6 +125,48 @@ fn a_run_without_records_lasts_until_stopped_heartbeats_show() {
     let service = ("--service", &*member("a", 600, 600));
     let printed = run(&project(NO_RECORDS), &format!("{RUN} --strict --check true"), &[service], 1);
     assert_contains(&printed, &["warning protocol@a", "after its last heartbeat"]);
+}
+
+#[test]
+#[ignore = "needs python3"]
+fn heartbeats_that_stop_after_a_trigger_during_the_wait_show_too() {
+    let _permit = permit::shared();
+    let project = project(
+        "steps:
+- produce: {topic: in, values: [a, b]}
+- trigger: {api: Heartbeat, skip: 2, steps: [sleep: 1ms]}
+- start-command
+- expect-output: {}",
+    );
+    let service = ("--service", &*member("a", 10, 600));
+    let printed = run(&project, &format!("{RUN} --strict"), &[service], 1);
+    assert_contains(&printed, &["warning protocol@a", "after its last heartbeat"]);
+}
+
+#[test]
+#[ignore = "needs python3"]
+fn a_long_interval_that_early_heartbeats_hide_gets_no_warning() {
+    let _permit = permit::shared();
+    let service = ("--service", &*member("a", 35, 35));
+    let printed = run(&project(NO_RECORDS), &format!("{RUN} --strict --check true"), &[service], 0);
+    assert_contains(&printed, &["result: PASSED"]);
+}
+
+#[test]
+#[ignore = "needs python3"]
+fn the_wait_for_a_heartbeat_does_not_use_up_the_command_timeout() {
+    let _permit = permit::shared();
+    // Its next heartbeat fails, so the member has to become idle again.
+    let project = project(
+        "steps:
+- produce: {topic: in, values: [a, b]}
+- trigger: {api: Fetch, steps: [expire-member: {group: a}]}
+- start-command
+- expect-output: {}",
+    );
+    let service = ("--service", &*member("a", 20, 600));
+    let printed = run(&project, &format!("{RUN} --command-timeout 12"), &[service], 0);
+    assert_contains(&printed, &["result: PASSED"]);
 }
 
 #[test]

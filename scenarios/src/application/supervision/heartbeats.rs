@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use testkit::model::internal::{ApiKey, Silence, heartbeat_interval, program_calls};
+use testkit::model::internal::{ApiKey, Call, heartbeat_interval, program_calls};
 use testkit::model::journal::{Entry, Event, ProgramChange};
 
 use super::decision::{Decision, Output, Situation};
@@ -61,7 +61,7 @@ impl Supervisor<'_, '_, '_> {
 }
 
 /// Whether an instance still fetches its assignment, although its last request as a member failed or
-/// is two intervals ago. That request must precede `since`, and the warning must need more evidence.
+/// is two intervals ago. That request must precede `since`, unless a fault failed it soon afterwards.
 fn is_overdue(entries: &[Entry], instance: &str, since: Duration, now: Duration) -> bool {
     use ApiKey::{ConsumerGroupHeartbeat, Heartbeat, JoinGroup, LeaveGroup, SyncGroup};
     let start = Event::Program { name: instance.to_owned(), change: ProgramChange::Started };
@@ -72,19 +72,21 @@ fn is_overdue(entries: &[Entry], instance: &str, since: Duration, now: Duration)
         matches!(call.api, Heartbeat | ConsumerGroupHeartbeat | JoinGroup | SyncGroup | LeaveGroup)
     });
     let last = as_member.max_by_key(|call| call.last_ended());
-    let last = last.filter(|call| !call.is_leave() && call.last_ended() < since);
+    let is_awaited = |call: &Call<'_>| {
+        let was_hit = !call.succeeded() && !call.faults.is_empty();
+        call.last_ended() < if was_hit { since + MAX_SILENCE } else { since }
+    };
+    let last = last.filter(|call| !call.is_leave() && is_awaited(call));
     let is_silent = last.zip(heartbeat_interval(calls.clone())).is_some_and(|(last, interval)| {
         let due = if last.succeeded() { MIN_SILENCE.max(2 * interval) } else { Duration::ZERO };
         (due..MAX_SILENCE).contains(&now.saturating_sub(last.last_ended()))
     });
     let assignment = calls.clone().rev().find_map(|call| call.request.assignment.as_ref());
     let is_assigned = |topic: &str| assignment.into_iter().flatten().any(|it| it.topic == topic);
-    let mut fetches = calls.clone().filter(|call| {
+    let mut fetches = calls.filter(|call| {
         call.api == ApiKey::Fetch && now.saturating_sub(call.last_ended()) < MIN_SILENCE
     });
-    is_silent
-        && fetches.any(|call| call.partitions.iter().any(|it| is_assigned(&it.topic)))
-        && Silence::of(calls, true).is_none()
+    is_silent && fetches.any(|call| call.partitions.iter().any(|it| is_assigned(&it.topic)))
 }
 
 #[cfg(test)]
@@ -144,10 +146,21 @@ mod tests {
     }
 
     #[test]
-    fn the_wait_ends_once_the_warning_is_certain() {
-        let fetches = |until: u64| Vec::from_iter((5..=until).map(|it| fetch("orders", it)));
-        assert!(is_overdue_at(28, &fetches(28)));
-        assert!(!is_overdue_at(29, &fetches(29)));
+    fn late_fetches_do_not_end_the_wait_because_a_heartbeat_may_still_come() {
+        let fetches = Vec::from_iter((5..=60).map(|it| fetch("orders", it)));
+        assert!(is_overdue_at(60, &fetches));
+    }
+
+    #[test]
+    fn a_heartbeat_that_a_fault_fails_prolongs_the_wait_for_a_limited_time() {
+        let is_awaited = |second, hits| {
+            let failed = with(request("Heartbeat", second), "errors", json!(["NOT_COORDINATOR"]));
+            let faults = vec![json!({"id": 1, "action": "error"}); hits];
+            is_overdue_at(second + 1, &[with(failed, "faults", faults), fetch("orders", second)])
+        };
+        assert!(is_awaited(WAITING_SINCE + 74, 1));
+        assert!(!is_awaited(WAITING_SINCE + 76, 1));
+        assert!(!is_awaited(WAITING_SINCE + 1, 0));
     }
 
     #[test]
