@@ -1,8 +1,7 @@
 //! Compatibility with the released versions: their stored data opens whole, their flags, routes,
 //! JSON keys and names still exist, and their test APIs behave the same.
 //!
-//! The released binaries wrote the fixtures in `testdata/released`. The signatures of the Rust API
-//! are pinned by `tools/released-api`.
+//! The released binaries wrote the fixtures in `testdata/released`.
 
 #![allow(deprecated, reason = "these are the tests of `compat`")]
 

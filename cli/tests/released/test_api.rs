@@ -1,5 +1,4 @@
 //! The behaviour of the released test APIs: `Simulation`, `Cluster`, `Backend` and actions.
-//! `tools/released-api` pins only their signatures.
 
 use std::time::Duration;
 

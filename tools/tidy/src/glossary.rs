@@ -30,16 +30,26 @@ const PARAPHRASES: &[(&str, &str)] = &[
 const QUIZZES: &[&str] =
     &["scenarios/", "cli/src/lesson", "lab/src/responses.rs", "lab/src/sim/reading.rs"];
 
-/// A released field or variant keeps its name, because Rust has no alias for either.
+/// Identifiers that predate the check. Some are also names in stored traces.
+const EXCEPTIONS: &[&str] = &[
+    "AlterPartitionAnswered",
+    "Answer",
+    "AskingEarliest",
+    "AskingLatest",
+    "FetchAnswerDropped",
+    "LeaderToldUs",
+    "ProduceAnswered",
+    "StaleFetchAnswer",
+    "Untold",
+    "answer",
+    "folder",
+    "seeing",
+];
+
 #[test]
-fn only_released_identifiers_paraphrase_a_term() {
+fn no_identifier_paraphrases_a_term() {
     let identifier = Regex::new(r"(?-u)\w+").unwrap();
-    let pins = files("testdata/released", ".pins");
-    let released: BTreeSet<&str> = pins
-        .iter()
-        .flat_map(|(_, text)| identifier.find_iter(text))
-        .map(|it| it.as_str())
-        .collect();
+    let mut unused: BTreeSet<&str> = EXCEPTIONS.iter().copied().collect();
     let not_code = Regex::new(r##"(?s)//[^\n]*|r#".*?"#|'(\\.|[^'\\])'|"(\\.|[^"\\])*""##).unwrap();
     let boundary = Regex::new("([a-z0-9])([A-Z])").unwrap();
     let patterns: Vec<(Regex, &str)> = PARAPHRASES
@@ -55,7 +65,8 @@ fn only_released_identifiers_paraphrase_a_term() {
         let is_quiz = QUIZZES.iter().any(|prefix| path.starts_with(prefix));
         let code = format!("{path} {}", not_code.replace_all(&text, " "));
         for name in identifier.find_iter(&code).map(|it| it.as_str()) {
-            if released.contains(name) || !seen.insert((name.to_owned(), is_quiz)) {
+            unused.remove(name);
+            if EXCEPTIONS.contains(&name) || !seen.insert((name.to_owned(), is_quiz)) {
                 continue;
             }
             let words = boundary.replace_all(name, "${1}_$2").to_lowercase();
@@ -65,5 +76,6 @@ fn only_released_identifiers_paraphrase_a_term() {
             }
         }
     }
+    problems.extend(unused.iter().map(|name| format!("`{name}` no longer needs its exception")));
     assert_none(&problems);
 }

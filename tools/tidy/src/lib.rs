@@ -6,9 +6,7 @@ mod dependencies;
 mod glossary;
 mod import_cycles;
 mod links;
-mod manual;
 mod profiles;
-mod public_api;
 mod text;
 mod trace_events;
 

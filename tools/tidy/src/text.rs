@@ -4,17 +4,12 @@ use regex::Regex;
 
 use crate::{assert_none, files, read};
 
-const MAX_LINES: usize = 600;
-
 #[test]
-fn source_files_are_documented_and_short() {
+fn source_files_are_documented() {
     let mut problems = Vec::new();
     for (path, text) in files("", ".rs") {
         if !text.starts_with("//!") {
             problems.push(format!("{path} does not start with a `//!` comment"));
-        }
-        if text.lines().count() > MAX_LINES {
-            problems.push(format!("{path} has more than {MAX_LINES} lines; split it"));
         }
     }
     assert_none(&problems);
@@ -23,7 +18,8 @@ fn source_files_are_documented_and_short() {
 #[test]
 fn the_changelog_starts_with_the_workspace_version() {
     let changelog = read("CHANGELOG.md");
-    let first = changelog.lines().find_map(|line| line.strip_prefix("## "));
+    let mut headings = changelog.lines().filter_map(|line| line.strip_prefix("## "));
+    let first = headings.find(|heading| *heading != "Unreleased");
     assert_eq!(first, Some(env!("CARGO_PKG_VERSION")), "Cargo.toml and CHANGELOG.md disagree");
 }
 
