@@ -1,4 +1,4 @@
-"""Record the files that `highwater explore` writes for programs that lose records."""
+"""Record the files that `highwater explore` writes for programs that lose or repeat records."""
 
 import json
 import shutil
@@ -14,6 +14,13 @@ SEARCHES = {
     "finding": (
         "copier.yaml --rules=kafka --shard=2/2 -- python3 commit_before_flush.py",
         ["copier.yaml", "python/commit_before_flush.py"],
+    ),
+    "finding-random": (
+        (
+            "topics.yaml --only=random --seconds=300 --guarantee=exactly-once"
+            " --input=orders=orders.jsonl --id=/order -- python3 pay.py"
+        ),
+        ["topics.yaml", "python/pay.py"],
     ),
     "finding-workload": (
         "--id=/order --service='api=python3 order_api.py' --workload='python3 post_orders.py'",
@@ -46,11 +53,13 @@ def record_search(binary: Path, output: Path, name: str) -> None:
         if name == "finding-data":
             # The input exceeds 32 KiB, which puts it in a data file.
             (directory / "orders.jsonl").write_text("\n".join(map(order_record, range(150))))
+        elif name == "finding-random":
+            orders = (json.dumps({"order": number}) for number in range(40))
+            (directory / "orders.jsonl").write_text("\n".join(orders))
         search = f"explore --max-findings=1 --jobs=1 --json {arguments}"
         result = capture(binary, search, directory)
         if result["status"] != 1:
             sys.exit(f"{search} found nothing: {result}")
-        (directory / "search.json").write_text(json.dumps(result))
         shutil.rmtree(directory / "__pycache__", ignore_errors=True)
         archive(directory, output / f"{name}.tar.gz")
 

@@ -1,13 +1,11 @@
-"""Record the scenario files and the JSON that `highwater model-check` writes."""
+"""Record the scenario files that `highwater model-check` writes."""
 
-import json
 import subprocess
 import sys
 import tempfile
 from pathlib import Path
 
 from binary import archive, capture
-from interface import write_lines
 
 SMALL = "--replicas=2 --min-isr=1"
 # Between them, these use each property, each kind of fault, delays, operations and Kafka's rules.
@@ -40,15 +38,11 @@ BUGS = [
     "min-isr-change-strands-partition",
     "follower-ignores-epoch-bump",
 ]
-# Their verdicts are `holds`, `violated` with a difference as its cause, and `incomplete`.
-REPORTS = ["--replicas=2 --faults=1", COUNTEREXAMPLES["kafka-rules"], "--seconds=0"]
 
 
 def record(binary: Path, output: Path) -> None:
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name)
-        reports = [capture(binary, f"model-check {each} --json", directory) for each in REPORTS]
-        write_lines(output / "model-check.jsonl", map(json.dumps, reports))
         for case, options in (COUNTEREXAMPLES | {bug: f"--bug={bug}" for bug in BUGS}).items():
             search = f"model-check {options} --out={case}.yaml --json"
             if capture(binary, search, directory)["status"] != 1:

@@ -1,11 +1,10 @@
 #!/usr/bin/env python3
-"""Record the stored data and the external interface of a released binary.
+"""Record the data and the files that a released binary stores.
 
 Usage: record.py HIGHWATER_BINARY OUTPUT_DIRECTORY (see testdata/README.md)
 `cli/tests/released` asserts the values that are written here.
 """
 
-import shutil
 import signal
 import sys
 import tempfile
@@ -15,10 +14,12 @@ from pathlib import Path
 
 import checkpoints
 import compacted
+import copied
 import finding
 import inputs
 import interface
 import model_check
+import repaired
 import secured
 import stand_in
 import tiered
@@ -34,10 +35,8 @@ SETTINGS = [
 ]
 
 
-def cluster(
-    binary: Path, directory: Path, stop: signal.Signals, *options: str
-) -> AbstractContextManager[str]:
-    command = [str(binary), "up", "--quiet", "--data=.", f"--port={PORT}", *options]
+def cluster(binary: Path, directory: Path, stop: signal.Signals) -> AbstractContextManager[str]:
+    command = [str(binary), "up", "--quiet", "--data=.", f"--port={PORT}"]
     command += [f"--control={interface.CONTROL}"]
     command += [f"--set={setting}" for setting in SETTINGS]
     return running(command, directory, "bootstrap", stop)
@@ -108,10 +107,12 @@ def main() -> None:
         sys.exit(__doc__)
     binary, output = (Path(argument).resolve() for argument in sys.argv[1:])
     output.mkdir(parents=True, exist_ok=True)
-    interface.record_commands(binary, output)
+    interface.record_trace(binary, output)
     interface.record_files(binary, output)
     interface.record_lab(binary, output)
-    for part in (secured, compacted, stand_in, tiered, checkpoints, model_check, finding, inputs):
+    for part in (secured, compacted, repaired, stand_in, tiered, checkpoints):
+        part.record(binary, output)
+    for part in (copied, model_check, finding, inputs):
         part.record(binary, output)
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name)
@@ -127,13 +128,6 @@ def main() -> None:
             process_jobs("A", {0: "accept", 1: "release", 2: "accept", 3: "reject"})
             (output / "journal.json").write_text(interface.send(interface.CONTROL, "GET /journal"))
         archive(directory, output / "clean-stop.tar.gz")
-        # The requests change the data, so they get a copy.
-        with tempfile.TemporaryDirectory() as copy:
-            shutil.copytree(directory, copy, dirs_exist_ok=True)
-            metrics = f"--metrics-port={interface.METRICS_PORT}"
-            with cluster(binary, Path(copy), signal.SIGINT, metrics, "--json") as ready:
-                (output / "ready.json").write_text(ready)
-                interface.record_control_api(output)
         with cluster(binary, directory, signal.SIGKILL):
             produce_orders(range(10, 20))
             commit_offset("classic", 15)

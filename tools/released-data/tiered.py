@@ -1,14 +1,13 @@
-"""Record logs whose older records are only in the remote tier, and what commands print for them."""
+"""Record logs whose older records are only in the remote tier."""
 
-import json
 import signal
 import sys
 import tempfile
 import time
 from pathlib import Path
 
-from binary import PORT, archive, capture, running
-from interface import CONTROL, perform, write_lines
+from binary import PORT, archive, running
+from interface import CONTROL, perform
 
 SETTINGS = [
     "remote.log.storage.system.enable=true",
@@ -24,16 +23,6 @@ CONFIG: dict[str, object] = {
 }
 FIRST_TIMESTAMP = 1_700_000_000_000
 DAY_MS = 86_400_000
-# The test runs these in order, with its own `--control`, and compares the keys that they print.
-COMMANDS = [
-    "action consume orders --json",
-    "action read-replica orders --json",
-    "action slow-tier 2 --latency-ms=1 --json",
-    "action fail-tier 3 --json",
-    "action list --json",
-    "describe --json",
-    "action repair-tier --json",
-]
 
 
 def create(topic: str, config: dict[str, object]) -> None:
@@ -157,10 +146,6 @@ def record(binary: Path, output: Path) -> None:
             write_diverged()
             write_orders()
             write_transfers()
-            printed = [
-                capture(binary, line, directory, f"--control={CONTROL}") for line in COMMANDS
-            ]
-            write_lines(output / "tiered-commands.jsonl", map(json.dumps, printed))
         archive(directory, output / "tiered-clean-stop.tar.gz")
         with running(up, directory, "bootstrap", signal.SIGKILL):
             perform("wait", {"topic": "orders", "isr": [1, 2, 3], "leader": "any"})
