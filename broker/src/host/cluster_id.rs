@@ -13,7 +13,7 @@ use storage::{LogError, RealDisk, checkpoint};
 use super::errors::StartError;
 use super::initial_voters::{log_if_joining, with_initial_voters};
 use super::kafka_data;
-use super::quorum::{bind_controller, formation_grace, host_and_port};
+use super::quorum::{bind_controller, host_and_port};
 use super::security::NodeSecurity;
 use crate::config::BrokerConfig;
 
@@ -27,7 +27,7 @@ pub fn cluster_id_of(config: &BrokerConfig) -> Result<String, LogError> {
 }
 
 /// Like [`cluster_id_of`], but a node without a stored ID takes that of the controllers, and waits
-/// for them if necessary. Only the lowest running voter of a new cluster derives one.
+/// for them if necessary. Only the lowest voter of a new cluster derives one.
 ///
 /// # Errors
 /// A `meta.properties` file is malformed, or the controller listener or its TLS keys are unusable.
@@ -54,10 +54,8 @@ pub fn find_cluster_id(
             let security = NodeSecurity::of(config)?.control.clone();
             let mut discovery = Discovery::new(config.node_id, controllers, security);
             if is_voter {
-                let lower = quorum.voters.iter().filter(|voter| voter.id < config.node_id);
-                discovery = discovery
-                    .for_voter(bind_controller(config).await?, formation_grace(config))
-                    .deferring_to(lower.map(|voter| host_and_port(&voter.address)).collect());
+                let is_lowest = quorum.voters.iter().all(|voter| voter.id >= config.node_id);
+                discovery = discovery.for_voter(bind_controller(config).await?, is_lowest);
             } else {
                 log_if_joining(config);
             }

@@ -5,7 +5,6 @@
 //! controller that joins later. Otherwise the voter set is static.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use controller::client::ControllerClientConfig;
 use controller::quorum::WriteHook;
@@ -61,11 +60,6 @@ pub(super) async fn bind_controller(config: &BrokerConfig) -> Result<TcpListener
     let address = host_and_port(&HostAndPort { host: host.to_owned(), port: endpoint.port });
     let bound = network::bind(host, endpoint.port).await;
     bound.map_err(|source| StartError::ControllerListen { address, source })
-}
-
-/// How long a majority of empty voters waits for the others.
-pub(super) fn formation_grace(config: &BrokerConfig) -> Duration {
-    assembly::quorum_config(config).formation_grace()
 }
 
 fn peers(config: &BrokerConfig) -> BTreeMap<NodeId, String> {

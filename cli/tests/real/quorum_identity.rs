@@ -127,7 +127,7 @@ fn wiped_voter_waits_for_the_latest_log_and_health_follows_the_quorum() {
 }
 
 #[test]
-fn voter_exits_rather_than_follow_a_quorum_formed_from_wiped_disks() {
+fn two_wiped_voters_wait_for_the_third_and_recover_its_log() {
     let _permit = permit::shared();
     let mut cluster = cluster().fast_failover().start().unwrap();
     cluster.perform(&Action::create_topic("kept", &[&[3]], &[])).unwrap();
@@ -135,24 +135,33 @@ fn voter_exits_rather_than_follow_a_quorum_formed_from_wiped_disks() {
     for node in [3, 1, 2] {
         cluster.perform(&Action::kill(node)).unwrap();
     }
-    let wipe_and_start = |cluster: &mut Cluster| {
-        for node in [1, 2] {
-            fs::remove_dir_all(cluster.data_dir(node)).unwrap();
-            cluster.perform(&Action::start(node)).unwrap();
-        }
-    };
-    wipe_and_start(&mut cluster);
-    cluster.wait_until_all_live().expect("a majority forms a cluster");
+    for node in [1, 2] {
+        fs::remove_dir_all(cluster.data_dir(node)).unwrap();
+        cluster.perform(&Action::start(node)).unwrap();
+    }
+    wait_for_log(&cluster, 1, "waiting for voters [3] to form a new cluster");
     cluster.perform(&Action::start(3)).unwrap();
-    let exited = cluster.wait_for("node 3 to exit", |_| Ok(Err::<(), _>(String::new())));
-    let error = exited.unwrap_err().to_string();
-    assert!(error.contains("node 3 exited") && error.contains("To keep it instead"), "{error}");
-
-    cluster.perform(&Action::kill(1)).unwrap();
-    cluster.perform(&Action::kill(2)).unwrap();
-    cluster.perform(&Action::start(3)).unwrap();
-    wipe_and_start(&mut cluster);
     assert_has_topic(&cluster.address(1), "kept");
+}
+
+#[test]
+fn two_empty_voters_without_a_cluster_id_wait_for_that_of_the_third() {
+    let _permit = permit::shared();
+    let nodes = Nodes::new();
+    unpack_released_data(nodes.dir.path());
+    let mut empty = [1, 2].map(|id| {
+        fs::remove_dir_all(nodes.dir.path().join(format!("node{id}"))).unwrap();
+        // No timeout may end the wait, however short it is.
+        let timeouts =
+            ["controller.quorum.fetch.timeout.ms=600", "controller.quorum.election.timeout.ms=300"];
+        nodes.start(id, &[1, 2, 3], &timeouts)
+    });
+    for node in &mut empty {
+        node.wait_for_output("A new cluster forms only once all its voters are running");
+    }
+    let _late = nodes.start(3, &[1, 2, 3], &[]);
+    assert_has_topic(&nodes.broker(1), "orders");
+    assert_eq!(nodes.meta(1, "cluster.id"), RELEASED_ID);
 }
 
 #[test]

@@ -136,7 +136,7 @@ pub struct QuorumNode<S: QuorumStorage> {
     formation: Formation,
     /// The ids of recovering peers' polls that await a response.
     polls: BTreeMap<u64, u64>,
-    /// Zero unless the cluster was formed without some of its voters.
+    /// Drawn by the first leader of several voters. Zero if a sole voter or an earlier release began the log.
     log_id: u32,
     /// Whether the log's contents prove that an entry has committed.
     has_proven_commit: bool,

@@ -1,7 +1,7 @@
 //! The encoding of [`HardState::vote`](super::HardState::vote).
 //!
 //! A Raft id needs 32 bits. The upper half holds the state that must change atomically with the
-//! vote, and is zero on an intact member of a cluster that was formed by all its voters.
+//! vote.
 
 const RECOVERING: u64 = 1 << 63;
 /// The largest log id.

@@ -134,11 +134,6 @@ impl QuorumConfig {
         if tries < 40 { Duration::from_millis(25) } else { Duration::from_millis(100) }
     }
 
-    /// How long a majority of empty voters waits for the others before it forms a new cluster.
-    pub fn formation_grace(&self) -> Duration {
-        self.fetch_timeout + self.election_timeout
-    }
-
     /// A non-zero id that differs between incarnations, even if they share a seed.
     pub(super) fn draw_id(&self, now: Now) -> u64 {
         self.draw(now.wall_clock_ms as u64, now.monotonic.0.as_micros() as u64) | 1

@@ -2,7 +2,8 @@
 //!
 //! The request is a DescribeCluster call without a cluster id. A voter that is itself still asking
 //! responds with an empty id, so that the voters of a new cluster find out that none has one.
-//! The lowest of them then chooses the id, and the others learn it from that voter.
+//! The lowest of them then chooses the id, and the others learn it from that voter. A silent voter may
+//! have an id, so the search waits for it however long that takes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
@@ -14,7 +15,7 @@ use protocol::types::NodeId;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use super::proto::CallRequest;
 use super::{ControlSecurity, ControllerHandle, WaitLog, peers, server};
@@ -26,8 +27,6 @@ const INITIAL_BACKOFF: Duration = Duration::from_millis(2);
 const MAX_BACKOFF: Duration = Duration::from_millis(200);
 /// How long peers get to close their connections before the controller takes over the port.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(200);
-/// How long a lower voter may stay silent while it formats its directories and starts its controller.
-const MIN_DEFERRAL: Duration = Duration::from_secs(10);
 
 /// A search for the cluster id.
 #[derive(Debug)]
@@ -35,41 +34,36 @@ pub struct Discovery {
     node: NodeId,
     controllers: BTreeSet<String>,
     security: ControlSecurity,
-    /// On an initial voter, its controller listener and the formation grace period.
-    voter: Option<(TcpListener, Duration)>,
-    /// The voters that choose the id in preference to this one.
-    lower_voters: BTreeSet<String>,
+    /// On an initial voter, its controller listener.
+    listener: Option<TcpListener>,
+    /// Whether this node chooses the id of a new cluster.
+    is_lowest_voter: bool,
 }
 
 impl Discovery {
     /// Prepares to query the `controllers`, given as `host:port`, until one of them has an id.
     pub fn new(node: NodeId, controllers: BTreeSet<String>, security: ControlSecurity) -> Self {
-        Self { node, controllers, security, voter: None, lower_voters: BTreeSet::new() }
+        Self { node, controllers, security, listener: None, is_lowest_voter: false }
     }
 
-    /// Makes this node an initial voter, and the controllers its fellow voters. It responds to them
-    /// on `listener`, and gives up once none has an id, or once a majority has had none for `grace`.
-    pub fn for_voter(self, listener: TcpListener, grace: Duration) -> Self {
-        Self { voter: Some((listener, grace)), ..self }
-    }
-
-    /// Makes a voter keep asking for as long as one of `lower_voters` responds. Voters that spell
-    /// the quorum's addresses differently would otherwise derive different ids.
-    pub fn deferring_to(self, lower_voters: BTreeSet<String>) -> Self {
-        Self { lower_voters, ..self }
+    /// Makes this node an initial voter, and the controllers its fellow voters, to which it responds
+    /// on `listener`. Only the lowest voter gives up once none has an id: voters that spell the
+    /// quorum's addresses differently would derive different ones.
+    pub fn for_voter(self, listener: TcpListener, is_lowest_voter: bool) -> Self {
+        Self { listener: Some(listener), is_lowest_voter, ..self }
     }
 
     /// Returns the cluster's id, or `None` if the cluster is new. The listener is closed by then.
     #[inline(never)]
     pub fn run(mut self) -> Pin<Box<dyn Future<Output = Option<String>> + Send>> {
         Box::pin(async move {
-            let Some((listener, grace)) = self.voter.take() else {
-                return self.query_all(None).await;
+            let Some(listener) = self.listener.take() else {
+                return self.query_all().await;
             };
             let (stop, stopped) = oneshot::channel();
             let (handle, tls) = (ControllerHandle::unformatted(), self.security.server.clone());
             let mut service = server::spawn(&TaskGroup::current(), handle, listener, tls, stopped);
-            let cluster_id = self.query_all(Some(grace)).await;
+            let cluster_id = self.query_all().await;
             let _ = stop.send(());
             if timeout(CLOSE_TIMEOUT, &mut service).await.is_err() {
                 service.abort();
@@ -79,7 +73,7 @@ impl Discovery {
         })
     }
 
-    async fn query_all(&self, grace: Option<Duration>) -> Option<String> {
+    async fn query_all(&self) -> Option<String> {
         let (sender, mut responses) = mpsc::channel(1);
         let mut tasks = JoinSet::new();
         // The controllers that have not responded, with the last error.
@@ -92,25 +86,15 @@ impl Discovery {
             ));
             silent.insert(address.clone(), "no response".to_owned());
         }
-        let voters = self.controllers.len() + 1;
-        let (mut log, mut majority_since) = (WaitLog::new(self.node, "node"), None);
-        let mut lower_responded_at: Option<Instant> = None;
+        let mut log = WaitLog::new(self.node, "node");
         loop {
-            if let Some(grace) = grace
-                && (voters - silent.len()) * 2 > voters
-                && (silent.is_empty()
-                    || majority_since.get_or_insert_with(Instant::now).elapsed() >= grace)
-                && lower_responded_at.is_none_or(|at| at.elapsed() >= grace.max(MIN_DEFERRAL))
-            {
+            if self.is_lowest_voter && silent.is_empty() {
                 return None;
             }
             log.observe(Some(describe_wait(&silent)));
             match timeout(MAX_BACKOFF, responses.recv()).await {
                 Ok(Some((_, Ok(cluster_id)))) if !cluster_id.is_empty() => return Some(cluster_id),
                 Ok(Some((address, Ok(_)))) => {
-                    if self.lower_voters.contains(&address) {
-                        lower_responded_at = Some(Instant::now());
-                    }
                     silent.remove(&address);
                 }
                 Ok(Some((address, Err(error)))) => {
@@ -126,6 +110,9 @@ fn describe_wait(silent: &BTreeMap<String, String>) -> String {
     let mut text = "waiting for a controller to provide the cluster id".to_owned();
     for (address, error) in silent {
         text += &format!("; {address}: {error}");
+    }
+    if !silent.is_empty() {
+        text += ". A new cluster forms only once all its voters are running";
     }
     text
 }
@@ -193,7 +180,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn unformatted_voters_agree_that_the_cluster_is_new_without_the_grace_period() {
+    async fn the_lowest_of_unformatted_voters_finds_that_the_cluster_is_new() {
         let mut listeners = Vec::new();
         for _ in 0..3 {
             listeners.push(TcpListener::bind("127.0.0.1:0").await.unwrap());
@@ -201,14 +188,15 @@ mod tests {
         let address = |listener: &TcpListener| listener.local_addr().unwrap().to_string();
         let all: BTreeSet<_> = listeners.iter().map(address).collect();
         let mut searches = JoinSet::new();
-        for listener in listeners {
+        for (id, listener) in (1..).zip(listeners) {
             let own = address(&listener);
             let others = all.iter().filter(|other| **other != own).cloned().collect();
-            let discovery = Discovery::new(NodeId(1), others, ControlSecurity::default());
-            searches.spawn(discovery.for_voter(listener, Duration::from_secs(600)).run());
+            let discovery = Discovery::new(NodeId(id), others, ControlSecurity::default());
+            let search = discovery.for_voter(listener, id == 1).run();
+            searches.spawn(async move { (id, search.await) });
         }
-        // The last voter may only finish once the first has a controller that responds.
+        // The others only finish once the lowest has a controller that responds.
         let first = timeout(Duration::from_secs(60), searches.join_next()).await;
-        assert_eq!(first.unwrap().unwrap().unwrap(), None);
+        assert_eq!(first.unwrap().unwrap().unwrap(), (1, None));
     }
 }

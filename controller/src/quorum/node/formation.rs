@@ -2,8 +2,8 @@
 //!
 //! A majority of empty voters is either a new cluster or one that lost most of its disks. A
 //! candidate with an empty log therefore holds back its pre-votes until every voter has granted
-//! one, which shows that none has a log. If some stay silent it proceeds after a grace period, with
-//! a new log id that makes an absent voter refuse to overwrite its own log.
+//! one, which shows that none has a log. No timeout ends that wait, because a silent voter may have
+//! the only copy of the metadata.
 
 use std::collections::BTreeMap;
 
@@ -20,8 +20,6 @@ use crate::quorum::{QuorumConfig, QuorumStorage, node_ids};
 pub(super) struct Formation {
     /// Each peer's latest grant and its arrival time.
     pub(super) grants: BTreeMap<u64, (Message, Instant)>,
-    /// Since when the grants have made a majority.
-    majority_since: Option<Instant>,
 }
 
 impl Formation {
@@ -60,28 +58,16 @@ impl<S: QuorumStorage> QuorumNode<S> {
     pub(super) fn on_formation_grant(&mut self, grant: Message, now: Now) -> Vec<Message> {
         let (formation, at) = (&mut self.formation, now.monotonic);
         formation.grants.retain(|_, (_, since)| Formation::is_current(*since, &self.config, at));
-        if formation.grants.len() + 1 < self.members.majority() {
-            formation.majority_since = None;
-        }
         formation.grants.insert(grant.from, (grant, at));
-        if formation.grants.len() + 1 < self.members.majority() {
-            return Vec::new();
-        }
-        let waited = at.since(*formation.majority_since.get_or_insert(at));
-        let mut absent = self.members.peers();
-        absent.retain(|peer| !formation.grants.contains_key(peer));
-        let is_overdue = waited >= self.config.formation_grace();
+        let peers = self.members.peers();
+        let have_all_granted = peers.iter().all(|peer| formation.grants.contains_key(peer));
         // The lowest voter leads first, whichever order the nodes started in.
-        let is_lowest = formation.grants.keys().all(|peer| *peer > self.raw.raft.id);
-        if absent.is_empty() && (is_lowest || is_overdue) {
-            self.log_id = 0;
-        } else if is_overdue {
-            let (node, absent) = (self.config.node_id, node_ids(absent));
-            tracing::warn!(%node, "forming a new cluster without voters {absent:?}, which do not respond");
-            self.log_id = (self.config.draw_id(now) >> 32) as u32 % MAX_LOG_ID + 1;
-        } else {
+        let is_lowest = peers.iter().all(|peer| *peer > self.raw.raft.id);
+        if !have_all_granted || !is_lowest {
             return Vec::new();
         }
+        // If a disk of an earlier cluster returns, the id keeps its log from being overwritten.
+        self.log_id = (self.config.draw_id(now) >> 32) as u32 % MAX_LOG_ID + 1;
         std::mem::take(&mut self.formation).grants.into_values().map(|(grant, _)| grant).collect()
     }
 }

@@ -36,7 +36,8 @@ impl std::fmt::Display for QuorumWait {
         match self {
             Self::Formation(voters) => write!(
                 f,
-                "waiting for voters {voters:?} to form a new cluster or to provide the metadata log"
+                "waiting for voters {voters:?} to form a new cluster or to provide the metadata log. \
+                 Start them, with an empty directory if their data is lost"
             ),
             Self::FirstLeader(voter) => write!(
                 f,

@@ -58,7 +58,7 @@ fn lowest_voter_leads_a_new_cluster_whichever_starts_last() {
         for id in [ONE, TWO, THREE].into_iter().filter(|id| *id != last) {
             network.start(id, CrashStorage::default());
         }
-        // Every voter is campaigning by then, and the grace period has not passed.
+        // Every voter is campaigning by then.
         network.run(Duration::from_millis(100 + 7 * seed));
         network.start(last, CrashStorage::default());
         assert_eq!(converge(&mut network), ONE, "seed {seed}");
@@ -72,7 +72,6 @@ fn a_voter_that_has_heard_from_all_others_names_the_one_it_waits_for() {
     for id in [ONE, TWO, THREE] {
         network.start(id, CrashStorage::default());
     }
-    // The grace period has not passed by then.
     network.run(Duration::from_millis(200));
     assert_eq!(waiting_for(&network, ONE), Some(QuorumWait::Formation(vec![3])));
     assert_eq!(waiting_for(&network, TWO), Some(QuorumWait::FirstLeader(1)));
@@ -163,7 +162,7 @@ fn sole_surviving_log_is_restored_to_an_empty_majority() {
         let (mut network, mut down) = stopped_in_turn(seed);
         network.start(ONE, CrashStorage::default());
         network.start(TWO, CrashStorage::default());
-        network.run(Duration::from_millis(200));
+        assert!(!network.run_until(LONG, |network| network.leader().is_some()), "seed {seed}");
         assert_eq!(waiting_for(&network, ONE), Some(QuorumWait::Formation(vec![3])));
         network.restart(THREE, &mut down);
         assert_all_have_latest(&mut network);
@@ -193,16 +192,16 @@ fn voter_restored_from_a_backup_catches_up_with_a_running_leader() {
 }
 
 #[test]
-fn a_majority_forms_a_new_cluster_after_the_grace_period_and_the_rest_joins() {
-    let mut network = Quorum::new(3, 6);
-    network.start(ONE, CrashStorage::default());
-    network.start(THREE, CrashStorage::default());
-    let grace = network.members[&ONE].node.config().formation_grace();
-    assert!(!network.run_until(grace, |network| network.leader().is_some()));
-    let leader = converge(&mut network);
-    commit(&mut network, leader, "latest");
-    network.start(TWO, CrashStorage::default());
-    assert_all_have_latest(&mut network);
+fn a_new_cluster_forms_only_once_every_voter_has_responded() {
+    for late in (1..=5).map(NodeId) {
+        let mut network = Quorum::new(5, 6);
+        for id in network.voters.clone().into_iter().filter(|id| *id != late) {
+            network.start(id, CrashStorage::default());
+        }
+        assert!(!network.run_until(LONG, |network| network.leader().is_some()), "without {late}");
+        network.start(late, CrashStorage::default());
+        assert_eq!(converge(&mut network), ONE);
+    }
 }
 
 /// Runs until `id` stops, and checks that it explains why and has kept its log.
@@ -216,15 +215,18 @@ fn assert_stops_with_its_log(network: &mut Quorum, id: NodeId, cause: &str) -> C
 }
 
 #[test]
-fn survivor_refuses_a_quorum_that_was_formed_without_it_and_can_restore_it() {
+fn returning_disk_refuses_a_quorum_that_was_formed_without_it_and_can_restore_it() {
     let (mut old, leader) = settled(3, 7);
     commit(&mut old, leader, "latest");
     converge(&mut old);
     // The new log reuses the survivor's epoch and offsets.
     let mut network = Quorum::new(3, 7);
     network.diverged = Some(BTreeMap::new());
-    network.start(ONE, CrashStorage::default());
-    network.start(TWO, CrashStorage::default());
+    // The time of the first election distinguishes the two logs.
+    network.run(Duration::from_secs(1));
+    for id in [ONE, TWO, THREE] {
+        network.start(id, CrashStorage::default());
+    }
     let leader = converge(&mut network);
     commit(&mut network, leader, "unrelated");
     network.members.insert(THREE, old.members.remove(&THREE).expect("running"));

@@ -194,13 +194,15 @@ fn vote_is_durable_before_it_is_sent() {
     let mut network = Network::<CrashStorage>::new(3, 19);
     network.start(NodeId(1), CrashStorage::default());
     network.start(NodeId(2), CrashStorage::crashing_in(0));
+    network.start(NodeId(3), CrashStorage::crashing_in(0));
     let mut crashed = Vec::new();
     for _ in 0..100 {
         crashed.extend(network.step());
     }
-    assert_eq!(crashed.len(), 1);
-    let (id, storage) = crashed.remove(0);
-    assert_eq!((id, storage.after_crash().hard_state().vote), (NodeId(2), 0));
+    assert_eq!(crashed.len(), 2);
+    for (id, storage) in crashed {
+        assert_eq!(storage.after_crash().hard_state().vote, 0, "node {id}");
+    }
     assert!(network.leaders.is_empty(), "an unpersisted vote must not count");
 }
 
