@@ -30,6 +30,23 @@ run_scripts() {
     touch $MARKER || warn "the init scripts run again at the next start"
 }
 
+config_text() { cat $CONFIG 2>/dev/null || true; }
+
+# Waits for scripts that the node runs beside, and stops it if it should not have started as it did.
+# The start script that called this one has become the node.
+stop_node_if_outdated() {
+    local used=$1 status
+    read -r -u 8 status || status=1
+    if [ "$status" -ne 0 ]; then
+        error "stopping the node, because an init script has failed"
+    elif [ "$(config_text)" != "$used" ]; then
+        error "stopping the node, because an init script has changed $CONFIG after its start; start the container again to apply that"
+    else
+        return
+    fi
+    kill $PPID
+}
+
 if [ -e $MARKER ] || ! compgen -G "$SCRIPTS/*.sh" >/dev/null; then
     exit 0
 fi
@@ -46,13 +63,14 @@ if [ -n "${!KAFKA_CFG_*}" ] && [ ! -e $CONFIG ] && highwater serve --container -
 fi
 trap 'if [ -n "$generated" ] && [ "$(<$CONFIG)" = "$generated" ]; then rm $CONFIG; fi' EXIT
 
-run_scripts &
-status=0
-deadline=$((SECONDS + START_AFTER_SECONDS))
-while [ -n "$(jobs -r)" ] && [ $SECONDS -lt $deadline ]; do sleep 0.1; done
-if [ -n "$(jobs -r)" ]; then
-    warn "the init scripts are still running after $START_AFTER_SECONDS s; starting the node beside them"
-else
-    wait $! || status=$?
+# The scripts' exit status arrives on descriptor 8.
+exec 7>&1
+exec 8< <(if run_scripts </dev/null >&7 7>&-; then echo 0; else echo 1; fi)
+if read -r -t $START_AFTER_SECONDS -u 8 status; then
+    exit "$status"
 fi
-exit $status
+warn "the init scripts are still running after $START_AFTER_SECONDS s; starting the node beside them"
+# They may still edit the generated file.
+trap - EXIT
+used=$(config_text)
+stop_node_if_outdated "$used" &
