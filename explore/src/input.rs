@@ -10,7 +10,8 @@ use std::collections::BTreeSet;
 use scenarios::file::{Draft, ScenarioFile, StepAction, printable};
 use scenarios::internal::{AWAIT_OUTPUT, STORED_INPUT};
 use serde_json::{Value, json};
-use testkit::model::action::{CreateTopic, Produce};
+use testkit::model::action::{CreateTopic, Produce, Text};
+use testkit::model::internal::{MIN_ISR_KEY, default_min_isr};
 use testkit::model::{Action, BackendKind, ClusterSetup, Preset};
 
 pub(crate) use self::flow::Flow;
@@ -64,6 +65,11 @@ pub(crate) fn partition_count(topic: &CreateTopic) -> i32 {
     topic.replicas.as_ref().map(|replicas| replicas.len() as i32).or(topic.partitions).unwrap_or(1)
 }
 
+fn has_single_replica(topic: &CreateTopic) -> bool {
+    let has_only_single = |partitions: &Vec<Vec<_>>| partitions.iter().all(|ids| ids.len() == 1);
+    topic.replicas.as_ref().map_or(topic.replication_factor == Some(1), has_only_single)
+}
+
 fn is_named(step: &Value, name: &str) -> bool {
     step == name || step.get(name).is_some()
 }
@@ -87,6 +93,7 @@ impl Input {
         if let Some(partitions) = input.partitions {
             input.draft.cluster = input.draft.cluster.set(PARTITIONS_KEY, partitions);
         }
+        input.record_min_isr(options);
         input.draft.services.sort();
         input.draft.services.dedup();
         if options.input_key.is_some() && options.inputs.is_empty() {
@@ -114,6 +121,27 @@ impl Input {
         Ok(input)
     }
 
+    /// Writes the search's `min.insync.replicas` into the scenario, because a replay would have Kafka's
+    /// default. A copied cluster keeps what its original has.
+    fn record_min_isr(&mut self, options: &Options<'_>) {
+        let Draft { cluster, topics, .. } = &mut self.draft;
+        if let Some(chosen) = options.settings.get(MIN_ISR_KEY) {
+            // The nodes report any other value.
+            if let Ok(min_isr @ 1..) = chosen.trim().parse::<i32>() {
+                cluster.config.insert(MIN_ISR_KEY.to_owned(), Text(min_isr.to_string()));
+            }
+        } else if options.file.as_ref().is_none_or(|file| file.observed.is_none())
+            && !cluster.config.contains_key(MIN_ISR_KEY)
+            && let Some(min_isr) = default_min_isr(cluster.topology().broker_ids().len())
+        {
+            cluster.config.insert(MIN_ISR_KEY.to_owned(), Text(min_isr.to_string()));
+            // Kafka before 3.7 does not cap the setting at the number of replicas.
+            for topic in topics.iter_mut().filter(|topic| has_single_replica(topic)) {
+                topic.config.entry(MIN_ISR_KEY.to_owned()).or_insert(Text("1".to_owned()));
+            }
+        }
+    }
+
     pub(crate) fn rules(&self) -> testkit::model::Rules {
         self.draft.cluster.rules
     }
@@ -128,11 +156,9 @@ impl Input {
         batches.into_iter().map(|it| json!({"produce": Action::from(it).arguments()})).collect()
     }
 
-    /// A cluster that creates topics on demand, and can lose a leader without losing records.
+    /// A cluster that creates topics on demand, with three replicas.
     pub(crate) fn on_demand() -> Self {
-        let mut cluster = ClusterSetup::default()
-            .set("default.replication.factor", 3)
-            .set("min.insync.replicas", 2);
+        let mut cluster = ClusterSetup::default().set("default.replication.factor", 3);
         cluster.preset = Some(Preset::Fast);
         Self {
             draft: Draft::new("", cluster),
@@ -335,5 +361,44 @@ mod tests {
     fn a_step_that_ends_the_program_is_rejected() {
         let error = Input::with_steps("[start-command, stop-command]").unwrap_err().to_string();
         assert!(error.starts_with("input.yaml:5: ") && error.contains("`stop-command`"), "{error}");
+    }
+
+    /// The scenario of a search with a file that has these lines, as a replay reads it.
+    fn replayed(lines: Option<&str>, chosen: Option<&str>) -> ScenarioFile {
+        let parse = |text: String| ScenarioFile::parse("a.yaml", text.as_bytes()).unwrap();
+        let mut options = Options::new(Vec::new(), testkit::real::ClusterBuilder::default());
+        options.file =
+            lines.map(|lines| parse(format!("version: 1\ntitle: t\nsteps: [heal]\n{lines}")));
+        options.settings.extend(chosen.map(|value| (MIN_ISR_KEY.to_owned(), value.to_owned())));
+        let input = Input::new(&options, None).unwrap();
+        parse(input.scenario("t", &Plan::default(), &json!({})).draft.to_yaml())
+    }
+
+    #[test]
+    fn a_finding_records_the_min_isr_of_its_search_for_every_backend() {
+        for (lines, chosen, expected) in [
+            (None, None, Some("2")),
+            (None, Some("1"), Some("1")),
+            (Some("cluster: {preset: fast}"), None, Some("2")),
+            (Some("cluster: {brokers: [0, 4, 7, 9]}"), None, Some("2")),
+            (Some("cluster: {brokers: 2}"), None, None),
+            (Some("cluster: {config: {min.insync.replicas: 1}}"), None, Some("1")),
+            (Some("cluster: {config: {min.insync.replicas: 1}}"), Some("3"), Some("3")),
+            (Some("observed: {notes: [A copy]}"), None, None),
+        ] {
+            let cluster = replayed(lines, chosen).cluster;
+            for backend in [BackendKind::Real, BackendKind::Kafka] {
+                let min_isr = cluster.properties(backend).get(MIN_ISR_KEY).copied();
+                assert_eq!(min_isr, expected, "{lines:?} with {chosen:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_topic_with_one_replica_stays_writable_on_any_release_of_kafka() {
+        let topics = "topics: {a: {replicas: [[2]]}, b: {replication_factor: 1}, c: }";
+        let topics = replayed(Some(topics), None).topics;
+        let own = topics.iter().map(|topic| topic.config.get(MIN_ISR_KEY).map(|text| &*text.0));
+        assert_eq!(Vec::from_iter(own), [Some("1"), Some("1"), None]);
     }
 }

@@ -34,9 +34,9 @@ pub fn env_var(name: &str) -> Option<String> {
     Some(value.to_string_lossy().into_owned())
 }
 
-/// Three child processes with default settings. They imitate the release in `IMITATED_KAFKA`.
+/// Three child processes with Kafka's default settings. They imitate the release in `IMITATED_KAFKA`.
 pub fn cluster() -> ClusterBuilder {
-    let builder = Cluster::builder().binary(BINARY).timeout(TIMEOUT);
+    let builder = Cluster::builder().with_kafka_min_isr().binary(BINARY).timeout(TIMEOUT);
     match env_var("IMITATED_KAFKA") {
         Some(version) => builder.set("highwater.kafka.version", version),
         None => builder,

@@ -15,7 +15,8 @@ pub struct ClusterBuilder {
 }
 
 impl ClusterBuilder {
-    /// Applies a description that the simulator can also run, with its short default timeouts.
+    /// Applies a description that the simulator can also run, with its short default timeouts and
+    /// Kafka's default `min.insync.replicas`.
     #[must_use]
     pub fn setup(mut self, setup: &ClusterSetup) -> Self {
         if setup.racks || !setup.rack_names.is_empty() {
@@ -29,12 +30,20 @@ impl ClusterBuilder {
             self = self.set(key, value);
         }
         self.spec.listed = setup.lists_ids().then(|| setup.topology());
-        self = self.brokers(setup.brokers).log_dirs(setup.log_dirs);
+        self = self.brokers(setup.brokers).log_dirs(setup.log_dirs).with_kafka_min_isr();
         match (setup.dedicated_controllers(), setup.initial_voters) {
             (0, None) => self,
             (0, Some(voters)) => self.first_voters(voters),
             (controllers, _) => self.controllers(controllers),
         }
+    }
+
+    /// Leaves `min.insync.replicas` at Kafka's default, as on a node that `serve` runs.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_kafka_min_isr(mut self) -> Self {
+        self.spec.has_kafka_min_isr = true;
+        self
     }
 
     /// Sets the number of brokers. The default is 3. Without a preset, each is also a controller.

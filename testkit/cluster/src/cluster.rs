@@ -28,7 +28,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Returns a builder that defaults to three nodes with Kafka's default configuration.
+    /// Returns a builder that defaults to three nodes with Kafka's default configuration, except that
+    /// `min.insync.replicas` is 2 with three or more brokers.
     pub fn builder() -> ClusterBuilder {
         ClusterBuilder::default()
     }

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use testkit_client::{Client, ClientSecurity};
 use testkit_model::driver::NodeOperation;
 
-use crate::control::{ControlServer, Site};
+use crate::control::{ControlServer, ControlToken, Site, TokenFiles, restricts_clients};
 use crate::follow::SharedCluster;
 use crate::plan::{NodeLayout, Plan};
 use crate::sessions::METRICS_LISTENER;
@@ -47,6 +47,9 @@ pub trait Observer {
     fn site(&mut self, _cluster: SharedCluster) -> Result<Option<Site>> {
         Ok(None)
     }
+    /// The control API requires a token that the cluster has generated. `file` holds it, unless it
+    /// could not be stored. Called before [`Self::ready`], or later if a remote node is the cause.
+    fn token_generated(&mut self, _token: &ControlToken, _file: Option<&Path>) {}
     /// Every broker sees all brokers as live, so fully replicated topics can be created and written.
     fn ready(&mut self, ready: &Ready<'_>) -> Result<()>;
     /// A node exited unexpectedly. `error` is known only for in-process nodes.
@@ -91,12 +94,12 @@ pub fn run(
     if spec.remote.is_none() {
         plan.add_supervisor_listener()?;
         check_settings(&plan, observer)?;
-        let is_secured = plan.brokers().any(|node| plan.needs_credentials(node));
-        if is_secured && control.is_some() && spec.control_token.is_none() {
-            observer.warning(
-                "the control API and the lab can read and write every topic without the clients' \
-                 credentials or ACLs; set HIGHWATER_CONTROL_TOKEN to require a token",
-            );
+        for node in &plan.nodes {
+            let (config, _) = BrokerConfig::from_settings(&merge([&plan.settings(node)]))?;
+            if restricts_clients(&config) {
+                plan.access.restrict();
+                plan.spec.metrics &= !spec.metrics_by_default;
+            }
         }
     }
     let reserved = reserve_ports(&plan)?;
@@ -106,7 +109,7 @@ pub fn run(
         crate::control::bind(address)
             .or_else(|error| check_overlap(&reserved, address, "--control").and(Err(error)))
     };
-    let control = control.map(bind).transpose()?;
+    let listener = control.map(bind).transpose()?;
     drop(reserved);
     let mut cluster = match &spec.remote {
         Some(address) => plan.launch_remote(address)?,
@@ -120,18 +123,46 @@ pub fn run(
     if !wait_until_ready(&mut cluster, stop, observer)? {
         return shut_down(&mut cluster);
     }
-    let control_address = control.as_ref().map(TcpListener::local_addr).transpose()?;
+    cluster.update_stored_min_isr()?;
+    let control_address = listener.as_ref().map(TcpListener::local_addr).transpose()?;
     let cluster = Arc::new(Mutex::new(cluster));
     let start_server = |listener| {
         let site = observer.site(SharedCluster::new(&cluster)?)?;
         ControlServer::start(listener, &cluster, site, hosts)
     };
-    let _server = control.map(start_server).transpose()?;
+    let _server = listener.map(start_server).transpose()?;
+    // It is dropped before the server, so it cannot remove the files of the port's next server.
+    let mut publisher = TokenPublisher { pending: control.zip(control_address), _files: None };
+    publisher.poll(&cluster.lock().plan, observer);
     observer.ready(&endpoints(&cluster.lock().plan, control_address))?;
-    let supervised = supervise(&cluster, stop, observer);
+    let supervised = supervise(&cluster, stop, &mut publisher, observer);
     observer.stopping();
     let stopped = shut_down(&mut cluster.lock());
     supervised.and(stopped)
+}
+
+/// Passes the control API's token to the cluster's owner, once one has been generated.
+struct TokenPublisher<'a> {
+    /// The API's requested and bound address, until its token is published.
+    pending: Option<(&'a str, SocketAddr)>,
+    _files: Option<TokenFiles>,
+}
+
+impl TokenPublisher<'_> {
+    fn poll(&mut self, plan: &Plan, observer: &mut dyn Observer) {
+        let Some(token) = plan.access.generated() else { return };
+        let Some((requested, bound)) = self.pending.take() else { return };
+        let files = TokenFiles::write(token, requested, bound);
+        if let Err(error) = &files {
+            observer.warning(&format!(
+                "other commands will not find the control API's token ({error:#}); set \
+                 XDG_STATE_HOME to a writable directory, or choose a HIGHWATER_CONTROL_TOKEN"
+            ));
+        }
+        let files = files.ok();
+        observer.token_generated(token, files.as_ref().map(|files| files.path.as_path()));
+        self._files = files;
+    }
 }
 
 /// Validates every node's configuration, and reports the warnings that hold for the whole cluster.
@@ -311,8 +342,8 @@ fn explain_silence(error: anyhow::Error) -> anyhow::Error {
     match error.downcast_ref().map(std::io::Error::kind) {
         Some(ErrorKind::TimedOut | ErrorKind::WouldBlock) => error.context(
             "no response yet; a broker serves clients once it has registered, which needs a \
-             majority of the controllers and, if it crashed, the expiry of its previous session \
-             (broker.session.timeout.ms)",
+             majority of the controllers (all of them in a new cluster) and, if it crashed, the \
+             expiry of its previous session (broker.session.timeout.ms)",
         ),
         _ => error,
     }
@@ -345,6 +376,7 @@ fn metrics_address(plan: &Plan, node: &NodeLayout) -> String {
 fn supervise(
     cluster: &Mutex<Cluster>,
     stop: &Receiver<()>,
+    publisher: &mut TokenPublisher<'_>,
     observer: &mut dyn Observer,
 ) -> Result<()> {
     let exits_are_failures = cluster.lock().plan.spec.mode == RunMode::SharedRuntime;
@@ -357,6 +389,7 @@ fn supervise(
             break;
         }
         let cluster = &mut *cluster.lock();
+        publisher.poll(&cluster.plan, observer);
         if let Some(remote) = &cluster.supervisor.remote {
             remote.nodes.locate(&mut cluster.plan.nodes);
             let faults = cluster.faults()?;

@@ -33,6 +33,7 @@ mod external;
 #[doc(hidden)]
 pub mod follow;
 pub mod foreground;
+mod generated_file;
 mod http;
 mod kafka;
 mod mesh;
@@ -50,6 +51,7 @@ mod running_time;
 mod runtime;
 mod sessions;
 mod spec;
+mod stored_min_isr;
 mod stored_topology;
 mod supervisor;
 mod supervisor_listener;

@@ -9,10 +9,12 @@ use broker::config::{BrokerConfig, merge};
 use broker::host::{TEMPORARY_DIR_KEY, cluster_id_of};
 use controller::internal::remote_dir_key;
 use protocol::Uuid;
+use storage::{Disk, RealDisk};
 pub(crate) use testkit_model::FIRST_CONTROLLER_ID;
 use testkit_model::Topology;
 
 use crate::addresses::AddressChanges;
+use crate::control::Access;
 use crate::external::ExternalListener;
 use crate::ports::PortLease;
 use crate::process::CLUSTER_ID;
@@ -79,9 +81,12 @@ pub(crate) struct Plan {
     pub(crate) supervisor_listener: Option<SupervisorListener>,
     topology: Topology,
     stored_cluster_id: Option<String>,
+    /// The number of brokers that the data directory was last used with, or 0 if it is new.
+    pub(crate) stored_brokers: usize,
     pub(crate) temporary: Option<TemporaryDir>,
     _ports: Option<PortLease>,
     pub(crate) moves: AddressChanges,
+    pub(crate) access: Access,
 }
 
 impl Plan {
@@ -120,9 +125,10 @@ impl Plan {
         let namespaces =
             spec.network_namespaces.then(|| NetworkNamespaces::make(&ids)).transpose()?;
         let nodes = lay_out(spec, &topology, first_port, namespaces.as_ref())?;
-        std::fs::create_dir_all(&directory)
+        RealDisk
+            .create_dir_all(&directory)
             .with_context(|| format!("cannot create {}", directory.display()))?;
-        let spec = spec.clone();
+        let (spec, access) = (spec.clone(), Access::new(spec.control_token.clone()));
         Ok(Plan {
             spec,
             nodes,
@@ -130,10 +136,12 @@ impl Plan {
             namespaces,
             supervisor_listener: None,
             topology,
+            stored_brokers: stored.last_broker().unwrap_or(0) as usize,
             stored_cluster_id: stored.cluster_id,
             temporary,
             _ports: lease,
             moves: AddressChanges::default(),
+            access,
         })
     }
 
@@ -229,6 +237,10 @@ impl Plan {
         // The controller chooses the factor for a CreateTopics request that has none.
         if let Some(factor) = replication_factor {
             set("default.replication.factor", &factor.to_string());
+        }
+        // Controllers need it too, because they decide which replicas are eligible leaders.
+        if let Some(min_isr) = self.spec.default_min_isr(self.brokers().count()) {
+            set(testkit_model::internal::MIN_ISR_KEY, &min_isr.to_string());
         }
         if let Some(rack) = testkit_model::internal::rack_in(racks, &self.topology, node.id) {
             set("broker.rack", rack);
@@ -396,6 +408,17 @@ mod tests {
         let settings = plan.settings(&plan.nodes[3]);
         assert_eq!(settings["process.roles"], "controller");
         assert_eq!(settings["default.replication.factor"], "3");
+    }
+
+    #[test]
+    fn three_brokers_and_their_controller_have_a_min_isr_of_two() {
+        for (brokers, expected) in [(1, None), (2, None), (3, Some("2")), (5, Some("2"))] {
+            let plan = plan(brokers, Quorum::Dedicated { controllers: 1 });
+            for node in &plan.nodes {
+                let settings = plan.settings(node);
+                assert_eq!(settings.get("min.insync.replicas").map(String::as_str), expected);
+            }
+        }
     }
 
     #[test]

@@ -19,7 +19,8 @@ pub(crate) type Settings = BTreeMap<String, String>;
 /// The topology, ports, storage and configuration of a cluster.
 ///
 /// The default suits tests: three combined broker and controller nodes with Kafka's default
-/// configuration, running as child processes on free ports in a temporary directory.
+/// configuration, running as child processes on free ports in a temporary directory. With three or
+/// more brokers, `min.insync.replicas` is 2 unless `settings` has it.
 ///
 /// ```
 /// use testkit_cluster::{ClusterSpec, Quorum, RunMode};
@@ -50,6 +51,9 @@ pub struct ClusterSpec {
     pub first_port: Option<u16>,
     /// Whether every node serves Prometheus metrics.
     pub metrics: bool,
+    /// Whether `metrics` is only `up`'s default, which a cluster with authentication or an authorizer
+    /// turns off. The endpoint takes no credentials, and names every topic.
+    pub metrics_by_default: bool,
     /// The first node's metrics port. With `None`, metrics ports follow the cluster's other ports.
     pub first_metrics_port: Option<u16>,
     /// A persistent directory that gets a `node<id>` subdirectory per node. With `None`, a temporary
@@ -63,6 +67,8 @@ pub struct ClusterSpec {
     pub racks: Vec<String>,
     /// Default replication factor of user and internal topics. `None` keeps Kafka's defaults.
     pub replication_factor: Option<i32>,
+    /// Whether `min.insync.replicas` has Kafka's default with any number of brokers.
+    pub(crate) has_kafka_min_isr: bool,
     /// Configuration for every node. Overrides the generated configuration.
     pub settings: BTreeMap<String, String>,
     /// Configuration for individual nodes. Overrides `settings`.
@@ -77,7 +83,8 @@ pub struct ClusterSpec {
     pub wrapper: Vec<String>,
     /// Timeout for startup and for the cluster's `wait_for_*` methods.
     pub timeout: Duration,
-    /// The token that the [control API](crate::control) requires, if the API is served.
+    /// The token that the [control API](crate::control) requires, if the API is served. With `None`,
+    /// a cluster with authentication or an authorizer generates one.
     pub control_token: Option<ControlToken>,
     /// The interface of the client and metrics ports. Links between nodes stay on loopback.
     pub bind: IpAddr,
@@ -147,11 +154,13 @@ impl Default for ClusterSpec {
             mode: RunMode::Processes(None),
             first_port: None,
             metrics: false,
+            metrics_by_default: false,
             first_metrics_port: None,
             data_dir: None,
             log_dirs: 1,
             racks: Vec::new(),
             replication_factor: None,
+            has_kafka_min_isr: false,
             settings: Settings::new(),
             node_settings: BTreeMap::new(),
             fault_proxy: false,
@@ -190,6 +199,11 @@ impl ClusterSpec {
         }
     }
 
+    /// The `min.insync.replicas` that replaces Kafka's default with this many brokers.
+    pub(crate) fn default_min_isr(&self, brokers: usize) -> Option<i32> {
+        testkit_model::internal::default_min_isr(brokers).filter(|_| !self.has_kafka_min_isr)
+    }
+
     /// Starts the cluster and waits until every broker sees all brokers as live.
     ///
     /// # Errors
@@ -197,11 +211,10 @@ impl ClusterSpec {
     pub fn start(&self) -> Result<Cluster> {
         ensure!(self.remote.is_none(), "remote nodes need `foreground::run`");
         let mut plan = Plan::new(self)?;
-        if self.fault_proxy {
-            plan.add_supervisor_listener()?;
-        }
+        plan.add_supervisor_listener()?;
         let mut cluster = plan.launch()?;
         cluster.wait_until_all_live()?;
+        cluster.update_stored_min_isr()?;
         Ok(cluster)
     }
 }

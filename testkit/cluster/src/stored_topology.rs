@@ -104,6 +104,11 @@ impl StoredTopology {
         self.controllers.iter().copied().rfind(|id| *id < FIRST_CONTROLLER_ID)
     }
 
+    /// The highest id of a broker, including a voter whose directory is missing.
+    pub(crate) fn last_broker(&self) -> Option<NodeId> {
+        self.brokers.last().copied().max(self.combined())
+    }
+
     /// Rejects a topology that omits a stored broker or changes the controllers. Only a dynamic
     /// quorum may have additional ones.
     pub(crate) fn check(
@@ -133,7 +138,7 @@ impl StoredTopology {
             directory.display(),
             self.brokers,
             self.controllers,
-            self.brokers.last().copied().max(self.combined()).unwrap_or(1),
+            self.last_broker().unwrap_or(1),
             dedicated.max(0),
         );
         Ok(())

@@ -14,7 +14,7 @@ use crate::journal::timeline::{Timelines, View};
 pub use crate::log_files::discard_unsynced_records;
 pub use crate::placement::assign_offline;
 pub use crate::racks::{check_racks, rack_in};
-pub use crate::setup::{MAX_BROKERS, check_kafka_setup};
+pub use crate::setup::{MAX_BROKERS, MIN_ISR_KEY, check_kafka_setup, default_min_isr};
 pub use crate::shape::{Observed, Shape};
 pub use crate::snapshot::assemble::{assemble_reports, describe_tier_fault};
 use crate::{ClientFaultTable, CommittedRead, Driver, Engine, Error};
@@ -23,7 +23,7 @@ pub use broker::core::internal_topics::{
     GROUP_TOPIC, SHARE_STATE_TOPIC, TRANSACTION_TOPIC, is_internal, partition_of,
 };
 pub use broker::internal::short_hex;
-pub use controller::config::is_sensitive;
+pub use controller::config::{HIDDEN, is_sensitive};
 pub use controller::internal::{
     INITIAL_ELR_KEY, KAFKA_VERSION_KEY, RULES_KEY, kafka_version_of, rules_of, starts_with_elr,
 };

@@ -80,6 +80,16 @@ const INTERNAL_TOPIC_KEYS: [&str; 3] = [
     "transaction.state.log.min.isr",
 ];
 
+/// The key of the minimum ISR size, for a broker and for a topic.
+pub const MIN_ISR_KEY: &str = "min.insync.replicas";
+
+/// The `min.insync.replicas` of a cluster that Highwater sets up for a user's clients, if it is not
+/// Kafka's. With 1, a leader that is cut off acknowledges writes that only it has. Fewer than three brokers
+/// keep that, because they could not do without one. Scenario files have Kafka's default.
+pub fn default_min_isr(brokers: usize) -> Option<i32> {
+    (brokers >= 3).then_some(2)
+}
+
 /// The size and configuration of a cluster.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(remote = "Self", deny_unknown_fields, default)]
